@@ -94,7 +94,8 @@ impl Bundle {
         if !self.added.insert(name.to_owned()) {
             return Ok(());
         }
-        let (mut body, mut exports) = (String::new(), Vec::new());
+        let mut body = String::new();
+        let mut exports = Vec::new();
         let text = self.link(name)?;
         for line in text.lines() {
             let declaration = line.strip_prefix("export ");
@@ -107,7 +108,8 @@ impl Bundle {
             body += declaration.unwrap_or(line);
             body.push('\n');
         }
-        let (variable, exports) = (variable(name), exports.join(", "));
+        let variable = variable(name);
+        let exports = exports.join(", ");
         self.text += &format!("\nconst {variable} = (() => {{\n{body}return {{ {exports} }}\n}})()\n\n");
         Ok(())
     }

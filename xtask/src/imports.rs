@@ -47,13 +47,14 @@ const STACKS: [(&str, &str); 7] = [
 type Imports = BTreeMap<(String, String), BTreeSet<String>>;
 
 pub(crate) fn check(root: &Path) -> Result<(), Failure> {
-    let (mut files, mut found) = (0, Vec::new());
+    let mut files = 0;
+    let mut found = Vec::new();
     for folder in FOLDERS {
         for source in sources(&root.join(folder))? {
             let modules = Modules::read(&source)?;
             files += modules.0.len();
-            let (imports, name) =
-                (modules.imports(), source.strip_prefix(root).unwrap_or(&source).display().to_string());
+            let imports = modules.imports();
+            let name = source.strip_prefix(root).unwrap_or(&source).display().to_string();
             found.extend(circles(&imports).into_iter().map(|arrows| format!("an import cycle in {name}:\n{arrows}")));
             for (folder, stack) in STACKS {
                 let Some(inside) = folder.strip_prefix(&name) else { continue };
@@ -310,7 +311,8 @@ impl Module {
 
 /// Resolves a path that starts with `crate`, `self` or `super` from the crate root. Returns `None` for other paths.
 fn absolute(path: &[String], place: &[String]) -> Option<CratePath> {
-    let (mut from, mut path) = (place.to_vec(), path);
+    let mut from = place.to_vec();
+    let mut path = path;
     match path.first()?.as_str() {
         "crate" => return Some(path[1..].to_vec()),
         "self" => path = &path[1..],

@@ -52,7 +52,8 @@ pub(crate) fn check(root: &Path, bless: bool) -> Result<(), Failure> {
 
 /// Returns the text of the baseline after a run that has `counted`, or the counts that are too high.
 fn next_baseline(known: &BTreeMap<String, u64>, counted: &BTreeMap<String, u64>) -> Result<String, Failure> {
-    let (mut text, mut above) = (String::new(), String::new());
+    let mut text = String::new();
+    let mut above = String::new();
     for (path, &count) in counted {
         let &known =
             known.get(path).ok_or_else(|| format!("{KNOWN} has no entry for {path:?}; regenerate it with --bless"))?;

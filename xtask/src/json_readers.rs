@@ -22,7 +22,8 @@ fn forbidden_lines(text: &str) -> Vec<usize> {
 
 #[test]
 fn libraries_read_json_through_the_core() {
-    let (root, mut found) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates"), Vec::new());
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates");
+    let mut found = Vec::new();
     for name in CRATES {
         let mut look = |file: &str, text: &str| {
             if !file.contains("test") && !ALLOWED.iter().any(|allowed| Path::new(allowed) == Path::new(file)) {

@@ -145,7 +145,9 @@ fn with_package(root: &Path, check: impl FnOnce(&Path, &Path) -> Result<(), Fail
 /// as the package of the platform.
 fn with_placed_package(root: &Path, check: impl FnOnce(&Path, &Path) -> Result<(), Failure>) -> Result<(), Failure> {
     let elsewhere = std::env::temp_dir().join(format!("conflux-npm-{}", std::process::id()));
-    let (package, platform, shared) = (root.join(PACKAGE), machine()?, elsewhere.join("node_modules"));
+    let package = root.join(PACKAGE);
+    let platform = machine()?;
+    let shared = elsewhere.join("node_modules");
     create_directory(&shared)?;
     let prepare = || {
         run(&shared, &format!("cp -r {} conflux-{platform}", package.join("native").join(&platform).display()), &[])?;

@@ -11,7 +11,8 @@ use crate::steps::Failure;
 const FOLDERS: [&str; 4] = ["crates/core", "crates/conflux", "crates/script", "crates/sim"];
 
 pub(crate) fn check(root: &Path) -> Result<(), Failure> {
-    let (mut count, mut found) = (0, Vec::new());
+    let mut count = 0;
+    let mut found = Vec::new();
     for folder in FOLDERS {
         each_source(root, &root.join(folder), &mut |name, text| {
             count += text.matches(SELECT).count();

@@ -56,7 +56,8 @@ impl Steps {
             return;
         }
         println!("\n==== {}/{} {name}", self.done.len() + 1, self.count);
-        let (begun, before) = (Instant::now(), children_time());
+        let begun = Instant::now();
+        let before = children_time();
         let result = work(&self.root);
         let busy = children_time().saturating_sub(before);
         self.done.push(Done { name, elapsed: begun.elapsed(), busy, has_passed: result.is_ok() });
@@ -144,8 +145,8 @@ pub(crate) fn feed(
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().map_err(|error| format!("cannot run: {shown}\n{error}"))?;
     let mut stdin = child.stdin.take().expect("the stream is piped");
-    let (mut out, mut err) =
-        (child.stdout.take().expect("the stream is piped"), child.stderr.take().expect("the stream is piped"));
+    let mut out = child.stdout.take().expect("the stream is piped");
+    let mut err = child.stderr.take().expect("the stream is piped");
     let input = input.to_owned();
     // A program may end before it has read everything.
     thread::spawn(move || drop(stdin.write_all(input.as_bytes())));

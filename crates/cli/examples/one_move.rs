@@ -142,15 +142,19 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             Some("script") => open(ScriptContainer::from_source("table.js", SCRIPT)?).await?,
             other => return Err(format!("the argument must be rust or script, got {other:?}").into()),
         };
-        let (listener, mut limits) = (tokio::net::TcpListener::bind("127.0.0.1:0").await?, UserLimits::default());
-        (limits.user_rate, limits.address_rate) = (1_000_000, 1_000_000);
-        let (address, options) = (listener.local_addr()?, UserOptions::default().guests(true).limits(limits));
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+        let mut limits = UserLimits::default();
+        limits.user_rate = 1_000_000;
+        limits.address_rate = 1_000_000;
+        let address = listener.local_addr()?;
+        let options = UserOptions::default().guests(true).limits(limits);
         tokio::spawn(serve(listener, router(node, options), std::future::pending()));
         Ok::<_, Box<dyn std::error::Error>>(address)
     })?;
     drop(stop_clock);
     clock.join().expect("the clock does not panic");
-    let ((start, started), (finish, finished)) = (oneshot::channel(), oneshot::channel());
+    let (start, started) = oneshot::channel();
+    let (finish, finished) = oneshot::channel();
     let (_release, released) = mpsc::channel::<()>();
     std::thread::spawn(move || {
         let mut players = [0, 1, 2, 3].map(|seat| Player::join(address, seat));

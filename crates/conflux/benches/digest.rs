@@ -94,7 +94,8 @@ impl Cluster {
         let caller = |nth: u64| {
             let node = self.nodes[self.leads].clone();
             tokio::spawn(async move {
-                let (mut key, mut answered) = (nth, 0_u64);
+                let mut key = nth;
+                let mut answered = 0_u64;
                 while begun.elapsed() < TURN {
                     key = (key + 7919) % rows;
                     node.perform(Method::Put(key)).await.expect("it is committed");

@@ -71,7 +71,9 @@ async fn main() {
     nodes.remove(lost).close().await;
     std::fs::remove_dir_all(data.path().join(NAMES[lost])).expect("it was its disk");
     let leader = &nodes[if leads > lost { leads - 1 } else { leads }];
-    let (behind, begun, answered) = (leader.state().index(), Instant::now(), load.answered());
+    let behind = leader.state().index();
+    let begun = Instant::now();
+    let answered = load.answered();
     let node = open(lost).await.expect("it opens");
     let caught_up = |status: &Status| (status.role == Role::Follower && status.index >= behind).then_some(());
     node.watch_status().find(caught_up).await.expect("it is open");
@@ -97,9 +99,12 @@ struct Load {
 impl Load {
     /// At a rate, or as fast as they are answered.
     fn begin(node: &Node<Table<Rows>>, rows: u64, rate: Option<f64>) -> Load {
-        let (over, answered) = (Arc::<AtomicBool>::default(), Arc::<AtomicU64>::default());
+        let over = Arc::<AtomicBool>::default();
+        let answered = Arc::<AtomicU64>::default();
         let caller = |nth: u32| {
-            let (node, over, answered) = (node.clone(), over.clone(), answered.clone());
+            let node = node.clone();
+            let over = over.clone();
+            let answered = answered.clone();
             let pause = rate.map(|rate| Duration::from_secs_f64(f64::from(CALLERS) / rate));
             tokio::spawn(async move {
                 let mut tick = pause.map(interval);
@@ -127,7 +132,8 @@ impl Load {
     }
 
     async fn rate(&self, time: Duration) -> f64 {
-        let (before, begun) = (self.answered(), Instant::now());
+        let before = self.answered();
+        let begun = Instant::now();
         tokio::time::sleep(time).await;
         (self.answered() - before) as f64 / begun.elapsed().as_secs_f64()
     }

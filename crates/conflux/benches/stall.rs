@@ -69,7 +69,8 @@ async fn run<R: Rows>(name: &str, megabytes: usize, nodes: usize) {
 async fn measure<R: Rows>(what: &str, node: &Node<Table<R>>, rows: u64, during: impl Future<Output = ()>) {
     let over = Arc::new(AtomicBool::new(false));
     let caller = tokio::spawn({
-        let (node, over) = (node.clone(), over.clone());
+        let node = node.clone();
+        let over = over.clone();
         async move {
             let mut times = Vec::new();
             for key in (0..rows).cycle() {

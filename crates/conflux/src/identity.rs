@@ -97,12 +97,14 @@ impl Identity {
             return Err(CodecError::invalid("the version of an identity", version));
         }
         let incarnation = Incarnation(reader.u64("an incarnation")?);
-        let (starts, cluster) = (reader.u64("a count of starts")?, reader.u64("a cluster's id")?);
+        let starts = reader.u64("a count of starts")?;
+        let cluster = reader.u64("a cluster's id")?;
         let mut propose = || match reader.flag("a pledge")? {
             true => Propose::decode(reader.bytes("a pledge")?).map(Some),
             false => Ok(None),
         };
-        let (pledge, freed) = (propose()?, propose()?);
+        let pledge = propose()?;
+        let freed = propose()?;
         let has_source = version != VERSION_1 && reader.flag("a source")?;
         let source = has_source.then(|| Source::read(&mut reader)).transpose()?;
         reader.end()?;
@@ -186,7 +188,8 @@ mod tests {
         let founders = ["a", "b"].map(|name| Member { name: name.into(), incarnation: Incarnation(7) });
         let source = Source { version: 1, code: Digest(2) };
         let propose = Propose { founders: BTreeSet::from(founders), nonce: 9, source };
-        let (incarnation, cluster) = (Incarnation(1), propose.id());
+        let incarnation = Incarnation(1);
+        let cluster = propose.id();
         Identity {
             incarnation,
             starts: 2,

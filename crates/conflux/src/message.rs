@@ -266,7 +266,8 @@ impl Message for Hello {
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
-        let (incarnation, source) = (Incarnation(reader.u64("an incarnation")?), Source::read(reader)?);
+        let incarnation = Incarnation(reader.u64("an incarnation")?);
+        let source = Source::read(reader)?;
         Ok(Hello { incarnation, source, cluster: reader.u64("a cluster id")?, leads: reader.flag("a leadership")? })
     }
 }
@@ -355,7 +356,8 @@ impl Message for Propose {
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
-        let (nonce, source) = (reader.u64("a nonce")?, Source::read(reader)?);
+        let nonce = reader.u64("a nonce")?;
+        let source = Source::read(reader)?;
         let count = reader.count("the founders", 10)?;
         if count > FOUNDERS_MAX {
             return Err(CodecError::invalid("the founders", count));
@@ -413,7 +415,8 @@ impl Message for Resume {
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
         let incarnation = Incarnation(reader.u64("an incarnation")?);
-        let (start, opening) = (reader.u64("a count of starts")?, reader.u64("the number of a start")?);
+        let start = reader.u64("a count of starts")?;
+        let opening = reader.u64("the number of a start")?;
         Ok(Resume { incarnation, start, opening, extent: Extent::read(reader)? })
     }
 }
@@ -594,7 +597,8 @@ impl SentCall {
         };
         let user = (flags & HAS_USER != 0).then(|| UserCall::decode(reader).map(Box::new)).transpose()?;
         let method = body.slice_ref(reader.bytes("a method")?);
-        let (first_try, predict) = (first_try.map(Duration::from_nanos), flags & PREDICT != 0);
+        let first_try = first_try.map(Duration::from_nanos);
+        let predict = flags & PREDICT != 0;
         Ok(SentCall::Run { method, chosen, first_try, predict, user })
     }
 }
@@ -715,7 +719,8 @@ mod tests {
         let session = SessionId { node: "b".into(), incarnation: Incarnation(3), number: 1 };
         let places = vec![Some(Index(300)), None, Some(Index(0))];
         is_read_back(DecidedCalls { session, first: CallNumber(7), places });
-        let (incarnation, source) = (Incarnation(1), Source { version: 2, code: Digest(9) });
+        let incarnation = Incarnation(1);
+        let source = Source { version: 2, code: Digest(9) };
         is_read_back(Hello { incarnation, source, cluster: 4, leads: true });
         is_read_back(TheirShape { source, shape: vec![1, 2] });
         is_read_back(Join { incarnation, source });

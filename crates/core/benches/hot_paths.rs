@@ -39,7 +39,8 @@ fn main() {
         let base = opened(Counter);
         let batch = next_batch_at(&mut fork(&base), STAMPS, requests(calls));
         measure(&format!("fork.batch of {calls}"), calls, &mut || {
-            let (mut fork, mut requests) = (fork(&base), Some(requests(calls)));
+            let mut fork = fork(&base);
+            let mut requests = Some(requests(calls));
             Box::new(move || drop(black_box(fork.batch(2, STAMPS, 7, requests.take().expect("run once"), false))))
         });
         let bytes = batch.encode().expect("it is written");
@@ -52,7 +53,8 @@ fn main() {
             Box::new(move || drop(black_box(Batch::<Counter>::decode(&bytes))))
         });
         measure(&format!("store.apply of {calls}"), calls, &mut || {
-            let (mut store, batch) = (base.clone(), batch.clone());
+            let mut store = base.clone();
+            let batch = batch.clone();
             Box::new(move || {
                 let mut outcomes = Vec::new();
                 let _ = black_box(store.apply_for(&batch, Some(SessionKey(1)), &mut outcomes));

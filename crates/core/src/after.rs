@@ -93,7 +93,8 @@ pub struct After<Old: Container, New: Container> {
 
 impl<Old: Container, New: Container> fmt::Debug for After<Old, New> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (old, new) = (self.old.version(), self.new.version());
+        let old = self.old.version();
+        let new = self.new.version();
         f.debug_struct("After").field("old", &old).field("new", &new).field("runs", &self.version()).finish()
     }
 }
@@ -114,7 +115,8 @@ impl<Old: Container, New: Container> After<Old, New> {
     /// # Errors
     /// Fails if that check fails, or if `new` does not have a higher [`version`](Container::version).
     pub fn new(old: Old, new: New, convert: fn(Old::State) -> New::State) -> Result<Self, CannotFollow> {
-        let (before, after) = (old.version(), new.version());
+        let before = old.version();
+        let after = new.version();
         let fails = |why| CannotFollow { old: before, new: after, why };
         if after <= before {
             return Err(fails("increase `version()` of the new container".into()));
@@ -483,7 +485,8 @@ impl<Old: Container, New: Container> Container for After<Old, New> {
     }
 
     fn of_edition(&self, edition: &[u8]) -> Result<Self, String> {
-        let (old, new) = (self.old.version(), self.new.version());
+        let old = self.old.version();
+        let new = self.new.version();
         match edition::version(edition) {
             Some(version) if version == new => Ok(self.running(false)),
             Some(version) if version == old => Ok(self.running(true)),

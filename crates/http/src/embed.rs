@@ -48,7 +48,8 @@ mod tests {
 
     #[test]
     fn status_of_matches_the_full_response() {
-        let (request_id, index) = (RequestId::parse("order"), Index(3));
+        let request_id = RequestId::parse("order");
+        let index = Index(3);
         let errors: [PerformError<Reject>; 8] = [
             PerformError::Rejected { rejection: Arc::new("no".into()), index },
             PerformError::Failed { failure: Arc::new(Failure { message: "no".into(), at: None }), index },

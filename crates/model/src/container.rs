@@ -109,7 +109,8 @@ mod tests {
 
     #[test]
     fn a_history_exposes_its_calls_and_prefixes() {
-        let (a1, b2) = (Call { origin: 0, nth: 1 }, Call { origin: 1, nth: 2 });
+        let a1 = Call { origin: 0, nth: 1 };
+        let b2 = Call { origin: 1, nth: 2 };
         let history = History::EMPTY.then(a1).then(b2);
         assert_eq!(history.calls().collect::<Vec<_>>(), [a1, b2]);
         assert_eq!(history.at(1), Some(History::EMPTY.then(a1)));

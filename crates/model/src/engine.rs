@@ -42,7 +42,8 @@ impl World {
 
     /// Returns whether the leader `from` can send `to` an entry or a newer term.
     pub(crate) fn can_replicate(&self, from: usize, to: usize) -> bool {
-        let (leader, follower) = (&self.nodes[from], &self.nodes[to]);
+        let leader = &self.nodes[from];
+        let follower = &self.nodes[to];
         from != to
             && leader.leading.is_some()
             && !leader.stopped
@@ -100,7 +101,9 @@ impl World {
         self.spent.crashes += 1;
         let (applied, store) = self.nodes[node].saved.clone().unwrap_or_default();
         let crashed = &mut self.nodes[node];
-        (crashed.applied, crashed.store, crashed.leading) = (applied, store, None);
+        crashed.applied = applied;
+        crashed.store = store;
+        crashed.leading = None;
         if node < self.lines.len() {
             self.restart_origin(node);
         }

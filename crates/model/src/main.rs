@@ -42,7 +42,8 @@ fn plan(arguments: &[String]) -> Option<Plan> {
             plan.model.mutant = Mutant::ALL.into_iter().find(named)?;
             continue;
         }
-        let (bounds, number): (_, u8) = (&mut plan.model.bounds, value.parse().ok()?);
+        let bounds: _ = &mut plan.model.bounds;
+        let number: u8 = value.parse().ok()?;
         match option.as_str() {
             "--depth" => plan.depth = number.into(),
             "--minutes" => plan.minutes = number.into(),
@@ -76,7 +77,9 @@ fn main() -> ExitCode {
     let timeout = Duration::from_secs(60 * minutes);
     let properties = model.properties();
     let checker = model.checker().threads(threads).target_max_depth(depth).timeout(timeout).spawn_dfs().join();
-    let (unique, generated, reached) = (checker.unique_state_count(), checker.state_count(), checker.max_depth());
+    let unique = checker.unique_state_count();
+    let generated = checker.state_count();
+    let reached = checker.max_depth();
     let end = if begun.elapsed() < timeout { "" } else { " (timed out)" };
     println!("{unique} unique states, {generated} generated, maximum depth {reached}, in {:?}{end}", begun.elapsed());
     let mut holds = true;

@@ -19,7 +19,8 @@ impl World {
 
     /// Returns whether caller `origin` has an unsent call, or must renew a stale request to open its session.
     pub(crate) fn can_send(&self, origin: usize) -> bool {
-        let (line, node) = (&self.lines[origin], &self.nodes[origin]);
+        let line = &self.lines[origin];
+        let node = &self.nodes[origin];
         let is_left = line.first + line.pending.len() as u64 > self.sent(origin) + 1;
         let as_of = self.network.get(&self.session(origin)).and_then(|asked| asked.as_of);
         let is_old = !line.opened && as_of.is_some_and(|as_of| as_of < node.store.ledger.elapsed);
@@ -29,7 +30,8 @@ impl World {
     /// Sends the next call and, until the session is open, a request to open it. Retransmission is implicit,
     /// because `network` keeps every message.
     pub(crate) fn send(&mut self, origin: usize) {
-        let (session, sent) = (self.session(origin), self.sent(origin));
+        let session = self.session(origin);
+        let sent = self.sent(origin);
         let line = &mut self.lines[origin];
         let asked = self.network.entry(session).or_default();
         if !line.opened {
@@ -46,7 +48,8 @@ impl World {
     /// passed.
     pub(crate) fn give_up(&mut self, origin: usize, at: usize, mutant: Mutant) {
         self.spent.give_ups += 1;
-        let (session, sent) = (self.session(origin), self.sent(origin));
+        let session = self.session(origin);
+        let sent = self.sent(origin);
         let line = &mut self.lines[origin];
         line.pending[at].waits = false;
         let call = line.pending[at].call;

@@ -85,7 +85,8 @@ impl World {
 
     /// Returns whether the leader `from` has a snapshot beyond what `to` has applied.
     pub(crate) fn can_install(&self, model: &Model, from: usize, to: usize) -> bool {
-        let (leader, follower) = (&self.nodes[from], &self.nodes[to]);
+        let leader = &self.nodes[from];
+        let follower = &self.nodes[to];
         from != to
             && self.spent.installs < model.bounds.snapshots
             && leader.leading.is_some()

@@ -128,7 +128,8 @@ impl World {
                 }
             }
         }
-        let (base, edition) = (fork.ledger.place, fork.edition);
+        let base = fork.ledger.place;
+        let edition = fork.edition;
         let batch = Batch { id, prev: fork.ledger.head, base, elapsed, records };
         let made = Arc::new(Made::new(batch, judged));
         // A fork follows the same rules as a store, so its own batch cannot contradict it.

@@ -40,7 +40,8 @@ impl stateright::Model for Model {
     }
 
     fn actions(&self, world: &World, steps: &mut Vec<Step>) {
-        let (bounds, spent) = (&self.bounds, &world.spent);
+        let bounds = &self.bounds;
+        let spent = &world.spent;
         for (origin, line) in world.lines.iter().enumerate() {
             if world.can_send(origin) {
                 steps.push(Step::Send { origin });

@@ -87,7 +87,8 @@ impl Store {
         let on_outcome = |at, outcome| outcomes.push((at, outcome));
         let applied = if mutant == Mutant::ChainUnchecked {
             let mut fitting = made.batch.clone();
-            (fitting.prev, fitting.base) = (self.ledger.head, self.ledger.place);
+            fitting.prev = self.ledger.head;
+            fitting.base = self.ledger.place;
             self.ledger.apply(&fitting, on_outcome)?
         } else {
             self.ledger.apply(&made.batch, on_outcome)?
@@ -106,7 +107,8 @@ impl Store {
         if let (Applied::Applied, &[Some((call, seen))]) = (applied, &made.judged[..])
             && let Some(edition) = call.edition()
         {
-            (self.state, self.edition) = (self.state.then(call), edition);
+            self.state = self.state.then(call);
+            self.edition = edition;
             self.decided.push(Decision { call, verdict: Some(Verdict::Action), seen });
         }
         Ok((applied, outcomes))
@@ -118,7 +120,8 @@ impl Store {
             if let Record::Call { session, number, .. } | Record::Void { session, number, .. } = record
                 && let Some(known) = self.ledger.sessions.get_mut(session)
             {
-                (known.floor, known.next) = (*number, *number);
+                known.floor = *number;
+                known.next = *number;
                 known.outcomes.clear();
             }
         }

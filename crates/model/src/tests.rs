@@ -41,8 +41,10 @@ fn proposed(node: usize, term: u8, made: &Made) -> Event {
 }
 
 fn restored(world: &World, node: usize) -> Event {
-    let (applied, store) = (world.nodes[node].applied, &world.nodes[node].store);
-    let (place, head) = (store.ledger.place, batch_name(store.ledger.head));
+    let applied = world.nodes[node].applied;
+    let store = &world.nodes[node].store;
+    let place = store.ledger.place;
+    let head = batch_name(store.ledger.head);
     Event::Restored { node: node.to_string(), index: applied as u64, place, head }
 }
 
@@ -83,7 +85,8 @@ fn seen(before: &World, step: Step, after: &World) -> Vec<Event> {
     events.extend(committed(after, before.committed.len()));
     match step {
         Step::Apply { node } if !after.nodes[node].stopped => {
-            let (index, store) = (after.nodes[node].applied, &after.nodes[node].store);
+            let index = after.nodes[node].applied;
+            let store = &after.nodes[node].store;
             if let Some(made) = &after.committed[index - 1].batch {
                 let fits = store.decided != before.nodes[node].store.decided || store.ledger.head == made.batch.id;
                 events.push(Event::Applied {
@@ -130,7 +133,8 @@ fn run(model: &Model, mut next: impl FnMut(&World) -> Option<Step>) -> Vec<Event
 
 /// Takes a random walk through the model.
 fn walk(model: &Model, mut random: u64) -> Vec<Event> {
-    let (mut steps, mut left) = (Vec::new(), 80);
+    let mut steps = Vec::new();
+    let mut left = 80;
     run(model, |world| {
         steps.clear();
         model.actions(world, &mut steps);

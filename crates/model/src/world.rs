@@ -245,7 +245,8 @@ impl Leading {
             self.in_flight.remove(0);
         }
         if self.draining && self.in_flight.is_empty() {
-            (self.draining, self.fork) = (false, None);
+            self.draining = false;
+            self.fork = None;
         }
     }
 }

@@ -13,7 +13,9 @@ use stateright::{Checker, Model as _};
 fn holds(bounds: Bounds, states: usize) {
     let begun = Instant::now();
     let checker = Model::new(bounds).checker().threads(2).spawn_dfs().join();
-    let (unique, generated, depth) = (checker.unique_state_count(), checker.state_count(), checker.max_depth());
+    let unique = checker.unique_state_count();
+    let generated = checker.state_count();
+    let depth = checker.max_depth();
     println!("{unique} unique states, {generated} generated, maximum depth {depth}, in {:?}", begun.elapsed());
     assert!(checker.is_done());
     checker.assert_properties();

@@ -80,7 +80,8 @@ pub(crate) fn agenda<'a>(
 /// Parses a time in milliseconds and a call. The `clock` is `T` for the wall clock.
 fn wake(clock: &str, text: &str, room: Option<&RoomName>) -> Option<Wake<Method>> {
     let (at, call) = text.split_once(' ')?;
-    let (at, method) = (at.parse().ok()?, Method::decode(call.as_bytes()).ok()?);
+    let at = at.parse().ok()?;
+    let method = Method::decode(call.as_bytes()).ok()?;
     let method = room.into_iter().fold(method, Method::in_room);
     Some(if clock == "T" { Wake::at_time(at, method) } else { Wake { at: Duration::from_millis(at), method } })
 }

@@ -109,7 +109,8 @@ impl JsContainer {
             .chain(signals.iter().map(|name| (Reader::Signal, &**name)))
             .chain(selects().map(|(name, _)| (Reader::Select, &**name)));
         for (reader, name) in readers.chain(audience.then_some((Reader::Audience, ""))) {
-            let (container, own) = (self.clone(), name.to_owned());
+            let container = self.clone();
+            let own = name.to_owned();
             users = users.reader(reader, name, move |state, viewer, arguments| {
                 container.view((reader, &own), state, viewer, arguments).map(ViewValue::Text)
             });
@@ -130,7 +131,9 @@ impl JsContainer {
         let name = format!("{reader} {name}");
         let call = Method::from_call(name.trim_end(), arguments.to_vec())
             .map_err(|error| ViewError::failed(error.to_string()))?;
-        let (room, name, user) = (room_json(viewer.room()), quoted(name.trim_end()), user_json(viewer.peek()));
+        let room = room_json(viewer.room());
+        let name = quoted(name.trim_end());
+        let user = user_json(viewer.peek());
         let begun = Instant::now();
         let answer = self.ask("view", format_args!("{},{room},{name},{},{user}", state.number(), call.arguments()));
         let answer = answer.map_err(|Ended| ViewError::failed("the JavaScript thread has ended"))?;
@@ -237,7 +240,8 @@ fn seed_json(seed: u64, key: Option<RandomKey>) -> String {
 
 /// Formats a batch's timestamps, followed by its source of randomness.
 fn clocks(batch: &BatchContext) -> String {
-    let (time, elapsed) = (batch.stamps.time_ms, batch.stamps.elapsed.as_millis());
+    let time = batch.stamps.time_ms;
+    let elapsed = batch.stamps.elapsed.as_millis();
     format!("{time},{elapsed},{}", seed_json(batch.seed, RandomKey::in_scope(batch.seed)))
 }
 
@@ -254,9 +258,11 @@ fn write_actions(jobs: &mut String, actions: &[Reduction<'_, Action>]) {
     for (place, Reduction { action, index, nth, session, .. }) in actions.iter().enumerate() {
         let loaded =
             action.transition().and_then(Transition::loaded).map(|bytes| quoted(&String::from_utf8_lossy(bytes)));
-        let (json, change_hash) = (loaded.map_or_else(|| event_json(action), Cow::Owned), split_hash(action).1);
+        let json = loaded.map_or_else(|| event_json(action), Cow::Owned);
+        let change_hash = split_hash(action).1;
         let comma = if place == 0 { "" } else { "," };
-        let (origin, room) = (quoted(&session.node), room_json(action.room()));
+        let origin = quoted(&session.node);
+        let room = room_json(action.room());
         let _ = write!(jobs, "{comma}{index},{nth},{origin},{change_hash},{room},{json}");
     }
 }
@@ -386,9 +392,13 @@ impl Agendas<JsState, Method> for JsContainer {
 impl Runtime<Self> for JsContainer {
     fn decide_calls(&self, state: &mut JsState, batch: &BatchContext, calls: Vec<Submission<Method>>) -> Decided<Self> {
         let mut next = state.successor();
-        let (from, to, base) = (state.number(), next.number(), batch.base.0);
+        let from = state.number();
+        let to = next.number();
+        let base = batch.base.0;
         let requesters = calls.iter().map(|call| requester_json(&call.requester)).collect::<Vec<_>>().join(",");
-        let (clocks, written, is_copy) = (clocks(batch), calls_json(&calls), on_copy::is_active());
+        let clocks = clocks(batch);
+        let written = calls_json(&calls);
+        let is_copy = on_copy::is_active();
         let kept = kept_seeds_json();
         let arguments = format_args!("{from},{to},{base},{clocks},{{{kept}}},[{written}],[{requesters}],{is_copy}");
         let reply = self.ask("decide", arguments);
@@ -399,7 +409,8 @@ impl Runtime<Self> for JsContainer {
             return Decided { decisions: Vec::new(), damaged: true };
         };
         barrier::trigger("deciding");
-        let (mut decided, mut lines) = (Decided::with_capacity(calls.len()), reply.lines());
+        let mut decided = Decided::with_capacity(calls.len());
+        let mut lines = reply.lines();
         // The first line is `whole`, followed by the time of each call. After one tab each, it has the lines that they have
         // logged, and the rooms that they have reached.
         let times = lines.next().and_then(|line| line.strip_prefix("whole"));
@@ -480,7 +491,8 @@ impl Container for JsContainer {
     type Rejection = Reject;
 
     fn initial(&self) -> JsState {
-        let (Program { queue, node, .. }, edition) = (&*self.program, self.edition);
+        let Program { queue, node, .. } = &*self.program;
+        let edition = self.edition;
         let state = JsState::to_come(queue, self.program.has_rooms.then(OrdSet::new));
         queue.post(|jobs| jobs.push_str(&format!("[\"initial\",{node},{edition},{}]", state.number())));
         state
@@ -642,7 +654,9 @@ impl Container for JsContainer {
         let is_copy = on_copy::is_active();
         self.program.queue.post_for_later(|jobs| {
             let job = if is_copy { "replay" } else { "reduce" };
-            let (node, from, to) = (self.program.node, state.number(), next.number());
+            let node = self.program.node;
+            let from = state.number();
+            let to = next.number();
             let _ = write!(jobs, "[\"{job}\",{node},{},{from},{to},{},[", self.edition, clocks(batch));
             write_actions(jobs, actions);
             jobs.push_str("]]");
@@ -661,7 +675,8 @@ impl Container for JsContainer {
         batch: &BatchContext,
         action: &Reduction<'_, Action>,
     ) -> Result<(), Failure> {
-        let (mut next, mut written) = (state.successor(), String::new());
+        let mut next = state.successor();
+        let mut written = String::new();
         next.note(action.action);
         write_actions(&mut written, std::slice::from_ref(action));
         self.attempt("try", format_args!("{},{},{},[{written}]", state.number(), next.number(), clocks(batch)))?;

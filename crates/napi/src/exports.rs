@@ -193,7 +193,8 @@ impl Realm {
     /// result.
     #[napi(catch_unwind)]
     pub fn open(&self, node: u32, description: String) {
-        let (queue, nodes) = (self.queue.clone(), self.nodes.clone());
+        let queue = self.queue.clone();
+        let nodes = self.nodes.clone();
         let failed = Arc::new(Failed::default());
         let wanted = self.failed.clone();
         lock(&wanted).insert(node, failed.clone());
@@ -304,7 +305,8 @@ impl Realm {
         barrier::trigger("ask");
         let question: Question =
             serde_json::from_str(&question).map_err(|error| napi::Error::from_reason(error.to_string()))?;
-        let (queue, asked) = (self.queue.clone(), self.asked(node));
+        let queue = self.queue.clone();
+        let asked = self.asked(node);
         RUNTIME.spawn(async move {
             let answer = match asked {
                 Some(asked) => contain_async("answering", asked.answer(question)).await.flatten(),
@@ -330,7 +332,8 @@ impl Realm {
     /// all groups are open.
     #[napi(catch_unwind)]
     pub fn relay(&self, ticket: u32, rooms: HashMap<String, String>) {
-        let (queue, relays) = (self.queue.clone(), self.relays.clone());
+        let queue = self.queue.clone();
+        let relays = self.relays.clone();
         let new = RelayOptions::new("127.0.0.1:0");
         let options = rooms.into_iter().fold(new, |options, (group, token)| options.room(group, token));
         RUNTIME.spawn(async move {

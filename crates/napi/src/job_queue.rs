@@ -119,7 +119,8 @@ impl Queue {
 
     /// Releases the lock and then wakes the JavaScript thread, which would otherwise block on the lock immediately.
     fn wake(&self, mut waiting: MutexGuard<'_, PendingJobs>) {
-        let (was_woken, sleepers) = (std::mem::replace(&mut waiting.is_woken, true), waiting.sleepers);
+        let was_woken = std::mem::replace(&mut waiting.is_woken, true);
+        let sleepers = waiting.sleepers;
         drop(waiting);
         if sleepers > 0 {
             self.moved.notify_all();
@@ -207,7 +208,8 @@ impl Queue {
 
     pub(crate) fn answer(&self, ticket: u32, answer: String) {
         let mut waiting = self.waiting();
-        let (thread, task) = (waiting.tickets.remove(&ticket), waiting.async_tickets.remove(&ticket));
+        let thread = waiting.tickets.remove(&ticket);
+        let task = waiting.async_tickets.remove(&ticket);
         drop(waiting);
         if let Some(sender) = thread {
             let _ = sender.send(answer);

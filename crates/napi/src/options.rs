@@ -247,7 +247,8 @@ pub(crate) async fn open(
 ) -> Result<(Node<JsContainer>, Option<TcpChannel>), NotOpened> {
     let parsed: Description = serde_json::from_str(description).map_err(|error| error.to_string())?;
     let container = JsContainer::new(Program::new((queue, node), parsed.program, failed.clone())?);
-    let (own, server) = ((container.version(), container.code()), container.program().server.clone());
+    let own = (container.version(), container.code());
+    let server = container.program().server.clone();
     let mut builder = Node::builder(container, parsed.id).audit(parsed.audit).learner(parsed.learner);
     if let Some(size) = parsed.cluster_size {
         builder = builder.cluster_size(size);
@@ -256,7 +257,8 @@ pub(crate) async fn open(
         builder = builder.founders(founders);
     }
     if let Some(Range { min, max }) = parsed.election_timeout {
-        let (min, max) = (milliseconds("electionTimeout.min", min)?, milliseconds("electionTimeout.max", max)?);
+        let min = milliseconds("electionTimeout.min", min)?;
+        let max = milliseconds("electionTimeout.max", max)?;
         builder = builder.election_timeout(min, max);
     }
     if let Some(interval) = parsed.heartbeat_interval {

@@ -58,7 +58,8 @@ impl Kept {
     fn read(&self, container: JsContainer) -> Result<PastState<JsContainer>, String> {
         let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
         let parse = |text: &String| parse_time(text, now_ms).map_err(|why| format!("time is {text:?}: {why}"));
-        let (time_ms, backup) = (self.time.as_ref().map(parse).transpose()?, self.keep.open()?);
+        let time_ms = self.time.as_ref().map(parse).transpose()?;
+        let backup = self.keep.open()?;
         let past = backup.read(Arc::new(container), time_ms, &FileDisk::new(&self.scratch), &mut |_, _| {});
         past.map_err(|error| format!("{}: {error}", backup.location()))
     }

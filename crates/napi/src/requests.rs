@@ -173,10 +173,13 @@ impl OpenNode {
                 let NodeReport { status, format_level, wake_failing, presence_failing, busiest, .. } =
                     NodeReport::of(node);
                 let mut status = serde_json::to_value(status).map_err(|error| error.to_string())?;
-                (status["formatLevel"], status["wakeFailing"]) = (format_level.into(), wake_failing.into());
-                (status["presenceFailing"], status["busiest"]) = (presence_failing.into(), serde_json::json!(busiest));
+                status["formatLevel"] = format_level.into();
+                status["wakeFailing"] = wake_failing.into();
+                status["presenceFailing"] = presence_failing.into();
+                status["busiest"] = serde_json::json!(busiest);
                 let Metrics { rooms, rooms_asleep, are_rooms_damaged, effects, troubles, backup, .. } = node.metrics();
-                (status["rooms"], status["roomsAsleep"]) = (rooms.into(), rooms_asleep.into());
+                status["rooms"] = rooms.into();
+                status["roomsAsleep"] = rooms_asleep.into();
                 status["roomsDamaged"] = are_rooms_damaged.into();
                 let trouble = |it: &conflux::metrics::Trouble| serde_json::json!({"kind": it.kind, "problem": it.problem, "nextStep": it.next_step});
                 status["troubles"] = troubles.iter().map(trouble).collect();
@@ -276,7 +279,8 @@ impl OpenNode {
         };
         let mut stream = stream.lock().await;
         let mut next = stream.next().await;
-        let (mut reply, mut states) = (String::new(), Vec::new());
+        let mut reply = String::new();
+        let mut states = Vec::new();
         while let Some(event) = next {
             let comma = if states.is_empty() { "" } else { "," };
             let (index, room, action, state, kind) = match &event {
@@ -352,8 +356,10 @@ impl OpenNode {
 
     fn serve_fetch(&self) -> Result<String, String> {
         let socket = PrivateSocket::bind().map_err(|error| error.to_string())?;
-        let (invitation, functions, node, closed) =
-            (socket.invitation(), self.functions(), self.json_node.clone(), self.closed());
+        let invitation = socket.invitation();
+        let functions = self.functions();
+        let node = self.json_node.clone();
+        let closed = self.closed();
         let serve = async move {
             match socket.accept().await {
                 Ok(connection) => functions.serve(node, connection, false, |_| {}).await,

@@ -65,7 +65,8 @@ impl JsState {
 
     /// Reads the names of the rooms from JavaScript, after a job has changed them.
     pub(crate) fn read_rooms(&mut self) -> Result<(), PayloadError> {
-        let (queue, number) = (&self.handle.queue, self.number());
+        let queue = &self.handle.queue;
+        let number = self.number();
         let reply = queue.ask(|jobs, ticket| jobs.push_str(&format!("[\"rooms\",{ticket},{number}]")));
         let reply = reply.map_err(|_| PayloadError::new("the JavaScript thread has ended"))?;
         let names: Vec<String> = serde_json::from_str(&reply).map_err(PayloadError::new)?;
@@ -107,7 +108,8 @@ impl JsState {
     /// Returns the JSON text of the state, or of one room. With `is_shown`, a state of an earlier code version is
     /// converted to the current version's form, which readers see.
     pub(crate) fn text(&self, is_shown: bool, room: Option<&RoomName>) -> Result<String, PayloadError> {
-        let (StateHandle { queue, number }, room) = (&*self.handle, room_json(room));
+        let StateHandle { queue, number } = &*self.handle;
+        let room = room_json(room);
         let reply =
             queue.ask(|jobs, ticket| jobs.push_str(&format!("[\"write\",{ticket},{number},{is_shown},{room}]")));
         let reply = reply.map_err(|_| PayloadError::new("the JavaScript thread has ended"))?;
@@ -155,7 +157,8 @@ impl Payload for JsState {
     }
 
     fn patch_from(&self, earlier: &JsState) -> Option<Vec<u8>> {
-        let (from, to) = (earlier.number(), self.number());
+        let from = earlier.number();
+        let to = self.number();
         let patch = self.handle.queue.ask(|jobs, ticket| jobs.push_str(&format!("[\"patch\",{ticket},{from},{to}]")));
         patch.ok().filter(|patch| (1..=PATCH_BYTES_MAX).contains(&patch.len())).map(String::into_bytes)
     }

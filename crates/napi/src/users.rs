@@ -91,7 +91,8 @@ impl PortOptions {
             options = options.authenticate(jwt.map_err(|error| error.to_string())?);
         }
         if let Some(function) = self.authenticate {
-            let (queue, node) = (program.queue.clone(), program.node);
+            let queue = program.queue.clone();
+            let node = program.node;
             options = options.authenticate(move |token: String| authenticate(queue.clone(), node, function, token));
         }
         for proxy in &self.trusted_proxies {

@@ -194,7 +194,8 @@ impl ScriptContainer {
     /// them.
     pub fn another(&self) -> Result<ScriptContainer, ScriptError> {
         let again = Self::new(Arc::new(self.sources.copy()), self.options.clone(), self.shown.clone())?;
-        let (earlier_codes, former) = (self.earlier_codes.clone(), self.former.clone());
+        let earlier_codes = self.earlier_codes.clone();
+        let former = self.former.clone();
         Ok(ScriptContainer { edition: self.edition.clone(), earlier_codes, former, ..again })
     }
 
@@ -209,7 +210,8 @@ impl ScriptContainer {
         let initial =
             if engine.script.has_rooms { Builder::default().build() } else { engine.script.kinds[0].initial.clone() };
         let initial = ScriptState::new(initial);
-        let (code, earlier_codes) = (sources.digest(), sources.earlier_digests());
+        let code = sources.digest();
+        let earlier_codes = sources.earlier_digests();
         let users = AssertUnwindSafe(users::of_script(&engine.script, &sources, &options));
         Ok(ScriptContainer {
             engine,

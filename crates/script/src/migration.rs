@@ -67,7 +67,8 @@ pub(crate) fn convert(engine: &Engine, earlier: Earlier<'_>, state: &Tree, is_li
     let may_refuse = is_limited || before.is_none();
     let is_null = |tree: &Tree| matches!(tree, Tree::Null);
     script.try_map(&migrated, |room, next| {
-        let (kind, earlier) = (script.kind_named(room), room.and_then(|room| sorted.get(key(room))).unwrap_or(&sorted));
+        let kind = script.kind_named(room);
+        let earlier = room.and_then(|room| sorted.get(key(room))).unwrap_or(&sorted);
         if may_refuse && is_null(next) && !is_null(earlier) && !is_null(&kind.initial) {
             let message = "migrate returned null, which would delete everything: return the state".into();
             return Err(placed(refusal(message), &kind.migrator_place));

@@ -98,7 +98,8 @@ fn a_panic_spares_the_other_calls_of_its_batch() {
 #[test]
 fn a_panic_while_applying_is_never_a_result() {
     for (callback, statement) in TRIGGERS {
-        let (leader, follower) = (script(statement), script(statement));
+        let leader = script(statement);
+        let follower = script(statement);
         let mut expected = leader.initial();
         let action = decide(&leader, &mut expected, &["inReducer"]).remove(0).expect("nothing is planted");
         let Origin { session, number } = origin();
@@ -127,7 +128,8 @@ fn a_panic_fails_only_its_view_or_hook() {
     let caller = Caller::new("anna").expect("it is valid");
     for (callback, statement) in TRIGGERS {
         let script = script(statement);
-        let (users, state) = (script.users(), script.initial());
+        let users = script.users();
+        let state = script.initial();
         let view = || -> Result<_, ViewError> { users.run("risky", &state, &caller, &[]).value };
         assert!(users.run("plain", &state, &caller, &[]).value.is_ok(), "the heap for views loads");
         assert_planted(&during(callback, view), callback);

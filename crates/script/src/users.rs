@@ -79,7 +79,8 @@ fn of_kind(kind: &Kind, heap: &Arc<ViewHeap>) -> Users<ScriptState, Method> {
         users = users.with_sql(name, select.clone());
     }
     if kind.has_disguise {
-        let (heap, nth) = (heap.clone(), kind.nth);
+        let heap = heap.clone();
+        let nth = kind.nth;
         users = users.try_disguise(move |states, viewer, random| heap.disguise(nth, states, viewer.peek(), random));
     }
     let heap = heap.clone();
@@ -119,7 +120,9 @@ impl ViewHeap {
         repeat: &Repeat,
     ) -> bool {
         let kind = engine.script.kind(room);
-        let (heap, nth, (reader, name)) = (self.clone(), repeat.nth, &kind.readers[repeat.nth]);
+        let heap = self.clone();
+        let nth = repeat.nth;
+        let (reader, name) = &kind.readers[repeat.nth];
         let fresh = Users::<_, Method>::none()
             .reader(Reader::View, name, move |state, viewer, arguments| heap.view(nth, state, viewer, arguments));
         let fresh = fresh.run_in(room, name, state, &repeat.caller, &repeat.arguments).value;
@@ -143,8 +146,10 @@ impl ViewHeap {
         arguments: &[Value],
     ) -> Result<ViewValue, ViewError> {
         let engine = self.engine().map_err(ViewError::Failed)?;
-        let (room, kind) = (viewer.room(), engine.script.kind(viewer.room()));
-        let ((reader, name), place) = (&kind.readers[nth], &kind.view_places[nth]);
+        let room = viewer.room();
+        let kind = engine.script.kind(viewer.room());
+        let (reader, name) = &kind.readers[nth];
+        let place = &kind.view_places[nth];
         // A script without rooms does get one inside `Rooms`.
         if room.is_none() {
             engine.script.check_room(None).map_err(ViewError::Failed)?;

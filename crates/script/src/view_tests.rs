@@ -167,7 +167,8 @@ fn is_current(users: &Users<ScriptState, Method>, run: &LiveRun, state: &ScriptS
 fn patched(earlier: &ViewValue, patch: &[u8]) -> Value {
     let mut value: Value = serde_json::from_str(&earlier.json()).unwrap();
     for operation in serde_json::from_slice::<Vec<Value>>(patch).unwrap() {
-        let (path, new) = (operation["path"].as_str().unwrap(), operation["value"].clone());
+        let path = operation["path"].as_str().unwrap();
+        let new = operation["value"].clone();
         let (parent, key) = path.rsplit_once('/').unwrap_or_default();
         match (operation["op"].as_str().unwrap(), value.pointer_mut(parent).unwrap()) {
             ("add", Value::Array(items)) => items.insert(key.parse().unwrap_or(items.len()), new),
@@ -185,7 +186,10 @@ fn compare(seed: u64) -> Result<usize, String> {
     let random = &mut Random::new(seed);
     let text = generate(random);
     let script = load(&text, false);
-    let (users, mut state, mut caller, mut skipped) = (script.users(), script.initial(), user("anna", 0), 0);
+    let users = script.users();
+    let mut state = script.initial();
+    let mut caller = user("anna", 0);
+    let mut skipped = 0;
     let mut views = Vec::from_iter(users.views().map(|name| (name, open(&users, name, &state, &caller))));
     for action in 0..ACTIONS {
         match random.below(10) {
@@ -248,7 +252,8 @@ const CHAT: &str = "
 #[test]
 fn marking_as_read_runs_only_that_users_count() {
     let script = load(CHAT, false);
-    let (users, mut state) = (script.users(), script.initial());
+    let users = script.users();
+    let mut state = script.initial();
     let views = [("search", user("u1", 0)), ("unread", user("u1", 0)), ("unread", user("u2", 0))];
     let runs = views.each_ref().map(|(name, caller)| open(&users, name, &state, caller));
     let mut current_after = |argument| {
@@ -262,8 +267,10 @@ fn marking_as_read_runs_only_that_users_count() {
 #[test]
 fn the_development_check_finds_an_impure_view() {
     for check in [false, true] {
-        let (script, anna) = (load(CHAT, check), user("anna", 0));
-        let (users, state) = (script.users(), script.initial());
+        let script = load(CHAT, check);
+        let anna = user("anna", 0);
+        let users = script.users();
+        let state = script.initial();
         let is_skipped = |name| is_current(&users, &open(&users, name, &state, &anna), &state, &anna);
         assert_eq!([is_skipped("unread"), is_skipped("impure")], [true, !check]);
     }
@@ -271,8 +278,11 @@ fn the_development_check_finds_an_impure_view() {
 
 #[test]
 fn another_script_runs_every_view_again() {
-    let (old, new, anna) = (load(CHAT, false), load(CHAT, false), user("anna", 0));
-    let (state, users) = (old.initial(), new.users());
+    let old = load(CHAT, false);
+    let new = load(CHAT, false);
+    let anna = user("anna", 0);
+    let state = old.initial();
+    let users = new.users();
     open(&users, "search", &state, &anna);
     assert!(!is_current(&users, &open(&old.users(), "search", &state, &anna), &state, &anna));
 }

@@ -106,13 +106,15 @@ fn events(world: &World) -> Vec<Event> {
         let applied = store.apply(&batch, |_, _, _| {}).expect("it was applied before");
         note(&store);
         let batch = in_short(&batch, &sessions);
-        let (id, index) = (batch.id.clone(), line.id.index);
+        let id = batch.id.clone();
+        let index = line.id.index;
         committed.push(Event::Committed { index, batch: Some(id.clone()) });
         let verdict = match applied {
             Applied::Changes(_) => trace::Applied::Applied,
             Applied::Skipped => trace::Applied::Skipped,
         };
-        let (node, place) = ("history".into(), store.index().0);
+        let node = "history".into();
+        let place = store.index().0;
         committed.push(Event::Applied { node, index, batch: id.clone(), verdict, place });
         named.insert(id, batch);
     }
@@ -123,7 +125,8 @@ fn events(world: &World) -> Vec<Event> {
         let batch = decoded(bytes);
         let id = batch.header.id.to_string();
         let in_short = named.get(&id).cloned().unwrap_or_else(|| in_short(&batch, &Sessions::new()));
-        let (node, term) = (format!("{name}/{incarnation}"), line.id.term);
+        let node = format!("{name}/{incarnation}");
+        let term = line.id.term;
         if created.insert(in_short.prev.clone()) {
             // The parent batch is on no disk, so the engine refused it.
             events.push(Event::Proposed { node: node.clone(), term, batch: stand_in(&in_short) });
@@ -269,11 +272,15 @@ mod full {
 
     #[test]
     fn the_model_accepts_simulated_traces() {
-        let (mut skipped, mut reported, mut voids) = (0, 0, 0);
+        let mut skipped = 0;
+        let mut reported = 0;
+        let mut voids = 0;
         for seed in SEEDS {
             let seen: Result<Seen, Refusal> = after(seed, |world| judge(&events(world)));
             let seen = seen.unwrap_or_else(|refusal| panic!("seed {seed}: {refusal}"));
-            (skipped, reported, voids) = (skipped + seen.skipped, reported + seen.told, voids + seen.voids);
+            skipped = skipped + seen.skipped;
+            reported = reported + seen.told;
+            voids = voids + seen.voids;
         }
         assert!(skipped > 0 && reported > 1000 && voids > 0, "{skipped} skipped, {reported} told, {voids} voids");
     }

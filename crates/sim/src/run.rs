@@ -323,7 +323,8 @@ async fn recover(
     }
     {
         let known = world.known();
-        let (tries, once) = (&known.tries, &known.history.once);
+        let tries = &known.tries;
+        let once = &known.history.once;
         if let Some(wrong) = denied_and_done(tries, once).into_iter().chain(out_of_order(tries, once)).next() {
             return Err(wrong);
         }
@@ -343,7 +344,8 @@ async fn recover(
 
 /// Waits until the pages have caught up, and the leader has done what the state asks for.
 async fn settle(world: &World) -> Checked {
-    let (healed, by) = (world.known().history.index(), Instant::now() + SETTLED_WITHIN);
+    let healed = world.known().history.index();
+    let by = Instant::now() + SETTLED_WITHIN;
     while let Err(Wrong { promise, what }) = is_settled(world, healed) {
         if Instant::now() > by {
             let how = how_they_are(world);
@@ -380,7 +382,8 @@ fn timers_are_on_time(world: &World, leader: &Node<Observed>, since: Duration) -
         let known = world.known();
         (known.history.store().clone(), known.history.whole().clone())
     };
-    let (container, state) = (&*store.container().inner, &whole.state);
+    let container = &*store.container().inner;
+    let state = &whole.state;
     let rooms = all_rooms(container, state);
     let agendas = conflux::agendas(container, state, (&rooms, false), store.stamps().elapsed);
     for (room, agenda) in rooms.iter().zip(agendas) {
@@ -401,7 +404,8 @@ async fn hand_over_quietly(world: &Arc<World>) -> Result<(), Wrong> {
     const IDLE: Duration = Duration::from_secs(4);
     let logged = || world.known().history.store().stamps().elapsed;
     let Some((at, (node, _))) = world.leader().and_then(|at| Some((at, world.node(at)?))) else { return Ok(()) };
-    let (before, term) = (logged(), node.status().term);
+    let before = logged();
+    let term = node.status().term;
     sleep(IDLE).await;
     if node.status().term != term {
         return Ok(());
@@ -455,7 +459,8 @@ async fn one_state(world: &Arc<World>) -> Result<(), Wrong> {
         if (before.index..committed.index).contains(&shown.index) {
             // The leader's own calls extended the history during the read. Only the trails of earlier states are kept.
             let trail = world.known().history.trails[shown.index as usize];
-            (committed, shown.digest) = (Stand { index: shown.index, trail, digest: None }, None);
+            committed = Stand { index: shown.index, trail, digest: None };
+            shown.digest = None;
         }
         is_one(name(at), shown, committed).map_err(|mut wrong| {
             let known = world.known();

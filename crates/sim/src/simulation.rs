@@ -381,7 +381,8 @@ impl<C: Container> Simulation<C> {
         match failed.into_inner().unwrap_or_else(PoisonError::into_inner) {
             // The leak check has shrunk its own history, and the schedule plays no part in it.
             Some((seed, Ok(wrong))) if wrong.promise == Promise::NoLeaks => {
-                let (schedule, run) = (self.schedule(seed), run_of_leak(wrong.clone()));
+                let schedule = self.schedule(seed);
+                let run = run_of_leak(wrong.clone());
                 let found = wrong.clone();
                 Err(Failed::Broken(Box::new(Broken { seed, wrong, found, kept: Kept::default(), schedule, run })))
             }
@@ -459,7 +460,9 @@ impl<C: Container> Simulation<C> {
                 && outcome().is_ok_and(|outcome| outcome.wrong.is_some_and(|outcome| outcome.is_like(&wrong)))
         };
         let kept = shrink(&whole, breaks, |tries, part| {
-            let (nodes, faults, asks) = (part.settings.nodes, part.faults.len(), part.asks.len());
+            let nodes = part.settings.nodes;
+            let faults = part.faults.len();
+            let asks = part.asks.len();
             self.report_progress(&Progress::Shrinking { seed, tries, nodes, faults, asks });
         });
         let schedule = whole.keep(&kept);
@@ -548,7 +551,8 @@ impl Passed {
         let Passed { tally, actions, failures, simulated, missing, .. } = self;
         let mut text = format!("{actions} actions in {:.0} simulated seconds", simulated.as_secs_f64());
         if let Some(first) = &failures.first {
-            let (calls, of) = (failures.calls, tally.get("perform"));
+            let calls = failures.calls;
+            let of = tally.get("perform");
             text += &format!("\n{calls} of {of} calls FAILED, for example: {first}");
         }
         if *actions == 0 {
@@ -602,7 +606,8 @@ impl fmt::Display for Broken {
                 clock in the container";
             return writeln!(f, "{why}");
         }
-        let (nodes, asks) = (schedule.settings.nodes, schedule.asks.len());
+        let nodes = schedule.settings.nodes;
+        let asks = schedule.asks.len();
         writeln!(
             f,
             "\nThe shortest schedule found that reproduces it: {}, {}, {}",
@@ -633,7 +638,8 @@ impl fmt::Display for Failed {
         match self {
             Failed::Broken(broken) => {
                 let Broken { seed, kept, .. } = &**broken;
-                let (kept, thread) = (kept.to_string(), std::thread::current());
+                let kept = kept.to_string();
+                let thread = std::thread::current();
                 let part = if kept.is_empty() { String::new() } else { format!(";{kept}") };
                 // The test harness names each thread after its test.
                 let test = match thread.name().filter(|name| *name != "main") {

@@ -12,7 +12,8 @@ fn counter(arguments: &[&str]) -> Output {
 
 #[track_caller]
 fn ended(output: &Output, status: i32, stdout: &str) -> String {
-    let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let out = String::from_utf8_lossy(&output.stdout);
+    let err = String::from_utf8_lossy(&output.stderr);
     assert_eq!((output.status.code(), &*out), (Some(status), stdout), "{err}");
     err.into_owned()
 }

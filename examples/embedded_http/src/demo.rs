@@ -40,7 +40,8 @@ impl Instance {
 /// Runs to its end in about a second.
 pub(crate) async fn run() -> Result<(), Box<dyn Error + Send + Sync>> {
     let channel = MemoryChannel::new();
-    let (first, second) = (Instance::start("shop-1", &channel).await?, Instance::start("shop-2", &channel).await?);
+    let first = Instance::start("shop-1", &channel).await?;
+    let second = Instance::start("shop-2", &channel).await?;
     let urls = [first.url.clone(), second.url.clone()];
     // The clients are plain ones, that wait.
     spawn_blocking(move || customers_and_operators(&urls)).await??;
@@ -67,7 +68,8 @@ fn customers_and_operators([first, second]: &[String; 2]) -> Result<(), Box<dyn 
     // The second instance may hear of it a moment later; a linearizable read waits for that.
     let state = elsewhere.state(true)?;
     println!("the second instance holds {}", state.state);
-    let (here, there) = (seen(first)?, seen(second)?);
+    let here = seen(first)?;
+    let there = seen(second)?;
     println!("for half of the customers: {here}");
     println!("the same at both instances: {}", here == there);
 

@@ -21,7 +21,8 @@ pub(crate) async fn run() -> Result<(), Box<dyn Error>> {
     for (how, polls) in [("asking every 20 ms", true), ("in turn", false)] {
         let node = Node::builder(Locks, "a").cluster_size(1).channel(MemoryChannel::new()).open().await?;
         node.linearizable_index().await?;
-        let (before, begun) = (node.metrics().log.last, tokio::time::Instant::now());
+        let before = node.metrics().log.last;
+        let begun = tokio::time::Instant::now();
         let mut workers = JoinSet::new();
         for worker in 0..WORKERS {
             let node = node.clone();

@@ -120,7 +120,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
         if let Event::Change(change) = events.next().await.ok_or("the node has closed")?
             && let Action::Given { text, time_ms, .. } = &*change.action
         {
-            let (day, hour, minute) = (time_ms / DAY_MS + 1, time_ms / HOUR_MS % 24, time_ms / MINUTE_MS % 60);
+            let day = time_ms / DAY_MS + 1;
+            let hour = time_ms / HOUR_MS % 24;
+            let minute = time_ms / MINUTE_MS % 60;
             println!("day {day}, {hour:02}:{minute:02}: {text}");
             given += 1;
         }

@@ -26,7 +26,8 @@ impl Process {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()?;
-        let (input, output) = (child.stdin.take(), child.stdout.take().ok_or("its output is piped")?);
+        let input = child.stdin.take();
+        let output = child.stdout.take().ok_or("its output is piped")?;
         let mut process = Process { child, input, output: BufReader::new(output).lines(), address: String::new() };
         let printed = process.line()?;
         process.address =

@@ -218,7 +218,8 @@ impl Caller {
     /// Performs a different call with the id of an answered one.
     fn misuse(&mut self) {
         let Some(nth) = self.answered() else { return };
-        let (id, misuses) = (self.calls[nth].id.clone(), Some(self.calls[nth].tag));
+        let id = self.calls[nth].id.clone();
+        let misuses = Some(self.calls[nth].tag);
         let mut call = Call { id, misuses, ..self.new_call(Method::Append, false) };
         self.drive_call(&mut call);
         self.calls.push(call);

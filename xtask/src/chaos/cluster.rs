@@ -97,7 +97,8 @@ impl Cluster {
         options: &Options,
         interrupted: Arc<AtomicBool>,
     ) -> Result<Cluster, String> {
-        let (medium, founders) = (options.medium, options.nodes);
+        let medium = options.medium;
+        let founders = options.nodes;
         let write = |name: &str, text: &str| {
             let file = directory.join(name);
             std::fs::write(&file, text).map_err(|error| format!("cannot write {}: {error}", file.display()))

@@ -216,7 +216,8 @@ impl Faults<'_> {
             Fault::Partition { way, .. } => {
                 let now = self.cluster.network.counts();
                 self.cluster.network.set(&one.hit, way, Mode::Pass);
-                let (broken, stalled) = (now.broken - one.before.broken, now.stalled - one.before.stalled);
+                let broken = now.broken - one.before.broken;
+                let stalled = now.stalled - one.before.stalled;
                 self.tally.count(kind, "connections broken", broken);
                 self.tally.count(kind, "chunks stalled", stalled);
                 self.hit(kind, broken + stalled > 0);
@@ -426,10 +427,12 @@ impl Faults<'_> {
     /// Follows the manual's procedure for the loss of all machines, while the clients continue.
     fn restore(&mut self) -> Result<(), Halt> {
         self.settle()?;
-        let (members, done) = (self.cluster.world.members(), self.tally.done(Kind::Restore));
+        let members = self.cluster.world.members();
+        let done = self.tally.done(Kind::Restore);
         // The nodes take turns to give the backup, and to restore it.
         let voters = Vec::from_iter(members.iter().copied().filter(|at| !self.cluster.is_learner(*at)));
-        let (source, first) = (members[done as usize % members.len()], voters[(done as usize + 1) % voters.len()]);
+        let source = members[done as usize % members.len()];
+        let first = voters[(done as usize + 1) % voters.len()];
         let backup = format!("{done}.backup");
         self.set_epoch(2 * done + 1)?;
         // The node then has every call that was acknowledged in the earlier epoch.
@@ -464,7 +467,8 @@ impl Faults<'_> {
 
     fn set_epoch(&self, epoch: u64) -> Result<(), String> {
         // The players must never read half a file.
-        let (file, new) = (self.cluster.directory.join(EPOCH_FILE), self.cluster.directory.join("epoch.new"));
+        let file = self.cluster.directory.join(EPOCH_FILE);
+        let new = self.cluster.directory.join("epoch.new");
         let written = std::fs::write(&new, epoch.to_string()).and_then(|()| std::fs::rename(&new, &file));
         written.map_err(|error| format!("cannot write {}: {error}", file.display()))
     }
@@ -488,7 +492,8 @@ impl Faults<'_> {
     /// Sends a request to each member in turn until one succeeds. Returns the number of failed attempts.
     fn ask_members(&mut self, path: &str, body: &Value, what: &str) -> Result<u64, Halt> {
         let deadline = Instant::now() + MEMBER_PATIENCE;
-        let (mut refused, mut response) = (0, "nothing".to_owned());
+        let mut refused = 0;
+        let mut response = "nothing".to_owned();
         while Instant::now() < deadline {
             for at in self.cluster.world.members() {
                 match self.cluster.world.slots[at].client.post(path, body, Duration::from_secs(15)) {

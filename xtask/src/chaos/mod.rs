@@ -139,11 +139,14 @@ fn show(options: &Options) {
 fn again(options: &Options) -> String {
     let Options { size, length, seed, nodes, callers, medium, faults, .. } = options;
     let faults: Vec<&str> = faults.iter().map(|kind| kind.word()).collect();
-    let (minutes, medium, faults) = (length.as_secs_f64() / 60.0, medium.word(), faults.join(","));
-    let (application, weather) = (options.application.word(), options.weather.word());
+    let minutes = length.as_secs_f64() / 60.0;
+    let medium = medium.word();
+    let faults = faults.join(",");
+    let application = options.application.word();
+    let weather = options.weather.word();
     let release = options.release.map(|release| format!(" --release {}", release.word())).unwrap_or_default();
-    let (learners, awake) =
-        (options.learners, options.rooms_awake.map(|rooms| format!(" --rooms-awake {rooms}")).unwrap_or_default());
+    let learners = options.learners;
+    let awake = options.rooms_awake.map(|rooms| format!(" --rooms-awake {rooms}")).unwrap_or_default();
     let program = options.program.as_ref().map(|file| format!(" --program {}", file.display())).unwrap_or_default();
     format!(
         "--apps {application} --size {size} --minutes {minutes} --seed {seed} --nodes {nodes} --callers {callers} \

@@ -149,7 +149,9 @@ impl Options {
     /// Parses the arguments after `chaos`, and returns the options of each run.
     pub(crate) fn parse(words: &[&str]) -> Result<Vec<Options>, String> {
         let mut options = Options::new(Duration::from_secs(60), fresh_seed());
-        let (mut faults, mut applications, mut size) = (None, None, None);
+        let mut faults = None;
+        let mut applications = None;
+        let mut size = None;
         let mut words = words.iter();
         while let Some(&word) = words.next() {
             let (name, inline) = word.split_once('=').map_or((word, None), |(name, value)| (name, Some(value)));

@@ -96,8 +96,11 @@ pub(super) fn play(directory: &Path, mut cluster: Cluster, options: &Options) ->
     }
     let phases: Vec<String> = played.phases.iter().map(|(phase, size)| format!("{phase} to {size}")).collect();
     let counts: Vec<String> = played.counts.iter().flatten().map(|(what, count)| format!("{count} {what}")).collect();
-    let (faults, elapsed) = (report::faults(options, &tally), seconds(world.begun.elapsed()));
-    let (phases, counts, programs) = (phases.join(", "), counts.join(", "), cluster.programs.summary());
+    let faults = report::faults(options, &tally);
+    let elapsed = seconds(world.begun.elapsed());
+    let phases = phases.join(", ");
+    let counts = counts.join(", ");
+    let programs = cluster.programs.summary();
     let table = format!("{faults}{phases}\n{counts}; {elapsed}\n{programs}");
     if wrong.is_empty() { Ok(table) } else { Err(format!("{table}\n{}", wrong.join("\n"))) }
 }

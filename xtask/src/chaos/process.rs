@@ -139,7 +139,8 @@ mod tests {
     #[test]
     fn sigterm_may_kill_only_a_process_without_output() {
         let [exited, failed, killed, terminated] = [0, 1 << 8, 9, 15].map(ExitStatus::from_raw);
-        let (started, ran) = (format!("{STARTED} conflux node"), "a: follower, term 2");
+        let started = format!("{STARTED} conflux node");
+        let ran = "a: follower, term 2";
         assert!(is_proper_end(exited, ran) && is_proper_end(terminated, &started));
         assert!(!is_proper_end(terminated, ran));
         assert!(!is_proper_end(failed, &started) && !is_proper_end(killed, &started));

@@ -339,7 +339,8 @@ mod tests {
     fn a_narrow_link_delays_data_by_size() {
         let line = Line { delay: Duration::ZERO, bytes_per_second: Some(1_000_000) };
         let link = Link::open(echo(), line).expect("there is a loopback");
-        let (stream, begun) = (dial(&link), Instant::now());
+        let stream = dial(&link);
+        let begun = Instant::now();
         let mut back = vec![0; 300_000];
         std::thread::scope(|scope| {
             scope.spawn(|| (&stream).write_all(&vec![7; 300_000]).expect("it passes"));

@@ -23,7 +23,8 @@ const LAST_PATIENCE: Duration = Duration::from_secs(30);
 /// Reads from random nodes until the run is over. Also returns descriptions of malformed answers.
 pub(super) fn read(world: &Arc<World>, number: usize) -> (Vec<Read>, Vec<String>) {
     let mut random = Random::new(world.seed, 200 + number as u64);
-    let (mut reads, mut odd) = (Vec::new(), Vec::new());
+    let mut reads = Vec::new();
+    let mut odd = Vec::new();
     while !world.is_over() {
         let kind = *random.pick(&[
             ReadKind::Committed,
@@ -49,7 +50,8 @@ fn read_once(world: &World, slot: &Slot, kind: ReadKind) -> Result<Option<Read>,
         ReadKind::Provisional => "/provisional",
     };
     let life = slot.life();
-    let (reported_by_node, reported_by_any) = (slot.floor(life), world.reported());
+    let reported_by_node = slot.floor(life);
+    let reported_by_any = world.reported();
     let Ok(Reply { status, body }) = slot.client.get(path, READ_PATIENCE) else { return Ok(None) };
     match status {
         200 => {}
@@ -67,7 +69,8 @@ fn read_once(world: &World, slot: &Slot, kind: ReadKind) -> Result<Option<Read>,
     }
     let sum = state.sum();
     let committed = if kind == ReadKind::Provisional { state.sum_to(reported_by_node) } else { None };
-    let (node, index) = (slot.name.clone(), state.index);
+    let node = slot.name.clone();
+    let index = state.index;
     Ok(Some(Read { life: by, node, kind, index, sum, committed, reported_by_node, reported_by_any }))
 }
 

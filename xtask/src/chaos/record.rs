@@ -92,7 +92,9 @@ pub(super) struct Call {
 impl Call {
     /// A call of `append` about which nothing else is known.
     pub(super) fn append(tag: Tag) -> Call {
-        let (method, begun, answers) = (Method::Append, Duration::ZERO, Vec::new());
+        let method = Method::Append;
+        let begun = Duration::ZERO;
+        let answers = Vec::new();
         Call {
             tag,
             method,

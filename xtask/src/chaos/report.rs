@@ -17,7 +17,8 @@ const USERS_LENGTH_MIN: Duration = Duration::from_secs(10);
 pub(super) fn faults(options: &Options, tally: &Tally) -> String {
     let mut text = String::from("fault      planned   done  effects\n");
     for kind in &options.faults {
-        let (planned, done) = (tally.planned(*kind), tally.done(*kind));
+        let planned = tally.planned(*kind);
+        let done = tally.done(*kind);
         writeln!(text, "{:<10} {planned:>7} {done:>6}  {}", kind.word(), tally.effects(*kind))
             .expect("writing to memory");
     }
@@ -50,7 +51,8 @@ pub(super) fn table(options: &Options, tally: &Tally, record: &Record, links: Co
         Received::Odd(_) => "odd",
     };
     line(&mut text, "subscribers", record.listeners.len(), record.listeners.iter().flatten().map(event));
-    let (shown, updates) = (record.stores.shown.len(), record.stores.socket_updates);
+    let shown = record.stores.shown.len();
+    let updates = record.stores.socket_updates;
     writeln!(text, "{shown:>6} states that stores showed; {updates} updates on a socket").expect("writing to memory");
     if options.has_level_3() {
         let users = &record.users;
@@ -58,7 +60,10 @@ pub(super) fn table(options: &Options, tally: &Tally, record: &Record, links: Co
         line(&mut text, "events of pages", users.events.len(), users.events.iter().map(String::as_str));
     }
     let Record { leaders, agreed, snapshots, log, .. } = record;
-    let (actions, terms, mega, elapsed) = (log.whole_to(), leaders.len(), links.passed_bytes >> 20, seconds(elapsed));
+    let actions = log.whole_to();
+    let terms = leaders.len();
+    let mega = links.passed_bytes >> 20;
+    let elapsed = seconds(elapsed);
     let snapshots = if snapshots.is_empty() { "none".to_owned() } else { snapshots.join(", ") };
     let more = format!(
         "{actions} actions, compared at {agreed}; {terms} terms; snapshots at {snapshots}; {mega} MiB between nodes; {elapsed}"

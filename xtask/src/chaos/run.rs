@@ -61,7 +61,8 @@ impl<'a> Run<'a> {
         self.cluster.found()?;
         self.faults().settle().map_err(|halt| halt.failure("the cluster was not founded"))?;
         let clients = Clients::start(&self.world, self.options.callers);
-        let (release, has_level_3) = (self.options.release, self.options.has_level_3());
+        let release = self.options.release;
+        let has_level_3 = self.options.has_level_3();
         // The first release has no `/follow`.
         let stores =
             (release != Some(Release::First)).then(|| stores::start(self.directory, &self.world, !has_level_3));

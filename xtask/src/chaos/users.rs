@@ -52,7 +52,8 @@ pub(super) fn record(output: &str, record: &mut Record) {
             users.shown.entry(page).or_default().push([tail, mine]);
         } else if let (Some(caller), Some(number)) = (line["caller"].as_u64(), line["number"].as_u64()) {
             let tag = Tag { caller: caller as usize, number };
-            let (is_internal, shown) = (line["method"] == "grant", line["index"].as_u64().unwrap_or(0));
+            let is_internal = line["method"] == "grant";
+            let shown = line["index"].as_u64().unwrap_or(0);
             match outcome(&line) {
                 Some(outcome) => users.calls.push(PageCall { tag, is_internal, outcome, shown }),
                 None => users.broken.push(format!("an undocumented outcome: {line}")),

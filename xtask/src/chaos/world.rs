@@ -41,7 +41,9 @@ pub(super) struct Slot {
 
 impl World {
     pub(super) fn new(seed: u64, weather: Weather, slots: Vec<Slot>, interrupted: Arc<AtomicBool>) -> World {
-        let (reported, end, over) = (AtomicU64::new(0), AtomicU64::new(0), AtomicBool::new(false));
+        let reported = AtomicU64::new(0);
+        let end = AtomicU64::new(0);
+        let over = AtomicBool::new(false);
         World { seed, weather, begun: Instant::now(), slots, reported, over, end, interrupted }
     }
 
@@ -100,7 +102,8 @@ impl World {
 
 impl Slot {
     pub(super) fn new(name: &str, client: Client) -> Slot {
-        let (life, member) = (AtomicU64::new(0), AtomicBool::new(false));
+        let life = AtomicU64::new(0);
+        let member = AtomicBool::new(false);
         Slot { name: name.to_owned(), client, life, floor: Mutex::new((0, 0)), member }
     }
 

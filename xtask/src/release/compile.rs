@@ -19,7 +19,8 @@ pub(super) fn build(root: &Path, platform: Platform) -> Result<PathBuf, Failure>
         cargo.args(["--profile", "dist"]).env("CARGO_TARGET_DIR", &directory);
         Ok(cargo)
     };
-    let (mut release, built) = (cargo()?, directory.join(platform.target).join("dist"));
+    let mut release = cargo()?;
+    let built = directory.join(platform.target).join("dist");
     if training::applies(platform) {
         let profile = training::profile(root, cargo()?, &built.join("conflux"))?;
         release.env("CARGO_ENCODED_RUSTFLAGS", format!("-Cprofile-use={}", profile.display()));
@@ -44,7 +45,8 @@ fn with_zig(root: &Path, platform: Platform) -> Result<Command, Failure> {
     if !training::applies(platform) {
         cargo.arg("-Zbuild-std").env("RUSTC_BOOTSTRAP", "1");
     }
-    let (mut target, mut flag) = (platform.target.to_owned(), String::new());
+    let mut target = platform.target.to_owned();
+    let mut flag = String::new();
     match platform.parts() {
         ["darwin", ..] => {}
         ["win32", ..] => {
@@ -65,7 +67,8 @@ fn with_zig(root: &Path, platform: Platform) -> Result<Command, Failure> {
 /// Lints the program, the addon and this crate for macOS and Windows.
 pub(crate) fn check_types(root: &Path) -> Result<(), Failure> {
     let mut cargo = typed(root, &format!("cargo-clippy clippy {CRATES} -p xtask"));
-    let (rust, directory) = (toolchain::rust(root)?, toolchain::directory(root));
+    let rust = toolchain::rust(root)?;
+    let directory = toolchain::directory(root);
     cargo.env("PATH", path_with(&[&rust])?).env("CARGO", rust.join("bin/cargo")).env("CARGO_TARGET_DIR", directory);
     // Nothing is linked, so the C code need not be compiled.
     let nothing = root.join("xtask/src/release/no-compiler.sh");

@@ -39,8 +39,8 @@ pub(super) fn test(root: &Path, platform: Platform) -> Result<(), Failure> {
         [_, "x64", _] => {
             debian("musl", "/lib/ld-musl-x86_64.so.1")?;
             debian("patchelf", "patchelf")?;
-            let (node, loader) =
-                (node(root, "musllinux_1_2_x86_64")?, libraries(root, "amd64")?.join("lib/ld-musl-x86_64.so.1"));
+            let node = node(root, "musllinux_1_2_x86_64")?;
+            let loader = libraries(root, "amd64")?.join("lib/ld-musl-x86_64.so.1");
             execute(typed(root, "patchelf --set-interpreter").args([&loader, &node]))?;
             (Vec::new(), Some(node))
         }

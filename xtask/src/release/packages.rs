@@ -23,7 +23,8 @@ pub(super) fn scratch(root: &Path, name: &str) -> Result<PathBuf, Failure> {
 
 /// Writes the main package for a registry. Returns a directory with its files, which names no platform yet.
 pub(super) fn pack_main(root: &Path) -> Result<PathBuf, Failure> {
-    let (work, registry) = (scratch(root, "main")?, directory(root).join("registry"));
+    let work = scratch(root, "main")?;
+    let registry = directory(root).join("registry");
     create_directory(&registry)?;
     build_javascript(root)?;
     write_licenses(root, None, &root.join(PACKAGE))?;
@@ -39,7 +40,8 @@ pub(super) fn pack_main(root: &Path) -> Result<PathBuf, Failure> {
 
 /// Writes a platform's three files, from the binaries in `built` and the result of [`pack_main`].
 pub(super) fn pack(root: &Path, platform: Platform, built: &Path, main: &Path) -> Result<(), Failure> {
-    let (work, into) = (scratch(root, "platform")?, directory(root));
+    let work = scratch(root, "platform")?;
+    let into = directory(root);
     let name = format!("conflux-{VERSION}-{}", platform.name);
     let own = work.join(&name);
     create_directory(&own)?;
@@ -69,7 +71,8 @@ pub(super) fn pack(root: &Path, platform: Platform, built: &Path, main: &Path) -
 
 /// Returns the `package.json` of a platform's package. npm skips it on other platforms.
 fn manifest(platform: Platform) -> String {
-    let (name, [os, cpu, libc]) = (platform.name, platform.parts());
+    let name = platform.name;
+    let [os, cpu, libc] = platform.parts();
     let libc =
         if libc.is_empty() { String::new() } else { format!(r#", "libc": ["{}"]"#, libc.replace("gnu", "glibc")) };
     format!(

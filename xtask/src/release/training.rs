@@ -29,7 +29,8 @@ pub(super) fn applies(platform: Platform) -> bool {
 /// `cargo` must be the command that builds the release. With any other, functions may get other names, and the compiler
 /// would silently ignore their profile.
 pub(super) fn profile(root: &Path, mut cargo: Command, program: &Path) -> Result<PathBuf, Failure> {
-    let (llvm, counts) = (toolchain::llvm(root)?, scratch(root, "counts")?);
+    let llvm = toolchain::llvm(root)?;
+    let counts = scratch(root, "counts")?;
     run(root, "npm install --no-package-lock --ignore-scripts --prefix bench/cards", &[])?;
     // Zig cannot link the profiler.
     execute(cargo.args(["--bin", "conflux"]).env("CARGO_ENCODED_RUSTFLAGS", "-Cprofile-generate\x1f-Clinker=cc"))?;

@@ -95,7 +95,9 @@ fn losing_the_terminal_stops_a_node_and_frees_its_port() {
 fn a_node_reloads_certificates_until_its_terminal_closes() {
     let tls = TestDir::new("ending-tls");
     conflux(&["tls", "init", &tls.path(""), "--names", "a"], "").ended_with(0);
-    let (cert, key, ca) = (tls.path("a.pem"), tls.path("a-key.pem"), tls.path("ca.pem"));
+    let cert = tls.path("a.pem");
+    let key = tls.path("a-key.pem");
+    let ca = tls.path("ca.pem");
     let (mut node, terminal) = on_a_terminal(&["--tls-cert", &cert, "--tls-key", &key, "--tls-ca", &ca]);
     node.lines.line_with("leader");
     node.process.signal("-HUP");

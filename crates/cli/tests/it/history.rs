@@ -12,7 +12,8 @@ use serde_json::{Value, json};
 fn history_outlives_a_restart_and_an_upgrade() {
     let place = TestDir::new("history");
     conflux(&["init", &place.path("todo")], "").ended_with(0);
-    let (app, data) = (place.path("todo/app.js"), place.path("data"));
+    let app = place.path("todo/app.js");
+    let data = place.path("data");
     let flags = ["--data", &data, "--history", "7d", "--audit"];
     let node = Node::start(&app, &flags);
     node.ask(&["perform", "add", "\"buy milk\""]).ended_with(0);
@@ -72,7 +73,8 @@ fn history_outlives_a_restart_and_an_upgrade() {
 fn follow_continues_across_a_restart_without_repeats() {
     let place = TestDir::new("history-follow");
     let views = "export const views = { all: ({ state }) => state }";
-    let (app, data) = (place.write("app.js", format!("{WORDS}{views}")), place.path("data"));
+    let app = place.write("app.js", format!("{WORDS}{views}"));
+    let data = place.path("data");
     let node = Node::start(&app, &["--data", &data]);
     node.ask(&["perform", "append", "\"one\""]).ended_with(0);
     node.ask(&["log", "--method", "append"]).ended_with(0).says(&["skipped", "start all nodes with --audit"]);
@@ -112,7 +114,8 @@ impl Gateway {
             for client in listener.incoming().flatten() {
                 let target = shared.lock().expect("nothing panics").clone();
                 let Some(Ok(server)) = target.map(TcpStream::connect) else { continue };
-                let (client, server) = (Arc::new(client), Arc::new(server));
+                let client = Arc::new(client);
+                let server = Arc::new(server);
                 for (from, to) in [(client.clone(), server.clone()), (server, client)] {
                     thread::spawn(move || {
                         let _ = io::copy(&mut &*from, &mut &*to);

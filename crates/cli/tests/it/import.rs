@@ -65,9 +65,10 @@ fn a_late_resume_reports_the_open_lines_and_repeats_none() {
     let place = TestDir::new("import-late");
     let node = Node::start(&place.write("app.js", LISTS), &["--request-id-time", "8s", "--deadline", "2s"]);
     let line = |number| format!("{}\n", json!({"room": "list/a", "method": "add", "args": [number]}));
-    let (client, file) =
-        (Client::new([&node.at]).unwrap(), place.write("calls", String::from_iter((1..=20).map(line))));
-    let (import, progress) = (["import", &file, "--at", &node.at], format!("{file}.progress"));
+    let client = Client::new([&node.at]).unwrap();
+    let file = place.write("calls", String::from_iter((1..=20).map(line)));
+    let import = ["import", &file, "--at", &node.at];
+    let progress = format!("{file}.progress");
     conflux(&import, "").ended_with(0);
 
     // The process was killed after it had sent the last round.
@@ -84,8 +85,10 @@ fn a_late_resume_reports_the_open_lines_and_repeats_none() {
 #[test]
 fn an_import_stops_at_another_cluster() {
     let place = TestDir::new("import-replaced");
-    let (app, file) = (place.write("app.js", LISTS), place.write("calls", lines()));
-    let (first, second) = (Node::start(&app, &[]), Node::start(&app, &[]));
+    let app = place.write("app.js", LISTS);
+    let file = place.write("calls", lines());
+    let first = Node::start(&app, &[]);
+    let second = Node::start(&app, &[]);
     let at = format!("{},{}", first.at, second.at);
     let mut running = under_way(&["import", &file, "--in-order", "--at", &at], &format!("{file}.progress"));
     drop(first);
@@ -111,8 +114,8 @@ fn a_barrier_orders_the_lines_of_different_rooms() {
 #[test]
 fn a_mistake_is_refused_before_any_call() {
     let place = TestDir::new("import-mistakes");
-    let (app, tokens) =
-        (place.write("app.js", LISTS), place.write("tokens", "read 0123456789abcdef\nperform fedcba9876543210"));
+    let app = place.write("app.js", LISTS);
+    let tokens = place.write("tokens", "read 0123456789abcdef\nperform fedcba9876543210");
     let node = Node::start(&app, &["--token-file", &tokens]);
     let first = json!({"room": "list/a", "method": "add", "args": [1]});
     let import =
@@ -146,14 +149,18 @@ mod full {
 
     #[test]
     fn an_import_survives_signals_and_the_loss_of_its_leader() {
-        let (place, [a, b, c]) = (TestDir::new("import-faults"), free());
-        let (app, file, peers) =
-            (place.write("app.js", LISTS), place.write("calls", lines()), format!("a={a},b={b},c={c}"));
+        let place = TestDir::new("import-faults");
+        let [a, b, c] = free();
+        let app = place.write("app.js", LISTS);
+        let file = place.write("calls", lines());
+        let peers = format!("a={a},b={b},c={c}");
         let start =
             |id| Node::run(&app, &["--id", id, "--peers", &peers, "--data", &place.path(id), "--rooms-awake", "4"]);
         let mut nodes = Vec::from(["a", "b", "c"].map(|id| (id, start(id))));
         let at = Vec::from_iter(nodes.iter().map(|(_, node)| node.at.clone()));
-        let (client, at, progress) = (Client::new(&at).unwrap(), at.join(","), format!("{file}.progress"));
+        let client = Client::new(&at).unwrap();
+        let at = at.join(",");
+        let progress = format!("{file}.progress");
         let import = ["import", &file, "--at", &at];
         within(|| client.state(true));
 

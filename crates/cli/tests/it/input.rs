@@ -22,7 +22,9 @@ fn certificates(name: &str, nodes: &str) -> TestDir {
 
 /// The same check with the certificate of the first of them.
 fn check_certificate(tls: &TestDir) -> Ran {
-    let (cert, key, ca) = (tls.path("a.pem"), tls.path("a-key.pem"), tls.path("ca.pem"));
+    let cert = tls.path("a.pem");
+    let key = tls.path("a-key.pem");
+    let ca = tls.path("ca.pem");
     check(&[&ALONE, &["--tls-cert", &cert, "--tls-key", &key, "--tls-ca", &ca]])
 }
 
@@ -47,7 +49,8 @@ fn a_private_key_is_read_on_one_line_and_never_shown() {
 #[test]
 fn a_secret_in_place_of_its_file_is_never_shown() {
     let tls = certificates("input-inline", "a");
-    let (pem, token) = (tls.read("a-key.pem"), "0123456789abcdef0123456789abcdef");
+    let pem = tls.read("a-key.pem");
+    let token = "0123456789abcdef0123456789abcdef";
     let refused = |ran: Ran, option: &str| {
         let expected = format!("{option}: this is a key, not the name of a file that holds one");
         let ran = ran.ended_with(2).says(&[&expected]);
@@ -69,7 +72,8 @@ fn a_check_refuses_what_a_start_refuses() {
     check(&[&ALONE, &["--heartbeat-interval", "1s"]]).refused_with(&["--heartbeat-interval is 1s"]);
     check(&[&ALONE, &["--deadline", "1h"]]).refused_with(&["--deadline is 1h"]);
 
-    let (app, place) = (container("words.js"), TestDir::new("input-data"));
+    let app = container("words.js");
+    let place = TestDir::new("input-data");
     let expected = ["--data ", "words.js/data cannot be created"];
     check(&[&ALONE, &["--data", &format!("{app}/data")]]).refused_with(&expected);
     check(&[&ALONE, &["--data", &place.path("deep/er")]]).ended_with(0);
@@ -98,7 +102,8 @@ fn a_check_refuses_what_a_start_refuses() {
 #[test]
 fn a_check_accepts_existing_data_with_a_deployable_script() {
     let place = TestDir::new("input-other");
-    let (app, data) = (place.path("app.js"), place.path("data"));
+    let app = place.path("app.js");
+    let data = place.path("data");
     let words = fs::read_to_string(container("words.js")).expect("it is there");
     for has_called in [false, true] {
         place.write("app.js", &words);
@@ -128,11 +133,13 @@ fn a_check_accepts_existing_data_with_a_deployable_script() {
 
 #[test]
 fn files_are_read_in_any_editor_encoding() {
-    let (place, app) = (TestDir::new("input-saved"), container("words.js"));
+    let place = TestDir::new("input-saved");
+    let app = container("words.js");
     let node = Node::start(&app, &["--token-file", &place.write("tokens", b"\xef\xbb\xbfadmin 0123456789abcdef\r\n")]);
     let utf16 = "\u{feff}admin 0123456789abcdef\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
     let tokens = place.write("tokens-utf16", utf16);
-    let (backup, incident) = (place.path("monday.backup"), place.path("monday.incident"));
+    let backup = place.path("monday.backup");
+    let incident = place.path("monday.incident");
     for command in [&["perform", "append", "\"foo\""][..], &["backup", &backup], &["incident", "-o", &incident]] {
         node.ask(&[command, &["--token-file", &tokens]].concat()).ended_with(0);
     }

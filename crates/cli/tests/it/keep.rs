@@ -51,7 +51,8 @@ fn await_status(node: &Node, part: &str) -> Ran {
 
 #[test]
 fn sleeping_rooms_are_restored_from_before_and_after_a_migration() {
-    let (site, awake) = (Site::new("keep-rooms"), ["--rooms-awake", "1"]);
+    let site = Site::new("keep-rooms");
+    let awake = ["--rooms-awake", "1"];
     let node = site.start(NOTES, "a", &awake);
     for room in ["r0", "r1", "r2", "r3"] {
         node.ask(&["perform", "note", "\"secret\"", "--room", room, "--timeout", "60s"]).ended_with(0);
@@ -129,10 +130,12 @@ fn verify_notices_lost_last_calls_and_has_them_repaired() {
 #[test]
 fn options_that_would_keep_nothing_are_refused() {
     let site = Site::new("keep-options");
-    let (app, data) = (site.place.write("app.js", WORDS), site.place.path("a"));
+    let app = site.place.write("app.js", WORDS);
+    let data = site.place.path("a");
     let node =
         ["node", &app, "--id", "a", "--cluster-size", "1", "--listen", "127.0.0.1:0", "--data", &data, "--check"];
-    let (inside, key) = (site.place.path("a/bucket"), ["--keep-key-file", &site.key]);
+    let inside = site.place.path("a/bucket");
+    let key = ["--keep-key-file", &site.key];
     for (flags, message) in [
         (vec!["--keep", &site.bucket], "--keep-key-file is missing"),
         (vec!["--keep-for", "1d"], "require a location"),

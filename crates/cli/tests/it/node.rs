@@ -37,7 +37,8 @@ impl Cluster {
     /// A cluster with the words' container, whose reducer first runs `statement`. `isLeader` and `reduced` are hidden
     /// state.
     fn failing(name: &str, statement: &str) -> Cluster {
-        let (place, [a, b, c]) = (TestDir::new(name), free());
+        let place = TestDir::new(name);
+        let [a, b, c] = free();
         let app = format!(
             "let isLeader = false, reduced = 0
             export const initialState = []
@@ -75,7 +76,8 @@ impl Cluster {
     /// Waits until a node has ended because of an entry, and checks its incident and its advice.
     fn assert_stopped_at_entry(&mut self, at: usize) {
         assert_ne!(self.nodes[at].take().expect("it was started").end(), Some(0));
-        let (name, log) = (NAMES[at], self.place.read(&format!("{}.log", NAMES[at])));
+        let name = NAMES[at];
+        let log = self.place.read(&format!("{}.log", NAMES[at]));
         let file = self.place.names(name).into_iter().filter(|file| file.starts_with("incident-")).max();
         let file = self.place.path(&format!("{name}/{}", file.expect("it wrote an incident")));
         assert!(log.contains(&file) && log.contains("To continue: "), "{log}");
@@ -143,7 +145,8 @@ fn random_kills_neither_lose_nor_repeat_acknowledged_calls() {
     let words = std::thread::scope(|scope| {
         let callers: Vec<_> = (0..3)
             .map(|caller| {
-                let (client, done) = (cluster.client(caller), &done);
+                let client = cluster.client(caller);
+                let done = &done;
                 scope.spawn(move || {
                     let mut words = Vec::new();
                     while !done.load(Ordering::Relaxed) {
@@ -268,7 +271,8 @@ fn the_commands_reach_any_node() {
 
 #[test]
 fn invalid_setups_fail_early_with_one_line() {
-    let (app, place) = (container("words.js"), TestDir::new("node-check"));
+    let app = container("words.js");
+    let place = TestDir::new("node-check");
     let held = TcpListener::bind("127.0.0.1:0").expect("this machine has a loopback");
     let taken = held.local_addr().expect("it is bound").to_string();
     let alone = ["--id", "a", "--cluster-size", "1"];
@@ -309,8 +313,10 @@ fn invalid_setups_fail_early_with_one_line() {
 
 /// A node by a relay at this address, and where it serves HTTP.
 fn by_relay(name: &str, relay: &str) -> (Running, String) {
-    let (app, key, url, [http]) =
-        (container("words.js"), key(&TestDir::new(name)), format!("ws://{relay}/words"), free());
+    let app = container("words.js");
+    let key = key(&TestDir::new(name));
+    let url = format!("ws://{relay}/words");
+    let [http] = free();
     let options = ["--id", "a", "--cluster-size", "1", "--http", &http, "--channel", &url, "--cluster-key-file", &key];
     let node = server(&mut program(&[&["node", &app], &options[..]].concat()));
     (node, http)
@@ -409,7 +415,8 @@ mod slow {
 
     #[test]
     fn a_cluster_on_a_redis_server_survives_any_kill() {
-        let (place, [address]) = (TestDir::new("node-redis"), free());
+        let place = TestDir::new("node-redis");
+        let [address] = free();
         let port = address.rsplit_once(':').expect("it has a port").1;
         let directory = place.0.clone();
         let start = || {

@@ -4,10 +4,12 @@ use crate::common::{TestDir, closed, conflux, conflux_into, container, full};
 
 #[test]
 fn closed_output_exits_quietly_and_full_output_is_reported() {
-    let (place, app) = (TestDir::new("output"), container("words.js"));
+    let place = TestDir::new("output");
+    let app = container("words.js");
     let node = ["node", &app, "--id", "a", "--cluster-size", "1", "--listen", "127.0.0.1:0", "--check"];
     for (run, output) in [("closed", closed as fn() -> _), ("full", full)] {
-        let (init, tls) = (place.path(&format!("{run}-app")), place.path(&format!("{run}-tls")));
+        let init = place.path(&format!("{run}-app"));
+        let tls = place.path(&format!("{run}-tls"));
         for (arguments, input, has_answers) in [
             (&["dev", &app][..], "append \"a\"\nappend \"b\"\n", true),
             (&["check", &app, "-"], "append \"a\"\nappend foo\n", true),

@@ -28,7 +28,8 @@ fn has_notice(node: &Node, part: &str) {
 #[test]
 fn a_restart_does_not_deploy_files_that_were_refused_or_overtaken() {
     let place = TestDir::new("settled");
-    let (file, data) = (place.write("app.js", app("first", "")), place.path("data"));
+    let file = place.write("app.js", app("first", ""));
+    let data = place.path("data");
     let start = || Node::start(&file, &["--data", &data]);
     let node = start();
     node.ask(&["perform", "set", "\"x\"", "--timeout", "10s"]).ended_with(0);
@@ -54,7 +55,9 @@ fn a_restart_does_not_deploy_files_that_were_refused_or_overtaken() {
 #[test]
 fn the_first_start_after_a_restore_is_not_a_deploy() {
     let place = TestDir::new("restored-files");
-    let (file, data, backup) = (place.write("app.js", app("first", "")), place.path("data"), place.path("backup"));
+    let file = place.write("app.js", app("first", ""));
+    let data = place.path("data");
+    let backup = place.path("backup");
     let node = Node::start(&file, &[]);
     runs(&node, "first");
     node.ask(&["backup", &backup]).ended_with(0);
@@ -118,7 +121,8 @@ fn text_of_callers_is_escaped_and_a_failing_timer_fails_the_status() {
     node.ask(&["status"]).ended_with(0);
     node.ask(&["perform", "set", text]).ended_with(0);
     has_notice(&node, "had no effect, and is retried later");
-    let (status, state) = (node.ask(&["status"]).ended_with(1), node.ask(&["state"]));
+    let status = node.ask(&["status"]).ended_with(1);
+    let state = node.ask(&["state"]);
     assert_eq!(state.answers()[0]["state"]["shop"]["text"], "x\nforged\u{1b}[2J\u{9b}");
     for shown in [rejected.stdout, rejected.stderr, status.stdout, state.stdout] {
         assert!(shown.contains(r"x\nforged\u001b[2J\u009b") && !shown.contains(['\u{1b}', '\u{9b}']), "{shown}");
@@ -129,7 +133,8 @@ fn text_of_callers_is_escaped_and_a_failing_timer_fails_the_status() {
 fn pages_exclude_secrets_and_data() {
     let place = TestDir::new("www");
     let token = "e4f8a1b3c5d7092e";
-    let (tokens, data) = (place.write("tokens", format!("admin {token}")), place.path("data"));
+    let tokens = place.write("tokens", format!("admin {token}"));
+    let data = place.path("data");
     place.write("key.pem", "-----BEGIN PRIVATE KEY-----");
     let options = ["--data", &data, "--token-file", &tokens, "--www", &place.path("")];
     place.write("index.html", r#"<script type="module" src="main.js"></script>"#);

@@ -25,7 +25,8 @@ impl Terminal {
         dev.env("TERM", "xterm").env("XDG_DATA_HOME", TestDir::new(name).0);
         let dev = Running::start(dev.stdin(clone()).stdout(clone()).stderr(clone()));
         let screen = Arc::new((Mutex::new(String::new()), Condvar::new()));
-        let (mut source, shown) = (keys.try_clone().expect("a file is cloned"), screen.clone());
+        let mut source = keys.try_clone().expect("a file is cloned");
+        let shown = screen.clone();
         let reader = std::thread::spawn(move || {
             let mut bytes = [0; 4096];
             // A terminal whose last program has ended cannot be read.

@@ -49,7 +49,8 @@ fn assert_serves(node: &Node) {
 
 #[test]
 fn recovered_directory_serves_on_three_nodes() {
-    let (data, script) = (directories("released-three"), released("shop.js"));
+    let data = directories("released-three");
+    let script = released("shop.js");
     // It is a copy, and a dry run takes nothing over.
     recover(&script, &data, "a", &["--yes"]).ended_with(2).says(&["pass --moved"]);
     recover(&script, &data, "a", &["--moved", "--dry-run"]).ended_with(0);
@@ -114,7 +115,8 @@ fn a_different_script_is_refused_with_advice() {
 #[test]
 fn a_history_keeps_its_rules_for_immer_until_it_is_upgraded() {
     let released = |file: &str| format!("{}/tests/released/b5819b3/{file}", env!("CARGO_MANIFEST_DIR"));
-    let (data, script) = (unpacked("released-immer", &released("immer-cluster.tar.gz")), released("immer.js"));
+    let data = unpacked("released-immer", &released("immer-cluster.tar.gz"));
+    let script = released("immer.js");
     let node = Node::start(&script, &["--data", &data.path("a")]);
     node.ask(&["perform", "probe", "--timeout", "60s"]).ended_with(0);
     let text = fs::read_to_string(&script).expect("it exists");
@@ -146,7 +148,8 @@ mod raffle {
 
     #[test]
     fn each_directory_recovers_alone() {
-        let (data, script) = (unpacked("released-raffle", &released("-cluster.tar.gz")), released("-2.js"));
+        let data = unpacked("released-raffle", &released("-cluster.tar.gz"));
+        let script = released("-2.js");
         for id in ["a", "b", "c"] {
             recover(&script, &data, id, &["--yes"]).ended_with(0);
             let flags = ["--id", id, "--data", &data.path(id), "--cluster-size", "1", "--listen", "127.0.0.1:0"];
@@ -168,7 +171,8 @@ mod raffle {
 
     #[test]
     fn backup_restores() {
-        let (place, script) = (TestDir::new("released-raffle-backup"), released("-2.js"));
+        let place = TestDir::new("released-raffle-backup");
+        let script = released("-2.js");
         let data = place.path("a");
         conflux(&["restore", &released(".backup"), &script, "--id", "a", "--data", &data], "").ended_with(0);
         assert_serves(&Node::start(&script, &["--data", &data]));

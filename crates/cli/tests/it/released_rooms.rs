@@ -79,8 +79,10 @@ impl Bank {
     fn resume(self, (place, prepared): &(TestDir, Ran)) -> Node {
         let generation = prepared.stdout.split_once("--release-effects ").expect("it names the flag").1;
         let generation = generation.split(|c: char| !c.is_ascii_digit()).next().expect("a split has a part");
-        let (expected, receiver) = (self.expected(), Receiver::of("pay"));
-        let (data, secret) = (place.path("a"), place.write("webhook.secret", SECRET));
+        let expected = self.expected();
+        let receiver = Receiver::of("pay");
+        let data = place.path("a");
+        let secret = place.write("webhook.secret", SECRET);
         let flags = ["--data", &data, "--effect", &receiver.effect, "--effect-secret-file", &secret];
         let node =
             Node::start(&self.file("-2.js"), &[&flags[..], self.flags, &["--release-effects", generation]].concat());
@@ -101,7 +103,8 @@ impl Bank {
     }
 
     fn assert_moved_directories_answer(self) {
-        let (data, expected) = (self.directories("released-moved"), self.expected());
+        let data = self.directories("released-moved");
+        let expected = self.expected();
         for id in ["a", "b", "c"] {
             // The peers are down, so the node has only its own data.
             let [a, b, c] = free();
@@ -115,7 +118,8 @@ impl Bank {
             for answer in expected["answers"].as_array().expect("it is a list") {
                 let arguments = answer["args"].as_array().expect("it is a list").iter();
                 let arguments: Vec<&str> = arguments.map(|word| word.as_str().expect("it is text")).collect();
-                let (got, context) = (node.ask(&arguments).ended_with(0).answers(), format!("{id}: {arguments:?}"));
+                let got = node.ask(&arguments).ended_with(0).answers();
+                let context = format!("{id}: {arguments:?}");
                 let wanted = answer["lines"].as_array().expect("it is a list");
                 assert_eq!(got.len(), wanted.len(), "{context}");
                 got.iter().zip(wanted).for_each(|(got, wanted)| assert_includes(got, wanted, self.local, &context));
@@ -136,7 +140,8 @@ mod awake {
     use super::*;
 
     fn assert_continues(prepared: &(TestDir, Ran)) {
-        let (node, expected) = (AWAKE.resume(prepared), AWAKE.expected());
+        let node = AWAKE.resume(prepared);
+        let expected = AWAKE.expected();
         let first = node.ask(&["state", "--index", &expected["index"].to_string()]).ended_with(0);
         assert_includes(
             &first.answers()[0],
@@ -150,7 +155,8 @@ mod awake {
         for room in wanted.as_object_mut().expect("it has rooms").values_mut() {
             let open = room["outbox"].as_object().expect("it is an object").len();
             room["results"].as_array_mut().expect("it is a list").extend(vec![json!({"result": 7}); open]);
-            (room["outbox"], room["here"]) = (json!({}), json!([]));
+            room["outbox"] = json!({});
+            room["here"] = json!([]);
         }
         within(|| Some(state_of(&node)).filter(|state| *state != wanted).map_or(Ok(()), Err));
         node.ask(&["perform", "note", "\"new\"", "--room", "alpha"]).ended_with(0);
@@ -199,10 +205,12 @@ mod asleep {
             let is_due = is_due_soon(room);
             if let Some(open) = room["outbox"].as_object().map(Map::len) {
                 room["results"].as_array_mut().expect("it is a list").extend(vec![json!({"result": 7}); open]);
-                (room["outbox"], room["here"]) = (json!({}), json!([]));
+                room["outbox"] = json!({});
+                room["here"] = json!([]);
                 if is_due {
                     room["balance"] = json!(room["balance"].as_u64().expect("it is a number") + 9);
-                    (room["holds"], room["released"]) = (json!([]), json!(1));
+                    room["holds"] = json!([]);
+                    room["released"] = json!(1);
                 }
             } else if is_due {
                 *room = json!({"time": null, "rung": 1});

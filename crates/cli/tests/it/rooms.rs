@@ -49,7 +49,8 @@ impl Receiver {
     pub(crate) fn answer(&self) -> (String, Value) {
         let (mut stream, _) = within(|| self.listener.accept());
         stream.set_nonblocking(false).and_then(|()| stream.set_read_timeout(Some(PATIENCE))).expect("it is a socket");
-        let (mut reader, mut head) = (BufReader::new(&stream), String::new());
+        let mut reader = BufReader::new(&stream);
+        let mut head = String::new();
         while !head.ends_with("\r\n\r\n") {
             assert_ne!(reader.read_line(&mut head).expect("the node sends a request"), 0, "{head}");
         }
@@ -213,8 +214,10 @@ fn remote_commands_and_upgrades_support_rooms() {
 #[test]
 fn a_restored_backup_sends_a_signed_webhook_only_once_released() {
     let place = TestDir::new("rooms-restored");
-    let (app, secret) = (place.write("tables.js", TABLES), place.write("webhook.secret", SECRET));
-    let (backup, data) = (place.path("tables.backup"), place.path("data"));
+    let app = place.write("tables.js", TABLES);
+    let secret = place.write("webhook.secret", SECRET);
+    let backup = place.path("tables.backup");
+    let data = place.path("data");
     let original = Node::start(&app, &[]);
     original.ask(&["perform", "mail", "\"ann\"", "--room", "a"]).ended_with(0);
     // This node has no webhook for the effect.
@@ -251,7 +254,8 @@ fn a_restored_backup_sends_a_signed_webhook_only_once_released() {
 fn status_shows_a_refusal_and_a_stalled_success_has_a_null_result() {
     let place = TestDir::new("rooms-answers");
     let app = place.write("tables.js", TABLES.replace("n: result", "n: result === null ? 1 : 2"));
-    let (receiver, secret) = (Receiver::new(), place.write("webhook.secret", SECRET));
+    let receiver = Receiver::new();
+    let secret = place.write("webhook.secret", SECRET);
     let options = ["--effect", &receiver.effect, "--effect-secret-file", &secret, "--effect-timeout", "mail=1s"];
     let node = Node::start(&app, &options);
     let refusal = "HTTP/1.1 402 Unpaid\r\nconnection: close\r\ncontent-length: 16\r\n\r\n/hook\nneeds \x1b[2J";
@@ -277,7 +281,9 @@ fn status_shows_a_refusal_and_a_stalled_success_has_a_null_result() {
 #[test]
 fn commands_reach_the_rooms_that_sleep() {
     let place = TestDir::new("rooms-sleep");
-    let (app, data, backup) = (place.write("tables.js", TABLES), place.path("data"), place.path("backup"));
+    let app = place.write("tables.js", TABLES);
+    let data = place.path("data");
+    let backup = place.path("backup");
     let node = Node::start(&app, &["--data", &data, "--rooms-awake", "1"]);
     for (nth, room) in ["a", "b", "c"].into_iter().enumerate() {
         node.ask(&["perform", "add", &(nth + 1).to_string(), "--room", room]).ended_with(0);

@@ -138,7 +138,8 @@ fn a_purge_directly_after_an_upgrade_erases_what_the_migration_removed() {
 #[test]
 fn a_backup_directly_after_an_upgrade_restores_migrated_rooms() {
     let restored = compare("restore", |side| {
-        let (script, backup) = (migrating(ERASE), side.place.path("backup"));
+        let script = migrating(ERASE);
+        let backup = side.place.path("backup");
         assert_eq!(side.upgrade(&script, &[])[0], 0);
         side.run(&["backup", &backup]);
         conflux(&["restore", &backup, "--id", "a", "--data", &side.place.path("b")], "").ended_with(0);
@@ -251,7 +252,9 @@ mod slow {
         side.run(&["perform", "note", "\"last\"", "--room", "r1"]);
         side.run(&["snapshot"]);
         side.node = None;
-        let (file, app, data) = (side.place.path("a/rooms"), side.place.path("app.js"), side.place.path("a"));
+        let file = side.place.path("a/rooms");
+        let app = side.place.path("app.js");
+        let data = side.place.path("a");
         let recover = |flag| conflux(&["recover", &app, "--id", "a", "--data", &data, flag], "");
 
         // The name of a room with a timer occurs among the rows, and in the index of timers.

@@ -52,7 +52,8 @@ fn only_the_owner_can_read_keys() {
 fn an_existing_authority_signs_new_nodes_without_overwriting() {
     let tls = TestDir::new("tls-more");
     init(&tls, "a,b").ended_with(0);
-    let (ca, key) = (tls.read("ca.pem"), tls.read("a-key.pem"));
+    let ca = tls.read("ca.pem");
+    let key = tls.read("a-key.pem");
     init(&tls, "a,c").refused_with(&["a.pem, ", "a-key.pem: already exists and is never overwritten"]);
     assert!(!tls.0.join("c.pem").exists());
     init(&tls, "c").ended_with(0);
@@ -78,7 +79,8 @@ fn invalid_arguments_are_refused_and_leave_no_files() {
     init(&tls, "a").refused_with(&["ca-key.pem: there is no -----BEGIN PRIVATE KEY----- in it"]);
 
     // The key of another authority.
-    let (one, other) = (TestDir::new("tls-one"), TestDir::new("tls-other"));
+    let one = TestDir::new("tls-one");
+    let other = TestDir::new("tls-other");
     init(&one, "a").ended_with(0);
     init(&other, "a").ended_with(0);
     fs::copy(one.path("ca-key.pem"), other.path("ca-key.pem")).expect("both are there");

@@ -87,8 +87,10 @@ impl Page {
     /// Returns the final outcome of a call. No view may be open.
     fn perform(&mut self, mut call: Value) -> Value {
         self.calls += 1;
-        (call["type"], call["since"]) = ("call".into(), self.time.clone());
-        (call["number"], call["oldest"]) = (self.calls.into(), self.calls.into());
+        call["type"] = "call".into();
+        call["since"] = self.time.clone();
+        call["number"] = self.calls.into();
+        call["oldest"] = self.calls.into();
         within(|| {
             self.send(call.clone());
             call["again"] = true.into();
@@ -110,7 +112,8 @@ fn connect(address: &str) -> TcpStream {
 }
 
 fn get(address: &str, path: &str) -> String {
-    let (mut stream, mut response) = (connect(address), String::new());
+    let mut stream = connect(address);
+    let mut response = String::new();
     let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).expect("it reads");
     stream.read_to_string(&mut response).expect("it answers");
@@ -132,7 +135,8 @@ fn status_for(address: &str, origin: &str) -> u16 {
 #[test]
 fn start_and_check_refuse_the_same_options() {
     let place = TestDir::new("users-refused");
-    let (seats, words) = (place.write("seats.js", SEATS), place.write("words.js", WORDS));
+    let seats = place.write("seats.js", SEATS);
+    let words = place.write("words.js", WORDS);
     for (app, options, expected) in [
         (&seats, "--guests", "--guests requires the users' port"),
         (&seats, "--user-rate 5", "--user-rate requires the users' port"),
@@ -167,8 +171,11 @@ fn start_and_check_refuse_the_same_options() {
 
 #[test]
 fn a_public_folder_with_code_or_secrets_is_refused() {
-    let (place, pages) = (TestDir::new("users-public"), TestDir::new("users-public-pages"));
-    let (app, data, key) = (place.write("seats.js", SEATS), pages.path("new/data"), pages.write("key.txt", "a key"));
+    let place = TestDir::new("users-public");
+    let pages = TestDir::new("users-public-pages");
+    let app = place.write("seats.js", SEATS);
+    let data = pages.path("new/data");
+    let key = pages.write("key.txt", "a key");
     conflux(&["dev", &app, "--users", "127.0.0.1:0", "--www", &place.path("")], "")
         .refused_with(&["seats.js, a file of the container", "a separate folder"]);
     let www = pages.path("");
@@ -181,7 +188,8 @@ fn a_public_folder_with_code_or_secrets_is_refused() {
 #[test]
 fn a_port_in_use_fails_before_the_node_opens() {
     let place = TestDir::new("users-port-taken");
-    let (app, data) = (place.write("seats.js", SEATS), place.path("data"));
+    let app = place.write("seats.js", SEATS);
+    let data = place.path("data");
     let listener = TcpListener::bind("127.0.0.1:0").expect("this machine has a loopback");
     let taken = listener.local_addr().expect("it is bound").to_string();
     let start = [&["node", &app, "--data", &data, "--users", &taken, "--guests"], &ALONE[..]].concat();
@@ -236,7 +244,8 @@ fn other_commands_never_drop_the_user() {
 #[test]
 fn dev_serves_users_across_restarts_and_edits() {
     let place = TestDir::new("users-dev");
-    let (app, vite) = (place.write("seats.js", SEATS), "http://localhost:5173");
+    let app = place.write("seats.js", SEATS);
+    let vite = "http://localhost:5173";
     let mut dev = Program::start(&["dev", &app, "--watch", "--users", "127.0.0.1:0", "--origin", vite]);
     let [a, b] = ["a", "b"].map(|name| dev.log.value_after(&format!("node {name} serves users at http://")));
     assert_eq!((status_for(&a, vite), status_for(&a, "http://localhost:5174")), (101, 403));
@@ -254,8 +263,11 @@ fn dev_serves_users_across_restarts_and_edits() {
 
 #[test]
 fn a_node_serves_users_across_a_restart_and_an_upgrade() {
-    let (place, pages) = (TestDir::new("users-node"), TestDir::new("users-node-pages"));
-    let (app, data, www) = (place.write("seats.js", SEATS), place.path("data"), pages.path(""));
+    let place = TestDir::new("users-node");
+    let pages = TestDir::new("users-node-pages");
+    let app = place.write("seats.js", SEATS);
+    let data = place.path("data");
+    let www = pages.path("");
     pages.write("index.html", "<h1>Seats</h1>");
     let key = place.write("words.txt", "a shared secret that is long enough for HS256");
     let tokens = ["--issuer", "https://127.0.0.1", "--audience", "seats", "--issuer-key", &key];

@@ -27,7 +27,8 @@ pub(crate) fn format_error<P: CommandFactory>(error: &clap::Error, name: &str, a
             message += &format!(" tip: a similar subcommand exists: '{near}'");
         }
     }
-    let (mut command, mut path) = (&top, name.to_owned());
+    let mut command = &top;
+    let mut path = name.to_owned();
     for argument in arguments {
         let Some(named) = command.find_subcommand(argument) else { break };
         path += &format!(" {argument}");

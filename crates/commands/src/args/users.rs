@@ -154,7 +154,9 @@ impl UserArguments {
     }
 
     fn tokens(&self) -> Result<Option<TokenSettings>, Refusal> {
-        let (issuers, audiences, key_file) = (self.issuer.clone(), self.audience.clone(), self.issuer_key.clone());
+        let issuers = self.issuer.clone();
+        let audiences = self.audience.clone();
+        let key_file = self.issuer_key.clone();
         let option = match (audiences.is_empty(), &key_file) {
             _ if !issuers.is_empty() => return Ok(Some(TokenSettings { issuers, audiences, key_file })),
             (true, None) => return Ok(None),

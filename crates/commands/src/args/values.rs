@@ -68,7 +68,8 @@ pub(crate) fn peers(text: &str) -> Result<Peers, String> {
     let mut rest = trimmed(text).trim_start_matches(is_separator);
     while !rest.is_empty() {
         let (name, after) = rest.split_once('=').ok_or_else(form)?;
-        let (name, after) = (name.trim(), after.trim_start());
+        let name = name.trim();
+        let after = after.trim_start();
         let (address, next) = after.split_at(after.find(is_separator).unwrap_or(after.len()));
         if name.is_empty() || name.contains([',', ';']) || address.is_empty() {
             return Err(form());

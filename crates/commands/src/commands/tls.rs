@@ -31,7 +31,8 @@ struct Output {
 
 /// Creates an authority, or loads the one in the directory, and signs a certificate for each name.
 pub(crate) fn init(directory: &Path, names: &[String], days: u32) -> Result<Exit, Refusal> {
-    let (ca, ca_key) = (directory.join("ca.pem"), directory.join("ca-key.pem"));
+    let ca = directory.join("ca.pem");
+    let ca_key = directory.join("ca-key.pem");
     let mut outputs = Vec::new();
     let issuer = match (exists(&ca), exists(&ca_key)) {
         (true, true) => load_authority(&ca, &ca_key)?,

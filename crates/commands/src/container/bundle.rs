@@ -22,7 +22,8 @@ pub(crate) struct Bundle {
 impl Bundle {
     /// Bundles a file. Returns `None` if the npm package did not start this program.
     pub(crate) fn of(path: &Path) -> Option<Result<Bundle, Refusal>> {
-        let (node, bundler) = (env::var_os("CONFLUX_NODE")?, env::var_os("CONFLUX_BUNDLER")?);
+        let node = env::var_os("CONFLUX_NODE")?;
+        let bundler = env::var_os("CONFLUX_BUNDLER")?;
         let failed = |why: String| Refusal::new(format!("{} cannot be bundled: {why}", path.display()));
         let output = Command::new(&node).arg(bundler).arg(path).stdin(Stdio::null()).output();
         Some(match output {

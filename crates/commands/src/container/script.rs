@@ -152,7 +152,8 @@ impl Factory for ScriptFactory {
     /// Fails if the script's `version` is below that of the saved state. Otherwise the newer state would be labeled
     /// with the lower version, and a later script would migrate it twice.
     fn check_version(&self, saved_by: u32) -> Result<(), Refusal> {
-        let (name, version) = (self.name(), self.first.version());
+        let name = self.name();
+        let version = self.first.version();
         if version >= saved_by {
             return Ok(());
         }

@@ -30,7 +30,8 @@ pub(crate) fn write<F: Factory>(
     let name = path.file_name().unwrap_or(path.as_os_str()).to_string_lossy();
     let name = name.strip_suffix(".incident").unwrap_or(&name);
     let replayed = format!("{name}.incident");
-    let (kept, test) = (directory.join(&replayed), directory.join(format!("{name}.replay.jsonl")));
+    let kept = directory.join(&replayed);
+    let test = directory.join(format!("{name}.replay.jsonl"));
     if test.symlink_metadata().is_ok() {
         return Err(Refusal::new(format!(
             "{}: already exists and is never overwritten; delete it to regenerate it, or choose another directory",
@@ -110,7 +111,8 @@ pub(crate) fn run<F: Factory>(factory: &F, path: &Path, test: &Regression) -> Re
     };
     say!("{}:{unmet}", path.display())?;
     if let Wrong::State { .. } = unmet.what {
-        let (incident, directory) = (path.with_file_name(test.replay()), path.parent().unwrap_or(path));
+        let incident = path.with_file_name(test.replay());
+        let directory = path.parent().unwrap_or(path);
         let directory = if directory.as_os_str().is_empty() { Path::new(".") } else { directory };
         say!(
             "if that is intended: delete {}, and regenerate it with `replay {} ... --test {}`",

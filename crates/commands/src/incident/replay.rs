@@ -157,7 +157,8 @@ pub(crate) fn describe(path: &Path, incident: &Incident) {
         0 => "no cluster".to_owned(),
         cluster => format!("cluster {cluster:x}, generation {}", incident.generation),
     };
-    let (taken, program) = (utc(incident.taken_ms), &incident.program);
+    let taken = utc(incident.taken_ms);
+    let program = &incident.program;
     tell!("{}: node {:?} of {cluster}, taken {taken} by conflux {program}", path.display(), &*incident.node);
     let status: Value = conflux::plain_json::from_str(&incident.status).unwrap_or_default();
     if let Some(why) = status["stopped"].as_str() {
@@ -170,7 +171,8 @@ pub(crate) fn describe(path: &Path, incident: &Incident) {
     tell!("  its container had version {}{code}", incident.container_version);
     let digest = incident.digest.map_or_else(|| "no digest".to_owned(), |digest| format!("digest {digest}"));
     let entry = |id: Option<EntryId>| id.map_or_else(|| "no entry".to_owned(), |id| format!("entry {id}"));
-    let (applied, committed) = (entry(incident.applied), entry(incident.committed));
+    let applied = entry(incident.applied);
+    let committed = entry(incident.committed);
     tell!("  it was at index {}, {digest}; applied up to {applied}, committed up to {committed}", incident.index);
     let snapshot = match &incident.snapshot {
         None => "no snapshot".to_owned(),
@@ -185,7 +187,8 @@ pub(crate) fn describe(path: &Path, incident: &Incident) {
 
 /// Determines whether the container has the code that the node ran. Prints a warning if not.
 pub(crate) fn code_of<C: Container>(name: &str, container: &C, incident: &Incident) -> Code {
-    let (version, code) = (container.version(), container.code());
+    let version = container.version();
+    let code = container.code();
     if container.edition().is_some() {
         // The incident either contains the code or reports that it does not.
         return Code::Same;
@@ -315,7 +318,8 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         to: Index,
         known: bool,
     ) -> Result<End<F>, Refusal> {
-        let (before, header) = (self.store.index(), &batch.header);
+        let before = self.store.index();
+        let header = &batch.header;
         let is_allowed = match self.code {
             Code::Same => Halt::check_code(&**self.store.container(), header.version, header.code),
             Code::Changed => Ok(()),
@@ -372,7 +376,8 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
     fn broken_at(&mut self, id: EntryId, broken: Broken<CheckedContainer<F>>, known: bool) -> Result<End<F>, Refusal> {
         self.show(&broken.passed, known)?;
         let JsonChange { index, action, origin, .. } = JsonChange::of(&broken.action);
-        let (action, failure) = (shown(&action.to_string()), &broken.failure);
+        let action = shown(&action.to_string());
+        let failure = &broken.failure;
         let why = format!(
             "stopped at index {index}: the reducer fails on {action}, performed at {origin} and in entry {id}: {failure}"
         );
@@ -531,7 +536,8 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         let Some((rooms, room)) = self.store.container().rooms().zip(self.options.room.as_ref()) else {
             return state.to_json().map_err(|error| error.to_string());
         };
-        let (mut text, mut asleep) = (Vec::new(), None);
+        let mut text = Vec::new();
+        let mut asleep = None;
         if !rooms.contains(state, room) && self.store.sleeping().count() > 0 {
             let all = AllRooms { state: Arc::new(state.clone()), ..self.store.all_rooms() };
             let unknown = |_| format!("room {room:?} is not awake, and an incident lacks most of the rooms that sleep");
@@ -552,8 +558,10 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
 
     /// Prints and returns whether the state matches the recorded digest. Returns `None` if it was not compared.
     fn print_comparison(&self) -> Option<bool> {
-        let ((index, digest), recorded) = (self.compared.as_ref()?, self.incident.digest?);
-        let (of, place) = (&self.incident, self.incident.index);
+        let (index, digest) = self.compared.as_ref()?;
+        let recorded = self.incident.digest?;
+        let of = &self.incident;
+        let place = self.incident.index;
         let digest = match digest {
             Ok(digest) if (*index, *digest) == (place, recorded) => {
                 tell!("at index {index} the state has digest {digest}, which is what the incident recorded");
@@ -619,7 +627,9 @@ fn utc(time_ms: u64) -> String {
     let Some(time) = since.and_then(|since| OffsetDateTime::UNIX_EPOCH.checked_add(since)) else {
         return format!("{time_ms} ms after 1970");
     };
-    let (year, month, day) = (time.year(), u8::from(time.month()), time.day());
+    let year = time.year();
+    let month = u8::from(time.month());
+    let day = time.day();
     let (hour, minute, second) = time.to_hms();
     format!("{year}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02} UTC")
 }

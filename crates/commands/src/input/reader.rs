@@ -199,8 +199,8 @@ mod tests {
 
     #[test]
     fn utf_16_input_gives_the_same_lines() {
-        let (lines, ends) =
-            (["\u{feff}a \"é\"\r\n", "ਊ \u{a0b}\u{b0a}\n", "\n", "b"], [u16::to_le_bytes, u16::to_be_bytes]);
+        let lines = ["\u{feff}a \"é\"\r\n", "ਊ \u{a0b}\u{b0a}\n", "\n", "b"];
+        let ends = [u16::to_le_bytes, u16::to_be_bytes];
         for bytes in ends {
             let written: Vec<u8> = lines.concat().encode_utf16().flat_map(bytes).collect();
             let expected: Vec<_> =

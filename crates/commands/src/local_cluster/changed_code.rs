@@ -38,7 +38,8 @@ pub(crate) fn lost(ignored: &[(String, u64)]) -> Option<String> {
 /// tuple holds the type, the number of ignored actions and the total.
 pub(crate) fn idle(some: &[(String, u64, u64)]) -> Option<String> {
     let named = |(name, idle, all): &(String, u64, u64)| {
-        let (space, do_) = (if name.is_empty() { "" } else { " " }, if *idle == 1 { "does" } else { "do" });
+        let space = if name.is_empty() { "" } else { " " };
+        let do_ = if *idle == 1 { "does" } else { "do" };
         format!("{idle} of {all} actions{space}{name} {do_} nothing in the current code")
     };
     let all: Vec<String> = some.iter().map(named).collect();

@@ -34,10 +34,13 @@ pub(crate) fn unpublished(www: Option<&Path>, factory: &impl Factory) -> Vec<Pat
 
 /// Returns the HTML and JavaScript files below `root`, except in hidden folders and packages.
 fn html_and_scripts(root: &Path) -> Vec<PathBuf> {
-    let (mut folders, mut files, mut seen) = (vec![root.to_owned()], Vec::new(), 0);
+    let mut folders = vec![root.to_owned()];
+    let mut files = Vec::new();
+    let mut seen = 0;
     while let Some(folder) = folders.pop().filter(|_| seen < ENTRIES_MAX) {
         for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
-            let (name, path) = (entry.file_name(), entry.path());
+            let name = entry.file_name();
+            let path = entry.path();
             seen += 1;
             if name == "node_modules" || name.as_encoded_bytes().starts_with(b".") {
                 continue;
@@ -57,7 +60,8 @@ fn names(text: &str, file: &Path) -> bool {
     const QUOTES: [char; 3] = ['"', '\'', '`'];
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     text.match_indices(&*name).any(|(at, _)| {
-        let (before, after) = (&text[..at], &text[at + name.len()..]);
+        let before = &text[..at];
+        let after = &text[at + name.len()..];
         (before.ends_with('/') || before.ends_with(QUOTES)) && (after.starts_with(QUOTES) || after.starts_with('?'))
     })
 }

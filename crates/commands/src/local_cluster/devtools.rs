@@ -131,7 +131,8 @@ impl Devtools {
         let routes = node.map(|node| conflux_http::router(node.clone(), &Options::default()));
         let mut published = self.shared.lock();
         if let Some(shown) = published.node(name) {
-            (shown.up, shown.wiped) = (node.is_some(), wiped);
+            shown.up = node.is_some();
+            shown.wiped = wiped;
         }
         match routes {
             Some(routes) => published.routes.insert(name.to_owned(), routes),

@@ -98,7 +98,8 @@ impl DevHttp {
         if let Some(users) = &users {
             check_views(factory)?;
             check_public(www.as_deref(), factory, &private)?;
-            (user_options, certificate) = (users.options()?.reveal_errors(true), users.certificate()?);
+            user_options = users.options()?.reveal_errors(true);
+            certificate = users.certificate()?;
         }
         private.extend(unpublished(www.as_deref(), factory));
         let (addresses, listeners) = bind_each("--http", http.as_deref(), size, true).await?;
@@ -168,7 +169,8 @@ impl DevHttp {
 
     /// Routes a node's ports to the newly started `node`, binding them again after a restart.
     pub(crate) async fn serve(&mut self, node: &Arc<dyn JsonNode>) -> Result<(), Refusal> {
-        let (www, mut user_options) = (self.www.as_deref(), self.user_options.clone());
+        let www = self.www.as_deref();
+        let mut user_options = self.user_options.clone();
         if let Some(server) = &self.server {
             self.server_processes.insert(node.id().into(), server.start(node.clone(), self.users.is_some()));
             user_options = user_options.functions(server.functions_of(node.id()));
@@ -218,7 +220,8 @@ async fn bind_each(
     size: usize,
     is_local: bool,
 ) -> Result<(Addresses, Vec<TcpListener>), Refusal> {
-    let (mut addresses, mut listeners) = (Vec::new(), Vec::new());
+    let mut addresses = Vec::new();
+    let mut listeners = Vec::new();
     let Some(wanted) = wanted else { return Ok((addresses, listeners)) };
     let refused = |why: String| cannot_serve(option, wanted, &why);
     let first = resolve(wanted, is_local).await.map_err(refused)?;

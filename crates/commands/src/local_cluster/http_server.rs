@@ -28,7 +28,8 @@ impl HttpServer {
     ) -> HttpServer {
         conflux_http::resources::raise_file_limit();
         let opening = Opening::new(&options);
-        let (access, routes) = (access(&options.access), opening.router());
+        let access = access(&options.access);
+        let routes = opening.router();
         let router = match www {
             Some(directory) => with_pages_except(routes, directory, private),
             None => routes,

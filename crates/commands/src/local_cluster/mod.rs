@@ -257,7 +257,8 @@ impl Cluster {
             let node = taken.as_ref().map(|taken| &taken.node);
             self.seats.iter_mut().for_each(|seat| seat.wiped |= node.is_some_and(|node| seat.name != *node));
         }
-        let (factory, ground) = (&self.factory, &self.ground);
+        let factory = &self.factory;
+        let ground = &self.ground;
         future::join_all(self.seats.iter_mut().map(async |seat| {
             seat.node = None;
             let opened = factory.open(&seat.name, ground).await;

@@ -104,7 +104,8 @@ impl ServerProgram {
 
     async fn supervise(self, node: Arc<dyn JsonNode>, has_port: bool) {
         let Some(activity) = node.users().map(|users| users.activity()) else { return };
-        let (name, mut pause) = (self.file.display().to_string(), PAUSES.0);
+        let name = self.file.display().to_string();
+        let mut pause = PAUSES.0;
         loop {
             activity.set_server(&name, false, None);
             let begun = Instant::now();
@@ -130,7 +131,8 @@ impl ServerProgram {
         activity: &Activity,
         has_port: bool,
     ) -> std::io::Result<Option<String>> {
-        let (socket, mut command) = (PrivateSocket::bind()?, Command::new(&self.node));
+        let socket = PrivateSocket::bind()?;
+        let mut command = Command::new(&self.node);
         // Otherwise V8 lets garbage grow by the size of the machine. The rest is for Node itself, and for buffers.
         command.arg(format!("--max-old-space-size={}", self.memory_mb - self.memory_mb / 4));
         command.arg("--enable-source-maps").arg(&self.runner).arg(if self.watches { "watch" } else { "run" });
@@ -201,8 +203,12 @@ impl ServerProgram {
 
 /// Copies a stream of the child to the log and the devtools, within the limits.
 async fn show_output(stream: impl AsyncRead + Unpin, node: Arc<dyn JsonNode>, label: String, is_error: bool) {
-    let (mut stream, mut line) = (BufReader::new(stream), Vec::new());
-    let (mut since, mut shown, mut omitted, mut unpaused) = (Instant::now(), 0, 0, 0);
+    let mut stream = BufReader::new(stream);
+    let mut line = Vec::new();
+    let mut since = Instant::now();
+    let mut shown = 0;
+    let mut omitted = 0;
+    let mut unpaused = 0;
     loop {
         line.clear();
         let has_ended =
@@ -211,13 +217,16 @@ async fn show_output(stream: impl AsyncRead + Unpin, node: Arc<dyn JsonNode>, la
             if omitted > 0 {
                 tell!("{label}: {omitted} lines were omitted; at most {LINES_MAX} are shown in a second");
             }
-            (since, shown, omitted) = (Instant::now(), 0, 0);
+            since = Instant::now();
+            shown = 0;
+            omitted = 0;
         }
         if has_ended {
             return;
         }
         if shown >= LINES_MAX {
-            (omitted, unpaused) = (omitted + 1, unpaused + line.len());
+            omitted = omitted + 1;
+            unpaused = unpaused + line.len();
             if omitted % FLOOD_LINES == 0 || unpaused >= FLOOD_BYTES {
                 unpaused = 0;
                 sleep(FLOOD_PAUSE).await;

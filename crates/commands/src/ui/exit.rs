@@ -68,7 +68,8 @@ impl Refusal {
 
     /// An error in a file's contents. Adds the file's name unless the message already starts with it.
     pub(crate) fn naming(path: &std::path::Path, error: &impl fmt::Display) -> Refusal {
-        let (text, name) = (error.to_string(), path.display().to_string());
+        let text = error.to_string();
+        let name = path.display().to_string();
         if text.starts_with(&name) { Refusal::new(text) } else { Refusal::new(format!("{name}: {text}")) }
     }
 

@@ -196,7 +196,8 @@ mod tests {
 
     #[test]
     fn repeated_lines_are_summarized() {
-        let (repeats, begun) = (Repeats::default(), Instant::now());
+        let repeats = Repeats::default();
+        let begun = Instant::now();
         let summary =
             |after_ms: u64, line: &str| repeats.sum_up(line.to_owned(), begun + Duration::from_millis(after_ms));
         assert_eq!(summary(0, "b does not answer").as_deref(), Some("b does not answer"));

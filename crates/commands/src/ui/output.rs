@@ -79,14 +79,21 @@ pub(crate) fn timestamp_of_ms(time_ms: u64) -> String {
 
 /// Formats a Unix time as RFC 3339.
 fn timestamp(seconds: u64, millis: u32) -> String {
-    let (mut year, mut month, mut days) = (1970_u64, 1, seconds / 86_400);
+    let mut year = 1970_u64;
+    let mut month = 1;
+    let mut days = seconds / 86_400;
     loop {
         let is_leap = year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400));
         let length = [31, 28 + u64::from(is_leap), 31, 30, 31, 30, 31, 31, 30, 31, 30, 31][month - 1];
         let Some(rest) = days.checked_sub(length) else { break };
-        (days, year, month) = (rest, year + u64::from(month == 12), month % 12 + 1);
+        days = rest;
+        year = year + u64::from(month == 12);
+        month = month % 12 + 1;
     }
-    let (day, hour, minute, second) = (days + 1, seconds / 3600 % 24, seconds / 60 % 60, seconds % 60);
+    let day = days + 1;
+    let hour = seconds / 3600 % 24;
+    let minute = seconds / 60 % 60;
+    let second = seconds % 60;
     format!("{year}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{millis:03}Z")
 }
 

@@ -45,7 +45,8 @@ impl Recent {
     /// Estimates the remaining time at the recent rate. Returns `None` if there was no progress.
     fn left(&self, now: Instant, bytes: u64, total: u64) -> Option<Duration> {
         let (since, then) = self.0.front()?;
-        let (took, done) = (now.saturating_duration_since(*since), bytes.saturating_sub(*then));
+        let took = now.saturating_duration_since(*since);
+        let done = bytes.saturating_sub(*then);
         let rest = total.saturating_sub(bytes);
         (done > 0).then(|| took.mul_f64(rest as f64 / done as f64).min(Duration::from_secs(359_999)))
     }

@@ -366,7 +366,8 @@ impl<C: Container> NodeBuilder<C> {
         let name: NodeName = self.id.into();
         let disk = self.disk.unwrap_or_else(|| Arc::new(MemoryDisk::new()));
         let opened = if disk.blocks() {
-            let (disk, name) = (disk.clone(), name.clone());
+            let disk = disk.clone();
+            let name = name.clone();
             let opened = crate::base::process::off_task(move || disk.open(&name)).await;
             opened.map_err(|error| Stop::Engine(error.to_string()))??
         } else {

@@ -312,7 +312,8 @@ impl<C: Container> JsonNode for Node<C> {
     }
 
     fn outcome(&self, request_id: &str) -> BoxFuture<'static, JsonOutcome> {
-        let (node, id) = (self.clone(), RequestId::parse(request_id));
+        let node = self.clone();
+        let id = RequestId::parse(request_id);
         async move {
             match Node::outcome(&node, &id).await {
                 Ok(PastOutcome::Decided(performed)) => performed.into(),
@@ -478,22 +479,26 @@ impl<C: Container> JsonNode for Node<C> {
     }
 
     fn add_member(&self, name: &str) -> BoxFuture<'static, Result<(), MemberError>> {
-        let (node, name) = (self.clone(), name.to_owned());
+        let node = self.clone();
+        let name = name.to_owned();
         async move { Node::add_member(&node, &name).await }.boxed()
     }
 
     fn demote_member(&self, name: &str) -> BoxFuture<'static, Result<(), MemberError>> {
-        let (node, name) = (self.clone(), name.to_owned());
+        let node = self.clone();
+        let name = name.to_owned();
         async move { Node::demote_member(&node, &name).await }.boxed()
     }
 
     fn remove_member(&self, name: &str) -> BoxFuture<'static, Result<(), MemberError>> {
-        let (node, name) = (self.clone(), name.to_owned());
+        let node = self.clone();
+        let name = name.to_owned();
         async move { Node::remove_member(&node, &name).await }.boxed()
     }
 
     fn transfer_leadership(&self, to: Option<&str>) -> BoxFuture<'static, Result<NodeName, MemberError>> {
-        let (node, to) = (self.clone(), to.map(str::to_owned));
+        let node = self.clone();
+        let to = to.map(str::to_owned);
         async move { Node::transfer_leadership(&node, to.as_deref()).await }.boxed()
     }
 

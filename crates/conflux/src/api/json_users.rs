@@ -56,8 +56,8 @@ impl<C: Container> JsonUsers for Node<C> {
             let refused = |failure: Failure| CallError::Arguments { name: name.into(), message: failure.message };
             container.users().allows(&method).map_err(refused)?;
         }
-        let (oldest_open, source) =
-            (order.map(|it| it.oldest_open), CallSource::of_hash(order.map_or(0, |it| it.source)));
+        let oldest_open = order.map(|it| it.oldest_open);
+        let source = CallSource::of_hash(order.map_or(0, |it| it.source));
         let requester = match principal {
             Principal::Operator => Requester::Operator,
             Principal::User(caller) => Requester::User(caller.clone()),
@@ -108,7 +108,8 @@ impl<C: Container> JsonUsers for Node<C> {
     }
 
     fn views_for(&self, room: Option<&RoomName>, name: &str) -> BoxFuture<'static, Box<dyn JsonViews>> {
-        let (node, is_select) = (self.clone(), self.container().users().has_select(room, name));
+        let node = self.clone();
+        let is_select = self.container().users().has_select(room, name);
         let views = async move {
             let Handle { tables, options, .. } = &*node.core().node;
             let reading = if is_select { tables.read_current(options.deadline).await.ok() } else { None };
@@ -129,7 +130,8 @@ impl<C: Container> JsonUsers for Node<C> {
     fn is_new_room(&self, room: &RoomName) -> BoxFuture<'static, bool> {
         let all = self.all_rooms();
         let is_absent = all.container.rooms().is_some() && !all.is_awake(room);
-        let (sleeping, room) = (all.sleeping, room.clone());
+        let sleeping = all.sleeping;
+        let room = room.clone();
         if !is_absent || !sleeping.is_on_disk(&room) {
             return std::future::ready(is_absent && sleeping.get(&room) == Ok(None)).boxed();
         }

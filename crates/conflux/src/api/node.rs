@@ -351,7 +351,8 @@ impl<C: Container> Node<C> {
         node.wake.notify_one();
         let Idle { running_effects, next } = idle.await.ok()?;
         let rooms = self.list_rooms("", "", u32::MAX as usize).ok().flatten();
-        let (container, state) = (self.container(), self.state());
+        let container = self.container();
+        let state = self.state();
         let of_all = || container.rooms().map_or(Ok(()), |rooms| rooms.invariant_of_all(&state));
         let violation = conflux_core::container::holds(&*container, &state).and_then(|()| of_all()).err();
         Some(Settled {

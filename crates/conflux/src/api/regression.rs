@@ -252,7 +252,8 @@ impl Regression {
         let mut steps: Vec<Expected> = Vec::new();
         let mut step = |step: Step<'_, C>| -> Result<(), RegressionError> {
             let change = JsonChange::of(step.action);
-            let (index, action) = (change.index, change.action);
+            let index = change.index;
+            let action = change.action;
             if broken.is_none() {
                 let at = || format!("at index {index} {}", shown(&action));
                 broken = match step.reduced {

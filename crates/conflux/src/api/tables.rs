@@ -22,7 +22,10 @@ impl<C: Container> Node<C> {
         arguments: &[Value],
     ) -> Result<Value, ViewError> {
         let views = self.views_for(room, name).await;
-        let (room, name, caller, arguments) = (room.cloned(), name.to_owned(), caller.clone(), arguments.to_vec());
+        let room = room.cloned();
+        let name = name.to_owned();
+        let caller = caller.clone();
+        let arguments = arguments.to_vec();
         let run = process::off_task(move || views.run(room.as_ref(), &name, &caller, &arguments)).await;
         parsed_view(&run.map_err(|error| ViewError::failed(error.to_string()))?.value?)
     }

@@ -84,7 +84,8 @@ impl NewEdition {
     /// Records who requests the upgrade and why, for [`Node::editions`]. Each text may have at most 1,024 bytes.
     #[must_use]
     pub fn note(mut self, by: &str, note: &str) -> NewEdition {
-        (self.by, self.note) = (by.into(), note.into());
+        self.by = by.into();
+        self.note = note.into();
         self
     }
 
@@ -214,7 +215,8 @@ impl<C: Container> Node<C> {
         }
         let code = self.code_of(&edition)?;
         let NewEdition { tested_on, since, by, note, without, .. } = edition;
-        let (container, bytes) = (self.container(), code.clone());
+        let container = self.container();
+        let bytes = code.clone();
         let loaded = process::off_task(move || {
             let new = load::<C>(&container, &bytes)?;
             Ok((Source { version: new.version(), code: new.code() }, fit::added_features(&*container, &new)))
@@ -222,7 +224,8 @@ impl<C: Container> Node<C> {
         let (to, features) = loaded.await.map_err(|_| UpgradeError::Closed)?.map_err(UpgradeError::Refused)?;
         self.core().upgrades.check_for_earlier_leader(&features, &without).await.map_err(UpgradeError::Refused)?;
         let from = Source { code: tested_on.unwrap_or(running.source.code), ..running.source };
-        let (id, since) = (self.core().node.next_batch().1, since.unwrap_or_else(|| running.since()));
+        let id = self.core().node.next_batch().1;
+        let since = since.unwrap_or_else(|| running.since());
         self.core()
             .upgrades
             .upgrade(UpgradeWanted { id, from, since, to, code: code.to_vec().into(), by, note, without })
@@ -235,7 +238,8 @@ impl<C: Container> Node<C> {
     /// Fails if the code does not load, it cannot convert the state, or no leader answers in time.
     pub async fn try_upgrade(&self, edition: NewEdition) -> Result<UpgradeTrial, UpgradeError> {
         self.catch_up().await?;
-        let (code, node) = (self.code_of(&edition)?, self.clone());
+        let code = self.code_of(&edition)?;
+        let node = self.clone();
         let tried = process::off_task(move || node.tried(&code, DRY_RUN_TIME)).await;
         let trial = tried.map_err(|_| UpgradeError::Closed)?.map_err(UpgradeError::Refused)?;
         let to = Source { version: trial.version, code: trial.code };
@@ -368,7 +372,8 @@ impl<C: Container> Node<C> {
 /// application.
 fn load<C: Container>(running: &C, code: &[u8]) -> Result<C, String> {
     let new = running.of_edition(code)?;
-    let (before, after) = (running.methods(), new.methods());
+    let before = running.methods();
+    let after = new.methods();
     if !before.is_empty() && !after.iter().any(|method| before.contains(method)) {
         return Err(format!(
             "it has none of the cluster's methods ({}): is it for another application?",

@@ -82,7 +82,8 @@ fn header((cluster, generation, index): (u64, u64, Index), length: u64) -> Vec<u
 
 /// Decodes the fields that follow a backup's format. Returns a backup without its store, and the store's length.
 fn read_header(reader: &mut Reader<'_>) -> Result<(Backup, u64), CodecError> {
-    let (cluster, generation) = (reader.u64("a cluster's id")?, reader.u64("a generation")?);
+    let cluster = reader.u64("a cluster's id")?;
+    let generation = reader.u64("a generation")?;
     let backup = Backup { cluster, generation, index: Index(reader.u64("an index")?), store: Vec::new() };
     Ok((backup, reader.varint("the store of a backup")?))
 }
@@ -189,7 +190,8 @@ impl BackupReader {
     pub(crate) fn new((cluster, generation, index): (u64, u64, Index), store: Stream) -> BackupReader {
         let store_length = store.length;
         let body = Stream::of(header((cluster, generation, index), store_length)).then(store);
-        let (length, body) = (body.length + DIGEST_BYTES as u64, body.reader.take(body.length));
+        let length = body.length + DIGEST_BYTES as u64;
+        let body = body.reader.take(body.length);
         BackupReader {
             cluster,
             generation,
@@ -247,7 +249,8 @@ impl BackupFile {
     /// # Errors
     /// Fails if the file cannot be read. The inner error is that of [`Backup::decode`].
     pub fn open(path: &Path) -> io::Result<Result<BackupFile, BackupError>> {
-        let (mut file, mut start) = (File::open(path)?, Vec::new());
+        let mut file = File::open(path)?;
+        let mut start = Vec::new();
         (&mut file).take(1024).read_to_end(&mut start)?;
         let mut reader =
             Reader::new(start.strip_prefix(BACKUP).and_then(|rest| rest.strip_prefix(&[VERSION])).unwrap_or_default());
@@ -261,19 +264,24 @@ impl BackupFile {
             return Ok(Backup::decode(&start).map(|backup| BackupFile { backup, rows: None }));
         };
         let body = file.metadata()?.len().saturating_sub(DIGEST_BYTES as u64);
-        let (mut digester, mut piece, mut is) = (Digester::default(), vec![0; 1 << 20], [0; DIGEST_BYTES]);
+        let mut digester = Digester::default();
+        let mut piece = vec![0; 1 << 20];
+        let mut is = [0; DIGEST_BYTES];
         file.rewind()?;
         let mut input = (&mut file).take(body);
         while let count @ 1.. = input.read(&mut piece)? {
             digester.update(&piece[..count]);
         }
         file.read_exact(&mut is)?;
-        let (got, is, offset) = (digester.digest(), Digest(u128::from_le_bytes(is)), offset as u64);
+        let got = digester.digest();
+        let is = Digest(u128::from_le_bytes(is));
+        let offset = offset as u64;
         if got != is || offset.checked_add(length) != Some(body) {
             return Ok(Err(BackupError::Damaged { came: got, is }));
         }
         file.seek(SeekFrom::Start(offset + head.end()))?;
-        let (rest, mut store) = (length - head.end(), Vec::new());
+        let rest = length - head.end();
+        let mut store = Vec::new();
         head.without_rows(Stream { length: rest, reader: Box::new(file.take(rest)) }).reader.read_to_end(&mut store)?;
         let rows = Some((path.to_owned(), offset + RowsHead::BYTES, head.length));
         Ok(Ok(BackupFile { backup: Backup { store, ..backup }, rows }))

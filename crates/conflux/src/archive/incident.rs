@@ -427,7 +427,8 @@ struct Walk<'a> {
 impl Walk<'_> {
     /// Returns the next part's offset, kind and content.
     fn next(&mut self) -> Result<(u64, u8, Bytes), IncidentError> {
-        let (at, left) = (self.at as u64, self.bytes.len() - self.at);
+        let at = self.at as u64;
+        let left = self.bytes.len() - self.at;
         let cut = |what, needed, left: usize| Err(IncidentError::Cut { what, at, needed, left: left as u64 });
         if left < PART_BYTES {
             return cut("the beginning of a part", PART_BYTES as u64, left);
@@ -437,7 +438,8 @@ impl Walk<'_> {
         let mut reader = Reader::new(&head[1..]);
         let length = reader.u64("the length of a part").map_err(failed)?;
         let digest = reader.digest("the digest of a part").map_err(failed)?;
-        let (what, left) = (name_of(head[0]), left - PART_BYTES);
+        let what = name_of(head[0]);
+        let left = left - PART_BYTES;
         let Some(length) = usize::try_from(length).ok().filter(|length| *length <= left) else {
             return cut(what, length, left);
         };

@@ -360,7 +360,8 @@ impl<C: Container> Recovery<C> {
         let mut held = DiskImage::read(self.container.clone(), (contents, &*journal.0), self.code)?;
         // No other node could repair the cold store afterwards.
         let (rest, lost_rooms) = held.store.sleeping().salvaged().map_err(unreadable)?.unzip();
-        let (is_salvaged, lost_rooms) = (rest.is_some(), lost_rooms.flatten());
+        let is_salvaged = rest.is_some();
+        let lost_rooms = lost_rooms.flatten();
         if let Some(lost) = lost_rooms.as_ref().filter(|_| !self.skips_damaged) {
             let advice = "Recover another node, or continue without them with `--skip-damaged`";
             return Err(unreadable(format!("{lost}. {advice}")).into());

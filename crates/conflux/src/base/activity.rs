@@ -97,7 +97,8 @@ impl Activity {
     /// Adds an event.
     pub fn record(&self, kind: EventKind, mut text: String, took: Option<Duration>, failed: bool) {
         text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
-        let (time_ms, duration_us) = (self.clock.now_ms(), took.map(|took| took.as_micros() as u64));
+        let time_ms = self.clock.now_ms();
+        let duration_us = took.map(|took| took.as_micros() as u64);
         let Recent { last_number, events, .. } = &mut *self.lock();
         *last_number += 1;
         let events = &mut events[kind as usize];
@@ -132,7 +133,8 @@ impl Activity {
 
     /// Records why a token could neither be accepted nor refused, or with `None` that one was accepted.
     pub fn set_sign_in_failure(&self, why: Option<&str>) {
-        let (failure, now) = (&mut self.lock().sign_in_failure, Instant::now());
+        let failure = &mut self.lock().sign_in_failure;
+        let now = Instant::now();
         let since = failure.take().filter(|(_, last, _)| now - *last < SIGN_IN_FAILURE_TIMES.1).map_or(now, |it| it.0);
         *failure = why.map(|why| (since, now, why[..why.floor_char_boundary(TEXT_BYTES_MAX)].into()));
     }
@@ -173,7 +175,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_lasting_failures_of_sign_in_are_a_problem() {
-        let (activity, down) = (Activity::new(WallClock::system()), Some("down"));
+        let activity = Activity::new(WallClock::system());
+        let down = Some("down");
         // Each step is the seconds since the last one, a result, and the problem afterwards.
         let steps =
             [(0, down, None), (10, down, down), (1, None, None), (1, down, None), (200, down, None), (10, down, down)];

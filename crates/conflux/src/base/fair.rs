@@ -99,7 +99,8 @@ mod tests {
         for seed in 0..50 {
             let random = &mut Random::new(seed);
             let costs: Vec<_> = (0..2 + random.below(6)).map(|_| MS * (1 + random.below(50) as u32)).collect();
-            let (mut queue, mut used) = (FairQueue::default(), vec![Duration::ZERO; costs.len()]);
+            let mut queue = FairQueue::default();
+            let mut used = vec![Duration::ZERO; costs.len()];
             (0..costs.len()).for_each(|key| queue.set_waiting(&key, true));
             for _ in 0..2000 {
                 let key = *queue.first().unwrap();
@@ -140,7 +141,8 @@ mod tests {
     fn turns_do_not_depend_on_hash_order() {
         // Each queue has its own hash keys. There are enough keys for many sweeps, and many have equal times.
         let turns = || {
-            let (random, mut queue) = (&mut Random::new(1), FairQueue::default());
+            let random = &mut Random::new(1);
+            let mut queue = FairQueue::default();
             Vec::from_iter((0..20_000).map(|_| {
                 (0..2).for_each(|_| queue.set_waiting(&random.below(3000), true));
                 let key = *queue.first().unwrap();

@@ -113,7 +113,8 @@ fn text_of(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
 
 fn sections(text: &str) -> Result<Vec<Section<'_>>, PemError> {
     let mut sections = Vec::new();
-    let (mut at, mut line) = (0, 1);
+    let mut at = 0;
+    let mut line = 1;
     while let Some(offset) = text[at..].find(BEGIN) {
         let begin = at + offset;
         line += text[at..begin].matches('\n').count();
@@ -258,7 +259,8 @@ mod tests {
 
     #[test]
     fn no_certificate_in_a_bundle_is_skipped() {
-        let (one, other) = (certificate(), certificate());
+        let one = certificate();
+        let other = certificate();
         let both = certificates(format!("{one}{other}").as_bytes()).expect("both are whole");
         assert_eq!(both.len(), 2);
         let joined = format!("\u{feff}{}{}", one.trim_end(), other.trim_end());

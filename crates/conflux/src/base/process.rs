@@ -296,7 +296,8 @@ mod tests {
     #[tokio::test]
     async fn killing_a_process_ends_its_nested_tasks() {
         let dead = Arc::new(AtomicU64::new(0));
-        let (count, shared_flag) = (Arc::new(AtomicU64::new(0)), dead.clone());
+        let count = Arc::new(AtomicU64::new(0));
+        let shared_flag = dead.clone();
         let process = Process::new(move || {
             shared_flag.fetch_add(1, Ordering::Relaxed);
         });

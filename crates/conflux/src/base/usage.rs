@@ -202,7 +202,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_busy_room_is_found_among_many_and_then_forgotten() {
-        let (usage, begun) = (Usage::default(), Instant::now());
+        let usage = Usage::default();
+        let begun = Instant::now();
         for ms in 0..8000 {
             usage.record(begun + Duration::from_millis(ms), |period| {
                 period.rooms.add("busy", Duration::from_micros(500));

@@ -93,7 +93,8 @@ impl<T> HeldCalls<T> {
         self.serial += 1;
         let (id, number) = page.map_or((Lane::Single(self.serial), 0), |(page, number)| (Lane::Page(page), number));
         let new = || LaneCalls { in_flight: 0, held: BTreeMap::new(), is_draining: false, queued_in: None };
-        let (lane, calls) = (self.lanes.entry(id).or_insert_with(new), self.groups.entry(group.clone()).or_default());
+        let lane = self.lanes.entry(id).or_insert_with(new);
+        let calls = self.groups.entry(group.clone()).or_default();
         let turn = Turn { group, lane: id, position: (number, self.serial), is_postponed: false };
         if lane.held.is_empty() && !lane.is_draining && calls.queue.is_empty() && !calls.is_full() {
             lane.in_flight += 1;
@@ -163,7 +164,8 @@ impl<T> HeldCalls<T> {
             if let Some((id, group)) = group.and_then(|group| Some((group.queue.pop_front()?, group))) {
                 let lane = self.lanes.get_mut(&id).expect("a queued lane is known");
                 let (_, released) = lane.held.pop_first().expect("a queued lane has a call");
-                (lane.queued_in, lane.in_flight) = (None, lane.in_flight + 1);
+                lane.queued_in = None;
+                lane.in_flight = lane.in_flight + 1;
                 group.in_flight += 1;
                 self.held -= 1;
                 self.enqueue(id);
@@ -232,8 +234,11 @@ mod tests {
     #[test]
     fn seeded_sequences_decide_every_call_in_its_pages_order() {
         for seed in 0..300 {
-            let (random, mut world) = (&mut Random::new(seed), World::default());
-            let (pages, rooms, postponed) = (1 + random.below(8), 1 + random.below(4), random.below(8));
+            let random = &mut Random::new(seed);
+            let mut world = World::default();
+            let pages = 1 + random.below(8);
+            let rooms = 1 + random.below(4);
+            let postponed = random.below(8);
             for step in 0..1000 {
                 if random.below(4) < if step / 200 % 2 == 0 { 3 } else { 1 } {
                     world.make(random.below(pages).into(), random.below(rooms));

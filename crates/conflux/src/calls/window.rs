@@ -181,7 +181,8 @@ impl<C: Container> Window<C> {
                 None => SentCall::Void,
                 Some(Ok((method, length))) => {
                     bytes += length;
-                    let (chosen, predict) = (pending.chosen.clone(), pending.predict.is_some());
+                    let chosen = pending.chosen.clone();
+                    let predict = pending.predict.is_some();
                     SentCall::Run {
                         method,
                         chosen,
@@ -314,7 +315,8 @@ impl<C: Container> Window<C> {
             } else if pending.method.is_some() {
                 // Abandoned calls are dropped, because the new session needs no void for them.
                 pending.left = false;
-                let (incarnation, session) = (self.session.incarnation, self.session.number);
+                let incarnation = self.session.incarnation;
+                let session = self.session.number;
                 pending.first_numbers.get_or_insert_with(|| Numbers { incarnation, session, number }.into());
                 self.pending.push_back(pending);
                 continue;

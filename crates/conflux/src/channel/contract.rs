@@ -266,7 +266,8 @@ pub async fn takes_many_senders(fresh: impl AsyncFn() -> Arc<dyn Channel>) {
     let tasks: Vec<_> = senders
         .iter()
         .map(|sender| {
-            let (port, to) = (sender.port.clone(), hub.port.name().clone());
+            let port = sender.port.clone();
+            let to = hub.port.name().clone();
             tokio::spawn(async move {
                 for number in 0..200 {
                     port.send(&to, numbered(number));

@@ -267,7 +267,8 @@ impl Weather {
         }
         let copies = if happens(&mut link.random, self.faults.duplicate) { 2 } else { 1 };
         counts.duplicated += copies - 1;
-        let (mut at_once, mut under_way) = (0, 0);
+        let mut at_once = 0;
+        let mut under_way = 0;
         for _ in 0..copies {
             let left = narrow.map_or(now, |bytes_per_second| {
                 let takes = Duration::from_secs_f64(flight.frame.len() as f64 / bytes_per_second as f64);

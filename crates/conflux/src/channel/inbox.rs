@@ -285,7 +285,8 @@ mod tests {
     fn a_shared_limit_bounds_all_inboxes() {
         let budget = Arc::new(Budget::new(10));
         let inbox = || Inbox::within(InboxLimits::default(), Some(budget.clone()));
-        let ((one, mut first), (other, second)) = (inbox(), inbox());
+        let (one, mut first) = inbox();
+        let (other, second) = inbox();
         assert!(one.deliver(message("123456")));
         assert!(!other.deliver(message("12345")), "over what is left");
         assert_eq!(second.lost(), 1);

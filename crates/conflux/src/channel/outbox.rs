@@ -124,7 +124,8 @@ impl<N> Outbox<N> {
         for note in waiting.notes.drain(..) {
             send(Next::Note(note));
         }
-        let (mut frames, mut bytes) = (0, 0);
+        let mut frames = 0;
+        let mut bytes = 0;
         while bytes < BATCH_BYTES
             && let Some((to, frame)) = waiting.pop()
         {
@@ -139,7 +140,8 @@ impl<N> Outbox<N> {
     pub(super) fn clear(&self) {
         let mut waiting = lock(&self.waiting);
         waiting.lost += waiting.frames as u64;
-        (waiting.frames, waiting.bytes) = (0, 0);
+        waiting.frames = 0;
+        waiting.bytes = 0;
         waiting.notes.clear();
         let frames = (std::mem::take(&mut waiting.lanes), std::mem::take(&mut waiting.for_all));
         drop(waiting);
@@ -224,7 +226,8 @@ pub(super) struct FrameLimit {
 
 impl FrameLimit {
     pub(super) fn allows(&self, frame: &Bytes) -> bool {
-        let (len, limit) = (frame.len(), FRAME_BYTES_MIN);
+        let len = frame.len();
+        let limit = FRAME_BYTES_MIN;
         if len > limit && !self.exceeded.swap(true, Ordering::Relaxed) {
             tracing::warn!(
                 len,
@@ -247,7 +250,8 @@ mod tests {
 
     /// Sends a batch. Returns its notes, and the recipient and length of each frame.
     fn send(outbox: &Outbox<usize>) -> (Vec<usize>, Vec<(Option<Name>, usize)>) {
-        let (mut notes, mut frames) = (Vec::new(), Vec::new());
+        let mut notes = Vec::new();
+        let mut frames = Vec::new();
         let flight = outbox.take(|next| match next {
             Next::Note(note) => notes.push(note),
             Next::Frame(to, frame) => frames.push((to, frame.len())),

@@ -229,7 +229,8 @@ pub fn lets_one_node_in(disk: &dyn Disk) {
 pub fn keeps_the_newest_snapshot(disk: &dyn Disk) {
     let (mut model, journal) = open(disk);
     let content: Vec<u8> = (0..300_000u32).map(|n| (n / 7) as u8).collect();
-    let (early, late) = (EntryId { term: 2, index: 50 }, EntryId { term: 3, index: 40 });
+    let early = EntryId { term: 2, index: 50 };
+    let late = EntryId { term: 3, index: 40 };
 
     let head = SnapshotHead { last: Some(late), meta: Bytes::new() };
     let mut dropped = journal.draft(head.clone()).expect("nothing is wrong with the disk");

@@ -28,7 +28,8 @@ pub(super) fn taken_of(name: &str) -> Option<u64> {
 
 /// Writes `pieces` as one incident file, and removes the oldest such files so that at most `KEPT_MAX` remain.
 pub(super) fn keep(directory: &Directory, taken_ms: u64, pieces: &[Bytes]) -> Result<PathBuf, DiskError> {
-    let (name, list) = (name_of(taken_ms), directory.list()?);
+    let name = name_of(taken_ms);
+    let list = directory.list()?;
     let mut others: Vec<u64> = list.iter().filter_map(|name| taken_of(name)).filter(|of| *of != taken_ms).collect();
     others.sort_unstable();
     // Remove first, because an almost full disk may have no space for an extra file.

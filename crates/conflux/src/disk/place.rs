@@ -173,7 +173,10 @@ mod tests {
 
     #[test]
     fn unknown_identity_fields_do_not_count_as_differences() {
-        let (machine, inode, born, written) = (Some(2), Some(3), Some(4), Some(5));
+        let machine = Some(2);
+        let inode = Some(3);
+        let born = Some(4);
+        let written = Some(5);
         let created = DiskIdentity { disk: 1, node: "a".into(), machine, named: None, inode, born, written };
         assert_eq!(created.differs(&created), None);
         assert_eq!(created.differs(&DiskIdentity { disk: 1, node: "a".into(), ..DiskIdentity::default() }), None);

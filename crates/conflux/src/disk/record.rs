@@ -175,7 +175,8 @@ pub(super) fn read(bytes: &[u8], salt: Salt) -> Read<'_> {
         let checksum = reader.u32("a checksum").ok()?;
         let length = reader.u32("a length").ok()? as usize;
         let kind = reader.u8("a kind").ok()?;
-        let (index, term) = (reader.u64("an index").ok()?, reader.u64("a term").ok()?);
+        let index = reader.u64("an index").ok()?;
+        let term = reader.u64("a term").ok()?;
         Some((checksum, kind, index, term, reader.take("a record", length).ok()?))
     };
     let Some((expected, kind, index, term, content)) = header() else { return Read::Nothing };

@@ -199,7 +199,10 @@ pub(super) fn groups<'a>(
     }
     let bytes = &bytes[..limit];
     let mut read = Groups { groups: Vec::new(), torn: None };
-    let (mut at, mut begin, mut records, mut last) = (start, start, Vec::new(), None);
+    let mut at = start;
+    let mut begin = start;
+    let mut records = Vec::new();
+    let mut last = None;
     while end.is_none() || begin < limit {
         let next = read.groups.last().map_or(sequence, |group: &Group<'_>| group.sequence + 1);
         match record::read(&bytes[at..], salt) {

@@ -196,7 +196,8 @@ impl Segments {
         if written == replayed.entries.len() && numbers.len() == 1 {
             return self.directory.sync().map(Ok);
         }
-        let (number, sequence) = (self.present.number + 1, self.sequence + 1);
+        let number = self.present.number + 1;
+        let sequence = self.sequence + 1;
         let header = Header { disk: self.disk, number, base: true, previous_end: self.present.end, sequence };
         let mut first = Vec::new();
         let highest = put_whole(&mut first, header.salt(), &replayed);
@@ -272,7 +273,8 @@ impl Segments {
             result = handle.write_at(*end, group).map_err(DiskError::io("write to", path));
             match &result {
                 Ok(()) => {
-                    (*end, *zeros_end) = (behind, (*zeros_end).max(behind + zeros as u64));
+                    *end = behind;
+                    *zeros_end = (*zeros_end).max(behind + zeros as u64);
                     return Ok(());
                 }
                 Err(error) if error.is_full() => {
@@ -381,7 +383,9 @@ impl Present {
         highest: Option<u64>,
         segment_bytes: u64,
     ) -> Result<Present, DiskError> {
-        let (number, name, salt) = (header.number, name_of(header.number), header.salt());
+        let number = header.number;
+        let name = name_of(header.number);
+        let salt = header.salt();
         record::put(first, salt, RecordKind::Commit, header.sequence, header.sequence - 1, &[]);
         let mut bytes = header.encode();
         bytes.append(first);
@@ -393,7 +397,8 @@ impl Present {
             bytes.truncate(end);
             written = directory.write(&name, &[&bytes]);
         }
-        let (path, handle) = (directory.file(&name), written?);
+        let path = directory.file(&name);
+        let handle = written?;
         Ok(Present { number, path, handle, salt, end: end as u64, ahead: bytes.len() as u64, highest })
     }
 }
@@ -428,7 +433,8 @@ impl Source {
     }
 
     fn read(directory: &Directory, disk: u128, number: u64) -> Result<Source, DiskError> {
-        let (path, bytes) = (directory.file(&name_of(number)), directory.read(&name_of(number), FILE_BYTES_MAX)?);
+        let path = directory.file(&name_of(number));
+        let bytes = directory.read(&name_of(number), FILE_BYTES_MAX)?;
         let header = match Header::decode(&bytes) {
             Ok(header) => header,
             Err(BadHeader::Version(got)) => return Err(DiskError::Version { file: path, came: got, allowed: VERSION }),
@@ -465,7 +471,9 @@ impl<'a> Scan<'a> {
         let mut older = VecDeque::new();
         let mut again = Vec::new();
         let mut durable_summary = Summary::default();
-        let (mut sequence, mut previous_end, mut written) = (0, 0, 0);
+        let mut sequence = 0;
+        let mut previous_end = 0;
+        let mut written = 0;
         for (nth, source) in read.iter().enumerate() {
             let header = source.header;
             let end = read.get(nth + 1).map(|next| next.header.previous_end);

@@ -398,7 +398,8 @@ impl Inode {
         if keep == Keep::Some {
             for (start, content) in written {
                 let likely = random.below(5);
-                let (mut at, mut came) = (0, 0);
+                let mut at = 0;
+                let mut came = 0;
                 while at < content.len() {
                     // Sector boundaries are at fixed file offsets.
                     let sector_end = ((start + at) / SECTOR_BYTES + 1) * SECTOR_BYTES - start;
@@ -683,7 +684,8 @@ mod tests {
 
     /// Returns a file system with one durable directory.
     fn fresh(seed: u64) -> (SimulatedFiles, &'static Path) {
-        let (files, directory) = (SimulatedFiles::new(seed), Path::new("/d"));
+        let files = SimulatedFiles::new(seed);
+        let directory = Path::new("/d");
         files.create_directory(directory).unwrap();
         files.sync_directory(Path::new("/")).unwrap();
         (files, directory)

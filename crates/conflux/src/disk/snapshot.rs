@@ -284,9 +284,11 @@ impl SnapshotBytes for Content {
             return Ok(Bytes::new());
         }
         let chunk_bytes = CHUNK_BYTES as u64;
-        let (first, behind) = (offset / chunk_bytes, end.div_ceil(chunk_bytes));
+        let first = offset / chunk_bytes;
+        let behind = end.div_ceil(chunk_bytes);
         let place_of = |chunk: u64| self.content + chunk * (4 + chunk_bytes);
-        let (from, end_of_file) = (place_of(first), self.content + self.length + 4 * self.length.div_ceil(chunk_bytes));
+        let from = place_of(first);
+        let end_of_file = self.content + self.length + 4 * self.length.div_ceil(chunk_bytes);
         let to = place_of(behind).min(end_of_file);
         let mut raw = vec![0; usize::try_from(to - from).expect("it is about as much as was asked for")];
         let read = self.handle.read_at(from, &mut raw).map_err(DiskError::io("read", &self.path))?;

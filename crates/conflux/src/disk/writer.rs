@@ -82,7 +82,8 @@ fn size_of(change: &Change) -> usize {
 impl Queue {
     fn take(&mut self) -> (Vec<Change>, Vec<Done>) {
         let mut bytes = 0;
-        let (mut changes, mut dones) = (Vec::new(), Vec::new());
+        let mut changes = Vec::new();
+        let mut dones = Vec::new();
         while let Some((change, done)) = self.waiting.pop_front_if(|_| bytes < GROUP_BYTES) {
             bytes += size_of(&change);
             changes.push(change);

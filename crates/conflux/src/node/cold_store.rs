@@ -96,7 +96,8 @@ fn rows_in(sleeping: &Sleeping, request: &[u8], index: Index) -> Result<Vec<u8>,
     if index < since {
         return Err(format!("this node has not reached index {since}"));
     }
-    let (mut answer, mut from) = (vec![MORE], from.to_owned());
+    let mut answer = vec![MORE];
+    let mut from = from.to_owned();
     while answer.len() < STEP.1 && answer[0] == MORE {
         // One row at a time, so that damage here withholds only the rows that it affects.
         let read = || sleeping.rows_from(&from, (1, 0));
@@ -117,7 +118,8 @@ fn rows_in(sleeping: &Sleeping, request: &[u8], index: Index) -> Result<Vec<u8>,
 pub(super) fn answer_rows(node: &Arc<Handle>, arrival: Arrival) {
     let (Some(reply), request, node) = (arrival.reply, arrival.body, node.clone()) else { return };
     process::spawn(async move {
-        let (index, sleeping) = (node.published.index(), node.replica.sleeping());
+        let index = node.published.index();
+        let sleeping = node.replica.sleeping();
         match process::off_task(move || rows_in(&sleeping, &request, index)).await {
             Ok(Ok(answer)) => reply.send(answer.into()),
             Ok(Err(why)) => reply.refuse(&why),
@@ -129,7 +131,10 @@ pub(super) fn answer_rows(node: &Arc<Handle>, arrival: Arrival) {
 /// Adds the rows of a gap to `patch`, from whichever of the `members` has them. On failure, returns whether
 /// every member has answered that it cannot read them either.
 async fn fill(node: &Handle, members: &[NodeName], (gap, since): (&Gap, Index), patch: &mut Patch) -> Result<(), bool> {
-    let (mut from, mut bytes, mut refusals, mut is_lost) = (gap.start(), 0, 0, true);
+    let mut from = gap.start();
+    let mut bytes = 0;
+    let mut refusals = 0;
+    let mut is_lost = true;
     for member in members.iter().cycle() {
         let mut request = Vec::new();
         request.put_u64(since.0);
@@ -161,8 +166,10 @@ async fn fill(node: &Handle, members: &[NodeName], (gap, since): (&Gap, Index), 
 /// Replaces the file by one with the rows that this node can read, and those that other members supply. `gaps` keeps the
 /// result of reading the file for as long as no member can fill them.
 async fn patch_file(node: &Handle, cold: &ColdStore, gaps: &mut Option<Vec<Gap>>) -> Result<(), String> {
-    let (sleeping, is_repeat) = (node.replica.sleeping(), gaps.is_some());
-    let (since, mut patch) = (sleeping.since(), Patch::default());
+    let sleeping = node.replica.sleeping();
+    let is_repeat = gaps.is_some();
+    let since = sleeping.since();
+    let mut patch = Patch::default();
     patch.gaps = match gaps.take() {
         Some(gaps) => gaps,
         None => {
@@ -171,7 +178,8 @@ async fn patch_file(node: &Handle, cold: &ColdStore, gaps: &mut Option<Vec<Gap>>
     };
     let View { voters, learners, .. } = node.engine.view();
     let members = Vec::from_iter(voters.into_iter().chain(learners).filter(|it| it != node.me()).map(|it| it.name));
-    let (mut open, mut is_lost) = (Patch::default(), true);
+    let mut open = Patch::default();
+    let mut is_lost = true;
     for gap in patch.gaps.clone() {
         if let Err(is_certain) = fill(node, &members, (&gap, since), &mut patch).await {
             is_lost &= is_certain;
@@ -197,7 +205,10 @@ async fn patch_file(node: &Handle, cold: &ColdStore, gaps: &mut Option<Vec<Gap>>
 async fn repair(node: &Handle, cold: &ColdStore) {
     let interval = node.options.timing.election_timeout_max;
     // The number of checks without a leader whose file is whole, if this task has made the node wait for a state.
-    let (mut waiting, mut gaps, mut pause, mut has_waited_in_vain) = (None, None, interval, false);
+    let mut waiting = None;
+    let mut gaps = None;
+    let mut pause = interval;
+    let mut has_waited_in_vain = false;
     while cold.damage.get().is_some() {
         let View { voters, leader, .. } = node.engine.view();
         let others = voters.iter().filter(|voter| *voter != node.me());

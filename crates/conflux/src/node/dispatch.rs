@@ -20,7 +20,8 @@ impl Core {
     /// Handles peers' responses directly in the delivering task, which is faster than waking another task. Deliveries
     /// from another simulated process are excluded, because this process may be paused.
     fn handle_inline(self: &Arc<Self>, inbox: &Inbox) {
-        let (core, process) = (Arc::downgrade(self), process::current());
+        let core = Arc::downgrade(self);
+        let process = process::current();
         inbox.handle_inline(move |message| {
             let core = core.upgrade().filter(|_| Wire::is_whole_answer(&message) && process::current() == process);
             let Some(core) = core else { return Some(message) };

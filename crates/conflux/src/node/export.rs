@@ -60,7 +60,9 @@ impl Core {
     pub(crate) async fn back_up(&self, skips_damaged: bool) -> Result<BackupReader, TakeError> {
         self.reader.read_barrier(self.node.options.deadline).await?;
         let mut store = self.node.replica.freeze();
-        let (cluster, generation, index) = (self.node.cluster(), store.generation(), store.index());
+        let cluster = self.node.cluster();
+        let generation = store.generation();
+        let index = store.index();
         // The state may be large, so serialize it off the threads that handle messages.
         let is_damaged = self.node.keeper.journal().cold().is_some_and(|cold| cold.damage.get().is_some());
         let saved = crate::base::process::off_task(move || {
@@ -121,8 +123,10 @@ impl Core {
         if bytes > bytes_max {
             return Err(RecordError::TooLarge { bytes, bytes_max });
         }
-        let (taken_ms, source) = (self.node.options.wall_clock.now_ms(), self.node.source());
-        let (me, cluster) = (self.node.me().clone(), self.node.cluster());
+        let taken_ms = self.node.options.wall_clock.now_ms();
+        let source = self.node.source();
+        let me = self.node.me().clone();
+        let cluster = self.node.cluster();
         let summary = json!({
             "id": &*status.id, "incarnation": status.incarnation.to_string(), "role": status.role.to_string(),
             "term": status.term, "leader": status.leader.as_deref(), "index": status.index.0,

@@ -76,7 +76,8 @@ impl<C: Container> Instance<C> {
         let begins_with = beginning(container.clone(), &contents);
         let mut recorder = None;
         if let Some((directory, limit)) = options.kept_history.clone() {
-            let (cluster, clock) = (cluster.clone(), options.wall_clock.clone());
+            let cluster = cluster.clone();
+            let clock = options.wall_clock.clone();
             let opened = process::off_task(move || Recorder::open((&directory, limit), cluster, clock)).await;
             recorder = Some(opened.map_err(|error| Stop::Engine(error.to_string()))??);
         }
@@ -85,8 +86,10 @@ impl<C: Container> Instance<C> {
         wire.set_group(shapes.of_version(local.published.running().source.version).mark);
         // On its first start, a node has no earlier promises to verify.
         let resumes = identity.cluster != 0 && identity.starts > 1;
-        let (entries, snapshot) = (contents.entries.clone(), contents.snapshot.clone());
-        let (committed, purged) = (contents.committed, contents.purged);
+        let entries = contents.entries.clone();
+        let snapshot = contents.snapshot.clone();
+        let committed = contents.committed;
+        let purged = contents.purged;
         let for_incident = (Contents { committed, purged, entries, snapshot, ..Contents::default() }, journal.clone());
         let engine = Engine::open(
             (me.clone(), resumes),
@@ -101,7 +104,8 @@ impl<C: Container> Instance<C> {
         // Prefer the replica's original error to the engine's description of it.
         .map_err(|stop| local.published.stopped().unwrap_or(stop));
         if let Some(stop) = engine.as_ref().err().filter(|stop| stop.is_at_entry()) {
-            let (store, now) = (local.store().clone(), options.wall_clock.now_ms());
+            let store = local.store().clone();
+            let now = options.wall_clock.now_ms();
             leave_incident_of_start(stop, (me, identity.cluster), for_incident, store, now).await;
         }
         let engine = engine?;

@@ -31,7 +31,8 @@ pub(crate) struct Program {
 
 impl Program {
     pub(crate) fn of<C: Container>(container: &Arc<C>, identity: &Identity) -> Program {
-        let (code, mut codes) = (container.code(), container.earlier_codes());
+        let code = container.code();
+        let mut codes = container.earlier_codes();
         // The other members may know only the digest that this node joined with.
         let joined = identity.source.map(|source| source.code).filter(|code| codes.contains(code));
         codes.push(code);

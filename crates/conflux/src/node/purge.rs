@@ -135,7 +135,8 @@ impl Purges {
     /// Commits a purge, and waits for the members that answer.
     pub(crate) async fn purge(&self) -> Result<Purge, MemberError> {
         let is_converting = || self.node.published.news_now().is_converting;
-        let (patience, answer_time) = (self.node.options.deadline, self.node.options.timing.election_timeout_max * 4);
+        let patience = self.node.options.deadline;
+        let answer_time = self.node.options.timing.election_timeout_max * 4;
         let catch_up = async || {
             self.reader.read_barrier(patience).await.map_err(|error| MemberError::Pending(patience, error.to_string()))
         };
@@ -176,7 +177,8 @@ impl Purges {
 
     /// Waits until the leader has purged the bucket. Returns `None` if this node has no continuous backup, and knows of none.
     async fn await_bucket(&self, before_ms: u64) -> Option<MemberPurge> {
-        let (begun, mut location) = (Instant::now(), self.node.options.keep.as_ref().map(|backup| backup.location()));
+        let begun = Instant::now();
+        let mut location = self.node.options.keep.as_ref().map(|backup| backup.location());
         let pending = loop {
             let progress = match self.node.engine.view().leader {
                 Some(leader) => self.progress_of(&leader.name).await,
@@ -199,7 +201,8 @@ impl Purges {
     }
 
     async fn await_member(&self, name: &NodeName, before_ms: u64) -> MemberPurge {
-        let (begun, patience) = (Instant::now(), self.node.options.timing.election_timeout_max);
+        let begun = Instant::now();
+        let patience = self.node.options.timing.election_timeout_max;
         let mut heard = begun;
         let (pending, left) = loop {
             match self.progress_of(name).await {
@@ -260,7 +263,8 @@ impl Purges {
     /// Commits a purge of everything older than three quarters of `forget_after`, about eight times in that period.
     async fn purge_by_age(&self) {
         let Some(age) = self.node.options.forget_after else { return };
-        let (news, age_ms) = (self.node.published.news_now(), age.as_millis() as u64);
+        let news = self.node.published.news_now();
+        let age_ms = age.as_millis() as u64;
         let before_ms = self.node.options.wall_clock.now_ms().saturating_sub(age_ms / 4 * 3);
         // Activity does not come from batches, so it makes no purge due.
         self.node.activity.forget_before(before_ms);

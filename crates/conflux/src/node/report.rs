@@ -43,7 +43,8 @@ impl Core {
 
     /// Returns the problems that need a person. Unlike the notices, they leave out progress and transient failures.
     fn troubles(&self, effects: &[EffectMetrics], divergences: u64) -> Vec<Trouble> {
-        let (cold, tables) = (self.node.keeper.journal().cold(), &self.node.tables);
+        let cold = self.node.keeper.journal().cold();
+        let tables = &self.node.tables;
         let is_damaged = cold.as_ref().is_some_and(|cold| cold.damage.get().is_some());
         let is_stuck = effects.iter().any(|kind| kind.stuck > 0 && kind.oldest >= STUCK_TIME);
         let repaired =
@@ -78,7 +79,8 @@ impl Core {
             role = Role::Stopped;
         } else if role == Role::Stopped || self.node.halting.load(Ordering::Acquire) {
             // The node no longer serves, but has not published the reason yet.
-            (role, leader) = (Role::Follower, None);
+            role = Role::Follower;
+            leader = None;
         }
         let cluster = self.node.cluster();
         let StateInfo { index, generation, .. } = self.node.published.news_now();
@@ -105,11 +107,15 @@ impl Core {
 
     pub(crate) fn watch_status(self: &Arc<Self>) -> StatusWatch {
         let [a, b, c, d, e, f, g] = self.health.watch_obstacles();
-        let (deploy, timers) = (self.upgrades.notice.watch(), self.proposer.waking_notice.watch());
-        let (effects, server) = (self.effects.notice.watch(), self.node.activity.notice.watch());
+        let deploy = self.upgrades.notice.watch();
+        let timers = self.proposer.waking_notice.watch();
+        let effects = self.effects.notice.watch();
+        let server = self.node.activity.notice.watch();
         let mut notices = vec![self.node.stopped.subscribe(), a, b, c, d, e, f, g, deploy, timers, effects, server];
         notices.extend(self.uploader.iter().map(|uploader| uploader.report.notice.watch()));
-        let (engine, published, core) = (self.node.engine.watch(), self.node.published.news(), self.clone());
+        let engine = self.node.engine.watch();
+        let published = self.node.published.news();
+        let core = self.clone();
         StatusWatch::new(move || core.status(), engine, published, notices)
     }
 
@@ -118,7 +124,8 @@ impl Core {
             self.status();
         let (answers, calls_in_flight) = self.node.calls.metrics();
         let (inbound_calls, inbound_bytes, inbound_dropped) = self.mailbox.inbound.metrics();
-        let (meters, effects) = (&self.proposer.meters, self.effects.metrics());
+        let meters = &self.proposer.meters;
+        let effects = self.effects.metrics();
         let snapshots = self.node.engine.snapshot_meters();
         Metrics {
             node: self.node.me().name.clone(),

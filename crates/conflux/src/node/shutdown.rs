@@ -20,7 +20,8 @@ impl Core {
             return self.node.halt(stop);
         }
         if self.node.begin_halt(stop) {
-            let (core, stop) = (self.clone(), stop.clone());
+            let core = self.clone();
+            let stop = stop.clone();
             // Closing waits for this task instead of aborting it.
             process::spawn(async move {
                 let recorded = AssertUnwindSafe(core.leave_incident(&stop.to_string())).catch_unwind().await;
@@ -93,7 +94,8 @@ impl Core {
         }
         self.node.engine.shutdown().await;
         self.node.tables.close().await;
-        let (journal, replica) = (self.node.keeper.journal().clone(), self.node.replica.clone());
+        let journal = self.node.keeper.journal().clone();
+        let replica = self.node.replica.clone();
         if self.node.options.kept_history.is_some() {
             let _ = process::off_task(move || replica.close_history()).await;
         }

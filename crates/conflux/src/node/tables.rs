@@ -29,8 +29,10 @@ const CHECK_PAUSE: Duration = Duration::from_secs(6 * 3600);
 const PROBE_PAUSE: Duration = Duration::from_secs(10);
 
 pub(super) async fn write_tables(node: Arc<Handle>) {
-    let (tables, mut news) = (&node.tables, node.published.news());
-    let (mut write_at, mut check_at) = (Instant::now(), Instant::now());
+    let tables = &node.tables;
+    let mut news = node.published.news();
+    let mut write_at = Instant::now();
+    let mut check_at = Instant::now();
     let mut probe_at = Instant::now() + PROBE_PAUSE;
     let mut check: Option<BoxFuture<'static, ()>> = None;
     loop {
@@ -39,7 +41,8 @@ pub(super) async fn write_tables(node: Arc<Handle>) {
             node.published.recoded.notified().await;
             continue;
         }
-        let (index, begun) = (news.borrow_and_update().index, Instant::now());
+        let index = news.borrow_and_update().index;
+        let begun = Instant::now();
         match tables.pass().await {
             Pass::Unchanged => {}
             Pass::Written => write_at = begun + PACE,

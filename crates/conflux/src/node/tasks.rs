@@ -81,7 +81,8 @@ impl Core {
 
     /// Founds or joins a cluster, and afterwards runs the periodic checks.
     async fn found_or_join(self: Arc<Self>) {
-        let (heartbeat, meeting) = (self.node.options.timing.heartbeat, &self.discovery.meeting);
+        let heartbeat = self.node.options.timing.heartbeat;
+        let meeting = &self.discovery.meeting;
         loop {
             meeting.forget_refused(heartbeat * REFUSED_HEARTBEATS);
             if self.node.disk_failure().is_some() {

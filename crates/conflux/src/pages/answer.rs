@@ -27,7 +27,8 @@ pub(super) fn explained(mut fields: Value, reason: Option<Reason>, revealed: Opt
         fields["reason"] = json!(reason);
     }
     if let Some(Failure { message, at }) = revealed {
-        (fields["message"], fields["at"]) = (json!(message), json!(at));
+        fields["message"] = json!(message);
+        fields["at"] = json!(at);
     }
     fields
 }
@@ -68,7 +69,8 @@ pub(super) fn invalid_call(number: u64, is_repeat: bool, error: &CallError, audi
         json!({"number": number, "outcome": outcome, "code": "bad_arguments", "message": error.to_string()});
     if let CallError::UnknownMethod { near, methods, .. } = error {
         fields["code"] = "unknown_method".into();
-        (fields["near"], fields["methods"]) = (json!(near), json!(methods));
+        fields["near"] = json!(near);
+        fields["methods"] = json!(methods);
     }
     fields.to_string()
 }

@@ -158,9 +158,11 @@ impl Hub {
 
     /// Updates the pages until none is left or the node is closed.
     async fn serve(&mut self) {
-        let (node, offload) = (self.node.clone(), Offload::for_rounds(SHORT_ROUND));
+        let node = self.node.clone();
+        let offload = Offload::for_rounds(SHORT_ROUND);
         let Some(users) = node.users() else { return };
-        let (has_rooms, signals) = (users.has_rooms(), users.signals().listen());
+        let has_rooms = users.has_rooms();
+        let signals = users.signals().listen();
         let mut changes =
             if self.selects.is_some() { futures_util::stream::pending().boxed() } else { users.changes() };
         loop {
@@ -315,7 +317,8 @@ impl Hub {
                 let Some(caller) = tab.principal.user() else { return };
                 let new = || Box::new(SentSignals::new(users.signals().clone(), caller, tab.link.source));
                 let signals = tab.signals.get_or_insert_with(new);
-                let (room, is_first) = (signal.room.clone(), signals.waiting.is_empty());
+                let room = signal.room.clone();
+                let is_first = signals.waiting.is_empty();
                 let is_crowded = users.signals().count(&room);
                 match signals.push(signal, &*tab.link.account) {
                     Some(text) => self.handle_command(Command::Answer(Answer { id, room, text })),
@@ -520,10 +523,12 @@ impl Hub {
         self.version = Some(state.version());
         let mut round = Round::new(state, users, std::mem::take(&mut self.caches), self.selects.is_some());
         let begun = Stopwatch::start();
-        let (mut now, mut is_over) = (begun, false);
+        let mut now = begun;
+        let mut is_over = false;
         self.served = 0;
         for turn in plans.chunk_by(|one, other| one.0 == other.0) {
-            let (turn_begun, mut count) = (now, 0);
+            let turn_begun = now;
+            let mut count = 0;
             while let Some(planned) = turn.get(count).filter(|_| !is_over) {
                 now = self.serve_page(planned, &mut round, now);
                 count += 1;
@@ -579,7 +584,8 @@ impl Hub {
             let Query { room, reader, name, caller, args } = &open.query;
             let rooms = (room.as_ref(), Some(&*open.reads));
             let run = || round.state.run_live(rooms, (*reader, name), caller, args, Liveness::Once);
-            let (run, ended) = ((!open.result.is_closed()).then(run), Stopwatch::start());
+            let run = (!open.result.is_closed()).then(run);
+            let ended = Stopwatch::start();
             tab.charge(pool, begun.until(ended));
             if let Some(selects) = &mut self.selects {
                 selects.pauses.note_turn(|| Some(Payer::of(caller, tab.link.source)), begun.until(ended), ended.at);

@@ -131,12 +131,13 @@ impl Pages {
             account.log("user_unavailable", &why);
             return Err("this cluster admits no users now");
         }
-        let (id, link) =
-            (self.last_id.fetch_add(1, Ordering::Relaxed), Arc::new(Link::new(key, source, sent, account)));
+        let id = self.last_id.fetch_add(1, Ordering::Relaxed);
+        let link = Arc::new(Link::new(key, source, sent, account));
         let has_rooms = users.has_rooms();
         let hub = self.hub();
         hub.send(Command::Open { id, link: link.clone(), principal: principal.clone() }).map_err(|_| hub::NO_LEADER)?;
-        let (node, views) = (self.node.clone(), BTreeMap::new());
+        let node = self.node.clone();
+        let views = BTreeMap::new();
         Ok(Page { id, node, hub, link, principal, views, argument_bytes: 0, has_rooms, has_update_out: false })
     }
 
@@ -166,7 +167,8 @@ impl Pages {
     ) -> Result<Result<ViewValue, ViewError>, String> {
         let id = self.last_id.fetch_add(1, Ordering::Relaxed);
         let link = Arc::new(Link::new(0, account.source(), 0, account));
-        let ((sender, result), hub) = (oneshot::channel(), self.hub());
+        let (sender, result) = oneshot::channel();
+        let hub = self.hub();
         // A task that has ended drops the sender.
         let _ = hub.send(Command::Query {
             id,
@@ -284,7 +286,9 @@ impl Page {
             self.principal.is_operator(),
         ) {
             Ok(outcome) => {
-                let (id, link, queued) = (self.id, self.link.clone(), Instant::now());
+                let id = self.id;
+                let link = self.link.clone();
+                let queued = Instant::now();
                 let text = outcome.map(move |outcome| link.answer(number, outcome, queued.elapsed(), audience));
                 let answer = text.map(move |text| Answer { id, room, text });
                 self.send(Command::Await(answer.boxed()));
@@ -301,8 +305,8 @@ impl Page {
 
     /// Sends a signal of a user. If it is refused, an update has the reason among its answers.
     pub fn signal(&mut self, signal: Signal) {
-        let (bytes, max) =
-            (signal.args.iter().map(|it| it.to_string().len()).sum::<usize>(), sent_signals::ARGUMENT_BYTES_MAX);
+        let bytes = signal.args.iter().map(|it| it.to_string().len()).sum::<usize>();
+        let max = sent_signals::ARGUMENT_BYTES_MAX;
         if bytes <= max {
             return self.send(Command::Signal { id: self.id, signal });
         }

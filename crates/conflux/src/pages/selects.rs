@@ -63,7 +63,8 @@ pub(super) struct Selects {
 impl Selects {
     pub(super) fn new(tables: Arc<Tables>, lender: UnboundedSender<Returned>) -> Selects {
         let (waiting, versions, followers, by_key) = Default::default();
-        let (progress, now) = (tables.progress(), Instant::now());
+        let progress = tables.progress();
+        let now = Instant::now();
         Selects {
             tables,
             progress,
@@ -180,7 +181,8 @@ impl Selects {
         let mut due = Vec::from_iter(related.map(|(_, id)| *id));
         let now = Instant::now();
         if self.has_turns() && self.portion_at <= now {
-            let (start, mut work) = (self.cursor.take(), Duration::ZERO);
+            let start = self.cursor.take();
+            let mut work = Duration::ZERO;
             if start.is_none() {
                 self.cycled = self.versions.serial;
             }
@@ -205,7 +207,8 @@ impl Selects {
 
     /// Marks a page's outdated selects over all rooms as stale, and records which changes concern the page.
     pub(super) fn refresh(&mut self, id: PageId, tab: &mut Tab) {
-        let (earlier, mut follower) = (self.followers.remove(&id).unwrap_or_default(), Follower::default());
+        let earlier = self.followers.remove(&id).unwrap_or_default();
+        let mut follower = Follower::default();
         for view in tab.views.values_mut() {
             let tables = view.name().map_or(0, |name| self.versions.tables_of_all_rooms(view.room(), name));
             if tables != 0 {

@@ -78,7 +78,8 @@ impl SentSignals {
             state.run_live((room.as_ref(), Some(&self.reads)), (Reader::Signal, name), caller, args, Liveness::Once);
         self.reads = rooms;
         let signal = (!is_trial).then(|| self.waiting.remove(0))?;
-        let (room, name) = (signal.room.as_ref(), &*signal.name);
+        let room = signal.room.as_ref();
+        let name = &*signal.name;
         // A refusal withdraws the previous value, because its sender may no longer be allowed to send it.
         let sent = self.publisher.send(room, name, &value.as_ref().map_or("null".into(), |it| it.json()), signal.ttl);
         match (value, sent) {

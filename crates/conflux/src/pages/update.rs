@@ -167,7 +167,8 @@ pub(super) struct OpenView {
 
 impl OpenView {
     pub(super) fn new(key: Option<ViewKey>, watch: Watch) -> OpenView {
-        let (is_stale, is_audience_stale) = (true, true);
+        let is_stale = true;
+        let is_audience_stale = true;
         OpenView {
             key,
             watch,
@@ -308,7 +309,8 @@ impl<'a> Round<'a> {
         caches: Caches,
         has_tables: bool,
     ) -> Round<'a> {
-        let (items, time) = (String::with_capacity(SHORT_VALUE), Duration::ZERO);
+        let items = String::with_capacity(SHORT_VALUE);
+        let time = Duration::ZERO;
         let (relinks, replaced) = Default::default();
         Round {
             has_selects: state.has_selects(),
@@ -367,7 +369,8 @@ impl<'a> Round<'a> {
         account: &dyn Account,
         begun: Stopwatch,
     ) -> bool {
-        let (mut is_whole, mut time) = (true, PageTime::default());
+        let mut is_whole = true;
+        let mut time = PageTime::default();
         let mut bytes: usize = views.values().filter(|view| !view.is_stale).map(|view| view.bytes()).sum();
         for (nth, (id, view)) in views.iter_mut().filter(|(_, view)| view.is_stale).enumerate() {
             let is_over = bytes > PAGE_BYTES_MAX || (nth > 0 && time.after_view(begun.used()) > self.page_time_max);
@@ -397,7 +400,8 @@ impl<'a> Round<'a> {
                 let revealed = account.reveals_errors().then(|| Failure { message: message.into(), at: None });
                 view.sent.insert(Rendered::own(failed(Some(Reason::Limit), revealed.as_ref()))).clone()
             });
-            (view.is_stale, view.cause) = (false, None);
+            view.is_stale = false;
+            view.cause = None;
             let is_unreadable =
                 || view.room().into_iter().chain(&view.reads).any(|it| self.state.is_unreadable(Some(it)));
             // A select fails at once during the pause that follows an overrun of its user.
@@ -479,7 +483,8 @@ impl<'a> Round<'a> {
         principal: &Principal,
         account: &dyn Account,
     ) -> Result<Arc<Rendered>, Trial> {
-        let ((room, name, _, reader), audience) = (&*key.0, usize::from(principal.is_operator()));
+        let (room, name, _, reader) = &*key.0;
+        let audience = usize::from(principal.is_operator());
         if let Some(shared) = self.caches.0.get(room).and_then(|cache| cache.shared[audience].get(key)) {
             return Ok(shared.clone());
         }
@@ -583,7 +588,8 @@ fn change<'a>(before: Option<&Rendered>, now: &'a Rendered) -> Change<'a> {
 /// Builds the `update` message from the JSON of changed views and of answers. `last` is the number of the page's latest
 /// call that the views include, if it has changed. `index` is given only for an operator.
 pub(super) fn message(views: &str, answers: &[String], last: Option<u64>, index: Option<Index>) -> String {
-    let (mut last_digits, mut index_digits) = (itoa::Buffer::new(), itoa::Buffer::new());
+    let mut last_digits = itoa::Buffer::new();
+    let mut index_digits = itoa::Buffer::new();
     let answers = match answers {
         [only] => Cow::Borrowed(&**only),
         _ => answers.join(",").into(),

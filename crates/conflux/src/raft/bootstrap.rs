@@ -86,7 +86,8 @@ impl Unfit {
 
 impl<C: Container> DiskImage<C> {
     pub(crate) fn of(store: Store<C>, written_by: Option<Source>) -> DiskImage<C> {
-        let (index, ignored) = (store.index(), Ignored::default());
+        let index = store.index();
+        let ignored = Ignored::default();
         DiskImage {
             store,
             committed: index,
@@ -125,7 +126,8 @@ impl<C: Container> DiskImage<C> {
             Some(kept) => {
                 let meta = meta_of(&kept.head)?;
                 membership = meta.last_membership;
-                let (rows, mut bytes) = (SnapshotRows::of(journal, &kept.bytes)?, Vec::new());
+                let rows = SnapshotRows::of(journal, &kept.bytes)?;
+                let mut bytes = Vec::new();
                 let mut content =
                     rows.as_ref().map_or_else(|| snapshot_rows::stream(&kept.bytes, 0), SnapshotRows::without_rows);
                 content.reader.read_to_end(&mut bytes).map_err(|error| snapshot_rows::read_error(&error))?;
@@ -135,7 +137,8 @@ impl<C: Container> DiskImage<C> {
                 }
                 // With the earlier code, loading the snapshot has compared the initial states of all kinds.
                 if image.written_by.is_some() && rows.is_none_or(|rows| !rows.carries_code()) {
-                    let (checked, index) = (image.store.all_rooms().check_sleeping_kinds(), image.store.index());
+                    let checked = image.store.all_rooms().check_sleeping_kinds();
+                    let index = image.store.index();
                     checked.map_err(|error| Unfit::Code { index, what: error.to_string() })?;
                 }
                 DiskImage { last: meta.last_log_id, ..image }
@@ -145,7 +148,8 @@ impl<C: Container> DiskImage<C> {
                 DiskImage { last: contents.purged.map(log_id), ..DiskImage::of(store, None) }
             }
         };
-        let (snapshot, known) = (image.last, contents.committed.map(log_id).max(image.last));
+        let snapshot = image.last;
+        let known = contents.committed.map(log_id).max(image.last);
         let mut detector = IgnoredActions::default();
         for entry in contents.entries {
             let entry = from_disk(entry)?;

@@ -41,7 +41,9 @@ impl Engine {
     /// Undoes [`diverge`](Self::diverge) for a replica whose state is right, and applies the entries that it has skipped.
     pub(crate) async fn resume(&self) -> Result<(), String> {
         let _alone = self.compacting.lock().await;
-        let (replica, log, position) = (self.replica.clone(), self.log.clone(), self.position.clone());
+        let replica = self.replica.clone();
+        let log = self.log.clone();
+        let position = self.position.clone();
         let diverged = self.diverged.clone();
         let resumed = off_task(&self.log.journal, move || {
             loop {
@@ -107,7 +109,9 @@ impl Engine {
     /// Replaces the diverged state with a snapshot, then applies the skipped entries that follow it.
     pub(super) async fn replace(&self, meta: SnapshotMeta, draft: Box<dyn Draft>) -> Result<(), Refusal> {
         let _alone = self.compacting.lock().await;
-        let (replica, log, position) = (self.replica.clone(), self.log.clone(), self.position.clone());
+        let replica = self.replica.clone();
+        let log = self.log.clone();
+        let position = self.position.clone();
         let diverged = self.diverged.clone();
         let put = off_task(&self.log.journal, move || {
             let finished = draft.finish()?;

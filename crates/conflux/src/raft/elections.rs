@@ -74,7 +74,8 @@ impl Elections {
     /// Picks a new random delay before the next election. It is never zero, because followers receive a heartbeat at
     /// slightly different times.
     fn draw(&mut self) {
-        let (least, most) = (self.lots / 20, self.lots.max(Duration::from_millis(1)));
+        let least = self.lots / 20;
+        let most = self.lots.max(Duration::from_millis(1));
         self.lot = NodeRuntime::thread_rng().random_range(least..=most);
     }
 
@@ -88,8 +89,11 @@ impl Elections {
     }
 
     pub(super) fn on_leader_contact(&mut self, now: Instant) {
-        (self.asked, self.asks_until, self.stands) = (0, None, None);
-        (self.failed, self.promised) = (0, None);
+        self.asked = 0;
+        self.asks_until = None;
+        self.stands = None;
+        self.failed = 0;
+        self.promised = None;
         self.leased_until = Some(now + self.lease);
         self.due = now + self.lease + self.lot;
     }
@@ -157,7 +161,9 @@ impl Elections {
 
     /// Records that this node voted for another candidate.
     pub(super) fn vote(&mut self, now: Instant) {
-        (self.asks_until, self.stands, self.promised) = (None, None, None);
+        self.asks_until = None;
+        self.stands = None;
+        self.promised = None;
         self.due = now + self.patience() + self.lot;
         self.failed += 1;
     }

@@ -134,8 +134,11 @@ impl Engine {
             };
             let config = config.validate().map_err(|error| Stop::Engine(error.to_string()))?;
             let applied = position.lock().unwrap_or_else(PoisonError::into_inner).shared_applied.clone();
-            let (pace, flow, seen) = (Arc::new(Pace::new(timing)), Arc::default(), Arc::default());
-            let (commit_updates, transfers) = (Arc::default(), Arc::default());
+            let pace = Arc::new(Pace::new(timing));
+            let flow = Arc::default();
+            let seen = Arc::default();
+            let commit_updates = Arc::default();
+            let transfers = Arc::default();
             let peers = Peers { wire, cluster, journal, commit_updates, pace, flow, seen, transfers };
             let raft = Raft::new(me.clone(), Arc::new(config), peers.clone(), log.clone(), machine);
             let raft = raft.await.map_err(|error| Stop::Engine(error.to_string()))?;

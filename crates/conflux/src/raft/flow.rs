@@ -137,7 +137,8 @@ mod tests {
 
     #[test]
     fn the_timeout_doubles_until_a_send_succeeds() {
-        let (flow, member) = (Flow::default(), Member::from(1));
+        let flow = Flow::default();
+        let member = Member::from(1);
         let seconds = |flow: &Flow| flow.allowance(&member, MIB).as_secs();
         assert_eq!(seconds(&flow), 2);
         for expected in [4, 8, 16] {

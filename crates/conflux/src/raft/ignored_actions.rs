@@ -205,7 +205,8 @@ impl IgnoredActions {
             let reduced = action.try_reduce(container, state);
             before.map(|before| reduced.is_ok() && before != digest(state, &mut seen.digested))
         };
-        let (had, has) = (changes_state(running), changes_state(other));
+        let had = changes_state(running);
+        let has = changes_state(other);
         if had != Some(false) {
             seen.add(texts, has);
         }

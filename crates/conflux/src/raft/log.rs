@@ -166,7 +166,8 @@ impl Log {
         let entries = entries.into_iter().map(|entry| Ok((entry.id.index, from_disk(entry)?)));
         let entries = entries.collect::<Result<BTreeMap<_, _>, Stop>>()?;
         let bytes = entries.values().map(bytes_of).sum();
-        let (committed, purged) = (committed.map(log_id), purged.map(log_id));
+        let committed = committed.map(log_id);
+        let purged = purged.map(log_id);
         let shelf = Shelf { vote, committed, purged, entries, bytes };
         Ok(Log {
             shelf: Arc::new(Mutex::new(shelf)),

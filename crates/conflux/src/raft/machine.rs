@@ -334,7 +334,9 @@ impl RaftStateMachine<Types> for Machine {
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData) -> Result<(), io::Error> {
         let SnapshotData { bytes, finished } = snapshot;
-        let (replica, journal, head) = (self.replica.clone(), self.log.journal.clone(), head_of(meta));
+        let replica = self.replica.clone();
+        let journal = self.log.journal.clone();
+        let head = head_of(meta);
         let begun = Instant::now();
         // Decode the snapshot, make it durable, and only then publish it. The first two steps may be slow.
         let installed = off_task_if(self.log.journal.takes_states_off_tasks(), move || {
@@ -405,7 +407,9 @@ impl RaftSnapshotBuilder<Types> for Builder {
         if bugs::is(Bug::SnapshotWithoutMembership) {
             meta.last_membership = StoredMembership::default();
         }
-        let (journal, head, replica) = (self.log.journal.clone(), head_of(&meta), self.replica.clone());
+        let journal = self.log.journal.clone();
+        let head = head_of(&meta);
+        let replica = self.replica.clone();
         let begun = Instant::now();
         let bytes = off_task_if(self.log.journal.takes_states_off_tasks(), move || {
             let finished = write_saved(&*journal, head, saved)?;

@@ -140,7 +140,8 @@ impl Link {
             let pending = self.peers.wire.request(&self.target.name, self.head(kind), self.addressed(message));
             tokio::time::timeout(patience, pending)
         });
-        let (target, pace) = (self.target.clone(), self.peers.pace.clone());
+        let target = self.target.clone();
+        let pace = self.peers.pace.clone();
         async move {
             let Some(pending) = pending else { return Err(unreachable("no majority answers this leader")) };
             match pending.await {
@@ -212,9 +213,12 @@ impl Link {
     /// gets the response, not when it sent the request. The lease only decides whether the leader accepts batches;
     /// reads confirm their own quorum.
     async fn beat_on(&mut self, request: AppendRequest) -> Result<AppendResult, RpcError> {
-        let (timing, prev) = (self.peers.pace.timing, request.prev_log_id);
+        let timing = self.peers.pace.timing;
+        let prev = request.prev_log_id;
         let until = Instant::now() + timing.heartbeat.mul_f64(0.8);
-        let (pace, target, sent) = (self.peers.pace.clone(), self.target.clone(), Instant::now());
+        let pace = self.peers.pace.clone();
+        let target = self.target.clone();
+        let sent = Instant::now();
         let term = request.vote.leader_id.term;
         let answer = self.ask(kind::APPEND, request, timing.patience());
         let answer = self.unless_older(term, prev, answer);
@@ -244,7 +248,8 @@ impl Link {
 
     /// Returns what to send of a snapshot. Of the sleeping rooms, that is what the member's cold store lacks.
     async fn content(&self, bytes: Arc<dyn SnapshotBytes>) -> Result<conflux_core::sleep::Stream, RpcError> {
-        let (journal, whole) = (self.peers.journal.clone(), snapshot_rows::stream(&bytes, 0));
+        let journal = self.peers.journal.clone();
+        let whole = snapshot_rows::stream(&bytes, 0);
         let rows = off_task(&self.peers.journal, move || SnapshotRows::of(&*journal, &bytes)).await;
         let Some(rows) = rows.map_err(unreachable)?.map_err(unreachable)? else { return Ok(whole) };
         let since = self.cold_index().await?;
@@ -278,10 +283,12 @@ impl Link {
             });
             let bytes;
             (reader, bytes) = read.await.map_err(unreachable)?.map_err(unreachable)?;
-            let (begin, length) = (offset, bytes.len());
+            let begin = offset;
+            let length = bytes.len();
             let end = begin + length as u64;
             let piece = Piece { vote: vote.clone(), meta: meta.clone(), offset, total, bytes };
-            let (least, allowance) = (option.hard_ttl(), self.peers.flow.allowance(&self.target, length));
+            let least = option.hard_ttl();
+            let allowance = self.peers.flow.allowance(&self.target, length);
             let sent = Instant::now();
             let answer = self.ask_for_long::<Option<SnapshotResponse>, _>(kind::SNAPSHOT, piece, (least, allowance));
             let answer = tokio::select! {
@@ -352,7 +359,9 @@ impl RaftNetworkV2<Types> for Link {
             });
         }
         let link = self.peers.link(&self.target);
-        let (news, target, mut is_first) = (self.peers.commit_updates.clone(), self.target.clone(), true);
+        let news = self.peers.commit_updates.clone();
+        let target = self.target.clone();
+        let mut is_first = true;
         let input = input.filter_map(move |request| {
             // Always send the first request, because it probes the follower's log position.
             let is_asked = std::mem::take(&mut is_first) || !request.entries.is_empty();
@@ -371,11 +380,13 @@ impl RaftNetworkV2<Types> for Link {
         let answers = input.map(move |(request, bytes, place)| {
             let prev = request.prev_log_id;
             let last = request.last_log_id();
-            let (flow, target) = (link.peers.flow.clone(), link.target.clone());
+            let flow = link.peers.flow.clone();
+            let target = link.target.clone();
             let least = link.peers.pace.timing.election_timeout_max;
             let allowance = flow.allowance(&target, place.bytes);
             let begun = Instant::now();
-            let (seen, term) = (link.peers.seen.clone(), request.vote.leader_id.term);
+            let seen = link.peers.seen.clone();
+            let term = request.vote.leader_id.term;
             let answer = link.ask_for_long::<AppendResponse, _>(kind::APPEND, request, (least, allowance));
             let answer = link.unless_older(term, prev, answer);
             answer.map(move |mut answer| {
@@ -450,7 +461,8 @@ impl RaftNetworkV2<Types> for Link {
     fn backoff(&self) -> Option<Backoff> {
         // Retry often, so that a returning peer is noticed within a heartbeat or two rather than a second. During a repair,
         // however, entries that the member refuses would take the bandwidth of its transfer.
-        let (transfers, target) = (self.peers.transfers.clone(), self.target.clone());
+        let transfers = self.peers.transfers.clone();
+        let target = self.target.clone();
         let pause = move || Duration::from_millis(if transfers.is_running(&target) { 1000 } else { 50 });
         Some(Backoff::new(std::iter::repeat_with(pause)))
     }

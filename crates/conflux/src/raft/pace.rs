@@ -86,7 +86,10 @@ impl Pace {
     pub(super) fn answered(&self, member: &Member, asked: Instant) {
         let mut members = self.members();
         match members.get_mut(member) {
-            Some(answers) => (answers.last, answers.asked) = (Some(Instant::now()), answers.asked.max(Some(asked))),
+            Some(answers) => {
+                answers.last = Some(Instant::now());
+                answers.asked = answers.asked.max(Some(asked));
+            }
             None => {
                 let answers = Answers { last: Some(Instant::now()), asked: Some(asked), ..Answers::default() };
                 members.insert(member.clone(), answers);
@@ -155,7 +158,8 @@ impl Pace {
         let limit = self.timing.election_timeout_max;
         if answers.trip > limit && answers.warned_at.is_none_or(|warned_at| warned_at.elapsed() > WARN_INTERVAL) {
             answers.warned_at = Some(Instant::now());
-            let (min, max) = (answers.trip.as_millis(), 2 * answers.trip.as_millis());
+            let min = answers.trip.as_millis();
+            let max = 2 * answers.trip.as_millis();
             tracing::warn!(
                 "{member} takes {:?} to answer a heartbeat (a far or busy link, or a slow disk), which is longer than the \
                  largest election timeout, {limit:?}: a leader may be lost, and elections take long; set election_timeout to \

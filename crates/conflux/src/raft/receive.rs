@@ -41,7 +41,8 @@ impl Engine {
         if &*sender.name != from {
             return Err(Refusal(format!("{from} sent a snapshot in the name of {sender}")));
         }
-        let (total, length) = (piece.total, piece.bytes.len());
+        let total = piece.total;
+        let length = piece.bytes.len();
         if total == 0 || total > SNAPSHOT_BYTES_MAX {
             return Err(Refusal(format!("a snapshot of {total} bytes: 1 to {SNAPSHOT_BYTES_MAX} are allowed")));
         }
@@ -51,7 +52,9 @@ impl Engine {
         let outcome = match self.next(&sender, &piece)? {
             Next::Wait(outcome) => outcome,
             Next::Write(draft, before) => {
-                let (log, meta, bytes) = (self.log.clone(), piece.meta.clone(), piece.bytes.clone());
+                let log = self.log.clone();
+                let meta = piece.meta.clone();
+                let bytes = piece.bytes.clone();
                 let written = off_task(&self.log.journal, move || {
                     // Dropping the previous transfer removes its file.
                     drop(before);
@@ -104,7 +107,9 @@ impl Engine {
             _ => {}
         }
         if piece.offset == 0 {
-            let (from, meta, total) = (sender.clone(), piece.meta.clone(), piece.total);
+            let from = sender.clone();
+            let meta = piece.meta.clone();
+            let total = piece.total;
             let fresh = Receiving { from, vote: piece.vote.clone(), meta, total, received: 0, stage: Stage::Writing };
             return Ok(Next::Write(None, receiving.replace(fresh).map(Box::new)));
         }

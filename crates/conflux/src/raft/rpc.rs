@@ -286,7 +286,8 @@ impl Message for VoteResponse {
     }
 
     fn read(reader: &mut Reader<'_>, body: &Bytes) -> Result<Self, CodecError> {
-        let (vote, last) = (EngineVote::read(reader, body)?, Option::<LogId>::read(reader, body)?);
+        let vote = EngineVote::read(reader, body)?;
+        let last = Option::<LogId>::read(reader, body)?;
         Ok(VoteResponse::new(vote, last, reader.flag("an answer to a vote request")?))
     }
 }
@@ -358,8 +359,10 @@ impl Message for Piece {
     }
 
     fn read(reader: &mut Reader<'_>, body: &Bytes) -> Result<Self, CodecError> {
-        let (vote, meta) = (EngineVote::read(reader, body)?, SnapshotMeta::read(reader, body)?);
-        let (offset, total) = (reader.u64("a piece's offset")?, reader.u64("a snapshot's length")?);
+        let vote = EngineVote::read(reader, body)?;
+        let meta = SnapshotMeta::read(reader, body)?;
+        let offset = reader.u64("a piece's offset")?;
+        let total = reader.u64("a snapshot's length")?;
         Ok(Piece { vote, meta, offset, total, bytes: body.slice_ref(reader.bytes("a piece")?) })
     }
 }

@@ -56,7 +56,8 @@ fn unusable(why: impl ToString) -> Stop {
 
 /// Writes a snapshot.
 pub(super) fn write(journal: &dyn Journal, head: SnapshotHead, mut content: Stream) -> Result<Arc<dyn Finished>, Stop> {
-    let (mut draft, mut piece) = (journal.draft(head)?, vec![0; 64 << 10]);
+    let mut draft = journal.draft(head)?;
+    let mut piece = vec![0; 64 << 10];
     while content.length > 0 {
         let length = content.length.min(piece.len() as u64) as usize;
         content.reader.read_exact(&mut piece[..length]).map_err(|error| read_error(&error))?;

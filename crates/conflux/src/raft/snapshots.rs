@@ -155,7 +155,8 @@ impl Engine {
 
     /// Removes the remains of earlier sleeping rooms from the snapshot and the cold store.
     pub(crate) async fn erase_rows(&self, before_ms: u64) -> Result<(), String> {
-        let (journal, replica) = (self.log.journal.clone(), self.replica.clone());
+        let journal = self.log.journal.clone();
+        let replica = self.replica.clone();
         let erased = off_task(&self.log.journal, move || {
             let Some(cold) = journal.cold() else { return Ok(()) };
             let rows = journal.snapshot().map(|kept| SnapshotRows::of(&*journal, &kept.bytes)).transpose();
@@ -173,7 +174,8 @@ impl Engine {
     pub(crate) async fn patch_rows(&self, patch: Patch) -> Result<Result<(), u64>, Stop> {
         let _alone = self.compacting.lock().await;
         self.snapshot_upto(self.applied_id()).await?;
-        let (journal, replica) = (self.log.journal.clone(), self.replica.clone());
+        let journal = self.log.journal.clone();
+        let replica = self.replica.clone();
         let patched = off_task(&self.log.journal, move || {
             let patched = patch_rows(&*journal, patch)?;
             Ok(patched.inspect(|()| replica.rebase(journal.cold().and_then(|cold| cold.view()))))

@@ -20,7 +20,9 @@ impl<C: Container> Origin for Local<C> {
 
     fn capture(&self, since: Option<(Index, u64)>, pages: &[u128]) -> Capture {
         let store = self.store();
-        let (all, version, generation) = (store.all_rooms(), (store.index(), self.resets()), store.generation());
+        let all = store.all_rooms();
+        let version = (store.index(), self.resets());
+        let generation = store.generation();
         let lasts = pages.iter().filter_map(|page| Some((*page, store.sessions().last_of_page(*page)?))).collect();
         let owed =
             since.filter(|since| *since != version).map(|(at, resets)| self.since(at, Some(resets), usize::MAX).0);

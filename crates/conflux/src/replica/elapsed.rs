@@ -37,7 +37,8 @@ impl ElapsedClock {
     }
 
     pub(crate) fn set_running(&mut self, is_running: bool, now: Instant) {
-        (self.base, self.running_since) = (self.estimate(now), is_running.then_some(now));
+        self.base = self.estimate(now);
+        self.running_since = is_running.then_some(now);
     }
 }
 
@@ -47,7 +48,9 @@ mod tests {
 
     #[test]
     fn elapsed_time_is_monotonic_and_pauses_without_a_leader() {
-        let (mut clock, start, seconds) = (ElapsedClock::default(), Instant::now(), Duration::from_secs);
+        let mut clock = ElapsedClock::default();
+        let start = Instant::now();
+        let seconds = Duration::from_secs;
         let at = |time| start + seconds(time);
         clock.set(seconds(100), at(0));
         clock.set_running(false, at(5));

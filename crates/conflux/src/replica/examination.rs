@@ -40,8 +40,12 @@ pub(crate) fn examine<C: Container>(
     (new, converted): (&C, &C::State),
     time_max: Duration,
 ) -> Result<Examination, String> {
-    let (all, running, elapsed) = (store.all_rooms(), &**store.container(), store.stamps().elapsed);
-    let (mut found, begun, mut views_time) = (Examination::default(), Instant::now(), Duration::ZERO);
+    let all = store.all_rooms();
+    let running = &**store.container();
+    let elapsed = store.stamps().elapsed;
+    let mut found = Examination::default();
+    let begun = Instant::now();
+    let mut views_time = Duration::ZERO;
     let is_converting = store.sleeping().count() > 0 && converts(running, new);
     for (nth, state) in all.states().enumerate() {
         let Ok(state) = state.inspect_err(|error| found.unreadable = Some(error.to_string())) else { break };

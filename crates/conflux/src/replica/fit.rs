@@ -38,7 +38,8 @@ pub(crate) fn changes<C: Container>(store: &Store<C>, new: &C, converted: &C::St
     let names = rooms.names(converted);
     let count = |kind: &str| names.iter().filter(|room| room.kind() == kind).count();
     let counts = Vec::from_iter(rooms.kinds().iter().map(|kind| format!("{} of {}", count(&kind.name), kind.name)));
-    let (left, right) = (format!("{} without a kind", room_count(store)), counts.join(", "));
+    let left = format!("{} without a kind", room_count(store));
+    let right = counts.join(", ");
     vec![Difference { path: " (rooms)".into(), left: Some(left.into()), right: Some(right.into()) }]
 }
 
@@ -66,7 +67,8 @@ fn room_count<C: Container>(store: &Store<C>) -> usize {
 
 /// Returns a warning if an upgrade to `new` would drop rooms.
 pub(crate) fn dropped_rooms<C: Container>(store: &Store<C>, new: &C, converted: &C::State) -> Option<String> {
-    let (before, after) = (room_count(store), new.rooms()?.count(converted));
+    let before = room_count(store);
+    let after = new.rooms()?.count(converted);
     (after < before).then(|| format!("`sortRoom` would drop {} of {before} rooms, with their states", before - after))
 }
 
@@ -137,7 +139,8 @@ impl LostWork {
     }
 
     pub(crate) fn warnings(self) -> Vec<String> {
-        let (LostWork { effects, timers, .. }, kinds) = (&self, Vec::from_iter(self.kinds.iter().cloned()).join(", "));
+        let LostWork { effects, timers, .. } = &self;
+        let kinds = Vec::from_iter(self.kinds.iter().cloned()).join(", ");
         let of_effects =
             format!("open effects would never run, because `effects` would not list them: {effects} of {kinds}");
         let of_timers = format!("timers would never fire, because `wake` would not return them: {timers}");
@@ -199,7 +202,8 @@ pub(crate) fn version_mismatch<C: Container>(
     new: &C,
     (state, converted): (&C::State, &C::State),
 ) -> Option<String> {
-    let (running, version) = (store.container(), new.version());
+    let running = store.container();
+    let version = new.version();
     if store.goes_back_to(new) {
         return None;
     }

@@ -209,7 +209,8 @@ impl<C: Container> Local<C> {
 
     pub(crate) fn present(&self) -> Present<C> {
         let store = self.store();
-        let (container, state) = (store.container().clone(), store.state().clone());
+        let container = store.container().clone();
+        let state = store.state().clone();
         Present { container, state, index: store.index(), resets: self.history(History::resets) }
     }
 
@@ -232,9 +233,13 @@ impl<C: Container> Local<C> {
             let mut state = state.clone();
             (store.goes_back_to(new) || new.take_over(running, &mut state, true).is_ok()).then_some(state)
         };
-        let (mut by_running, by_new) = (C::State::clone(&begins), converted(&begins));
-        let (is_converted, mut by_new) = (by_new.is_some(), by_new.unwrap_or_else(|| by_running.clone()));
-        let (mut detector, begun, mut converting) = (IgnoredActions::default(), Instant::now(), Duration::ZERO);
+        let mut by_running = C::State::clone(&begins);
+        let by_new = converted(&begins);
+        let is_converted = by_new.is_some();
+        let mut by_new = by_new.unwrap_or_else(|| by_running.clone());
+        let mut detector = IgnoredActions::default();
+        let begun = Instant::now();
+        let mut converting = Duration::ZERO;
         for action in actions {
             let is_tried = is_converted && begun.elapsed() <= REHEARSAL_MAX;
             if is_transition(running, &action.action) {
@@ -391,7 +396,9 @@ impl<C: Container> Local<C> {
         if bugs::is(Bug::SessionsExpireByLocalClock) {
             store.forget_sessions(self.opened.elapsed().saturating_sub(Duration::from_secs(2)));
         }
-        let (mut changes, mut bytes, mut is_upgraded) = (Vec::new(), 0, false);
+        let mut changes = Vec::new();
+        let mut bytes = 0;
+        let mut is_upgraded = false;
         for (batch, encoded) in batches {
             let mine = self.calls.key(&store);
             if batch.header.compare && batch.header.prev == store.head() {
@@ -466,7 +473,8 @@ impl<C: Container> Local<C> {
         let left = {
             let mut history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
             if is_upgraded {
-                let (node, running) = (&**self.calls.node(), store.container().version());
+                let node = &**self.calls.node();
+                let running = store.container().version();
                 tracing::info!(
                     target: "conflux::upgrades",
                     "{node}: upgraded to version {running}, code {:.12}, at index {}",
@@ -527,7 +535,8 @@ impl<C: Container> Local<C> {
     pub(crate) fn apply_again(&self) {
         let Some(last) = self.history(|history| history.tail(1).next()) else { return };
         let mut store = self.store.write().unwrap_or_else(PoisonError::into_inner);
-        let (index, mut state) = (store.index(), store.state().clone());
+        let index = store.index();
+        let mut state = store.state().clone();
         if last.reduce(store.container(), Arc::make_mut(&mut state)).is_ok() {
             store.put_back(index, state);
         }

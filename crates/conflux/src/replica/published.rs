@@ -43,7 +43,8 @@ pub(crate) struct StateInfo {
 impl StateInfo {
     pub(super) fn of<C: Container>(store: &Store<C>) -> StateInfo {
         let Stamps { time_ms, elapsed } = store.stamps();
-        let (index, generation) = (store.index(), store.generation());
+        let index = store.index();
+        let generation = store.generation();
         let level = (store.head() != BatchId::ROOT).then(|| store.level());
         StateInfo {
             index,
@@ -204,7 +205,8 @@ impl Published {
 
     /// Returns the running code, if the cluster replicates it and no local snapshot contains it yet.
     pub(crate) fn unsaved(&self) -> Option<Arc<Running>> {
-        let (running, saved) = (self.running(), *self.saved.lock().unwrap_or_else(PoisonError::into_inner));
+        let running = self.running();
+        let saved = *self.saved.lock().unwrap_or_else(PoisonError::into_inner);
         (running.carried.is_some() && saved < Some(running.since())).then_some(running)
     }
 

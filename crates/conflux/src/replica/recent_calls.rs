@@ -27,7 +27,8 @@ pub(crate) fn has_entries<C: Container>(changes: &Changes<C>) -> bool {
 
 impl<C: Container> RecentCalls<C> {
     pub(crate) fn new(calls_max: usize, bytes_max: usize) -> Self {
-        let (start, limits) = (Place::default(), (calls_max, bytes_max));
+        let start = Place::default();
+        let limits = (calls_max, bytes_max);
         RecentCalls { batches: VecDeque::new(), start, end: start, held: (0, 0), limits }
     }
 

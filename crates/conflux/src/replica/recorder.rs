@@ -101,7 +101,9 @@ impl Recorder {
     /// Returns whether the batch that `store` applies next must be passed to [`record`](Self::record), and starts a
     /// segment with the state of `store` if one is needed.
     pub(crate) fn prepare<C: Container>(&self, store: &Store<C>, next: &Header) -> bool {
-        let (lineage, version, code) = (self.lineage(store.generation()), store.container().version(), store.code());
+        let lineage = self.lineage(store.generation());
+        let version = store.container().version();
+        let code = store.code();
 
         let next = Place::new(next.id, next.stamps, next.base);
         if let Some(tail) = self.tail().as_ref().filter(|tail| tail.head.lineage == lineage) {
@@ -128,10 +130,13 @@ impl Recorder {
         if !self.files.has_capacity(true) {
             return false;
         }
-        let (lineage, version, code) = (self.lineage(store.generation()), store.container().version(), store.code());
+        let lineage = self.lineage(store.generation());
+        let version = store.container().version();
+        let code = store.code();
         let head =
             Head { lineage, version, code, start: place_of(store), first_time_ms, previous_end: Place::default() };
-        let (container, state) = (store.container().clone(), store.state().clone());
+        let container = store.container().clone();
+        let state = store.state().clone();
         self.files.start(head, container.edition(), Box::new(move |output| container.save(&state, output).map(drop)));
         *self.tail() = Some(Tail { head, end: head.start, ..Tail::default() });
         true
@@ -148,7 +153,8 @@ impl Recorder {
 
     /// Queues an applied batch whose encoding has `bytes` bytes.
     pub(crate) fn record<C: Container>(&self, changes: &Changes<C>, bytes: usize) {
-        let (place, changes) = (place_after(changes), changes.clone());
+        let place = place_after(changes);
+        let changes = changes.clone();
         if let Some(tail) = &mut *self.tail() {
             tail.end = place;
             tail.batch_bytes += bytes as u64;

@@ -137,7 +137,10 @@ impl<C: Container> Actions<C> {
                     let (held, index) = self.reset();
                     return Some(Next::Reset { held, index });
                 }
-                Owed::Changes(changes) => (self.fetched, self.resets) = (changes.into(), resets),
+                Owed::Changes(changes) => {
+                    self.fetched = changes.into();
+                    self.resets = resets;
+                }
             }
         }
         let action = self.fetched.pop_front()?;
@@ -149,7 +152,8 @@ impl<C: Container> Actions<C> {
     fn reset(&mut self) -> (StateWithContainer<C>, Index) {
         self.fetched.clear();
         let Present { container, state, index, resets } = self.local.present();
-        (self.last, self.resets) = (index, Some(resets));
+        self.last = index;
+        self.resets = Some(resets);
         (StateWithContainer { container, state }, index)
     }
 }

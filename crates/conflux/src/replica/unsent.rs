@@ -78,7 +78,9 @@ impl Unsent {
     /// Adds the batch that the replica has just applied. A full queue drops its oldest batches, and never waits.
     pub(super) fn push(&self, to: Place, batch: &[u8]) {
         // A copy does not keep the larger buffer alive in which the batch has arrived.
-        let (bytes, applied_at, mut queue) = (Bytes::copy_from_slice(batch), Instant::now(), self.lock());
+        let bytes = Bytes::copy_from_slice(batch);
+        let applied_at = Instant::now();
+        let mut queue = self.lock();
         let from = std::mem::replace(&mut queue.head, to.key);
         let from_index = std::mem::replace(&mut queue.head_index, to.index);
         queue.entries.push_back(Entry { from, to, from_index, bytes, applied_at });
@@ -131,7 +133,8 @@ impl Unsent {
                 break;
             }
             run.batches.push(entry.bytes.clone());
-            (run.to, bytes) = (entry.to.key, bytes + entry.bytes.len());
+            run.to = entry.to.key;
+            bytes = bytes + entry.bytes.len();
         }
         Some(run)
     }
@@ -160,7 +163,9 @@ mod tests {
     #[test]
     fn the_queue_behaves_like_a_bounded_range() {
         for seed in 0..200 {
-            let (mut random, unsent, mut held) = (Random::new(seed), Unsent::new(5 * (ENTRY_BYTES + 8)), 0..0);
+            let mut random = Random::new(seed);
+            let unsent = Unsent::new(5 * (ENTRY_BYTES + 8));
+            let mut held = 0..0;
             for _ in 0..200 {
                 let position = (held.start + random.below(8)).saturating_sub(1);
                 match random.below(10) {

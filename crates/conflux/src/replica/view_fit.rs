@@ -65,7 +65,8 @@ pub(crate) fn compare<C: Container>(
     (new, converted): (&C, &C::State),
     found: &mut ViewFindings,
 ) {
-    let (before, after) = (Side::<C>(running.users(), state), Side::<C>(new.users(), converted));
+    let before = Side::<C>(running.users(), state);
+    let after = Side::<C>(new.users(), converted);
     let removed = views_beyond(running, new);
     if !removed.is_empty() {
         found.warnings.push(format!("pages that are open would lose these views: {}", removed.join(", ")));
@@ -106,8 +107,11 @@ fn try_view<'a, C: Container>(
     rooms: impl Iterator<Item = &'a (Option<RoomName>, Vec<Value>)>,
     found: &mut ViewFindings,
 ) {
-    let (is_new, is_bare) = (before.0.views().all(|known| known != name), !after.0.may_take_arguments(name));
-    let (mut failure, mut has_answered, begun) = (None, false, Instant::now());
+    let is_new = before.0.views().all(|known| known != name);
+    let is_bare = !after.0.may_take_arguments(name);
+    let mut failure = None;
+    let mut has_answered = false;
+    let begun = Instant::now();
     let mut changes = ShapeChanges::default();
     'rooms: for (room, guesses) in rooms {
         let place = room.as_ref().map(|room| format!(" in room {room:?}")).unwrap_or_default();

@@ -88,7 +88,8 @@ impl<C: Container> Viewing<C> {
         }
         ahead.into_iter().flatten().for_each(|room| _ = self.add(room));
         for _ in 0..2 * ROOMS_MAX {
-            let (state, mut is_exact) = (self.state.borrow().clone(), true);
+            let state = self.state.borrow().clone();
+            let mut is_exact = true;
             let run = run(&state);
             for room in run.rooms.iter().filter(|_| !bugs::is(Bug::ViewMissesSleepers)) {
                 match self.error_of(room) {

@@ -127,8 +127,8 @@ impl State {
         let is_crowded = self.pace.is_crowded(&key.room, Instant::now());
         if key.sender.start == own {
             let removed = size(before.as_ref());
-            (self.own_count, self.own_bytes) =
-                (self.own_count + added.0 - removed.0, self.own_bytes + added.1 - removed.1);
+            self.own_count = self.own_count + added.0 - removed.0;
+            self.own_bytes = self.own_bytes + added.1 - removed.1;
             for peer in self.peers.values_mut().filter(|peer| peer.watches(&key.room)) {
                 peer.push(Unsent::Value(key.clone()));
                 self.is_urgent |= !is_crowded;
@@ -165,7 +165,8 @@ impl State {
 
     /// Returns the next message for a peer, if one is needed.
     fn message_for(&self, peer: &mut Peer, own: u64, now: Instant) -> Option<SignalMessage> {
-        let (mut message, mut bytes) = (peer.begin(own, (self.watched.keys(), self.own_count), now), 0);
+        let mut message = peer.begin(own, (self.watched.keys(), self.own_count), now);
+        let mut bytes = 0;
         while let Some(unsent) = peer.pop(bytes) {
             let change = match unsent {
                 Unsent::Subscription(room) if self.watched.contains_key(&room) => Change::Watch(room),
@@ -195,13 +196,15 @@ impl State {
 
 impl Board {
     pub(crate) fn new(start: u64, has_signal: HasSignal) -> Board {
-        let (changed, hurry) = (Notify::new(), Notify::new());
+        let changed = Notify::new();
+        let hurry = Notify::new();
         Board { start, last_sender: AtomicU64::new(0), has_signal, state: Mutex::default(), changed, hurry }
     }
 
     fn change<R>(&self, change: impl FnOnce(&mut State) -> R) -> R {
         let mut state = lock(&self.state);
-        let (result, is_urgent) = (change(&mut state), std::mem::take(&mut state.is_urgent));
+        let result = change(&mut state);
+        let is_urgent = std::mem::take(&mut state.is_urgent);
         drop(state);
         self.changed.notify_one();
         if is_urgent {
@@ -212,7 +215,8 @@ impl Board {
 
     /// Counts a signal of one of this node's senders, before its check. Returns whether its room is crowded.
     pub(crate) fn count(&self, room: &Room) -> bool {
-        let (pace, now) = (&mut lock(&self.state).pace, Instant::now());
+        let pace = &mut lock(&self.state).pace;
+        let now = Instant::now();
         pace.count(room, now);
         pace.is_crowded(room, now)
     }
@@ -227,7 +231,8 @@ impl Board {
             let before = state.values.get(&key).map_or(0, |held| cost(&held.item));
             let fits = cost(&item) <= before || {
                 let own = state.of_signal(&key.room, &key.name).filter(|(key, _)| key.sender.start == self.start);
-                let (of_signal, added) = (own.map(|(_, held)| cost(&held.item)).sum::<usize>(), cost(&item) - before);
+                let of_signal = own.map(|(_, held)| cost(&held.item)).sum::<usize>();
+                let added = cost(&item) - before;
                 let of_source = state.bytes_by_source.get(&source).copied().unwrap_or(0);
                 of_signal + added <= SIGNAL_BYTES_MAX
                     && of_source + added <= ADDRESS_BYTES_MAX
@@ -254,7 +259,8 @@ impl Board {
 
     /// Returns a listener for the changes in all watched rooms.
     pub(crate) fn listen(&self) -> Arc<Listener> {
-        let (listener, listeners) = (Arc::<Listener>::default(), &mut lock(&self.state).listeners);
+        let listener = Arc::<Listener>::default();
+        let listeners = &mut lock(&self.state).listeners;
         listeners.retain(|known| known.strong_count() > 0);
         listeners.push(Arc::downgrade(&listener));
         listener
@@ -292,7 +298,9 @@ impl Board {
     }
 
     pub(crate) fn receive(&self, from: &NodeName, message: SignalMessage) {
-        let (now, own, start) = (Instant::now(), self.start, message.start);
+        let now = Instant::now();
+        let own = self.start;
+        let start = message.start;
         self.change(|state| {
             let mut peer = state.peers.remove(from).unwrap_or_else(|| Peer::new(now));
             let is_new = start != own && peer.accept(&message, own, now);
@@ -327,7 +335,8 @@ impl Board {
         members: &[NodeName],
         mut send: impl FnMut(&NodeName, SignalMessage),
     ) -> Option<Instant> {
-        let (now, mut messages) = (Instant::now(), Vec::new());
+        let now = Instant::now();
+        let mut messages = Vec::new();
         let mut state = lock(&self.state);
         if state.swept_at.is_none_or(|at| now - at >= SWEEP_PAUSE) {
             state.swept_at = Some(now);

@@ -81,9 +81,12 @@ impl Message for SignalMessage {
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
         let mut place = || Ok::<_, CodecError>((reader.u64("a node's start")?, reader.tally("a message's number")?));
-        let ((start, number), received) = (place()?, place()?);
+        let (start, number) = place()?;
+        let received = place()?;
         let mut flag = || reader.flag("a flag of signals");
-        let (wants_answer, wants_rooms, resets_rooms) = (flag()?, flag()?, flag()?);
+        let wants_answer = flag()?;
+        let wants_rooms = flag()?;
+        let resets_rooms = flag()?;
         let changes = (0..reader.count("signals", 2)?).map(|_| read_change(reader)).collect::<Result<_, _>>()?;
         Ok(SignalMessage { start, number, received, wants_answer, wants_rooms, resets_rooms, changes })
     }

@@ -62,7 +62,8 @@ mod tests {
 
     /// Sends signals to random rooms for ten seconds. Returns the percentage that has waited, and the time afterwards.
     fn send(pace: &mut Pace, rooms: u64, per_second: u64, mut now: Instant) -> (u64, Instant) {
-        let (mut random, mut waited) = (Random::new(rooms), 0);
+        let mut random = Random::new(rooms);
+        let mut waited = 0;
         for _ in 0..10 * per_second {
             now += Duration::from_nanos(random.below(2_000_000_000 / per_second));
             let room = room(random.below(rooms));

@@ -123,7 +123,8 @@ impl Peer {
         let new = || Run { start: message.start, number: 0, heard: Some(now), watched: BTreeSet::new() };
         let mut run = at.and_then(|at| self.runs.remove(at)).unwrap_or_else(new);
         let has_gap = run.heard.is_none() || message.number != run.number + 1;
-        (run.number, run.heard) = (message.number, Some(now));
+        run.number = message.number;
+        run.heard = Some(now);
         if message.resets_rooms {
             run.watched.clear();
         }
@@ -162,11 +163,13 @@ impl Peer {
         // A peer that confirms nothing must not make this node keep the names of all past rooms and senders.
         if self.queue.len() > 2 * (rooms.len() + held + watched) + 1024 {
             (self.queue, self.queued) = Default::default();
-            (self.needs_reset, self.wants_rooms) = (true, true);
+            self.needs_reset = true;
+            self.wants_rooms = true;
         }
         let resets_rooms = self.needs_reset && self.reset_at <= now;
         if resets_rooms {
-            (self.needs_reset, self.reset_at) = (false, now + RESET_PAUSE);
+            self.needs_reset = false;
+            self.reset_at = now + RESET_PAUSE;
             rooms.for_each(|room| self.push(Unsent::Subscription(room.clone())));
         }
         SignalMessage {
@@ -191,7 +194,8 @@ impl Peer {
             let earlier = std::mem::replace(&mut self.repeated, values.cloned().collect());
             message.changes.extend(earlier);
         }
-        (self.number, self.sent_at) = (message.number, now);
+        self.number = message.number;
+        self.sent_at = now;
         self.unconfirmed.extend((bytes > 0).then_some((message.number, bytes)));
         message.wants_answer = self.unconfirmed_bytes() >= WINDOW_BYTES / 4 && (bytes > 0 || is_due);
         true

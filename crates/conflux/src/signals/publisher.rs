@@ -57,7 +57,8 @@ impl Publisher {
     #[doc(hidden)]
     #[must_use]
     pub fn new(board: Arc<Board>, caller: Option<&str>) -> Publisher {
-        let (id, keys) = (board.new_sender(), Mutex::new((BTreeSet::new(), PAGE_VALUES_MAX)));
+        let id = board.new_sender();
+        let keys = Mutex::new((BTreeSet::new(), PAGE_VALUES_MAX));
         Publisher { board, id, caller: json!(caller).to_string(), is_page: caller.is_some(), source: 0, keys }
     }
 

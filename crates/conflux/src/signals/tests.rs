@@ -60,11 +60,16 @@ impl Net {
 #[tokio::test(start_paused = true)]
 async fn boards_match_a_model_after_loss_and_reordering() {
     for seed in 0..30 {
-        let (mut net, mut random) = (Net::new(), Random::new(seed));
-        let (mut pages, mut watched) = (BTreeMap::new(), [[false; 3]; 3]);
-        let (mut model, mut highest) = (BTreeMap::new(), BTreeMap::new());
+        let mut net = Net::new();
+        let mut random = Random::new(seed);
+        let mut pages = BTreeMap::new();
+        let mut watched = [[false; 3]; 3];
+        let mut model = BTreeMap::new();
+        let mut highest = BTreeMap::new();
         for count in 1..600 {
-            let (node, nth, page) = (random.below(3) as usize, random.below(3), random.below(6));
+            let node = random.below(3) as usize;
+            let nth = random.below(3);
+            let page = random.below(6);
             match random.below(10) {
                 0 => {
                     watched[node][nth as usize] ^= true;

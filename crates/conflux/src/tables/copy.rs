@@ -122,7 +122,8 @@ impl Copy {
         let rooms = now.changed.take().filter(|_| building == self.building).and_then(|changed| {
             changed.into_iter().filter(|(_, is_changed)| *is_changed).map(|(room, _)| room).collect::<Option<Vec<_>>>()
         });
-        let (serial, earlier_at) = (self.versions.serial + 1, &self.versions.changed_at);
+        let serial = self.versions.serial + 1;
+        let earlier_at = &self.versions.changed_at;
         let is_changed = |nth: usize| rooms.is_none() || written.tables >> nth & 1 == 1;
         let changed_at = (0..schema.tables.len()).map(|nth| if is_changed(nth) { serial } else { earlier_at[nth] });
         self.versions = Arc::new(Versions { changed_at: changed_at.collect(), schema, serial });
@@ -133,13 +134,15 @@ impl Copy {
             self.deltas.pop_front();
         }
         self.deltas.push_back(Delta { rooms, values: written.values });
-        (self.state, self.building) = (Some(now), building);
+        self.state = Some(now);
+        self.building = building;
         Ok(if building == 0 { Pass::Written } else { Pass::Building })
     }
 
     /// Closes the database. With `deletes`, also removes its files.
     pub(super) fn close(&mut self, path: Option<&Path>, deletes: bool) {
-        (self.database, self.state) = (None, None);
+        self.database = None;
+        self.state = None;
         self.results = Results::default();
         path.into_iter().filter(|_| deletes).for_each(crate::tables::sqlite::delete);
     }
@@ -200,7 +203,8 @@ impl Copy {
         let Some(path) = path.filter(|_| run.statement.has_long_steps && process::has_threads()) else {
             return (self.database.insert(database).select(run), None);
         };
-        let (lineage, index) = (database.lineage(), database.index());
+        let lineage = database.lineage();
+        let index = database.index();
         let run = run.clone();
         match self.runner.run(database, move |database| database.select(&run)) {
             Outcome::Ended(database, result) => {

@@ -90,8 +90,11 @@ mod tests {
 
     #[test]
     fn a_pause_lasts_until_ten_durations_after_the_run() {
-        let (slow, quick) = (Statement::default(), Statement::default());
-        let (mut overruns, begun, took) = (Overruns::default(), Instant::now(), Took::default());
+        let slow = Statement::default();
+        let quick = Statement::default();
+        let mut overruns = Overruns::default();
+        let begun = Instant::now();
+        let took = Took::default();
         let after = |seconds| begun + Duration::from_secs(seconds);
         overruns.add(&slow, payer("eve", 1), begun, took.clone());
 
@@ -114,7 +117,9 @@ mod tests {
 
     #[test]
     fn four_abandoned_runs_stop_their_statement_for_everybody() {
-        let (slow, mut overruns, now) = (Statement::default(), Overruns::default(), Instant::now());
+        let slow = Statement::default();
+        let mut overruns = Overruns::default();
+        let now = Instant::now();
         let runs = [(); ABANDONED_MAX].map(|()| Took::default());
         for (nth, took) in runs.iter().enumerate() {
             assert_eq!(refusal(&mut overruns, &slow, "anna", now), None);

@@ -187,7 +187,8 @@ impl Tables {
         self: &Arc<Self>,
         work: impl FnOnce(&Tables, &mut Copy) -> R + Send + 'static,
     ) -> Option<R> {
-        let (tables, mut copy) = (self.clone(), self.copy.clone().lock_owned().await);
+        let tables = self.clone();
+        let mut copy = self.copy.clone().lock_owned().await;
         *lock(&self.settled) = None;
         process::off_task(move || work(&tables, &mut copy)).await.ok()
     }

@@ -30,7 +30,8 @@ pub(crate) struct Declarations {
 impl Declarations {
     /// Leaves the texts of the tables empty, so it runs none of the container's functions on a state.
     pub(super) fn of<C: Container>(container: &C) -> Declarations {
-        let (users, kinds) = (container.users(), conflux_core::addressing::kinds(container));
+        let users = container.users();
+        let kinds = conflux_core::addressing::kinds(container);
         let is_view =
             |kind: &Option<SmolStr>, name: &str| match kinds.iter().find(|it| Some(&*it.name) == kind.as_deref()) {
                 Some(kind) => kind.views.iter().filter(|view| *view == name).count() > 1,
@@ -81,7 +82,8 @@ pub(super) fn rooms_in<C: Container>(container: &C, state: &C::State) -> Vec<Roo
 
 impl<C: Container> Source for AllRooms<C> {
     fn declarations(&self) -> Declarations {
-        let (container, mut declarations) = (&*self.container, Declarations::of(&*self.container));
+        let container = &*self.container;
+        let mut declarations = Declarations::of(&*self.container);
         for (table, stamp) in &mut declarations.tables {
             let Some(rooms) = container.rooms() else { continue };
             let kind = rooms.kinds().iter().find(|kind| Some(&*kind.name) == table.kind.as_deref());

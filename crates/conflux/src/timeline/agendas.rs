@@ -36,7 +36,8 @@ impl<C: Container> Past<C> {
             }
             None => None,
         };
-        let (room_count, more) = (page.as_ref().map(|page| page.count), page.as_ref().is_some_and(|page| page.more));
+        let room_count = page.as_ref().map(|page| page.count);
+        let more = page.as_ref().is_some_and(|page| page.more);
         let mut rooms = page.map_or(vec![None], |page| page.rooms.into_iter().map(Some).collect());
         rooms.truncate(limit);
         let progress = if is_live { self.core.effects.progress(&rooms) } else { Progress::new() };
@@ -58,7 +59,8 @@ impl<C: Container> Past<C> {
                 |(room, agenda)| RoomAgenda { asleep: is_asleep(room), ..describe(room, agenda, stamps, &progress) };
             listed.extend(rest.iter().zip(some).map(describe));
         }
-        let (methods, views) = (container.methods(), container.users().views().map(Into::into).collect());
+        let methods = container.methods();
+        let views = container.users().views().map(Into::into).collect();
         let kinds = conflux_core::addressing::kinds(&*container).to_vec();
         Ok(Agendas { index, room_count, agendas: listed, more, methods, views, kinds, history: self.reach() })
     }

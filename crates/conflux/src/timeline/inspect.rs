@@ -197,7 +197,9 @@ impl Timeline {
             return Err(invalid(NEEDS_ROOM));
         }
         let differences = differences(&before, &document.text);
-        let (to, more, failed) = (*to, differences.len() >= LISTED_MAX, failed.clone());
+        let to = *to;
+        let more = differences.len() >= LISTED_MAX;
+        let failed = failed.clone();
         Ok(StateDiff { from, to, differences, more, failed, history: self.reach() })
     }
 

@@ -117,7 +117,8 @@ pub(super) fn describe<C: Container>(
     changes: &Changes<C>,
     call: &DecidedCall<'_, C>,
 ) -> Option<LoggedCall> {
-    let (rooms, mut room) = (container.rooms(), None);
+    let rooms = container.rooms();
+    let mut room = None;
     let result = match call.verdict {
         Verdict::Repeated => return None,
         Verdict::Action(action) => {
@@ -148,7 +149,10 @@ pub(super) fn describe<C: Container>(
                 (logged.method, logged.args) = C::Method::to_call(&method).ok().unzip();
                 logged.claims = user.map(|user| Value::Object(user.claims().clone()));
             }
-            AuditedMethod::Named(name, its_room) => (logged.method, room) = (Some(name), its_room),
+            AuditedMethod::Named(name, its_room) => {
+                logged.method = Some(name);
+                room = its_room;
+            }
         }
     }
     if call.session.number & OWN_SESSION != 0 {
@@ -181,7 +185,9 @@ impl Selection<'_> {
     fn offer(&mut self, mut call: LoggedCall) {
         let LogQuery { method, caller, room, hides_arguments, .. } = self.query;
         if *hides_arguments {
-            (call.args, call.claims, call.console) = (None, None, Vec::new());
+            call.args = None;
+            call.claims = None;
+            call.console = Vec::new();
         }
         let is_recorded = call.method.is_some() || call.result.outcome == CallOutcome::Upgrade;
         let mut is_unknown = false;
@@ -212,20 +218,25 @@ impl Selection<'_> {
 
 impl<C: Container> Past<C> {
     pub(super) fn log(&mut self, query: &LogQuery) -> Result<LogPage, TimelineError> {
-        let (container, limit) = (self.local.container(), check_limit(query.limit, 10_000)?);
+        let container = self.local.container();
+        let limit = check_limit(query.limit, 10_000)?;
         if limit == 0 {
             return Err(invalid("limit is 0: ask for at least one call"));
         }
         check_room(&*container, query.room.as_deref())?;
-        let (after, before) =
-            (CallId::parse("after", query.after.as_ref())?, CallId::parse("before", query.before.as_ref())?);
+        let after = CallId::parse("after", query.after.as_ref())?;
+        let before = CallId::parse("before", query.before.as_ref())?;
         let end = CallId::after(self.local.recent_calls().end.key);
         // The selected calls are those after `low` and before `high`.
-        let (mut low, mut high) = (after.unwrap_or_default(), before.map_or(end, |before| before.min(end)));
-        let (segments, index_max, begun) = (self.segments(), query.index.unwrap_or(Index(u64::MAX)), Instant::now());
+        let mut low = after.unwrap_or_default();
+        let mut high = before.map_or(end, |before| before.min(end));
+        let segments = self.segments();
+        let index_max = query.index.unwrap_or(Index(u64::MAX));
+        let begun = Instant::now();
         let search = query.search.as_deref().map(str::to_lowercase).map(|text| [escaped(&text), text]);
         let mut selection = Selection { query, search, calls: Vec::new(), bytes: 0, unrecorded: 0 };
-        let (whole, mut more) = ((low, high), false);
+        let whole = (low, high);
+        let mut more = false;
         let mut key = if query.oldest { low.0 } else { high.0 };
         'batches: loop {
             let changes = match query.oldest {
@@ -288,7 +299,8 @@ impl<C: Container> Past<C> {
         let in_memory = self.local.recent_calls().places();
         let held = segments.iter().map(|segment| (segment.head.start, segment.end)).chain([in_memory]).collect();
         let missed = has_hole(held, searched, after.is_some(), index_max);
-        let (next, end) = (next.map(|id| id.to_string()), end.max(whole.0).to_string());
+        let next = next.map(|id| id.to_string());
+        let end = end.max(whole.0).to_string();
         Ok(LogPage { calls, more, next, end, missed, unrecorded, history: self.reach() })
     }
 }

@@ -94,10 +94,12 @@ impl Document {
     /// Returns the first values whose key or scalar text contains `wanted`, in order, and whether there are more.
     pub(super) fn search(&mut self, wanted: &str) -> (Vec<Match>, bool) {
         let wanted = wanted.to_ascii_lowercase();
-        let (lower, in_json) = (self.text.to_ascii_lowercase(), escaped(&wanted));
+        let lower = self.text.to_ascii_lowercase();
+        let in_json = escaped(&wanted);
         let is_scalar = |value: &Range<usize>| !lower[value.clone()].starts_with(['{', '[']);
         let has_text = |value: &Range<usize>| lower[value.clone()].contains(&in_json);
-        let (root, mut matches) = (0..lower.len(), Vec::new());
+        let root = 0..lower.len();
+        let mut matches = Vec::new();
         if is_scalar(&root) && has_text(&root) {
             matches.push(Match { path: Vec::new(), value: self.outline(String::new(), root.clone(), CHILD_CHARS) });
         }

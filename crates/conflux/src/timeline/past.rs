@@ -61,7 +61,8 @@ impl<C: Container> Past<C> {
         let Some(recorder) = &self.local.recorder else { return Vec::new() };
         let lineage = recorder.lineage(self.local.published.news_now().generation);
         let list = || recorder.files.segments().into_iter().filter(|segment| segment.head.lineage == lineage);
-        let (in_memory, calls) = (self.local.history(History::first), self.local.recent_calls().start.key);
+        let in_memory = self.local.history(History::first);
+        let calls = self.local.recent_calls().start.key;
         if list().next_back().is_none_or(|newest| newest.end.index < in_memory || newest.end.key < calls) {
             recorder.files.flush(false)();
         }
@@ -145,7 +146,8 @@ impl<C: Container> Past<C> {
 
     /// Returns the committed state.
     pub(super) fn present(&self) -> Point<C> {
-        let (present, node) = (self.local.present(), &self.core.node);
+        let present = self.local.present();
+        let node = &self.core.node;
         let elapsed = node.published.clock().read(tokio::time::Instant::now());
         let stamps = Stamps { time_ms: node.options.wall_clock.now_ms(), elapsed };
         Point { index: present.index, container: present.container, state: present.state, stamps }
@@ -161,12 +163,14 @@ impl<C: Container> Past<C> {
             // An upgrade changes the container and the history together, under this lock.
             let store = self.local.store();
             if std::mem::replace(&mut self.cached_in, self.local.resets()) != self.cached_in {
-                (self.rebuilt, self.restored) = (None, None);
+                self.rebuilt = None;
+                self.restored = None;
             }
             self.local.history(|history| {
                 let (state, actions) = history.path_to(index)?;
                 let Owed::Changes(next) = history.since(index, 1) else { return None };
-                let (start, stamps) = (Index(index.0 - actions.len() as u64), next.first()?.stamps());
+                let start = Index(index.0 - actions.len() as u64);
+                let stamps = next.first()?.stamps();
                 Some((Point { index: start, container: store.container().clone(), state, stamps }, actions))
             })
         };
@@ -227,7 +231,9 @@ impl<C: Container> Past<C> {
 
     fn unreadable(&self, segment: &Segment, why: impl ToString) -> TimelineError {
         let file = self.recorder().files.path(segment);
-        let (from, to, why) = (segment.head.start.index, segment.end.index, why.to_string());
+        let from = segment.head.start.index;
+        let to = segment.end.index;
+        let why = why.to_string();
         TimelineError::Failed(format!("the history from {from} to {to} cannot be read from {}: {why}", file.display()))
     }
 
@@ -291,7 +297,8 @@ impl<C: Container> Past<C> {
     }
 
     fn actions_in(&mut self, segment: &Segment, after: Index, to: Index) -> Result<Vec<Committed<C>>, TimelineError> {
-        let (batches, mut actions) = (self.batches(segment)?, Vec::new());
+        let batches = self.batches(segment)?;
+        let mut actions = Vec::new();
         for batch in &batches[batches.partition_point(|batch| batch.place.index <= after)..] {
             actions.extend(self.decode(segment, batch)?.after(after).take_while(|action| action.index <= to));
             if batch.place.index >= to || actions.len() >= ACTIONS_MAX {
@@ -361,6 +368,7 @@ pub(super) fn advance<C: Container>(point: &mut Point<C>, actions: &[Committed<C
             "the reducer failed after index {after} on committed actions, so it is not deterministic: {failure}"
         ))
     })?;
-    (point.index, point.stamps) = (last.index, last.stamps());
+    point.index = last.index;
+    point.stamps = last.stamps();
     Ok(())
 }

@@ -28,10 +28,13 @@ const SHOWN_CHARS: usize = 120;
 
 /// Returns the latest batches up to the state of `store` whose states are retained and belong to its code, oldest first.
 fn recent_batches<C: Container>(past: &mut Past<C>, store: &Store<C>) -> Result<Vec<Changes<C>>, TimelineError> {
-    let (reach, segments) = (past.reach(), past.segments());
+    let reach = past.reach();
+    let segments = past.segments();
     let after_gap = reach.gaps.last().map_or(reach.first, |(_, end)| end.next());
     let first = store.editions().last().map_or(after_gap, |edition| edition.index.max(after_gap));
-    let (mut batches, mut records, mut key) = (Vec::new(), 0, Some(place_of(store).key));
+    let mut batches = Vec::new();
+    let mut records = 0;
+    let mut key = Some(place_of(store).key);
     while records < CALLS_MAX
         && let Some(last) = key
         && let Some(changes) = past.batch_up_to(&segments, (last, store.index()))?
@@ -63,7 +66,8 @@ pub(crate) fn try_calls<C: Container>(
     let stopped = trial.run(&mut Past::new(core, local), store, new).err();
     let Trial { tried, refused } = trial;
     let named: Vec<String> = refused.iter().rev().take(NAMED_MAX).map(name).collect();
-    let (count, rest) = (refused.len(), if refused.len() > NAMED_MAX { "; and earlier ones" } else { "" });
+    let count = refused.len();
+    let rest = if refused.len() > NAMED_MAX { "; and earlier ones" } else { "" };
     let rejected = || format!("{count} of {tried} recent calls would now be rejected: {}{rest}", named.join("; "));
     let stopped = stopped.map(|why| format!("not all recent calls were tried with the new code: {}", one_line(&why)));
     (tried, (count > 0).then(rejected), stopped)
@@ -79,7 +83,8 @@ struct Trial {
 impl Trial {
     /// Tries the calls, oldest first. Returns the reason if it stops early.
     fn run<C: Container>(&mut self, past: &mut Past<C>, store: &Store<C>, new: &C) -> Result<(), String> {
-        let (running, batches) = (&**store.container(), recent_batches(past, store).map_err(|it| it.to_string())?);
+        let running = &**store.container();
+        let batches = recent_batches(past, store).map_err(|it| it.to_string())?;
         let has_audit = |changes: &Changes<C>| changes.calls().any(|call| call.audit.is_some());
         let Some(audited) = batches.iter().position(has_audit) else { return Ok(()) };
         let start = past.point(batches[audited].batch().header.base).map_err(|error| error.to_string())?;
@@ -130,6 +135,8 @@ fn name(LoggedCall { index, room, method, args, caller, result, .. }: &LoggedCal
         text.as_deref().map(|it| format!("{word}{}", shown(it))).unwrap_or_default()
     };
     let args = args.iter().flatten().map(Value::to_string).collect::<Vec<_>>().join(", ");
-    let (by, room, reason) = (part(" by ", caller), part(" in ", room), part(": ", &result.reason));
+    let by = part(" by ", caller);
+    let room = part(" in ", room);
+    let reason = part(": ", &result.reason);
     format!("{}({}){by}{room} at index {index}{reason}", part("", method), shown(&args))
 }

@@ -43,7 +43,8 @@ impl<C: Container> Past<C> {
     ) -> Result<T, TimelineError> {
         let mut known = BTreeSet::new();
         for _ in 0..2 * ROOMS_MAX {
-            let ((result, reached), before) = (run(point), point.state.clone());
+            let (result, reached) = run(point);
+            let before = point.state.clone();
             for room in reached.into_iter().filter(|room| known.insert(room.clone())) {
                 *point = self.with_room(point.clone(), Some(&room))?;
             }
@@ -57,7 +58,8 @@ impl<C: Container> Past<C> {
     /// Adds `room` to `point`, if that room slept then. Its state is in the action that next loads it, or else in the cold
     /// store.
     pub(super) fn with_room(&mut self, point: Point<C>, room: Option<&RoomName>) -> Result<Point<C>, TimelineError> {
-        let (now, container) = (self.local.store().all_rooms(), point.container.clone());
+        let now = self.local.store().all_rooms();
+        let container = point.container.clone();
         let Some((rooms, room)) = container.rooms().zip(room) else { return Ok(point) };
         if rooms.contains(&point.state, room) || !now.sleeping.may_have_slept(point.index) {
             return Ok(point);
@@ -73,7 +75,9 @@ impl<C: Container> Past<C> {
                 _ => Ok(beside(&*now.state_with(Some(room)).map_err(failed)?)),
             };
         }
-        let (editions, begun, mut at) = (self.local.published.running().editions.clone(), Instant::now(), point.index);
+        let editions = self.local.published.running().editions.clone();
+        let begun = Instant::now();
+        let mut at = point.index;
         while at < now.index {
             let actions = self.actions(at, now.index)?;
             if let Some(next) = actions.iter().find(|it| changed_rooms(rooms, &it.action).any(|it| it == room)) {

@@ -109,7 +109,9 @@ impl<C: Container> Past<C> {
         if to > self.local.published.index() {
             return Err(self.not_held(to));
         }
-        let (mut point, mut failed, begun) = (self.point(Index(start))?, Vec::new(), Instant::now());
+        let mut point = self.point(Index(start))?;
+        let mut failed = Vec::new();
+        let begun = Instant::now();
         let mut is_touched = false;
         while point.index < to {
             let actions = self.actions(point.index, to)?;
@@ -120,7 +122,8 @@ impl<C: Container> Past<C> {
                 )));
             }
             for mut action in actions {
-                (point.index, point.stamps) = (action.index, action.stamps());
+                point.index = action.index;
+                point.stamps = action.stamps();
                 is_touched |= !is_elsewhere(&*point.container, &action, room.map(|room| &**room));
                 let transition = point.container.rooms().and_then(|rooms| {
                     let is_awake = rooms.contains(&point.state, rooms.room_of_action(&action.action)?);
@@ -146,7 +149,8 @@ impl<C: Container> Past<C> {
                     Err(_) => {}
                 }
                 // A reducer that fails may leave its copy half changed.
-                let (mut next, started) = (C::State::clone(&point.state), Instant::now());
+                let mut next = C::State::clone(&point.state);
+                let started = Instant::now();
                 match action.try_reduce(&point.container, &mut next) {
                     Ok(()) => point.state = Arc::new(next),
                     // The reducer has hit its time limit, and real calls have waited for it.
@@ -173,7 +177,8 @@ impl<C: Container> Past<C> {
     }
 
     pub(super) fn watch(&mut self, query: &WatchQuery) -> Result<Watched, TimelineError> {
-        let (room, last) = (check_room(&*self.local.container(), query.room.as_deref())?, self.local.published.index());
+        let room = check_room(&*self.local.container(), query.room.as_deref())?;
+        let last = self.local.published.index();
         let to = query.to.unwrap_or(last);
         if to > last || query.from > to {
             let reversed = || invalid(format!("from is {}, which is after to, {to}", query.from));
@@ -193,7 +198,9 @@ impl<C: Container> Past<C> {
         let mut point = self.point(query.from)?;
         let scope_room = scope.and_then(|name| RoomName::new(name).ok());
         let first = self.with_room(point.clone(), scope_room.as_ref())?;
-        let (mut value, mut changes, begun) = (value_of(&first)?, Vec::new(), Instant::now());
+        let mut value = value_of(&first)?;
+        let mut changes = Vec::new();
+        let begun = Instant::now();
         drop(first);
         let mut actions = Vec::new().into_iter();
         while point.index < to
@@ -238,7 +245,9 @@ impl<C: Container> Past<C> {
         let caller = check_caller(&query.caller, &query.claims)?;
         let Resolved { mut point, room, .. } = self.resolve(&query.at)?;
         rooms::check_room(&*point.container, room.as_ref()).map_err(invalid)?;
-        let (index, users, reader) = (point.index, point.container.users(), (Reader::View, &*query.view));
+        let index = point.index;
+        let users = point.container.users();
+        let reader = (Reader::View, &*query.view);
         let value = self.reaching(&mut point, |point| {
             let LiveRun { value, rooms, .. } =
                 users.run_live(room.as_ref(), reader, &point.state, &caller, &query.args, Liveness::Once);
@@ -260,7 +269,8 @@ impl<C: Container> Past<C> {
             return Err(invalid("claims belong to a user: also name the caller"));
         }
         let Resolved { mut point, room, .. } = self.resolve(&query.at)?;
-        let (index, container) = (point.index, point.container.clone());
+        let index = point.index;
+        let container = point.container.clone();
         // A test moves its clock without making a call.
         let test_clock = self.core.node.options.test_clock.as_ref().filter(|_| query.at.index.is_none());
         let stamps = test_clock.map_or(point.stamps, |clock| clock.stamps());
@@ -274,7 +284,8 @@ impl<C: Container> Past<C> {
             decide((&*container, &point.state), &context, call.clone(), caller.clone().into())
         })?;
         let parts = after.as_ref().map_or(&[][..], |(_, parts)| parts);
-        let (rooms_max, bytes_max) = (node.options.settings.rooms_max(), node.options.settings.room_bytes_max());
+        let rooms_max = node.options.settings.rooms_max();
+        let bytes_max = node.options.settings.room_bytes_max();
         let mut count = awake.saturating_add(node.published.news_now().rooms_asleep.try_into().unwrap_or(usize::MAX));
         let limited = room.iter().chain(parts.iter().filter(|it| Some(*it) != room.as_ref()));
         for room in limited.filter(|_| caller.is_some()) {

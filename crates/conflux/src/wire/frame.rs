@@ -262,7 +262,8 @@ impl Frame {
         if bytes.len() < HEADER_BYTES {
             return Err(FrameError::TooShort { len: bytes.len() });
         }
-        let (mut header, payload) = (&bytes[2..HEADER_BYTES], bytes.slice(HEADER_BYTES..));
+        let mut header = &bytes[2..HEADER_BYTES];
+        let payload = bytes.slice(HEADER_BYTES..);
         let kind = Kind(header.get_u16_le());
         let flags = header.get_u32_le();
         let group = header.get_u32_le();

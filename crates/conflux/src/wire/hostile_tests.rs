@@ -79,7 +79,8 @@ proptest! {
         let wire = Wire::new(Tape::new("b"), LIMITS);
         let mut faults = faults.into_iter().cycle();
         for (number, frames) in encode(&bodies, chunk_bytes, false).into_iter().enumerate() {
-            let (mut arrived, mut spoiled) = (0, false);
+            let mut arrived = 0;
+            let mut spoiled = false;
             let single = frames.len() == 1;
             for (index, frame) in frames.into_iter().enumerate() {
                 let fault = faults.next().unwrap();

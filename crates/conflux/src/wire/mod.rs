@@ -164,7 +164,8 @@ impl Wire {
     /// The request is sent before this returns, whether or not the answer is awaited. Dropping the [`Pending`] abandons
     /// the request. There is no timeout: the caller must add its own.
     pub fn request(&self, to: &Name, head: Head, body: Bytes) -> Pending {
-        let (len, limit) = (body.len(), self.shared.limits.message_bytes_max);
+        let len = body.len();
+        let limit = self.shared.limits.message_bytes_max;
         if len > limit {
             lock(&self.shared.counted).unsent_too_large += 1;
             return Pending::failed(RequestError::TooLarge { len, limit });
@@ -194,7 +195,8 @@ impl Wire {
         let Some(whole) = accepted.inspect_err(|error| lock(&shared.counted).count_refused(error))? else {
             return Ok(None);
         };
-        let (head, body) = (whole.head, whole.payload);
+        let head = whole.head;
+        let body = whole.payload;
         let reply = match whole.role {
             Role::Post => None,
             Role::Request => Some(Reply { wire: self.clone(), to: from.clone(), head, id: whole.id }),
@@ -266,7 +268,8 @@ impl fmt::Debug for Wire {
 impl Reply {
     /// Sends the answer. An answer over the size limit is replaced by a refusal that says so.
     pub fn send(self, body: Bytes) {
-        let (len, limit) = (body.len(), self.wire.shared.limits.message_bytes_max);
+        let len = body.len();
+        let limit = self.wire.shared.limits.message_bytes_max;
         if len > limit {
             lock(&self.wire.shared.counted).unsent_too_large += 1;
             let advice = "ask for less, or raise message_bytes_max on all nodes";

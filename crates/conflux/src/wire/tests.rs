@@ -172,8 +172,10 @@ async fn a_request_is_pending_until_answered_or_dropped() {
 
 #[tokio::test]
 async fn only_the_node_that_was_asked_can_answer_and_only_once() {
-    let (a, b) = (Tape::new("a"), Tape::new("b"));
-    let (wire_a, wire_b) = (Wire::new(a.clone(), LIMITS), Wire::new(b.clone(), LIMITS));
+    let a = Tape::new("a");
+    let b = Tape::new("b");
+    let wire_a = Wire::new(a.clone(), LIMITS);
+    let wire_b = Wire::new(b.clone(), LIMITS);
     let mut pending = wire_a.request(b.name(), HEAD, "x".into());
     let request = a.frames().remove(0);
     for answer in ["first", "second"] {
@@ -259,7 +261,8 @@ async fn dropping_the_wire_detaches_and_fails_pending_requests() {
 
 #[test]
 fn a_restarted_node_ignores_answers_to_its_predecessor() {
-    let (a, b) = (Tape::new("a"), Tape::new("b"));
+    let a = Tape::new("a");
+    let b = Tape::new("b");
     let wire_b = Wire::new(b.clone(), LIMITS);
     let earlier = Wire::seeded(a.clone(), LIMITS, 1);
     drop(earlier.request(b.name(), HEAD, "earlier".into()));

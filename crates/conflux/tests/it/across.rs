@@ -177,7 +177,8 @@ async fn the_history_has_one_action_for_all_rooms() {
     let index = perform(&nodes[0], None, "a", share("tea", &["b", "members"])).await.unwrap();
     put_all_to_sleep(&nodes).await;
     let mut timeline = nodes[0].timeline();
-    let (own, received) = (json!({"share": ["tea", ["list/b", "list/members"]]}), json!({"receive": "tea"}));
+    let own = json!({"share": ["tea", ["list/b", "list/members"]]});
+    let received = json!({"receive": "tea"});
     let logged = timeline.log(&query(json!({"room": "list/b"}))).unwrap().calls.remove(0);
     assert_eq!(
         (logged.index, logged.from.as_deref(), logged.result.action),
@@ -214,7 +215,9 @@ async fn sleeping_rooms_are_loaded_only_for_an_action() {
     let nodes = three(|builder| builder.rooms_awake(2)).await;
     perform(&nodes[0], None, "a", share("tea", &["b"])).await.unwrap();
     put_all_to_sleep(&nodes).await;
-    let (node, anna, index) = (&nodes[1], Some("anna"), nodes[1].state().index());
+    let node = &nodes[1];
+    let anna = Some("anna");
+    let index = nodes[1].state().index();
     for own in ["a", "x", "new"] {
         assert!(perform(node, anna, own, share("tea", &["none", "b"])).await.unwrap_err().contains("it has that word"));
     }
@@ -249,7 +252,8 @@ async fn a_timer_reaches_a_sleeping_room() {
 #[tokio::test(start_paused = true)]
 async fn the_limits_of_rooms_hold_for_targets() {
     let nodes = three(|builder| builder.rooms_max(4).room_bytes_max(1000)).await;
-    let (node, anna) = (&nodes[1], Some("anna"));
+    let node = &nodes[1];
+    let anna = Some("anna");
     perform(node, None, "members", share("anna", &["a"])).await.unwrap();
     perform(node, None, "members", share(&"x".repeat(1000), &[])).await.unwrap();
     sleep(Duration::from_secs(5)).await;
@@ -290,7 +294,8 @@ async fn a_name_from_the_index_does_not_hold_up_other_calls() {
     let nodes = three(|builder| builder.rooms_awake(2)).await;
     perform(&nodes[0], None, "a", share("tea", &[])).await.unwrap();
     put_all_to_sleep(&nodes).await;
-    let (begun, unstable) = (nodes[0].elapsed(), perform(&nodes[1], Some("eve"), "x", share("tea", &["#"])));
+    let begun = nodes[0].elapsed();
+    let unstable = perform(&nodes[1], Some("eve"), "x", share("tea", &["#"]));
     let others = async {
         for nth in 0..100 {
             perform(&nodes[2], Some("anna"), "y", share(&nth.to_string(), &[])).await.unwrap();
@@ -320,7 +325,8 @@ mod planted {
     async fn timers_run_first() -> bool {
         let builder = Node::builder(Kinds::new().kind("list", List).build().unwrap(), "a");
         let node = builder.cluster_size(1).channel(MemoryChannel::new()).open().await.unwrap();
-        let (due, names) = (Duration::from_secs(90), Vec::from_iter((1000..4000).map(|nth| nth.to_string())));
+        let due = Duration::from_secs(90);
+        let names = Vec::from_iter((1000..4000).map(|nth| nth.to_string()));
         let plan = |name| perform(&node, None, name, Method::Later(due, "timer".into(), Vec::new()));
         join_all(names.iter().map(String::as_str).map(plan)).await;
         sleep(due - node.elapsed()).await;
@@ -343,7 +349,8 @@ mod planted {
         let builder = Node::builder(Kinds::new().kind("list", List).build().unwrap(), "a");
         let node = builder.cluster_size(1).channel(MemoryChannel::new()).open().await.unwrap();
         perform(&node, None, "a", share("old", &["members"])).await.unwrap();
-        let (pages, mut open) = (Pages::new(Arc::new(node.clone())), Vec::new());
+        let pages = Pages::new(Arc::new(node.clone()));
+        let mut open = Vec::new();
         for key in 0..300 {
             let mut page = open_page(&pages, Some("anna"), key, 1).await;
             assert!(page.open_view(0, Some(room("list/a")), "members".into(), Vec::new()));

@@ -94,7 +94,8 @@ fn counts(of: &[(&str, u64)]) -> BTreeMap<String, u64> {
 async fn a_rolling_restart_keeps_serving_and_then_upgrades() {
     // With disks, and where each restart gives a node another memory.
     for keeps in [true, false] {
-        let (channel, disks) = (MemoryChannel::new(), [(); 3].map(|()| MemoryDisk::new()));
+        let channel = MemoryChannel::new();
+        let disks = [(); 3].map(|()| MemoryDisk::new());
         let disk = |at: usize| if keeps { disks[at].clone() } else { MemoryDisk::new() };
         let mut old = start_each(v1::words, &channel, &NAMES, &disks).await;
         old[0].perform(v1::Act::Add("foo".into())).await.expect("they serve");
@@ -143,7 +144,8 @@ async fn a_rolling_restart_keeps_serving_and_then_upgrades() {
 
 #[tokio::test(start_paused = true)]
 async fn a_cluster_upgrades_without_a_member_that_is_gone() {
-    let (channel, disks) = (MemoryChannel::new(), [(); 3].map(|()| MemoryDisk::new()));
+    let channel = MemoryChannel::new();
+    let disks = [(); 3].map(|()| MemoryDisk::new());
     let mut old = start_each(v1::words, &channel, &NAMES, &disks).await;
     old[0].perform(v1::Act::Add("foo".into())).await.expect("they serve");
     old.pop().expect("there are three").close().await;
@@ -170,7 +172,8 @@ async fn a_cluster_upgrades_without_a_member_that_is_gone() {
 /// Nobody is left that could send a state that both know.
 #[tokio::test(start_paused = true)]
 async fn a_full_restart_continues_from_a_log_without_snapshot() {
-    let (channel, disks) = (MemoryChannel::new(), [(); 3].map(|()| MemoryDisk::new()));
+    let channel = MemoryChannel::new();
+    let disks = [(); 3].map(|()| MemoryDisk::new());
     let old = start_each(v1::words, &channel, &NAMES, &disks).await;
     old[0].perform(v1::Act::Add("foo".into())).await.expect("they serve");
     close(old).await;
@@ -185,7 +188,8 @@ async fn a_full_restart_continues_from_a_log_without_snapshot() {
 /// A learner holds nobody up, and finds everything changed.
 #[tokio::test(start_paused = true)]
 async fn a_node_that_missed_the_upgrade_catches_up() {
-    let (channel, disks) = (MemoryChannel::new(), [(); 4].map(|()| MemoryDisk::new()));
+    let channel = MemoryChannel::new();
+    let disks = [(); 4].map(|()| MemoryDisk::new());
     let old = start_each(v1::words, &channel, &["a", "b", "c", "d"], &disks).await;
     old[3].perform(v1::Act::Add("foo".into())).await.expect("it is a member");
     old[3].compact().await.expect("it is written");
@@ -217,7 +221,8 @@ async fn nodes_with_differing_conversions_converge_on_one_state() {
         };
         After::new(v1::words(), words(), convert).expect("it reads all of the earlier one")
     };
-    let (channel, disks) = (MemoryChannel::new(), [(); 3].map(|()| MemoryDisk::new()));
+    let channel = MemoryChannel::new();
+    let disks = [(); 3].map(|()| MemoryDisk::new());
     let old = start_each(v1::words, &channel, &NAMES, &disks).await;
     old[0].perform(v1::Act::Add("foo".into())).await.expect("they serve");
     close(old).await;
@@ -240,7 +245,8 @@ async fn nodes_with_differing_conversions_converge_on_one_state() {
 /// A new cluster begins with the new version.
 #[tokio::test(start_paused = true)]
 async fn a_new_cluster_never_runs_the_earlier_version() {
-    let (channel, disk) = (MemoryChannel::new(), MemoryDisk::new());
+    let channel = MemoryChannel::new();
+    let disk = MemoryDisk::new();
     let open = || Node::builder(both(), "a").cluster_size(1).channel(channel.clone()).disk(disk.clone()).open();
     let node = open().await.expect("it opens");
     node.perform(Act::Drop("foo".into())).await.expect("it serves");
@@ -252,7 +258,8 @@ async fn a_new_cluster_never_runs_the_earlier_version() {
 
 #[tokio::test(start_paused = true)]
 async fn a_new_call_before_joining_reaches_no_old_leader() {
-    let (channel, disks) = (MemoryChannel::new(), [(); 4].map(|()| MemoryDisk::new()));
+    let channel = MemoryChannel::new();
+    let disks = [(); 4].map(|()| MemoryDisk::new());
     let old = start_each(v1::words, &channel, &NAMES, &disks).await;
     old[0].perform(v1::Act::Add("foo".into())).await.expect("they serve");
     let new = start(both(), &channel, "d", &disks[3]).await;
@@ -264,7 +271,8 @@ async fn a_new_call_before_joining_reaches_no_old_leader() {
 
 #[tokio::test(start_paused = true)]
 async fn a_program_names_the_disk_version_it_lacks() {
-    let (channel, disks) = (MemoryChannel::new(), [(); 3].map(|()| MemoryDisk::new()));
+    let channel = MemoryChannel::new();
+    let disks = [(); 3].map(|()| MemoryDisk::new());
     let old = start_each(v1::words, &channel, &NAMES, &disks).await;
     old[2].perform(v1::Act::Add("foo".into())).await.expect("they serve");
     old[2].compact().await.expect("it is written");
@@ -280,7 +288,8 @@ async fn a_program_names_the_disk_version_it_lacks() {
 
 #[tokio::test(start_paused = true)]
 async fn an_upgrade_requires_a_majority() {
-    let (channel, disks) = (MemoryChannel::new(), [(); 3].map(|()| MemoryDisk::new()));
+    let channel = MemoryChannel::new();
+    let disks = [(); 3].map(|()| MemoryDisk::new());
     let mut old = start_each(v1::words, &channel, &NAMES, &disks).await;
     old[2].perform(v1::Act::Add("foo".into())).await.expect("they serve");
     old.pop().expect("there are three").close().await;

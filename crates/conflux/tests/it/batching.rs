@@ -15,7 +15,8 @@ const ONE_WAY: Duration = Duration::from_millis(1);
 /// Returns the time that a user's call takes, if it is made after `delay_ms`.
 async fn call(node: &Tables, user: usize, delay_ms: u64) -> Duration {
     sleep(Duration::from_millis(delay_ms)).await;
-    let (begun, caller) = (Instant::now(), Caller::new(&format!("user {user}")).unwrap());
+    let begun = Instant::now();
+    let caller = Caller::new(&format!("user {user}")).unwrap();
     node.perform(InRoom::new(&room("a"), say("hello"))).caller(caller).await.unwrap();
     begun.elapsed()
 }
@@ -46,7 +47,8 @@ async fn calls_are_gathered_after_a_batch_of_many_users() {
     for origin in &nodes {
         // The first call opens the node's session.
         call(origin, 0, 0).await;
-        let (alone, ends) = (call(origin, 0, 50).await, (leader, origin));
+        let alone = call(origin, 0, 50).await;
+        let ends = (leader, origin);
         for users in [1, 2, 7] {
             assert_eq!(after_a_burst(ends, users, 1).await, (3, alone), "the calls of {users} users delay nothing");
         }

@@ -230,7 +230,8 @@ async fn a_new_version_fills_its_new_field_once() {
     let backup = nodes[0].backup().await.expect("they serve");
     nodes[0].perform(old::Act::Take).await.expect("they serve");
     close(nodes).await;
-    let (recovery, disk) = (Recovery::new(sums(), "a").changed(true), &machines.disks[0]);
+    let recovery = Recovery::new(sums(), "a").changed(true);
+    let disk = &machines.disks[0];
     let preview = recovery.preview(disk).expect("it can go on");
     assert_eq!((preview.state().count, preview.ignored()), (4, &[][..]));
     recovery.recover(disk).expect("it can go on");

@@ -245,7 +245,8 @@ async fn a_panicking_disk_callback_stops_the_node_with_a_reason() {
 /// Nothing was performed yet, so nothing in the log says what made it: what such a node writes would stop all others.
 #[tokio::test(start_paused = true)]
 async fn another_version_is_refused_even_with_an_empty_log() {
-    let (channel, disk) = (MemoryChannel::new(), MemoryDisk::new());
+    let channel = MemoryChannel::new();
+    let disk = MemoryDisk::new();
     let open = async || {
         let builder = Node::builder(Words, "a").cluster_size(1).channel(channel.clone());
         builder.disk(disk.clone()).open().await.expect("it has the version that it joined with")

@@ -174,7 +174,9 @@ async fn a_burst_of_room_effects_keeps_the_limits_of_rooms() {
 async fn a_restored_backup_sends_nothing_until_its_generation_is_released() {
     let nodes = three(&MemoryChannel::new(), |builder| builder).await;
     perform(&nodes[0], "a", send("mail", "hello")).await.unwrap();
-    let (backup, disk, receiver) = (nodes[0].backup().await.unwrap(), MemoryDisk::new(), Receiver::default());
+    let backup = nodes[0].backup().await.unwrap();
+    let disk = MemoryDisk::new();
+    let receiver = Receiver::default();
     close(&nodes).await;
     let generation = restore(Rooms::new(Table), "x", &disk, &backup).unwrap().generation;
     let open = |released| {

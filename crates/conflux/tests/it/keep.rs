@@ -192,7 +192,8 @@ async fn an_idle_node_only_reads_and_closing_uploads_the_rest() {
 
 #[tokio::test(start_paused = true)]
 async fn pruning_keeps_the_whole_period_and_the_only_base() {
-    let (site, period) = (Site::new(), Duration::from_secs(20));
+    let site = Site::new();
+    let period = Duration::from_secs(20);
     let node = site.builder("a", &MemoryDisk::new()).keep(site.backup("a").keep_for(period)).open().await.unwrap();
     site.put("batches/of-another-program", b"").unwrap();
     let mut times = Vec::new();
@@ -211,7 +212,8 @@ async fn pruning_keeps_the_whole_period_and_the_only_base() {
 
 #[tokio::test(start_paused = true)]
 async fn forgetting_by_age_leaves_at_least_half_of_that_age() {
-    let (site, age_ms) = (Site::new(), 80_000);
+    let site = Site::new();
+    let age_ms = 80_000;
     let node = site.builder("a", &MemoryDisk::new()).forget_after(Duration::from_millis(age_ms)).open().await.unwrap();
     for nth in 0..120 {
         let reach = site.say(&node, "word").await - site.backup("a").earliest_ms().unwrap().unwrap();
@@ -222,9 +224,11 @@ async fn forgetting_by_age_leaves_at_least_half_of_that_age() {
 
 #[tokio::test(start_paused = true)]
 async fn only_a_released_copy_takes_over_and_its_purge_erases_the_original() {
-    let (site, disks) = (Site::new(), [(); 2].map(|()| MemoryDisk::new()));
+    let site = Site::new();
+    let disks = [(); 2].map(|()| MemoryDisk::new());
     let original = site.builder("a", &disks[0]).open().await.unwrap();
-    let (good, bad) = (site.say(&original, "good").await, site.say(&original, "bad").await);
+    let good = site.say(&original, "good").await;
+    let bad = site.say(&original, "bad").await;
     original.close().await;
     let empty = site.builder("a", &disks[1]).open().await.unwrap();
     wait_for_notice(&empty, "run `conflux restore the bucket").await;
@@ -232,7 +236,8 @@ async fn only_a_released_copy_takes_over_and_its_purge_erases_the_original() {
 
     let generation =
         Recovery::new(Words, "a").restore_past(&disks[1], &site.read(Some(good)).unwrap()).unwrap().generation;
-    let (copy, objects) = (site.builder("a", &disks[1]).open().await.unwrap(), site.names(""));
+    let copy = site.builder("a", &disks[1]).open().await.unwrap();
+    let objects = site.names("");
     site.say(&copy, "better").await;
     assert_eq!((site.names(""), troubles(&copy)), (objects, vec!["backup".into()]));
     copy.close().await;
@@ -261,7 +266,8 @@ async fn only_a_released_copy_takes_over_and_its_purge_erases_the_original() {
 
 #[tokio::test(start_paused = true)]
 async fn an_existing_cluster_does_not_write_over_the_backup_of_another() {
-    let (site, disk) = (Site::new(), MemoryDisk::new());
+    let site = Site::new();
+    let disk = MemoryDisk::new();
     let first = site.builder("a", &MemoryDisk::new()).open().await.unwrap();
     site.say(&first, "first").await;
     let second = site.builder("a", &disk).keep(Site::new().backup("a")).open().await.unwrap();
@@ -276,7 +282,8 @@ async fn an_existing_cluster_does_not_write_over_the_backup_of_another() {
 
 #[tokio::test(start_paused = true)]
 async fn a_new_key_and_a_damaged_base_lose_nothing() {
-    let (site, disk) = (Site::new(), MemoryDisk::new());
+    let site = Site::new();
+    let disk = MemoryDisk::new();
     let node = site.builder("a", &disk).open().await.unwrap();
     let old = site.say(&node, "old").await;
     node.close().await;
@@ -295,12 +302,14 @@ async fn a_new_key_and_a_damaged_base_lose_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn the_next_leader_uploads_what_the_last_one_could_not() {
-    let (site, channel) = (Site::new(), MemoryChannel::new());
+    let site = Site::new();
+    let channel = MemoryChannel::new();
     let builder = |name: &str| site.builder(name, &MemoryDisk::new()).cluster_size(3).channel(channel.clone());
     let nodes = open_each(&["a", "b", "c"], builder).await;
     site.say(&nodes[0], "one").await;
     site.contents().is_down = true;
-    let (unsent, leader) = (site.say(&nodes[0], "two").await, leading(&nodes));
+    let unsent = site.say(&nodes[0], "two").await;
+    let leader = leading(&nodes);
     nodes[leader].close().await;
     site.contents().is_down = false;
     site.say(&nodes[(leader + 1) % 3], "three").await;
@@ -410,7 +419,8 @@ async fn damage_is_repaired_and_stays_a_trouble_until_an_operator_takes_a_base()
 
 #[tokio::test(start_paused = true)]
 async fn any_node_can_ask_the_leader_to_look_for_damage() {
-    let (site, channel) = (Site::new(), MemoryChannel::new());
+    let site = Site::new();
+    let channel = MemoryChannel::new();
     let builder = |name: &str| site.builder(name, &MemoryDisk::new()).cluster_size(3).channel(channel.clone());
     let nodes = open_each(&["a", "b", "c"], builder).await;
     site.say(&nodes[0], "one").await;
@@ -608,7 +618,8 @@ async fn a_purge_erases_the_versions_from_before_it_or_stays_pending() {
     site.say(&node, "later").await;
     sleep(3 * MINUTE).await;
     node.close().await;
-    let (expired, node) = (hidden(), open().await);
+    let expired = hidden();
+    let node = open().await;
     sleep(MINUTE / 2).await;
     assert!(expired > 0 && hidden() == expired);
     node.close().await;

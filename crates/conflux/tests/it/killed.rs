@@ -48,7 +48,9 @@ fn acknowledged_writes_survive_a_kill_at_any_moment() {
     let directory = tempfile::tempdir().expect("there is a place for temporary files");
     let path = directory.path().join("disk");
     let mut random = Random::new(1);
-    let (mut next, mut votes, mut snapshots) = (0, 0, 0);
+    let mut next = 0;
+    let mut votes = 0;
+    let mut snapshots = 0;
     for round in 0..ROUNDS {
         let reported = run_and_kill(&path, Duration::from_micros(random.below(60_000)));
         let (contents, _journal) = disk(&path).open("a").unwrap_or_else(|error| panic!("round {round}: {error}"));

@@ -88,7 +88,8 @@ async fn each_kind_has_its_own_methods_views_timer_effects_and_presence() {
     let builder = |name: &str| Node::builder(kinds().build().unwrap(), name).cluster_size(3).channel(channel.clone());
     let nodes = open_each(&NAMES, builder).await;
     serving(&nodes).await;
-    let (node, anna) = (&nodes[0], Caller::new("anna").unwrap());
+    let node = &nodes[0];
+    let anna = Caller::new("anna").unwrap();
     perform(node, "table/1", say("hello")).await.unwrap();
     perform(node, "counter", Count::Add(2)).await.unwrap();
     let view = |name, view| node.view_in(Some(&room(name)), view, &anna, &[]).map_err(|error| error.to_string());
@@ -132,8 +133,10 @@ fn sorted() -> App {
 
 #[tokio::test(start_paused = true)]
 async fn a_rolling_restart_sorts_rooms_into_kinds() {
-    let (channel, disks) = (MemoryChannel::new(), NAMES.map(|_| MemoryDisk::new()));
-    let (mut old, mut new) = (Vec::new(), Vec::new());
+    let channel = MemoryChannel::new();
+    let disks = NAMES.map(|_| MemoryDisk::new());
+    let mut old = Vec::new();
+    let mut new = Vec::new();
     for (name, disk) in NAMES.iter().zip(&disks) {
         old.push(start(Rooms::new(Table), &channel, name, disk).await);
     }
@@ -173,7 +176,8 @@ async fn a_rolling_restart_sorts_rooms_into_kinds() {
 
 #[tokio::test(start_paused = true)]
 async fn a_kind_is_removed_only_once_it_has_no_rooms() {
-    let (channel, disk) = (MemoryChannel::new(), MemoryDisk::new());
+    let channel = MemoryChannel::new();
+    let disk = MemoryDisk::new();
     let open = async |app: Kinds| {
         let builder = Node::builder(app.build().unwrap(), "a").cluster_size(1).channel(channel.clone());
         builder.disk(disk.clone()).open().await.unwrap()
@@ -202,7 +206,8 @@ fn only_kinds_with_a_new_version_migrate() {
     let both = |version| Kinds::new().kind("same", Counter(1)).kind("changed", Counter(version)).version(version);
     let new = both(2).after(both(1)).build().unwrap();
     let old = new.other_version().unwrap();
-    let (mut state, mut bytes) = (old.initial(), Vec::new());
+    let mut state = old.initial();
+    let mut bytes = Vec::new();
     for name in ["same/1", "changed/1"] {
         old.reduce(&mut state, &InRoom::new(&room(name), Encoded::new(&3_u64).unwrap()), &Context::for_tests());
     }

@@ -36,7 +36,9 @@ async fn a_promoted_node_votes_and_a_demoted_one_learns() {
     until(cluster.node("d"), |status| (status.voters.join(" ") == "a b c d").then_some(())).await;
     // The node first, the seat later; asked for at the node itself.
     cluster.open("e").await;
-    let (a, d, e) = (cluster.node("a"), cluster.node("d"), cluster.node("e"));
+    let a = cluster.node("a");
+    let d = cluster.node("d");
+    let e = cluster.node("e");
     e.perform(say("as a learner")).await.expect("it is let in");
     e.add_member("e").await.expect("it has caught up");
     assert_eq!(voters(e), "a b c d e");
@@ -90,7 +92,8 @@ async fn a_leader_that_is_removed_or_demoted_hands_over_first() {
 
     cluster.kill("a").await;
     cluster.lead("b").await;
-    let (b, c) = (cluster.node("b"), cluster.node("c"));
+    let b = cluster.node("b");
+    let c = cluster.node("c");
     b.demote_member("b").await.expect("others are left");
     until(b, learns).await;
     assert_eq!(c.perform(say("led by another")).await.expect("the others serve").index, Index(2));
@@ -129,7 +132,8 @@ async fn invalid_changes_are_refused_with_a_reason() {
     cluster.kill("b").await;
     // Until the leader has noticed that it is silent it would be let go.
     pass_ms(2_000).await;
-    let (a, c) = (cluster.node("a"), cluster.node("c"));
+    let a = cluster.node("a");
+    let c = cluster.node("c");
     let refused = why(c.remove_member("c").await);
     assert!(refused.contains("(unreachable: b)"), "{refused}");
     c.remove_member("b").await.expect("the one that is down may go");
@@ -232,7 +236,8 @@ async fn a_lagging_node_accepts_a_membership_change() {
     let mut cluster = Cluster::of(&THREE).await;
     cluster.open("d").await;
     cluster.node("d").perform(say("as a learner")).await.expect("it is let in");
-    let (ahead, late) = (cluster.node("a"), cluster.node("b"));
+    let ahead = cluster.node("a");
+    let late = cluster.node("b");
     for asked in ["demoted", "removed"] {
         // It does not come to know that d votes, or has voted.
         cluster.channel.partition(&[&["b"]]);

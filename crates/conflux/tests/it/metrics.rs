@@ -47,7 +47,8 @@ async fn metrics_count_cluster_activity() {
     assert_eq!((metrics.log.snapshot, metrics.snapshot_install_us.count()), (metrics.log.applied, 0));
     in_order(&metrics);
 
-    let (before, held) = (metrics.state_copy_us.count(), node.state());
+    let before = metrics.state_copy_us.count();
+    let held = node.state();
     node.perform(append("six")).await.expect("it serves");
     let copied = node.metrics().state_copy_us.count();
     assert!(copied > before && held.index() < node.state().index());

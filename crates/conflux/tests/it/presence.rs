@@ -28,8 +28,10 @@ async fn present(node: &Tables, users: &[&str]) {
 #[tokio::test(start_paused = true)]
 async fn granted_users_are_present_across_elections_and_leave_after_ten_seconds() {
     let nodes = three(&MemoryChannel::new(), |builder| builder).await;
-    let (anna, _stranger) = (visit(&nodes[0], "anna", "a").await, visit(&nodes[1], "stranger", "a").await);
-    let (_bob, mut elsewhere) = (visit(&nodes[2], "bob", "a").await, visit(&nodes[2], "carl", "b").await);
+    let anna = visit(&nodes[0], "anna", "a").await;
+    let _stranger = visit(&nodes[1], "stranger", "a").await;
+    let _bob = visit(&nodes[2], "bob", "a").await;
+    let mut elsewhere = visit(&nodes[2], "carl", "b").await;
     sleep(Duration::from_secs(2)).await;
     assert!(nodes[0].state().is_empty(), "looking creates no room");
     perform(&nodes[0], "a", say("hello")).await.unwrap();
@@ -71,7 +73,8 @@ async fn the_users_of_a_dead_leader_leave() {
     let mut nodes = three(&MemoryChannel::new(), |builder| builder).await;
     perform(&nodes[0], "a", say("hello")).await.unwrap();
     let leader = nodes.remove(leading(&nodes));
-    let (mut anna, _bob) = (visit(&leader, "anna", "a").await, visit(&nodes[0], "bob", "a").await);
+    let mut anna = visit(&leader, "anna", "a").await;
+    let _bob = visit(&nodes[0], "bob", "a").await;
     present(&nodes[0], &["anna", "bob"]).await;
     leader.close().await;
     assert!(anna.next().await.is_err());

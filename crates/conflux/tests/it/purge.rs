@@ -13,7 +13,8 @@ use crate::common::{Words, append, close, leading, open_each};
 
 #[tokio::test(start_paused = true)]
 async fn a_follower_catches_up_with_a_leader_whose_log_is_empty() {
-    let (channel, disks) = (MemoryChannel::new(), [(); 3].map(|()| MemoryDisk::new()));
+    let channel = MemoryChannel::new();
+    let disks = [(); 3].map(|()| MemoryDisk::new());
     let names = ["a", "b", "c"];
     let builder = |name: &str| {
         let disk = disks[names.iter().position(|known| *known == name).unwrap()].clone();
@@ -21,7 +22,8 @@ async fn a_follower_catches_up_with_a_leader_whose_log_is_empty() {
     };
     let mut nodes = open_each(&names, builder).await;
     nodes[0].perform(append("one")).await.unwrap();
-    let (leader, away) = (leading(&nodes), (leading(&nodes) + 1) % 3);
+    let leader = leading(&nodes);
+    let away = (leading(&nodes) + 1) % 3;
     nodes[away].linearizable_state().await.unwrap();
     nodes[away].close().await;
     nodes[leader].perform(append("two")).await.unwrap();
@@ -39,7 +41,8 @@ async fn a_follower_catches_up_with_a_leader_whose_log_is_empty() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_purge_by_age_keeps_the_history_of_a_call_after_an_idle_time() {
-    let (directory, now_ms) = (tempfile::tempdir().unwrap(), Arc::new(AtomicU64::new(1_000_000_000)));
+    let directory = tempfile::tempdir().unwrap();
+    let now_ms = Arc::new(AtomicU64::new(1_000_000_000));
     let clock = now_ms.clone();
     let node =
         Node::builder(Words, "a").cluster_size(1).channel(MemoryChannel::new()).forget_after(Duration::from_secs(10));

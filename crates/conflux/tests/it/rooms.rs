@@ -14,7 +14,8 @@ use crate::common::{close, leading, wait_for_notice};
 #[tokio::test(start_paused = true)]
 async fn only_an_action_creates_a_room_and_an_ended_one_is_removed() {
     let nodes = three(&MemoryChannel::new(), |builder| builder).await;
-    let (node, anna) = (&nodes[0], Caller::new("anna").unwrap());
+    let node = &nodes[0];
+    let anna = Caller::new("anna").unwrap();
     perform(node, "b", say("two")).await.unwrap();
     perform(node, "a", say("one")).await.unwrap();
     assert!(perform(node, "c", say("")).await.unwrap_err().to_string().contains("silence in c"));
@@ -115,7 +116,8 @@ impl<C: Container> Container for Wrapper<C> {
 #[test]
 fn a_wrapper_keeps_the_effects_and_presence_of_rooms() {
     let wrapper = Wrapper(Rooms::new(Table));
-    let (mut state, send) = (wrapper.initial(), Method::Send("mail".into(), json!(1), None));
+    let mut state = wrapper.initial();
+    let send = Method::Send("mail".into(), json!(1), None);
     wrapper.reduce(&mut state, &InRoom::new(&room("a"), send), &Context::for_tests());
     let agenda = wrapper.runtime().agendas(&state, &[Some(room("a"))], true, &[]).remove(0);
     assert_eq!(agenda.effects.unwrap().len(), 1);
@@ -127,7 +129,8 @@ fn rooms_are_saved_restored_and_converted_one_by_one() {
     let program = |version| Program { version, ..Program::new(0, |sum: &mut u64, add: &u64| *sum += add) };
     let new = Rooms::new(After::new(program(1), program(2), |sum| sum * 10).unwrap());
     let old = new.other_version().unwrap();
-    let (mut state, mut bytes) = (old.initial(), Vec::new());
+    let mut state = old.initial();
+    let mut bytes = Vec::new();
     for (name, add) in [("b", 2), ("a", 1), ("b", 3)] {
         old.reduce(&mut state, &InRoom::new(&room(name), add), &Context::for_tests());
     }

@@ -214,8 +214,12 @@ mod full {
         for seed in 0..seeds {
             let mut random = Random::new(seed);
             let mut machines = Machines::founded_by(1).await;
-            let (mut files, mut edition, mut sum, mut is_deploy_open) = ([1; 3], 1, 0, false);
-            let (mut backups, mut steps) = (Vec::new(), Vec::new());
+            let mut files = [1; 3];
+            let mut edition = 1;
+            let mut sum = 0;
+            let mut is_deploy_open = false;
+            let mut backups = Vec::new();
+            let mut steps = Vec::new();
             for next in 2..14 {
                 let at = random.below(3) as usize;
                 backups.push((machines.nodes[at].backup().await.expect("it serves"), edition, sum));
@@ -240,17 +244,21 @@ mod full {
                     4 => {
                         steps.push(format!("command for {next} at node {at}"));
                         machines.nodes[at].upgrade(to(next)).await.expect("it loads");
-                        (edition, is_deploy_open) = (next, false);
+                        edition = next;
+                        is_deploy_open = false;
                     }
                     _ => {
                         let nth = random.below(backups.len() as u64) as usize;
                         steps.push(format!("restore of backup {nth}"));
-                        (edition, sum, is_deploy_open) = (backups[nth].1, backups[nth].2, false);
+                        edition = backups[nth].1;
+                        sum = backups[nth].2;
+                        is_deploy_open = false;
                         machines.restore(&backups[nth].0, edition, files).await;
                     }
                 }
                 if is_deploy_open && files == [files[0]; 3] {
-                    (edition, is_deploy_open) = (files[0], false);
+                    edition = files[0];
+                    is_deploy_open = false;
                 }
                 sleep(LONG).await;
                 machines.nodes[at].perform(1).await.expect("it serves");

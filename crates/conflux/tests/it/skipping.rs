@@ -81,7 +81,9 @@ async fn pages_that_read_at_random_times_end_with_the_last_value() {
         let random = &mut Random::new(seed as u64);
         let builder = Node::builder(Rooms::new(Counters(Arc::default())), "a").cluster_size(1);
         let node = builder.channel(MemoryChannel::new()).open().await.unwrap();
-        let (all, mut pages, mut first) = (Pages::new(Arc::new(node.clone())), Vec::new(), 0);
+        let all = Pages::new(Arc::new(node.clone()));
+        let mut pages = Vec::new();
+        let mut first = 0;
         for key in 1..=viewers {
             let mut page = open_page(&all, Some(&format!("user {key}")), key, 1).await;
             assert!(page.open_view(1, Some(room("r")), "first".into(), Vec::new()));

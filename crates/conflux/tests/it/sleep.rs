@@ -118,10 +118,8 @@ async fn sleep_is_turned_on_and_off_by_rolling_restarts() {
     serving(&nodes).await;
     compact(&nodes).await;
 
-    let (index, name) = (
-        nodes[0].state().index(),
-        (0..).map(|nth| format!("r{nth}")).find(|it| nodes[0].state().get(it).is_none()).unwrap(),
-    );
+    let index = nodes[0].state().index();
+    let name = (0..).map(|nth| format!("r{nth}")).find(|it| nodes[0].state().get(it).is_none()).unwrap();
     let view = nodes[1].view_in(Some(&room(&name)), "words", &Caller::new("anna").unwrap(), &[]).unwrap();
     assert_eq!((view, nodes[1].state().index()), (json!([name]), index), "a view loads no room");
     assert!(nodes[0].check_state().unwrap_err().contains("28 rooms sleep"));
@@ -199,7 +197,8 @@ async fn a_rejected_call_leaves_its_room_asleep() {
     assert_eq!(nodes[0].state().index(), index.next());
     assert_eq!(words(&nodes[0], "y"), ["noise", "beside"]);
 
-    let (rejected, accepted) = (call("r0", ""), call("r1", "again"));
+    let rejected = call("r0", "");
+    let accepted = call("r1", "again");
     assert!(rejected.await.is_err() && accepted.await.is_ok());
     assert!(nodes[0].state().get("r0").is_none() && words(&nodes[0], "r1") == ["r1", "again"]);
     close(&nodes).await;
@@ -329,7 +328,8 @@ async fn rooms_that_no_node_can_read_fail_alone_and_can_be_left_behind() {
     std::io::copy(&mut nodes[0].backup_of_undamaged().await.unwrap(), &mut bytes).unwrap();
     close(&nodes).await;
 
-    let (recovery, fresh) = (Recovery::new(Rooms::new(Table), "a"), SimulatedFiles::new(4));
+    let recovery = Recovery::new(Rooms::new(Table), "a");
+    let fresh = SimulatedFiles::new(4);
     recovery.restore(&disk(&fresh), &conflux::Backup::decode(&bytes).unwrap()).unwrap();
     assert!(recovery.plan(&disk(&place.files[0])).unwrap_err().to_string().contains("Their names sort between"));
     recovery.skip_damaged(true).recover(&disk(&place.files[0])).unwrap();
@@ -489,12 +489,14 @@ async fn backups_and_recoveries_keep_the_rooms_that_sleep() {
     let nodes = place.filled(30).await;
     perform(&nodes[0], "r3", say("unflushed")).await.unwrap();
     put_to_sleep(&nodes[0], "r3").await;
-    let (backup, mut file) = (nodes[0].backup().await.unwrap(), tempfile::NamedTempFile::new().unwrap());
+    let backup = nodes[0].backup().await.unwrap();
+    let mut file = tempfile::NamedTempFile::new().unwrap();
     std::io::copy(&mut nodes[0].backup_reader().await.unwrap(), &mut file).unwrap();
     assert_eq!(conflux::Backup::decode(&std::fs::read(file.path()).unwrap()).unwrap().index, backup.index);
     close(&nodes).await;
 
-    let (recovery, fresh) = (Recovery::new(Rooms::new(Table), "a"), [4, 5, 6].map(SimulatedFiles::new));
+    let recovery = Recovery::new(Rooms::new(Table), "a");
+    let fresh = [4, 5, 6].map(SimulatedFiles::new);
     recovery.restore(&disk(&fresh[0]), &backup).unwrap();
     recovery.restore_file(&disk(&fresh[1]), &BackupFile::open(file.path()).unwrap().unwrap()).unwrap();
     recovery.recover_onto(&disk(&place.files[0]), &disk(&fresh[2])).unwrap();
@@ -513,7 +515,8 @@ async fn backups_and_recoveries_keep_the_rooms_that_sleep() {
 async fn the_timeline_shows_a_room_at_every_index() {
     let place = Place::new();
     let nodes = place.filled(3).await;
-    let (node, mut said) = (&nodes[0], Vec::new());
+    let node = &nodes[0];
+    let mut said = Vec::new();
     let start = node.state().index().0;
     for word in ["one", "two", "three"] {
         perform(node, "a", say(word)).await.unwrap();
@@ -667,13 +670,15 @@ mod full {
             perform(&nodes[leader], "x", say("again")).await.unwrap();
             eventually("c accepts entries", || nodes[2].metrics().log.last == nodes[leader].metrics().log.last).await;
 
-            let (mut calls, mut longest_log) = (1, 0);
+            let mut calls = 1;
+            let mut longest_log = 0;
             while nodes[2].state_with(&room("large7")).is_err() {
                 if longest_log >= 8 * 4 && !has_quorum_without_it {
                     nodes[1 - leader].close().await;
                 }
                 perform(&nodes[leader], "x", say("again")).await.unwrap();
-                (calls, longest_log) = (calls + 1, longest_log.max(nodes[2].metrics().log.entries));
+                calls = calls + 1;
+                longest_log = longest_log.max(nodes[2].metrics().log.entries);
                 assert!(calls < 1000, "the repair never ends");
                 sleep(Duration::from_millis(20)).await;
             }

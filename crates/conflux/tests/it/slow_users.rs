@@ -50,13 +50,17 @@ async fn a_slow_call_postpones_the_calls_of_its_address_only() {
     let pages = Pages::new(Arc::new(node.clone()));
     let open = async |key, source| open_page(&pages, Some("guest"), key, source).await;
     let call = |page: &mut Page, millis: u64| {
-        let (since, method, args) = (node.time(), "Sleep".into(), vec![millis.into()]);
+        let since = node.time();
+        let method = "Sleep".into();
+        let args = vec![millis.into()];
         assert!(page.call(Call { number: 1, oldest: 1, since, again: false, room: None, method, args }));
     };
     let outcome = async |page: &mut Page| {
         serde_json::from_str::<Value>(&page.next().await.unwrap()).unwrap()["answers"][0]["outcome"].clone()
     };
-    let (mut slow, mut neighbour, mut stranger) = (open(1, 1).await, open(2, 1).await, open(3, 2).await);
+    let mut slow = open(1, 1).await;
+    let mut neighbour = open(2, 1).await;
+    let mut stranger = open(3, 2).await;
     // The address owes four times as long as the call took.
     call(&mut slow, 1000);
     assert_eq!(outcome(&mut slow).await, "done");

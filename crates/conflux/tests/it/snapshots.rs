@@ -228,7 +228,8 @@ mod slow {
         let channel = MemoryChannel::new();
         let times = Arc::new(AtomicUsize::new(0));
         let builder = |name: &str, path: &str| {
-            let (times, is_slow) = (times.clone(), path == "another");
+            let times = times.clone();
+            let is_slow = path == "another";
             let read_slowly = move || {
                 if is_slow {
                     times.fetch_add(1, Ordering::Relaxed);

@@ -91,7 +91,8 @@ type Model = BTreeMap<(String, u64), String>;
 type Checked = Result<(), String>;
 
 fn expect(found: impl Serialize, wanted: impl Serialize) -> Checked {
-    let (found, wanted) = (json!(found), json!(wanted));
+    let found = json!(found);
+    let wanted = json!(wanted);
     if found == wanted { Ok(()) } else { Err(format!("found {found}\ninstead of {wanted}")) }
 }
 
@@ -111,7 +112,8 @@ async fn change<C: Container<Method = InRoom<Method>>>(node: &Node<C>, model: &m
 async fn change_at_random(node: &Node<Rooms<Board>>, model: &mut Model, random: &mut Random) {
     // The second start gives the highest names that a room can have.
     let start = if random.below(6) == 0 { char::MAX.to_string().repeat(31) } else { "r".into() };
-    let (name, id) = (format!("{start}{}", random.below(12)), [1, 9, 10][random.below(3) as usize]);
+    let name = format!("{start}{}", random.below(12));
+    let id = [1, 9, 10][random.below(3) as usize];
     let text = format!("w{} common", random.below(4));
     change(node, model, &name, if random.below(2) == 0 { Method::Remove(id) } else { Method::Put(id, text) }).await;
 }
@@ -156,7 +158,8 @@ fn replace_in(file: &Path, old: &[u8], new: &[u8]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tables_equal_the_model_through_restarts_snapshots_and_lost_files() {
-    let (directory, channel) = (tempfile::tempdir().unwrap(), MemoryChannel::new());
+    let directory = tempfile::tempdir().unwrap();
+    let channel = MemoryChannel::new();
     let names = ["a", "b", "c"];
     let open = async |nth: usize| {
         let disk = FileDisk::new(directory.path().join(names[nth]));
@@ -165,9 +168,11 @@ async fn tables_equal_the_model_through_restarts_snapshots_and_lost_files() {
     };
     let mut nodes = [open(0).await, open(1).await, open(2).await];
     serving(&nodes).await;
-    let (mut model, mut random) = (Model::new(), Random::new(1));
+    let mut model = Model::new();
+    let mut random = Random::new(1);
     for round in 0..9 {
-        let (down, up) = (round % 3, (round + 1) % 3);
+        let down = round % 3;
+        let up = (round + 1) % 3;
         nodes[down].close().await;
         for _ in 0..15 {
             change_at_random(&nodes[up], &mut model, &mut random).await;
@@ -197,7 +202,8 @@ async fn tables_equal_the_model_through_restarts_snapshots_and_lost_files() {
 
 /// Restarts a node with a file from before one room has ended, and another has changed and slept.
 async fn an_old_file_catches_up() -> Checked {
-    let (directory, mut model) = (tempfile::tempdir().unwrap(), Model::new());
+    let directory = tempfile::tempdir().unwrap();
+    let mut model = Model::new();
     let open = async || builder(Rooms::new(Board(1)), FileDisk::new(directory.path())).open().await.unwrap();
     let node = open().await;
     for name in ["a", "b", "c", "changes"] {
@@ -229,7 +235,8 @@ async fn an_old_file_catches_up() -> Checked {
 }
 
 async fn a_purge_erases_the_words() -> Checked {
-    let (directory, mut model) = (tempfile::tempdir().unwrap(), Model::new());
+    let directory = tempfile::tempdir().unwrap();
+    let mut model = Model::new();
     let node = builder(Rooms::new(Board(1)), FileDisk::new(directory.path())).open().await.unwrap();
     change(&node, &mut model, "a", Method::Put(1, "w1".into())).await;
     change(&node, &mut model, "a", Method::Put(2, "xylophone".into())).await;
@@ -245,7 +252,8 @@ async fn a_purge_erases_the_words() -> Checked {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_changed_index_in_the_file_causes_a_rebuild() {
-    let (directory, mut model) = (tempfile::tempdir().unwrap(), Model::new());
+    let directory = tempfile::tempdir().unwrap();
+    let mut model = Model::new();
     let open = async || builder(Rooms::new(Board(1)), FileDisk::new(directory.path())).open().await.unwrap();
     let node = open().await;
     change(&node, &mut model, "a", Method::Put(1, "w1".into())).await;
@@ -262,7 +270,8 @@ async fn a_changed_index_in_the_file_causes_a_rebuild() {
 #[cfg(unix)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lost_file_is_replaced_and_one_that_cannot_be_is_a_trouble() {
-    let (directory, mut model) = (tempfile::tempdir().unwrap(), Model::new());
+    let directory = tempfile::tempdir().unwrap();
+    let mut model = Model::new();
     let node = builder(Rooms::new(Board(1)), FileDisk::new(directory.path())).open().await.unwrap();
     change(&node, &mut model, "a", Method::Put(0, "w1".into())).await;
     for (repairs, file) in (1..).zip(["tables-wal", "tables-shm", "tables"]) {
@@ -289,7 +298,8 @@ async fn a_lost_file_is_replaced_and_one_that_cannot_be_is_a_trouble() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_changed_value_in_the_file_causes_a_rebuild() {
-    let (directory, mut model) = (tempfile::tempdir().unwrap(), Model::new());
+    let directory = tempfile::tempdir().unwrap();
+    let mut model = Model::new();
     let open = async || builder(Rooms::new(Board(1)), FileDisk::new(directory.path())).open().await.unwrap();
     let node = open().await;
     for name in ["a", "b", "c", "d"] {
@@ -308,13 +318,16 @@ async fn a_changed_value_in_the_file_causes_a_rebuild() {
 
 /// The restored node finds the file of the abandoned history, and then passes that file's index.
 async fn a_restore_replaces_the_file() -> Checked {
-    let (first, second, mut model) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap(), Model::new());
+    let first = tempfile::tempdir().unwrap();
+    let second = tempfile::tempdir().unwrap();
+    let mut model = Model::new();
     let node = builder(Rooms::new(Board(1)), FileDisk::new(first.path())).open().await.unwrap();
     for name in ["a", "b", "c", "d"] {
         change(&node, &mut model, name, Method::Put(1, "w1".into())).await;
     }
     until_asleep(&node, 2).await;
-    let (backup, mut abandoned) = (node.backup().await.unwrap(), model.clone());
+    let backup = node.backup().await.unwrap();
+    let mut abandoned = model.clone();
     for name in ["a", "e", "f", "g"] {
         change(&node, &mut abandoned, name, Method::Put(2, "w1".into())).await;
     }
@@ -335,7 +348,8 @@ async fn a_restore_replaces_the_file() -> Checked {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_index_of_words_keeps_rooms_apart() {
-    let (node, mut model) = (builder(Rooms::new(Board(1)), MemoryDisk::new()).open().await.unwrap(), Model::new());
+    let node = builder(Rooms::new(Board(1)), MemoryDisk::new()).open().await.unwrap();
+    let mut model = Model::new();
     change(&node, &mut model, "own", Method::Put(1, "🤔 Cafe\u{301}—log-in, किताब".into())).await;
     change(&node, &mut model, "own", Method::Put(2, "logic".into())).await;
     change(&node, &mut model, "own", Method::Put(3, "other".into())).await;
@@ -357,7 +371,8 @@ async fn the_index_of_words_keeps_rooms_apart() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_tables_continue_after_a_select_that_cannot_be_stopped() {
-    let (directory, mut model) = (tempfile::tempdir().unwrap(), Model::new());
+    let directory = tempfile::tempdir().unwrap();
+    let mut model = Model::new();
     let node = builder(Rooms::new(Board(1)), FileDisk::new(directory.path())).open().await.unwrap();
     let ask = async |user: &str, name: &str, arguments: &[Value]| {
         let result = node.query(Some(&room("a")), name, &Caller::new(user).unwrap(), arguments).await;
@@ -423,7 +438,8 @@ async fn the_accounts_read_the_latest_rows_beside_other_writes() {
 /// Upgrades to a version that converts 1,500 sleeping rooms, and adds a table.
 async fn an_upgrade_reaches_sleeping_rooms() -> Checked {
     const ROOMS: u64 = 1500;
-    let (disk, mut model) = (FileDisk::simulated(SimulatedFiles::new(1), "/data", Duration::ZERO), Model::new());
+    let disk = FileDisk::simulated(SimulatedFiles::new(1), "/data", Duration::ZERO);
+    let mut model = Model::new();
     let node = builder(Rooms::new(Board(1)), disk.clone()).open().await.unwrap();
     let calls = (0..ROOMS).map(|nth| node.perform(InRoom::new(&room(&format!("r{nth}")), Method::Put(1, "w0".into()))));
     assert!(futures_util::future::join_all(calls.map(IntoFuture::into_future)).await.iter().all(Result::is_ok));
@@ -435,7 +451,8 @@ async fn an_upgrade_reaches_sleeping_rooms() -> Checked {
     let convert = |items: Items| Items::from_iter(items.into_keys().map(|id| (id, "w1".into())));
     let node = builder(Rooms::new(After::new(Board(1), Board(3), convert).unwrap()), disk).open().await.unwrap();
     runs(&node, 3).await;
-    let (mut refusals, anna) = (0, Caller::new("anna").unwrap());
+    let mut refusals = 0;
+    let anna = Caller::new("anna").unwrap();
     let boards = loop {
         match node.query(Some(&room("r0")), "boards", &anna, &[]).await {
             Ok(boards) => break boards,
@@ -482,15 +499,18 @@ impl Counts {
 async fn each_update_shows_one_state() -> Checked {
     let node = builder(Rooms::new(Board(1)), MemoryDisk::new()).rooms_awake(100).open().await.unwrap();
     serving(std::slice::from_ref(&node)).await;
-    let (pages, mut others) = (Pages::new(Arc::new(node.clone())), Vec::new());
+    let pages = Pages::new(Arc::new(node.clone()));
+    let mut others = Vec::new();
     for key in 2..302 {
         others.push(Counts::open(&pages, key, "other", &[("elsewhere", "all")]).await);
     }
     let mut ben = Counts::open(&pages, 302, "ben", &[("elsewhere", "mine")]).await;
     let mut anna = Counts::open(&pages, 1, "anna", &[("a", "length"), ("a", "own"), ("b", "all")]).await;
     for number in 1..=20 {
-        let (since, args) = (node.time(), vec![json!(number), json!("ben")]);
-        let (room, method) = (Some(room("a")), "put".into());
+        let since = node.time();
+        let args = vec![json!(number), json!("ben")];
+        let room = Some(room("a"));
+        let method = "put".into();
         anna.0.call(Call { number, oldest: number, since, again: false, room, method, args });
         let mut last = Value::Null;
         loop {
@@ -543,7 +563,8 @@ async fn views_continue_while_the_tables_are_behind() {
 async fn closing_does_not_wait_for_a_statement_that_awaits_the_writer() {
     let node = builder(Rooms::new(Board(1)), MemoryDisk::new()).open().await.unwrap();
     compare(&node, &Model::new()).await.unwrap();
-    let (tables, begun) = (conflux::JsonNode::users(&node).unwrap().tables().clone(), tokio::time::Instant::now());
+    let tables = conflux::JsonNode::users(&node).unwrap().tables().clone();
+    let begun = tokio::time::Instant::now();
     let _ = tokio::join!(tables.sql("select 1".into(), Map::new()), node.close());
     assert!(begun.elapsed() < Duration::from_secs(5));
 }

@@ -114,7 +114,8 @@ impl Seen {
                 Err(error) => assert!(!is_held(*index) && matches!(error, TimelineError::NotHeld { .. }), "{error}"),
             }
         }
-        let (forward, backward) = (whole_log(timeline, true), whole_log(timeline, false));
+        let forward = whole_log(timeline, true);
+        let backward = whole_log(timeline, false);
         assert_eq!(forward, backward);
         let listed: Vec<_> =
             forward.iter().map(|it| (it.args.as_ref().unwrap()[0].as_u64().unwrap(), it.index)).collect();
@@ -134,7 +135,8 @@ fn query<T: for<'a> Deserialize<'a>>(json: Value) -> T {
 
 /// Reads the whole log in pages that end inside batches.
 fn whole_log(timeline: &mut Timeline, oldest: bool) -> Vec<LoggedCall> {
-    let (mut calls, mut wanted) = (Vec::new(), query::<LogQuery>(json!({"oldest": oldest, "limit": 37})));
+    let mut calls = Vec::new();
+    let mut wanted = query::<LogQuery>(json!({"oldest": oldest, "limit": 37}));
     loop {
         let page = timeline.log(&wanted).unwrap();
         let at = if oldest { calls.len() } else { 0 };
@@ -155,7 +157,8 @@ fn segments(data: &Path) -> Vec<PathBuf> {
 
 #[tokio::test]
 async fn the_history_outlives_restarts_a_torn_tail_and_a_gap() {
-    let (data, mut seen) = (tempfile::tempdir().unwrap(), Seen::default());
+    let data = tempfile::tempdir().unwrap();
+    let mut seen = Seen::default();
     let node = on_disk(data.path(), 80_000).await;
     seen.perform(&node, 40).await;
     let end = node.timeline().log(&LogQuery::default()).unwrap().end;
@@ -194,7 +197,8 @@ async fn the_history_outlives_restarts_a_torn_tail_and_a_gap() {
 
 #[tokio::test]
 async fn a_limited_history_drops_its_oldest_part_and_reports_damage() {
-    let (data, mut seen) = (tempfile::tempdir().unwrap(), Seen::default());
+    let data = tempfile::tempdir().unwrap();
+    let mut seen = Seen::default();
     let node = on_disk(data.path(), 12_000).await;
     seen.perform(&node, 60).await;
     // Otherwise the next start replays the log, and memory may then hold the states of the damaged segment.
@@ -248,7 +252,9 @@ impl Container for Pausing {
 
 #[tokio::test]
 async fn a_state_that_is_purged_while_it_is_read_is_not_retained() {
-    let (data, pause, barrier) = (tempfile::tempdir().unwrap(), Arc::<Mutex<_>>::default(), Arc::new(Barrier::new(2)));
+    let data = tempfile::tempdir().unwrap();
+    let pause = Arc::<Mutex<_>>::default();
+    let barrier = Arc::new(Barrier::new(2));
     let builder = builder(Pausing(pause.clone())).disk(FileDisk::new(data.path())).history(16);
     let node = builder.keep_history(data.path().join("history"), HistoryLimit::bytes(1 << 20)).open().await.unwrap();
     for _ in 0..200 {
@@ -358,7 +364,8 @@ async fn the_log_names_methods_callers_and_rooms_only_with_audit() {
         assert_eq!((rejected.index, rejected.result.reason.as_deref()), (Index(1), Some("7 is unlucky")));
         assert_eq!(log(json!({"rejected": true})).calls, std::slice::from_ref(rejected));
         assert_eq!(log(json!({"search": "UNLUCKY"})).calls, std::slice::from_ref(rejected));
-        let (by_ann, in_room) = (log(json!({"caller": "ann"})), log(json!({"room": "r"})));
+        let by_ann = log(json!({"caller": "ann"}));
+        let in_room = log(json!({"room": "r"}));
         let counts = (by_ann.calls.len(), by_ann.unrecorded, in_room.calls.len(), in_room.unrecorded);
         assert_eq!(counts, if audit { (2, 0, 5, 0) } else { (0, 5, 1, 4) });
         if audit {

@@ -10,7 +10,8 @@ async fn one_request_id_links_the_spans_of_all_nodes() {
     let nodes = open(&MemoryChannel::new(), &["a", "b", "c"]).await;
     serving(&nodes).await;
     let at = leading(&nodes);
-    let (leader, origin) = (&nodes[at], &nodes[(at + 1) % 3]);
+    let leader = &nodes[at];
+    let origin = &nodes[(at + 1) % 3];
     for id in [None, Some("order-17")] {
         let perform = origin.perform(append("one"));
         let perform = match id {

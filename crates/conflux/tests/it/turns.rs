@@ -122,7 +122,9 @@ async fn open(pages: &Pages, key: u64) -> Page {
 }
 
 fn call(page: &mut Page, node: &Node<Rooms<Sleeper>>, (name, method): (&str, &str), sender: u64, number: u64) {
-    let (room, method, args) = (Some(room(name)), method.into(), vec![sender.into(), number.into()]);
+    let room = Some(room(name));
+    let method = method.into();
+    let args = vec![sender.into(), number.into()];
     assert!(page.call(Call { number, oldest: 1, since: node.time(), again: false, room, method, args }));
 }
 
@@ -223,7 +225,8 @@ async fn an_address_in_debt_gets_answers_while_its_queries_wait() {
     let sleeper = Sleeper::default();
     let nodes = sleeper.nodes(&["a"]).await;
     let port = Pages::new(Arc::new(nodes[0].clone()));
-    let (caller, account) = (Caller::new("anna").unwrap(), Arc::new(Office(true.into())));
+    let caller = Caller::new("anna").unwrap();
+    let account = Arc::new(Office(true.into()));
     let hello =
         Hello { key: 1, principal: Principal::User(caller.clone()), sent: 0, source: 1, account: account.clone() };
     let mut page = port.open(hello).await.unwrap();

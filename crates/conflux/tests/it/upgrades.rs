@@ -49,7 +49,8 @@ async fn no_call_fails_and_subscribers_get_one_reset() {
     };
     let (_, edition) = tokio::join!(callers, upgrading);
     let end = nodes[0].linearizable_index().await.expect("it serves").0;
-    let (before, behind) = (edition.index.0 - 1, end - edition.index.0);
+    let before = edition.index.0 - 1;
+    let behind = end - edition.index.0;
     assert!(before >= 200 && behind >= 300, "it was in the middle");
     for node in &nodes {
         reaches(node, end).await;
@@ -57,7 +58,8 @@ async fn no_call_fails_and_subscribers_get_one_reset() {
         assert_eq!(node.editions().last(), Some(&edition));
         assert_eq!(node.container().0, 3);
     }
-    let (mut last, mut resets) = (0, Vec::new());
+    let mut last = 0;
+    let mut resets = Vec::new();
     while last < end {
         match events.next().await.expect("it is open") {
             Event::Change(change) => {

@@ -17,7 +17,8 @@ async fn three_nodes_survive_relay_and_node_restarts() {
         let builder = Node::builder(Words, name).cluster_size(3).channel(channel).disk(disk.clone());
         builder.open().await.expect("the options are good")
     };
-    let (names, disks) = (["a", "b", "c"], [(); 3].map(|()| MemoryDisk::new()));
+    let names = ["a", "b", "c"];
+    let disks = [(); 3].map(|()| MemoryDisk::new());
     let mut nodes = Vec::new();
     for (name, disk) in names.iter().zip(&disks) {
         nodes.push(open(name, disk).await);

@@ -572,8 +572,11 @@ pub(crate) fn decide_each<C: Container>(
     calls: impl ExactSizeIterator<Item = Submission<C::Method>>,
 ) -> Decided<C> {
     let mut decided = Decided::with_capacity(calls.len());
-    let (mut index, runtime) = (batch.base, container.runtime());
-    let (mut bytes, mut written, is_timed) = (Vec::new(), 0, laps::is_timed());
+    let mut index = batch.base;
+    let runtime = container.runtime();
+    let mut bytes = Vec::new();
+    let mut written = 0;
+    let is_timed = laps::is_timed();
     for (nth, Submission { method, origin, requester }) in calls.enumerate() {
         bytes.clear();
         let decide = || -> Result<Decision<C::Action, C::Rejection>, Failure> {

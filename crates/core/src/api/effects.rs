@@ -124,7 +124,8 @@ impl<M: 'static> Effects<M> {
         let Mode::List { listing, since, .. } = &mut self.0 else { return None };
         assert!(listing.bookmark.is_none(), "`Effects::since` was called twice: pass all collections as one tuple");
         let before = since.take().and_then(|before| before.downcast().ok());
-        (listing.bookmark, listing.is_changes) = (Some(Arc::new(copy) as Bookmark), before.is_some());
+        listing.bookmark = Some(Arc::new(copy) as Bookmark);
+        listing.is_changes = before.is_some();
         before
     }
 

@@ -108,7 +108,8 @@ impl Walk<'_> {
             [_, rest @ ..] => {
                 let Some(changed) = value.changed_keys(earlier) else { return self.replace(path, Some(value)) };
                 for key in changed {
-                    let (earlier, value) = (earlier.entry(&key), value.entry(&key));
+                    let earlier = earlier.entry(&key);
+                    let value = value.entry(&key);
                     self.keys.push(key);
                     self.compare(rest, earlier, value);
                     self.keys.pop();

@@ -496,7 +496,8 @@ impl<S: 'static, M: 'static> Users<S, M> {
     #[doc(hidden)]
     #[must_use]
     pub fn of_kinds(kinds: &[RoomKind], rules: Vec<Self>, room_of: fn(&M) -> Option<&RoomName>) -> Self {
-        let (mut users, all) = (Users::none(), Arc::new(ByKind { kinds: kinds.to_vec(), rules }));
+        let mut users = Users::none();
+        let all = Arc::new(ByKind { kinds: kinds.to_vec(), rules });
         for (reader, name, _) in all.rules.iter().flat_map(|rules| &rules.readers) {
             if users.find(*reader, name).is_some() {
                 continue;
@@ -505,7 +506,9 @@ impl<S: 'static, M: 'static> Users<S, M> {
             if *reader == Reader::View && owners.all(|rules| !rules.may_take_arguments(name)) {
                 users.without_arguments.push(name.clone());
             }
-            let (all, reader, own) = (all.clone(), *reader, name.clone());
+            let all = all.clone();
+            let reader = *reader;
+            let own = name.clone();
             users = users.reader(reader, name, move |state, viewer, arguments| {
                 let rules = all.of(viewer.room).map_err(ViewError::failed)?;
                 rules.find(reader, &own).ok_or_else(|| rules.unknown(reader, &own))?(state, viewer, arguments)
@@ -629,8 +632,8 @@ impl<S, M> ByKind<S, M> {
 
 /// Reads a view's arguments. Without any, `A` may be a type that is read from `null`, such as `()` or an `Option`.
 fn parse_arguments<A: DeserializeOwned>(arguments: &[Value]) -> serde_json::Result<A> {
-    let (from_array, from_null) =
-        (|| crate::base::plain_json::from_value(arguments.into()), || A::deserialize(Value::Null));
+    let from_array = || crate::base::plain_json::from_value(arguments.into());
+    let from_null = || A::deserialize(Value::Null);
     match arguments {
         // Trying an array first would format an error for each run of a view that takes `()`.
         [] if size_of::<A>() == 0 => from_null().or_else(|_| from_array()),

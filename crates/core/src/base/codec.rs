@@ -211,7 +211,9 @@ impl<'a> Reader<'a> {
     /// Fails if the input is truncated.
     pub fn batch_id(&mut self) -> Result<BatchId, CodecError> {
         let what = "a batch id";
-        let (term, incarnation, counter) = (self.u64(what)?, self.u64(what)?, self.u64(what)?);
+        let term = self.u64(what)?;
+        let incarnation = self.u64(what)?;
+        let counter = self.u64(what)?;
         Ok(BatchId { term, incarnation: Incarnation(incarnation), counter })
     }
 
@@ -300,7 +302,8 @@ impl Writer for Vec<u8> {
 #[inline]
 pub(crate) fn put_varints(bytes: &mut Vec<u8>, values: [u64; 3]) {
     // Each varint takes at most ten bytes.
-    let (mut piece, mut length) = ([0; 32], 0);
+    let mut piece = [0; 32];
+    let mut length = 0;
     for mut value in values {
         while value >= 0x80 {
             piece[length] = value as u8 | 0x80;
@@ -340,7 +343,8 @@ mod tests {
     #[test]
     fn batched_varints_encode_like_single_ones() {
         for values in [[0, 1, 127], [128, u64::MAX, 16_384], [u64::MAX; 3]] {
-            let (mut together, mut apart) = (vec![7], vec![7]);
+            let mut together = vec![7];
+            let mut apart = vec![7];
             put_varints(&mut together, values);
             values.into_iter().for_each(|value| apart.put_varint(value));
             assert_eq!(together, apart);

@@ -91,7 +91,8 @@ pub fn exclude<T>(work: impl FnOnce() -> T) -> T {
     TIMER.with_borrow_mut(|timer| {
         let Some((timer, (laps, call))) = timer.as_mut().zip(before) else { return };
         timer.laps.truncate(laps);
-        (timer.call, timer.last) = (call, (timer.clock)());
+        timer.call = call;
+        timer.last = (timer.clock)();
     });
     done
 }
@@ -137,8 +138,10 @@ mod tests {
 
     #[test]
     fn excluded_work_belongs_to_no_lap_but_counts_toward_the_limit() {
-        let (now, seconds) = (Rc::new(Cell::new(Duration::ZERO)), Duration::from_secs);
-        let (clock, work) = (now.clone(), |time| now.set(now.get() + seconds(time)));
+        let now = Rc::new(Cell::new(Duration::ZERO));
+        let seconds = Duration::from_secs;
+        let clock = now.clone();
+        let work = |time| now.set(now.get() + seconds(time));
         let ((), laps) = timed(
             move || clock.get(),
             seconds(5),

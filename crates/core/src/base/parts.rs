@@ -47,7 +47,8 @@ fn read<A>(
     if reader.u8("the kind of an action").map_err(PayloadError::new)? != PARTS {
         return Ok(None);
     }
-    let (mut rooms, mut parts) = (Vec::new(), Vec::new());
+    let mut rooms = Vec::new();
+    let mut parts = Vec::new();
     while parts.is_empty() || reader.left() > 0 {
         let bytes = reader.bytes("a part of an action").map_err(PayloadError::new)?;
         match RoomName::decode_prefix(bytes)? {

@@ -121,7 +121,9 @@ impl Nesting {
             if levels > most {
                 return true;
             }
-            (self.levels, self.values, self.added) = (levels, values, 0);
+            self.levels = levels;
+            self.values = values;
+            self.added = 0;
         }
         false
     }

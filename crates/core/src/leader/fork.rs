@@ -85,7 +85,9 @@ impl<C: Container> Clone for Request<C> {
         match *self {
             Request::Open { ref id, as_of } => Request::Open { id: id.clone(), as_of },
             Request::Call { session, number, floor, ref chosen, ref audit, ref method } => {
-                let (chosen, audit, method) = (chosen.clone(), audit.clone(), method.clone());
+                let chosen = chosen.clone();
+                let audit = audit.clone();
+                let method = method.clone();
                 Request::Call { session, number, floor, chosen, audit, method }
             }
             Request::Void { session, number, floor } => Request::Void { session, number, floor },
@@ -179,7 +181,8 @@ impl<C: Container> Fork<C> {
     /// `term`, and this node must be the leader of that term.
     #[must_use]
     pub fn new(store: Store<C>, term: u64, incarnation: Incarnation, retention: Retention) -> Self {
-        let (elapsed_at_fork, nesting) = (store.stamps.elapsed, Nesting::of::<C>(&store.state));
+        let elapsed_at_fork = store.stamps.elapsed;
+        let nesting = Nesting::of::<C>(&store.state);
         Fork {
             store,
             term,
@@ -375,7 +378,8 @@ impl<C: Container> Fork<C> {
     ) -> (Vec<Record<C>>, Vec<Ran>) {
         assert!(!self.damaged, "a damaged fork is thrown away");
         let Admitted { roster, opens, calls, seeds, open, mut records } = self.admit(requests, first_tries, user_calls);
-        let (context, mut ran) = (BatchContext { base: self.store.index, stamps, seed }, Vec::new());
+        let context = BatchContext { base: self.store.index, stamps, seed };
+        let mut ran = Vec::new();
         if !calls.is_empty() {
             let key = self.addendum.as_ref().map(|addendum| addendum.key);
             let run = || {

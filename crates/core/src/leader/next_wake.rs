@@ -61,7 +61,8 @@ pub fn agendas_since<C: Container>(
     let check = |mut agenda: Agenda<C::Method>| {
         let mut is_valid = |effect: &Effect<C::Method>| {
             let Err(failure) = check_effect(effect, elapsed) else { return true };
-            let (id, kind) = (effect.id.clone(), Some(effect.kind.clone()));
+            let id = effect.id.clone();
+            let kind = Some(effect.kind.clone());
             agenda.listing.invalid.push(InvalidEffect { id, kind, failure });
             false
         };

@@ -65,8 +65,8 @@ impl<C: Container> Fork<C> {
             let (index, number) = logged.unwrap_or((context.base, CallNumber(0)));
             Reduction { action, index, nth, session, number }
         };
-        let (reductions, mut state) =
-            (Vec::from_iter(actions.iter().enumerate().map(reduction)), self.store.state.clone());
+        let reductions = Vec::from_iter(actions.iter().enumerate().map(reduction));
+        let mut state = self.store.state.clone();
         self.store.container.reduce_batch(Arc::make_mut(&mut state), context, &reductions)?;
         Ok(state)
     }

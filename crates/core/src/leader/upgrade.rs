@@ -29,7 +29,8 @@ impl<C: Container> Store<C> {
 
     /// Describes the code that the cluster was founded with. Valid only before the first upgrade.
     fn first_edition(&self) -> Edition {
-        let (by, note) = (Arc::from(""), Arc::from(""));
+        let by = Arc::from("");
+        let note = Arc::from("");
         Edition {
             code: self.code,
             version: self.container.version(),
@@ -95,7 +96,8 @@ impl<C: Container> Store<C> {
     pub fn lowered_version(&self, next: &C) -> Option<(String, u32, u32)> {
         // The kinds to which rooms are sorted may be new, so they have no earlier version.
         if kinds(next).is_empty() || kinds(&*self.container).is_empty() {
-            let (is, comes) = (self.container.version(), next.version());
+            let is = self.container.version();
+            let comes = next.version();
             return (comes < is).then(|| ("the new code".into(), is, comes));
         }
         let (kind, is) = kind_versions(&*self.container, next).find(|(kind, is)| kind.version < *is)?;
@@ -215,7 +217,8 @@ impl<C: Container> Store<C> {
         };
         self.editions.add(edition, self.container.edition());
         self.code = container.code();
-        (self.container, self.state) = (container, state);
+        self.container = container;
+        self.state = state;
         // The new edition may encode the same call differently.
         self.sessions.chosen.trust_ids();
         Ok(Changes::new(batch, base).ending_at(self.index))

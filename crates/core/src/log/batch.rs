@@ -252,7 +252,8 @@ impl<C: Container> Batch<C> {
         let count = reader.count("the records of a batch", 2)?;
         // A record is larger in memory than encoded, so limit the allocation that an untrusted count can cause.
         let room = count.min(RECORDS_AT_ONCE);
-        let (mut records, mut actions) = (Vec::with_capacity(room), Together::with_capacity(room));
+        let mut records = Vec::with_capacity(room);
+        let mut actions = Together::with_capacity(room);
         let mut last = None;
         for _ in 0..count {
             records.push(Record::decode(&mut reader, &mut last, &mut actions)?);

@@ -223,7 +223,8 @@ mod tests {
         assert_eq!(Upgrade::decode(&mut Reader::new(&bytes)), Ok(upgrade));
         let mut editions = Editions::default();
         for index in 0..EDITIONS_MAX as u64 + 2 {
-            let (by, note) = ("ops".into(), "".into());
+            let by = "ops".into();
+            let note = "".into();
             let edition = Edition {
                 code: Digest(7),
                 version: 1,

@@ -87,7 +87,8 @@ impl Addendum {
     }
 
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Addendum, CodecError> {
-        let (level, key) = (read_level(reader)?, reader.bytes("the key of a batch")?);
+        let level = read_level(reader)?;
+        let key = reader.bytes("the key of a batch")?;
         let key = RandomKey(key.try_into().map_err(|_| CodecError::invalid("the length of a key", key.len()))?);
         let (settled, purged_before) = read_settled(reader, level)?;
         let ends_sweep = level >= SLEEP_LEVEL && reader.flag("the end of a sweep")?;

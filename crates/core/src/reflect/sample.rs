@@ -488,7 +488,8 @@ impl<'de> de::Deserializer<'de> for Sampler<'_, '_> {
     }
 
     fn deserialize_map<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Refused> {
-        let (names, left) = (self.names(), self.count());
+        let names = self.names();
+        let left = self.count();
         visitor.visit_map(Entries { sampler: self, names: names.into_iter(), name: None, left })
     }
 

@@ -160,9 +160,11 @@ impl Shape {
         let path = if self.types[0].kind == CONTAINER { vec![] } else { vec!["value"] };
         let mut next = VecDeque::from([(0, 0, path)]);
         while let Some((mine, theirs, path)) = next.pop_front() {
-            let (mine, theirs) = (&self.types[mine], &other.types[theirs]);
+            let mine = &self.types[mine];
+            let theirs = &other.types[theirs];
             if mine.kind != theirs.kind {
-                let (kind, other) = (shown(&mine.kind), shown(&theirs.kind));
+                let kind = shown(&mine.kind);
+                let other = shown(&theirs.kind);
                 found.push(format!("the {} is {kind} in {here} and {other} in {there}", place(&path, "")));
                 continue;
             }
@@ -196,7 +198,8 @@ fn classes(types: &[Type]) -> Vec<usize> {
     let mut count = 1;
     loop {
         // Refine by each type's kind and the previous classes of its parts.
-        let (mut known, mut finer) = (BTreeMap::new(), Vec::with_capacity(types.len()));
+        let mut known = BTreeMap::new();
+        let mut finer = Vec::with_capacity(types.len());
         for Type { kind, parts } in types {
             let parts: Vec<_> = parts.iter().map(|(name, at)| (name.as_str(), classes[*at])).collect();
             let next = known.len();
@@ -205,7 +208,8 @@ fn classes(types: &[Type]) -> Vec<usize> {
         if known.len() == count {
             return finer;
         }
-        (classes, count) = (finer, known.len());
+        classes = finer;
+        count = known.len();
     }
 }
 

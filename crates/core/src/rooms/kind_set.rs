@@ -110,7 +110,8 @@ impl<R> KindSet<R> {
         if self.member(state).container.recode(method).is_ok_and(is_whole) {
             return Ok(());
         }
-        let (new, old) = (self.own.version, self.running().version);
+        let new = self.own.version;
+        let old = self.running().version;
         Err(failure(format!(
             "this call needs version {new} of the container. The cluster runs version {old} until all voters run the new program"
         )))

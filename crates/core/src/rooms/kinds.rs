@@ -127,7 +127,8 @@ impl<R: Payload + Debug + Display> Kinds<R> {
         earlier: C,
         sort: impl Fn(&RoomName, &C::State) -> Option<(RoomName, KindState)> + Send + Sync + 'static,
     ) -> Kinds<R> {
-        let (version, code) = (earlier.version(), earlier.code());
+        let version = earlier.version();
+        let code = earlier.code();
         let release = Release { version, code, kinds: Vec::new(), members: vec![Member::new("", earlier)] };
         let convert: Convert = Arc::new(move |room, state| sort(room, state.get().expect("every room has this type")));
         Kinds { earlier: Some((release, convert)), ..self }

@@ -131,7 +131,8 @@ impl<C: Container> Rooms<C> {
         let converted = convert(states)?;
         if is_trial {
             // In a saved and restored copy, a `HashMap` has a different order, as on another node.
-            let (failed, mut saved) = (|error| erased::failure(format!("the state: {error}")), Vec::new());
+            let failed = |error| erased::failure(format!("the state: {error}"));
+            let mut saved = Vec::new();
             before.save(states, &mut saved).map_err(failed)?;
             let again = convert(&before.restore(&mut &*saved).map_err(failed)?)?;
             if again.digest().map_err(failed)? != converted.digest().map_err(failed)? {
@@ -218,8 +219,8 @@ impl<C: Container> RoomAccess<RoomStates<C::State>, InRoom<C::Method>, InRoom<C:
     }
 
     fn save_room(&self, state: &RoomStates<C::State>, room: &RoomName) -> Result<Vec<u8>, PayloadError> {
-        let (own, mut bytes) =
-            (state.get(room).unwrap_or(self.initial.of(room).map_err(PayloadError::new)?), Vec::new());
+        let own = state.get(room).unwrap_or(self.initial.of(room).map_err(PayloadError::new)?);
+        let mut bytes = Vec::new();
         let digest = self.inner.save(own, &mut bytes)?;
         // The bytes replace the state on every node, and serde does not promise to read what it has written.
         match self.restore_room(room, &bytes)?.digest()? == digest {
@@ -297,7 +298,8 @@ impl<C: Container> Runtime<Self> for Rooms<C> {
         context: &Context<'_>,
     ) -> Judgement<Self> {
         let room = room.ok_or_else(needs_room)?;
-        let (own, initial) = (state.get(&room), self.initial.of(&room).map_err(erased::failure)?);
+        let own = state.get(&room);
+        let initial = self.initial.of(&room).map_err(erased::failure)?;
         let Some(method) = value else {
             return Ok(Ok(own.filter(|_| transition.is_none() && parts.is_empty()).map(|_| InRoom::removal(&room))));
         };
@@ -307,7 +309,8 @@ impl<C: Container> Runtime<Self> for Rooms<C> {
             Ok(action) => action.map(|action| InRoom::new(&room, action)),
             Err(rejection) => return Ok(Err(rejection)),
         };
-        let (mut parts, mut methods) = (Vec::new(), 0);
+        let mut parts = Vec::new();
+        let mut methods = 0;
         while let Some((room, method)) = others.next_call() {
             methods += 1;
             let named = |it: Failure| Failure { message: format!("room {room:?}: {}", it.message), ..it };

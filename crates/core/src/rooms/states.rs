@@ -148,7 +148,9 @@ impl<S> RoomStates<S> {
         write: impl Fn(&S, &mut Vec<u8>) -> Result<Digest, PayloadError>,
     ) -> Result<Digest, PayloadError> {
         mark_saved(output, true)?;
-        let (mut hasher, mut head, mut bytes) = (Xxh3::new(), Vec::new(), Vec::new());
+        let mut hasher = Xxh3::new();
+        let mut head = Vec::new();
+        let mut bytes = Vec::new();
         for (name, state) in self.iter() {
             head.clear();
             bytes.clear();

@@ -55,7 +55,8 @@ pub(crate) const ROOMS_SLEEP: &str =
 /// Returns whether sleeping rooms must be converted for an upgrade: a version, the kinds or an initial state changes.
 pub fn converts<C: Container>(before: &C, next: &C) -> bool {
     let initial = |container: &C| {
-        let (rooms, empty) = (container.rooms()?, container.initial());
+        let rooms = container.rooms()?;
+        let empty = container.initial();
         let save = |room: RoomName| Some((room.clone(), rooms.save_room(&empty, &room).ok()?.into()));
         let saved: Option<Vec<_>> = room_kind::one_of_each(rooms.kinds(), "any").into_iter().map(save).collect();
         // Unlike the bytes, the digest does not depend on the order of a `HashMap`.
@@ -165,7 +166,10 @@ pub struct AllRooms<C: Container> {
 impl<C: Container> Clone for AllRooms<C> {
     fn clone(&self) -> Self {
         let AllRooms { index, container, state, sleeping, sweep } = self;
-        let (container, state, sleeping, sweep) = (container.clone(), state.clone(), sleeping.clone(), sweep.clone());
+        let container = container.clone();
+        let state = state.clone();
+        let sleeping = sleeping.clone();
+        let sweep = sweep.clone();
         AllRooms { index: *index, container, state, sleeping, sweep }
     }
 }
@@ -235,7 +239,8 @@ impl<C: Container> AllRooms<C> {
         let (old, current): (Vec<_>, Vec<_>) = rows.iter().partition(|(_, stored)| self.earlier(stored).is_some());
         let part = |rows: Vec<&(RoomName, RowChange)>| {
             let saved = rows.iter().filter_map(|(room, it)| Some((room.clone(), it.row.as_ref()?.bytes.clone())));
-            let (saved, before) = (Vec::from_iter(saved), self.earlier(&rows[0].1).map(|(_, before)| before.clone()));
+            let saved = Vec::from_iter(saved);
+            let before = self.earlier(&rows[0].1).map(|(_, before)| before.clone());
             let state = match &before {
                 Some(before) => converted((before, &self.container), &self.state, &saved, is_trial)?,
                 None => state_of(&*self.container, &self.state, &saved)?,

@@ -273,7 +273,8 @@ impl<C: Container> Changes<C> {
     }
 
     fn changes(&self) -> impl Iterator<Item = Change<'_, C>> {
-        let (mut index, mut nth) = (self.base, 0);
+        let mut index = self.base;
+        let mut nth = 0;
         // Cache the lookup: consecutive actions usually belong to the same session.
         let mut of: Option<(SessionKey, &Arc<Shared>)> = None;
         self.batch.records.iter().filter_map(move |record| {

@@ -93,7 +93,9 @@ fn visit_from(rows: &dyn ColdRows, from: &mut String, visit: Visit<'_>) -> Resul
 
 /// Reads all rows, and returns the gaps between those that can be read.
 pub(crate) fn gaps(rows: &dyn ColdRows) -> Vec<Gap> {
-    let (mut gaps, mut from, mut last) = (Vec::new(), String::new(), None);
+    let mut gaps = Vec::new();
+    let mut from = String::new();
+    let mut last = None;
     while visit_from(rows, &mut from, &mut |room, _| {
         last = Some(room);
         true
@@ -103,7 +105,8 @@ pub(crate) fn gaps(rows: &dyn ColdRows) -> Vec<Gap> {
         let before = end_of_gap(rows, &from);
         gaps.push(Gap { after: last.clone(), before: before.clone() });
         let Some(before) = before else { break };
-        (from, last) = (after(&before), Some(before));
+        from = after(&before);
+        last = Some(before);
     }
     gaps
 }
@@ -169,7 +172,8 @@ impl ColdRows for Patched {
     }
 
     fn rows_from(&self, from: &str, visit: Visit<'_>) -> Result<(), RoomError> {
-        let (mut from, mut is_wanted) = (from.to_owned(), true);
+        let mut from = from.to_owned();
+        let mut is_wanted = true;
         for gap in &self.patch.gaps {
             if gap.precedes(&from) {
                 continue;
@@ -184,7 +188,8 @@ impl ColdRows for Patched {
                     is_wanted && order.is_lt()
                 })?;
             }
-            let (start, end) = (from.max(gap.start()), gap.before.as_deref().map_or(Unbounded, Excluded));
+            let start = from.max(gap.start());
+            let end = gap.before.as_deref().map_or(Unbounded, Excluded);
             let start = gap.before.as_deref().map_or(&*start, |before| before.min(&start));
             let mut supplied = self.patch.rows.range::<str, _>((Included(start), end));
             is_wanted = is_wanted && supplied.all(|(room, row)| visit(room.clone(), row.clone()));

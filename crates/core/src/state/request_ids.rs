@@ -395,7 +395,9 @@ impl<C: Container> ChosenIds<C> {
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, BatchError> {
         let mut ids = ChosenIds::default();
         for _ in 0..reader.count("the chosen request ids", 8)? {
-            let (chosen, decided, left) = (chosen_id(reader)?, elapsed(reader)?, reader.left());
+            let chosen = chosen_id(reader)?;
+            let decided = elapsed(reader)?;
+            let left = reader.left();
             if ids.entries.get(&chosen.id).is_some() {
                 return Err(CodecError::invalid("the chosen request ids", format!("{:?} twice", chosen.id)).into());
             }

@@ -131,7 +131,8 @@ impl Totals {
     /// # Errors
     /// Fails if the bytes are too short, or a number is too large to be true.
     pub fn decode(reader: &mut Reader<'_>) -> Result<Totals, CodecError> {
-        let (count, bytes) = (reader.u64("the number of sleeping rooms")?, reader.u64("the size of sleeping rooms")?);
+        let count = reader.u64("the number of sleeping rooms")?;
+        let bytes = reader.u64("the size of sleeping rooms")?;
         if (count | bytes) >> 62 != 0 {
             return Err(CodecError::invalid("the size of sleeping rooms", count.max(bytes)));
         }

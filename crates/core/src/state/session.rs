@@ -354,10 +354,12 @@ impl<C: Container> Sessions<C> {
         index: Index,
     ) -> Result<(&Run<C>, &SessionId), Corrupt> {
         let Some(plain) = records[from].plain() else { return self.decide_chosen(&records[from], now, index) };
-        let (key, first) = (plain.session, plain.number);
+        let key = plain.session;
+        let first = plain.number;
         let session = self.open.get_mut(&key).ok_or(Corrupt::UnknownSession(key))?;
         session.check_next(first)?;
-        let (mut next, mut floor) = (first, session.floor);
+        let mut next = first;
+        let mut floor = session.floor;
         let same = records[from..].iter().map_while(Record::plain).take_while(|plain| plain.session == key);
         for Position { number, floor: forgotten, .. } in same {
             if number != next {

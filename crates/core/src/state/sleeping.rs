@@ -165,7 +165,8 @@ impl Sleeping {
         from: &str,
         (rooms_max, bytes_max): (usize, usize),
     ) -> Result<Vec<(RoomName, RowChange)>, RoomError> {
-        let (mut rows, mut bytes) = (Vec::new(), 0);
+        let mut rows = Vec::new();
+        let mut bytes = 0;
         let mut add = |room: RoomName, change: RowChange| {
             if let Some(row) = change.row.as_ref().filter(|_| rows.len() < rooms_max && bytes <= bytes_max) {
                 bytes += row.bytes.len();
@@ -214,7 +215,8 @@ impl Sleeping {
     /// Fails if a row outside the gaps cannot be read.
     pub fn patched(&self, patch: Patch) -> Result<Sleeping, RoomError> {
         let flushed: Arc<dyn ColdRows> = Arc::new(Patched { rows: self.flushed.clone(), index: self.since, patch });
-        let (patched, mut totals) = (Sleeping { flushed: Some(flushed), ..self.clone() }, Totals::default());
+        let patched = Sleeping { flushed: Some(flushed), ..self.clone() };
+        let mut totals = Totals::default();
         for chunk in patched.chunks(EXPORT_CHUNK) {
             chunk?.iter().for_each(|(room, stored)| stored.row.iter().for_each(|row| totals.add(room, row)));
         }
@@ -297,7 +299,8 @@ impl Sleeping {
             self.flushed()?;
             return Ok((Index(0), Stream { length: self.totals.bytes, reader: Box::new(export) }));
         };
-        let (mut names, mut length) = (BTreeSet::from_iter(self.changes.keys().cloned()), self.changed_bytes);
+        let mut names = BTreeSet::from_iter(self.changes.keys().cloned());
+        let mut length = self.changed_bytes;
         for room in earlier {
             let row = if names.contains(&room) { continue } else { self.get(&room)?.and_then(|change| change.row) };
             if row.is_some() || !bugs::is(Bug::TransferWithoutDeletions) {

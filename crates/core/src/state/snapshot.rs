@@ -191,8 +191,10 @@ impl<C: Container> Store<C> {
         if !reader.flag("whether a sweep converts")? {
             return Ok(Some(Sweep { since, earlier: None }));
         }
-        let (index, version) = (Index(reader.u64("the index of an upgrade")?), reader.u32("an earlier version")?);
-        let (code, edition) = (reader.digest("the earlier code")?, reader.bytes("an earlier edition")?);
+        let index = Index(reader.u64("the index of an upgrade")?);
+        let version = reader.u32("an earlier version")?;
+        let code = reader.digest("the earlier code")?;
+        let edition = reader.bytes("an earlier edition")?;
         let before = container.runtime().for_history(version, code).map_or_else(|| container.of_edition(edition), Ok);
         let before = before.map_err(|why| {
             let why =
@@ -240,12 +242,14 @@ impl<C: Container> Store<C> {
             Err(halt) => Err(halt),
         };
         let table_length = reader.u64("the length of a table")?;
-        let (mut behind, mut sleeping) = (length - BEGIN_BYTES as u64, Sleeping::default());
+        let mut behind = length - BEGIN_BYTES as u64;
+        let mut sleeping = Sleeping::default();
         if layout >= WITH_ROWS {
             let start = [begin.clone(), read(input, (RowsHead::BYTES - BEGIN_BYTES as u64).min(behind))?].concat();
             let head = RowsHead::decode(&start, length)?.expect("the layout has rows");
             let read = Sleeping::read(head.since, head.totals, input, head.length);
-            (behind, sleeping) = (length - head.end(), read.map_err(|error| RestoreError::Input(error.to_string()))?);
+            behind = length - head.end();
+            sleeping = read.map_err(|error| RestoreError::Input(error.to_string()))?;
         }
         let state_length = behind.checked_sub(table_length).and_then(|left| left.checked_sub(DIGEST_BYTES as u64));
         let state_length = state_length.ok_or_else(|| CodecError::invalid("the length of a table", table_length))?;
@@ -266,7 +270,9 @@ impl<C: Container> Store<C> {
             true => Store::<C>::read_editions(&mut reader)?,
             false => ([].into(), Editions::default()),
         };
-        let (mut level, mut settled, mut purged_before) = (FORMAT_LEVEL_MIN, SettledFiles::default(), 0);
+        let mut level = FORMAT_LEVEL_MIN;
+        let mut settled = SettledFiles::default();
+        let mut purged_before = 0;
         if layout >= WITH_LEVEL {
             level = read_level(&mut reader)?;
             sessions.chosen.forgotten = crate::log::batch::elapsed(&mut reader)?;
@@ -304,7 +310,8 @@ impl<C: Container> Store<C> {
         let mut state =
             Digested { input: Read::take(&mut *input, state_length), outline: Outline::default(), failed: false };
         let restored = maker.restore(&mut state);
-        let (unread, saved) = (state.input.limit(), state.digest());
+        let unread = state.input.limit();
+        let saved = state.digest();
         let unreadable = |error| BatchError::Payload { what: "a state", error };
         let mut restored = restored.map_err(unreadable)?;
         if unread > 0 {
@@ -435,7 +442,8 @@ fn origins(reader: &mut Reader<'_>) -> Result<(u8, Origins, u64), CodecError> {
         layout @ 3..=WITH_CODE_AND_ROWS => layout,
         other => return Err(CodecError::invalid("the layout of a snapshot", other)),
     };
-    let (version, code) = (reader.u32("the container's version")?, reader.digest("the container's code")?);
+    let version = reader.u32("the container's version")?;
+    let code = reader.digest("the container's code")?;
     let generation = match reader.u64("the generation of a snapshot")? {
         generation if generation <= GENERATION_MAX => generation,
         generation => return Err(CodecError::invalid("the generation of a snapshot", generation)),

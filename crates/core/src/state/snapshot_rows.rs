@@ -41,7 +41,8 @@ impl RowsHead {
         let begin: [u8; BEGIN_BYTES] = reader.take("a snapshot's header", BEGIN_BYTES)?.try_into().expect("its length");
         let index = Index(Reader::new(&begin[BEGIN_BYTES - 16..]).u64("the index of a snapshot")?);
         let since = Index(reader.u64("the index of a flush")?);
-        let (totals, length) = (Totals::decode(&mut reader)?, reader.u64("the length of the sleeping rooms")?);
+        let totals = Totals::decode(&mut reader)?;
+        let length = reader.u64("the length of the sleeping rooms")?;
         if since > index {
             return Err(CodecError::invalid("the index of a flush", since));
         }

@@ -181,11 +181,13 @@ impl Halt {
     /// # Errors
     /// Returns `Halt::Version` or `Halt::Code` on a mismatch.
     pub fn check_code<C: Container>(container: &C, version: u32, code: Digest) -> Result<(), Halt> {
-        let (is, got) = (container.version(), version);
+        let is = container.version();
+        let got = version;
         if is != got {
             return Err(Halt::Version { came: got, is });
         }
-        let (is, got) = (container.code(), code);
+        let is = container.code();
+        let got = code;
         if is == got || container.earlier_codes().contains(&got) {
             return Ok(());
         }
@@ -260,7 +262,9 @@ impl<C: Container> Store<C> {
     #[doc(hidden)]
     #[must_use]
     pub fn all_rooms(&self) -> AllRooms<C> {
-        let (container, state, sleeping) = (self.container.clone(), self.state.clone(), self.sleeping.clone());
+        let container = self.container.clone();
+        let state = self.state.clone();
+        let sleeping = self.sleeping.clone();
         AllRooms { index: self.index, container, state, sleeping, sweep: self.sweep.clone() }
     }
 
@@ -640,7 +644,8 @@ impl<C: Container> Store<C> {
     /// Returns a batch of sleeps and loads with the rooms as this store has them. Those in the batch are the results of
     /// other code. The leader later sweeps all rooms, because their alarms are, too.
     fn with_own_rooms(&mut self, batch: &Batch<C>) -> Result<Batch<C>, Failure> {
-        let (all, rooms) = (self.all_rooms(), self.container.rooms().expect("the batch has transitions"));
+        let all = self.all_rooms();
+        let rooms = self.container.rooms().expect("the batch has transitions");
         let own = |room: &RoomName, transition: &Transition| match transition {
             Transition::Sleep(row) => {
                 Ok(Transition::Sleep(Row { bytes: save_room(&*all.container, &all.state, room)?, alarms: row.alarms }))
@@ -687,7 +692,8 @@ impl<C: Container> Store<C> {
     /// Restores an earlier state after a failed batch left the state partially modified. The store may then be read,
     /// but must not apply further batches.
     pub fn put_back(&mut self, index: Index, state: Arc<C::State>) {
-        (self.index, self.state) = (index, state);
+        self.index = index;
+        self.state = state;
     }
 }
 

@@ -12,7 +12,8 @@ pub(super) type Pair = (Option<usize>, Option<usize>);
 pub(super) fn unequal_pairs(left: &[&str], right: &[&str], most: usize) -> Vec<Pair> {
     let start = left.iter().zip(right).take_while(|(a, b)| a == b).count();
     let end = left[start..].iter().rev().zip(right[start..].iter().rev()).take_while(|(a, b)| a == b).count();
-    let (a, b) = (&left[start..left.len() - end], &right[start..right.len() - end]);
+    let a = &left[start..left.len() - end];
+    let b = &right[start..right.len() - end];
     let runs = changed_runs(a, b).unwrap_or_else(|| vec![(0..a.len(), 0..b.len())]);
     let pairs = runs.into_iter().flat_map(|(in_a, in_b)| pair_up(a, b, in_a, in_b));
     let unequal = pairs.filter(|(i, j)| i.map(|i| a[i]) != j.map(|j| b[j]));
@@ -51,11 +52,13 @@ fn changed_runs(a: &[&str], b: &[&str]) -> Option<Vec<(Range<usize>, Range<usize
         }
         for Step { reached: (i, j), .. } in row.iter_mut().flatten() {
             let equal = a[*i..].iter().zip(&b[*j..]).take_while(|(a, b)| a == b).count();
-            (*i, *j) = (*i + equal, *j + equal);
+            *i = *i + equal;
+            *j = *j + equal;
         }
         rows.push(row);
     }
-    let (mut runs, mut place) = (Vec::<(Range<usize>, Range<usize>)>::new(), goal);
+    let mut runs = Vec::<(Range<usize>, Range<usize>)>::new();
+    let mut place = goal;
     for (edits, row) in rows.iter().enumerate().skip(1).rev() {
         let Step { from, to, .. } = row[diagonal(place, edits)]?;
         match runs.last_mut() {

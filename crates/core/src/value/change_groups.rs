@@ -172,12 +172,16 @@ mod tests {
             let after = random.below(2);
             return (json!(0), json!(after), after);
         }
-        let (mut before, mut after, mut count) = (json!({}), json!({}), 0);
+        let mut before = json!({});
+        let mut after = json!({});
+        let mut count = 0;
         for _ in 0..random.below(24) {
             let key = format!("k{}", random.below(40));
             if before.get(&key).is_none() {
                 let inner = draw(random, depth - 1);
-                (before[&key], after[&key], count) = (inner.0, inner.1, count + inner.2);
+                before[&key] = inner.0;
+                after[&key] = inner.1;
+                count = count + inner.2;
             }
         }
         (before, after, count)

@@ -109,7 +109,8 @@ pub fn paths_in_texts(a: &str, b: &str) -> Vec<Difference> {
         let is_large = texts.iter().flatten().any(|text| text.len() > PARSED_BYTES_MAX);
         let parts = excerpts(texts, SHOWN_CHARS);
         let [left, right] = [0, 1].map(|side| {
-            let (text, part) = (texts[side]?, parts[side].as_deref()?);
+            let text = texts[side]?;
+            let part = parts[side].as_deref()?;
             let parsed = (!is_large || part == text).then(|| crate::base::plain_json::from_str(text).ok()).flatten();
             Some(parsed.unwrap_or_else(|| part.into()))
         });
@@ -289,7 +290,8 @@ mod tests {
     #[test]
     fn key_order_counts_as_a_difference() {
         let parsed = |text: &str| serde_json::from_str::<Value>(text).unwrap();
-        let (a, b) = (parsed(r#"{"x":{"a":1,"b":2}}"#), parsed(r#"{"x":{"b":2,"a":1}}"#));
+        let a = parsed(r#"{"x":{"a":1,"b":2}}"#);
+        let b = parsed(r#"{"x":{"b":2,"a":1}}"#);
         assert_eq!(lines(&a, &b), [r#".x (order of keys): ["a","b"] | ["b","a"]"#]);
     }
 
@@ -320,17 +322,20 @@ mod tests {
         assert_eq!(lines(&state(0..500, 0), &state(1..501, 0)), [".feed[0]: nothing | 500", ".feed[499]: 0 | nothing"]);
         assert_eq!(lines(&json!([1, 0, 0, 2]), &json!([0, 0, 0, 0])), ["[0]: 1 | 0", "[3]: 2 | 0"]);
         let post = |text: &str, is_new: bool| json!({"text": text, "new": is_new});
-        let (before, after) =
-            (json!([post("first post", true)]), json!([post("second", true), post("first post", false)]));
+        let before = json!([post("first post", true)]);
+        let after = json!([post("second", true), post("first post", false)]);
         assert_eq!(lines(&before, &after), [r#"[0]: nothing | {"text":"second","new":true}"#, "[1].new: true | false"]);
     }
 
     #[test]
     fn long_texts_show_the_part_that_differs() {
-        let (around, shown) = ("ä".repeat(3000), "ä".repeat(CONTEXT_CHARS));
-        let (a, b) = (json!(format!("{around}1{around}")), json!(format!("{around}22{around}")));
+        let around = "ä".repeat(3000);
+        let shown = "ä".repeat(CONTEXT_CHARS);
+        let a = json!(format!("{around}1{around}"));
+        let b = json!(format!("{around}22{around}"));
         assert_eq!(lines(&a, &b), [format!("the whole value: …{shown}1{shown}… | …{shown}22{shown}…")]);
-        let (a, b) = (json!(around), json!(format!("{around}ä")));
+        let a = json!(around);
+        let b = json!(format!("{around}ä"));
         assert_eq!(lines(&a, &b), [format!("the whole value: …{shown}\" | …{shown}ä\"")]);
         let huge = |end: &str| json!("x".repeat(PARSED_BYTES_MAX - 2) + end).to_string();
         let found = paths_in_texts(&huge(""), &huge("END"))[0].to_string();

@@ -135,7 +135,8 @@ mod tests {
 
     #[test]
     fn chunked_writing_and_reading_agree() {
-        let (value, mut output) = (large(), Vec::new());
+        let value = large();
+        let mut output = Vec::new();
         let digest = value.write(&mut output).expect("it is written");
         assert!(output == written(&value) && Payload::digest(&value) == Ok(digest));
         assert_ne!(Payload::digest(&large()[1..].to_vec()), Ok(digest));

@@ -98,9 +98,11 @@ impl Patch {
     pub fn items<V: Diff>(&mut self, start: usize, before: &[&V], after: &[&V]) -> Result<(), TooLarge> {
         let is_same = |(one, other): &(&&V, &&V)| one.has_same_json(other);
         let head = before.iter().zip(after).take_while(is_same).count();
-        let (before, after) = (&before[head..], &after[head..]);
+        let before = &before[head..];
+        let after = &after[head..];
         let tail = before.iter().rev().zip(after.iter().rev()).take_while(is_same).count();
-        let (mut before, mut after) = (&before[..before.len() - tail], &after[..after.len() - tail]);
+        let mut before = &before[..before.len() - tail];
+        let mut after = &after[..after.len() - tail];
         let mut index = start + head;
         while !before.is_empty() || !after.is_empty() {
             let (removed, added) = match (before.first(), after.first()) {
@@ -116,7 +118,9 @@ impl Patch {
             } else if removed == 0 {
                 (index..).zip(&after[..added]).try_for_each(|(index, item)| self.add(&index.to_string(), *item))?;
             }
-            (before, after, index) = (&before[removed..], &after[added..], index + added);
+            before = &before[removed..];
+            after = &after[added..];
+            index = index + added;
         }
         Ok(())
     }

@@ -129,8 +129,8 @@ fn a_conversion_that_depends_on_a_random_order_is_refused() {
     let listed = |version| Program::<_, More> { version, ..Program::new((Vec::new(), 0), |_, _| {}) };
     let upgraded = |convert: fn(Many) -> (Vec<u64>, u64)| {
         let after = After::new(many(), listed(2), convert).expect("it reads all");
-        let (to, earlier) =
-            (after.edition().expect("it can be upgraded to"), after.other_version().expect("it has both"));
+        let to = after.edition().expect("it can be upgraded to");
+        let earlier = after.other_version().expect("it has both");
         let mut leader = fork(&opened(earlier));
         leader.upgrade(101, Stamps::default(), 1, Upgrade::new(to, "", "")).map(drop)
     };

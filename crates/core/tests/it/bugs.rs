@@ -22,8 +22,8 @@ fn planting_one_bug_enables_no_other() {
 fn no_chain_check_applies_an_orphaned_batch() {
     let mut store = opened(Counter);
     let mut leader = fork(&store);
-    let (_refused, behind) =
-        (next_batch(&mut leader, vec![open("b", 1)]), next_batch(&mut leader, vec![call(1, 1, None, 5)]));
+    let _refused = next_batch(&mut leader, vec![open("b", 1)]);
+    let behind = next_batch(&mut leader, vec![call(1, 1, None, 5)]);
     assert!(matches!(store.apply(&behind, |_, _, _| {}), Ok(Applied::Skipped)));
     bugs::plant(Some(Bug::NoChainCheck));
     apply(&mut store, &behind);

@@ -166,7 +166,8 @@ fn releases_with_different_code_digests_share_a_history() {
         earlier_codes,
         ..Program::new(0, |sum: &mut u64, n: &u64| *sum += n)
     };
-    let (released, today) = (Arc::new(script(5, vec![])), Arc::new(script(9, vec![Digest(5)])));
+    let released = Arc::new(script(5, vec![]));
+    let today = Arc::new(script(9, vec![Digest(5)]));
     let led = |store: &Store<_>, number| next_batch(&mut fork(store), vec![open("a", number)]);
     let mut old = Store::new(released.clone());
     let first = led(&old, 1);

@@ -42,7 +42,9 @@ fn batch<C: Container>(store: &Store<C>, counter: u64, records: Vec<Record<C>>) 
 }
 
 fn nothing<C: Container>(number: u64, chosen: Option<Box<ChosenId>>, verdict: Verdict<C>) -> Record<C> {
-    let (session, number, floor) = (SessionKey(1), CallNumber(number), CallNumber(1));
+    let session = SessionKey(1);
+    let number = CallNumber(number);
+    let floor = CallNumber(1);
     Record::Call { session, number, floor, chosen, audit: None, verdict }
 }
 
@@ -95,7 +97,8 @@ fn a_batch_can_be_applied_action_by_action() {
 fn a_shared_state_is_not_mutated() {
     let mut store = opened(Counter);
     commit(&mut store, vec![call(1, 1, None, 5)]);
-    let (index, held) = (store.index(), store.state().clone());
+    let index = store.index();
+    let held = store.state().clone();
     store.unshare();
     assert!(**store.state() == *held && !Arc::ptr_eq(store.state(), &held), "it is copied when it is asked for");
     commit(&mut store, vec![call(2, 1, None, 5)]);
@@ -170,7 +173,8 @@ fn only_previously_open_sessions_count_as_expired() {
     };
     assert!(!known(&store, 1) && !known(&store, 2));
     // Expire more sessions than are remembered, so that the oldest are no longer known.
-    let (mut leader, most) = (fork_that_keeps(&store, short), 4096);
+    let mut leader = fork_that_keeps(&store, short);
+    let most = 4096;
     for (from, to, seconds) in [(2, 2 + most, 20), (0, 0, 40)] {
         let as_of = Duration::from_secs(seconds);
         let opens = (from..to).map(|number| Request::Open { id: session("a", number), as_of }).collect();
@@ -328,7 +332,9 @@ fn a_floor_drops_outcomes_and_never_decreases() {
     assert_eq!(from(4), [Some(Index(4))]);
 
     // In memory, nothing prevents a floor from exceeding its call number.
-    let (session, number, floor) = (SessionKey(1), CallNumber(5), CallNumber(u64::MAX));
+    let session = SessionKey(1);
+    let number = CallNumber(5);
+    let floor = CallNumber(u64::MAX);
     let void = batch(&store, 3, vec![Record::Void { session, number, floor }]);
     store.apply(&void, |_, _, _| {}).expect("a floor above is as high as it gets");
     assert_eq!(store.sessions().get(SessionKey(1)).map(Session::next), Some(CallNumber(6)));
@@ -365,7 +371,9 @@ fn a_batch_that_contradicts_the_table_stops_the_node() {
     assert!(matches!(is(nothing(2, None, Verdict::Repeated)), Corrupt::NotRemembered(_)));
     assert!(matches!(is(nothing(2, None, Verdict::Conflict)), Corrupt::NotRemembered(_)));
     assert!(matches!(is(Record::Open(session("a", 1))), Corrupt::OpenTwice(_)));
-    let (session, number, floor) = (SessionKey(2), CallNumber(1), CallNumber(1));
+    let session = SessionKey(2);
+    let number = CallNumber(1);
+    let floor = CallNumber(1);
     assert!(matches!(is(Record::Void { session, number, floor }), Corrupt::UnknownSession(_)));
 
     let refuse = |change: fn(&mut Header)| {
@@ -405,7 +413,8 @@ fn excess_chosen_ids_are_refused_without_early_eviction() {
         store.apply(&built, on_outcome).expect("it fits");
         reported
     };
-    let (now, later) = (Duration::ZERO, Duration::from_secs(301));
+    let now = Duration::ZERO;
+    let later = Duration::from_secs(301);
     assert_eq!(outcomes(now, &[(1, Some("a")), (2, Some("b")), (3, Some("c")), (4, None)]), "12-3");
     // Remembered ids are still answered, and calls without a chosen id are unaffected.
     assert_eq!(outcomes(now, &[(5, Some("a")), (6, Some("c")), (7, None), (8, Some("b"))]), "1-42");
@@ -419,10 +428,12 @@ fn excess_chosen_ids_are_refused_without_early_eviction() {
 fn a_call_that_may_have_been_forgotten_is_not_decided_again() {
     let seconds = Duration::from_secs;
     let mut store = opened(Counter);
-    let (mut counter, mut number) = (1, 0);
+    let mut counter = 1;
+    let mut number = 0;
     // Returns whether the call takes effect.
     let mut try_at = |store: &mut Store<Counter>, now: Duration, id: &str, first_try: Duration| {
-        (counter, number) = (counter + 1, number + 1);
+        counter = counter + 1;
+        number = number + 1;
         let first_tries = FirstTries::from([((SessionKey(1), CallNumber(number)), first_try)]);
         let before = store.index();
         let requests = vec![call(number, 1, chosen(id), 1)];
@@ -522,7 +533,8 @@ impl Snapshot {
 
 #[test]
 fn a_snapshot_that_contradicts_itself_is_refused() {
-    let (generation, sessions) = ((1 << 53) - 1, vec![(1, 1, 1), (2, 2, 1)]);
+    let generation = (1 << 53) - 1;
+    let sessions = vec![(1, 1, 1), (2, 2, 1)];
     let good = Snapshot { generation, index: 0, opened: 2, sessions, chosen: vec!["x", "y"] };
     let store = good.restore().expect("it is sound");
     assert!(matches!(store.sessions().find(&session("a", 2), CallNumber(1)), Found::Decided(Outcome::Void)));

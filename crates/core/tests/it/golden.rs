@@ -231,9 +231,11 @@ fn sleeping_rooms_keep_their_layout() {
     use conflux_core::sleep::{Alarms, Clock, Due, Row, Sleeping, Transition};
 
     let alarms = Alarms { timer: Some(Due { clock: Clock::Wall, at_ms: 5 }), tracks_presence: true };
-    let (room, row) = (RoomName::new("r").unwrap(), Row { bytes: [0xaa].into(), alarms });
+    let room = RoomName::new("r").unwrap();
+    let row = Row { bytes: [0xaa].into(), alarms };
     let load = Transition::Load { row: row.clone(), converted: Some((Index(7), [0xbb].into())) };
-    let (sleep, mut sleeping) = (Transition::Sleep(row), Sleeping::default());
+    let sleep = Transition::Sleep(row);
+    let mut sleeping = Sleeping::default();
     for (transition, golden) in [
         (&sleep, "c1000172 00 01020500000000000000aa"),
         (&load, "c1000172 02 070000000000000001bb 01020500000000000000aa"),

@@ -95,10 +95,12 @@ proptest! {
     /// Copies of the calls of three clients arrive in any order, across the raise of the level and across snapshots.
     #[test]
     fn numbered_calls_run_at_most_once(batches in prop::collection::vec(prop::collection::vec((0..3_u128, 1..6_u64), 1..6), 1..8)) {
-        let (mut store, mut next) = (recorder(), 0);
+        let mut store = recorder();
+        let mut next = 0;
         let mut highest = [0; 3];
         for calls in batches {
-            let (is_raised, before) = (store.level() == 3, store.state().len());
+            let is_raised = store.level() == 3;
+            let before = store.state().len();
             let request = |(client, number): &(u128, u64)| {
                 next += 1;
                 call(next, next, id(&numbered(*client, *number)), format!("{client} {number}"))
@@ -108,7 +110,8 @@ proptest! {
             store = restored(&store);
             let mut expected = store.state()[..before].to_vec();
             for (client, number) in calls {
-                let (text, highest) = (format!("{client} {number}"), &mut highest[client as usize]);
+                let text = format!("{client} {number}");
+                let highest = &mut highest[client as usize];
                 if !expected.contains(&text) && (!is_raised || number > *highest) {
                     expected.push(text);
                     *highest = number.max(*highest);

@@ -33,7 +33,8 @@ fn a_failure_has_its_location_and_other_panics_still_print() {
     let _ = panic::catch_unwind(|| panic!("elsewhere"));
     let loud = LOUD.load(Ordering::Relaxed);
     panic::set_hook(before);
-    let (planned, halfway) = (place_of("Method::Panic => panic!("), place_of("Action::Poison => panic!("));
+    let planned = place_of("Method::Panic => panic!(");
+    let halfway = place_of("Action::Poison => panic!(");
     assert_eq!((&*broken.message, &broken.at), ("the method panicked: planned, 0", &planned));
     assert_eq!((&*poisoned.message, &poisoned.at), ("the reducer panicked: planned, halfway", &halfway));
     assert!(planned.is_some() && halfway.is_some() && reduced.at == halfway);

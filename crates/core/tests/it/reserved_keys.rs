@@ -49,7 +49,8 @@ fn json_keeps_reserved_keys() {
 #[test]
 fn states_and_actions_keep_reserved_keys() -> Result<(), PayloadError> {
     for value in values() {
-        let (method, mut bytes) = (Method::Two(1, Some(value)), Vec::new());
+        let method = Method::Two(1, Some(value));
+        let mut bytes = Vec::new();
         method.encode(&mut bytes)?;
         assert_eq!(Method::decode(&bytes)?, method);
         assert_eq!(Method::read(&mut &*bytes)?, method);
@@ -69,7 +70,8 @@ fn arguments_keep_reserved_keys() {
 #[test]
 fn a_tagged_type_with_the_attribute_is_never_misread() {
     for key in KEYS {
-        let (note, mut bytes) = (Tagged::Note { it: json!({ key: "42" }) }, Vec::new());
+        let note = Tagged::Note { it: json!({ key: "42" }) };
+        let mut bytes = Vec::new();
         note.encode(&mut bytes).unwrap();
         assert_eq!(Tagged::decode(&bytes).as_ref(), Ok(&note));
         let has_meaning = serde_json::from_value::<Value>(json!({ key: "42" })).unwrap() == 42;

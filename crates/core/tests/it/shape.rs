@@ -8,7 +8,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 /// Describes the differences between the shapes of two types.
 fn between<A: Payload, B: Payload>() -> String {
-    let (a, b) = (A::shape(), B::shape());
+    let a = A::shape();
+    let b = B::shape();
     assert_eq!(a.mark() == b.mark(), a == b);
     assert_eq!(a == b, a.differences("a", &b, "b").is_empty(), "{a:?}\n{b:?}");
     assert_eq!(Shape::decode(&a.encode()).as_ref(), Ok(&a));

@@ -41,7 +41,8 @@ impl Container for Calls {
 #[test]
 fn a_refused_call_does_not_shift_the_random_streams_of_replicas() {
     let mut store = opened(Calls);
-    let (key, mut leader) = (store.sessions().key(&session("a", 1)).unwrap(), fork(&store));
+    let key = store.sessions().key(&session("a", 1)).unwrap();
+    let mut leader = fork(&store);
     let calls = (CallNumber::FIRST.0..).map(CallNumber).zip([DRAW, 0, DRAW]);
     let user_calls = calls.clone().map(|(number, _)| ((key, number), user_call("anna", None))).collect();
     for counter in 1001..=1002 {
@@ -64,11 +65,13 @@ fn a_refused_call_does_not_shift_the_random_streams_of_replicas() {
 
 #[test]
 fn pages_cannot_grow_a_full_table_by_skipping_numbers() {
-    let (store, mut next) = (opened(Calls), CallNumber::FIRST);
+    let store = opened(Calls);
+    let mut next = CallNumber::FIRST;
     let key = store.sessions().key(&session("a", 1)).unwrap();
     let mut leader = Fork::new(store, 9, Incarnation(1), Retention { chosen_ids_max: 4, ..Retention::default() });
     for (counter, (pages, numbers)) in (1..).zip([(0..0, 0..0), (0..9, 1..2), (0..3, 17..33)]) {
-        let (mut requests, mut user_calls) = (Vec::new(), UserCalls::new());
+        let mut requests = Vec::new();
+        let mut user_calls = UserCalls::new();
         for (page, number) in pages.flat_map(|page| numbers.clone().map(move |number| (page, number))) {
             let chosen = Some(Box::new(ChosenId { id: PageCall { page, number }.to_string().into(), call: Digest(1) }));
             requests.push(Request::Call {
@@ -98,10 +101,14 @@ fn user_call(user: &str, oldest_open: Option<u64>) -> UserCall {
 #[test]
 fn any_numbers_from_pages_take_effect_once_in_order_and_halt_no_replica() {
     for seed in 0..40 {
-        let (mut random, mut store, mut next) = (Random::new(seed), opened(Calls), CallNumber::FIRST);
-        let (key, mut leader) = (store.sessions().key(&session("a", 1)).unwrap(), fork(&store));
+        let mut random = Random::new(seed);
+        let mut store = opened(Calls);
+        let mut next = CallNumber::FIRST;
+        let key = store.sessions().key(&session("a", 1)).unwrap();
+        let mut leader = fork(&store);
         for round in 0..30 {
-            let (mut requests, mut user_calls) = (Vec::new(), UserCalls::new());
+            let mut requests = Vec::new();
+            let mut user_calls = UserCalls::new();
             for _ in 0..=random.below(24) {
                 let page = random.below(2);
                 let number = (round * 3 + random.below(6)).saturating_sub(random.below(2) * random.below(20)).max(1);

@@ -293,7 +293,8 @@ pub(crate) fn role_of(access: &Access, headers: &HeaderMap) -> Option<Role> {
 
 /// Builds the response of `GET /inspect/access`. It needs no node, so it is also available during startup.
 pub(crate) fn access_report(access: &Access, headers: &HeaderMap) -> Response<Body> {
-    let (tokens, role) = (matches!(access, Access::Tokens(_)), role_of(access, headers).map(|role| role.to_string()));
+    let tokens = matches!(access, Access::Tokens(_));
+    let role = role_of(access, headers).map(|role| role.to_string());
     response::value(StatusCode::OK, &json!({"tokens": tokens, "role": role}))
 }
 

@@ -14,7 +14,8 @@ const STALL: &str = "…";
 /// Starts a server that gives these answers in order, and reports each request's head. An empty answer closes the connection.
 /// An answer that ends with `STALL` leaves it open.
 fn serving(answers: Vec<String>) -> (S3Bucket, Receiver<String>) {
-    let (listener, (sender, requests)) = (TcpListener::bind("127.0.0.1:0").unwrap(), channel());
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (sender, requests) = channel();
     let stall_time =
         if answers.iter().any(|it| it.ends_with(STALL)) { Duration::from_secs(1) } else { Duration::from_secs(60) };
     let endpoint = format!("http://{}", listener.local_addr().unwrap());

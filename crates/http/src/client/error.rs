@@ -103,7 +103,8 @@ impl Refusal {
             Some(Value::String(text)) => Ok(text),
             _ => Err(bad()),
         };
-        let (code, message) = (text("code")?, text("message")?);
+        let code = text("code")?;
+        let message = text("message")?;
         Ok(Refusal { status, code, message, details })
     }
 

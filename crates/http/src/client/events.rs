@@ -61,7 +61,8 @@ impl Client {
     /// Fails if no node is reachable or none accepts the subscription.
     pub fn subscribe(&self, last: Option<Index>) -> Result<Events, ClientError> {
         let last_id = last.map(|last| last.to_string()).unwrap_or_default();
-        let (client, patience) = (self.clone(), PATIENCE);
+        let client = self.clone();
+        let patience = PATIENCE;
         let mut events = Events { client, last_id, last, source: None, turn: 0, silence: None, patience, over: false };
         events.connect()?;
         Ok(events)
@@ -122,7 +123,8 @@ impl Events {
             match request.call() {
                 Ok(response) if response.status() == StatusCode::OK => {
                     let lines = BufReader::new(response.into_body().into_with_config().limit(u64::MAX).reader());
-                    let (address, is_room) = (address.to_string(), self.client.room.is_some());
+                    let address = address.to_string();
+                    let is_room = self.client.room.is_some();
                     self.source = Some(Source { address, lines, has_event_id: false, waits: false, is_room });
                     return Ok(());
                 }
@@ -248,7 +250,8 @@ impl Source {
 
     /// Reads up to the next event.
     fn frame(&mut self, last_id: &mut String, last: &mut Option<Index>) -> Result<Frame, ClientError> {
-        let (mut kind, mut data) = (String::new(), String::new());
+        let mut kind = String::new();
+        let mut data = String::new();
         let mut id: Option<String> = None;
         loop {
             let mut line = Vec::new();

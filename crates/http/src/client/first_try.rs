@@ -24,7 +24,10 @@ impl Client {
         }
         let mut backoff = Backoff::default();
         loop {
-            let (mut tried, mut refused, mut lost, mut hidden) = (Vec::new(), None, false, None);
+            let mut tried = Vec::new();
+            let mut refused = None;
+            let mut lost = false;
+            let mut hidden = None;
             for (turn, address) in self.addresses.iter().enumerate() {
                 let begun = Watch::start();
                 let left = deadline.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));

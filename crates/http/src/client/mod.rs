@@ -354,7 +354,8 @@ impl Client {
     /// # Errors
     /// Fails if no node responds, or with the code `bad_room` if the container has no rooms.
     pub fn rooms(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<RoomList, ClientError> {
-        let (prefix, after) = (escaped(prefix), escaped(after.unwrap_or_default()));
+        let prefix = escaped(prefix);
+        let after = escaped(after.unwrap_or_default());
         self.get(&format!("/rooms?prefix={prefix}&after={after}&limit={limit}"))
     }
 
@@ -550,14 +551,18 @@ impl Client {
     }
 
     fn download_backup(&self, path: &str, mut file: &File) -> Result<io::Result<()>, ClientError> {
-        let (output, unwritten, has_begun) = (file, Cell::new(None), Cell::new(false));
+        let output = file;
+        let unwritten = Cell::new(None);
+        let has_begun = Cell::new(false);
         let download = |address: &Address, turn| {
             let response = self.ask(address, path, Turn { whole: DOWNLOAD_TIME, ..turn })?;
             if response.status() != StatusCode::OK {
                 return Ok(response);
             }
             has_begun.set(true);
-            let (mut body, mut piece, mut output) = (response.into_body().into_reader(), vec![0; 1 << 20], output);
+            let mut body = response.into_body().into_reader();
+            let mut piece = vec![0; 1 << 20];
+            let mut output = output;
             let mut written = output.set_len(0).and_then(|()| output.rewind());
             while written.is_ok()
                 && let count @ 1.. = body.read(&mut piece)?

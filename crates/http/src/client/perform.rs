@@ -154,7 +154,8 @@ impl Client {
     ) -> Result<Performed, ClientError> {
         let Some(request_id) = &options.request_id else {
             let message = "a call that may be performed again needs a request id: give all its tries the same one";
-            let (code, message) = ("bad_request_id".into(), message.into());
+            let code = "bad_request_id".into();
+            let message = message.into();
             // Use the same error as a node would.
             let refusal = Box::new(Refusal { status: 422, code, message, details: Map::new() });
             return Err(ClientError::Refused { address: self.addresses[0].to_string(), refusal });

@@ -66,7 +66,8 @@ fn unused_address() -> String {
 /// Returns the request's method and path, and its body.
 fn read(stream: &TcpStream) -> io::Result<(String, Value)> {
     let mut lines = BufReader::new(stream);
-    let (mut head, mut length) = (String::new(), 0);
+    let mut head = String::new();
+    let mut length = 0;
     while lines.read_line(&mut head)? > 2 {
         let line = head.lines().last().unwrap_or_default().to_ascii_lowercase();
         length = line.strip_prefix("content-length: ").map_or(length, |length| length.parse().expect("a number"));
@@ -112,7 +113,9 @@ fn past_states_come_from_any_node_that_holds_them() {
         Server::start(move |_| Some(answer(404, &body)))
     };
     let past = json!({"state": 7, "history": conflux::timeline::Reach::default()});
-    let (long, short, holding) = (lacking(90), lacking(9), Server::start(move |_| Some(answer(200, &past))));
+    let long = lacking(90);
+    let short = lacking(9);
+    let holding = Server::start(move |_| Some(answer(200, &past)));
     let state = |servers: [&Server; 2]| Client::new(servers.map(|it| &it.url)).expect("valid").state_at(Index(1));
     assert_eq!(state([&long, &holding]).expect("the second node holds it").0, json!(7));
     let error = state([&long, &short]).expect_err("no node holds it").to_string();
@@ -151,7 +154,8 @@ const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
 fn unreachable_nodes_are_skipped() {
-    let (gone, other) = (unused_address(), unused_address());
+    let gone = unused_address();
+    let other = unused_address();
     let good = node(|_| Some(done()));
     let all = Client::new([&gone, &good.url, &other]).expect("the addresses are good");
     perform(&all, SECOND).expect("the second one serves");
@@ -229,7 +233,8 @@ fn leaderless_nodes_are_retried_until_the_deadline() {
             Some(error(503, "never_proposed"))
         })
     };
-    let (first, second) = (leaderless(), leaderless());
+    let first = leaderless();
+    let second = leaderless();
     let begun = Instant::now();
     let error = perform(&client([&first, &second]), SECOND * 4).expect_err("there is no leader");
     assert_eq!(error.code(), Some("never_proposed"));
@@ -325,7 +330,8 @@ fn a_possibly_forgotten_call_is_not_repeated() {
 
 #[test]
 fn a_transfer_with_a_lost_answer_is_not_retried() {
-    let (lost, other) = (Server::start(|_| None), Server::start(|_| None));
+    let lost = Server::start(|_| None);
+    let other = Server::start(|_| None);
     // An unreachable node is skipped.
     let client = Client::new([&unused_address(), &lost.url, &other.url]).expect("the addresses are good");
     let error = client.transfer(None).expect_err("no answer comes");
@@ -336,7 +342,8 @@ fn a_transfer_with_a_lost_answer_is_not_retried() {
 #[test]
 fn an_unrelated_refusal_leaves_a_lost_call_unknown() {
     // The second node refuses for a reason that says nothing about the outcome.
-    let (lost, guarded) = (node(|_| None), node(|_| Some(error(401, "unauthorized"))));
+    let lost = node(|_| None);
+    let guarded = node(|_| Some(error(401, "unauthorized")));
     assert_unknown(&perform(&client([&lost, &guarded]), MS * 300).expect_err("no node knows"));
     assert!(!guarded.performs().is_empty());
 }

@@ -51,7 +51,8 @@ fn check_json(headers: &HeaderMap) -> Result<(), Refused> {
 const DISCARDED_MAX: usize = 64 << 20;
 
 async fn discard(body: Body) {
-    let (mut parts, mut bytes) = (body.into_data_stream(), 0);
+    let mut parts = body.into_data_stream();
+    let mut bytes = 0;
     while let Some(Ok(part)) = parts.next().await
         && bytes < DISCARDED_MAX
     {

@@ -82,7 +82,8 @@ impl FollowEvent {
     /// Advances to the next state and records its patch, if any. Returns the previous state.
     fn advance(&mut self, (history, index, state): Read, patch: Option<Bytes>) -> Arc<dyn JsonState> {
         self.number += 1;
-        (self.history, self.index) = (history, index);
+        self.history = history;
+        self.index = index;
         let old = std::mem::replace(&mut self.state, state);
         match patch {
             Some(patch) => {
@@ -186,7 +187,8 @@ async fn keep(
         }
         let begun = Instant::now();
         while let Some(Some(_)) = news.next().now_or_never() {}
-        let (before, reader) = (published.borrow().state.clone(), node.clone());
+        let before = published.borrow().state.clone();
+        let reader = node.clone();
         let done = blocking(move || {
             let read = read(&*reader);
             let patch = read.2.patch_from(&*before);

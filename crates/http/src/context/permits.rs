@@ -31,7 +31,8 @@ const PERMIT_BYTES: usize = 128 << 10;
 
 impl Places {
     pub(crate) fn new(in_flight_max: usize) -> Places {
-        let (reads, operating) = (in_flight_max.min(READS_MAX), in_flight_max.min(OPERATING_MAX));
+        let reads = in_flight_max.min(READS_MAX);
+        let operating = in_flight_max.min(OPERATING_MAX);
         Places {
             performs: Semaphore::new(in_flight_max),
             reads: Semaphore::new(reads),

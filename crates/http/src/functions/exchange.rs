@@ -90,7 +90,8 @@ pub(super) async fn run(
     let mut channel = link.open(Kind::Head, describe(&parts, &origin, has_body)?, credit);
     // The task continues after the response, so that the connection can serve the next request.
     let mut upload = has_body.then(|| {
-        let (registration, budget) = (channel.registration.clone(), origin.budget);
+        let registration = channel.registration.clone();
+        let budget = origin.budget;
         tokio::spawn(async move {
             let _budget = budget;
             send_body(&registration, body, bytes_max).await
@@ -125,8 +126,8 @@ fn describe(parts: &request::Parts, origin: &Origin<'_>, has_body: bool) -> Resu
     let host = host
         .filter(|host| !host.as_str().contains('@'))
         .ok_or_else(|| bad_request("the header Host is missing or invalid"))?;
-    let (scheme, path) =
-        (if origin.is_https { "https" } else { "http" }, parts.uri.path_and_query().map_or("/", |it| it.as_str()));
+    let scheme = if origin.is_https { "https" } else { "http" };
+    let path = parts.uri.path_and_query().map_or("/", |it| it.as_str());
     let text = |value: &HeaderValue| String::from_iter(value.as_bytes().iter().copied().map(char::from));
     let headers = Vec::from_iter(parts.headers.iter().map(|(name, value)| (name.as_str(), text(value))));
     let head = (parts.method.as_str(), format!("{scheme}://{host}{path}"), headers, has_body, origin.address);
@@ -137,7 +138,8 @@ fn describe(parts: &request::Parts, origin: &Origin<'_>, has_body: bool) -> Resu
 /// Passes a request's body on. Once JavaScript declines it, the rest is read and dropped.
 async fn send_body(registration: &Registration, body: Body, bytes_max: u64) -> Result<(), Refused> {
     let Some(credit) = &registration.credit else { return Ok(()) };
-    let (mut parts, mut bytes) = (body.into_data_stream(), 0);
+    let mut parts = body.into_data_stream();
+    let mut bytes = 0;
     let send = async {
         let stalled = |_| Refused::new(StatusCode::REQUEST_TIMEOUT, "timeout", "the body stopped arriving");
         while let Some(part) = timeout(BODY_PAUSE_MAX, parts.next()).await.map_err(stalled)? {

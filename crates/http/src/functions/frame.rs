@@ -63,7 +63,9 @@ impl Frame {
     /// Takes the first frame from `bytes`, or returns `None` if it is incomplete.
     pub(super) fn take(bytes: &mut BytesMut) -> Result<Option<Frame>, String> {
         let Some(mut head) = bytes.get(..HEAD_BYTES) else { return Ok(None) };
-        let (length, kind, id) = (head.get_u32_le() as usize, head.get_u8(), head.get_u32_le());
+        let length = head.get_u32_le() as usize;
+        let kind = head.get_u8();
+        let id = head.get_u32_le();
         let kind =
             *KINDS.get(usize::from(kind)).ok_or_else(|| format!("it sent a frame of the unknown kind {kind}"))?;
         if length > PAYLOAD_BYTES_MAX {
@@ -79,7 +81,8 @@ impl Frame {
 
 /// Fuzzing hook: parses frames, and checks that they are written back to the same bytes.
 pub fn fuzz_frames(bytes: &[u8]) {
-    let (mut input, mut output) = (BytesMut::from(bytes), BytesMut::new());
+    let mut input = BytesMut::from(bytes);
+    let mut output = BytesMut::new();
     while let Ok(Some(frame)) = Frame::take(&mut input) {
         frame.write(&mut output);
     }
@@ -92,7 +95,8 @@ mod tests {
 
     #[test]
     fn a_frame_is_taken_only_when_complete_and_valid() {
-        let (frame, mut bytes) = (Frame { kind: Kind::Operation, id: 7, payload: "abc".into() }, BytesMut::new());
+        let frame = Frame { kind: Kind::Operation, id: 7, payload: "abc".into() };
+        let mut bytes = BytesMut::new();
         frame.write(&mut bytes);
         assert!((0..bytes.len()).all(|end| Frame::take(&mut bytes[..end].into()) == Ok(None)));
         assert_eq!(Frame::take(&mut bytes), Ok(Some(frame)));

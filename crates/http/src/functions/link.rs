@@ -98,7 +98,8 @@ impl Link {
 
     /// Opens a channel with its first frame. The grants for its body are added to `credit`.
     pub(super) fn open(self: Arc<Self>, kind: Kind, payload: String, credit: Option<Arc<Semaphore>>) -> Channel {
-        let (id, (sender, frames)) = (self.last_id.fetch_add(1, Ordering::Relaxed), unbounded_channel());
+        let id = self.last_id.fetch_add(1, Ordering::Relaxed);
+        let (sender, frames) = unbounded_channel();
         self.waiting().as_mut().map(|waiting| waiting.insert(id, (sender, credit.clone())));
         self.send(kind, id, payload);
         Channel { registration: Arc::new(Registration { link: self, id, credit }), frames, is_complete: false }
@@ -137,9 +138,11 @@ pub(super) async fn serve(
             self.0.waiting().take();
         }
     }
-    let ((input, writer), (output, frames)) = (tokio::io::split(connection.0), unbounded_channel());
+    let (input, writer) = tokio::io::split(connection.0);
+    let (output, frames) = unbounded_channel();
     let link = Arc::new(Link { node, output, last_id: AtomicU32::new(1), waiting: Mutex::new(Some(HashMap::new())) });
-    let (_end, pings_left) = (End(link.clone()), AtomicU32::new(LOADING_PINGS_MAX));
+    let _end = End(link.clone());
+    let pings_left = AtomicU32::new(LOADING_PINGS_MAX);
     let watch = async {
         while pings_left.fetch_sub(1, Ordering::Relaxed) > 0 {
             sleep(PING_PAUSE).await;
@@ -162,7 +165,9 @@ async fn read(
     pings_left: &AtomicU32,
     adopt: impl Fn(Arc<Link>, Exports),
 ) -> Result<(), String> {
-    let (mut bytes, mut running, mut is_ready) = (BytesMut::new(), JoinSet::new(), false);
+    let mut bytes = BytesMut::new();
+    let mut running = JoinSet::new();
+    let mut is_ready = false;
     loop {
         bytes.reserve(64 << 10);
         if !input.read_buf(&mut bytes).await.is_ok_and(|count| count > 0) {
@@ -183,7 +188,8 @@ async fn read(
                     link.send(Kind::Operation, frame.id, failure("never_proposed", &message));
                 }
                 Kind::Operation => {
-                    let (answer, link) = (operations.run(&link.node, &frame.payload), link.clone());
+                    let answer = operations.run(&link.node, &frame.payload);
+                    let link = link.clone();
                     running.spawn(async move { link.send(Kind::Operation, frame.id, answer.await) });
                 }
                 _ => link.deliver(frame),
@@ -197,7 +203,8 @@ async fn read(
 
 /// Writes frames until the connection fails. Those that are waiting share one write.
 async fn write(mut output: impl AsyncWrite + Unpin, mut frames: UnboundedReceiver<Frame>) {
-    let (mut waiting, mut bytes) = (Vec::new(), BytesMut::new());
+    let mut waiting = Vec::new();
+    let mut bytes = BytesMut::new();
     while frames.recv_many(&mut waiting, 256).await > 0 {
         waiting.drain(..).for_each(|frame| frame.write(&mut bytes));
         if output.write_all(&bytes).await.is_err() {

@@ -153,7 +153,8 @@ impl Functions {
     /// Passes a request to `fetch`.
     pub(crate) async fn fetch(&self, node: &dyn JsonNode, request: Request, origin: Origin<'_>) -> Response {
         // The query may hold a secret.
-        let (begun, line) = (Instant::now(), format!("{} {}", request.method(), request.uri().path()));
+        let begun = Instant::now();
+        let line = format!("{} {}", request.method(), request.uri().path());
         let response = match timeout(START_WAIT, self.wait_for(|it| it.link.is_some())).await {
             Ok(Current { link: Some(link), exports: Some(exports), .. }) => {
                 match exports.route_of(request.uri().path()) {

@@ -165,7 +165,8 @@ impl Attempt<'_> {
 impl Drop for Attempt<'_> {
     fn drop(&mut self) {
         self.operations.attempts().remove(&self.number);
-        let (call, error) = (&self.call, self.error.as_ref().map(|error| format!(": {error}")).unwrap_or_default());
+        let call = &self.call;
+        let error = self.error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
         let room = call.room().map(|room| format!(" in {room}")).unwrap_or_default();
         let text = format!("{}{room}, attempt {}{error}", call.kind(), call.attempt());
         if let Some(users) = self.node.as_ref().and_then(|node| node.users()) {
@@ -241,8 +242,8 @@ impl Operations {
         let Operation { verb, room, name, args, user, request_id, ms, attempt } =
             conflux::plain_json::from_slice(operation).map_err(invalid)?;
         let users = node.users().ok_or_else(|| invalid("this node has no server functions"))?;
-        let (room, time) =
-            (room.as_deref().map(RoomName::new).transpose().map_err(invalid)?, ms.map(Duration::from_millis));
+        let room = room.as_deref().map(RoomName::new).transpose().map_err(invalid)?;
+        let time = ms.map(Duration::from_millis);
         let payers = self.payers.lock().unwrap_or_else(PoisonError::into_inner).as_ref().and_then(Weak::upgrade);
         let address = user.as_ref().and_then(|user| user.address);
         let caller =
@@ -263,7 +264,8 @@ impl Operations {
                     None => scoped,
                 };
                 let mut options = JsonPerform::default();
-                (options.timeout, options.request_id) = (time, request_id);
+                options.timeout = time;
+                options.request_id = request_id;
                 let source = payers.zip(address).map(|(payers, address)| payers.source(address));
                 let outcome = node.unordered(source).unwrap_or(node).perform(&name, args, options);
                 Ok(outcome.map_err(|error| invalid_call(&error))?.map(answer_of).boxed())
@@ -276,7 +278,8 @@ impl Operations {
                 };
                 let caller = caller.ok_or_else(|| invalid("a query needs a user"))?;
                 let account = payers.clone().map(|payers| payers.account(address, caller.clone()));
-                let (pages, account) = (self.pages(node, payers.as_deref()), account.unwrap_or(Arc::new(Unlimited)));
+                let pages = self.pages(node, payers.as_deref());
+                let account = account.unwrap_or(Arc::new(Unlimited));
                 let result = async move { pages.query(Query { room, reader, name, caller, args }, account).await };
                 Ok(result.map(|result| result.map_or_else(|why| failure("unavailable", &why), answer_of_query)).boxed())
             }
@@ -307,7 +310,8 @@ impl Operations {
             })),
             Verb::Sql | Verb::AccountsSql => {
                 let lane = if matches!(verb, Verb::Sql) { SqlLane::Reports } else { SqlLane::Accounts };
-                let (node, tables) = (node.clone(), users.tables().clone());
+                let node = node.clone();
+                let tables = users.tables().clone();
                 let params = args.first().and_then(Value::as_object).cloned().unwrap_or_default();
                 let rows = async move {
                     node.linearizable_index().await.map_err(|error| SqlError::Unavailable(error.to_string()))?;

@@ -42,7 +42,8 @@ impl PrivateSocket {
     /// # Errors
     /// Fails if the first process that connects does not send the secret.
     pub async fn accept(mut self) -> io::Result<Connection> {
-        let (mut stream, mut secret) = (self.listener.accept().await?, [0; 32]);
+        let mut stream = self.listener.accept().await?;
+        let mut secret = [0; 32];
         timeout(SECRET_TIME, stream.read_exact(&mut secret)).await??;
         match bool::from(secret.ct_eq(self.secret.as_bytes())) {
             true => Ok(Connection(stream)),

@@ -42,8 +42,12 @@ pub(crate) async fn log(State(app): State<Arc<AppState>>, uri: Uri, headers: Hea
     let [method, caller, room, rejected, search, after, before, index, oldest, limit] = parameters(&uri, names)?;
     Scope::new(&app.node, room.as_deref())?;
     let mut query = LogQuery::default();
-    (query.method, query.caller, query.room) = (method, caller, room);
-    (query.search, query.after, query.before) = (search, after, before);
+    query.method = method;
+    query.caller = caller;
+    query.room = room;
+    query.search = search;
+    query.after = after;
+    query.before = before;
     query.rejected = flag("rejected", rejected)?;
     query.oldest = flag("oldest", oldest)?;
     query.index = number("index", index)?.map(Index);

@@ -87,7 +87,9 @@ pub(crate) async fn rooms(State(app): State<Arc<AppState>>, uri: Uri) -> Result<
     if app.node.status().index == Index(0) {
         app.node.serves(READY_WITHIN).await.map_err(not_readable)?;
     }
-    let (node, prefix, after) = (app.node.clone(), prefix.unwrap_or_default(), after.unwrap_or_default());
+    let node = app.node.clone();
+    let prefix = prefix.unwrap_or_default();
+    let after = after.unwrap_or_default();
     let page =
         heavy(&app, move || node.list_rooms(&prefix, &after, limit.min(ROOMS_MAX))).await?.map_err(not_readable)?;
     let page = page.ok_or_else(|| Refused::bad("bad_room", "the container has no rooms"))?;

@@ -190,7 +190,8 @@ impl Visitor for Operator {
         }
         let permit = self.app.subscribers.clone().try_acquire_owned();
         let permit = permit.map_err(|_| busy("too many subscribers are connected; try again in a moment"))?;
-        let (app, sockets) = (self.app.clone(), self.sockets.clone());
+        let app = self.app.clone();
+        let sockets = self.sockets.clone();
         let account = Arc::new(Subscriber { app, sockets, unsent: Mutex::default(), _permit: permit });
         self.key = page_key(None, &page);
         let hello = Hello { key: self.key, principal: Principal::Operator, sent, source: 0, account };

@@ -65,7 +65,8 @@ pub(crate) async fn activity(State(app): State<Arc<AppState>>) -> Response<Body>
     signals.truncate(SIGNALS_MAX);
     let signals = signals.into_iter().filter_map(|(room, name, item)| {
         let mut signal: serde_json::Value = conflux::plain_json::from_str(&item).ok()?;
-        (signal["room"], signal["name"]) = (room.as_deref().into(), name.into());
+        signal["room"] = room.as_deref().into();
+        signal["name"] = name.into();
         Some(signal)
     });
     let events = users.map(|users| users.activity().events()).unwrap_or_default();

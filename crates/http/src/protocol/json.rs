@@ -61,8 +61,10 @@ pub fn whole<'a, T: DeserializeOwned>(mut reader: Deserializer<impl Read<'a>>) -
 
 /// Returns the nesting depth, assuming valid JSON.
 pub(crate) fn nesting(bytes: &[u8]) -> usize {
-    let (mut depth, mut deepest) = (0_usize, 0);
-    let (mut in_string, mut escaped) = (false, false);
+    let mut depth = 0_usize;
+    let mut deepest = 0;
+    let mut in_string = false;
+    let mut escaped = false;
     for byte in bytes {
         match byte {
             _ if escaped => escaped = false,

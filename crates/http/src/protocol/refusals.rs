@@ -44,7 +44,8 @@ impl Refusals {
 
 /// Returns a message without its digits and quoted parts, which a user may have chosen.
 fn form_of(message: &str) -> String {
-    let (mut quote, mut is_escaped) = (None, false);
+    let mut quote = None;
+    let mut is_escaped = false;
     let is_kept = |character: &char| {
         let was_quoted = quote.is_some();
         match (quote, *character) {
@@ -77,7 +78,8 @@ pub(crate) fn record(code: &'static str, message: &str) {
     };
     let mut by_code = lock();
     let refusals = by_code.entry(code).or_default();
-    let (is_logged, count) = (refusals.add(message, messages_max, Instant::now()), refusals.count);
+    let is_logged = refusals.add(message, messages_max, Instant::now());
+    let count = refusals.count;
     drop(by_code);
     if is_logged {
         tracing::warn!("{what} ({count} so far with the code {code}): {message}");
@@ -94,7 +96,8 @@ mod tests {
 
     #[test]
     fn each_reason_is_logged_once_in_a_period() {
-        let (mut refusals, now) = (Refusals::default(), Instant::now());
+        let mut refusals = Refusals::default();
+        let now = Instant::now();
         let logged = ["a", "b", "a", "c", "b"].map(|message| refusals.add(message, MESSAGES_MAX, now));
         assert_eq!(logged, [true, true, false, true, false]);
         assert!(refusals.add("a", MESSAGES_MAX, now + PERIOD));
@@ -103,7 +106,8 @@ mod tests {
 
     #[test]
     fn a_flood_is_bounded_and_invented_names_hide_no_other_reason() {
-        let (mut refusals, now) = (Refusals::default(), Instant::now());
+        let mut refusals = Refusals::default();
+        let now = Instant::now();
         let mut add = |message: String| refusals.add(&message, MESSAGES_MAX, now);
         let invented = (1..500).filter(|n| add(format!("there is no method {:?}", "x\"".repeat(*n)))).count();
         assert_eq!(invented, SAME_FORM_MAX);

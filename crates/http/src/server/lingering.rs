@@ -64,7 +64,8 @@ mod tests {
 
     /// Returns the time until the socket may be closed, if the client sends a byte each second for `seconds`.
     async fn lingers(is_needed: bool, seconds: u32, then_closes: bool) -> u64 {
-        let ((mut client, mut server), begun) = (duplex(8), Instant::now());
+        let (mut client, mut server) = duplex(8);
+        let begun = Instant::now();
         tokio::spawn(async move {
             for _ in 0..seconds {
                 sleep(Duration::from_secs(1)).await;

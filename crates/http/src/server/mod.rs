@@ -137,7 +137,8 @@ pub(crate) async fn serve_port(
         "{} connections are open, which is the limit; try again in a moment",
         allowed.min(limits.connections_max)
     );
-    let (excess_router, mut excess) = (refusing(router.clone(), too_many.clone()), VecDeque::<AbortHandle>::new());
+    let excess_router = refusing(router.clone(), too_many.clone());
+    let mut excess = VecDeque::<AbortHandle>::new();
     loop {
         let accepted = tokio::select! {
             biased;
@@ -201,7 +202,8 @@ pub(crate) async fn serve_port(
 /// that a healthy node is not restarted and can still be monitored.
 fn refusing(router: Router, message: String) -> Router {
     Router::new().fallback(move |request: Request<Body>| {
-        let (mut router, message) = (router.clone(), message.clone());
+        let mut router = router.clone();
+        let message = message.clone();
         async move {
             let Ok(mut response) = match request.uri().path() {
                 "/healthz" | "/metrics" => router.call(request).await,
@@ -229,7 +231,8 @@ async fn connection(
     }
     #[cfg(feature = "tls")]
     if let Some(certificate) = public.as_ref().and_then(|public| public.certificate.as_ref()) {
-        let (acceptor, mut shutdown) = (certificate.acceptor(), ending.clone());
+        let acceptor = certificate.acceptor();
+        let mut shutdown = ending.clone();
         let stream = tokio::select! {
             biased;
             () = shutdown.begins() => return,
@@ -257,7 +260,8 @@ async fn requests(
 ) {
     let shutdown = ending.clone();
     let may_upload = Arc::new(AtomicBool::new(false));
-    let (has_body, lingering) = (may_upload.clone(), Lingering::new(may_upload.clone()));
+    let has_body = may_upload.clone();
+    let lingering = Lingering::new(may_upload.clone());
     let service = service_fn(move |mut request: Request<Incoming>| {
         has_body.store(!request.body().is_end_stream(), Ordering::Relaxed);
         request.extensions_mut().insert(shutdown.clone());

@@ -117,9 +117,13 @@ mod tests {
     /// Runs a page for a minute, in steps of 1 ms. Returns the numbers of updates and pings, and the greatest age of a
     /// state that the page began to handle in the second half.
     fn run(change_ms: u64, one_way_ms: u64, handling_ms: impl Fn(u64) -> u64) -> (u64, u64, u64) {
-        let (mut pace, start) = (Pace::new(), Instant::now());
-        let (mut pongs, mut free_at, mut is_behind) = (VecDeque::from([2 * one_way_ms]), 0, false);
-        let (mut pings, mut age_max) = (0, 0);
+        let mut pace = Pace::new();
+        let start = Instant::now();
+        let mut pongs = VecDeque::from([2 * one_way_ms]);
+        let mut free_at = 0;
+        let mut is_behind = false;
+        let mut pings = 0;
+        let mut age_max = 0;
         pace.add_ping(start);
         for ms in 0..60_000 {
             let now = start + Duration::from_millis(ms);

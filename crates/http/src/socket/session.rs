@@ -125,10 +125,12 @@ async fn send_final_error(socket: &mut WebSocket, code: &str, message: String, i
 async fn converse<V: Visitor>(socket: &mut WebSocket, visitor: &mut V) -> Result<(), End> {
     // Boxed, so that the large state of signing in is freed afterwards.
     let (mut page, mut output) = Box::pin(begin(socket, visitor)).await?;
-    let (mut last_contact, mut ping_at) = (Instant::now(), Instant::now() + PING_PAUSE);
+    let mut last_contact = Instant::now();
+    let mut ping_at = Instant::now() + PING_PAUSE;
     // A message that exceeds the rate limit, and the time at which it is handled. Later ones wait behind it.
     let mut held: Option<(Instant, Box<FromPage>)> = None;
-    let (mut timer, mut input) = (pin!(sleep_until(ping_at)), Input::default());
+    let mut timer = pin!(sleep_until(ping_at));
+    let mut input = Input::default();
     loop {
         let deadlines = [visitor.expires(), held.as_ref().map(|(until, _)| *until)];
         let wake_at = deadlines.into_iter().flatten().fold(ping_at, Instant::min);
@@ -172,7 +174,8 @@ async fn converse<V: Visitor>(socket: &mut WebSocket, visitor: &mut V) -> Result
                 }
                 // Charging first also delays the message for the failures of earlier calls.
                 if let Some(until) = visitor.charge(Some(&message), cost) {
-                    (last_contact, held) = (until, Some((until, Box::new(message))));
+                    last_contact = until;
+                    held = Some((until, Box::new(message)));
                     continue;
                 }
                 last_contact = Instant::now();
@@ -260,7 +263,8 @@ fn handle<V: Visitor>(message: FromPage, page: &mut Page, visitor: &mut V) -> Re
             let (views_max, _) = visitor.limits();
             close.into_iter().for_each(|id| page.close_view(id));
             for view in open {
-                let (watch, View { id, room, name, args, .. }) = (view.watch(), view);
+                let watch = view.watch();
+                let View { id, room, name, args, .. } = view;
                 let room = room.map(|room| room.0);
                 if page.view_count() >= views_max {
                     return Err(End::bad_message(format!("a page may have at most {views_max} open views")));

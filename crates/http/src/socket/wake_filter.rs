@@ -53,7 +53,8 @@ mod tests {
     #[tokio::test]
     async fn a_source_is_polled_only_after_it_woke_the_task_or_was_ready() {
         let (sender, mut receiver) = tokio::sync::mpsc::unbounded_channel();
-        let (mut filter, mut polls) = (WakeFilter::default(), 0);
+        let mut filter = WakeFilter::default();
+        let mut polls = 0;
         let task = tokio::spawn(poll_fn(move |context| {
             let mut poll = || {
                 let polled = filter.poll(context, |context| {

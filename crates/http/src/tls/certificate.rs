@@ -39,7 +39,8 @@ impl Certificate {
     /// # Errors
     /// Fails if a file is unusable, or if the key is not that of the certificate.
     pub fn from_files(chain: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Result<Certificate, CertificateError> {
-        let (chain, key) = (chain.into(), key.into());
+        let chain = chain.into();
+        let key = key.into();
         let seen = Mutex::new(digests(&chain, &key));
         Ok(Certificate(Arc::new(Files { acceptor: Mutex::new(load(&chain, &key)?), chain, key, seen })))
     }

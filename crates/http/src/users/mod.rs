@@ -77,7 +77,8 @@ pub fn router(node: Arc<dyn JsonNode>, mut options: UserOptions) -> Router {
     let own = options.routes.take();
     let site =
         options.www.clone().map(|(directory, private)| Arc::new(Site::new(directory, private, Some(node.clone()))));
-    let (pages, release) = (Arc::new(Pages::new(node.clone())), Release::new(node.clone(), site.clone()));
+    let pages = Arc::new(Pages::new(node.clone()));
+    let release = Release::new(node.clone(), site.clone());
     let port = Arc::new(Port { pages, quotas: Quotas::new(&options.limits), node, options, site, release });
     if let Some(functions) = &port.options.functions {
         functions.operations.set_payers(&port);
@@ -199,7 +200,8 @@ async fn upgrade(
     }
     let peer = peer.map_or(Ipv4Addr::UNSPECIFIED.into(), |Extension(ConnectInfo(peer))| peer.ip());
     let address = port.options.trusted_proxies.address_of(peer, &headers);
-    let (ending, bytes_max) = (ending.map(|it| it.0).unwrap_or_default(), port.options.limits.message_bytes_max);
+    let ending = ending.map(|it| it.0).unwrap_or_default();
+    let bytes_max = port.options.limits.message_bytes_max;
     // Count the socket now: the connection's own permit ends with this response.
     let user = port.quotas.admit_address(address).map(|admitted| User::new(port.clone(), admitted));
     let user =

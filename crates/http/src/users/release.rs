@@ -47,7 +47,8 @@ impl Release {
 
     pub(super) fn get(self: &Arc<Self>) -> Option<u64> {
         let users = self.node.users()?;
-        let (code, mut known) = (users.running_code(), self.lock());
+        let code = users.running_code();
+        let mut known = self.lock();
         if self.site.is_some() && known.checked_at.is_none_or(|at| at.elapsed() > CHECK_INTERVAL) {
             known.checked_at = Some(Instant::now());
             tokio::spawn(self.clone().refresh());

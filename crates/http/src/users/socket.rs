@@ -243,7 +243,8 @@ impl Visitor for User {
         let user =
             self.port.quotas.admit_user(caller.id()).ok_or_else(|| busy("this user has too many sockets", ""))?;
         self.budgets.user.get_or_init(|| user);
-        let (key, source) = (page_key(Some(&caller), &page), self.budgets.admitted.source);
+        let key = page_key(Some(&caller), &page);
+        let source = self.budgets.admitted.source;
         let hello = Hello { key, principal: Principal::User(caller), sent, source, account: self.budgets.clone() };
         self.port.release.clone().refresh().await;
         self.port.pages.open(hello).await.map_err(End::unavailable)

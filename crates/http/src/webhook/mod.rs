@@ -87,9 +87,12 @@ impl fmt::Debug for Webhook {
 
 impl Shared {
     async fn send(&self, call: EffectCall) -> Result<Value, EffectError> {
-        let (kind, id, room) = (json!(call.kind()), json!(call.id()), json!(call.room().map(|room| &**room)));
+        let kind = json!(call.kind());
+        let id = json!(call.id());
+        let room = json!(call.room().map(|room| &**room));
         let body = format!(r#"{{"type":{kind},"id":{id},"room":{room},"data":{}}}"#, call.arguments_json());
-        let (key, timestamp) = (call.key(), SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().to_string());
+        let key = call.key();
+        let timestamp = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().to_string();
         let signature = self.secret.sign(&key, &timestamp, &body);
         let headers = [("webhook-id", key), ("webhook-timestamp", timestamp), ("webhook-signature", signature)];
         let deadline = Instant::now() + call.time_left().saturating_sub(TIMEOUT_MARGIN);

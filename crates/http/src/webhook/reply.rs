@@ -58,7 +58,8 @@ impl Reply {
         if !head.status.is_success() {
             deadline = deadline.min(Instant::now() + FAILURE_BODY_TIME);
         }
-        let (mut parts, mut body) = (body.into_data_stream(), Vec::new());
+        let mut parts = body.into_data_stream();
+        let mut body = Vec::new();
         let flaw = loop {
             match timeout_at(deadline, parts.next()).await {
                 Ok(Some(Ok(part))) => body.extend_from_slice(&part),

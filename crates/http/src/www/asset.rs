@@ -50,13 +50,15 @@ impl Asset {
         }
         let gzip =
             (is_compressible(&content_type) && bytes.len() >= COMPRESSED_BYTES_MIN).then(|| gzip(&bytes)).flatten();
-        let (digest, length) = (Digest::of_bytes(&bytes), bytes.len() as u64);
+        let digest = Digest::of_bytes(&bytes);
+        let length = bytes.len() as u64;
         Asset { content_type, is_hashed: is_hashed(name), digest, length, content: Content::Memory(bytes), gzip }
     }
 
     /// Reads the file at `path`, which is served as `name`.
     pub(super) fn read(name: &str, path: &Path) -> io::Result<Asset> {
-        let (file, mut bytes) = (File::open(path)?, Vec::new());
+        let file = File::open(path)?;
+        let mut bytes = Vec::new();
         let is_code = is_shared(name) || is_compressible(&content_type(name));
         let bytes_max = if is_code { IN_MEMORY_BYTES_MAX } else { MEDIA_BYTES_MAX };
         let mut length = (&file).take(bytes_max + 1).read_to_end(&mut bytes)? as u64;
@@ -70,7 +72,8 @@ impl Asset {
             bytes.clear();
             length += (&file).take(MEDIA_BYTES_MAX).read_to_end(&mut bytes)? as u64;
         }
-        let (digest, content) = (Digest::of_bytes(&digests), Content::Disk(path.into()));
+        let digest = Digest::of_bytes(&digests);
+        let content = Content::Disk(path.into());
         Ok(Asset { content_type: content_type(name), is_hashed: is_hashed(name), digest, length, content, gzip: None })
     }
 
@@ -190,7 +193,8 @@ fn parse_range(text: &str, length: u64) -> Option<Range<u64>> {
         ("", count) => Some(length.saturating_sub(number(count)?)..length),
         (first, "") => Some(number(first)?..length),
         (first, last) => {
-            let (first, last) = (number(first)?, number(last)?);
+            let first = number(first)?;
+            let last = number(last)?;
             (first <= last).then(|| first..last.saturating_add(1).min(length))
         }
     }

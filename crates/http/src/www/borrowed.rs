@@ -74,7 +74,8 @@ impl Borrowed {
         if let Some(copy) = self.copy(name) {
             return Some(copy);
         }
-        let (wanted_at, peers) = (Instant::now(), self.peers());
+        let wanted_at = Instant::now();
+        let peers = self.peers();
         let mut attempts = FuturesUnordered::from_iter(peers.iter().map(|(member, peer)| async move {
             let mut peer = peer.lock().await;
             if !peer.listing.contains_key(name) && peer.listed_at < Some(wanted_at) {
@@ -90,7 +91,8 @@ impl Borrowed {
     }
 
     fn copies(&self) -> MutexGuard<'_, HashMap<String, (Arc<Asset>, Instant)>> {
-        let (mut copies, now) = (self.copies.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
+        let mut copies = self.copies.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = Instant::now();
         copies.retain(|_, (_, until)| *until > now);
         copies
     }

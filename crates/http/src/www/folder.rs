@@ -26,7 +26,8 @@ impl Folder {
         if cfg!(windows) && name.contains(['\\', ':']) {
             return None;
         }
-        let (named, root) = (Path::new(name), self.directory.canonicalize().ok()?);
+        let named = Path::new(name);
+        let root = self.directory.canonicalize().ok()?;
         if !is_visible(named) {
             return None;
         }
@@ -50,7 +51,9 @@ impl Folder {
 
     /// Returns the relative names and sizes of the files that are not hidden. [`find`](Self::find) may still refuse them.
     pub(super) fn list(&self) -> Vec<(String, u64)> {
-        let (mut files, mut folders, mut left) = (Vec::new(), VecDeque::from([String::new()]), ENTRIES_MAX);
+        let mut files = Vec::new();
+        let mut folders = VecDeque::from([String::new()]);
+        let mut left = ENTRIES_MAX;
         while let Some(folder) = folders.pop_front().filter(|_| left > 0) {
             for entry in self.directory.join(&folder).read_dir().into_iter().flatten().flatten().take(left) {
                 left -= 1;

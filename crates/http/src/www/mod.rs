@@ -44,7 +44,8 @@ pub fn with_pages(routes: Router, directory: impl AsRef<Path>) -> Router {
 pub fn with_pages_except(routes: Router, directory: impl AsRef<Path>, private: Vec<PathBuf>) -> Router {
     let site = Arc::new(Site::new(directory.as_ref().into(), private, None));
     Router::new().fallback(move |request: Request| {
-        let (mut routes, site) = (routes.clone(), site.clone());
+        let mut routes = routes.clone();
+        let site = site.clone();
         async move {
             let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
             let wanted = is_read.then(|| (request.uri().clone(), request.headers().clone()));

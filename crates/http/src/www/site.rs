@@ -48,7 +48,8 @@ impl Site {
     }
 
     async fn own(&self, name: String) -> Option<Arc<Asset>> {
-        let (local, reader) = (self.local.clone(), self.readers.clone().acquire_owned().await.ok()?);
+        let local = self.local.clone();
+        let reader = self.readers.clone().acquire_owned().await.ok()?;
         spawn_blocking(move || (local.get(&name), reader)).await.ok()?.0
     }
 
@@ -69,7 +70,8 @@ impl Site {
     pub(crate) async fn respond(&self, uri: &Uri, headers: &HeaderMap, has_deep_links: bool) -> Option<Response> {
         let path = percent_decode_str(uri.path()).decode_utf8().ok()?;
         let mut parts = parts_of(&path);
-        let (is_folder, has_extension) = (path.ends_with('/'), parts.last().is_some_and(|last| last.contains('.')));
+        let is_folder = path.ends_with('/');
+        let has_extension = parts.last().is_some_and(|last| last.contains('.'));
         parts.extend(is_folder.then_some(INDEX));
         let name = parts.join("/");
         if !is_visible(name.as_ref()) {
@@ -83,7 +85,8 @@ impl Site {
         }
         if !is_folder && self.own(format!("{name}/{INDEX}")).await.is_some() {
             // The address is relative, so it cannot name another host, and works below a proxy's prefix.
-            let (last, query) = (uri.path().rsplit('/').next()?, uri.query().map(|query| format!("?{query}")));
+            let last = uri.path().rsplit('/').next()?;
+            let query = uri.query().map(|query| format!("?{query}"));
             return Some(Redirect::temporary(&format!("./{last}/{}", query.unwrap_or_default())).into_response());
         }
         // Link previews accept anything. So does an operator's tool with a wrong route or port, which needs the error.

@@ -150,7 +150,8 @@ async fn a_partitioned_node_does_not_block_the_client() {
         |client| client.transfer(None).map(drop),
     ];
     for ask in asks {
-        let (client, begun) = (client.clone(), Instant::now());
+        let client = client.clone();
+        let begun = Instant::now();
         aside(move || ask(&client)).await.expect("the others answer");
         assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
     }

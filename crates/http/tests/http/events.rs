@@ -38,7 +38,9 @@ impl Follower {
 
     /// The next frame with anything in it but comments; `None` at the end.
     pub(crate) async fn next(&mut self) -> Option<Frame> {
-        let (mut id, mut kind, mut data) = (None, None, None);
+        let mut id = None;
+        let mut kind = None;
+        let mut data = None;
         loop {
             let line = self.0.next_line().await.ok()??;
             match line.split_once(": ") {

@@ -86,7 +86,8 @@ async fn the_client_reads_history_and_calls_as_a_user() {
     aside(move || {
         let bob = client.as_caller(&Caller::new("b&ö").expect("the id is valid"));
         let mut call = DryRunQuery::default();
-        (call.method, call.args) = ("note".to_owned(), vec![json!("hi")]);
+        call.method = "note".to_owned();
+        call.args = vec![json!("hi")];
         assert_eq!(client.dry_run(&call).unwrap().result.outcome, CallOutcome::Rejected);
         assert_eq!(bob.dry_run(&call).unwrap().result.outcome, CallOutcome::Action);
         bob.perform("note", call.args, &PerformOptions::default()).unwrap();

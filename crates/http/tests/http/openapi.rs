@@ -325,7 +325,8 @@ async fn responses_match_the_documented_set_exactly() {
     for path in posts.iter().copied().chain(IGNORE_BODY).chain(["/backup", "/incident", "/inspect/activity"]) {
         walk.ask(&guarded, path, &actual(path), &weak, "{}").await;
     }
-    let (edited, weak) = (json!({"what_if": [{"index": 1, "action": 1}]}), [weak[0], headers[0]]);
+    let edited = json!({"what_if": [{"index": 1, "action": 1}]});
+    let weak = [weak[0], headers[0]];
     for (name, field) in [("tree", "at"), ("search", "at"), ("diff", "to"), ("view", "at"), ("agendas", "at")] {
         let path = format!("post /inspect/{name}");
         walk.ask(&guarded, &path, &actual(&path), &weak, &json!({field: edited}).to_string()).await;

@@ -68,7 +68,8 @@ async fn an_early_subscriber_waits_and_then_gets_events() {
     opening.opened(Arc::new(Scripted::default()));
     let mut rest = String::new();
     connection.read_to_string(&mut rest).await.expect("the events of this node end");
-    let (first, then) = (rest.find("retry: 1000"), rest.find("event: change"));
+    let first = rest.find("retry: 1000");
+    let then = rest.find("event: change");
     assert!(first.is_some() && first < then, "{rest}");
 
     // At the end of the server nobody waits any more.

@@ -105,7 +105,8 @@ async fn an_invalid_perform_is_refused_with_a_reason() {
         ask(json!({"method": "clear", "request_id": request_id})).await.error(422, "bad_request_id");
     }
     let deep = |open: &str| format!("{{\"method\":\"append\",\"args\":[{}", open.repeat(100_000));
-    let (arrays, objects) = (deep("["), deep("{\"a\":"));
+    let arrays = deep("[");
+    let objects = deep("{\"a\":");
     for body in
         ["", "{", "{\"method\":\"clear\"} {}", "\u{0}", "{\"method\":\"append\",\"args\":[1e999]}", &arrays, &objects]
     {

@@ -70,7 +70,8 @@ fn outcome(name: &str) -> Option<JsonOutcome> {
 
 /// A change of members is called what comes of it.
 fn changed(name: &str) -> Result<(), MemberError> {
-    let (time, why) = (Duration::from_secs(10), "there was no leader".to_owned());
+    let time = Duration::from_secs(10);
+    let why = "there was no leader".to_owned();
     match name {
         "pending" => Err(MemberError::Pending(time, why)),
         "refused" => Err(MemberError::Refused("it is the last voter".into())),

@@ -76,7 +76,8 @@ async fn files_are_served_when_no_route_matches() {
 #[tokio::test]
 async fn a_private_token_is_hidden_under_any_name() {
     let directory = tempfile::tempdir().expect("there is room");
-    let (token, other) = ("e4f8a1b3c5d7092e", "0123456789abcdef");
+    let token = "e4f8a1b3c5d7092e";
+    let other = "0123456789abcdef";
     for (name, text) in [("tokens", &*format!("admin {token}")), ("copy.txt", token), ("verification.txt", other)] {
         std::fs::write(directory.path().join(name), format!("{text}\n")).expect("there is room");
     }

@@ -71,7 +71,8 @@ async fn the_response_decides_between_result_retry_and_end() {
     assert_eq!(send(201, r#"{"a": 1}"#).await, Ok(json!({"a": 1})));
     let private = json!({"$serde_json::private::RawValue": "[1]"});
     assert_eq!(send(200, &private.to_string()).await, Ok(private));
-    let (deep, long) = ("[".repeat(33) + &"]".repeat(33), json!("x".repeat(70_000)).to_string());
+    let deep = "[".repeat(33) + &"]".repeat(33);
+    let long = json!("x".repeat(70_000)).to_string();
     for body in ["", "OK", deep.as_str(), long.as_str()] {
         assert_eq!(send(200, body).await, Ok(Value::Null), "{body:.50}");
     }

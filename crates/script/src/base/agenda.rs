@@ -65,7 +65,8 @@ impl<'a> EffectReader<'a> {
         let Ok(until) = plain_json::from_str::<Option<f64>>(field("until")) else {
             return self.refuse(id, Some(kind), &wrong("until", "be a number: milliseconds of `elapsed`"));
         };
-        let (id, room): (Arc<str>, _) = (id.into(), self.room.cloned());
+        let id: Arc<str> = id.into();
+        let room: _ = self.room.cloned();
         self.effects.push(Effect {
             id: id.clone(),
             kind,

@@ -17,7 +17,9 @@ fn of_frame(frame: &str) -> Option<String> {
         None => frame,
     };
     let mut parts = place.rsplitn(3, ':');
-    let (column, line, file) = (parts.next()?, parts.next()?, parts.next()?);
+    let column = parts.next()?;
+    let line = parts.next()?;
+    let file = parts.next()?;
     column.parse::<u32>().ok()?;
     let line: u32 = line.parse().ok()?;
     let theirs =

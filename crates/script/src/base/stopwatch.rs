@@ -83,7 +83,8 @@ mod tests {
 
     #[test]
     fn a_stall_is_not_work_but_a_loop_is() {
-        let (stopwatch, limit) = (Stopwatch::start(), Duration::from_millis(50));
+        let stopwatch = Stopwatch::start();
+        let limit = Duration::from_millis(50);
         std::thread::sleep(limit * 2);
         assert!(stopwatch.elapsed() > limit && !stopwatch.has_worked(limit));
         while !stopwatch.has_worked(limit) {

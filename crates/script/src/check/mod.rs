@@ -217,7 +217,8 @@ impl Check {
 
     /// Checks the invariant on the final state of a room. If it is violated, looks for the first action that broke it.
     fn check_invariant(&self, engine: &Engine, room: Option<&RoomName>, before: &Tree, base: Index, done: &[Step]) {
-        let (script, kind) = (&engine.script, engine.script.kind(room));
+        let script = &engine.script;
+        let kind = engine.script.kind(room);
         let last = script.state_of(last_of(done, before), room);
         let Some(mut message) = self.news(engine, kind, room, last) else { return };
         let of_room = room.map(|room| format!(" of the room {room:?}")).unwrap_or_default();
@@ -230,7 +231,8 @@ impl Check {
                 if action.in_each_room().iter().any(|part| part.room() == room)
                     && let Some(first) = self.ask(engine, kind, script.state_of(&step.after, room))
                 {
-                    (what, message) = (format!("the action {action:?} at {index}"), first);
+                    what = format!("the action {action:?} at {index}");
+                    message = first;
                     break;
                 }
             }
@@ -502,7 +504,8 @@ fn differing_decisions(a: &ScriptDecision, b: &ScriptDecision) -> Vec<Difference
     match (a, b) {
         (Decision::Action(left), Decision::Action(right)) if left == right => Vec::new(),
         (a, b) => {
-            let ((left, a), (right, b)) = (shown(a), shown(b));
+            let (left, a) = shown(a);
+            let (right, b) = shown(b);
             under(if left == right { left } else { "outcome" }, paths_that_differ(&a, &b))
         }
     }

@@ -189,7 +189,9 @@ unsafe extern "C" fn define_own_property(
     // SAFETY: as above.
     unsafe {
         exotic(context, Callback::Define, |engine| {
-            let (object, value, name) = (engine.hold(object), engine.hold(value), engine.atom(name));
+            let object = engine.hold(object);
+            let value = engine.hold(value);
+            let name = engine.atom(name);
             answer(view_of(object.raw()).define(engine, &object, &name, &value, flags.cast_unsigned()))
         })
     }
@@ -206,7 +208,9 @@ unsafe extern "C" fn set_property(
     // SAFETY: as above.
     unsafe {
         exotic(context, Callback::Set, |engine| {
-            let (object, value, receiver) = (engine.hold(object), engine.hold(value), engine.hold(receiver));
+            let object = engine.hold(object);
+            let value = engine.hold(value);
+            let receiver = engine.hold(receiver);
             let name = engine.atom(name);
             let done = match object.is(&receiver) {
                 true => view_of(object.raw()).set(engine, &object, &name, &value, flags.cast_unsigned()),

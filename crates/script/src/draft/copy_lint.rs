@@ -137,7 +137,8 @@ fn difference(old: &Tree, new: &Tree) -> Difference {
     let mut found = Difference::default();
     if old.is_list() {
         let ahead = old.items().zip(new.items()).take_while(|(a, b)| a.has_same_json(b)).count();
-        let (longer, shorter) = (old.len().max(new.len()), old.len().min(new.len()));
+        let longer = old.len().max(new.len());
+        let shorter = old.len().min(new.len());
         if old.len() == new.len() {
             found.kept = old.items().zip(new.items()).filter(|(a, b)| a.has_same_json(b)).count();
             found.changed = old.len() - found.kept;

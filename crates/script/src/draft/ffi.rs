@@ -84,7 +84,8 @@ impl<'a> Engine<'a> {
     pub(super) unsafe fn new(context: *mut JSContext) -> Engine<'a> {
         // SAFETY: guaranteed by the caller. A context always has a runtime.
         let runtime = unsafe { qjs::JS_GetRuntime(context) };
-        let (context, runtime) = (NonNull::new(context), NonNull::new(runtime));
+        let context = NonNull::new(context);
+        let runtime = NonNull::new(runtime);
         let (context, runtime) = context.zip(runtime).expect("the engine gives no null for either");
         Engine { context, runtime, marker: PhantomData }
     }
@@ -338,7 +339,8 @@ impl<'a> Engine<'a> {
 
     /// Returns the names of an object's own properties, including symbols.
     pub(super) fn names(self, object: &OwnedValue) -> Result<Vec<Atom>, Thrown> {
-        let (mut table, mut count) = (std::ptr::null_mut(), 0);
+        let mut table = std::ptr::null_mut();
+        let mut count = 0;
         let flags = (qjs::JS_GPN_STRING_MASK | qjs::JS_GPN_SYMBOL_MASK) as c_int;
         // SAFETY: the value is alive.
         let done =

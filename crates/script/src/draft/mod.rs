@@ -69,7 +69,8 @@ impl Drafts {
             to_json: number("'toJSON'")?,
             methods: methods.try_into().expect("there are as many"),
         };
-        let (memory, watch) = (memory.clone(), watch.clone());
+        let memory = memory.clone();
+        let watch = watch.clone();
         Ok(Arc::new(Drafts {
             classes,
             memory,
@@ -161,7 +162,8 @@ impl Drafts {
     /// either is another kind of value.
     pub(crate) fn append<'js>(&self, copy: &Value<'js>, other: &Value<'js>) -> rquickjs::Result<bool> {
         let engine = Engine::of(copy.ctx());
-        let (copy, other) = (engine.hold_value(copy), engine.hold_value(other));
+        let copy = engine.hold_value(copy);
+        let other = engine.hold_value(other);
         match (self.view(&copy), self.view(&other)) {
             (Some(list), Some(items)) if list.lent() == Lent::Copy && list.is_list() && items.is_list() => {
                 list.append(engine, &other, items)?;
@@ -314,7 +316,8 @@ impl Drafts {
     ) -> Result<Tree, (Refused, Value<'js>)> {
         let ctx = &draft.ctx().clone();
         let engine = Engine::of(ctx);
-        let (draft, returned) = (engine.hold_value(draft), engine.take_value(returned));
+        let draft = engine.hold_value(draft);
+        let returned = engine.take_value(returned);
         let finished = Settling::new(engine, self, is_limited).finish(&draft, returned);
         finished.map_err(|(why, returned)| (why, engine.value(ctx, returned)))
     }

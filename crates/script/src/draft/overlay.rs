@@ -41,7 +41,8 @@ impl Values {
 
     /// Returns the previous entry, if any.
     pub(super) fn insert(&mut self, entry: Entry) -> Option<Entry> {
-        let (key, name) = (self.key(&entry.name), entry.name.clone());
+        let key = self.key(&entry.name);
+        let name = entry.name.clone();
         self.entries.insert(key, entry).map(|before| Entry { name, ..before })
     }
 
@@ -84,7 +85,8 @@ impl Values {
         removed: usize,
         added: usize,
     ) -> Vec<Entry> {
-        let (first, behind) = (self.key(&index(engine, at)), self.key(&index(engine, at + removed)));
+        let first = self.key(&index(engine, at));
+        let behind = self.key(&index(engine, at + removed));
         let gone: Vec<_> = self.entries.range(first..behind).map(|(key, _)| *key).collect();
         let gone =
             gone.into_iter().filter_map(|key| self.entries.remove(&key).map(|entry| self.named(key, entry))).collect();

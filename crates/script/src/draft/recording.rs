@@ -75,7 +75,8 @@ impl View {
     }
 
     fn collect(&self, engine: Engine<'_>, step: Step, reads: &mut ReadSet) -> Result<(), Thrown> {
-        let (seen, inner) = (self.seen.replace(Seen::Whole), self.inner.borrow());
+        let seen = self.seen.replace(Seen::Whole);
+        let inner = self.inner.borrow();
         let tree = &inner.tree;
         let (keys, has_length) = match seen {
             Seen::Keys { keys, has_length } if reads.0.len() + keys.len() < READS_MAX => (keys, has_length),
@@ -122,7 +123,8 @@ impl Drafts {
 
     /// Ends the recording, and returns what was read of `state` through `lent`.
     pub(crate) fn reads(&self, lent: &Value<'_>, state: &Tree) -> rquickjs::Result<ReadSet> {
-        let (engine, mut reads) = (Engine::of(lent.ctx()), ReadSet::default());
+        let engine = Engine::of(lent.ctx());
+        let mut reads = ReadSet::default();
         match self.view(&engine.hold_value(lent)) {
             Some(view) => view.collect(engine, Step::Root, &mut reads)?,
             None => reads.0.push((Step::Root, Fact::Is(state.clone()))),

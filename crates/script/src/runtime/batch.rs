@@ -113,7 +113,10 @@ impl<'js, 'a> Running<'js, 'a> {
             {
                 match self.reduce(action, nth, place, call.origin.node())? {
                     Ok(()) => place = place.next(),
-                    Err(failure) => (written, decision) = (failure.message.len(), Decision::Failed(failure)),
+                    Err(failure) => {
+                        written = failure.message.len();
+                        decision = Decision::Failed(failure);
+                    }
                 }
             }
             outcomes.decisions.push(decision);
@@ -153,7 +156,8 @@ impl<'js, 'a> Running<'js, 'a> {
         place: Index,
         length_max: usize,
     ) -> rquickjs::Result<(ScriptDecision, usize)> {
-        let ((reaching, is_reported), room) = (self.reaching, call.method.room());
+        let (reaching, is_reported) = self.reaching;
+        let room = call.method.room();
         self.select(self.script.kind(room))?;
         if let Some(decision) = self.screen(&call.method)? {
             return Ok((decision, 0));
@@ -173,7 +177,8 @@ impl<'js, 'a> Running<'js, 'a> {
         place: Index,
         length_max: usize,
     ) -> rquickjs::Result<(ScriptDecision, usize)> {
-        let (mut parts, mut methods) = (Vec::new(), 0);
+        let mut parts = Vec::new();
+        let mut methods = 0;
         while let (Decision::Action(_) | Decision::Nothing, Some(method)) = (&own, self.reaching.0.next_call()) {
             methods += 1;
             self.select(self.script.kind(method.room()))?;
@@ -195,7 +200,8 @@ impl<'js, 'a> Running<'js, 'a> {
         }
         let length = || parts.iter().map(|part| part.json().encode_utf16().count()).sum::<usize>();
         if written > length_max && length() > length_max {
-            let (name, length) = (call.method.name(), length());
+            let name = call.method.name();
+            let length = length();
             let message = format!(
                 "the methods of {name} returned actions of {length} {ACTION_TOO_LARGE} {length_max} are allowed"
             );
@@ -212,7 +218,8 @@ impl<'js, 'a> Running<'js, 'a> {
         place: Index,
         length_max: usize,
     ) -> rquickjs::Result<(ScriptDecision, usize)> {
-        let (name, room) = (called.name(), called.room());
+        let name = called.name();
+        let room = called.room();
         let Some(method) = self.kind.methods.iter().position(|known| known == name) else {
             let known = self.kind.methods.join(", ");
             let message = format!("there is no method {}; the methods are {known}", quoted(name));
@@ -339,7 +346,8 @@ impl<'js, 'a> Running<'js, 'a> {
         if json.len() <= length_max || length() <= length_max {
             return (Decision::Action(Action::of_trusted(json, room)), json.len());
         }
-        let (name, at) = (&self.kind.methods[method], self.kind.places[method].clone());
+        let name = &self.kind.methods[method];
+        let at = self.kind.places[method].clone();
         let message = format!("{name} returned an action of {} {ACTION_TOO_LARGE} {length_max} are allowed", length());
         let written = message.len();
         (Decision::Failed(Failure { message, at }), written)
@@ -353,7 +361,8 @@ impl<'js, 'a> Running<'js, 'a> {
         place: Index,
         node: &'a NodeName,
     ) -> rquickjs::Result<Result<(), Failure>> {
-        let (parts, mut before) = (action.in_each_room(), Vec::new());
+        let parts = action.in_each_room();
+        let mut before = Vec::new();
         for (position, part) in parts.iter().enumerate() {
             // The last part undoes itself, so its room can be changed in place.
             let room = part.room().filter(|_| position + 1 < parts.len() && !bugs::is(Bug::FirstPartStays));
@@ -448,7 +457,8 @@ impl<'js, 'a> Running<'js, 'a> {
 
     /// Gives each room the name that the script's `sortRoom` returns. After an error, the caller must restore the state.
     pub(crate) fn sort(&mut self) -> rquickjs::Result<Result<(), Failure>> {
-        let (rooms, sort) = (std::mem::take(&mut self.state), function(&self.ctx, "sortRoom")?);
+        let rooms = std::mem::take(&mut self.state);
+        let sort = function(&self.ctx, "sortRoom")?;
         self.state = Builder::default().build();
         for (room, own) in self.script.parts(&rooms) {
             let line: String = sort.call((room, self.drafts.lend(&self.ctx, own)?))?;
@@ -573,9 +583,14 @@ struct Lent<'js> {
 impl<'js> Lent<'js> {
     fn new(object: Object<'js>, times: (f64, f64)) -> rquickjs::Result<Self> {
         let name = |name| Atom::from_str(object.ctx().clone(), name);
-        let (state, index, origin) = (name("state")?, name("index")?, name("origin")?);
-        let (time, elapsed) = (name("time")?, name("elapsed")?);
-        let (caller, claims, room) = (name("caller")?, name("claims")?, name("room")?);
+        let state = name("state")?;
+        let index = name("index")?;
+        let origin = name("origin")?;
+        let time = name("time")?;
+        let elapsed = name("elapsed")?;
+        let caller = name("caller")?;
+        let claims = name("claims")?;
+        let room = name("room")?;
         Ok(Lent { object, state, index, time, elapsed, origin, caller, claims, room, times })
     }
 

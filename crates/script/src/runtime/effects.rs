@@ -87,7 +87,8 @@ fn list_changes(all: Tree, since: Option<&Progress>, reader: &mut EffectReader<'
             None => closed.push(id),
         }
     }
-    let (is_changes, has_more) = (since.is_some(), !unlisted.is_empty());
+    let is_changes = since.is_some();
+    let has_more = !unlisted.is_empty();
     let bookmark = Some(Arc::new(Progress { seen: all, unlisted }) as Bookmark);
     Listing { invalid: Vec::new(), closed, is_changes, has_more, bookmark }
 }

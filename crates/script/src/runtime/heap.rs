@@ -131,7 +131,8 @@ impl Heap {
         });
         let context = context.map_err(|panic| panicked(panic.failure))?.map_err(engine)?;
         let mut quickjs = QuickJs { context: Some(context) };
-        let (randomness, reaching) = (Arc::<Randomness>::default(), Arc::<Reaching>::default());
+        let randomness = Arc::<Randomness>::default();
+        let reaching = Arc::<Reaching>::default();
 
         // The file is untrusted from its first line on.
         memory.allow(options.memory_bytes);
@@ -157,7 +158,8 @@ impl Heap {
         }
         quickjs.with(|context| context.runtime().set_max_stack_size(options.stack_bytes * 2)).map_err(panicked)?;
         let options = options.clone();
-        let (is_limited, counted) = (false, Duration::ZERO);
+        let is_limited = false;
+        let counted = Duration::ZERO;
         Ok(Heap { quickjs, options, watch, memory, randomness, drafts, reaching, purpose, script, is_limited, counted })
     }
 
@@ -253,7 +255,9 @@ impl Heap {
     ) -> (Result<T, Cut>, Option<Hit>, Turn) {
         let Heap { quickjs, watch, randomness, drafts, reaching, purpose, script, .. } = self;
         let reaching: (&'a Reaching, bool) = (reaching, *purpose == Purpose::Node);
-        let (randomness, drafts, script): (&'a Randomness, &'a Arc<Drafts>, &'a Script) = (randomness, drafts, script);
+        let randomness: &'a Randomness = randomness;
+        let drafts: &'a Arc<Drafts> = drafts;
+        let script: &'a Script = script;
         let (done, hit) = watched(quickjs, watch, |ctx| {
             let mut running = Running::new(ctx, script, (randomness, drafts), reaching, is_limited, batch)?;
             running.state = std::mem::take(state);
@@ -336,7 +340,8 @@ impl Heap {
         viewer: &Viewer<'_>,
         arguments: Option<&str>,
     ) -> Result<Viewed, Cut> {
-        let (drafts, reaching) = (self.drafts.clone(), self.reaching.clone());
+        let drafts = self.drafts.clone();
+        let reaching = self.reaching.clone();
         let own = self.script.state_of(state, viewer.room()).clone();
         self.randomness.begin(Turn::Invariant, 0);
         reaching.begin(Reacher::View { is_live: matches!(viewer.liveness(), Liveness::Live(_)) }, state, viewer.room());

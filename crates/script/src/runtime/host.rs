@@ -63,7 +63,10 @@ impl Randomness {
     /// Like [`begin`](Self::begin), for one of the methods of a call, or one of the parts of an action.
     pub(crate) fn begin_part(&self, turn: Turn, (nth, part): (usize, usize)) {
         let mut drawing = self.drawing();
-        (drawing.turn, drawing.nth, drawing.part, drawing.stream) = (turn, nth, part, None);
+        drawing.turn = turn;
+        drawing.nth = nth;
+        drawing.part = part;
+        drawing.stream = None;
     }
 
     pub(crate) fn turn(&self) -> Turn {
@@ -140,7 +143,8 @@ pub(crate) fn object<'js>(
     host.set("isFrozen", barrier::function(ctx, move |value: Value<'js>| known.is_frozen(&value))?)?;
     let known = drafts.clone();
     host.set("freeze", barrier::function(ctx, move |value: Value<'js>| known.freeze(&value))?)?;
-    let (known, rooms) = (drafts.clone(), reaching.clone());
+    let known = drafts.clone();
+    let rooms = reaching.clone();
     host.set("read", barrier::function(ctx, move |room: String, lent: Array<'js>| rooms.read(&known, &room, &lent))?)?;
     let rooms = reaching.clone();
     let also = move |ctx: Ctx<'js>, room: String, name: String, text: String| rooms.also(&ctx, &room, &name, &text);
@@ -153,7 +157,9 @@ pub(crate) fn object<'js>(
     host.set("random", barrier::function(ctx, move || drawn.draw(Random::unit))?)?;
     let drawn = randomness.clone();
     host.set("uuid", barrier::function(ctx, move || drawn.draw(Random::uuid))?)?;
-    let (watching, running, files) = (watch.clone(), randomness.clone(), sources.clone());
+    let watching = watch.clone();
+    let running = randomness.clone();
+    let files = sources.clone();
     let prepare = move |ctx: Ctx<'js>, error: Value<'js>, sites: Value<'js>| {
         let stack = prepare_stack(&ctx, &error, sites, (&watching, running.turn()))?;
         match stack.as_string().and_then(|stack| files.unbundled(&stack.to_string().ok()?)) {

@@ -92,7 +92,8 @@ fn adopt<'js>(
     if let Some(problem) = adopted.get("problem")? {
         return Ok(Err(problem));
     }
-    let (mut kinds, mut named_kinds) = (Vec::new(), Vec::new());
+    let mut kinds = Vec::new();
+    let mut named_kinds = Vec::new();
     for described in adopted.get::<_, Vec<Object<'js>>>("kinds")? {
         let name: Option<String> = described.get("name")?;
         let kind = match (adopt_kind(ctx, drafts, &described, name.as_ref().map(|_| kinds.len()))?, &name) {
@@ -122,7 +123,8 @@ fn adopt_kind<'js>(
     adopted: &Object<'js>,
     nth: Option<usize>,
 ) -> rquickjs::Result<Result<Kind, String>> {
-    let (names, views): (Vec<String>, usize) = (adopted.get("viewNames")?, adopted.get("viewCount")?);
+    let names: Vec<String> = adopted.get("viewNames")?;
+    let views: usize = adopted.get("viewCount")?;
     let declared = match conflux_core::tables::Declared::parse(&adopted.get::<_, String>("declared")?) {
         Ok(declared) => declared,
         Err(problem) => return Ok(Err(problem)),

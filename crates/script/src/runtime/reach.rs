@@ -62,7 +62,8 @@ impl Reaching {
     /// Lets the next functions reach the rooms of a state, until [`end`](Self::end) or [`cancel`](Self::cancel).
     pub(crate) fn begin(&self, reacher: Reacher, rooms: &Tree, own: Option<&RoomName>) {
         if let Some(own) = self.script.get().and(own) {
-            let (rooms, reach) = (rooms.clone(), Reach::new(own));
+            let rooms = rooms.clone();
+            let reach = Reach::new(own);
             *self.run() = Some(Run { reacher, rooms, reach, lent: Vec::new(), queue: VecDeque::new() });
         }
     }
@@ -104,7 +105,8 @@ impl Reaching {
         work: impl FnOnce(&Script, &mut Run, RoomName) -> T,
     ) -> rquickjs::Result<T> {
         let reach = || {
-            let (script, mut run) = (self.script.get().ok_or(NEEDS_ROOMS)?, self.run());
+            let script = self.script.get().ok_or(NEEDS_ROOMS)?;
+            let mut run = self.run();
             let is_called = name == "also";
             let run = run.as_mut().filter(|run| !is_called || matches!(run.reacher, Reacher::Call(_)));
             let run = run.ok_or("it works only while its method or view runs")?;

@@ -78,14 +78,18 @@ impl Engine {
         calls: &[Call<Method>],
         pace: Pace,
     ) -> Judged {
-        let (started, mut counted) = (Instant::now(), Duration::ZERO);
+        let started = Instant::now();
+        let mut counted = Duration::ZERO;
         let mut heap = self.enter();
         let mut decisions: Vec<ScriptDecision> = Vec::with_capacity(calls.len());
         let mut place = base;
-        let (mut late, mut was_cut, mut written) = (false, false, 0);
+        let mut late = false;
+        let mut was_cut = false;
+        let mut written = 0;
         // Calls run one at a time if the current one was stopped after others (`is_retried`), or if an unknown one
         // hit a limit and continued, or panicked (`singly`).
-        let (mut is_retried, mut singly) = (false, false);
+        let mut is_retried = false;
+        let mut singly = false;
         let mut is_swept = false;
         while decisions.len() < calls.len() && !late {
             let done = decisions.len();
@@ -141,7 +145,8 @@ impl Engine {
             is_swept = false;
             late |= matches!(cut, Cut::Limit(Limit::Time, _));
             was_cut = true;
-            let (method, options) = (&calls[done].method, &self.options);
+            let method = &calls[done].method;
+            let options = &self.options;
             decisions.push(Decision::Failed(self.script.kind(method.room()).failure_of(
                 cut,
                 method.name(),

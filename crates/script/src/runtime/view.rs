@@ -63,7 +63,8 @@ pub(super) fn run<'js>(
     viewer: &Viewer<'_>,
     arguments: Option<&str>,
 ) -> rquickjs::Result<Viewed> {
-    let (world, caller) = (world(ctx)?, viewer.peek());
+    let world = world(ctx)?;
+    let caller = viewer.peek();
     let room: Option<&str> = viewer.room().map(|room| &**room);
     let is_live = matches!(viewer.liveness(), Liveness::Live(_));
     let lent = if is_live { drafts.lend_recording(ctx, state) } else { drafts.lend(ctx, state) }?;

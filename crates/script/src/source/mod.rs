@@ -486,7 +486,8 @@ mod tests {
         // That release's digest of "1\n2\n" in a.js and "3\n" in b.js.
         let saved = Digest(0x1762_73d6_c15c_c901_82ff_b095_2c53_6ad4);
         for ends in ["\n", "\r\n"] {
-            let (text, imported) = (format!("1{ends}2{ends}"), format!("3{ends}"));
+            let text = format!("1{ends}2{ends}");
+            let imported = format!("3{ends}");
             let sources = of("a.js", &[("a.js", &text), ("b.js", &imported)]);
             assert!(sources.earlier_digests().contains(&saved), "{ends:?}");
         }

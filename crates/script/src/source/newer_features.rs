@@ -15,7 +15,9 @@ pub(super) fn used_by(text: &str) -> Vec<&'static str> {
     let mut parser = Parser::new();
     let has_language = parser.set_language(&tree_sitter_javascript::LANGUAGE.into()).is_ok();
     let Some(tree) = has_language.then(|| parser.parse(text, None)).flatten() else { return Vec::new() };
-    let (mut found, mut open, mut cursor) = (Vec::new(), vec![tree.root_node()], tree.walk());
+    let mut found = Vec::new();
+    let mut open = vec![tree.root_node()];
+    let mut cursor = tree.walk();
     while let Some(node) = open.pop() {
         let name = |node: Node<'_>| text[node.byte_range()].trim_matches(['"', '\'']);
         let children: Vec<Node<'_>> = node.named_children(&mut cursor).collect();

@@ -10,7 +10,8 @@ pub(crate) fn line_of_a_fraction(text: &str) -> Option<usize> {
     let is_in_comment = |at: usize| text[..at].ends_with(['/', '*']) || text[at + 2..].starts_with(['/', '*']);
     let mut powers = text.match_indices("**").filter(|(at, _)| !is_in_comment(*at));
     let (at, _) = powers.find(|(at, _)| {
-        let (before, after) = (text[..*at].trim_end(), text[at + 2..].trim_start_matches('=').trim_start());
+        let before = text[..*at].trim_end();
+        let after = text[at + 2..].trim_start_matches('=').trim_start();
         let is_part = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '$');
         let base = before.rsplit(|c| !is_part(c)).next().unwrap_or_default();
         let exponent = after.split(|c| !is_part(c)).next().unwrap_or_default();

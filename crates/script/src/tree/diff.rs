@@ -103,7 +103,8 @@ impl Tree {
 
     /// Skips the storage that two lists share at both ends. Returns the index of the first other item, and those items of each.
     pub(super) fn unshared_items<'a>(&'a self, after: &'a Tree) -> (usize, [Vec<&'a Tree>; 2]) {
-        let (old, new) = (self.chunks(), after.chunks());
+        let old = self.chunks();
+        let new = after.chunks();
         let is_shared = |(old, new): &(&&[Tree], &&[Tree])| std::ptr::eq(**old, **new);
         let head = old.iter().zip(&new).take_while(is_shared).count();
         let tail = old[head..].iter().rev().zip(new[head..].iter().rev()).take_while(is_shared).count();

@@ -41,7 +41,8 @@ impl Tree {
             Tree::Number(number) => push_number(text, *number),
             Tree::Short(..) | Tree::Text(_) => push_quoted(text, self.as_text().unwrap_or_default()),
             Tree::Record(_) | Tree::Map(_) => {
-                let (mut separator, mut done) = (b'{', Ok(()));
+                let mut separator = b'{';
+                let mut done = Ok(());
                 self.each_property(|name, value| {
                     if done.is_ok() {
                         text.push(std::mem::replace(&mut separator, b','));

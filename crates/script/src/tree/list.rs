@@ -68,7 +68,8 @@ impl Tree {
 
     pub(crate) fn splice(&mut self, at: usize, removed: usize, items: Tree) {
         if self.len() + items.len() <= ROW_MAX {
-            let (head, tail) = (self.items().take(at), self.items().skip(at + removed));
+            let head = self.items().take(at);
+            let tail = self.items().skip(at + removed);
             *self = Tree::list(head.chain(items.items()).chain(tail).cloned());
             return;
         }

@@ -71,8 +71,9 @@ impl<V: Clone + Default> Map<V> {
         let mut rest = sorted.into_iter().peekable();
         while let Some(((first, _), _)) = rest.peek() {
             let least = first.hash;
-            let (mut names, mut values, mut last) =
-                (Vec::with_capacity(LEAF_INITIAL), Vec::with_capacity(LEAF_INITIAL), least);
+            let mut names = Vec::with_capacity(LEAF_INITIAL);
+            let mut values = Vec::with_capacity(LEAF_INITIAL);
+            let mut last = least;
             // Names with the same hash stay in one leaf.
             while let Some(((name, value), order)) =
                 rest.next_if(|((name, _), _)| names.len() < LEAF_INITIAL || name.hash == last)
@@ -183,7 +184,8 @@ impl<V: Clone + Default> Map<V> {
     /// Returns the properties that may differ in `after`, skipping the nodes that both maps share. Returns `None` if
     /// `after` cannot be reached by only changing, removing and appending properties, as when keys were reordered.
     pub(super) fn changes<'a>(&'a self, after: &'a Map<V>) -> Option<Vec<(Name<'a>, Change<'a, V>)>> {
-        let (mut changes, mut appended) = (Vec::new(), Vec::new());
+        let mut changes = Vec::new();
+        let mut appended = Vec::new();
         self.each_unshared(after, |name, old, new| match (old, new) {
             (Some(old), Some(new)) if old.0 == new.0 => changes.push((name, Change::Kept(old.1, new.1))),
             _ => {
@@ -222,7 +224,8 @@ impl<V: Clone + Default> Map<V> {
                 (Some(old), Some(new)) => key(&old.0).cmp(&key(&new.0)),
                 (old, new) => old.is_none().cmp(&new.is_none()),
             };
-            let (old, new) = (old.next_if(|_| order.is_le()), new.next_if(|_| order.is_ge()));
+            let old = old.next_if(|_| order.is_le());
+            let new = new.next_if(|_| order.is_ge());
             let Some((name, _)) = old.or(new) else { return };
             see(name, old.map(|it| it.1), new.map(|it| it.1));
         }
@@ -347,7 +350,8 @@ impl<V: Clone + Default> Node<V> {
                     Some(cut) => {
                         let mut values = slots.take();
                         values.insert(nth, value);
-                        let (above, least) = (values.split_off(cut), hash(cut));
+                        let above = values.split_off(cut);
+                        let least = hash(cut);
                         let right = Slots::new(Keys::new(&names.split_off(cut)), above);
                         *slots = Slots::new(Keys::new(&names), values);
                         Some((least, Node::Leaf(right)))

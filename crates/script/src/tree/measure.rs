@@ -61,7 +61,8 @@ impl Measure {
         }
         let Some(any) = old.or(new).filter(|any| any.is_list() || any.is_object()) else { return Ok(()) };
         let levels = levels.checked_sub(1).ok_or(Exceeded)?;
-        let (old, new) = (old.unwrap_or(&Tree::Null), new.unwrap_or(&Tree::Null));
+        let old = old.unwrap_or(&Tree::Null);
+        let new = new.unwrap_or(&Tree::Null);
         if any.is_list() { self.items(old, new, levels) } else { self.properties(old, new, levels) }
     }
 
@@ -69,7 +70,8 @@ impl Measure {
         let (_, [old, new]) = old.unshared_items(new);
         // An insertion or a removal moves the later items, so those are paired from the end.
         let tail = old.iter().rev().zip(new.iter().rev()).take_while(|(old, new)| old.is_same(new)).count();
-        let (old, new) = (&old[..old.len() - tail], &new[..new.len() - tail]);
+        let old = &old[..old.len() - tail];
+        let new = &new[..new.len() - tail];
         (0..old.len().max(new.len()))
             .try_for_each(|nth| self.change(old.get(nth).copied(), new.get(nth).copied(), levels))
     }

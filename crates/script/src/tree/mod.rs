@@ -132,7 +132,8 @@ impl Tree {
                 *slots = slots.resized(keys::shape(&names), nth, Some(value));
             }
             Tree::Record(slots) => {
-                let (keys, values) = (slots.keys().clone(), slots.take());
+                let keys = slots.keys().clone();
+                let values = slots.take();
                 let names = keys.iter().map(|(name, _)| name).chain([name]);
                 *self = Tree::Map(Arc::new(Map::new(names.zip(values.into_iter().chain([value])).collect())));
             }

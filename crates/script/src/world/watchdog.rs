@@ -94,7 +94,8 @@ pub(crate) struct Hit {
 
 impl Task {
     fn new(limit: Option<Duration>) -> Task {
-        let (started, long_after) = (Stopwatch::start(), LONG);
+        let started = Stopwatch::start();
+        let long_after = LONG;
         Task { started, long_after, limit, is_reported: false, asked: 0, stops: 0, is_late: false, stack: None }
     }
 }

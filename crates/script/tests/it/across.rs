@@ -53,8 +53,11 @@ fn set(own: Value, others: Value) -> Method {
 
 #[test]
 fn a_follower_draws_the_leaders_numbers_for_each_part() {
-    let (app, draws) = (app(), json!({"draws": true}));
-    let (mut state, mut follower, mut bytes) = (app.initial(), app.initial(), Vec::new());
+    let app = app();
+    let draws = json!({"draws": true});
+    let mut state = app.initial();
+    let mut follower = app.initial();
+    let mut bytes = Vec::new();
     let decision = decide(&app, &mut state, "a", set(draws.clone(), json!({"b": draws, "none": null})));
     let Decision::Action(action) = decision else { panic!("{decision:?}") };
     let parts = json!([{"room": "a", "action": draws}, {"room": "b", "action": draws}]);
@@ -92,8 +95,11 @@ fn a_stopped_method_reports_the_rooms_that_it_has_read() {
 
 #[test]
 fn a_view_is_current_until_what_it_has_read_of_another_room_changes() {
-    let (app, anna, own) = (app(), Caller::new("anna").unwrap(), room("project"));
-    let (mut state, users) = (app.initial(), app.users());
+    let app = app();
+    let anna = Caller::new("anna").unwrap();
+    let own = room("project");
+    let mut state = app.initial();
+    let users = app.users();
     decide(&app, &mut state, "org", set(json!({"title": "tea"}), json!({})));
     let run = users.run_live(Some(&own), (Reader::View, "title"), &state, &anna, &[], Liveness::Live(None));
     assert_eq!(run.rooms, [room("org")]);

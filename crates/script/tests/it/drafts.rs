@@ -199,7 +199,10 @@ impl Program<'_> {
     }
 
     fn statement(&mut self) -> String {
-        let (object, list, key, value) = (self.object(), self.list(), self.key(), self.value());
+        let object = self.object();
+        let list = self.list();
+        let key = self.key();
+        let value = self.value();
         let number = self.0.below(6);
         match self.0.below(34) {
             // Lists in a state cannot have holes or named properties, and a draft throws at once.
@@ -258,7 +261,8 @@ impl Program<'_> {
 /// to the first seed.
 fn generated_programs() -> impl Iterator<Item = (u64, Vec<String>)> {
     let given = |name: &str, otherwise| std::env::var(name).map_or(otherwise, |text| text.parse().unwrap());
-    let (seed, programs) = (given("SEED", 1), given("PROGRAMS", 600));
+    let seed = given("SEED", 1);
+    let programs = given("PROGRAMS", 600);
     let bodies = |seed| (seed..seed + 200).map(|seed| Program(&mut Random::new(seed)).body()).collect();
     (seed..seed + programs).step_by(200).map(move |seed| (seed, bodies(seed)))
 }
@@ -441,7 +445,8 @@ mod full {
             }
             // The same in batches, and as a follower applies them.
             for ten in 0..20 {
-                let (mut state, mut actions) = (container.initial(), Vec::new());
+                let mut state = container.initial();
+                let mut actions = Vec::new();
                 let mut calls: Vec<_> =
                     (ten * 10..ten * 10 + 10).map(|nth| call(&container, "go", &json!([nth]))).collect();
                 while !calls.is_empty() {

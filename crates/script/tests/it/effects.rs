@@ -61,7 +61,8 @@ impl Known {
 
 #[test]
 fn a_backlog_is_listed_in_parts_and_then_only_its_changes() {
-    let (script, mut known) = (load("state.outbox"), Known::default());
+    let script = load("state.outbox");
+    let mut known = Known::default();
     let mut state = script.initial();
     change(&script, &mut state, json!({"from": 0, "to": 5000, "args": 1}));
     assert_eq!(known.follow(&script, &state), (512, true));
@@ -109,11 +110,14 @@ mod full {
         let script = load("state.outbox");
         for seed in 0..8 {
             let random = &mut Random::new(seed);
-            let (mut state, mut model, mut known) = (script.initial(), BTreeMap::new(), Known::default());
+            let mut state = script.initial();
+            let mut model = BTreeMap::new();
+            let mut known = Known::default();
             for step in 0..40 {
                 let from = random.below(1500);
                 let to = from + [1, 5, 20, 1500][random.below(4) as usize];
-                let (args, is_cleared) = ((random.below(3) > 0).then(|| random.below(10)), random.below(10) == 0);
+                let args = (random.below(3) > 0).then(|| random.below(10));
+                let is_cleared = random.below(10) == 0;
                 change(&script, &mut state, json!({"from": from, "to": to, "args": args, "isCleared": is_cleared}));
                 model.retain(|_, _| !is_cleared);
                 for id in (from..to).map(|id| format!("e{id}")) {

@@ -99,7 +99,8 @@ fn decide_and_reduce_work_outside_a_batch() {
 
 #[test]
 fn a_state_from_another_heap_is_accepted() {
-    let (a, b) = (example("words.js"), example("words.js"));
+    let a = example("words.js");
+    let b = example("words.js");
     let mut state = a.initial();
     decide(&a, &mut state, "append", &json!(["foo"]));
     decide(&b, &mut state, "append", &json!(["bar"]));
@@ -165,7 +166,8 @@ fn a_state_gains_newly_added_keys() {
         assert_eq!(&*state.json().unwrap(), expected, "{before} becomes {now}");
     }
     // If the previous script is known, a deleted key stays deleted, because it is not new.
-    let (before, now) = (of(r#"{"n":0,"dark":false}"#), of(r#"{"n":0,"dark":false,"tags":[]}"#));
+    let before = of(r#"{"n":0,"dark":false}"#);
+    let now = of(r#"{"n":0,"dark":false,"tags":[]}"#);
     let mut state = before.restore(&mut br#"{"n":5}"#.as_slice()).unwrap();
     now.take_over(&before, &mut state, true).unwrap();
     assert_eq!(&*state.json().unwrap(), r#"{"n":5,"tags":[]}"#);

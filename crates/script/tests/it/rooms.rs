@@ -137,7 +137,8 @@ fn failed_calls_change_and_create_no_room() {
 
 #[test]
 fn views_and_checks_see_one_room() {
-    let (game, anna) = (load(GAME), Caller::new("anna").unwrap());
+    let game = load(GAME);
+    let anna = Caller::new("anna").unwrap();
     let mut state = game.initial();
     decide(&game, &mut state, &[set("a", json!({})), set("b", json!({"isBroken": true}))]);
     let view = |state: &ScriptState, name: Option<&str>| {
@@ -167,7 +168,8 @@ fn a_failing_hook_affects_only_itself() {
     let right = json!({"isOver": true, "at": 5, "here": ["anna"]});
     decide(&game, &mut state, &[set("a", wrong), set("b", right)]);
     let mut agendas = game.runtime().agendas(&state, &[Some(room("a")), Some(room("b"))], true, &[]);
-    let (b, a) = (agendas.pop().unwrap(), agendas.pop().unwrap());
+    let b = agendas.pop().unwrap();
+    let a = agendas.pop().unwrap();
     assert!(matches!(a.wake, Ok(Some(_))));
     assert!(a.listing.invalid[0].failure.message.contains("it must be in `internal`"));
     assert!(a.presence.err().unwrap().message.contains("an array of user ids"));
@@ -207,7 +209,8 @@ fn an_upgrade_migrates_each_room() {
     let newer = |migrate: &str| {
         load(&format!("{}\nexport const version = 2, migrate = {migrate}", GAME.replace("{ n: 0 }", "{ n: 0, m: 0 }")))
     };
-    let (earlier, refused) = (state.clone(), newer("(state) => state.n === 5 ? null : state"));
+    let earlier = state.clone();
+    let refused = newer("(state) => state.n === 5 ? null : state");
     assert!(refused.take_over(&game, &mut state, true).unwrap_err().message.starts_with(r#"room "b": migrate"#));
     assert_eq!(state, earlier);
     newer("(state) => { state.n *= 2 }").take_over(&game, &mut state, true).unwrap();
@@ -233,10 +236,12 @@ fn note(name: &str) -> Method {
 #[test]
 fn one_batch_runs_each_room_with_its_kind() {
     let app = load_kinds(KINDS).unwrap();
-    let (mut state, mut follower) = (app.initial(), app.initial());
+    let mut state = app.initial();
+    let mut follower = app.initial();
     let methods =
         [set("game/1", json!({"at": 5})), note("notes"), note("game/1"), note("note/1"), set("game/2", json!({}))];
-    let (mut actions, mut failures) = (Vec::new(), Vec::new());
+    let mut actions = Vec::new();
+    let mut failures = Vec::new();
     for decision in decide(&app, &mut state, &methods) {
         match decision {
             Decision::Action(action) => actions.push(sent(&action)),
@@ -251,7 +256,8 @@ fn one_batch_runs_each_room_with_its_kind() {
     let agendas = app.runtime().agendas(&state, &[Some(room("notes")), Some(room("game/1"))], true, &[]);
     let hooks = agendas.into_iter().map(|it| (it.wake.unwrap().is_some(), it.presence.unwrap().is_some()));
     assert_eq!(Vec::from_iter(hooks), [(false, false), (true, true)]);
-    let (users, anna) = (app.users(), Caller::new("anna").unwrap());
+    let users = app.users();
+    let anna = Caller::new("anna").unwrap();
     let view = |name, view| users.run_in(Some(&room(name)), view, &state, &anna, &[]).value.ok();
     assert_eq!(
         [view("notes/new", "all"), view("notes", "mine"), view("other", "all")],

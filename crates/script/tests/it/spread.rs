@@ -89,7 +89,8 @@ fn assert_same(functions: &[String]) {
 }
 
 fn assert_same_in(world: &str, functions: &[String]) {
-    let (expected, results) = (results(world, functions, false), results(world, functions, true));
+    let expected = results(world, functions, false);
+    let results = results(world, functions, true);
     let mut wrong = String::new();
     for ((function, expected), result) in functions.iter().zip(&expected).zip(&results) {
         if expected != result {
@@ -305,8 +306,8 @@ impl Generator {
             return format!("Object.assign({{}}, {}, {})", self.object(next), self.object(next));
         }
         if self.below(6) == 0 {
-            let (from, key) =
-                (self.object(next), self.one(&["one", "two: x", "[id]: x", "[at.key]: x", "7: x", "'z': x"]));
+            let from = self.object(next);
+            let key = self.one(&["one", "two: x", "[id]: x", "[at.key]: x", "7: x", "'z': x"]);
             return format!("(() => {{ const {{ {key}, ...rest }} = {from}; return rest }})()");
         }
         let mut parts = vec![format!("...{}", self.object(next))];

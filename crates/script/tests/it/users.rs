@@ -32,7 +32,8 @@ fn anna() -> Caller {
 
 #[test]
 fn a_method_sees_its_caller_and_not_the_previous_one() {
-    let (game, anna) = (ScriptContainer::from_source("game.js", GAME).unwrap(), anna());
+    let game = ScriptContainer::from_source("game.js", GAME).unwrap();
+    let anna = anna();
     let who = |caller| {
         let context = Context::for_tests().with_caller(caller);
         game.decide(&game.initial(), game.method("who", vec![]).unwrap(), &context).unwrap().unwrap().json().to_owned()
@@ -100,7 +101,8 @@ fn malformed_views_and_internal_exports_are_ignored() {
 fn a_compiled_module_with_views_gets_its_context() {
     let text = "exports.initialState = 0; exports.reduce = (state) => state; exports.views = { a: () => 1 };
         exports.methods = { book({ state, caller, reject }, seat) { return { caller, seat } } }";
-    let (script, anna) = (ScriptContainer::from_source("app.cjs", text).unwrap(), anna());
+    let script = ScriptContainer::from_source("app.cjs", text).unwrap();
+    let anna = anna();
     let call = script.method("book", vec![json!(12)]).unwrap();
     let action = script.decide(&script.initial(), call, &Context::for_tests().with_caller(&anna)).unwrap().unwrap();
     assert_eq!(action.json(), r#"{"caller":"anna","seat":12}"#);

@@ -189,7 +189,8 @@ impl Call {
     fn given(&self, number: usize, claim: &Claim) -> Given {
         let settings = &self.world.schedule.settings;
         let known = self.world.known();
-        let (one, slot) = (&known.tries[number], &known.slots[self.node]);
+        let one = &known.tries[number];
+        let slot = &known.slots[self.node];
         let restored = known.logs.shelves[slot.disk.number].restored;
         let store = known.history.store();
         let session_is_over = settings.short_sessions
@@ -411,7 +412,8 @@ async fn read(world: Arc<World>, at: usize) {
         world.note(read_late(name(at), deadline));
     }
     if let Some(Ok(state)) = read {
-        let (index, trail) = (state.index().0, state.trail);
+        let index = state.index().0;
+        let trail = state.trail;
         world.count("linearizable read");
         world.log_line(Lane::Node(at), format_args!("is read at {index}"));
         let checked = linearizable(name(at), index, reported)

@@ -130,7 +130,8 @@ impl Operator {
             self.roll(Program::rust(last, last), usize::MAX).await;
             return self.world.count("old version dropped");
         }
-        let (before, next) = (Program::rust(first, last), Program::rust(last, last + 1));
+        let before = Program::rust(first, last);
+        let next = Program::rust(last, last + 1);
         if !self.deploy(next).await {
             // The restarted nodes may have included all voters, so an upgrade may be in progress.
             self.settle().await;
@@ -251,7 +252,8 @@ impl Operator {
     /// Requests an upgrade on a random node. Returns the upgrade's history index or the reason for refusal, or `None`
     /// if no answer arrives.
     async fn ask(&mut self, edition: NewEdition) -> Option<Result<u64, String>> {
-        let (world, open) = (&self.world, self.world.open_nodes());
+        let world = &self.world;
+        let open = self.world.open_nodes();
         let at = (!open.is_empty()).then(|| pick(&mut self.random, &open))?;
         let (node, _) = world.node(at)?;
         let down = (0..world.schedule.settings.nodes).filter(|node| !open.contains(node));

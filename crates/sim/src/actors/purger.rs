@@ -27,13 +27,15 @@ pub(crate) fn purges(seed: u64) -> bool {
 
 /// Purges until the faults end. Returns a batch that precedes the last successful purge.
 pub(crate) async fn purge_all(world: Arc<World>, has_purges: bool) -> Option<BatchId> {
-    let (mut random, mut erased) = (world.random(DRAWN_AS), None);
+    let mut random = world.random(DRAWN_AS);
+    let mut erased = None;
     while has_purges && purges(world.schedule.seed) && world.is_going() {
         sleep(Duration::from_millis(random.below(6_000))).await;
         let open = world.open_nodes();
         let Some(at) = (!open.is_empty() && world.is_going()).then(|| pick(&mut random, &open)) else { continue };
         let Some((node, _)) = world.node(at) else { continue };
-        let (head, begun) = (world.known().history.store().head(), Instant::now());
+        let head = world.known().history.store().head();
+        let begun = Instant::now();
         world.log_line(Lane::Node(at), format_args!("purges"));
         let Ok(Ok(purge)) = world.process(at).spawn(async move { node.purge().await }).await else { continue };
         world.count("purged");

@@ -32,7 +32,9 @@ pub(crate) fn deliver(world: Arc<World>, node: usize, call: EffectCall) -> JoinH
         known.deliveries.in_flight += 1;
         (known.history.agendas.effects.sent(&call), known.deliveries.attempts)
     };
-    let (kind, id, arguments) = (call.kind(), call.id(), cut(call.arguments_json(), ARGUMENT_CHARS));
+    let kind = call.kind();
+    let id = call.id();
+    let arguments = cut(call.arguments_json(), ARGUMENT_CHARS);
     world.log_line(Lane::Node(node), format_args!("sends the effect {id}{}: {kind} {arguments}", in_room(call.room())));
     world.check(checked);
     tokio::spawn(async move {

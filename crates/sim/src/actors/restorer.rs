@@ -53,7 +53,8 @@ pub(crate) async fn check_all(world: &World) -> Checked {
     let Some(bucket) = &world.bucket else { return Ok(()) };
     let early_base = bucket.contents().early_base.clone();
     hold!(Backup, early_base.is_none(), "a base was marked as complete before its parts: {early_base:?}")?;
-    let (committed, by) = (world.known().history.moments.len(), Instant::now() + CAUGHT_UP_WITHIN);
+    let committed = world.known().history.moments.len();
+    let by = Instant::now() + CAUGHT_UP_WITHIN;
     loop {
         // The lag does not include a batch that the leader has committed, but not yet applied.
         sleep(Duration::from_millis(70)).await;
@@ -90,11 +91,13 @@ pub(crate) async fn check_all(world: &World) -> Checked {
 
 /// Checks that the reference history has the same state after the same batch, and returns that batch's position.
 fn compare(world: &World, past: &PastState<Observed>) -> Result<usize, Wrong> {
-    let (store, mut totals) = (past.store(), Totals::default());
+    let store = past.store();
+    let mut totals = Totals::default();
     for rows in store.sleeping().chunks((64, 1 << 20)) {
         rows.map_err(broken)?.iter().for_each(|(room, it)| it.row.iter().for_each(|row| totals.add(room, row)));
     }
-    let (history, head) = (&world.known().history, store.head());
+    let history = &world.known().history;
+    let head = store.head();
     let at = history.moments.iter().position(|moment| moment.batch == head);
     let at = at.ok_or_else(|| broken(format!("the restored batch {head} was never committed")))?;
     let is_equal = (history.moments[at].digest, history.moments[at].asleep) == (store.digest().ok(), totals);
@@ -141,7 +144,8 @@ fn check_lost_object(world: &World, bucket: &SimulatedBucket, reached: usize) ->
 
 /// Checks that neither a restored copy nor an empty node touches the bucket.
 async fn check_strangers(world: &World, bucket: &SimulatedBucket, past: &PastState<Observed>) -> Checked {
-    let (restored, process) = (MemoryDisk::new(), Process::new(|| {}));
+    let restored = MemoryDisk::new();
+    let process = Process::new(|| {});
     Recovery::new(container(world), "copy").restore_past(&restored, past).map_err(broken)?;
     let mut nodes = Vec::new();
     for disk in [restored, MemoryDisk::new()] {

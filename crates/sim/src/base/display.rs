@@ -61,7 +61,8 @@ pub(crate) fn state(state: &impl Payload) -> String {
 
 /// Describes the first difference between two values.
 pub(crate) fn difference(one: &impl Payload, other: &impl Payload) -> Option<String> {
-    let (one, other) = (one.to_json().ok()?, other.to_json().ok()?);
+    let one = one.to_json().ok()?;
+    let other = other.to_json().ok()?;
     paths_that_differ(&one, &other).first().map(|difference| {
         let whose = if difference.path.is_empty() { "" } else { "state" };
         cut(&format!("{whose}{difference}"), STATE_CHARS)

@@ -5,7 +5,8 @@ use serde_json::Value;
 /// Applies the operations `add`, `remove` and `replace` of RFC 6902. Returns `None` if one does not fit the value.
 pub(crate) fn apply(value: &mut Value, patch: &Value) -> Option<()> {
     for operation in patch.as_array()? {
-        let (op, path) = (operation["op"].as_str()?, operation["path"].as_str()?);
+        let op = operation["op"].as_str()?;
+        let path = operation["path"].as_str()?;
         let new = || operation.get("value").cloned();
         if op == "replace" {
             *value.pointer_mut(path)? = new()?;

@@ -6,7 +6,8 @@ use crate::base::violation::{Checked, hold};
 
 /// Checks that the leader ran the call `words` for the user who made it. `None` is an operator.
 pub(crate) fn ran_for(words: &str, called_by: Option<&Caller>, ran_for: Option<&Caller>) -> Checked {
-    let (called_by, ran_for) = (called_by.map(Caller::id), ran_for.map(Caller::id));
+    let called_by = called_by.map(Caller::id);
+    let ran_for = ran_for.map(Caller::id);
     hold!(Callers, called_by == ran_for, "the call `{words}` was made by {called_by:?}, but ran for {ran_for:?}")
 }
 

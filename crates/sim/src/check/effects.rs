@@ -38,7 +38,8 @@ impl EffectChecks {
 
     /// Checks that a committed state has listed an effect that a node sends.
     pub(crate) fn sent(&self, call: &EffectCall) -> Checked {
-        let (id, sent) = (call.id(), call.arguments_json());
+        let id = call.id();
+        let sent = call.arguments_json();
         // A hash map's keys have another order on each node.
         let parsed = |text: &str| conflux::plain_json::from_str::<Value>(text).ok();
         let key: Key = (call.room().cloned(), id.into());

@@ -18,7 +18,9 @@ impl ElectionSafety {
         let Noted::Vote(vote) = step.noted else { return Ok(()) };
         if vote.leads {
             let leader = self.leaders.entry(vote.term).or_insert_with(|| vote.candidate.clone());
-            let (term, one, other) = (vote.term, &leader, &vote.candidate);
+            let term = vote.term;
+            let one = &leader;
+            let other = &vote.candidate;
             hold!(ElectionSafety, *leader == vote.candidate, "term {term} is led by {} and by {}", one.0, other.0)?;
         }
         Ok(())

@@ -26,10 +26,12 @@ pub(crate) fn judged_on(index: Index, seen: Trail, there: Trail) -> Checked {
 
 /// Checks that running a batch's calls again on the preceding state (`again`) gave the results in the log (`judged`).
 pub(crate) fn comes_to_the_same(batch: BatchId, judged: &[Judged<'_>], again: &[Again]) -> Checked {
-    let (was, now) = (judged.len(), again.len());
+    let was = judged.len();
+    let now = again.len();
     hold!(ExactValidation, was == now, "batch {batch} has {was} decided calls, but {now} when they are run again")?;
     for (Judged { session, number, verdict }, again) in judged.iter().zip(again) {
-        let (was, now) = (verdict_in_words(verdict), decision_in_words(again));
+        let was = verdict_in_words(verdict);
+        let now = decision_in_words(again);
         let number = number.0;
         hold!(
             ExactValidation,

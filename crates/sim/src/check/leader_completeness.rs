@@ -12,7 +12,8 @@ pub(super) fn step(step: &Step<'_>) -> Checked {
     }
     let first = step.log.first();
     for line in step.logs.committed_before(vote.term).iter().filter(|line| line.id.index >= first) {
-        let (member, term) = (&step.member.0, vote.term);
+        let member = &step.member.0;
+        let term = vote.term;
         hold!(
             LeaderCompleteness,
             step.log.holds(line.id),

@@ -21,7 +21,8 @@ pub(crate) fn is_one(name: &str, shown: Stand, committed: Stand) -> Checked {
         let digest = digest.map_or_else(|| "no digest".to_owned(), |digest| format!("digest {digest}"));
         format!("{index}, on trail {trail}, with {digest}")
     };
-    let (node, history) = (describe(shown), describe(committed));
+    let node = describe(shown);
+    let history = describe(committed);
     hold!(OneHistory, shown == committed, "{name} is at {node}; the committed history is at {history}")
 }
 

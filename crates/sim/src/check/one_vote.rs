@@ -20,7 +20,8 @@ impl OneVote {
     /// Checks that a vote written to disk does not lower the term.
     pub(super) fn step(&self, step: &Step<'_>) -> Checked {
         let Noted::Vote(vote) = step.noted else { return Ok(()) };
-        let (member, term) = (&step.member.0, vote.term);
+        let member = &step.member.0;
+        let term = vote.term;
         let before = step.log.vote.as_ref().map_or(0, |vote| vote.term);
         hold!(OneVote, term >= before, "{member} is in term {before}, and goes back to {term}")
     }
@@ -33,7 +34,10 @@ impl OneVote {
         }
         let votes = self.votes.entry(member.clone()).or_default();
         let voted = votes.entry(vote.term).or_insert_with(|| vote.candidate.clone());
-        let (member, one, other, term) = (&member.0, &voted.0, &vote.candidate.0, vote.term);
+        let member = &member.0;
+        let one = &voted.0;
+        let other = &vote.candidate.0;
+        let term = vote.term;
         hold!(OneVote, *voted == vote.candidate, "{member} votes for {one} and for {other} in term {term}")
     }
 
@@ -41,7 +45,8 @@ impl OneVote {
     pub(super) fn cast(&self, name: &str, member: Option<&MemberId>, vote: &Vote) -> Checked {
         let votes = member.and_then(|member| self.votes.get(member));
         let durable = votes.and_then(|votes| votes.get(&vote.term));
-        let (candidate, term) = (&vote.candidate.0, vote.term);
+        let candidate = &vote.candidate.0;
+        let term = vote.term;
         hold!(
             OneVote,
             durable == Some(&vote.candidate),

@@ -9,7 +9,8 @@ use crate::base::violation::{Checked, hold};
 use crate::record::disk_logs::{Log, Noted, Taken};
 
 pub(super) fn step(step: &Step<'_>) -> Checked {
-    let (member, log) = (&step.member.0, step.log);
+    let member = &step.member.0;
+    let log = step.log;
     let snapshot = log.snapshot.as_ref().and_then(|taken| taken.last);
     match step.noted {
         Noted::Purge(upto) => {
@@ -50,7 +51,8 @@ pub(super) fn step(step: &Step<'_>) -> Checked {
 /// `committed` is the last entry committed on any node.
 pub(crate) fn kept(member: &MemberId, log: &Log, taken: &Taken, committed: Option<EntryId>) -> Checked {
     let before = log.snapshot.as_ref().and_then(|before| before.last);
-    let (member, last) = (&member.0, taken.last);
+    let member = &member.0;
+    let last = taken.last;
     hold!(
         OrderOfIndexes,
         last >= before,

@@ -59,7 +59,8 @@ impl PresenceChecks {
     /// Checks that the states record no user without a view, and, unless the container is selective, all with one.
     pub(crate) fn are_exact(&self) -> Checked {
         for (room, recorded) in &self.recorded {
-            let (viewers, place) = (self.viewers(room, Duration::ZERO), in_room(room.as_ref()));
+            let viewers = self.viewers(room, Duration::ZERO);
+            let place = in_room(room.as_ref());
             let ghosts: Vec<_> = recorded.difference(&viewers).collect();
             hold!(Presence, ghosts.is_empty(), "{ghosts:?} are present{place} without a view")?;
             let missing: Vec<_> = viewers.difference(recorded).collect();

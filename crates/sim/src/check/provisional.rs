@@ -7,7 +7,8 @@ use crate::subject::tagged::Trail;
 /// Checks that a node's provisional state (committed plus uncommitted actions) matches the one computed from its log.
 /// Each is given as its index and fingerprint.
 pub(crate) fn provisional(name: &str, shown: (u64, Trail), expected: (u64, Trail)) -> Checked {
-    let ((index, state), (end, known)) = (shown, expected);
+    let (index, state) = shown;
+    let (end, known) = expected;
     hold!(
         Provisional,
         shown == expected,

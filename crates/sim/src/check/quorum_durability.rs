@@ -8,7 +8,8 @@ use crate::record::disk_logs::{Line, Noted};
 
 pub(super) fn step(step: &Step<'_>) -> Checked {
     let Noted::Committed(id) = step.noted else { return Ok(()) };
-    let (logs, member) = (step.logs, step.member);
+    let logs = step.logs;
+    let member = step.member;
     // Only the first node to record a commit is checked. The others learned of it.
     if logs.committed_at(id.index).is_some() {
         return Ok(());

@@ -12,7 +12,8 @@ use crate::subject::observed::Observed;
 
 /// Returns a room's JSON, or `None` if the state lacks the room.
 fn content(container: &Erased, state: &AnyState, room: &RoomName) -> Option<Value> {
-    let (rooms, mut text) = (container.rooms().filter(|rooms| rooms.contains(state, room))?, Vec::new());
+    let rooms = container.rooms().filter(|rooms| rooms.contains(state, room))?;
+    let mut text = Vec::new();
     // A state that is not JSON only counts as existing.
     let _ = rooms.write_room(state, room, &mut text);
     Some(conflux::plain_json::from_str(&String::from_utf8_lossy(&text)).unwrap_or_default())
@@ -25,7 +26,8 @@ pub(crate) fn is_same_room(
     (state, whole): (&AnyState, &AnyState),
     what: &str,
 ) -> Checked {
-    let (found, expected) = (content(container, state, room), content(container, whole, room));
+    let found = content(container, state, room);
+    let expected = content(container, whole, room);
     let text = |value: &Option<Value>| value.as_ref().map_or("missing".into(), Value::to_string);
     hold!(
         Sleep,

@@ -329,7 +329,8 @@ fn wrong_regressing_and_stale_states_are_found() {
 
 #[test]
 fn subscription_gaps_duplicates_and_regressions_are_found() {
-    let (actions, trails) = ([7, 8, 9], [trail(0), trail(1), trail(2), trail(3)]);
+    let actions = [7, 8, 9];
+    let trails = [trail(0), trail(1), trail(2), trail(3)];
     let change = |index: u64| Received::Change { previous: index - 1, index, tag: 6 + index, state: trail(index) };
     let reset = |index| Received::Reset { index, state: trail(index) };
     let receive = |all: &[Received]| {
@@ -385,7 +386,8 @@ fn unanswered_and_prematurely_abandoned_performs_are_found() {
     let reported = |claim: &Claim, given: Given| waited_out(7, claim, given).map_err(|wrong| wrong.promise);
     let never = |reason: &str| Claim::NeverProposed { reason: reason.into() };
     let id = || RequestId::Chosen("x".into());
-    let (unknown, late_here) = (Claim::Unknown { id: id() }, Claim::NotVisible { id: id(), index: 3 });
+    let unknown = Claim::Unknown { id: id() };
+    let late_here = Claim::NotVisible { id: id(), index: 3 };
     let closed = Claim::Closed { id: None };
     for claim in [&never("no leader"), &unknown, &late_here, &closed, &Claim::Conflict] {
         assert_eq!(reported(claim, at_once), Err(Promise::NothingByHand), "{claim}");
@@ -485,7 +487,9 @@ fn a_wrong_final_state_or_role_is_found() {
     assert_breaks(Promise::Liveness, has_its_part("a", Role::Learner));
     assert_eq!(stuck("a does not serve", WITHIN, "").promise, Promise::Liveness);
     assert_eq!(stopped("a", "its disk failed").promise, Promise::Liveness);
-    let (index, got, is) = (Index(3), Digest(1), Digest(2));
+    let index = Index(3);
+    let got = Digest(1);
+    let is = Digest(2);
     for halt in [Halt::Diverged { index, came: got, is }, Halt::Divided { index, is }] {
         assert_eq!(stopped("a", &halt.to_string()).promise, Promise::OneHistory, "{halt}");
     }

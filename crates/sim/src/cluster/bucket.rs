@@ -118,7 +118,8 @@ impl SimulatedBucket {
 
     /// Returns the settings for nodes. They are scaled down, so that a run has several bases, and sometimes a full queue.
     pub(crate) fn backup(&self) -> ContinuousBackup {
-        let (keys, seed) = (Keys::parse(&"k".repeat(32)).expect("the key is valid"), self.contents().seed);
+        let keys = Keys::parse(&"k".repeat(32)).expect("the key is valid");
+        let seed = self.contents().seed;
         let backup = ContinuousBackup::new(self.clone(), keys).every(Duration::from_millis(200));
         backup.part_bytes(2048 << (seed % 3)).keep_for(Duration::from_secs(if seed % 4 == 1 { 10 } else { 100_000 }))
     }
@@ -135,7 +136,8 @@ impl Bucket for SimulatedBucket {
 
     fn put(&self, name: &str, bytes: &[u8]) -> Result<(), BucketError> {
         let contents = &mut *self.contents();
-        let (fate, delay) = (contents.fate(), Duration::from_millis(contents.random.below(2000)));
+        let fate = contents.fate();
+        let delay = Duration::from_millis(contents.random.below(2000));
         contents.writes += 1;
         match fate {
             Fate::Answered | Fate::AnswerLost => contents.store(name.into(), bytes.into(), Instant::now()),
@@ -151,7 +153,8 @@ impl Bucket for SimulatedBucket {
     }
 
     fn list(&self, folder: &str, after: &str) -> Result<Vec<String>, BucketError> {
-        let (mut contents, prefix) = (self.contents(), format!("{folder}/"));
+        let mut contents = self.contents();
+        let prefix = format!("{folder}/");
         let fate = contents.fate();
         let names = contents.objects.keys().filter(|name| name.starts_with(&prefix) && name.as_str() > after);
         answer(&fate, names.take(PAGE).cloned().collect())

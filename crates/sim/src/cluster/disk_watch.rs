@@ -29,7 +29,8 @@ impl DiskWatch {
             let mut known = world.known();
             let shelf = &mut known.logs.shelves[self.disk];
             let checked = reopened(name(self.node), shelf, found);
-            (shelf.present, shelf.durable) = (found.clone(), found.clone());
+            shelf.present = found.clone();
+            shelf.durable = found.clone();
             shelf.waiting.clear();
             shelf.opening = self.opening;
             shelf.restored = found.snapshot.is_some();

@@ -140,7 +140,8 @@ impl History {
         let usable_views = |room: Option<RoomName>| {
             let kind = room_kind::find(kinds, room.as_ref());
             let is_usable = |name: &&str| {
-                let (reader, user) = (reader_of(&rules, room.as_ref(), name), &subject.users.all()[0]);
+                let reader = reader_of(&rules, room.as_ref(), name);
+                let user = &subject.users.all()[0];
                 let run =
                     rules.run_live(room.as_ref(), (reader, name), &store.state().state, user, &[], Liveness::Once);
                 !matches!(run.value, Err(ViewError::Failed(failure)) if failure.at.is_some() && subject.is_fatal(&failure))
@@ -311,7 +312,8 @@ impl History {
     /// Records the agendas of all rooms of the latest state.
     fn list_all(&mut self) -> Checked {
         let whole = self.whole().clone();
-        let (inner, state) = (&*self.store.container().inner, &whole.state);
+        let inner = &*self.store.container().inner;
+        let state = &whole.state;
         let at = (self.index(), self.store.stamps().elapsed);
         all_rooms(inner, state).iter().try_for_each(|room| self.agendas.list(inner, state, room, at))
     }
@@ -324,11 +326,13 @@ impl History {
         }
         let Some(bytes) = &line.batch else { return Ok(()) };
         let batch = Batch::<Observed>::decode(bytes).map_err(|error| unreadable(line.id, &error.to_string()))?;
-        let (before, container) = (self.store.state().clone(), self.store.container().clone());
+        let before = self.store.state().clone();
+        let container = self.store.container().clone();
         self.settled.clone_from(self.store.settled_files());
         let mut sessions = Vec::new();
         self.note_sessions(&batch, &mut sessions);
-        let (mut outcomes, converted) = (Vec::new(), self.is_converting());
+        let mut outcomes = Vec::new();
+        let converted = self.is_converting();
         let applied =
             self.store.apply(&batch, |session, number, outcome| outcomes.push((session, number, outcome.clone())));
         let changes = match applied {
@@ -347,7 +351,8 @@ impl History {
         };
         self.applied += 1;
         if self.subject.has_bucket {
-            let (digest, asleep) = (self.store.digest().ok(), self.store.sleeping().totals());
+            let digest = self.store.digest().ok();
+            let asleep = self.store.sleeping().totals();
             self.moments.push(Moment { batch: batch.header.id, time_ms: batch.header.stamps.time_ms, digest, asleep });
         }
         self.note_sessions(&batch, &mut sessions);
@@ -407,7 +412,8 @@ impl History {
         self.keep_state();
         self.list_all()?;
         self.upgraded_by = Some(by);
-        let (index, edition) = (self.index(), self.store.container().program.runs());
+        let index = self.index();
+        let edition = self.store.container().program.runs();
         self.news.push(format!("{index} is an upgrade to edition {edition}"));
         if self.store.editions().last().is_some_and(|edition| &*edition.by == "conflux") {
             let is_script = matches!(self.store.container().program, Program::Script(_));
@@ -599,7 +605,8 @@ impl History {
             self.changed.push(changed);
             let whole = &self.whole.as_deref().unwrap_or(&state).state;
             if let Some(Err(broken)) = Erased::rooms(&inner).map(|rooms| rooms.invariant_of_all(whole)) {
-                let (call, after) = (self.words(*tag), display::state(whole));
+                let call = self.words(*tag);
+                let after = display::state(whole);
                 let what = format!(
                     "at {index}: {broken}\n  by call {tag}, {call}, whose action is {action}\n  after: {after}"
                 );

@@ -448,7 +448,8 @@ impl World {
     fn check_node(&self, node: usize, opened: &Node<Observed>, opening: u64) {
         let status = opened.status();
         let state = opened.state();
-        let (index, trail) = (state.index().0, state.trail);
+        let index = state.index().0;
+        let trail = state.trail;
         drop(state);
         let mut guard = self.known();
         let known = &mut *guard;
@@ -592,7 +593,8 @@ impl Known {
             // Stop at a gap. A node that has those entries will report them.
             let lines: Vec<_> = (from..=id.index).map_while(|index| log.at(index).cloned()).collect();
             for line in lines {
-                let (tried, tries) = (&self.tried, &self.tries);
+                let tried = &self.tried;
+                let tries = &self.tries;
                 self.history.follow(&line, |tag| Self::order(tried, tries, tag))?;
                 self.logs.commit(line, term);
             }

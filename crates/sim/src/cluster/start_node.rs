@@ -46,7 +46,10 @@ impl World {
                     self.check_cold_store(node, opened.status().notice.as_deref());
                     let mut known = self.known();
                     let slot = &mut known.slots[node];
-                    (slot.node, slot.opening, slot.busy, slot.index) = (Some(opened), opening, false, index);
+                    slot.node = Some(opened);
+                    slot.opening = opening;
+                    slot.busy = false;
+                    slot.index = index;
                     return true;
                 }
                 // The previous process is still shutting down.
@@ -94,7 +97,9 @@ impl World {
         };
         let death = Arc::new(Death { keep: Mutex::new(Keep::Everything), by_disk: AtomicBool::new(false) });
         let process = Arc::new(Process::new({
-            let (death, channel, medium) = (death.clone(), self.channel.clone(), disk.medium.clone());
+            let death = death.clone();
+            let channel = self.channel.clone();
+            let medium = disk.medium.clone();
             move || {
                 channel.detach(name(node));
                 if let Medium::Files(files, _) = &medium
@@ -106,7 +111,8 @@ impl World {
         }));
         if let Medium::Files(files, _) = &disk.medium {
             // The process owns the files, so a strong reference would form a cycle.
-            let (process, death) = (Arc::downgrade(&process), death.clone());
+            let process = Arc::downgrade(&process);
+            let death = death.clone();
             files.at_crash(move || {
                 death.by_disk.store(true, Ordering::Relaxed);
                 if let Some(process) = process.upgrade() {
@@ -200,7 +206,8 @@ impl World {
             builder = builder.room_bytes_max(bytes);
         }
         if settings.short_sessions {
-            let (session, chosen_id) = (SHORT_SESSION, SHORT_CHOSEN_ID);
+            let session = SHORT_SESSION;
+            let chosen_id = SHORT_CHOSEN_ID;
             builder = builder.retention(Retention { session, chosen_id, ..Retention::default() });
         }
         // With only a cluster size, fewer than three nodes would not wait for each other.

@@ -24,10 +24,11 @@ fn sorted(rows: Vec<Vec<Value>>) -> Vec<String> {
 impl World {
     /// Checks all tables of a healthy node.
     pub(crate) async fn check_tables(&self, node: usize, opened: &Node<Observed>) -> Checked {
-        let (tables, by) = (self.known().history.store().container().tables(), Instant::now() + BUILT_WITHIN);
+        let tables = self.known().history.store().container().tables();
+        let by = Instant::now() + BUILT_WITHIN;
         for table in tables {
-            let (sql, subject) =
-                (format!(r#"select * from "{}""#, table.name), format!("the table {} of {}", table.name, name(node)));
+            let sql = format!(r#"select * from "{}""#, table.name);
+            let subject = format!("the table {} of {}", table.name, name(node));
             let found = loop {
                 match opened.sql(&sql, Default::default()).await {
                     Ok(found) => break found,
@@ -40,7 +41,9 @@ impl World {
             let Some(built) = self.known().history.fresh_rows(found.index.0, &sql) else { continue };
             let built =
                 built.map_err(|why| Wrong::new(Promise::Tables, format!("{subject} cannot be built: {why}")))?;
-            let (index, found, built) = (found.index, sorted(found.rows), sorted(built));
+            let index = found.index;
+            let found = sorted(found.rows);
+            let built = sorted(built);
             let first = found.iter().zip(&built).take_while(|(found, built)| found == built).count();
             let [own, wanted] =
                 [&found, &built].map(|rows| rows.get(first).map_or("no row".into(), |row| cut(row, 200)));

@@ -194,7 +194,10 @@ impl<'a> History<'a> {
         let decision = self.decide(&mut next, caller, method, seed);
         self.number = self.number.next();
         match decision {
-            Decision::Action(_) => (self.state, self.index) = (next, self.index.next()),
+            Decision::Action(_) => {
+                self.state = next;
+                self.index = self.index.next();
+            }
             Decision::Nothing => {}
             Decision::Rejected(_) => return Ok(false),
             Decision::Failed(failure) => return Err(failure),
@@ -213,7 +216,8 @@ impl<'a> History<'a> {
     ) -> Decision<AnyAction, AnyRejection> {
         let batch = BatchContext { base: self.index, stamps: self.stamps(), seed };
         let session = SessionId { node: name(0).into(), incarnation: Incarnation(1), number: 1 };
-        let (origin, requester) = (Origin { session, number: self.number }, caller.cloned().into());
+        let origin = Origin { session, number: self.number };
+        let requester = caller.cloned().into();
         let mut decided =
             Erased::runtime(self.container).decide_calls(state, &batch, vec![Submission { method, origin, requester }]);
         decided.decisions.pop().expect("a container decides at least one call of a batch")

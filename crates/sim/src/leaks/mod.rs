@@ -191,12 +191,14 @@ impl Check<'_> {
     ) -> Result<(), Stop> {
         let mut history = History::new(self.container);
         let mut called: Vec<AnyMethod> = Vec::new();
-        let (mut timers, mut steering) = (0, Steering::default());
+        let mut timers = 0;
+        let mut steering = Steering::default();
         if coverage.has_run {
             self.examine(&history, &called, random, coverage)?;
         }
         while calls_left > 0 && !self.subject.is_stopped() {
-            let (pause, seed) = (Duration::from_millis(random.below(PAUSE_MS_MAX)), random.next_u64());
+            let pause = Duration::from_millis(random.below(PAUSE_MS_MAX));
+            let seed = random.next_u64();
             let is_timer_next = timers < TIMERS_MAX
                 && history.timer().is_some_and(|(remaining, _)| remaining <= pause || chance(random, SKIP_PERCENT));
             let jobs = history.jobs(self.users());
@@ -207,7 +209,8 @@ impl Check<'_> {
                 let (room, job) = pick(random, &jobs);
                 Step::Job { room, job, seed }
             } else {
-                (calls_left, timers) = (calls_left - 1, 0);
+                calls_left = calls_left - 1;
+                timers = 0;
                 let Some((caller, method)) = self.choose_call(&history, &mut steering, seed, random)? else { continue };
                 // A probe must not repeat a call that may have a secret as its argument.
                 called.push(method.clone());
@@ -218,7 +221,8 @@ impl Check<'_> {
             if let Step::Call { method, .. } = &step
                 && coverage.has_run
             {
-                let (label, is_accepted) = (self.label(method), matches!(outcome, Ok(true)));
+                let label = self.label(method);
+                let is_accepted = matches!(outcome, Ok(true));
                 *steering.accepted.entry(label.clone()).or_default() += usize::from(is_accepted);
                 *coverage.accepted.entry(label).or_default() |= is_accepted;
             }
@@ -381,7 +385,8 @@ impl Check<'_> {
         let probes = probe::draw(history, &self.rules, self.users(), &calls, random);
         for user in self.users() {
             let mut answered = Vec::new();
-            let (mut views, mut outcomes) = (0, 0);
+            let mut views = 0;
+            let mut outcomes = 0;
             for probe in &probes {
                 let answer = probe.answer(&self.rules, history, &history.state, user);
                 match (probe, &answer) {

@@ -172,7 +172,8 @@ impl Probe {
             }
             // The prompt has no command for signals, so this is a comment.
             Probe::Signal { name, arguments, sender, .. } => {
-                let (from, to) = (sender.as_ref().unwrap_or(user).id(), user.id());
+                let from = sender.as_ref().unwrap_or(user).id();
+                let to = user.id();
                 format!("# the signal {name} {} from {from}, as {to} sees it", Value::from(arguments.clone()))
             }
             Probe::Call { method, .. } => call_line(container, Some(user), method),
@@ -182,7 +183,8 @@ impl Probe {
 
 impl Answer {
     fn rejected<R: Payload + fmt::Display>(rejection: &R) -> Answer {
-        let (message, data) = (rejection.to_string(), rejection.to_json().unwrap_or_default());
+        let message = rejection.to_string();
+        let data = rejection.to_json().unwrap_or_default();
         // The JSON of a `Reject` contains its message already.
         let has_message = data["message"].as_str() == Some(message.as_str());
         let json = if has_message { data } else { json!({ "message": message, "data": data }) };

@@ -25,7 +25,8 @@ pub(super) struct Leak<'a> {
 
 impl Leak<'_> {
     pub(super) fn report(&self, users: &[Caller]) -> String {
-        let (id, [real, disguised]) = (self.user.id(), self.answers);
+        let id = self.user.id();
+        let [real, disguised] = self.answers;
         let (subject, fix) = match self.probe {
             Probe::View { name, .. } => (format!("the view {name:?}"), "Change the view"),
             Probe::Signal { name, .. } => (format!("the signal {name:?}"), "Change the signal or the audience"),

@@ -199,8 +199,10 @@ impl Fault {
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Fault { kind, node, other, lasts, strength, nth, keep, .. } = self;
-        let (node, other) = (crate::base::names::name(*node), crate::base::names::name(*other));
-        let (percent, kept) = ((100.0 * strength).round(), kept(*keep));
+        let node = crate::base::names::name(*node);
+        let other = crate::base::names::name(*other);
+        let percent = (100.0 * strength).round();
+        let kept = kept(*keep);
         match kind {
             FaultKind::Partition | FaultKind::Bridge | FaultKind::LeaderAlone => write!(f, "{kind} for {lasts:?}"),
             FaultKind::OneWay => write!(f, "{kind}: {node} is not heard by {other}, for {lasts:?}"),

@@ -81,7 +81,8 @@ impl Settings {
 impl fmt::Display for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Settings { nodes, disk_latency, compaction: (batches, bytes), history, digest_every, .. } = self;
-        let (election_ms, heartbeat_ms) = (&self.election_ms, self.heartbeat_ms);
+        let election_ms = &self.election_ms;
+        let heartbeat_ms = self.heartbeat_ms;
         let founded = if self.named { "name" } else { "number" };
         write!(f, "{}, founders by {founded}", counted(*nodes, "node"))?;
         match self.in_memory {
@@ -481,7 +482,8 @@ mod tests {
     #[test]
     fn a_selection_outside_the_schedule_is_refused() {
         let whole = Schedule::draw(7, &Wanted { nodes: Some(3), ..Wanted::default() });
-        let (faults, asks) = (whole.faults.len(), whole.asks.len());
+        let faults = whole.faults.len();
+        let asks = whole.asks.len();
         for text in ["", "nodes=3", "nodes=1;faults=;asks=", &format!("faults=0-{};asks={}", faults - 1, asks - 1)] {
             assert_eq!(whole.has(&text.parse().expect("it is well written")), Ok(()), "{text}");
         }

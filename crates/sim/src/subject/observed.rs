@@ -102,12 +102,15 @@ impl Observed {
     /// Tags the calls that an agenda asks the leader for.
     fn tag_agenda(&self, room: &Option<RoomName>, agenda: Agenda<AnyMethod>) -> Agenda<Tagged<AnyMethod>> {
         let effect = |Effect { id, kind, arguments, until, method }: Effect<AnyMethod>| {
-            let (calls, room, purpose) = (self.decided.clone(), room.clone(), Purpose::Outcome(id.clone()));
+            let calls = self.decided.clone();
+            let room = room.clone();
+            let purpose = Purpose::Outcome(id.clone());
             let method = Box::new(move |outcome| calls.own(room.as_ref(), purpose.clone(), method(outcome)));
             Effect { id, kind, arguments, until, method }
         };
         let presence = |Presence { users, method }: Presence<AnyMethod>| {
-            let (calls, room) = (self.decided.clone(), room.clone());
+            let calls = self.decided.clone();
+            let room = room.clone();
             Presence::new(users, move |arrived: Vec<String>, left: Vec<String>| {
                 let purpose = Purpose::Presence { arrived: arrived.clone(), left: left.clone() };
                 calls.own(room.as_ref(), purpose, method(arrived, left))
@@ -263,12 +266,14 @@ impl Runtime<Self> for Observed {
         mut calls: Vec<Submission<Tagged<AnyMethod>>>,
     ) -> Decided<Self> {
         if let Some(seed) = self.costs.filter(|_| laps::is_timed()) {
-            let (mut sum, mut nth) = (Duration::ZERO, 0);
+            let mut sum = Duration::ZERO;
+            let mut nth = 0;
             while let Some(call) = calls.get(nth).filter(|_| sum <= BATCH_TIME_MAX) {
                 let time = call_cost(seed, call.method.tag);
                 self.decided.record_cost(call.method.tag, batch.seed, time);
                 laps::record(Lap::Call(nth), time);
-                (sum, nth) = (sum + time, nth + 1);
+                sum = sum + time;
+                nth = nth + 1;
             }
             calls.truncate(nth);
         }
@@ -291,7 +296,8 @@ impl Runtime<Self> for Observed {
                 Decision::Action(value) => {
                     index = index.next();
                     let action = Tagged { tag, seen, value, padding };
-                    let (session, number) = (&origin.session, origin.number);
+                    let session = &origin.session;
+                    let number = origin.number;
                     let reduction = Reduction { action: &action, index, nth, session, number };
                     state.trail = self.follow(state.trail, batch, &reduction);
                     Decision::Action(action)

@@ -47,7 +47,8 @@ impl<T: 'static> ReceiverFactory<T> {
         receive: impl Fn(&mut S, &EffectCall) -> Result<Value, EffectError> + Send + Sync + 'static,
         check: impl Fn(&S, &T) -> Result<(), String> + Send + Sync + 'static,
     ) -> Self {
-        let (functions, was_used) = (Arc::new((receive, check)), Arc::new(AtomicBool::new(false)));
+        let functions = Arc::new((receive, check));
+        let was_used = Arc::new(AtomicBool::new(false));
         let shared = was_used.clone();
         let make = move || -> Box<dyn Receiver<T>> {
             Box::new(Model { memory: S::default(), functions: functions.clone(), was_used: shared.clone() })

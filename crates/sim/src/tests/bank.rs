@@ -122,14 +122,20 @@ impl Container for Account {
         let next = GRID * (2 + (context.elapsed().as_millis() / GRID.as_millis()) as u32);
         match action {
             Action::Booked(amount, is_late) => {
-                (state.balance, state.receipt) = (state.balance + amount, Some(context.uuid()));
-                (state.is_closed, state.was_late) = (false, state.was_late || *is_late);
+                state.balance = state.balance + amount;
+                state.receipt = Some(context.uuid());
+                state.is_closed = false;
+                state.was_late = state.was_late || *is_late;
             }
             Action::Followed(room) => state.followed = Some(room.clone()),
             // Two full rooms whose timers pay each other would stay full.
-            Action::Planned(job) => (state.filler, state.timer) = (String::new(), Some((next, job.clone()))),
+            Action::Planned(job) => {
+                state.filler = String::new();
+                state.timer = Some((next, job.clone()));
+            }
             Action::Filled => {
-                (state.filler, state.timer) = ("x".repeat(ROOM_BYTES_MAX), Some((next + 2 * GRID, Job::Tidy)))
+                state.filler = "x".repeat(ROOM_BYTES_MAX);
+                state.timer = Some((next + 2 * GRID, Job::Tidy));
             }
             Action::Ran(paid) => {
                 state.balance -= paid;

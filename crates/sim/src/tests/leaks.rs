@@ -67,7 +67,8 @@ impl Container for Secrets {
     }
 
     fn sample(&self, random: &mut Random) -> Result<Option<Method>, String> {
-        let (owner, number) = (format!("u{}", 1 + random.below(3)), random.below(3));
+        let owner = format!("u{}", 1 + random.below(3));
+        let number = random.below(3);
         Ok(Some(if random.below(2) == 0 { Method::Hide(number) } else { Method::Guess(owner, number) }))
     }
 
@@ -179,7 +180,8 @@ fn a_disguise_that_changes_nothing_fails_the_check() {
 #[test]
 fn the_leak_check_leaves_the_trace_unchanged() {
     let run = |container| simulation(container).run_one(1, &Default::default(), Default::default()).unwrap();
-    let (checked, unchecked) = (run(Secrets::Honest), run(Secrets::NoDisguise));
+    let checked = run(Secrets::Honest);
+    let unchecked = run(Secrets::NoDisguise);
     assert_eq!(checked.hash, unchecked.hash);
     assert!(unchecked.tally.leak_coverage().warnings()[0].contains("no `disguise`"));
 }

@@ -90,7 +90,8 @@ impl Container for Ledger {
     }
 
     fn decide(&self, state: &State, method: Method, context: &Context<'_>) -> Result<Option<Action>, Refused> {
-        let (place, next) = (context.index().0, state.length + 1);
+        let place = context.index().0;
+        let next = state.length + 1;
         assert!(place == next || self.upgrades && place > next, "a method knows the place that its action takes");
         let (Method::Put(salt) | Method::Judge(salt) | Method::BreakHere(salt) | Method::BreakReducer(salt)) = method;
         let lot = mix(state.hash ^ mix(salt)) % 4;

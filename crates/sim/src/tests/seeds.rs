@@ -112,7 +112,9 @@ pub(super) fn run_seeds<C: Container>(
     performs_min: u64,
 ) {
     let begun = std::time::Instant::now();
-    let (next, held, broken) = (AtomicU64::new(seeds.start), AtomicU64::new(0), AtomicU64::new(0));
+    let next = AtomicU64::new(seeds.start);
+    let held = AtomicU64::new(0);
+    let broken = AtomicU64::new(0);
     let fewest = AtomicU64::new(u64::MAX);
     let work = || {
         while std::time::Instant::now() < until {
@@ -134,7 +136,8 @@ pub(super) fn run_seeds<C: Container>(
     };
     let threads = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     std::thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(work))));
-    let (many, broken) = (held.into_inner(), broken.into_inner());
+    let many = held.into_inner();
+    let broken = broken.into_inner();
     let fewest = fewest.into_inner();
     println!("{many} seeds in {:?}, {fewest} performs in each at least; {broken} break a promise", begun.elapsed());
     assert!(fewest >= performs_min || many == 0, "too few");
@@ -219,7 +222,8 @@ mod full {
         let mut ends = BTreeMap::new();
         let mut arrows = [BTreeSet::new(), BTreeSet::new()];
         for slice in of("X") {
-            let (lane, at) = (number(slice, "tid"), number(slice, "ts"));
+            let lane = number(slice, "tid");
+            let at = number(slice, "ts");
             assert!(lanes.contains(&lane), "its lane has no name: {slice}");
             let end = ends.insert(lane, at + number(slice, "dur"));
             assert!(end.is_none_or(|end| end <= at), "it lies over the one before: {slice}");

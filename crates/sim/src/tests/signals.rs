@@ -47,7 +47,9 @@ fn sums(leaks: bool) -> Simulation<Sum> {
         schedule.asks.retain(|ask| ask.number.is_multiple_of(4));
         schedule.asks.iter_mut().enumerate().for_each(|(number, ask)| ask.number = number);
         let settings = &mut schedule.settings;
-        (settings.election_ms, settings.heartbeat_ms, settings.ballast) = ((600, 1000), 100, 0);
+        settings.election_ms = (600, 1000);
+        settings.heartbeat_ms = 100;
+        settings.ballast = 0;
     };
     crate::check(Sum { leaks }).calls(|random| random.below(9) as u8).length(Duration::from_secs(12)).adjusted(adjust)
 }

@@ -78,7 +78,8 @@ impl Container for Board {
 }
 
 fn draw(random: &mut Random) -> InRoom<Method> {
-    let (id, owner) = (random.below(2), format!("u{}", 1 + random.below(3)));
+    let id = random.below(2);
+    let owner = format!("u{}", 1 + random.below(3));
     let method = if random.below(2) == 0 { Method::Remove(id) } else { Method::Give(id, owner) };
     InRoom::new(&RoomName::new(&format!("r{}", random.below(12))).expect("the name is valid"), method)
 }
@@ -134,7 +135,8 @@ mod slow {
     #[test]
     fn a_seed_repeats_its_trace() {
         let run = || boards().run_one(1, &Kept::default(), Looked::default()).expect("it can be run");
-        let (first, second) = (run(), run());
+        let first = run();
+        let second = run();
         assert_eq!(first.hash, second.hash);
         assert!(first.tally.get("table compared") > 0);
     }

@@ -19,7 +19,9 @@ pub(super) fn make_cheap(schedule: &mut Schedule) {
     schedule.asks.retain(|ask| ask.number.is_multiple_of(12));
     schedule.asks.iter_mut().enumerate().for_each(|(number, ask)| ask.number = number);
     let settings = &mut schedule.settings;
-    (settings.election_ms, settings.heartbeat_ms, settings.ballast) = ((600, 1000), 100, 0);
+    settings.election_ms = (600, 1000);
+    settings.heartbeat_ms = 100;
+    settings.ballast = 0;
 }
 
 fn games(leaks: bool) -> Simulation<Rooms<Game>> {

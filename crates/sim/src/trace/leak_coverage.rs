@@ -136,7 +136,8 @@ impl LeakCoverage {
             lines.extend(self.open_views.iter().map(|(view, example)| format!("  {view}{example}")));
         }
         if self.views + self.calls > 0 {
-            let (views, calls) = (counted(self.views, "view"), counted(self.calls, "call"));
+            let views = counted(self.views, "view");
+            let calls = counted(self.calls, "call");
             let states = counted(self.states, "disguised state");
             lines.insert(0, format!("The leak check compared {views} and {calls} on {states}"));
         }

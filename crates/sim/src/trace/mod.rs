@@ -99,7 +99,8 @@ impl Trace {
 
     /// Traces what happens to a message. A viewer shows it in the lanes of its sender and receiver.
     pub(crate) fn message(&self, (from, to): (usize, usize), frame: &Bytes, what: &str, fate: Fate) {
-        let (sender, receiver) = (Lane::Node(from), Lane::Node(to));
+        let sender = Lane::Node(from);
+        let receiver = Lane::Node(to);
         let becomes = match fate {
             Fate::Delivered => "is there",
             Fate::UnderWay => "is under way",

@@ -32,7 +32,8 @@ pub(super) fn nothing_lost(record: &Record, log: Log<'_>) -> Vec<Broken> {
                 broken.push(Broken::new(DURABLE, what, &answer.claim, &verdict.claim));
             }
             if let Claim::Done { index, entry: Some(entry) } = answer.claim {
-                let (expected, got) = (format!("{entry} at {index}"), at(log, index));
+                let expected = format!("{entry} at {index}");
+                let got = at(log, index);
                 if expected != got || entry.tag != call.tag {
                     let what = format!("call {}, reported as done by {}", call.tag, answer.node);
                     broken.push(Broken::new(DURABLE, what, expected, got));

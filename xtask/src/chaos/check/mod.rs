@@ -117,7 +117,8 @@ mod sample {
         let life = Some(Life { node: "a".into(), number: 1 });
         let read = |kind, index: u64, dropped: u64, reported_by_node, reported_by_any| {
             let state = state(&log[..usize::try_from(index).expect("it is small")], dropped);
-            let (sum, provisional) = (state.sum(), kind == ReadKind::Provisional);
+            let sum = state.sum();
+            let provisional = kind == ReadKind::Provisional;
             let committed = if provisional { state.sum_to(reported_by_node) } else { None };
             Read {
                 life: life.clone(),

@@ -29,7 +29,8 @@ mod tests {
     fn an_unexpected_process_exit_is_found() {
         let mut doctored = record();
         let life = Life { node: "c".into(), number: 4 };
-        let (status, last_line) = ("exit status: 1".into(), "c: stops: it diverged".into());
+        let status = "exit status: 1".into();
+        let last_line = "c: stops: it diverged".into();
         doctored.endings.push(Ending { life, status, last_line });
         assert_broken(&doctored, "exits unexpectedly", &["c (process 4)", "exit status: 1", "it diverged"]);
         doctored.panics.push("a.log: panicked at src/x.rs".into());

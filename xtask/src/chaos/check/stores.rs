@@ -39,7 +39,8 @@ mod tests {
         assert_eq!(check(&record, &entries([1, 2])), []);
         let promises: Vec<_> = check(&record, &entries([2, 1])).iter().map(|broken| broken.promise).collect();
         assert_eq!(promises, [SHOWS, ORDER]);
-        (record.upgrades, record.stores.last_editions) = (1, vec![0]);
+        record.upgrades = 1;
+        record.stores.last_editions = vec![0];
         assert_eq!(check(&record, &entries([1, 2])).len(), 1);
     }
 }

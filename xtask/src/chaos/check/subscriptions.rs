@@ -11,7 +11,8 @@ pub(super) fn check(record: &Record, log: Log<'_>) -> Vec<Broken> {
     for (listener, received) in record.listeners.iter().enumerate() {
         let first =
             received.first().map_or(0, |first| if let Received::Began { after, .. } = first { *after } else { 0 });
-        let (mut last, mut at) = (first, "");
+        let mut last = first;
+        let mut at = "";
         for one in received {
             match one {
                 Received::Began { node, after } => {

@@ -72,7 +72,8 @@ impl App {
 
     /// A command for the first node.
     fn of_node(&self, command: &str, flags: &[&str]) -> Ran {
-        let (app, data) = (self.0.path("app.js"), self.0.path("data/a"));
+        let app = self.0.path("app.js");
+        let data = self.0.path("data/a");
         conflux(&[&[command, &app, "--id", "a", "--data", &data], flags].concat(), "")
     }
 

@@ -55,7 +55,8 @@ fn files_that_are_missing_are_named() {
 #[test]
 fn the_starter_application_works() {
     let place = TestDir::new("started");
-    let (directory, app) = (place.path("todo"), place.path("todo/app.js"));
+    let directory = place.path("todo");
+    let app = place.path("todo/app.js");
     conflux(&["init", &directory], "").ended_with(0);
     let lines = "add \"buy milk\"\nadd \"call home\"\nadd \"buy milk\"\nadd\ndone 1\ndone 1\ndone 9\nclear\nclear\n";
     conflux(&["check", &app, "-"], lines).ended_with(0);

@@ -177,7 +177,8 @@ fn ended(by: Option<&str>, app: &str, line: &str) -> (usize, String, Option<i32>
     };
     let mut stderr = String::new();
     dev.0.stderr.take().expect("it is piped").read_to_string(&mut stderr).expect("it is text");
-    let (status, took) = (dev.end(), begun.elapsed());
+    let status = dev.end();
+    let took = begun.elapsed();
     feed.join().expect("the input does not panic");
     (1 + rest.map_or(0, |rest| rest.join().expect("answers are read")), stderr, status, took)
 }

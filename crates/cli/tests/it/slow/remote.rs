@@ -99,7 +99,8 @@ fn losing(node: &str, hides: bool) -> String {
         for client in listener.incoming() {
             let client = client.expect("it comes");
             let mut lines = BufReader::new(client.try_clone().expect("it can be shared"));
-            let (mut request, mut length) = (String::new(), 0);
+            let mut request = String::new();
+            let mut length = 0;
             while lines.read_line(&mut request).is_ok_and(|read| read > 2) {
                 let line = request.lines().last().unwrap_or_default().to_lowercase();
                 length =
@@ -351,7 +352,8 @@ fn commands_take_a_snapshot_and_save_an_incident() {
 
 #[test]
 fn an_unreachable_node_is_reported_with_the_address_of_the_configuration() {
-    let (place, [gone, configured]) = (TestDir::new("configured-address"), free());
+    let place = TestDir::new("configured-address");
+    let [gone, configured] = free();
     place.write("conflux.toml", format!("http = {configured:?}"));
     let output = program(&["state", "--at", &gone]).current_dir(place.path(".")).output().unwrap();
     let errors = String::from_utf8_lossy(&output.stderr);

@@ -81,7 +81,8 @@ fn numbered(words: &[&str]) -> Vec<(u64, String)> {
 
 #[test]
 fn a_live_incident_replays_to_the_same_state() {
-    let (place, app) = (TestDir::new("replay-node"), container("words.js"));
+    let place = TestDir::new("replay-node");
+    let app = container("words.js");
     let node = Node::start(&app, &[]);
     let file = place.path("monday.incident");
     for word in ["\"one\"", "\"two\""] {
@@ -219,8 +220,10 @@ fn possibly_uncommitted_entries_are_omitted_or_marked() {
     // As a node would have it that heard of the last one, and not what became of it.
     let base = |bytes: &[u8]| Batch::<ScriptContainer>::decode(bytes).expect("it is whole").header.base;
     let before = incident.batches().take_while(|(_, bytes)| base(bytes) < Index(2)).last().map(|(id, _)| id);
-    (incident.committed, incident.applied) = (before, before);
-    (incident.index, incident.digest) = (two.index, two.digest);
+    incident.committed = before;
+    incident.applied = before;
+    incident.index = two.index;
+    incident.digest = two.digest;
     let file = keep(&place, &incident);
     let expected = [SAME, "1 batch follows that was not known to be committed", "--uncommitted"];
     assert_eq!(printed(&replay(&file, &app, &[]).ended_with(0).says(&expected)), numbered(&["one", "two"]));

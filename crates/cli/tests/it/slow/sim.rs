@@ -37,7 +37,8 @@ fn an_invariant_violation_is_shrunk_and_reproduced() {
     assert!(is_short("3 nodes") || is_short("1 node"), "{}", ran.stdout);
     let again = ran.stdout.lines().last().expect("it says how to run it again").trim();
     let words: Vec<&str> = again.split(' ').skip(1).map(|word| word.trim_matches('\'')).collect();
-    let (one, other) = (conflux(&words, "").ended_with(1), conflux(&words, "").ended_with(1));
+    let one = conflux(&words, "").ended_with(1);
+    let other = conflux(&words, "").ended_with(1);
     assert_eq!(one.stdout, other.stdout, "a seed is one trace, in any process");
     one.prints(&["breaks the container's own invariant"]);
 }
@@ -119,8 +120,10 @@ fn a_report_shows_calls_and_only_the_first_violation() {
 #[test]
 fn a_trace_overwrites_its_file_only_when_complete() {
     let place = TestDir::new("sim-trace");
-    let (app, trace) = (place.write("app.js", COUNTER), place.write("trace.json", "mine"));
-    let (lines, helper) = (place.write("lines.txt", "up\n"), place.write("helper.js", "mine"));
+    let app = place.write("app.js", COUNTER);
+    let trace = place.write("trace.json", "mine");
+    let lines = place.write("lines.txt", "up\n");
+    let helper = place.write("helper.js", "mine");
     let short = |options: &[&str]| sim(&app, &[&["--seconds", "1", "--nodes", "3"], options].concat());
     short(&["--seeds", "1", "--trace", &trace]).ended_with(0);
     assert_eq!(place.read("trace.json"), "mine", "there was nothing to write");

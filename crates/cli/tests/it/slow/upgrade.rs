@@ -57,7 +57,8 @@ fn a_dry_run_names_every_part_of_the_state_and_what_it_has_not_compared() {
 #[test]
 fn a_cluster_upgrades_to_another_script() {
     let place = TestDir::new("upgraded");
-    let (before, after) = (place.write("before.js", BEFORE), place.write("after.js", AFTER));
+    let before = place.write("before.js", BEFORE);
+    let after = place.write("after.js", AFTER);
     let node = Node::start(&before, &[]);
     for word in ["\"foo\"", "\"bar\""] {
         node.ask(&["perform", "append", word, "--timeout", "10s"]).ended_with(0);
@@ -86,7 +87,8 @@ fn a_cluster_upgrades_to_another_script() {
     // What runs changed the state, and nothing changes it back.
     node.ask(&["upgrade", "--back"]).ended_with(1).says(&["the upgrade at index 3 converted the state"]);
     node.ask(&["upgrade", &before]).ended_with(1).says(&["cannot go back", "`version` 3"]);
-    let (file, data) = (place.path("converted.backup"), place.path("restored"));
+    let file = place.path("converted.backup");
+    let data = place.path("restored");
     node.ask(&["backup", &file]).ended_with(0);
     conflux(&["restore", &file, &before, "--id", "a", "--data", &data, "--changed"], "")
         .refused_with(&["the shape of version 2"]);
@@ -115,7 +117,9 @@ fn a_script_that_is_too_large_for_upgrades_runs() {
 #[test]
 fn backups_and_incidents_include_their_script() {
     let place = TestDir::new("carried");
-    let (app, data, file) = (place.write("app.js", BEFORE), place.path("data"), place.path("kept.backup"));
+    let app = place.write("app.js", BEFORE);
+    let data = place.path("data");
+    let file = place.path("kept.backup");
     let node = Node::start(&app, &["--data", &data]);
     node.ask(&["perform", "append", "\"foo\"", "--timeout", "10s"]).ended_with(0);
     node.ask(&["backup", &file]).ended_with(0);
@@ -226,7 +230,8 @@ fn a_frequent_action_hides_no_renamed_one_in_a_large_state() {
 #[test]
 fn a_failing_wake_is_found_before_it_runs() {
     let place = TestDir::new("wake");
-    let (app, data) = (place.write("app.js", BEFORE), place.path("data"));
+    let app = place.write("app.js", BEFORE);
+    let data = place.path("data");
     let node = Node::start(&app, &["--data", &data]);
     node.ask(&["perform", "append", "\"foo\"", "--timeout", "10s"]).ended_with(0);
     node.ask(&["snapshot"]).ended_with(0);
@@ -315,7 +320,8 @@ fn the_dry_run_names_what_pages_and_effects_would_lose() {
 #[test]
 fn a_restart_deploys_only_what_the_dry_run_passes() {
     let place = TestDir::new("warned");
-    let (app, data) = (place.write("app.js", MAILS), place.path("data"));
+    let app = place.write("app.js", MAILS);
+    let data = place.path("data");
     let node = Node::start(&app, &["--data", &data]);
     node.ask(&["perform", "join", "\"anna\"", "--timeout", "10s"]).ended_with(0);
     node.ask(&["snapshot"]).ended_with(0);
@@ -343,7 +349,8 @@ mod full {
     #[test]
     fn a_deploy_with_an_endless_migrate_is_refused() {
         let place = TestDir::new("endless");
-        let (app, data) = (place.write("app.js", BEFORE), place.path("data"));
+        let app = place.write("app.js", BEFORE);
+        let data = place.path("data");
         let node = Node::start(&app, &["--data", &data]);
         node.ask(&["perform", "clear", "--timeout", "10s"]).ended_with(0);
         node.ask(&["snapshot"]).ended_with(0);

@@ -116,7 +116,8 @@ async fn rows<F: Factory>(
 
 /// Performs a method repeatedly until it returns no action.
 async fn fill<C: Container>(node: &Node<C>, method: &C::Method) -> Result<(), Refusal> {
-    let (begun, mut report_after) = (Instant::now(), FILL_REPORT_AFTER);
+    let begun = Instant::now();
+    let mut report_after = FILL_REPORT_AFTER;
     for actions in 0_u64.. {
         let done = node.perform(method.clone()).await.map_err(|error| {
             Refusal::new(format!(
@@ -154,7 +155,8 @@ async fn measure<C: Container>(
     method: &C::Method,
 ) -> Result<Option<Limits>, Refusal> {
     let Some(mut limits) = limits else { return Ok(None) };
-    let (directory, method) = (directory.map_or_else(std::env::temp_dir, Path::to_owned), method.clone());
+    let directory = directory.map_or_else(std::env::temp_dir, Path::to_owned);
+    let method = method.clone();
     let measured = tokio::task::spawn_blocking(move || limits.measure(&directory, &method).map(|()| limits)).await;
     let measured = measured.expect("the task does not panic");
     measured.map(Some).map_err(|error| Refusal::new(format!("cannot measure the hardware's limits: {error}")))

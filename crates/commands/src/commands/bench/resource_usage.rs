@@ -23,7 +23,8 @@ fn sum<T: std::iter::Sum>(others: &[u32], file: &str, of: impl Fn(&str) -> Optio
 fn of_stat(stat: &str) -> Option<Duration> {
     // The second field, the program's name, may contain any character.
     let mut fields = stat.rsplit_once(')')?.1.split_ascii_whitespace().skip(11);
-    let (user, system): (u64, u64) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
+    let user: u64 = fields.next()?.parse().ok()?;
+    let system: u64 = fields.next()?.parse().ok()?;
     Some(Duration::from_millis(user.checked_add(system)?.checked_mul(MILLIS_A_TICK)?))
 }
 

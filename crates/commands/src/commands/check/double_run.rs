@@ -174,7 +174,8 @@ impl<'a, F: Factory> Trial<'a, F> {
 
     /// Like [`view_failure`](Self::view_failure) without arguments, in a room of each kind that has the view.
     pub(crate) fn bare_view_failure(&self, name: &str, caller: &Caller) -> Option<Failure> {
-        let (kinds, selected) = (kinds(&self.container), self.room.as_ref());
+        let kinds = kinds(&self.container);
+        let selected = self.room.as_ref();
         if kinds.is_empty() {
             return self.view_failure(name, caller, &[]);
         }

@@ -31,7 +31,9 @@ fn lines<C: Container>(container: &C, room: Option<&RoomName>, methods: Vec<Stri
         return vec![line("methods", &methods)];
     }
     let users = container.users();
-    let (mut public, mut internal, mut unknown) = (Vec::new(), Vec::new(), Vec::new());
+    let mut public = Vec::new();
+    let mut internal = Vec::new();
+    let mut unknown = Vec::new();
     for name in methods {
         match call_of(container, room, &name).map(|method| users.allows(&method).is_ok()) {
             Some(true) => public.push(name),

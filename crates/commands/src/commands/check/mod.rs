@@ -65,7 +65,8 @@ fn perform<F: Factory>(factory: &F, path: &Path, lines: Box<dyn BufRead>, method
     let mut counts = Counts::default();
     let mut trial = Trial::new(factory, factory.make()?)?;
     counts.print_findings(&mut trial)?;
-    let (mut untried_views, mut last_caller) = (factory.views(), None);
+    let mut untried_views = factory.views();
+    let mut last_caller = None;
     let mut uncalled = methods.to_vec();
     let mut progress = Progress::new(None, "lines", true);
     for input in Lines::new(lines) {

@@ -87,7 +87,8 @@ impl Edits {
     async fn try_reload(&mut self, edit: Edit, session: &mut Session) -> Result<String, Refusal> {
         self.waiting = None;
         let edited = edit?;
-        let (name, code) = (edited.name.clone(), edited.code);
+        let name = edited.name.clone();
+        let code = edited.code;
         if code == self.running {
             return Ok(format!("{name} matches the running code again"));
         }

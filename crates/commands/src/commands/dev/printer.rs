@@ -271,7 +271,8 @@ mod tests {
             let place = printer.enter().await;
             let begun = tokio::time::Instant::now();
             free = free.max(begun) + Duration::from_millis(40);
-            let (done, longest) = (free, longest.clone());
+            let done = free;
+            let longest = longest.clone();
             let outcome = async move {
                 tokio::time::sleep_until(done).await;
                 let mut longest = longest.lock().unwrap();

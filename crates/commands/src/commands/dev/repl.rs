@@ -336,7 +336,8 @@ fn state_at(node: &dyn JsonNode, index: Index) -> Result<Value, Refusal> {
     // An earlier state would lack the sleeping rooms, too.
     node.check_state().map_err(Refusal::new)?;
     node.state_at(index).ok_or_else(|| {
-        let (id, latest) = (node.id(), node.status().index);
+        let id = node.id();
+        let latest = node.status().index;
         Refusal::new(if index > latest {
             format!("index {index} has not been reached; node {id} is at {latest}")
         } else {

@@ -127,7 +127,8 @@ mod tests {
 
     #[test]
     fn each_kind_of_reply_is_formatted() {
-        let (index, request_id) = (Index(7), "a/1/1/9".to_owned());
+        let index = Index(7);
+        let request_id = "a/1/1/9".to_owned();
         let rejected = |message: &str, rejection| JsonOutcome::Rejected { index, message: message.into(), rejection };
         let failure = Failure { message: "x is not defined".into(), at: Some("words.js:3".into()) };
         let action = Some(json!({"type": "APPEND", "word": "a\nb"}));

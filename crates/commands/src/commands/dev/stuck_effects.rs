@@ -33,7 +33,8 @@ impl StuckEffects {
 
     /// Returns a message for each kind of effect that became stuck since the last call.
     pub(crate) fn news(&mut self, cluster: &Cluster) -> Vec<String> {
-        let (mut messages, mut stuck) = (Vec::new(), BTreeSet::new());
+        let mut messages = Vec::new();
+        let mut stuck = BTreeSet::new();
         let can_run = |kind: &str| cluster.has_webhook(kind) || kind == ROOM_EFFECT && cluster.has_rooms();
         for effects in cluster.living().flat_map(|node| node.metrics().effects) {
             let (kind, Some(problem)) = (effects.kind, effects.problem) else { continue };

@@ -208,7 +208,8 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: Settings) -> Result<Ex
 
     let is_reported = {
         let mut watch = node.watch_status().ignoring_batches();
-        let (mut status_log, mut seconds) = (StatusLog::default(), interval(Duration::from_secs(1)));
+        let mut status_log = StatusLog::default();
+        let mut seconds = interval(Duration::from_secs(1));
         loop {
             tokio::select! {
                 biased;
@@ -284,7 +285,8 @@ fn not_opened<F: Factory>(factory: &F, settings: &Settings, error: OpenError) ->
         OpenError::Stop(stop) if stop.is_other_code() => stop,
         error => return Refusal::in_flags(error),
     };
-    let (id, name) = (&settings.id, factory.name());
+    let id = &settings.id;
+    let name = factory.name();
     let Some(data) = settings.data.as_deref().map(Path::display) else { return Refusal::new(message) };
     let (recover, instead) = match &settings.app {
         Some(app) => {
@@ -363,7 +365,9 @@ async fn user_port(
     check_views(factory)?;
     check_www(settings.www.as_deref())?;
     check_public(settings.www.as_deref(), factory, &[settings.private_files(), effects.server_files()].concat())?;
-    let (options, certificate, wanted) = (users.options()?, users.certificate()?, &users.address);
+    let options = users.options()?;
+    let certificate = users.certificate()?;
+    let wanted = &users.address;
     let options =
         effects.server.iter().map(|server| server.functions_of(&settings.id)).fold(options, UserOptions::functions);
     let refused = |error: io::Error| Refusal::new(format!("--users {wanted:?} cannot be served: {error}"));

@@ -51,7 +51,8 @@ impl Signals {
     /// Installs the signal handlers. `reloads` says whether there are certificates for SIGHUP to reload.
     pub(crate) fn listen(reloads: bool) -> io::Result<Signals> {
         // Check this before installing any handler.
-        let (is_ignored, had_terminal) = (terminal::hang_up_is_ignored(), terminal::is_there());
+        let is_ignored = terminal::hang_up_is_ignored();
+        let had_terminal = terminal::is_there();
         let hang_up = HangUp { reloads, is_ignored, had_terminal };
         Ok(Signals { incoming: signals::Signals::listen(true)?, hang_up, echoed: None })
     }

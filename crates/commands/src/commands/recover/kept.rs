@@ -73,7 +73,8 @@ pub(super) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Resu
     }
     let parent = std::path::absolute(data).ok().and_then(|data| data.parent().map(PathBuf::from));
     let source = Source::open(&file.to_string_lossy(), read, parent.as_deref())?;
-    let (recovery, disk) = (Recovery::new(factory.make()?, id), disk(data, false, machine.as_deref()));
+    let recovery = Recovery::new(factory.make()?, id);
+    let disk = disk(data, false, machine.as_deref());
     if data.exists() {
         recovery.check_empty(&disk).map_err(Refusal::in_flags)?;
     }

@@ -149,7 +149,9 @@ pub(crate) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Resu
         && let Ok(origins) = backup.origins()
         && Halt::maker(&container, origins.version, origins.code).is_err()
     {
-        let (name, file, code) = (factory.name(), file.display(), origins.code);
+        let name = factory.name();
+        let file = file.display();
+        let code = origins.code;
         return Err(Refusal::new(format!(
             "the backup {file} was made with a different script (code id {code}) than {name}. To restore it with the \
              script stored in the backup, omit {name}. To use {name} instead, add --changed"

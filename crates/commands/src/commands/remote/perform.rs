@@ -128,11 +128,13 @@ impl Call {
     /// Prints what the method would answer, and returns the exit status of a real call with that outcome.
     fn run_dry(self, name: &str, client: &Client, args: Vec<Value>) -> Result<Exit, End> {
         let mut query = DryRunQuery::default();
-        (query.method, query.args) = (self.method, args);
+        query.method = self.method;
+        query.args = args;
         query.caller = self.caller.map(|caller| caller.id().to_owned());
         query.claims = self.claims.unwrap_or_default();
         let run = client.dry_run(&query)?;
-        let (index, result) = (run.index, &run.result);
+        let index = run.index;
+        let result = &run.result;
         let reason = result.reason.as_deref().unwrap_or_default();
         let exit = match result.outcome {
             CallOutcome::Rejected => {

@@ -131,7 +131,8 @@ fn ask(flags: &UpgradeFlags, script: Option<&NewScript>, is_back: bool, tested_o
         .ok_or_else(|| Refusal::new("the node did not report which version of the code the cluster runs"))?;
     let is_repeated = script.is_some_and(|script| script.code.to_string() == present.code);
     if let Some(code) = tested_on.filter(|code| !is_repeated && !present.code.starts_with(code)) {
-        let (runs, since) = (short(&present.code), present.index);
+        let runs = short(&present.code);
+        let since = present.index;
         tell!(
             "not upgraded: --tested-on expects code {code}, but the cluster has run {runs} since index {since}. Try \
              --dry-run again"

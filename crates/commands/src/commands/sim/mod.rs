@@ -206,7 +206,8 @@ pub(crate) fn run<F: Factory>(
     }
     let mut kinds = BTreeSet::new();
     for (kind, result) in &options.effect_result {
-        let (kind, result) = (kind.clone(), result.clone());
+        let kind = kind.clone();
+        let result = result.clone();
         if !kinds.insert(kind.clone()) {
             return Err(Refusal::new(format!("--effect-result names {kind:?} twice: give one result for each kind")));
         }
@@ -252,7 +253,8 @@ fn refuse_impossible(faults: &[FaultKind], nodes: Option<usize>) -> Result<(), R
 
 fn calls_of<C: Container>(container: &C, file: &Path) -> Result<Vec<C::Method>, Refusal> {
     let text = reader::text_of(file, CALLS_BYTES_MAX)?;
-    let (mut calls, mut room) = (Vec::new(), None);
+    let mut calls = Vec::new();
+    let mut room = None;
     for (number, line) in text.lines().enumerate() {
         let wrong = |why: String| Refusal::new(format!("{}:{}: {why}", file.display(), number + 1));
         match Line::parse(line).map_err(|error| wrong(error.to_string()))? {

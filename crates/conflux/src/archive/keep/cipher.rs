@@ -25,7 +25,8 @@ pub(crate) fn seal(secret: &[u8; 32], associated: &[u8], content: &[u8], output:
     let start = output.len();
     let mut encoder = DeflateEncoder::new(&mut *output, Compression::fast());
     encoder.write_all(content).and_then(|()| encoder.finish()).expect("memory can be written");
-    let (nonce, associated) = (Nonce::assume_unique_for_key(nonce), Aad::from(associated));
+    let nonce = Nonce::assume_unique_for_key(nonce);
+    let associated = Aad::from(associated);
     let tag = key_of(secret).seal_in_place_separate_tag(nonce, associated, &mut output[start..]);
     output.extend_from_slice(tag.expect("an object is far below the cipher's limit").as_ref());
 }
@@ -35,7 +36,8 @@ pub(crate) fn open(secret: &[u8; 32], associated: &[u8], sealed: &mut [u8]) -> O
     let (nonce, sealed) = sealed.split_first_chunk_mut::<NONCE_LEN>()?;
     let nonce = Nonce::assume_unique_for_key(*nonce);
     let deflated = key_of(secret).open_in_place(nonce, Aad::from(associated), sealed).ok()?;
-    let (mut decoder, mut content) = (DeflateDecoder::new(&*deflated).take(OBJECT_BYTES_MAX), Vec::new());
+    let mut decoder = DeflateDecoder::new(&*deflated).take(OBJECT_BYTES_MAX);
+    let mut content = Vec::new();
     decoder.read_to_end(&mut content).ok()?;
     (decoder.limit() > 0).then_some(content)
 }

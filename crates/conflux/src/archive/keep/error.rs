@@ -79,7 +79,8 @@ mod tests {
 
     #[test]
     fn times_need_a_zone_and_must_be_past() {
-        let (time_ms, now_ms) = (1_798_466_400_000, 1_798_552_800_000);
+        let time_ms = 1_798_466_400_000;
+        let now_ms = 1_798_552_800_000;
         for text in ["2026-12-28T14:00Z", "2026-12-28 15:00:00+01:00", "24h", "1d", &format_time(time_ms)] {
             assert_eq!(parse_time(text, now_ms), Ok(time_ms), "{text}");
         }

@@ -77,7 +77,8 @@ mod tests {
 
     #[test]
     fn any_change_of_an_object_or_its_name_is_detected() {
-        let (keys, content) = (keys("a"), b"a secret, a secret, a secret");
+        let keys = keys("a");
+        let content = b"a secret, a secret, a secret";
         let object = seal(&keys, "parts/1", content);
         assert_eq!(open(&keys, "parts/1", Some(object.clone())).unwrap(), content);
         assert!(!object.windows(6).any(|window| window == b"secret"));

@@ -135,7 +135,8 @@ impl<C: Container> PastState<C> {
     /// # Errors
     /// Fails if the room did not exist, if a room is needed because rooms sleep, or if the state has no JSON form.
     pub fn to_json(&self, room: Option<&RoomName>) -> Result<(Value, u32), String> {
-        let (container, all) = (&**self.store.container(), self.store.all_rooms());
+        let container = &**self.store.container();
+        let all = self.store.all_rooms();
         let Some(room) = room else {
             if let count @ 1.. = all.sleeping.count() {
                 return Err(format!("{count} rooms slept at that time, so name one room"));
@@ -143,7 +144,8 @@ impl<C: Container> PastState<C> {
             return Ok((all.state.to_json().map_err(|error| error.to_string())?, container.version()));
         };
         check_room(container, Some(room))?;
-        let (state, mut text) = (all.state_with(Some(room)).map_err(|error| error.to_string())?, Vec::new());
+        let state = all.state_with(Some(room)).map_err(|error| error.to_string())?;
+        let mut text = Vec::new();
         let rooms = container.rooms().filter(|rooms| rooms.contains(&state, room));
         let rooms = rooms.ok_or_else(|| format!("the room {room:?} did not exist at that time"))?;
         rooms.write_room(&state, room, &mut text).map_err(|error| error.to_string())?;
@@ -267,12 +269,15 @@ impl ContinuousBackup {
         scratch: &dyn Disk,
         progress: Progress<'_>,
     ) -> Result<PastState<C>, KeepError> {
-        let (bases, time_ms) = (self.bases_without_copies()?, time_ms.unwrap_or(u64::MAX));
+        let bases = self.bases_without_copies()?;
+        let time_ms = time_ms.unwrap_or(u64::MAX);
         let earliest_ms = bases.iter().map(|base| base.place.time_ms).min().unwrap_or_default();
         let last = bases.iter().rposition(|base| base.place.time_ms <= time_ms);
         let last = last.ok_or(KeepError::TooEarly { earliest_ms })?;
-        let (scratch, mut counter) = (Scratch::open(scratch)?, Counter { read: 0, needed: 0, progress });
-        let (series, mut at) = (bases[last].series, last);
+        let scratch = Scratch::open(scratch)?;
+        let mut counter = Counter { read: 0, needed: 0, progress };
+        let series = bases[last].series;
+        let mut at = last;
         let mut past = loop {
             match PastState::of_base((self, &bases[at]), &container, &scratch, &mut counter) {
                 // The batches also lead from the previous base to this one.

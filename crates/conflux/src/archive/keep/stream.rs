@@ -39,7 +39,8 @@ impl fmt::Debug for ContinuousBackup {
 impl ContinuousBackup {
     /// Describes the backup in `bucket`. Makes no request.
     pub fn new(bucket: impl Bucket, keys: Keys) -> ContinuousBackup {
-        let (every, period) = (Duration::from_secs(1), Duration::from_secs(14 * 86_400));
+        let every = Duration::from_secs(1);
+        let period = Duration::from_secs(14 * 86_400);
         ContinuousBackup { bucket: Arc::new(bucket), keys, every, period, part_bytes: 16 << 20 }
     }
 

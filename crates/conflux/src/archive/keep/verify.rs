@@ -43,14 +43,20 @@ impl ContinuousBackup {
         scratch: &dyn Disk,
         progress: Progress<'_>,
     ) -> Result<Verified<C>, KeepError> {
-        let (bases, scratch) = (self.bases_without_copies()?, Scratch::open(scratch)?);
+        let bases = self.bases_without_copies()?;
+        let scratch = Scratch::open(scratch)?;
         let mut counter = Counter { read: 0, needed: 0, progress };
-        let (mut compared, mut notes, mut problems, mut replayed) = (Vec::new(), Vec::new(), Vec::new(), None);
+        let mut compared = Vec::new();
+        let mut notes = Vec::new();
+        let mut problems = Vec::new();
+        let mut replayed = None;
         let skipped_bases = if all { 0 } else { bases.len().saturating_sub(2) };
         let mut remaining = bases[skipped_bases..].iter().peekable();
         let latest = loop {
-            let (base, next) = (remaining.next().expect("the last base ends the loop"), remaining.peek().copied());
-            let (until, expected) = (next.filter(|next| next.series == base.series), replayed.take());
+            let base = remaining.next().expect("the last base ends the loop");
+            let next = remaining.peek().copied();
+            let until = next.filter(|next| next.series == base.series);
+            let expected = replayed.take();
             let result = PastState::of_base((self, base), container, &scratch, &mut counter).and_then(|mut past| {
                 match expected {
                     Some(digest) if digest == past.digest()? => compared.push(past.index()),
@@ -64,7 +70,8 @@ impl ContinuousBackup {
                 self.replay_to(&mut past, base, until, &mut counter).map(|()| past)
             });
             let Some(next) = next else { break result? };
-            let (from, to) = (format_time(base.place.time_ms), format_time(next.place.time_ms));
+            let from = format_time(base.place.time_ms);
+            let to = format_time(next.place.time_ms);
             match result {
                 Ok(past) if until.is_some() => replayed = Some(past.digest()?),
                 Ok(past) if next.series.lineage() == base.series.lineage() => notes.push(format!(

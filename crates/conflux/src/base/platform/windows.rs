@@ -28,8 +28,10 @@ use windows_sys::Win32::System::Threading::{GetCurrentProcess, GetProcessTimes, 
 
 /// Creates a file for writing that only this user and the system can access. Fails if it exists.
 pub fn create_private_file(path: &Path) -> io::Result<File> {
-    let (name, descriptor) = (wide(path)?, private_descriptor("")?);
-    let (share, flags) = (FILE_SHARE_READ | FILE_SHARE_DELETE, FILE_FLAG_OPEN_REPARSE_POINT);
+    let name = wide(path)?;
+    let descriptor = private_descriptor("")?;
+    let share = FILE_SHARE_READ | FILE_SHARE_DELETE;
+    let flags = FILE_FLAG_OPEN_REPARSE_POINT;
     // SAFETY: the name ends with a zero, and the descriptor outlives the call.
     let handle = unsafe {
         CreateFileW(name.as_ptr(), GENERIC_WRITE, share, &attributes(&descriptor), CREATE_NEW, flags, null_mut())
@@ -45,7 +47,8 @@ pub(crate) fn create_private_directory(path: &Path) -> io::Result<()> {
         return Ok(());
     }
     path.parent().map_or(Ok(()), fs::create_dir_all)?;
-    let (name, descriptor) = (wide(path)?, private_descriptor("OICI")?);
+    let name = wide(path)?;
+    let descriptor = private_descriptor("OICI")?;
     // SAFETY: the name ends with a zero, and the descriptor outlives the call.
     let created = check(unsafe { CreateDirectoryW(name.as_ptr(), &attributes(&descriptor)) });
     if path.is_dir() { Ok(()) } else { created }
@@ -83,7 +86,8 @@ pub(crate) fn write_at(file: &File, bytes: &[u8], offset: u64) -> io::Result<usi
 }
 
 pub(crate) fn inode(path: &Path) -> io::Result<Option<u64>> {
-    let (file, mut found) = (open(path, 0)?, BY_HANDLE_FILE_INFORMATION::default());
+    let file = open(path, 0)?;
+    let mut found = BY_HANDLE_FILE_INFORMATION::default();
     // SAFETY: the handle is open, and the structure is valid for writes.
     check(unsafe { GetFileInformationByHandle(file.as_raw_handle(), &mut found) })?;
     Ok(Some(u64::from(found.nFileIndexHigh) << 32 | u64::from(found.nFileIndexLow)).filter(|id| *id > 0))
@@ -98,7 +102,8 @@ pub(crate) fn birth(path: &Path) -> io::Result<Option<u64>> {
 /// Returns how many more bytes this user may write to the directory's volume.
 pub(crate) fn free_space(path: &Path) -> io::Result<u64> {
     // A network share needs the final separator.
-    let (name, mut bytes) = (terminated(&path.canonicalize()?.join(""))?, 0);
+    let name = terminated(&path.canonicalize()?.join(""))?;
+    let mut bytes = 0;
     // SAFETY: the name ends with a zero, `bytes` is valid for writes, and the other results are optional.
     check(unsafe { GetDiskFreeSpaceExW(name.as_ptr(), &mut bytes, null_mut(), null_mut()) })?;
     Ok(bytes)
@@ -168,7 +173,9 @@ fn private_descriptor(flags: &str) -> io::Result<Local> {
 fn user_id() -> io::Result<String> {
     // A `TOKEN_USER` and the longest id take 84 bytes. The type of the items gives the alignment.
     let mut buffer = [0_u64; 16];
-    let (mut token, mut text, mut length) = (null_mut(), null_mut(), size_of_val(&buffer) as u32);
+    let mut token = null_mut();
+    let mut text = null_mut();
+    let mut length = size_of_val(&buffer) as u32;
     let user = buffer.as_mut_ptr().cast::<TOKEN_USER>();
     // SAFETY: each result is valid for writes, and is read only after its call has succeeded. The token has no other
     // owner. The id points into `buffer`, which outlives this block. The text ends with a zero, and is copied before

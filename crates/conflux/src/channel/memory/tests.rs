@@ -128,7 +128,8 @@ async fn the_seed_determines_the_losses() {
     assert!(received.is_sorted(), "duplicates come right behind their originals");
     let mut once = received.clone();
     once.dedup();
-    let (lost, doubled) = (200 - once.len(), received.len() - once.len());
+    let lost = 200 - once.len();
+    let doubled = received.len() - once.len();
     assert!((30..90).contains(&lost), "{lost} of 200 lost at 0.3");
     assert!((10..50).contains(&doubled), "{doubled} of {} doubled at 0.2", once.len());
 }

@@ -269,7 +269,8 @@ impl Server {
         task.spawn(driver);
         let is_replica = is_replica(&mut publish).await;
         let (mut sink, stream) = self.answered(PubSub::new(&self.login, self.dial().await?)).await?.split();
-        let (own, all) = (self.channel_of(name), self.place.clone());
+        let own = self.channel_of(name);
+        let all = self.place.clone();
         self.answered(sink.subscribe(&[&*all, &*own][..])).await?;
         let address = self.address.clone();
         let caution = is_replica.then(|| {

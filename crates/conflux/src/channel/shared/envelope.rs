@@ -167,7 +167,8 @@ impl Envelope {
         if from.is_empty() {
             return Err(EnvelopeError::Malformed { why: "it has no sender" });
         }
-        let (to, from) = ((!to.is_empty()).then(|| Name::from(to)), Name::from(from));
+        let to = (!to.is_empty()).then(|| Name::from(to));
+        let from = Name::from(from);
         let body = bytes.len().checked_sub(TAG_BYTES).ok_or(TOO_SHORT)?;
         if hmac::verify(&signer.key, &bytes[..body], &bytes[body..]).is_err() {
             return Err(EnvelopeError::Signature { from });

@@ -315,7 +315,8 @@ impl Station {
             Next::Frame(to, frame) => (Kind::Frame, to, 0, frame),
         };
         let number = self.number.fetch_add(1, Ordering::Relaxed) + 1;
-        let (from, life) = (self.name.clone(), self.life);
+        let from = self.name.clone();
+        let life = self.life;
         let envelope = Envelope { kind, to: to.clone(), from, life, number, about, frame };
         (to, envelope.encode(&self.signer))
     }

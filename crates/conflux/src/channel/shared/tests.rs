@@ -77,9 +77,11 @@ fn signer() -> Signer {
 #[tokio::test(start_paused = true)]
 async fn one_of_two_concurrent_name_claims_wins() {
     for apart in [0, 1, 100, 200, 240, 260, 400, 490, 510, 600] {
-        let (air, stations) = (Air::new(), [Stations::default(), Stations::default()]);
+        let air = Air::new();
+        let stations = [Stations::default(), Stations::default()];
         let come = |nth: usize, after| {
-            let (air, station) = (air.clone(), &stations[nth]);
+            let air = air.clone();
+            let station = &stations[nth];
             async move {
                 sleep(Duration::from_millis(after)).await;
                 station.attach(air, signer(), "a".into()).await

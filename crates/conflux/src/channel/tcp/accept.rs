@@ -201,7 +201,8 @@ async fn receive(
     stream: Box<dyn Stream>,
 ) -> Result<&'static str, OpenError> {
     let (mut read, mut write) = tokio::io::split(stream);
-    let (every, silence_max) = (endpoint.options.keep_alive, endpoint.options.silence_max);
+    let every = endpoint.options.keep_alive;
+    let silence_max = endpoint.options.silence_max;
     let mut beat = interval_at(Instant::now() + every, every);
     beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut records = Records::new();

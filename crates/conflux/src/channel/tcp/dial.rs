@@ -95,7 +95,8 @@ impl Trouble {
         if !peer.note(&why) {
             return;
         }
-        let (node, peer) = (&*endpoint.name, &*peer.name);
+        let node = &*endpoint.name;
+        let peer = &*peer.name;
         if refused {
             tracing::error!(node, peer, "no connection: {why}");
         } else {

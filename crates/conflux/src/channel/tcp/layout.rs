@@ -235,7 +235,8 @@ impl Opening {
 
     /// Decodes a handshake message whose header passed [`body_len`](Self::body_len).
     pub fn decode(header: [u8; OPENING_HEADER_BYTES], mut body: &[u8]) -> Result<Opening, LayoutError> {
-        let (version, kind) = (header[4], header[5]);
+        let version = header[4];
+        let kind = header[5];
         // Only a refusal has the same layout in every version.
         if kind != 3 && version != VERSION {
             return Err(LayoutError::Version { came: version });
@@ -362,7 +363,8 @@ impl Record {
             ASK => Record::Ask(payload.try_get_u64_le().map_err(|_| too_short(what))?),
             ANSWER => Record::Answer(payload.try_get_u64_le().map_err(|_| too_short(what))?),
             INTRODUCE => {
-                let (mut nodes, rest) = (Vec::new(), &mut &*payload);
+                let mut nodes = Vec::new();
+                let rest = &mut &*payload;
                 while !rest.is_empty() {
                     if nodes.len() == INTRODUCED_MAX {
                         return Err(LayoutError::Malformed { what: "an introduction", why: "it names too many nodes" });
@@ -521,7 +523,8 @@ mod tests {
 
     /// Decodes all records from `bytes`, fed in pieces of `piece` bytes.
     fn records(bytes: &[u8], piece: usize) -> Result<Vec<Record>, LayoutError> {
-        let (mut records, mut read) = (Records::new(), Vec::new());
+        let mut records = Records::new();
+        let mut read = Vec::new();
         for piece in bytes.chunks(piece) {
             records.room().put_slice(piece);
             while let Some(record) = records.take()? {

@@ -227,7 +227,8 @@ impl TcpChannel {
 
         let (alive, ended) = mpsc::channel(1);
         let (deliver, inbox) = Inbox::new(InboxLimits::default());
-        let (options, tls) = (shared.options.clone(), shared.tls.clone());
+        let options = shared.options.clone();
+        let tls = shared.tls.clone();
         let endpoint =
             Endpoint::new(name, options, tls, shared.advertised(), deliver, alive.clone(), |endpoint, peer, alive| {
                 Box::pin(dial::keep(endpoint, peer, alive))

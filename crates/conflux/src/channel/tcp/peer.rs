@@ -380,7 +380,8 @@ mod tests {
     async fn another_process_is_refused_while_the_first_answers() {
         let peer = peer();
         let mut first = Claim::take(&peer, claimant(1, 7, 1)).await.expect("the lane is free");
-        let (other, imposter) = (peer.clone(), claimant(2, 8, 1));
+        let other = peer.clone();
+        let imposter = claimant(2, 8, 1);
         let taking = tokio::spawn(async move { Claim::take(&other, imposter).await.err() });
         first.asks.recv().await.expect("a question").send(()).expect("it is waited for");
         let refusal = taking.await.expect("no panic").expect("the name is taken");

@@ -395,7 +395,9 @@ fn plain_answer(head: &[u8]) -> Option<String> {
     let head = String::from_utf8_lossy(head);
     let (request, headers) = head.split_once("\r\n")?;
     let mut words = request.split(' ');
-    let (method, path, version) = (words.next()?, words.next()?, words.next()?);
+    let method = words.next()?;
+    let path = words.next()?;
+    let version = words.next()?;
     let is_upgrade = |line: &str| {
         let (name, value) = line.split_once(':').unwrap_or_default();
         name.eq_ignore_ascii_case("upgrade") && value.trim().eq_ignore_ascii_case("websocket")

@@ -45,7 +45,8 @@ async fn nodes_reconnect_after_a_relay_restart() {
     let first = Relay::bind(RelayOptions::new(free_address())).await.expect("the port is free");
     let address = first.local_address();
     let channel = channel(options(address).key(key()));
-    let (mut a, mut b) = (attach(&channel, "a").await, attach(&channel, "b").await);
+    let mut a = attach(&channel, "a").await;
+    let mut b = attach(&channel, "b").await;
     reach(&a, &mut b).await;
     first.close().await;
     until(&channel, |status| !status.connected && status.trouble.as_ref().is_some_and(|why| why.contains("refused")))
@@ -65,9 +66,11 @@ async fn relay_groups_are_isolated_and_require_tokens() {
     let words = channel(options(address).token(WORDS).key(key()));
     let games = WebsocketOptions::new(format!("ws://{address}/games")).token(GAMES).key(key());
     let games = channel(games);
-    let (a, mut b) = (attach(&words, "a").await, attach(&words, "b").await);
+    let a = attach(&words, "a").await;
+    let mut b = attach(&words, "b").await;
     // The same name, in another group.
-    let (mut other_b, c) = (attach(&games, "b").await, attach(&games, "c").await);
+    let mut other_b = attach(&games, "b").await;
+    let c = attach(&games, "c").await;
     reach(&a, &mut b).await;
     reach(&c, &mut other_b).await;
     a.port.broadcast("for the words only".into());
@@ -84,7 +87,8 @@ async fn relay_groups_are_isolated_and_require_tokens() {
 async fn frames_without_the_key_are_dropped() {
     let relay = relay().await;
     let ours = channel(options(relay.local_address()).key(key()));
-    let (a, mut b) = (attach(&ours, "a").await, attach(&ours, "b").await);
+    let a = attach(&ours, "a").await;
+    let mut b = attach(&ours, "b").await;
     reach(&a, &mut b).await;
     let stranger = ClusterKey::new(*b"some other cluster's key").expect("it is long enough");
     for theirs in [options(relay.local_address()).key(stranger), options(relay.local_address())] {
@@ -108,7 +112,8 @@ async fn replayed_frames_are_dropped() {
     let group = WebsocketChannel::new(options(relay.local_address())).expect("the options are good").group;
     // It uses the recipient's name: a client that only listens can choose any name.
     let (mut sink, mut stream) = group.dial(&"b".into()).await.expect("anybody is let in").split();
-    let (a, mut b) = (attach(&ours, "a").await, attach(&ours, "b").await);
+    let a = attach(&ours, "a").await;
+    let mut b = attach(&ours, "b").await;
     reach(&a, &mut b).await;
     a.port.send(b.port.name(), "once".into());
     wait_for_frame(&mut b, "once").await;
@@ -132,8 +137,10 @@ async fn replayed_frames_are_dropped() {
 #[tokio::test]
 async fn queued_frames_are_sent_before_closing() {
     let relay = relay().await;
-    let (ours, theirs) = (channel(options(relay.local_address())), channel(options(relay.local_address())));
-    let (mut a, mut b) = (attach(&ours, "a").await, attach(&theirs, "b").await);
+    let ours = channel(options(relay.local_address()));
+    let theirs = channel(options(relay.local_address()));
+    let mut a = attach(&ours, "a").await;
+    let mut b = attach(&theirs, "b").await;
     reach(&a, &mut b).await;
     for _ in 0..1000 {
         a.port.send(b.port.name(), vec![1; 1000].into());
@@ -162,7 +169,8 @@ async fn a_closed_channel_stays_closed() {
 async fn the_relay_survives_garbage_requests_and_bytes() {
     let relay = relay().await;
     let ours = channel(options(relay.local_address()).key(key()));
-    let (a, mut b) = (attach(&ours, "a").await, attach(&ours, "b").await);
+    let a = attach(&ours, "a").await;
+    let mut b = attach(&ours, "b").await;
     for bytes in
         [&b"\0\xff\x01"[..], b"GET /words HTTP/1.1\r\n\r\n", b"GET / HTTP/1.1\r\nHost: x\r\n\r\n", &[b'x'; 40_000]]
     {
@@ -192,7 +200,8 @@ async fn the_connection_limit_is_enforced() {
     let options_of_relay = RelayOptions::new("127.0.0.1:0").connections_max(2);
     let relay = Relay::bind(options_of_relay).await.expect("a port is free");
     let ours = channel(options(relay.local_address()).key(key()));
-    let (a, _b) = (attach(&ours, "a").await, attach(&ours, "b").await);
+    let a = attach(&ours, "a").await;
+    let _b = attach(&ours, "b").await;
     assert!(matches!(ours.attach("c".into()).await, Err(ChannelError::Unreachable { .. })));
     drop(a);
     let attached = async { while ours.attach("c".into()).await.is_err() {} };
@@ -303,7 +312,8 @@ async fn silent_connections_do_not_use_up_the_limit() {
         silent.push(TcpStream::connect(relay.local_address()).await.expect("it listens"));
     }
     let ours = channel(options(relay.local_address()).key(key()));
-    let (a, mut b) = (attach(&ours, "a").await, attach(&ours, "b").await);
+    let a = attach(&ours, "a").await;
+    let mut b = attach(&ours, "b").await;
     reach(&a, &mut b).await;
 }
 
@@ -336,7 +346,8 @@ async fn a_tls_relay_is_verified_by_its_certificate() {
     // The TLS proxy in front of the relay.
     let proxy_listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
     let address = proxy_listener.local_addr().expect("it is bound");
-    let (acceptor, behind) = (tokio_rustls::TlsAcceptor::from(Arc::new(config)), relay.local_address());
+    let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config));
+    let behind = relay.local_address();
     let serving = tokio::spawn(async move {
         loop {
             let (stream, _) = proxy_listener.accept().await.expect("it listens");
@@ -351,7 +362,8 @@ async fn a_tls_relay_is_verified_by_its_certificate() {
     });
     let group = || WebsocketOptions::new(format!("wss://localhost:{}/words", address.port())).key(key());
     let trusting = channel(group().ca(&ca));
-    let (a, mut b) = (attach(&trusting, "a").await, attach(&trusting, "b").await);
+    let a = attach(&trusting, "a").await;
+    let mut b = attach(&trusting, "b").await;
     reach(&a, &mut b).await;
     let error = channel(group()).attach("c".into()).await.err().expect("no authority of the web signed it").to_string();
     assert!(error.contains("certificate"), "{error}");

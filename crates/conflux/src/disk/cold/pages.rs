@@ -40,7 +40,8 @@ impl fmt::Debug for Pages {
 
 /// Returns the offsets of a page and of its checksum.
 fn place(page: u64) -> (u64, u64) {
-    let (group, within) = (page / GROUP_PAGES * (GROUP_PAGES + 1) * PAGE, page % GROUP_PAGES);
+    let group = page / GROUP_PAGES * (GROUP_PAGES + 1) * PAGE;
+    let within = page % GROUP_PAGES;
     (group + (1 + within) * PAGE, group + 4 * within)
 }
 
@@ -100,7 +101,8 @@ impl StorageBackend for Pages {
         self.with(|file| {
             let Some(first) = first_page(offset, into.len())? else { return read_exactly(file, PAGE + offset, into) };
             for (page, bytes) in (first..).zip(into.chunks_mut(PAGE as usize)) {
-                let ((at, sum_at), mut sum) = (place(page), [0; 4]);
+                let (at, sum_at) = place(page);
+                let mut sum = [0; 4];
                 read_exactly(file, at, bytes).and_then(|()| read_exactly(file, sum_at, &mut sum))?;
                 if sum != checksum(page, bytes) {
                     return Err(damaged(format!("the checksum of the page at byte {at} does not match")));

@@ -134,7 +134,8 @@ impl Summary {
     }
 
     fn decode(reader: &mut Reader<'_>) -> Result<Summary, CodecError> {
-        let (disk, totals) = (reader.digest("a disk's id")?.0, Totals::decode(reader)?);
+        let disk = reader.digest("a disk's id")?.0;
+        let totals = Totals::decode(reader)?;
         let mut next = || reader.u64("the summary");
         Ok(Summary {
             disk,
@@ -193,7 +194,8 @@ impl RowFile {
         changes: &mut dyn Iterator<Item = Result<Change, Fault>>,
         check: impl FnOnce(Totals) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
-        let (mut changes, mut names) = (changes.peekable(), vec![Vec::new()]);
+        let mut changes = changes.peekable();
+        let mut names = vec![Vec::new()];
         let mut transaction = loop {
             // Each change copies a leaf and a branch.
             let part = take_bytes(&mut changes, self.tuning.part_bytes, 8192).collect::<Result<Vec<_>, _>>()?;
@@ -261,7 +263,8 @@ pub(super) fn take_bytes(
 
 /// Changes rows and their timers.
 fn apply(transaction: &WriteTransaction, changes: &[Change], totals: &mut Totals) -> Result<(), Fault> {
-    let (mut rows, mut timers) = (transaction.open_table(ROWS)?, transaction.open_table(TIMERS)?);
+    let mut rows = transaction.open_table(ROWS)?;
+    let mut timers = transaction.open_table(TIMERS)?;
     let mut bytes = Vec::new();
     for (room, change) in changes {
         bytes.clear();
@@ -315,7 +318,8 @@ impl Tables {
         let summary = transaction.open_table(SUMMARY)?;
         let bytes = summary.get(())?.ok_or_else(|| Fault::Damage("it has no summary".into()))?;
         let summary = Summary::decode(&mut Reader::new(bytes.value()))?;
-        let (rows, timers) = (transaction.open_table(ROWS)?, transaction.open_table(TIMERS)?);
+        let rows = transaction.open_table(ROWS)?;
+        let timers = transaction.open_table(TIMERS)?;
         Ok(Arc::new(Tables { summary, rows, timers, changes: transaction.open_table(CHANGES)?, file }))
     }
 

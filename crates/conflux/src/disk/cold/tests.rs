@@ -59,7 +59,8 @@ impl Subject {
 
     fn change_among(&mut self, rooms: u64, count: u64) {
         for _ in 0..count {
-            let (room, random) = (RoomName::new(&format!("r{}", self.random.below(rooms))).unwrap(), &mut self.random);
+            let room = RoomName::new(&format!("r{}", self.random.below(rooms))).unwrap();
+            let random = &mut self.random;
             let transition = match self.model.remove(&room) {
                 Some(row) => Transition::Load { row, converted: None },
                 None => {
@@ -79,7 +80,8 @@ impl Subject {
 
     /// Returns the rows of a snapshot for a cold store at `since`.
     fn rows(&self, since: Index) -> Rows {
-        let ((since, mut stream), mut bytes) = (self.sleeping.export(since).unwrap(), Vec::new());
+        let (since, mut stream) = self.sleeping.export(since).unwrap();
+        let mut bytes = Vec::new();
         stream.reader.read_to_end(&mut bytes).unwrap();
         assert_eq!(stream.length, bytes.len() as u64);
         let mut head = vec![8; 29];
@@ -108,7 +110,8 @@ fn compare(sleeping: &Sleeping, model: &Model) -> Result<(), RoomError> {
     for room in (0..60).map(|nth| format!("r{nth}")) {
         assert_eq!(sleeping.get(&room)?.and_then(|stored| stored.row).as_ref(), model.get(&*room), "{room}");
     }
-    let (mut listed, mut from) = (Vec::new(), String::new());
+    let mut listed = Vec::new();
+    let mut from = String::new();
     while let rows @ [.., (last, _)] = &sleeping.rows_from(&from, (7, 10_000))?[..] {
         from = after(last);
         listed.extend(rows.iter().map(|(room, stored)| (room.clone(), stored.row.clone().unwrap())));
@@ -127,7 +130,9 @@ fn compare(sleeping: &Sleeping, model: &Model) -> Result<(), RoomError> {
 #[test]
 fn reads_transfers_and_earlier_views_agree_with_a_map() {
     for seed in 0..6 {
-        let (mut subject, cold, follower) = (Subject::new(seed), open(&new_files(seed)), open(&new_files(seed)));
+        let mut subject = Subject::new(seed);
+        let cold = open(&new_files(seed));
+        let follower = open(&new_files(seed));
         let mut earlier = (Sleeping::default(), Model::new());
         for step in 1..40 {
             let count = 1 + subject.random.below(30);
@@ -151,7 +156,8 @@ fn reads_transfers_and_earlier_views_agree_with_a_map() {
 #[test]
 fn a_flush_that_is_interrupted_at_any_operation_can_be_repeated() {
     for earlier_flushes in [0, 2] {
-        let (mut subject, files) = (Subject::new(1), new_files(1));
+        let mut subject = Subject::new(1);
+        let files = new_files(1);
         let cold = open(&files);
         for _ in 0..earlier_flushes {
             subject.change(20);
@@ -185,11 +191,13 @@ fn a_flush_that_is_interrupted_at_any_operation_can_be_repeated() {
 
 #[test]
 fn a_flush_that_exceeds_the_cache_is_atomic_and_reports_damage() {
-    let (mut subject, files) = (Subject::new(4), new_files(4));
+    let mut subject = Subject::new(4);
+    let files = new_files(4);
     let cold = open_with(&files, Tuning::REAL);
     subject.change_among(10_000, 4_000);
     subject.flush(&cold);
-    let (before, model) = (subject.sleeping.clone(), subject.model.clone());
+    let before = subject.sleeping.clone();
+    let model = subject.model.clone();
     subject.change_among(10_000, 6_000);
     let (head, bytes) = subject.rows(subject.sleeping.since());
 
@@ -197,7 +205,8 @@ fn a_flush_that_exceeds_the_cache_is_atomic_and_reports_damage() {
     let cut_short = (head, bytes[..bytes.len() - 1].to_vec());
     assert!(flush(&open_with(&image, Tuning::REAL), &cut_short).is_err());
     assert!(image.content(Path::new(FILE)) != files.content(Path::new(FILE)), "no part has reached the file");
-    let (cold, mut stored) = (open_with(&image, Tuning::REAL), before);
+    let cold = open_with(&image, Tuning::REAL);
+    let mut stored = before;
     cold.open();
     stored.rebase(cold.view());
     compare(&stored, &model).unwrap();
@@ -214,16 +223,20 @@ fn a_flush_that_exceeds_the_cache_is_atomic_and_reports_damage() {
 
 #[test]
 fn a_damaged_page_is_reported_and_a_copy_repairs_it() {
-    let (mut subject, files) = (Subject::new(2), new_files(2));
+    let mut subject = Subject::new(2);
+    let files = new_files(2);
     let cold = open(&files);
     subject.change(30);
     subject.flush(&cold);
     subject.change(10);
     subject.flush(&cold);
-    let (whole, none) = (subject.rows(Index(0)), subject.rows(subject.index));
-    let (content, mut reported) = (files.content(Path::new(FILE)).unwrap(), 0);
+    let whole = subject.rows(Index(0));
+    let none = subject.rows(subject.index);
+    let content = files.content(Path::new(FILE)).unwrap();
+    let mut reported = 0;
     for page in (0..content.len()).step_by(4096).filter(|at| content[*at..*at + 4096] != [0; 4096]) {
-        let (image, mut content) = (files.image(), content.clone());
+        let image = files.image();
+        let mut content = content.clone();
         content[page + subject.random.below(200) as usize] ^= 1 << subject.random.below(8);
         image.set_content(Path::new(FILE), content);
         let cold = open(&image);
@@ -240,14 +253,17 @@ fn a_damaged_page_is_reported_and_a_copy_repairs_it() {
 
 #[test]
 fn damaged_pages_lose_only_their_own_rooms_and_a_patch_restores_them() {
-    let (mut subject, files) = (Subject::new(6), new_files(6));
+    let mut subject = Subject::new(6);
+    let files = new_files(6);
     subject.change_among(400, 300);
     subject.flush(&open(&files));
-    let (content, mut losses) = (files.content(Path::new(FILE)).unwrap(), Vec::new());
+    let content = files.content(Path::new(FILE)).unwrap();
+    let mut losses = Vec::new();
     let pages = Vec::from_iter((0..content.len()).step_by(4096).filter(|at| content[*at..*at + 4096] != [0; 4096]));
     let mut needless = Vec::new();
     for round in 0..40 {
-        let (image, mut content) = (files.image(), content.clone());
+        let image = files.image();
+        let mut content = content.clone();
         for _ in 0..=round % 3 {
             content[pages[2 + subject.random.below(pages.len() as u64 - 2) as usize] + 100] ^= 1;
         }
@@ -278,15 +294,18 @@ fn damaged_pages_lose_only_their_own_rooms_and_a_patch_restores_them() {
 
 #[test]
 fn every_flipped_bit_in_the_header_is_harmless_or_damage() {
-    let (mut subject, files) = (Subject::new(7), new_files(7));
+    let mut subject = Subject::new(7);
+    let files = new_files(7);
     let cold = open(&files);
     for _ in 0..2 {
         subject.change(10);
         subject.flush(&cold);
     }
-    let (content, none) = (files.content(Path::new(FILE)).unwrap(), subject.rows(subject.index));
+    let content = files.content(Path::new(FILE)).unwrap();
+    let none = subject.rows(subject.index);
     for at in 4096..4096 + 320 {
-        let (image, mut content) = (files.image(), content.clone());
+        let image = files.image();
+        let mut content = content.clone();
         content[at] ^= 1;
         image.set_content(Path::new(FILE), content);
         let cold = open(&image);
@@ -296,7 +315,8 @@ fn every_flipped_bit_in_the_header_is_harmless_or_damage() {
 
 #[test]
 fn a_full_disk_keeps_the_file_readable() {
-    let (mut subject, files) = (Subject::new(3), new_files(3));
+    let mut subject = Subject::new(3);
+    let files = new_files(3);
     let cold = open(&files);
     subject.change(30);
     subject.flush(&cold);

@@ -250,7 +250,8 @@ struct Writer {
 impl Writer {
     /// Lists the segments, and reopens the newest one after its last whole batch. Returns the size of its batches.
     fn load(&mut self) -> io::Result<u64> {
-        let (shared, mut numbers) = (&self.shared, Vec::new());
+        let shared = &self.shared;
+        let mut numbers = Vec::new();
         for name in RealFiles.list(&shared.directory)? {
             match name.strip_prefix(PREFIX) {
                 Some(rest) if rest.ends_with(TEMPORARY) => RealFiles.remove(&shared.directory.join(&name))?,
@@ -260,9 +261,11 @@ impl Writer {
         numbers.retain(|number| shared.file(*number).is_file());
         numbers.sort_unstable();
         numbers.dedup();
-        let (mut segments, mut batch_bytes) = (Vec::<Segment>::new(), 0);
+        let mut segments = Vec::<Segment>::new();
+        let mut batch_bytes = 0;
         for number in numbers.into_iter().rev() {
-            let (file, next) = (shared.file(number), segments.last().copied());
+            let file = shared.file(number);
+            let next = segments.last().copied();
             let mut segment = Segment { number, bytes: fs::metadata(&file)?.len(), ..Segment::default() };
             let read = shared.read(number).and_then(|mut reader| {
                 let head = reader.head;
@@ -275,7 +278,8 @@ impl Writer {
             });
             match read {
                 Ok((head, end, sizes)) => {
-                    (segment.head, segment.end) = (head, end);
+                    segment.head = head;
+                    segment.end = end;
                     if let (None, Some((state_bytes, bytes))) = (next, sizes) {
                         (segment.bytes, batch_bytes) = (state_bytes + bytes, bytes);
                         let output = OpenOptions::new().append(true).open(&file)?;
@@ -422,7 +426,8 @@ impl Writer {
 
     /// Removes the oldest segments while the history exceeds its limit, or the disk is short of space. The newest one always stays.
     fn trim(&self) {
-        let (shared, HistoryLimit { age_s, bytes }) = (&self.shared, self.shared.limit);
+        let shared = &self.shared;
+        let HistoryLimit { age_s, bytes } = self.shared.limit;
         let oldest_ms = age_s.map_or(0, |age_s| self.clock.now_ms().saturating_sub(age_s.saturating_mul(1000)));
         let shortage = self.shortage();
         let mut segments = lock(&shared.segments);

@@ -32,7 +32,8 @@ pub(crate) struct BatchKey {
 impl BatchKey {
     /// Returns the next higher or lower key, if there is one.
     pub(crate) fn step(self, is_up: bool) -> Option<BatchKey> {
-        let (mut parts, by) = ([self.elapsed_ns, self.term, self.counter], if is_up { 1 } else { -1 });
+        let mut parts = [self.elapsed_ns, self.term, self.counter];
+        let by = if is_up { 1 } else { -1 };
         let has_carry = parts.iter_mut().rev().all(|part| {
             let has_carry;
             (*part, has_carry) = part.overflowing_add_signed(by);
@@ -179,7 +180,8 @@ impl<R: BufRead + Seek> SegmentReader<R> {
         }
         let mut reader = SegmentReader { input, head: Head::default(), edition: Vec::new() };
         let decode = |bytes: &[u8]| -> Result<Head, CodecError> {
-            let (mut reader, what) = (Reader::new(bytes), "the head of a history file");
+            let mut reader = Reader::new(bytes);
+            let what = "the head of a history file";
             Ok(Head {
                 lineage: Lineage { cluster: reader.u64(what)?, generation: reader.u64(what)? },
                 version: reader.u32(what)?,
@@ -203,7 +205,8 @@ impl<R: BufRead + Seek> SegmentReader<R> {
 
     /// Appends the next frame's content to `bytes`. Memory grows only as bytes arrive, because the length is not trusted.
     fn frame(&mut self, mut bytes: Vec<u8>) -> io::Result<Vec<u8>> {
-        let ((length, checksum), start) = (self.frame_head()?, bytes.len());
+        let (length, checksum) = self.frame_head()?;
+        let start = bytes.len();
         let read = (&mut self.input).take(length.into()).read_to_end(&mut bytes)?;
         if read != length as usize || crc32fast::hash(&bytes[start..]) != checksum {
             return Err(invalid("a checksum does not match"));
@@ -234,7 +237,8 @@ impl<R: BufRead + Seek> SegmentReader<R> {
     /// Reads the batches after [`skip_state`](Self::skip_state), up to the first one that is torn or damaged. Also returns
     /// their size in the file.
     pub(super) fn batches(mut self) -> (Vec<StoredBatch>, u64) {
-        let (mut batches, mut size) = (Vec::new(), 0);
+        let mut batches = Vec::new();
+        let mut size = 0;
         while let Ok(mut bytes) = self.frame(Vec::new()) {
             let mut reader = Reader::new(&bytes);
             let Ok(place) = Place::decode(&mut reader) else { break };

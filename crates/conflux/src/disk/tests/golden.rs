@@ -74,7 +74,8 @@ async fn written_files_match_the_golden_bytes() {
 fn bytes_of(line: &str) -> Vec<u8> {
     let mut words = line.split(' ').skip(1);
     let mut word = || words.next().expect("a line has three words");
-    let (length, digits) = (word().parse::<usize>().expect("a length"), word());
+    let length = word().parse::<usize>().expect("a length");
+    let digits = word();
     let bytes = (0..digits.len()).step_by(2).map(|at| u8::from_str_radix(&digits[at..at + 2], 16));
     let mut content = bytes.collect::<Result<Vec<u8>, _>>().expect("hexadecimal digits");
     content.resize(length, 0);

@@ -17,7 +17,8 @@ fn used(files: &SimulatedFiles) {
 async fn a_copy_is_refused_until_declared_moved() {
     let files = SimulatedFiles::new(0);
     used(&files);
-    let (from, to) = (Path::new("/data/a"), Path::new("/elsewhere"));
+    let from = Path::new("/data/a");
+    let to = Path::new("/elsewhere");
     files.create_directory(to).expect("nothing fails");
     files.sync_directory(Path::new("/")).expect("nothing fails");
     files.copy(from, to);
@@ -47,7 +48,8 @@ async fn a_copy_is_refused_until_declared_moved() {
 async fn an_older_copy_put_back_in_place_is_refused() {
     let files = SimulatedFiles::new(0);
     used(&files);
-    let (place, copy) = (Path::new("/data/a"), Path::new("/copy"));
+    let place = Path::new("/data/a");
+    let copy = Path::new("/copy");
     files.copy(place, copy);
     // One that was put back before the node ran again is what was there.
     files.copy(copy, place);
@@ -63,7 +65,9 @@ async fn an_older_copy_put_back_in_place_is_refused() {
 async fn a_directory_without_a_birth_time_opens_and_gains_one() {
     let files = SimulatedFiles::new(0);
     used(&files);
-    let (place, copy, file) = (Path::new("/data/a"), Path::new("/copy"), Path::new("/data/a/disk"));
+    let place = Path::new("/data/a");
+    let copy = Path::new("/copy");
+    let file = Path::new("/data/a/disk");
     let now = String::from_utf8(files.content(file).expect("it is there")).expect("it is text");
     let line = now.lines().next().expect("it has two lines");
     let line = format!("{}}}", line.split(",\"born\"").next().expect("it is not empty"));

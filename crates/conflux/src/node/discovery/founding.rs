@@ -135,7 +135,8 @@ impl Discovery {
                     let free =
                         free.map(|(name, (incarnation, _))| Member { name: name.clone(), incarnation: *incarnation });
                     let known: BTreeSet<Member> = free.chain([me.clone()]).collect();
-                    let (here, of) = (known.len(), founders.count());
+                    let here = known.len();
+                    let of = founders.count();
                     if here < of {
                         self.meeting.note(Some(format!("waiting for {of} nodes to found a cluster, {here} present")));
                     }
@@ -233,7 +234,8 @@ impl Discovery {
         let bound = self.save(|identity| {
             let bound = identity.cluster == id || (identity.cluster == 0 && identity.promised(id).is_some());
             if bound {
-                (identity.cluster, identity.source) = (id, Some(propose.source));
+                identity.cluster = id;
+                identity.source = Some(propose.source);
                 identity.is_carried = self.is_carried(propose.source);
                 identity.pledge = Some(propose.clone());
             }
@@ -268,8 +270,9 @@ impl Discovery {
         match self.is_same_application(cluster, &leader).await {
             Ok(()) => {
                 let mut discovered = self.meeting.lock();
-                (discovered.formed, discovered.leader, discovered.leader_source) =
-                    (Some(cluster), Some(leader), Some(source));
+                discovered.formed = Some(cluster);
+                discovered.leader = Some(leader);
+                discovered.leader_source = Some(source);
             }
             Err(refusal) => self.meeting.refuse(&leader, refusal),
         }
@@ -351,7 +354,8 @@ impl Discovery {
     fn belong(&self, cluster: u64, source: Source) {
         if self.node.cluster() == 0 {
             let saved = self.save(|identity| {
-                (identity.cluster, identity.source) = (cluster, Some(source));
+                identity.cluster = cluster;
+                identity.source = Some(source);
                 identity.is_carried = self.is_carried(source);
                 identity.pledge = None;
                 identity.freed = None;

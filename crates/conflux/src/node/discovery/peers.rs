@@ -198,7 +198,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_notice_combines_waiting_and_refused_peers() {
         let meeting = Meeting::new(Founders::Size(1), Random::new(1), Arc::default());
-        let (mut changes, name) = (meeting.notice.watch(), NodeName::from("e"));
+        let mut changes = meeting.notice.watch();
+        let name = NodeName::from("e");
         meeting.note(Some("waiting".into()));
         meeting.refuse(&name, "refused: e".into());
         assert_eq!(meeting.notice.get().as_deref(), Some("waiting; also refused: e"));

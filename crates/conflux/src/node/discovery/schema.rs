@@ -58,7 +58,8 @@ struct Unlike {
 
 impl Shapes {
     pub(crate) fn of<C: Container>(container: &C) -> Shapes {
-        let (mine, other) = (Marked::of(container), container.other_version().map(|other| Marked::of(&other)));
+        let mine = Marked::of(container);
+        let other = container.other_version().map(|other| Marked::of(&other));
         Shapes { mine, other, unlike: Mutex::default() }
     }
 

@@ -323,7 +323,8 @@ impl Divergence {
     /// Bisects the history for the first action after which this node's state differs from that of the node `there`.
     /// Returns the action's index and JSON, or why none was found.
     async fn first_divergence(&self, agreed: Index, index: Index, there: &NodeName) -> Result<(Index, String), String> {
-        let (mut same, mut differs) = (agreed.max(self.node.replica.history_begins()), index);
+        let mut same = agreed.max(self.node.replica.history_begins());
+        let mut differs = index;
         if !self.differs(differs, there).await? {
             return Err("when rebuilt, the state matches the other nodes' state: it does not depend on its actions \
                 alone"

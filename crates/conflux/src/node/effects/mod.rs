@@ -67,7 +67,8 @@ impl Attempt {
     fn begin(begun: StartedAttempt, mut call: EffectCall, runner: &Runner, effects: Arc<EffectRunner>) -> Attempt {
         let runner = runner.clone();
         let task = process::spawn(async move {
-            let (start, kind) = (Instant::now(), call.kind.clone());
+            let start = Instant::now();
+            let kind = call.kind.clone();
             let mut limit = effects.timeout_of(&kind);
             call.deadline = Some(start + limit);
             let mut attempt = runner(call);
@@ -146,7 +147,8 @@ impl EffectRunner {
 
     /// Describes the queue for a test's clock, or returns `None` while it has work at the present time.
     pub(crate) fn idle(&self) -> Option<Idle> {
-        let (queue, now) = (self.lock(), self.now());
+        let queue = self.lock();
+        let now = self.now();
         let next = *self.next_work.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(next) = next.filter(|next| next.is_none_or(|at| at > now)) else {
             self.changed.notify_one();
@@ -219,7 +221,8 @@ impl EffectRunner {
 
     /// The task that makes the attempts.
     pub(crate) async fn run_effects(self: Arc<Self>) {
-        let (mut attempts, mut notice_at) = (FuturesUnordered::<Attempt>::new(), None);
+        let mut attempts = FuturesUnordered::<Attempt>::new();
+        let mut notice_at = None;
         loop {
             let again = {
                 let mut queue = self.lock();

@@ -206,7 +206,8 @@ impl Queue {
         let error = match result {
             Ok(value) => {
                 kind.metrics.succeeded += 1;
-                (kind.failures_in_a_row, kind.round) = (0, None);
+                kind.failures_in_a_row = 0;
+                kind.round = None;
                 return self.finish(ticket, EffectOutcome::Result(value));
             }
             Err(error) => error,

@@ -119,7 +119,8 @@ impl Health {
     /// how long the cluster has served. Called periodically. `elsewhere` returns the leader of another cluster that was
     /// heard within the given time.
     pub(crate) fn check_health(&self, elsewhere: impl FnOnce(Duration) -> Option<NodeName>) {
-        let (node, timing) = (&*self.node.me().name, &self.node.options.timing);
+        let node = &*self.node.me().name;
+        let timing = &self.node.options.timing;
         self.quorum.check(&self.node.engine.view(), self.node.me(), timing, elsewhere);
         let is_served = self.node.engine.view().leader.is_some() && self.quorum.notice.get().is_none();
         self.node

@@ -79,7 +79,8 @@ impl Quorum {
     ) {
         // Followers hear each other only during elections, so a reachable leader counts as a quorum.
         let patience = timing.election_timeout_max * 4;
-        let (before, now) = (self.notice.get(), self.lost(view, me, patience, elsewhere));
+        let before = self.notice.get();
+        let now = self.lost(view, me, patience, elsewhere);
         if self.notice.set(now.clone()) {
             match (&now, before) {
                 (Some(notice), None) => tracing::warn!("{notice}"),
@@ -100,7 +101,8 @@ impl Quorum {
         let Missing { silent, wiped } = self.missing(voters, me, patience);
         let is_missing = |name| silent.contains(name) || wiped.contains(name);
         let led = view.leader.as_ref().is_some_and(|leader| leader != me && !is_missing(&leader.name));
-        let (count, majority) = (voters.len(), voters.len() / 2 + 1);
+        let count = voters.len();
+        let majority = voters.len() / 2 + 1;
         if voters.is_empty() || led || count - silent.len() - wiped.len() >= majority {
             return None;
         }
@@ -124,7 +126,8 @@ impl Quorum {
                 "commits are impossible until one of the remaining nodes is opened with `recover`".to_owned()
             }
         };
-        let (reachable, why) = (count - silent.len() - wiped.len(), why.join("; "));
+        let reachable = count - silent.len() - wiped.len();
+        let why = why.join("; ");
         Some(format!("no quorum: {reachable} of {count} voters reachable, {majority} needed ({why}); {next}"))
     }
 }

@@ -175,14 +175,17 @@ impl<'a> Term<'a> {
         }
         let is_marked = mailbox.commit_mark(self.number, Mark::default(), node.options.deadline).await;
         let mut store = node.replica.freeze();
-        let (place, purged_before) = (store.place(), store.purged_before());
+        let place = store.place();
+        let purged_before = store.purged_before();
         if !is_marked || place.key.term != self.number {
             return Err("the leader cannot commit".into());
         }
         let follows_gap = {
             let cursor = &mut *self.cursor();
             self.check_gap(cursor);
-            (cursor.sent, cursor.cut, cursor.weight) = (cursor.sent.or(Some(place.key)), Some(place.key), 0);
+            cursor.sent = cursor.sent.or(Some(place.key));
+            cursor.cut = Some(place.key);
+            cursor.weight = 0;
             report.facts().gap_since.is_some()
         };
         hurry.notify_one();
@@ -250,9 +253,11 @@ impl<'a> Term<'a> {
 
     /// Uploads an object of a base.
     async fn put(&self, name: String, content: Vec<u8>) -> Result<(), String> {
-        let (content, mut attempt) = (bytes::Bytes::from(content), 1);
+        let content = bytes::Bytes::from(content);
+        let mut attempt = 1;
         loop {
-            let (name, content) = (name.clone(), content.clone());
+            let name = name.clone();
+            let content = content.clone();
             match self.uploader.request(move |backup| backup.put(&name, &content)).await {
                 Err(_) if attempt < ATTEMPTS => sleep(POLL * attempt).await,
                 result => return result.map(|bytes| self.uploader.report.count_upload(bytes)),

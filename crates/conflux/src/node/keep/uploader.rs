@@ -55,14 +55,16 @@ impl Uploader {
         let (backup, unsent) = node.options.keep.clone().zip(node.unsent.clone())?;
         let report = Report::new(node.clone(), &backup, unsent.clone());
         node.founding_obstacle.set(Some(format!("checking that {} has no backup yet", backup.location())));
-        let (hurry, is_active) = (Notify::new(), AtomicBool::new(false));
+        let hurry = Notify::new();
+        let is_active = AtomicBool::new(false);
         Some(Uploader { node, reader, mailbox, backup, unsent, report, orders: Orders::default(), hurry, is_active })
     }
 
     /// Allows this node to found a cluster once the bucket is known to have no backup. A node that has lost its volume would
     /// otherwise serve an empty state.
     pub(super) async fn guard_founding(&self) {
-        let (location, mut pause) = (self.backup.location(), POLL);
+        let location = self.backup.location();
+        let mut pause = POLL;
         loop {
             let obstacle = match self.request(ContinuousBackup::bases).await {
                 Ok(bases) if bases.is_empty() || bugs::is(Bug::FoundsOverBucket) => None,
@@ -110,7 +112,8 @@ impl Uploader {
         &self,
         work: impl FnOnce(&ContinuousBackup) -> Result<T, E> + Send + 'static,
     ) -> Result<T, String> {
-        let (backup, delay) = (self.backup.clone(), self.backup.bucket.simulated_delay());
+        let backup = self.backup.clone();
+        let delay = self.backup.bucket.simulated_delay();
         if !delay.is_zero() {
             sleep(delay).await;
         }

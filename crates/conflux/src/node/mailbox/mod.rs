@@ -54,7 +54,8 @@ pub(crate) struct Mailbox {
 
 impl Mailbox {
     pub(crate) fn new(node: Arc<Handle>, health: Arc<Health>) -> Mailbox {
-        let (inbound, marks) = (Inbound::new(node.wake.clone()), Marks::new(node.wake.clone()));
+        let inbound = Inbound::new(node.wake.clone());
+        let marks = Marks::new(node.wake.clone());
         Mailbox { node, health, inbound, marks, upgrade: Mutex::default() }
     }
 

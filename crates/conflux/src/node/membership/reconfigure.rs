@@ -115,7 +115,8 @@ impl Membership {
         loop {
             let view = watcher.view();
             let name = change.name();
-            let (votes, learns) = (names(&view.voters).contains(name), names(&view.learners).contains(name));
+            let votes = names(&view.voters).contains(name);
+            let learns = names(&view.learners).contains(name);
             let done = match change {
                 RosterChange::Seat(_) => votes,
                 RosterChange::Unseat(_) => !votes,
@@ -216,7 +217,8 @@ impl Membership {
         let mut incarnations = BTreeSet::new();
         loop {
             let view = self.node.engine.view();
-            let (known, voters) = (roster.borrow_and_update().clone(), names(&view.voters));
+            let known = roster.borrow_and_update().clone();
+            let voters = names(&view.voters);
             let change = match &change {
                 // Only the leader knows all incarnations. One that is waiting to join is removed too. Once seen, an
                 // incarnation stays in the set, whatever its later status.
@@ -296,7 +298,8 @@ impl Membership {
             return LeaderReply::Done;
         }
         self.mailbox.commit_time_now().await;
-        let (asked, timeout) = (Instant::now(), self.node.options.timing.election_timeout_max);
+        let asked = Instant::now();
+        let timeout = self.node.options.timing.election_timeout_max;
         loop {
             let view = self.node.engine.view();
             if let Some(member) = self.successor(&view.voters, name) {
@@ -332,7 +335,8 @@ impl Membership {
     /// Like [`offer_leadership`](Self::offer_leadership), to the voter whose name follows this node's. If all nodes that
     /// cannot serve do this, the leadership reaches one that can.
     pub(crate) async fn pass_leadership_on(&self) {
-        let (voters, me) = (names(&self.node.engine.view().voters), &self.node.me().name);
+        let voters = names(&self.node.engine.view().voters);
+        let me = &self.node.me().name;
         let (later, earlier): (Vec<_>, Vec<_>) = voters.iter().filter(|name| *name != me).partition(|name| *name > me);
         for name in later.into_iter().chain(earlier) {
             if !matches!(self.hand_over_to(Some(name)).await, LeaderReply::Refused(_)) {

@@ -40,7 +40,8 @@ impl Membership {
         let timing = &self.node.options.timing;
         // Running nodes answer within this time. The cluster cannot wait for nodes that are down.
         let patience = timing.election_timeout_max * 2;
-        let (begun, opening) = (Instant::now(), self.node.next_batch().1);
+        let begun = Instant::now();
+        let opening = self.node.next_batch().1;
         let mut answered: LiteMap<NodeName, Extent> = LiteMap::new();
         let mut wait = timing.heartbeat;
         loop {

@@ -38,7 +38,8 @@ impl Message for PresenceReport {
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
-        let (start, number) = (reader.u64("a node's start")?, reader.tally("a report's number")?);
+        let start = reader.u64("a node's start")?;
+        let number = reader.tally("a report's number")?;
         let is_whole = reader.flag("whether a report is whole")?;
         let visit = |reader: &mut Reader<'_>| {
             let room = Some(reader.text("a room", 256)?).filter(|name| !name.is_empty()).map(RoomName::new);
@@ -58,7 +59,8 @@ mod tests {
 
     #[test]
     fn a_report_round_trips_and_truncation_fails() {
-        let (present, absent) = (vec![(RoomName::new("r1").ok(), "anna".into())], vec![(None, "bob".into())]);
+        let present = vec![(RoomName::new("r1").ok(), "anna".into())];
+        let absent = vec![(None, "bob".into())];
         let report = PresenceReport { start: 7, number: 300, is_whole: false, present, absent };
         let bytes = report.encode();
         assert_eq!(PresenceReport::decode(&bytes), Ok(report));

@@ -130,7 +130,8 @@ impl Roll {
     fn subtract(&mut self, visit: Visit, until: Instant) {
         let seen = self.rooms.get_mut(&visit.0).and_then(|users| users.get_mut(&visit.1));
         let seen = seen.expect("a node's users are counted");
-        (seen.nodes, seen.until) = (seen.nodes - 1, seen.until.max(until));
+        seen.nodes = seen.nodes - 1;
+        seen.until = seen.until.max(until);
         if seen.nodes == 0 {
             self.leaving.insert((seen.until, visit));
         }
@@ -172,7 +173,9 @@ mod tests {
 
     #[test]
     fn a_gap_needs_the_whole_list_and_repeats_are_ignored() {
-        let (mut roll, node, now) = (Roll::default(), NodeName::from("a"), Instant::now());
+        let mut roll = Roll::default();
+        let node = NodeName::from("a");
+        let now = Instant::now();
         assert!(!roll.apply_report(&node, report(1, false, &["anna"], &[]), now));
         assert!(roll.apply_report(&node, report(2, true, &["anna", "bob"], &[]), now));
         assert!(!roll.apply_report(&node, report(4, false, &[], &[]), now));
@@ -188,7 +191,8 @@ mod tests {
 
     #[test]
     fn a_user_who_moves_between_nodes_stays() {
-        let (mut roll, now) = (Roll::default(), Instant::now());
+        let mut roll = Roll::default();
+        let now = Instant::now();
         roll.apply_report(&"a".into(), report(1, true, &["anna"], &[]), now);
         roll.apply_report(&"a".into(), report(2, false, &[], &["anna"]), now);
         roll.apply_report(&"b".into(), report(1, true, &["anna"], &[]), now + GRACE / 2);

@@ -29,12 +29,15 @@ impl Proposer {
         let mut leader: Option<Member> = None;
         let mut stuck = (Instant::now(), self.node.calls.first());
         // Large calls extend the timeout, so that a resend does not queue behind a copy that is still in transit.
-        let (mut sent, mut tries) = (0, 0);
+        let mut sent = 0;
+        let mut tries = 0;
         let mut waits = false;
         loop {
             if !waits {
                 // Nothing was in flight, so the timeout starts now.
-                (stuck, sent, tries) = ((Instant::now(), self.node.calls.first()), 0, 0);
+                stuck = (Instant::now(), self.node.calls.first());
+                sent = 0;
+                tries = 0;
             }
             let View { leader: now, voters, .. } = watcher.view();
             if now != leader {
@@ -77,7 +80,8 @@ impl Proposer {
                     if is_stuck {
                         self.node.calls.rewind(None, None);
                     }
-                    (sent, tries) = (0, if is_stuck { (tries + 1).min(8) } else { 0 });
+                    sent = 0;
+                    tries = if is_stuck { (tries + 1).min(8) } else { 0 };
                     stuck = (Instant::now(), first);
                 }
             }

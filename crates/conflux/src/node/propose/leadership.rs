@@ -188,7 +188,9 @@ impl<'a, C: Container> Leadership<'a, C> {
         let level = level.max(self.first_level).max(store.level());
         self.fork.attach((level >= USERS_LEVEL).then(|| {
             let mut addendum = Addendum::new(*key.get_or_insert_with(|| self.proposer.node.next_key()), settled);
-            (addendum.level, addendum.ends_sweep, addendum.purge) = (level, ends_sweep, purge);
+            addendum.level = level;
+            addendum.ends_sweep = ends_sweep;
+            addendum.purge = purge;
             addendum
         }));
     }
@@ -216,7 +218,8 @@ impl<'a, C: Container> Leadership<'a, C> {
 
     /// Runs the methods of `work`. If that gives a batch, it must be [submitted](Self::submit) next.
     pub(super) fn decide(&mut self, work: Work<'_, C>, stamps: Stamps) -> Result<Decided<C>, Stop> {
-        let (Work { mut requests, users, is_timed, trial, draw, accepts }, proposer) = (work, self.proposer);
+        let Work { mut requests, users, is_timed, trial, draw, accepts } = work;
+        let proposer = self.proposer;
         let comparison = &proposer.divergence.comparison;
         let compare = (self.compare_after == 0 || comparison.is_wanted())
             && self.compared.is_none_or(|(index, begun)| comparison.has_rested(index, begun));
@@ -228,7 +231,9 @@ impl<'a, C: Container> Leadership<'a, C> {
         };
         let (seed, key) = draw.get_or_insert((seed, key));
         self.attach_with(Mark::default(), key);
-        let (container, seed, begun) = (self.store().container().clone(), *seed, Instant::now());
+        let container = self.store().container().clone();
+        let seed = *seed;
+        let begun = Instant::now();
         let stopwatch = is_timed.then(Stopwatch::start);
         let ((tried, lines), laps) = proposer.deciding.run_of(&container, || {
             if proposer.node.options.audit {
@@ -269,7 +274,8 @@ impl<'a, C: Container> Leadership<'a, C> {
 
     /// Proposes a batch that runs no method. It may open a session, expire others, or compare the replicas.
     pub(super) async fn propose_plain(&mut self, open: Option<Request<C>>, stamps: Stamps) -> Result<(), Stop> {
-        let (requests, users) = (Vec::from_iter(open), (&FirstTries::new(), &UserCalls::new()));
+        let requests = Vec::from_iter(open);
+        let users = (&FirstTries::new(), &UserCalls::new());
         let calls = requests.len();
         let work = Work { requests, users, is_timed: false, trial: None, draw: &mut None, accepts: &mut |_, _| true };
         match self.decide(work, stamps)? {
@@ -298,8 +304,10 @@ impl<'a, C: Container> Leadership<'a, C> {
         let Some((_, session)) = self.own_session(self.stamps()).await? else {
             return Ok(Err("the leader has no session".into()));
         };
-        let (proposer, container) = (self.proposer, self.store().container().clone());
-        let ((counter, seed), stamps) = (proposer.node.next_batch(), self.stamps());
+        let proposer = self.proposer;
+        let container = self.store().container().clone();
+        let (counter, seed) = proposer.node.next_batch();
+        let stamps = self.stamps();
         self.attach(Mark::default());
         match proposer
             .deciding
@@ -317,7 +325,8 @@ impl<'a, C: Container> Leadership<'a, C> {
         calls: usize,
         over: impl FnOnce(Proposed) + Send + 'static,
     ) -> Result<(), Stop> {
-        let (proposer, meters) = (self.proposer, self.proposer.meters.clone());
+        let proposer = self.proposer;
+        let meters = self.proposer.meters.clone();
         let bytes = Bytes::from(batch.encode()?);
         if let Some(state) = self.fork.made() {
             self.local.expect(Precomputed { batch: batch.header.id, state, resets: self.resets });

@@ -61,7 +61,8 @@ impl<C: Container> Sleep<C> {
     fn read(&mut self, is_called: bool, names: &[RoomName], store: &Store<C>, rooms: &mut Rooms, now: Now) -> usize {
         let threads = if is_called { THREADS } else { UNCALLED_THREADS };
         let share = names.len().div_ceil(threads).clamp(1, THREAD_ROOMS);
-        let (mut names, mut begun) = (names.iter(), 0);
+        let mut names = names.iter();
+        let mut begun = 0;
         while self.room_reads[usize::from(is_called)] < threads {
             let begin = |room: &RoomName| Some((rooms.begin_read(room, now.instant)?, room.clone()));
             let part = Vec::from_iter(names.by_ref().filter_map(begin).take(share));
@@ -69,7 +70,9 @@ impl<C: Container> Sleep<C> {
                 break;
             }
             begun += part.len();
-            let (all, copy, unmeasured_max) = (store.all_rooms(), part.clone(), rooms.unmeasured_max());
+            let all = store.all_rooms();
+            let copy = part.clone();
+            let unmeasured_max = rooms.unmeasured_max();
             let read =
                 move |(ticket, room)| (ticket, look_up(&all, &room, unmeasured_max).unwrap_or_else(Found::Unreadable));
             let failed = move |error: RoomError| {
@@ -93,7 +96,8 @@ impl<C: Container> Sleep<C> {
         if scheduler.is_paused(now.instant) || is_disk_full(store) {
             return;
         }
-        let (Scheduler { rooms, pace, .. }, has_sleepers) = (scheduler, store.sleeping().count() > 0);
+        let Scheduler { rooms, pace, .. } = scheduler;
+        let has_sleepers = store.sleeping().count() > 0;
         for cause in pace.causes() {
             let awake_max = if cause == Cause::Visit || !has_sleepers { usize::MAX } else { self.uncalled_max(store) };
             while self.room_reads[0] < UNCALLED_THREADS {
@@ -153,7 +157,8 @@ impl<C: Container> Sleep<C> {
                     timers.iter().take(TIMERS_MAX).take_while(|(due, _)| until_load(*due, now.stamps) == 0).count();
                 timers[..due].iter().for_each(|(_, room)| rooms.want(room, Cause::Timer));
                 // Rooms that have gone to sleep during the read may have earlier timers.
-                let (first, next) = (&mut self.timers[clock as usize], timers.get(due));
+                let first = &mut self.timers[clock as usize];
+                let next = timers.get(due);
                 *first = first.take().into_iter().chain(next.map(|(due, room)| (*due, room.to_string()))).min();
             }
         }
@@ -183,10 +188,12 @@ impl<C: Container> Sleep<C> {
         now: Now,
     ) -> Vec<(RoomName, Transition)> {
         let limit = self.limit(store).and_then(|limit| self.scans.limit(limit)).unwrap_or(usize::MAX);
-        let (container, excess) =
-            (&**store.container(), (awake_count(store) + loads).saturating_sub(limit).min(BATCH_ROOMS));
+        let container = &**store.container();
+        let excess = (awake_count(store) + loads).saturating_sub(limit).min(BATCH_ROOMS);
         let Some(rooms) = container.rooms().filter(|_| excess > 0) else { return Vec::new() };
-        let (mut sleeps, mut bytes, mut seen) = (Vec::new(), 0, BTreeSet::new());
+        let mut sleeps = Vec::new();
+        let mut bytes = 0;
+        let mut seen = BTreeSet::new();
         let timer_near = proposer.node.options.timer_near;
         proposer.planning.run_of(container, || {
             // Rooms that must stay awake leave the order, so the next round reaches further.

@@ -142,9 +142,11 @@ impl<M> OpenEffects<M> {
             }
         };
         self.failure.take().into_iter().for_each(|ticket| self.runner.cancel(ticket));
-        (self.bookmark, self.has_more) = (bookmark, has_more);
+        self.bookmark = bookmark;
+        self.has_more = has_more;
         if !is_changes {
-            (self.pass, self.is_sweep_due) = (self.pass + 1, true);
+            self.pass = self.pass + 1;
+            self.is_sweep_due = true;
         }
         closed.iter().for_each(|id| self.close(id));
         let new = effects.into_iter().filter_map(|effect| self.set(effect, is_changes)).collect();
@@ -173,7 +175,8 @@ impl<M> OpenEffects<M> {
                 if (&old.kind, &old.arguments, old.until) == (&effect.kind, &effect.arguments, effect.until)
                     || matches!(stage, Stage::Finished { .. }) =>
             {
-                (*old, *pass) = (effect, self.pass);
+                *old = effect;
+                *pass = self.pass;
                 return None;
             }
             Some(_) => self.close(&effect.id),
@@ -193,7 +196,8 @@ impl<M> OpenEffects<M> {
             self.outcomes.remove(&(*at, id.clone()));
             *at = now + *pause.insert(next_pause(*pause));
             self.outcomes.insert((*at, id.clone()));
-            let (known, kind) = (*stuck, effect.kind.clone());
+            let known = *stuck;
+            let kind = effect.kind.clone();
             let ticket = self.report(known, &id, Some(kind), &no_effect(tried, "effects"));
             self.open.entry(id).and_modify(|open| open.stuck = Some(ticket));
         }

@@ -36,9 +36,13 @@ impl<C: Container> Term<C> {
         selected: Selected<C>,
     ) -> Result<bool, Stop> {
         let Selected { requests, voided, mut postponed } = selected;
-        let (mut called, asked, calls) = (self.called(leadership, &requests), asked(&requests), requests.len());
+        let mut called = self.called(leadership, &requests);
+        let asked = asked(&requests);
+        let calls = requests.len();
         let must_copy = requests.iter().any(|request| key_of(request).is_none());
-        let (received, mut draw, mut requests) = (Vec::from_iter(called.keys().cloned()), None, Some(requests));
+        let received = Vec::from_iter(called.keys().cloned());
+        let mut draw = None;
+        let mut requests = Some(requests);
         let mut needed = self.release_own_calls(leadership, &mut called);
         while let Some(mut waiting) = requests.take().filter(|_| !leadership.fork.is_damaged()) {
             self.look_ahead(leadership);
@@ -51,7 +55,9 @@ impl<C: Container> Term<C> {
                 self.intake.put_back(waiting, leadership.proposer.node.now());
                 break;
             }
-            let (loads, begun, mut trial) = (self.loads_of(&called), Instant::now(), None);
+            let loads = self.loads_of(&called);
+            let begun = Instant::now();
+            let mut trial = None;
             if !loads.is_empty() {
                 if leadership.fork.is_due(stamps.elapsed) {
                     leadership.propose_plain(None, stamps).await?;
@@ -61,7 +67,8 @@ impl<C: Container> Term<C> {
                 self.charge_trial(&loads, &called, begun.elapsed(), now_of(leadership));
                 if trial.is_none() {
                     // Loading the rooms finds the one that the container cannot read.
-                    (needed, requests) = (loads.into_iter().map(|(room, _)| room).collect(), Some(waiting));
+                    needed = loads.into_iter().map(|(room, _)| room).collect();
+                    requests = Some(waiting);
                     continue;
                 }
             }
@@ -105,8 +112,10 @@ impl<C: Container> Term<C> {
     /// the rooms that they reach, and returns them. A received call that waits for one pays for its loads, and the others keep
     /// the pace of timers.
     fn release_own_calls(&mut self, leadership: &Leadership<'_, C>, called: &mut Called) -> BTreeSet<RoomName> {
-        let (store, now, mut released, mut unread) =
-            (leadership.store(), now_of(leadership), Called::new(), Vec::new());
+        let store = leadership.store();
+        let now = now_of(leadership);
+        let mut released = Called::new();
+        let mut unread = Vec::new();
         if self.trials.awaited.is_empty() {
             return BTreeSet::new();
         }
@@ -114,7 +123,8 @@ impl<C: Container> Term<C> {
         let Scheduler { rooms: known, pace, .. } = &mut self.scheduler;
         let mut allowance = pace.allowance(now.instant).unwrap_or(0);
         self.trials.awaited.retain(|own, Awaited { rooms, is_allowed, .. }| {
-            let (payer, before) = (called.get(own), unread.len());
+            let payer = called.get(own);
+            let before = unread.len();
             if payer.is_none() && !*is_allowed && (allowance == 0 || !may_read) {
                 return true;
             }
@@ -148,7 +158,8 @@ impl<C: Container> Term<C> {
         called: &Called,
         others_wait: bool,
     ) -> Result<Option<Stamps>, Stop> {
-        let (stamps, begun) = (leadership.stamps(), leadership.proposer.node.now());
+        let stamps = leadership.stamps();
+        let begun = leadership.proposer.node.now();
         let rooms: BTreeSet<Room> = match leadership.store().container().rooms() {
             Some(_) => called.keys().cloned().map(Some).collect(),
             None => BTreeSet::from([None]),
@@ -195,7 +206,8 @@ impl<C: Container> Term<C> {
 
     /// Does a bounded part of the work that no call waits for.
     pub(super) fn work_in_background(&mut self, leadership: &Leadership<'_, C>) {
-        let (store, now) = (leadership.store(), now_of(leadership));
+        let store = leadership.store();
+        let now = now_of(leadership);
         self.planner.ask_some();
         self.scheduler.expire(now.instant);
         self.trials.expire(now.instant);
@@ -216,7 +228,9 @@ impl<C: Container> Term<C> {
 
     /// Updates the plans of the rooms that have changed, and the status warning. Runs the container's code.
     pub(super) fn look_ahead(&mut self, leadership: &Leadership<'_, C>) {
-        let (proposer, store, now) = (leadership.proposer, leadership.store(), now_of(leadership));
+        let proposer = leadership.proposer;
+        let store = leadership.store();
+        let now = now_of(leadership);
         if self.planner.collect_changes(now) {
             let is_long = self.planner.may_list_backlog(now);
             let ask = || self.planner.ask(store, leadership.handed_in, &proposer.usage, now);

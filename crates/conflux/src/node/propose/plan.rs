@@ -192,7 +192,8 @@ impl<M: Payload + Clone> Plan<M> {
     }
 
     pub(super) fn next_schedule(&mut self, now: Now) -> Schedule {
-        let (mut schedule, instant) = (Schedule::default(), now.instant);
+        let mut schedule = Schedule::default();
+        let instant = now.instant;
         let mut times = vec![self.effects.next_outcome()];
         match &self.wake {
             Ok(Some(wake)) => {

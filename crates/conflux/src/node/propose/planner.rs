@@ -122,7 +122,8 @@ impl<M: Payload + Clone> Planner<M> {
     pub(super) fn forget_backoffs(&mut self) {
         self.slow_hooks = SlowHooks::default();
         for plan in self.plans.values_mut() {
-            (plan.timer, plan.upkeep) = (Repeated::default(), Repeated::default());
+            plan.timer = Repeated::default();
+            plan.upkeep = Repeated::default();
         }
     }
 
@@ -227,8 +228,11 @@ impl<M: Payload + Clone> Planner<M> {
     /// Updates the plans of the changed rooms from `store`, which is the result of the first `batches` batches on this
     /// working copy.
     pub(super) fn ask<C: Container<Method = M>>(&mut self, store: &Store<C>, batches: u64, usage: &Usage, now: Now) {
-        let (container, state) = (&**store.container(), &**store.state());
-        let (mut whole, mut timer_only, mut longest) = (Vec::new(), Vec::new(), HookTimes::default());
+        let container = &**store.container();
+        let state = &**store.state();
+        let mut whole = Vec::new();
+        let mut timer_only = Vec::new();
+        let mut longest = HookTimes::default();
         for room in std::mem::take(&mut self.changed) {
             self.unplanned.remove(&room);
             let list_at = self.plans.get(&room).and_then(|plan| plan.list_at).filter(|at| *at > now.instant);
@@ -399,7 +403,8 @@ impl<M: Payload + Clone> Planner<M> {
         let mut seen = BTreeSet::new();
         let rooms: Vec<Room> =
             urgent.iter().filter(may_call).chain(due).filter(|room| seen.insert(*room)).cloned().collect();
-        let (mut calls, count) = (Vec::new(), rooms.len());
+        let mut calls = Vec::new();
+        let count = rooms.len();
         for (nth, room) in rooms.into_iter().enumerate() {
             let free = most.saturating_sub(calls.len());
             if free == 0 {

@@ -62,10 +62,13 @@ fn start<C: Container>(rooms: Vec<RoomName>, store: &Store<C>) -> Option<Job> {
     if rooms.is_empty() {
         return None;
     }
-    let (container, state, names) = (store.container().clone(), store.state().clone(), rooms.clone());
+    let container = store.container().clone();
+    let state = store.state().clone();
+    let names = rooms.clone();
     let (sender, sizes) = oneshot::channel();
     let measure = move || {
-        let (mut sizes, begun) = (Vec::new(), Instant::now());
+        let mut sizes = Vec::new();
+        let begun = Instant::now();
         for room in &names {
             sizes.push(json_length(&*container, &state, room));
             if begun.elapsed() >= JOB_TIME {

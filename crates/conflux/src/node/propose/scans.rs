@@ -126,8 +126,8 @@ pub(super) fn outdated<C: Container>(
         for (room, bytes) in saved {
             let stored = rows.iter().find(|(name, _)| *name == room).and_then(|(_, stored)| stored.row.as_ref());
             let is_idle = agendas.next().is_some_and(|mut agenda: Agenda<_>| {
-                let (wake, presence) =
-                    (std::mem::replace(&mut agenda.wake, Ok(None)), std::mem::replace(&mut agenda.presence, Ok(None)));
+                let wake = std::mem::replace(&mut agenda.wake, Ok(None));
+                let presence = std::mem::replace(&mut agenda.presence, Ok(None));
                 let (Ok(wake), Ok(presence)) = (wake, presence) else { return false };
                 let has_users = presence.as_ref().is_some_and(|presence| !presence.users.is_empty());
                 agenda.is_empty()

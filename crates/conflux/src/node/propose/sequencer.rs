@@ -194,12 +194,14 @@ struct Serving<'a, C: Container> {
 
 impl<C: Container> Serving<'_, C> {
     async fn serve(&mut self, watcher: &mut Watcher) -> Result<End, Stop> {
-        let (heartbeat, tick) = (self.proposer.node.options.timing.heartbeat, Duration::from_secs(1));
+        let heartbeat = self.proposer.node.options.timing.heartbeat;
+        let tick = Duration::from_secs(1);
         let mut diverged = self.proposer.node.engine.watch_diverged();
         // Set when a batch failed or was an upgrade. The loop then drains the batches in flight, so that the next fork
         // includes all that were applied.
         let mut has_failed = false;
-        let (mut own_calls_at, mut gather_until) = (Instant::now(), Instant::now());
+        let mut own_calls_at = Instant::now();
+        let mut gather_until = Instant::now();
         if self.leadership.fork.store().settled_files().is_pending() {
             self.leadership.mark(Mark::default(), None).await?;
         }
@@ -223,7 +225,8 @@ impl<C: Container> Serving<'_, C> {
             {
                 self.leadership.mark(mark, done).await?;
             }
-            let (mut idle, mut held) = (false, None);
+            let mut idle = false;
+            let mut held = None;
             while self.leadership.in_flight.len() < IN_FLIGHT_MAX && !has_failed && !self.leadership.fork.is_damaged() {
                 // A busy leader may always have another event first.
                 while let Some(Some(read)) = self.term.sleep.reads.next().now_or_never() {
@@ -235,7 +238,8 @@ impl<C: Container> Serving<'_, C> {
                     idle = true;
                     break;
                 };
-                (gather_until, self.voided) = (Instant::now() + self.time_to_gather(), selected.voided);
+                gather_until = Instant::now() + self.time_to_gather();
+                self.voided = selected.voided;
                 self.are_remote_first ^= self.term.propose(&mut self.leadership, selected).await? || is_full;
                 self.term.intake.end_batch();
             }
@@ -310,7 +314,8 @@ impl<C: Container> Serving<'_, C> {
     ///
     /// It waits for members that are catching up or sending something large, as one more batch would slow them down.
     fn compare_if_idle(&mut self, elapsed: Duration) {
-        let (proposer, store) = (self.proposer, self.leadership.fork.store());
+        let proposer = self.proposer;
+        let store = self.leadership.fork.store();
         if proposer.divergence.comparison.lock().last.unwrap_or_default() >= store.index() {
             return;
         }
@@ -470,7 +475,9 @@ impl<C: Container> Serving<'_, C> {
         let end = CallNumber(next.0 + free as u64);
         let fit = (end.0 - calls.first.0) as usize;
         let rest = (calls.calls.len() > fit).then(|| {
-            let (session, open, floor) = (calls.session.clone(), calls.open, calls.floor);
+            let session = calls.session.clone();
+            let open = calls.open;
+            let floor = calls.floor;
             Calls { session, open, floor, first: end, calls: calls.calls.split_off(fit) }
         });
         self.term.intake.add(key, next, calls, |method| decode_foreign(&method).ok());
@@ -480,8 +487,9 @@ impl<C: Container> Serving<'_, C> {
     /// Advances the work on sleeping rooms. Returns an upgrade that needs no more of it.
     async fn next_upgrade(&mut self) -> Result<Option<ReadyUpgrade>, Stop> {
         // A busy leader may always have another event first.
-        let (proposer, store, Term { sleep, scheduler, .. }) =
-            (self.proposer, self.leadership.store(), &mut *self.term);
+        let proposer = self.proposer;
+        let store = self.leadership.store();
+        let Term { sleep, scheduler, .. } = &mut *self.term;
         if let Some(step) = sleep.step.as_mut().and_then(FutureExt::now_or_never) {
             sleep.end_step(step, &mut scheduler.rooms, proposer.node.now());
         }
@@ -504,7 +512,8 @@ impl<C: Container> Serving<'_, C> {
             // Dropping `answer` makes the requester check the running edition again.
             return Ok(false);
         }
-        let (proposer, stamps) = (self.proposer, self.leadership.stamps());
+        let proposer = self.proposer;
+        let stamps = self.leadership.stamps();
         let (counter, seed) = proposer.node.next_batch();
         self.leadership.attach(mark);
         let container = self.leadership.fork.store().container().clone();

@@ -118,8 +118,11 @@ impl<C: Container> Sleep<C> {
 
     /// Starts on a new working copy of the state. `is_continued` is whether it has all batches of the last one.
     pub(super) fn restart(&mut self, is_continued: bool) {
-        (self.timers, self.reads, self.step) = (first_timers(), FuturesUnordered::new(), None);
-        (self.room_reads, self.timer_reads) = ([0; 2], 0);
+        self.timers = first_timers();
+        self.reads = FuturesUnordered::new();
+        self.step = None;
+        self.room_reads = [0; 2];
+        self.timer_reads = 0;
         self.scans.restart(is_continued);
     }
 
@@ -199,7 +202,11 @@ mod tests {
     /// Models callers that each wait for their answer, and a disk that takes `flushed` rooms a second. A room adds 4 KiB
     /// to a log whose limit is 16 MiB. Returns the largest backlog, and the number of rooms a second.
     fn saturate(callers: usize, flushed: f64) -> (f64, f64) {
-        let (mut backlog, mut largest, mut rooms, mut now, mut flush_end) = (0.0_f64, 0.0_f64, 0, 0.0, 0.0);
+        let mut backlog = 0.0_f64;
+        let mut largest = 0.0_f64;
+        let mut rooms = 0;
+        let mut now = 0.0;
+        let mut flush_end = 0.0;
         while now < 3600.0 {
             if now >= flush_end && backlog >= 0.5 {
                 flush_end = now + std::mem::take(&mut backlog) * 4096.0 / flushed;
@@ -207,7 +214,8 @@ mod tests {
             backlog += callers as f64 / 4096.0;
             now += callers as f64 / 5000.0;
             now += flush_pause(backlog, callers).as_secs_f64().min((flush_end - now).max(0.0));
-            (largest, rooms) = (largest.max(backlog), rooms + callers);
+            largest = largest.max(backlog);
+            rooms = rooms + callers;
         }
         (largest, rooms as f64 / now)
     }

@@ -48,7 +48,8 @@ fn has_purged_early<C: Container>(store: &Store<C>) -> bool {
 impl<C: Container> Sleep<C> {
     /// Returns an upgrade that may be proposed now. Otherwise it answers the request, or keeps it for the trial's end.
     pub(super) fn admit_upgrade(&mut self, ready: ReadyUpgrade, store: &Store<C>) -> Option<ReadyUpgrade> {
-        let (running, asleep) = (store.container(), store.sleeping().count());
+        let running = store.container();
+        let asleep = store.sleeping().count();
         let is_many = self.limit(store).and(store.room_count()).is_some_and(|count| count > AWAKE_AT_UPGRADE);
         let Some(next) = (asleep > 0 || is_many).then(|| ready.upgrade.container(&**running).ok()).flatten() else {
             return Some(ready);
@@ -134,10 +135,12 @@ impl<C: Container> Sleep<C> {
                 trial.taken = std::iter::from_fn(|| trial.again.pop_first())
                     .take(if from.is_none() { STEP.0 } else { 0 })
                     .collect();
-                let (again, is_careful) = (trial.taken.clone(), trial.key.2);
+                let again = trial.taken.clone();
+                let is_careful = trial.key.2;
                 self.step = Some(spawn(move || {
                     let mut rows = from.as_ref().map_or(Ok(Vec::new()), |from| all.sleeping.rows_from(from, STEP))?;
-                    let (last, count) = (rows.last().map(|(room, _)| room.clone()), rows.len());
+                    let last = rows.last().map(|(room, _)| room.clone());
+                    let count = rows.len();
                     for room in again {
                         rows.extend(all.sleeping.get(&room)?.map(|stored| (room, stored)));
                     }
@@ -170,10 +173,13 @@ impl<C: Container> Sleep<C> {
             self.step = Some(flushed.map(|_| Step::Waited).boxed());
             return None;
         }
-        let (all, from, elapsed) = (store.all_rooms(), scans.sweep.from.clone(), store.stamps().elapsed);
+        let all = store.all_rooms();
+        let from = scans.sweep.from.clone();
+        let elapsed = store.stamps().elapsed;
         self.step = Some(spawn(move || {
             let mut rows = all.sleeping.rows_from(&from, STEP)?;
-            let (last, count) = (rows.last().map(|(room, _)| room.clone()), rows.len());
+            let last = rows.last().map(|(room, _)| room.clone());
+            let count = rows.len();
             rows.retain(|(_, stored)| wakes_all || all.sweep.as_ref().is_some_and(|sweep| stored.index < sweep.since));
             // After a failure, loading the rooms one by one finds the cause.
             let selected = if wakes_all { None } else { outdated(&all, &rows, elapsed).ok() };

@@ -80,9 +80,11 @@ impl<C: Container> Term<C> {
 
     /// Takes the waiting calls that go into the next batch, and starts to read the rooms that others wait for.
     pub(super) fn select(&mut self, leadership: &Leadership<'_, C>) -> Selected<C> {
-        let (store, node, Term { scheduler, intake, trials, .. }) =
-            (leadership.store(), &leadership.proposer.node, &mut *self);
-        let (container, instant) = (&**store.container(), node.now());
+        let store = leadership.store();
+        let node = &leadership.proposer.node;
+        let Term { scheduler, intake, trials, .. } = &mut *self;
+        let container = &**store.container();
+        let instant = node.now();
         let mut facts = Facts {
             rooms: store.room_count().unwrap_or(0),
             has_sleepers: store.sleeping().count() > 0,
@@ -105,7 +107,8 @@ impl<C: Container> Term<C> {
         }
         facts.has_lost_rooms = self.sleep.failure.is_some() && node.has_lost_rooms();
         let absent = self.absent_rooms(store);
-        let (scheduler, intake) = (&mut self.scheduler, &mut self.intake);
+        let scheduler = &mut self.scheduler;
+        let intake = &mut self.intake;
         let asks = intake.asks(store, &absent, scheduler.has_pauses(), instant);
         let schedule = scheduler.schedule(&asks, leadership.batch_calls_max, facts, instant);
         self.sleep.read_called(&schedule.reads, store, &mut scheduler.rooms, now_of(leadership));
@@ -126,7 +129,8 @@ impl<C: Container> Term<C> {
 
     /// Returns the rooms of the calls that are to run, if anything depends on them.
     pub(super) fn called(&self, leadership: &Leadership<'_, C>, requests: &[Request<C>]) -> Called {
-        let (store, mut called) = (leadership.store(), Called::new());
+        let store = leadership.store();
+        let mut called = Called::new();
         if self.planner.has_plans() || store.sleeping().count() > 0 || self.sleep.limit(store).is_some() {
             for (request, user) in requests.iter().map(|request| (request, self.intake.user(request))) {
                 let reached = user.and_then(|user| user.trial.as_ref()).map_or(&[][..], |trial| &trial.rooms);
@@ -154,7 +158,9 @@ impl<C: Container> Term<C> {
         called: &Called,
         needed: &BTreeSet<RoomName>,
     ) -> Result<bool, Stop> {
-        let (proposer, store, now) = (leadership.proposer, leadership.store(), now_of(leadership));
+        let proposer = leadership.proposer;
+        let store = leadership.store();
+        let now = now_of(leadership);
         let rooms = &mut self.scheduler.rooms;
         let has_sleepers = store.sleeping().count() > 0;
         let Some(access) = store.container().rooms().filter(|_| self.sleep.limit(store).is_some() || has_sleepers)
@@ -191,7 +197,9 @@ impl<C: Container> Term<C> {
             .extend(loads.into_iter().filter_map(|room| Some((room.clone(), rooms.sleeper(&room)?.load.clone()))));
         let until = (!pause.is_zero()).then(|| now.instant + pause);
         self.scheduler.paused_until = self.scheduler.paused_until.max(until);
-        let (mut rest, mut most, mut are_loaded) = (&transitions[..], BATCH_ROOMS, true);
+        let mut rest = &transitions[..];
+        let mut most = BATCH_ROOMS;
+        let mut are_loaded = true;
         while !rest.is_empty() {
             let mut bytes = 0;
             let length = rest.iter().take(most).take_while(|(_, transition)| {
@@ -244,12 +252,14 @@ impl<C: Container> Term<C> {
         (sleepers, draw): (Sleepers<'_, C>, &mut Draw),
         stamps: Stamps,
     ) -> Result<(Decided<C>, Objected), Stop> {
-        let (scheduler, planner, Intake { first_tries, user_calls, .. }) =
-            (&self.scheduler, &self.planner, &self.intake);
+        let scheduler = &self.scheduler;
+        let planner = &self.planner;
+        let Intake { first_tries, user_calls, .. } = &self.intake;
         let is_required =
             leadership.proposer.node.options.audit || user_calls.values().any(|it| payer_of(it).is_some());
         let is_timed = self.call_timer.begin(&**leadership.store().container(), &requests, is_required);
-        let ((loads, trial), now) = (sleepers.unzip(), Now { instant: leadership.proposer.node.now(), stamps });
+        let (loads, trial) = sleepers.unzip();
+        let now = Now { instant: leadership.proposer.node.now(), stamps };
         let review = Review { scheduler, planner, user_calls, loads: loads.unwrap_or_default(), calls, now };
         let mut reviewed = Objected::new();
         let accepts = &mut |store: &Store<C>, ran: &[Ran]| {
@@ -283,7 +293,8 @@ impl<C: Container> Term<C> {
         took: Duration,
     ) {
         let causes = BTreeSet::from_iter(objected.iter().filter(|(_, it)| it.is_some()).map(|(ran, _)| ran.call));
-        let (time, now) = (took / causes.len().max(1) as u32, leadership.proposer.node.now());
+        let time = took / causes.len().max(1) as u32;
+        let now = leadership.proposer.node.now();
         for request in requests.iter().filter(|request| key_of(request).is_some_and(|call| causes.contains(&call))) {
             let user = self.intake.user(request);
             self.scheduler.charge_call(user.and_then(payer_of), || maker_of(user, || 0), time, now);
@@ -319,8 +330,8 @@ impl<C: Container> Term<C> {
         };
         let proposer = leadership.proposer;
         if self.call_timer.is_timing() {
-            let (users, charged) =
-                ((!is_own).then_some(&self.intake.user_calls), (&mut self.scheduler, &*proposer.usage));
+            let users = (!is_own).then_some(&self.intake.user_calls);
+            let charged = (&mut self.scheduler, &*proposer.usage);
             self.call_timer.end((&batch, took, stalled), (&laps, &loaded), users, charged, proposer.node.now());
             if proposer.node.options.audit {
                 timing::keep_notes(&batch, &laps, lines, &proposer.node.activity);
@@ -370,7 +381,8 @@ impl<C: Container> Term<C> {
         let bytes = |load: &Transition| load.loaded().map_or(0, |state| state.len());
         let total = loads.iter().map(|(_, load)| bytes(load)).sum::<usize>().max(1);
         for (room, load) in loads {
-            let (payer, time) = (called[room], took.mul_f64(bytes(load) as f64 / total as f64));
+            let payer = called[room];
+            let time = took.mul_f64(bytes(load) as f64 / total as f64);
             self.scheduler.charge_call(payer, || Maker::Operator, time, now.instant);
             self.scheduler.charge_room(room, 1, time, now.instant);
         }

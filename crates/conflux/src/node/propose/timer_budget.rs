@@ -105,7 +105,8 @@ mod tests {
 
     #[test]
     fn only_the_failing_call_backs_off() {
-        let (mut waking, now) = (Waking::default(), Instant::now());
+        let mut waking = Waking::default();
+        let now = Instant::now();
         let mut pauses = Vec::new();
         for _ in 0..8 {
             waking.record_stall(CALL, now, "it breaks".into());
@@ -119,7 +120,8 @@ mod tests {
 
     #[test]
     fn the_budget_allows_a_burst_then_a_steady_rate() {
-        let (mut waking, begun) = (Waking::default(), Instant::now());
+        let mut waking = Waking::default();
+        let begun = Instant::now();
         let calls = [0, 1, 3_600].map(|seconds| {
             let now = begun + Duration::from_secs(seconds);
             std::iter::from_fn(|| waking.waits(CALL, now).is_none().then(|| waking.spend(now))).count()

@@ -182,7 +182,8 @@ impl CallTimer {
                     period.methods.add(method, time * self.weight);
                 }
                 if let Some((calls, sum)) = room.as_ref().map(|room| rooms.entry(room).or_default()) {
-                    (*calls, *sum) = (*calls + 1, *sum + time);
+                    *calls = *calls + 1;
+                    *sum = *sum + time;
                 }
             }
             rooms.iter().for_each(|(room, (_, time))| period.rooms.add(room, *time));

@@ -77,9 +77,12 @@ pub(super) enum Calls<'a> {
 impl<M: Payload + Clone> Review<'_, M> {
     /// Returns the objection to each call. `store` is the working copy before them.
     pub(super) fn objections<C: Container>(&self, store: &Store<C>, ran: &[Ran]) -> Vec<Option<Objection>> {
-        let (mut created, mut changed, mut called) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        let mut created = BTreeSet::new();
+        let mut changed = BTreeSet::new();
+        let mut called = BTreeSet::new();
         // A call after one that was too early may have seen its void changes.
-        let (mut objections, mut is_exact) = (Vec::new(), true);
+        let mut objections = Vec::new();
+        let mut is_exact = true;
         for (nth, call) in ran.iter().enumerate() {
             let user = self.user_calls.get(&call.call);
             let own = if let Calls::Own(rooms) = self.calls { rooms[nth].as_ref() } else { None };

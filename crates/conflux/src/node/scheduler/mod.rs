@@ -194,7 +194,9 @@ pub(crate) struct Scheduler {
 
 impl Scheduler {
     pub(crate) fn new(rooms_max: usize, room_bytes_max: usize) -> Scheduler {
-        let (rooms, payers, turns) = (Rooms::new(room_bytes_max), Payers::default(), Turns::default());
+        let rooms = Rooms::new(room_bytes_max);
+        let payers = Payers::default();
+        let turns = Turns::default();
         Scheduler { rooms, pace: Pace::default(), payers, turns, rooms_max, fail_at: None, paused_until: None }
     }
 
@@ -502,7 +504,8 @@ fn place(asks: &[Ask<'_>], mut findings: Vec<Finding>, most: usize, facts: Facts
         /// Set at a call that nothing may pass, and in the second loop at the first call that stays on the leader.
         is_blocked: bool,
     }
-    let (mut sessions, mut delayed_pages) = (BTreeMap::<Option<SessionKey>, Passing>::new(), BTreeSet::new());
+    let mut sessions = BTreeMap::<Option<SessionKey>, Passing>::new();
+    let mut delayed_pages = BTreeSet::new();
     for (at, (ask, finding)) in asks.iter().zip(&mut findings).enumerate() {
         let passing = sessions.entry(ask.session).or_default();
         match finding {
@@ -512,12 +515,17 @@ fn place(asks: &[Ask<'_>], mut findings: Vec<Finding>, most: usize, facts: Facts
             }
             _ if ask.page.is_some_and(|page| delayed_pages.contains(&page)) => *finding = Finding::BehindPage,
             _ if passing.is_blocked => {}
-            _ if now - ask.since >= READ_GRACE => (passing.any, passing.impatient) = (Some(at), Some(at)),
+            _ if now - ask.since >= READ_GRACE => {
+                passing.any = Some(at);
+                passing.impatient = Some(at);
+            }
             _ => passing.any = Some(at),
         }
     }
     sessions.values_mut().for_each(|passing| passing.is_blocked = false);
-    let (mut schedule, mut runs, mut has_tried) = (Schedule::default(), 0, false);
+    let mut schedule = Schedule::default();
+    let mut runs = 0;
+    let mut has_tried = false;
     for (at, (ask, finding)) in asks.iter().zip(findings).enumerate() {
         let passing = sessions.get_mut(&ask.session).expect("the first loop has added it");
         if let Finding::Delayed(delay) = finding

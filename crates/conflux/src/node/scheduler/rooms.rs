@@ -268,7 +268,8 @@ impl Rooms {
     /// Starts to keep the rooms in order. `awake` are all rooms of the state.
     pub(crate) fn order(&mut self, awake: &[RoomName]) {
         self.is_ordered = true;
-        let (awake, known) = (BTreeSet::from_iter(awake), self.queue.values().chain(self.held.iter().map(|it| &it.1)));
+        let awake = BTreeSet::from_iter(awake);
+        let known = self.queue.values().chain(self.held.iter().map(|it| &it.1));
         for room in Vec::from_iter(known.filter(|room| !awake.contains(room)).cloned()) {
             self.forget_awake(&room);
         }
@@ -358,7 +359,8 @@ impl Rooms {
             return None;
         }
         self.counter += 1;
-        let (ticket, cause) = (self.counter.unsigned_abs(), self.unwant(room));
+        let ticket = self.counter.unsigned_abs();
+        let cause = self.unwant(room);
         self.record(room).lookup = Some(Box::new(Lookup { ticket, at: now, found: None, is_paid: false }));
         self.lookups.insert(ticket, room.clone());
         cause.into_iter().for_each(|cause| self.index_wanted(room, cause));

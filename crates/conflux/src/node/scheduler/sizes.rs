@@ -101,7 +101,8 @@ impl Rooms {
         rooms.retain(|room| {
             let size = &mut self.record(room).size;
             let rests = size.rest.as_deref().is_some_and(is_resting);
-            (size.place, size.measuring) = (None, (!rests).then_some(size.received));
+            size.place = None;
+            size.measuring = (!rests).then_some(size.received);
             if rests {
                 self.enqueue(room, false);
             }
@@ -130,7 +131,8 @@ impl Rooms {
             if bytes > self.bytes_max { Some(Fill::Full) } else { (bytes > warning).then_some(Fill::NearlyFull) };
         let until = now + REST_PER_MIB * u32::try_from(bytes >> 10).unwrap_or(u32::MAX) / 1024;
         let size = &mut self.record(room).size;
-        (size.received, size.measuring) = (0, None);
+        size.received = 0;
+        size.measuring = None;
         size.rest = (bytes >= LARGE_ROOM).then(|| Box::new(Rest { until, bytes, changed: 0 }));
         std::mem::replace(&mut size.fill, fill).map(|before| self.filled.remove(&(before, room.clone())));
         self.filled.extend(fill.map(|fill| (fill, room.clone())));

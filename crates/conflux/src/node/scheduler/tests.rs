@@ -26,8 +26,11 @@ fn sleeper(version: u8) -> Found {
 
 /// A call of the user `user` at the address `address`, over HTTP.
 fn ask(room: &RoomName, is_awake: bool, (address, user): (u64, u64), since: Instant) -> Ask<'_> {
-    let (session, room, payer) = (Some(SessionKey(1)), Some((room, is_awake)), Some(Payer::Address(address)));
-    let (maker, method) = (Maker::User(user), Some(MethodUse(user)));
+    let session = Some(SessionKey(1));
+    let room = Some((room, is_awake));
+    let payer = Some(Payer::Address(address));
+    let maker = Maker::User(user);
+    let method = Some(MethodUse(user));
     Ask {
         session,
         since,
@@ -49,7 +52,9 @@ fn verdicts(scheduler: &mut Scheduler, asks: &[Ask<'_>], now: Instant) -> Vec<Ve
 
 #[test]
 fn a_call_passes_one_whose_room_is_read_slowly() {
-    let (mut scheduler, now, [cold, warm]) = (Scheduler::new(100, 1000), Instant::now(), ["cold", "warm"].map(name));
+    let mut scheduler = Scheduler::new(100, 1000);
+    let now = Instant::now();
+    let [cold, warm] = ["cold", "warm"].map(name);
     let asks = [ask(&cold, false, (1, 1), now), ask(&warm, true, (2, 2), now)];
     let schedule = scheduler.schedule(&asks, usize::MAX, SLEEPERS, now);
     assert_eq!((schedule.verdicts, schedule.reads), (vec![STAYS, STAYS], vec![cold.clone()]));
@@ -65,7 +70,9 @@ fn a_call_passes_one_whose_room_is_read_slowly() {
 
 #[test]
 fn an_unreadable_room_fails_only_if_no_node_has_it() {
-    let (mut scheduler, now, room) = (Scheduler::new(100, 1000), Instant::now(), name("bad"));
+    let mut scheduler = Scheduler::new(100, 1000);
+    let now = Instant::now();
+    let room = name("bad");
     let ticket = scheduler.rooms.begin_read(&room, now).unwrap();
     scheduler.rooms.end_read(ticket, Found::Unreadable(Unloaded::of_disk(RoomError("damaged".into()))), now);
     let asks = [ask(&room, false, (1, 1), now)];
@@ -76,7 +83,8 @@ fn an_unreadable_room_fails_only_if_no_node_has_it() {
 
 #[test]
 fn one_payers_reads_do_not_precede_anothers() {
-    let (mut scheduler, now) = (Scheduler::new(1000, 1000), Instant::now());
+    let mut scheduler = Scheduler::new(1000, 1000);
+    let now = Instant::now();
     let rooms = Vec::from_iter((0..200).map(|nth| name(&format!("r{nth}"))));
     let asks = Vec::from_iter(rooms.iter().enumerate().map(|(nth, room)| ask(room, false, (nth as u64 / 199, 1), now)));
     let reads = scheduler.schedule(&asks, usize::MAX, SLEEPERS, now).reads;
@@ -87,7 +95,9 @@ fn one_payers_reads_do_not_precede_anothers() {
 
 #[test]
 fn the_allowance_follows_the_time_of_a_rooms_calls() {
-    let (mut scheduler, room, now) = (Scheduler::new(100, 1000), name("busy"), Instant::now());
+    let mut scheduler = Scheduler::new(100, 1000);
+    let room = name("busy");
+    let now = Instant::now();
     scheduler.charge_room(&room, 100, MS, now);
     assert_eq!(scheduler.allowance(&room, true, now), usize::MAX);
     scheduler.charge_room(&room, 50, 5 * MS, now);
@@ -108,11 +118,13 @@ fn the_allowance_follows_the_time_of_a_rooms_calls() {
 #[test]
 fn an_address_gets_a_quarter_of_the_time_and_its_users_take_turns() {
     const CALL: Duration = Duration::from_millis(3);
-    let (mut scheduler, begun) = (Scheduler::new(1000, 1000), Instant::now());
+    let mut scheduler = Scheduler::new(1000, 1000);
+    let begun = Instant::now();
     let rooms = Vec::from_iter((0..41).map(|nth| name(&format!("r{nth}"))));
     // One user at the address has 39 calls open, and a colleague has one. The last call is from elsewhere.
     let who = |nth: usize| [(1, 1), (1, 2), (2, 3)][nth.saturating_sub(38)];
-    let (mut now, mut runs) = (begun, [0_u32; 3]);
+    let mut now = begun;
+    let mut runs = [0_u32; 3];
     while now < begun + Duration::from_secs(20) {
         let asks = Vec::from_iter(rooms.iter().enumerate().map(|(nth, room)| ask(room, true, who(nth), now)));
         let verdicts = verdicts(&mut scheduler, &asks, now);
@@ -131,7 +143,9 @@ fn an_address_gets_a_quarter_of_the_time_and_its_users_take_turns() {
 
 #[test]
 fn one_slow_call_among_quick_ones_delays_no_call() {
-    let (mut scheduler, now, room) = (Scheduler::new(1000, 1000), Instant::now(), name("r"));
+    let mut scheduler = Scheduler::new(1000, 1000);
+    let now = Instant::now();
+    let room = name("r");
     let asks = [ask(&room, true, (1, 1), now); 4];
     scheduler.charge_call(None, || Maker::Operator, Duration::ZERO, now);
     for (quick_calls, runs) in [(0, 4), (16, 4), (15, 1)] {
@@ -144,8 +158,12 @@ fn one_slow_call_among_quick_ones_delays_no_call() {
 #[test]
 fn slow_rejections_get_a_hundredth_of_the_time_and_stop_no_colleague() {
     const CALL: Duration = Duration::from_millis(300);
-    let (mut scheduler, begun, room) = (Scheduler::new(1000, 1000), Instant::now(), name("r"));
-    let (mut now, mut runs, mut colleague_at) = (begun, Vec::new(), begun);
+    let mut scheduler = Scheduler::new(1000, 1000);
+    let begun = Instant::now();
+    let room = name("r");
+    let mut now = begun;
+    let mut runs = Vec::new();
+    let mut colleague_at = begun;
     while now < begun + Duration::from_secs(100) {
         scheduler.expire(now);
         scheduler.charge_call(None, || Maker::Operator, Duration::ZERO, now);
@@ -176,7 +194,8 @@ fn slow_rejections_get_a_hundredth_of_the_time_and_stop_no_colleague() {
 
 #[test]
 fn the_only_caller_is_not_limited() {
-    let (mut scheduler, now) = (Scheduler::new(1000, 1000), Instant::now());
+    let mut scheduler = Scheduler::new(1000, 1000);
+    let now = Instant::now();
     (0..1000).for_each(|_| scheduler.charge_call(Some(Payer::Address(1)), || Maker::User(1), 10 * MS, now));
     (0..3).for_each(|_| scheduler.charge_waste(Payer::Address(1), || MethodUse(1), 200 * MS, now));
     assert!(scheduler.admits_all(1, Facts::default(), now));
@@ -184,7 +203,9 @@ fn the_only_caller_is_not_limited() {
 
 #[test]
 fn an_address_that_loads_much_waits_only_for_sleeping_rooms() {
-    let (mut scheduler, now, room) = (Scheduler::new(1000, 1000), Instant::now(), name("large"));
+    let mut scheduler = Scheduler::new(1000, 1000);
+    let now = Instant::now();
+    let room = name("large");
     scheduler.charge_load(Payer::Address(1), 6 << 20, now);
     let cold = scheduler.schedule(&[ask(&room, false, (1, 1), now)], 1, SLEEPERS, now);
     assert_eq!((cold.reads, cold.delays), (Vec::new(), vec![(0, Delay::Payer)]));
@@ -195,7 +216,9 @@ fn an_address_that_loads_much_waits_only_for_sleeping_rooms() {
 
 #[test]
 fn a_read_outlives_the_record_of_a_load_that_was_never_committed() {
-    let (mut scheduler, now, room) = (Scheduler::new(100, 1000), Instant::now(), name("cold"));
+    let mut scheduler = Scheduler::new(100, 1000);
+    let now = Instant::now();
+    let room = name("cold");
     scheduler.rooms.order(&[]);
     scheduler.enter(&room, true, now);
     scheduler.rooms.restart();
@@ -215,7 +238,9 @@ fn read_row(scheduler: &mut Scheduler, room: &RoomName, bytes: usize, now: Insta
 
 #[test]
 fn large_rows_are_charged_once_and_tried_one_at_a_time() {
-    let (mut scheduler, now, rooms) = (Scheduler::new(100, 1 << 30), Instant::now(), ["a", "b", "c"].map(name));
+    let mut scheduler = Scheduler::new(100, 1 << 30);
+    let now = Instant::now();
+    let rooms = ["a", "b", "c"].map(name);
     rooms[..2].iter().for_each(|room| read_row(&mut scheduler, room, 20 << 20, now));
     let asks = rooms.each_ref().map(|room| ask(room, false, (1, 1), now));
     let schedule = scheduler.schedule(&asks, usize::MAX, SLEEPERS, now);
@@ -228,7 +253,9 @@ fn large_rows_are_charged_once_and_tried_one_at_a_time() {
 
 #[test]
 fn one_payers_rows_keep_neither_other_rows_nor_new_calls_out() {
-    let (mut scheduler, now, rooms) = (Scheduler::new(100, 1 << 30), Instant::now(), ["a", "b", "c"].map(name));
+    let mut scheduler = Scheduler::new(100, 1 << 30);
+    let now = Instant::now();
+    let rooms = ["a", "b", "c"].map(name);
     rooms.iter().for_each(|room| read_row(&mut scheduler, room, 100_000, now));
     let asks = [(0, 1), (1, 1), (2, 2)].map(|(nth, address)| ask(&rooms[nth], false, (address, 1), now - READ_GRACE));
     let schedule = scheduler.schedule(&asks, usize::MAX, SLEEPERS, now);
@@ -237,7 +264,9 @@ fn one_payers_rows_keep_neither_other_rows_nor_new_calls_out() {
 
 #[test]
 fn the_leader_takes_new_calls_while_large_rows_wait_behind_a_read() {
-    let (mut scheduler, now, rooms) = (Scheduler::new(100, 1 << 30), Instant::now(), ["a", "b", "c"].map(name));
+    let mut scheduler = Scheduler::new(100, 1 << 30);
+    let now = Instant::now();
+    let rooms = ["a", "b", "c"].map(name);
     rooms[1..].iter().for_each(|room| read_row(&mut scheduler, room, 2 << 20, now));
     let asks = rooms.each_ref().map(|room| Ask { payer: None, may_wait: false, ..ask(room, false, (1, 1), now) });
     let schedule = scheduler.schedule(&asks, usize::MAX, SLEEPERS, now);
@@ -248,7 +277,9 @@ fn the_leader_takes_new_calls_while_large_rows_wait_behind_a_read() {
 fn timers_and_a_sweep_share_a_pace_while_calls_arrive() {
     // The size of the rows, the time between two passes, and the number of rooms that each cause loads in 20 s.
     for (bytes, step, expected) in [(100, 1, 10_000), (100, 3, 10_000), (100, 20, 10_000), (100_000, 1, 240)] {
-        let (mut scheduler, begun, room) = (Scheduler::new(100, 1000), Instant::now(), name("awake"));
+        let mut scheduler = Scheduler::new(100, 1000);
+        let begun = Instant::now();
+        let room = name("awake");
         assert_eq!(scheduler.pace.allowance(begun), Ok(usize::MAX));
         let mut loaded = [0_usize; 3];
         for now in (0..20_000).step_by(step).map(|ms| begun + ms * MS) {
@@ -275,12 +306,16 @@ fn timers_and_a_sweep_share_a_pace_while_calls_arrive() {
 fn seeded_calls_keep_their_order() {
     let rooms = ["a", "b", "c", "d"].map(name);
     for seed in 0..500 {
-        let (random, mut scheduler, now) = (&mut Random::new(seed), Scheduler::new(100, 1000), Instant::now());
+        let random = &mut Random::new(seed);
+        let mut scheduler = Scheduler::new(100, 1000);
+        let now = Instant::now();
         scheduler.charge_room(&rooms[0], 1, 3 * MS, now);
         let ticket = scheduler.rooms.begin_read(&rooms[3], now).unwrap();
         scheduler.rooms.end_read(ticket, sleeper(0), now);
         let asks = Vec::from_iter((0..random.below(30)).map(|_| {
-            let (room, session, page) = (random.below(4) as usize, random.below(2), random.below(5));
+            let room = random.below(4) as usize;
+            let session = random.below(2);
+            let page = random.below(5);
             let plain = ask(&rooms[room], room < 2, (1, 1), now + MS * random.below(4) as u32);
             let page = (page < 2).then_some(u128::from(2 * page + session));
             Ask { session: Some(SessionKey(session)), page, may_wait: page.is_some() || random.below(4) > 0, ..plain }
@@ -308,13 +343,18 @@ fn seeded_calls_keep_their_order() {
 fn seeded_events_leave_no_stale_read_and_no_record_behind() {
     let names = Vec::from_iter((0..6).map(|nth| name(&format!("r{nth}"))));
     for seed in 0..300 {
-        let (random, mut scheduler, mut now) = (&mut Random::new(seed), Scheduler::new(100, 1000), Instant::now());
-        let (mut awake, mut asleep) = (BTreeSet::new(), BTreeMap::<RoomName, u8>::new());
-        let (mut reads, mut measuring) = (Vec::new(), Vec::new());
+        let random = &mut Random::new(seed);
+        let mut scheduler = Scheduler::new(100, 1000);
+        let mut now = Instant::now();
+        let mut awake = BTreeSet::new();
+        let mut asleep = BTreeMap::<RoomName, u8>::new();
+        let mut reads = Vec::new();
+        let mut measuring = Vec::new();
         scheduler.rooms.order(&[]);
         for step in 0..300_u32 {
             now += MS * random.below(300) as u32;
-            let (room, rooms) = (&names[random.below(6) as usize], &mut scheduler.rooms);
+            let room = &names[random.below(6) as usize];
+            let rooms = &mut scheduler.rooms;
             let is_awake = awake.contains(room);
             match random.below(10) {
                 0 | 1 if is_awake || matches!(rooms.found(room), Some(Found::Missing)) => {

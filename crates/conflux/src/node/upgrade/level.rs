@@ -128,7 +128,8 @@ impl Upgrades {
         }
         // A leader of an earlier release would not answer.
         next_level(&self.offers(&[]).await, self.node.published.news_now().level).map_err(MemberError::Refused)?;
-        let (patience, answer_time) = (self.node.options.deadline, self.node.options.timing.election_timeout_max * 4);
+        let patience = self.node.options.deadline;
+        let answer_time = self.node.options.timing.election_timeout_max * 4;
         self.requests.ask(self, kind::LEVEL, Bytes::new(), Instant::now() + patience, patience, answer_time).await
     }
 

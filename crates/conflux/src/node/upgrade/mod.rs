@@ -252,7 +252,9 @@ impl Upgrades {
             // The answer to the first request was lost.
             return LeaderReply::Done;
         }
-        let (from, since, running) = (wanted.from, wanted.since, self.node.published.running());
+        let from = wanted.from;
+        let since = wanted.since;
+        let running = self.node.published.running();
         if running.source != from || running.since() > since {
             let running = format!("{} since index {}", running.source, running.since());
             return LeaderReply::Refused(format!(
@@ -433,7 +435,8 @@ impl Upgrades {
             }
         }
         let others = offers.iter().filter(|(member, offer)| offer.is_some() && view.voters.contains(member)).count();
-        let (able, voters) = (others + usize::from(view.voters.contains(self.node.me())), view.voters.len());
+        let able = others + usize::from(view.voters.contains(self.node.me()));
+        let voters = view.voters.len();
         if silent.is_empty() && 2 * able <= voters {
             return Err(format!(
                 "only {able} of {voters} voters are known to be able to run the new edition, so the cluster could \
@@ -456,7 +459,8 @@ impl Upgrades {
     /// Answers another node's query about the code that this node was started with and can run.
     pub(crate) fn answer_edition(&self, arrival: Arrival) {
         if let Some(reply) = arrival.reply {
-            let (running, follows) = (self.node.published.running(), self.node.program.follows);
+            let running = self.node.published.running();
+            let follows = self.node.program.follows;
             let methods = if follows && running.carried.is_some() { running.methods.clone() } else { Vec::new() };
             let level = arrival.body.first().map_or(FORMAT_LEVEL_MIN, |asked| FORMAT_LEVEL.min(*asked));
             let features = arrival.body.len().saturating_sub(1).min(ASKED_FEATURES.len());

@@ -96,7 +96,8 @@ impl Message for Offer {
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
-        let (source, follows) = (Source::read(reader)?, reader.flag("whether it follows the history")?);
+        let source = Source::read(reader)?;
+        let follows = reader.flag("whether it follows the history")?;
         let is_fresh = reader.flag("whether its start counts")?;
         let count = reader.count("the methods of a node", 1)?;
         if count > NAMES_MAX {
@@ -131,7 +132,8 @@ impl Message for UpgradeWanted {
     fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
         let id = reader.u64("the id of an upgrade")?;
         let since = Index(reader.u64("the index of an edition")?);
-        let (from, to) = (Source::read(reader)?, Source::read(reader)?);
+        let from = Source::read(reader)?;
+        let to = Source::read(reader)?;
         let code = Bytes::copy_from_slice(reader.bytes("an edition")?);
         let by = reader.text("the author of an upgrade", NOTE_BYTES_MAX)?.to_owned();
         let note = reader.text("the note of an upgrade", NOTE_BYTES_MAX)?.to_owned();
@@ -168,7 +170,8 @@ mod tests {
         assert_eq!(Offer::decode(&bytes), Ok(offer));
         let news = DeployNews { running: source, text: "c is missing".into() };
         assert_eq!(DeployNews::decode(&news.encode()), Ok(news));
-        let (from, to) = (Source { version: 1, ..source }, source);
+        let from = Source { version: 1, ..source };
+        let to = source;
         let code = Bytes::from_static(b"code");
         let wanted = UpgradeWanted {
             id: 7,

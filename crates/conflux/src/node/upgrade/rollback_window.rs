@@ -41,7 +41,9 @@ mod tests {
 
     #[test]
     fn only_a_long_silence_restarts_the_window() {
-        let (mut way, begun, hour) = (WayBack::default(), Instant::now(), TRIAL_TIME / 24);
+        let mut way = WayBack::default();
+        let begun = Instant::now();
+        let hour = TRIAL_TIME / 24;
         assert_eq!(way.all_follow(begun), TRIAL_TIME);
         way.one_is_silent(begun + hour);
         assert_eq!(way.all_follow(begun + 23 * hour), hour);

@@ -94,7 +94,8 @@ impl Upgrades {
 
     /// Decides whether it needs a person that this node was started with other code than the cluster runs.
     fn judge_code(&self, seen: &mut Seen) -> Option<TroubleKind> {
-        let (program, running) = (&self.node.program, self.node.source());
+        let program = &self.node.program;
+        let running = self.node.source();
         let is_same = running == program.own_source() || (program.follows && program.codes.contains(&running.code));
         if is_same || program.edition.is_none() || self.started_after.get().is_none() {
             seen.differs_since = None;
@@ -221,7 +222,8 @@ impl Upgrades {
     async fn deploy(&self, wanted: &UpgradeWanted) -> Option<Objection> {
         let is_script = self.node.program.follows;
         if is_script {
-            let (examiner, code) = (self.examiner.get()?.clone(), wanted.code.clone());
+            let examiner = self.examiner.get()?.clone();
+            let code = wanted.code.clone();
             if let Some(objection) = process::off_task(move || examiner(&code)).await.ok()? {
                 return Some(objection);
             }
@@ -258,7 +260,8 @@ impl Upgrades {
 
     /// Builds the request to upgrade to the code that this node was started with.
     fn own_upgrade(&self, from: Source, note: &str) -> Option<UpgradeWanted> {
-        let (to, code) = (self.node.program.own_source(), Bytes::from_owner(self.node.program.edition.clone()?));
+        let to = self.node.program.own_source();
+        let code = Bytes::from_owner(self.node.program.edition.clone()?);
         Some(UpgradeWanted {
             id: self.node.next_batch().1,
             from,

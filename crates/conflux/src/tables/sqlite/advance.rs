@@ -38,8 +38,11 @@ impl Database {
         now: &Capture,
         schema: &Schema,
     ) -> Result<Written, Fault> {
-        let (source, mut written, begun) = (&*now.source, Written::default(), Instant::now());
-        let (before, changes_before) = (self.meta.clone(), self.connection.total_changes());
+        let source = &*now.source;
+        let mut written = Written::default();
+        let begun = Instant::now();
+        let before = self.meta.clone();
+        let changes_before = self.connection.total_changes();
         self.connection.execute_batch("begin")?;
         let has_sleepers = self.meta.asleep > 0 || source.sleeping().count() > 0;
         let found;
@@ -154,8 +157,8 @@ impl Database {
         let is_here = |nth: &usize| place(*nth).is_some_and(|(its, (at, _))| its == kind && at == next);
         let tables: TableSet = (0..schema.tables.len()).filter(is_here).map(|nth| 1 << nth).sum();
         // The rooms of a kind have its name, or start with its name and a slash, which sorts before `0`.
-        let (from, last) =
-            (next.as_str().max(kind.unwrap_or_default()), kind.map_or(END.clone(), |kind| format!("{kind}0")));
+        let from = next.as_str().max(kind.unwrap_or_default());
+        let last = kind.map_or(END.clone(), |kind| format!("{kind}0"));
         let awake = self.rooms("__awake", (from, &last), STEP.0)?;
         let asleep = match source.sleeping().rows_from(from, STEP) {
             Ok(rows) => Vec::from_iter(rows.into_iter().map(|(room, _)| Some(room))),

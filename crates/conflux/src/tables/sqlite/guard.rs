@@ -41,7 +41,8 @@ pub(super) struct Guard(Arc<Mutex<Rules>>);
 impl Guard {
     pub(super) fn install(connection: &mut Connection) -> rusqlite::Result<Guard> {
         let guard = Guard::default();
-        let (compiling, running) = (guard.clone(), guard.clone());
+        let compiling = guard.clone();
+        let running = guard.clone();
         connection.authorizer(Some(move |context: AuthContext<'_>| compiling.authorize(&context.action)))?;
         connection.progress_handler(STEPS_PER_CHECK, Some(move || running.is_over()))?;
         Ok(guard)
@@ -111,7 +112,8 @@ mod tests {
     #[test]
     #[expect(clippy::disallowed_methods, reason = "the sleep stands for a stalled machine")]
     fn a_stall_uses_up_a_time_limit_only_if_it_is_five_times_as_long() {
-        let (guard, limit) = (Guard::default(), Duration::from_millis(20));
+        let guard = Guard::default();
+        let limit = Duration::from_millis(20);
         let is_over_after = |stall| {
             guard
                 .within(limit, || {
@@ -127,7 +129,8 @@ mod tests {
 
     #[test]
     fn work_uses_up_a_time_limit() {
-        let (guard, limit) = (Guard::default(), Duration::from_millis(20));
+        let guard = Guard::default();
+        let limit = Duration::from_millis(20);
         guard.within(limit, || {
             let stopwatch = Stopwatch::start();
             while stopwatch.elapsed().saturating_sub(stopwatch.stalled()) < limit * 2 {}

@@ -61,14 +61,17 @@ impl Database {
                 }
             };
             self.set_indexes(table).and_then(|()| self.set_search(table, &stored.searched)).map_err(named)?;
-            (stored.stamp, stored.searched) = (stamp.clone(), table.searched.clone());
+            stored.stamp = stamp.clone();
+            stored.searched = table.searched.clone();
             self.meta.tables.insert(table.name.clone(), stored);
         }
         Ok(())
     }
 
     fn create(&self, table: &Table) -> Result<(), Fault> {
-        let (name, columns, keys) = (&table.name, all_columns(table), listed(names(&table.keys), ""));
+        let name = &table.name;
+        let columns = all_columns(table);
+        let keys = listed(names(&table.keys), "");
         Ok(self.connection.execute_batch(&format!(
             r#"create table "_{name}" (_row integer primary key, {},
                    _sum integer as (checksum({columns})) stored, unique (room{keys}));
@@ -78,7 +81,8 @@ impl Database {
     }
 
     fn set_indexes(&self, table: &Table) -> Result<(), Fault> {
-        let (name, name_of) = (&table.name, |columns: &[String]| format!("_{}({})", table.name, columns.join(", ")));
+        let name = &table.name;
+        let name_of = |columns: &[String]| format!("_{}({})", table.name, columns.join(", "));
         let sql = "select name from sqlite_schema where type = 'index' and tbl_name = ? and sql is not null";
         let present: Vec<String> = self
             .connection

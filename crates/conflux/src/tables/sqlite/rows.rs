@@ -31,7 +31,8 @@ pub(super) struct RowWriter<'a> {
 
 impl<'a> RowWriter<'a> {
     pub(super) fn new(connection: &'a Connection, table: &'a Table, nth: usize) -> RowWriter<'a> {
-        let (name, columns) = (&table.name, all_columns(table));
+        let name = &table.name;
+        let columns = all_columns(table);
         let read = (0..=table.keys.len()).map(|length| {
             let keys = listed(names(&table.keys[..length]), " = ?").replace(',', " and");
             format!(r#"select _row, {columns} from "_{name}" where room = ?{keys}"#)

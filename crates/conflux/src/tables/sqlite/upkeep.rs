@@ -57,7 +57,8 @@ impl Database {
                 return damage(verdict);
             }
             for table in &schema.tables {
-                let (name, columns) = (&table.name, all_columns(table));
+                let name = &table.name;
+                let columns = all_columns(table);
                 if self
                     .connection
                     .prepare(&format!(r#"select 1 from "_{name}" where _sum is not checksum({columns})"#))?

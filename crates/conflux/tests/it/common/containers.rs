@@ -115,7 +115,8 @@ pub(crate) struct Numbers {
 
 impl Numbers {
     pub(crate) fn new(reduce: impl Fn(u64, u64) -> u64 + Send + Sync + 'static) -> Numbers {
-        let (before_save, before_restore): (Act, Act) = (Box::new(|| ()), Box::new(|| ()));
+        let before_save: Act = Box::new(|| ());
+        let before_restore: Act = Box::new(|| ());
         Numbers { initial: vec![], reduce: Box::new(reduce), before_save, before_restore, copies_at_once: false }
     }
 }

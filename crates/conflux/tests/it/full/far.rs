@@ -36,7 +36,8 @@ async fn open(seed: u64, names: &[&str], way_ms: u64, sync_ms: u64, set: Set) ->
 
 /// How long a perform takes.
 async fn perform(cluster: &Cluster, name: &str, word: &str) -> Duration {
-    let (begun, node) = (Instant::now(), cluster.node(name));
+    let begun = Instant::now();
+    let node = cluster.node(name);
     let done = node.perform(say(word)).timeout(ms(60_000)).await;
     done.unwrap_or_else(|error| panic!("at {name}: {error}; {:?}", node.status()));
     begun.elapsed()
@@ -59,7 +60,8 @@ async fn lead(cluster: &Cluster) {
 }
 
 async fn until(cluster: &Cluster, name: &str, index: u64, within: Duration) -> Duration {
-    let (begun, node) = (Instant::now(), cluster.node(name));
+    let begun = Instant::now();
+    let node = cluster.node(name);
     let mut statuses = node.watch_status();
     let there = timeout(within, statuses.find(|status| (status.index >= Index(index)).then_some(()))).await;
     there.unwrap_or_else(|_| panic!("{:?}", node.status())).expect("it is open");

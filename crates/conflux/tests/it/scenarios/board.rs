@@ -34,7 +34,9 @@ pub(crate) struct SeenContext {
 
 impl SeenContext {
     fn of(context: &Context<'_>) -> SeenContext {
-        let (index, time_ms, elapsed) = (context.index().0, context.time_ms(), context.elapsed());
+        let index = context.index().0;
+        let time_ms = context.time_ms();
+        let elapsed = context.elapsed();
         SeenContext { index, time_ms, elapsed, draw: context.random().next_u64() }
     }
 }

@@ -62,7 +62,9 @@ impl<C: Container> Cluster<C> {
     ) -> Self {
         conflux::seed_thread(seed);
         let channel = MemoryChannel::seeded(seed);
-        let (post, container, set) = (Post::new(channel.clone()), Box::new(container), Box::new(set));
+        let post = Post::new(channel.clone());
+        let container = Box::new(container);
+        let set = Box::new(set);
         Cluster { channel, post, container, set, disks: BTreeMap::new(), lives: BTreeMap::new(), seed: seed << 16 }
     }
 

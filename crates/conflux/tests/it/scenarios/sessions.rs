@@ -63,11 +63,13 @@ async fn a_call_is_undecided_until_its_session_opens() {
 #[tokio::test(start_paused = true)]
 async fn a_call_whose_id_is_known_ends_with_its_session() {
     let cluster = Cluster::with(&["a", "b", "c"], |_, builder| builder.retention(short())).await;
-    let (b, c) = (cluster.node("b"), cluster.node("c"));
+    let b = cluster.node("b");
+    let c = cluster.node("c");
     b.perform(say("before")).await.expect("they serve");
     pass_ms(35_000).await;
     cluster.channel.partition(&[&["b"]]);
-    let (named, chosen) = (b.perform(say("named")).start(), b.perform(say("chosen")).request_id("order").start());
+    let named = b.perform(say("named")).start();
+    let chosen = b.perform(say("chosen")).request_id("order").start();
     let other = b.perform(say("other")).start();
     let id = named.request_id().expect("it has its place").clone();
     let asked = c.outcome(&id).await.expect("two of three serve");
@@ -141,7 +143,8 @@ async fn a_full_node_refuses_without_using_a_call_number() {
     let cluster = Cluster::with(&["a", "b", "c"], |_, builder| builder.in_flight_max(2)).await;
     let b = cluster.node("b");
     cluster.channel.partition(&[&["b"]]);
-    let (one, two) = (b.perform(say("one")).start(), b.perform(say("two")).start());
+    let one = b.perform(say("one")).start();
+    let two = b.perform(say("two")).start();
     let three = b.perform(say("three")).now_or_never().expect("it is told at once");
     let Err(PerformError::NeverProposed { reason }) = three else { panic!("{three:?}") };
     assert!(reason.contains("overloaded"), "{reason}");
@@ -282,13 +285,15 @@ async fn a_deadline_passes_before_its_session_can_expire() {
 #[tokio::test(start_paused = true)]
 async fn an_outcome_is_kept_until_its_origin_acknowledges_it() {
     let cluster = Cluster::of(&["a", "b", "c"]).await;
-    let (b, c) = (cluster.node("b"), cluster.node("c"));
+    let b = cluster.node("b");
+    let c = cluster.node("c");
     let ask = async |id: &RequestId| c.outcome(id).await.expect("they serve");
     let mut ids = Vec::new();
     for (nth, method) in [claim("x"), claim("x"), free("y")].into_iter().enumerate() {
         let started = b.perform(method).start();
         ids.push(started.request_id().expect("it has its place").clone());
-        let (done, asked) = (started.await, ask(&ids[nth]).await);
+        let done = started.await;
+        let asked = ask(&ids[nth]).await;
         match nth {
             0 => {
                 let PastOutcome::Decided(Ok(Done { index: Index(1), action: Some(action) })) = asked else {

@@ -41,7 +41,8 @@ async fn catch_up_by_snapshot(cluster: &Cluster) {
 #[tokio::test(start_paused = true)]
 async fn a_node_restored_from_a_snapshot_behaves_like_its_peers() {
     let cluster = compacting().await;
-    let (b, c) = (cluster.node("b"), cluster.node("c"));
+    let b = cluster.node("b");
+    let c = cluster.node("c");
     cluster.channel.partition(&[&["b"]]);
     tokio::time::sleep(Duration::from_secs(60)).await;
     let order = c.perform(claim("x")).request_id("order").await.expect("two of three serve").index;

@@ -27,7 +27,8 @@ async fn open(
     is_wrong: impl Fn(u64) -> bool + Clone + Send + Sync + 'static,
 ) -> Cluster<Numbers> {
     let numbers = move |name: &str| {
-        let (is_odd, is_wrong) = (name == odd, is_wrong.clone());
+        let is_odd = name == odd;
+        let is_wrong = is_wrong.clone();
         Numbers::new(move |number, index| number + u64::from(is_odd && is_wrong(index)))
     };
     Cluster::founded(names, numbers, compared_often).await

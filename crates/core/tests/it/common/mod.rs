@@ -177,7 +177,9 @@ pub(crate) fn call<C: Container>(
     chosen: Option<Box<ChosenId>>,
     method: C::Method,
 ) -> Request<C> {
-    let (session, number, floor) = (SessionKey(1), CallNumber(number), CallNumber(floor));
+    let session = SessionKey(1);
+    let number = CallNumber(number);
+    let floor = CallNumber(floor);
     Request::Call { session, number, floor, chosen, audit: None, method }
 }
 

@@ -65,7 +65,9 @@ fn sample(calls: u64) -> (Store<Board>, Batch<Board>) {
             let chosen = number.is_multiple_of(3).then(|| {
                 Box::new(ChosenId { id: format!("id-{}", number / 6).into(), call: Digest::of_bytes(&bytes) })
             });
-            let (session, number, floor) = (SessionKey(1), CallNumber(number), CallNumber(1));
+            let session = SessionKey(1);
+            let number = CallNumber(number);
+            let floor = CallNumber(1);
             Request::Call { session, number, floor, chosen, audit: Some(bytes.into()), method }
         };
         let void = Request::Void { session: SessionKey(2), number: CallNumber(void), floor: CallNumber(1) };
@@ -197,7 +199,8 @@ proptest! {
 #[test]
 fn truncations_fail_and_changed_bytes_cause_no_panic() {
     let (store, batch) = sample(5);
-    let (batch, snapshot) = (batch.encode().expect("it is written"), store.save().expect("it is written"));
+    let batch = batch.encode().expect("it is written");
+    let snapshot = store.save().expect("it is written");
     for cut in 0..batch.len() {
         assert!(Batch::<Board>::decode(&batch[..cut]).is_err());
     }

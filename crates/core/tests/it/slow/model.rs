@@ -252,7 +252,8 @@ impl World {
                 if self.replicas[from].entries <= self.replicas[to].entries {
                     return;
                 }
-                let (store, entries) = (restored(&self.replicas[from].store), self.replicas[from].entries);
+                let store = restored(&self.replicas[from].store);
+                let entries = self.replicas[from].entries;
                 let to = &mut self.replicas[to];
                 to.store = store;
                 to.entries = entries;

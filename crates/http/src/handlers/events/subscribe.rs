@@ -197,7 +197,8 @@ impl Following {
     /// Queues a `reset` event: a full state from which the actions continue. After a restore from a backup, this also
     /// changes the prefix of the event ids.
     fn reset(&mut self, shown: Arc<Shown>) {
-        (self.history, self.state_index) = (shown.history, shown.index);
+        self.history = shown.history;
+        self.state_index = shown.index;
         let head = format!("id: {}-{}\nevent: reset\ndata: ", shown.history, shown.index);
         let (head, body) = match self.scope.is_room || self.scope.node.check_state().is_ok() {
             true => (head, shown.bytes()),

@@ -93,7 +93,8 @@ impl Discovery {
     /// A token with an unknown key is refused only after a fetch that began after this call. The browser does not retry
     /// a refused token, and an earlier fetch may have missed a new key.
     pub(super) async fn verify(&self, token: &Token<'_>) -> Result<(), SignInError> {
-        let (issuer, deadline) = (&self.shared.issuer, Instant::now() + WAIT_TIME);
+        let issuer = &self.shared.issuer;
+        let deadline = Instant::now() + WAIT_TIME;
         if token.algorithm.starts_with("HS") {
             return Err(SignInError::Refused(format!(
                 "the token's `alg` is {}, but only public keys are fetched from {issuer}; a shared secret for HS256 \
@@ -110,7 +111,8 @@ impl Discovery {
         self.ensure_task();
         let mut changes = self.shared.cache.subscribe();
         let mut cache = changes.borrow_and_update().clone();
-        let (begun, ended) = (cache.begun, cache.ended);
+        let begun = cache.begun;
+        let ended = cache.ended;
         loop {
             let Err(mismatch) = key::verify(&cache.keys, token, issuer.contains(TENANT)) else { return Ok(()) };
             if !mismatch.may_be_new {
@@ -149,7 +151,8 @@ async fn refresh(shared: Arc<Shared>) {
     let mut pause = RETRY_PAUSE;
     loop {
         let _ = timeout(pause, shared.wanted.notified()).await;
-        let (began, fetcher) = (Instant::now(), shared.clone());
+        let began = Instant::now();
+        let fetcher = shared.clone();
         // Waiting sign-ins are not woken, because they would ask for another fetch.
         shared.cache.send_if_modified(|cache| {
             cache.begun += 1;
@@ -172,7 +175,8 @@ async fn refresh(shared: Arc<Shared>) {
         }
         pause = if error.is_some() { RETRY_PAUSE } else { REFRESH_PAUSE };
         shared.cache.send_modify(|cache| {
-            (cache.ended, cache.error) = (cache.begun, error);
+            cache.ended = cache.begun;
+            cache.error = error;
             if let Some(keys) = keys {
                 cache.keys = keys.into();
             }
@@ -220,7 +224,8 @@ impl Shared {
             let note = if status.is_redirection() { ", and redirects are not followed" } else { "" };
             return Err(failed(&format!("the status is {status}{note}")));
         }
-        let (mut reader, mut body) = (response.into_body().into_reader().take(DOCUMENT_BYTES_MAX + 1), Vec::new());
+        let mut reader = response.into_body().into_reader().take(DOCUMENT_BYTES_MAX + 1);
+        let mut body = Vec::new();
         reader.read_to_end(&mut body).map_err(|error| failed(&error.to_string()))?;
         if reader.limit() == 0 {
             return Err(failed(&format!("the response is larger than {DOCUMENT_BYTES_MAX} bytes")));

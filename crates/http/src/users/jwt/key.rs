@@ -68,7 +68,8 @@ fn canonical(algorithm: &str) -> &str {
 
 /// Returns the usable keys of a JWK set, and the reason for skipping each other key. Keys for encryption are omitted.
 pub(super) fn from_set(set: &[Value], are_secrets_allowed: bool) -> (Vec<Key>, Vec<String>) {
-    let (mut keys, mut skipped) = (Vec::new(), Vec::new());
+    let mut keys = Vec::new();
+    let mut skipped = Vec::new();
     for (number, jwk) in (1_usize..).zip(set) {
         let lacks_verify = |operations: &Vec<Value>| operations.iter().all(|it| it.as_str() != Some("verify"));
         if jwk["use"].as_str().is_some_and(|it| it != "sig") || jwk["key_ops"].as_array().is_some_and(lacks_verify) {
@@ -159,7 +160,8 @@ impl Key {
         let bytes = |name: &str| {
             jwk[name].as_str().and_then(decode_base64).ok_or_else(|| format!("its `{name}` is missing or not base64"))
         };
-        let (algorithm, curve) = (jwk["alg"].as_str().map(canonical), jwk["crv"].as_str().unwrap_or_default());
+        let algorithm = jwk["alg"].as_str().map(canonical);
+        let curve = jwk["crv"].as_str().unwrap_or_default();
         let key = match jwk["kty"].as_str() {
             // RS256 is the default of OpenID Connect.
             Some("RSA") => Key::rsa(&bytes("n")?, &bytes("e")?, algorithm.unwrap_or("RS256")),
@@ -179,7 +181,8 @@ impl Key {
     }
 
     fn verifies(&self, token: &Token<'_>) -> bool {
-        let (message, signature) = (token.signed.as_bytes(), token.signature.as_slice());
+        let message = token.signed.as_bytes();
+        let signature = token.signature.as_slice();
         let verified = match &self.material {
             Material::Rsa(parameters, key) => key.verify(parameters, message, signature),
             Material::Point(verifier, point) => UnparsedPublicKey::new(*verifier, point).verify(message, signature),

@@ -26,7 +26,8 @@ async fn run(command: &mut Command) {
         panic!("{:?} cannot be run: {error}; this test needs Node 20 or newer", command.as_std().get_program())
     });
     let output = timeout(PATIENCE, child.wait_with_output()).await.expect("it ends").expect("it can be waited for");
-    let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let out = String::from_utf8_lossy(&output.stdout);
+    let err = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{}\n{out}\n{err}", output.status);
     assert!(out.contains("# pass ") && !out.contains("# pass 0"), "{out}");
 }
@@ -75,7 +76,9 @@ async fn one_node() -> Node<Words> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_client_works_in_chromium() {
-    let (own, other, shut) = (one_node().await, one_node().await, one_node().await);
+    let own = one_node().await;
+    let other = one_node().await;
+    let shut = one_node().await;
     // The page comes from an application that has mounted its own node; another one lets that origin in with a token, and
     // a third one does not know it.
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");

@@ -179,7 +179,8 @@ async fn each_algorithm_verifies_with_a_jwk_or_pem() {
 #[tokio::test]
 async fn a_valid_token_gives_id_claims_and_expiry() {
     let jwt = trusting(&format!("\u{feff}{SECRET}\r\n"));
-    let (signer, expires) = (Signer::secret(SECRET), now() + 3600);
+    let signer = Signer::secret(SECRET);
+    let expires = now() + 3600;
     let payload =
         with(claims(ISSUER), &json!({"aud": ["mail", "shop"], "exp": expires, "nbf": now() + 10, "role": "admin"}));
     let signed_in = jwt.authenticate(signer.token(&payload)).await.unwrap();
@@ -193,7 +194,8 @@ async fn a_valid_token_gives_id_claims_and_expiry() {
 
 #[tokio::test]
 async fn a_token_with_wrong_claims_is_refused() {
-    let (jwt, signer) = (trusting(SECRET), Signer::secret(SECRET));
+    let jwt = trusting(SECRET);
+    let signer = Signer::secret(SECRET);
     for (changes, part) in [
         (json!({"exp": now() - 1}), "expired"),
         (json!({"exp": -1e300}), "expired"),
@@ -220,7 +222,9 @@ async fn a_token_with_wrong_claims_is_refused() {
 
 #[tokio::test]
 async fn a_token_cannot_choose_its_algorithm_or_key() {
-    let (signer, stranger, payload) = (Signer::new("RS256"), Signer::new("ES256"), claims(ISSUER));
+    let signer = Signer::new("RS256");
+    let stranger = Signer::new("ES256");
+    let payload = claims(ISSUER);
     let jwt = trusting(&signer.pem());
     let valid = signer.token(&payload);
     let unsigned = format!("{}.{}.", encoded(r#"{"alg":"none"}"#), encoded(payload.to_string()));
@@ -247,7 +251,9 @@ async fn a_token_cannot_choose_its_algorithm_or_key() {
 
 #[tokio::test]
 async fn an_issuer_signs_in_only_its_own_users() {
-    let (first, second, other) = (Signer::new("EdDSA"), Signer::new("EdDSA"), "http://staff.example/realm=1");
+    let first = Signer::new("EdDSA");
+    let second = Signer::new("EdDSA");
+    let other = "http://staff.example/realm=1";
     let issuers = [with_file(ISSUER, &first.pem()), with_file(&format!("staff={other}"), &second.pem())];
     let jwt = Jwt::new(issuers.map(Result::unwrap).into(), "shop").unwrap();
     assert_eq!(id(&jwt, second.token(&claims(other))).await, "staff:anna");
@@ -282,7 +288,8 @@ fn invalid_issuers_are_refused_with_advice() {
 
 #[test]
 fn unsafe_key_files_are_refused_with_advice() {
-    let (signer, rsa) = (Signer::new("ES256"), Signer::new("RS256"));
+    let signer = Signer::new("ES256");
+    let rsa = Signer::new("RS256");
     for (contents, part) in [
         (String::new(), "at least 32 bytes, got 0"),
         (SECRET[..31].to_owned(), "got 31"),

@@ -86,7 +86,8 @@ async fn a_user_receives_no_secret_action_failure_or_index() {
         "/inspect/log",
         "/inspect/access",
     ] {
-        let (mut stream, mut response) = (TcpStream::connect(cluster.ports[1]).await.unwrap(), String::new());
+        let mut stream = TcpStream::connect(cluster.ports[1]).await.unwrap();
+        let mut response = String::new();
         stream
             .write_all(format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").as_bytes())
             .await
@@ -128,7 +129,8 @@ async fn the_leader_refuses_an_internal_method_from_any_node() {
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_of_a_moving_page_take_effect_once_and_in_order() {
     let cluster = Cluster::open(3, UserOptions::default()).await;
-    let (mut old, mut new) = (Page::of(cluster.ports[0], "anna").await, Page::of(cluster.ports[1], "anna").await);
+    let mut old = Page::of(cluster.ports[0], "anna").await;
+    let mut new = Page::of(cluster.ports[1], "anna").await;
     let outcome = async |page: &mut Page, numbers: (u64, u64)| {
         page.perform(numbers, "note", json!([numbers.0.to_string()])).await["outcome"].clone()
     };
@@ -168,7 +170,8 @@ async fn a_rejecting_view_is_cleared_and_comes_back_whole() {
 #[tokio::test(flavor = "multi_thread")]
 async fn tokens_renew_claims_expire_and_never_change_the_user() {
     let cluster = Cluster::open(1, UserOptions::default()).await;
-    let (mut anna, mut bob) = (Page::of(cluster.ports[0], "anna").await, Page::of(cluster.ports[0], "bob").await);
+    let mut anna = Page::of(cluster.ports[0], "anna").await;
+    let mut bob = Page::of(cluster.ports[0], "bob").await;
     assert_eq!(anna.view(1, "role", json!([])).await["value"], "user");
     assert_eq!(bob.view(1, "role", json!([])).await["value"], "user");
     anna.send(json!({"type": "token", "token": "anna admin 3600000"})).await;
@@ -249,7 +252,8 @@ async fn sockets_are_limited_by_user_and_by_address() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_call_pauses_its_user_for_a_hundred_messages() {
     let cluster = Cluster::open(1, limited(|limits| limits.user_rate = 25)).await;
-    let (mut anna, begun) = (Page::of(cluster.ports[0], "anna").await, Instant::now());
+    let mut anna = Page::of(cluster.ports[0], "anna").await;
+    let begun = Instant::now();
     assert_eq!(anna.perform((1, 1), "crash", json!([])).await["outcome"], "failed");
     // A new socket does not clear the debt.
     let mut again = Page::of(cluster.ports[0], "anna").await;
@@ -298,7 +302,8 @@ async fn views_beyond_a_pages_limits_fail_alone() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slow_reader_skips_states_and_delays_no_one() {
     let cluster = Cluster::open(1, limited(|limits| limits.user_rate = 10_000)).await;
-    let (mut slow, mut bob) = (Page::of(cluster.ports[0], "anna").await, Page::of(cluster.ports[0], "bob").await);
+    let mut slow = Page::of(cluster.ports[0], "anna").await;
+    let mut bob = Page::of(cluster.ports[0], "bob").await;
     slow.view(1, "padded", json!([400_000])).await;
     bob.view(1, "mine", json!([])).await;
     for number in 1..=60 {
@@ -363,8 +368,8 @@ mod slow {
     #[tokio::test(flavor = "multi_thread")]
     async fn a_node_without_a_leader_closes_its_sockets() {
         let cluster = Cluster::open(3, UserOptions::default()).await;
-        let (mut cut_off, mut closed) =
-            (Page::of(cluster.ports[0], "anna").await, Page::of(cluster.ports[1], "anna").await);
+        let mut cut_off = Page::of(cluster.ports[0], "anna").await;
+        let mut closed = Page::of(cluster.ports[1], "anna").await;
         cluster.nodes[1].close().await;
         cluster.nodes[2].close().await;
         assert_eq!(closed.error().await, "unavailable");

@@ -43,7 +43,8 @@ async fn tokens_origins_and_the_subscriber_limit_apply() {
         assert_eq!(greet(port, token).await.1["code"], "unauthorized");
     }
     assert_eq!(greet(port, Some(&"x".repeat(17 << 10))).await.1["code"], "bad_message");
-    let (mut reader, mut writer) = (greet(port, Some(READ)).await.0, greet(port, Some(PERFORM)).await.0);
+    let mut reader = greet(port, Some(READ)).await.0;
+    let mut writer = greet(port, Some(PERFORM)).await.0;
     assert_eq!(reader.perform((1, 1), "append", json!(["no"])).await["code"], "forbidden");
     assert_eq!(writer.perform((1, 1), "append", json!(["yes"])).await["index"], 1);
     assert_eq!(greet(port, Some(READ)).await.1["code"], "busy");

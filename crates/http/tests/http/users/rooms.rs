@@ -47,7 +47,8 @@ async fn a_user_receives_nothing_of_another_room() {
 #[tokio::test(flavor = "multi_thread")]
 async fn creating_a_room_costs_twenty_more_messages() {
     let cluster = open(limited(|limits| limits.user_rate = 9)).await;
-    let (mut anna, begun) = (Page::of(cluster.ports[0], "anna").await, Instant::now());
+    let mut anna = Page::of(cluster.ports[0], "anna").await;
+    let begun = Instant::now();
     anna.room = Some("r1");
     assert_eq!(anna.perform((1, 1), "note", json!(["one"])).await["outcome"], "done");
     assert!(begun.elapsed() >= Duration::from_millis(300), "21 messages, less a burst of 18");
@@ -78,7 +79,8 @@ async fn an_operator_performs_reads_and_subscribes_in_a_room() {
         let reset = two.subscribe(Some(Index(99))).unwrap().next().unwrap().unwrap();
         assert!(matches!(&reset, JsonEvent::Reset { state, .. } if state["anna"] == json!(["x"])), "{reset:?}");
 
-        let (first, rest) = (client.rooms("a", None, 1).unwrap(), client.rooms("a", Some("a&1"), 1).unwrap());
+        let first = client.rooms("a", None, 1).unwrap();
+        let rest = client.rooms("a", Some("a&1"), 1).unwrap();
         assert_eq!((first.count, first.rooms, first.more), (2, vec!["a&1".to_owned()], true));
         assert_eq!((rest.count, rest.rooms, rest.more), (2, vec!["a&2".to_owned()], false));
         assert_eq!(client.report().unwrap().rooms, Some(3));

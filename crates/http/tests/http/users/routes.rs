@@ -22,7 +22,8 @@ async fn open(options: UserOptions) -> Cluster {
 }
 
 async fn ask(port: SocketAddr, header: &str) -> String {
-    let (mut stream, mut response) = (TcpStream::connect(port).await.unwrap(), String::new());
+    let mut stream = TcpStream::connect(port).await.unwrap();
+    let mut response = String::new();
     let request = format!("GET /api/me HTTP/1.1\r\nhost: x\r\n{header}\r\nconnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
     stream.read_to_string(&mut response).await.unwrap();

@@ -15,7 +15,8 @@ async fn receive(page: &mut Page, text: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn signals_reach_only_the_audience_on_other_nodes() {
     let cluster = Cluster::open(3, UserOptions::default()).await;
-    let (mut anna, mut ben) = (Page::of(cluster.ports[0], "anna").await, Page::of(cluster.ports[1], "ben").await);
+    let mut anna = Page::of(cluster.ports[0], "anna").await;
+    let mut ben = Page::of(cluster.ports[1], "ben").await;
     let wave = |hand: &str| json!({"type": "signal", "name": "wave", "args": [hand], "ttl": 60_000});
     anna.send(wave("foot")).await;
     receive(&mut anna, "not a hand").await;

@@ -123,7 +123,9 @@ pub(super) struct Cluster<C: Container = Notes> {
 
 impl<C: Container> Cluster<C> {
     pub(super) async fn of(container: impl Fn() -> C, count: usize, options: UserOptions) -> Cluster<C> {
-        let (channel, mut nodes, mut ports) = (MemoryChannel::new(), Vec::new(), Vec::new());
+        let channel = MemoryChannel::new();
+        let mut nodes = Vec::new();
+        let mut ports = Vec::new();
         for name in &["a", "b", "c"][..count] {
             let node =
                 Node::builder(container(), *name).cluster_size(count).channel(channel.clone()).open().await.unwrap();

@@ -31,7 +31,8 @@ impl Port {
 
     /// Writes a file with a fixed time, as reproducible builds do.
     fn write(&self, name: &str, text: &str) {
-        let (path, new) = (self.directory.path().join(name), self.directory.path().join(".new"));
+        let path = self.directory.path().join(name);
+        let new = self.directory.path().join(".new");
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(&new, text).unwrap();
         File::open(&new).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
@@ -48,7 +49,8 @@ impl Port {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_page_has_deep_links_compression_and_validators_from_content() {
-    let (cluster, script) = (Cluster::open(1, UserOptions::default()).await, "let a = 1\n".repeat(500));
+    let cluster = Cluster::open(1, UserOptions::default()).await;
+    let script = "let a = 1\n".repeat(500);
     let port = Port::new(
         &cluster.nodes[0],
         &[("index.html", "one"), ("assets/a-BxK3_a-Z.js", &script), ("help/index.html", "help")],
@@ -84,7 +86,8 @@ async fn a_page_has_deep_links_compression_and_validators_from_content() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ranges_are_equal_from_memory_and_from_disk() {
-    let (cluster, text) = (Cluster::open(1, UserOptions::default()).await, "0123456789".repeat(60_000));
+    let cluster = Cluster::open(1, UserOptions::default()).await;
+    let text = "0123456789".repeat(60_000);
     let port = Port::new(&cluster.nodes[0], &[("a.txt", &text), ("a.mp4", &text)]);
     for path in ["/a.txt", "/a.mp4"] {
         for (range, status, body) in [
@@ -108,7 +111,8 @@ async fn ranges_are_equal_from_memory_and_from_disk() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_serve_each_others_hashed_files_and_no_others() {
-    let (cluster, script) = (Cluster::open(3, UserOptions::default()).await, "let a = 1\n".repeat(50_000));
+    let cluster = Cluster::open(3, UserOptions::default()).await;
+    let script = "let a = 1\n".repeat(50_000);
     let [a, b] = [0, 1].map(|nth| Port::new(&cluster.nodes[nth], &[]));
     let key = "-----BEGIN PRIVATE KEY-----\n";
     for (name, text, status) in [

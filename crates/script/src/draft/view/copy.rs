@@ -74,7 +74,8 @@ impl View {
         let other = other.copy(engine, object, None)?;
         let mut other = other.inner.borrow_mut();
         let inner = &mut *self.inner.borrow_mut();
-        let (length, added) = (inner.tree.len(), other.tree.len());
+        let length = inner.tree.len();
+        let added = other.tree.len();
         inner.values.append(engine, length, &other.values);
         inner.origins.splice(length, (length, 0), (added, &other.origins));
         inner.tree.splice(length, 0, std::mem::take(&mut other.tree));

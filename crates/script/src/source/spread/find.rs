@@ -114,7 +114,8 @@ impl Finder<'_> {
                 "spread_element" => Item::Spread(part),
                 "shorthand_property_identifier" if !self.of(part).contains('\\') => Item::Value(part, None),
                 "pair" => {
-                    let (key, value) = (part.child_by_field_name("key")?, part.child_by_field_name("value")?);
+                    let key = part.child_by_field_name("key")?;
+                    let value = part.child_by_field_name("value")?;
                     self.is_plain_key(key).then_some(())?;
                     // An anonymous function takes its name from its key.
                     (!is_nameless(value)).then_some(())?;
@@ -228,8 +229,10 @@ impl Finder<'_> {
     /// Rewrites `Object.assign({}, ...)`, also with another name for `Object`, as in Immer. Whether the function is the
     /// real `Object.assign` is checked at run time.
     fn assign(&mut self, call: Node<'_>) -> Option<()> {
-        let (function, arguments) = (call.child_by_field_name("function")?, call.child_by_field_name("arguments")?);
-        let (object, name) = (function.child_by_field_name("object")?, function.child_by_field_name("property")?);
+        let function = call.child_by_field_name("function")?;
+        let arguments = call.child_by_field_name("arguments")?;
+        let object = function.child_by_field_name("object")?;
+        let name = function.child_by_field_name("property")?;
         let is_meant = function.kind() == "member_expression"
             && object.kind() == "identifier"
             && self.of(name) == "assign"
@@ -250,7 +253,8 @@ impl Finder<'_> {
     /// Wraps the value in `initialState = ...` in a call that stores a large state only once. Applies only if the value
     /// is an object, an array or a call.
     fn initial(&mut self, declarator: Node<'_>) -> Option<()> {
-        let (name, value) = (declarator.child_by_field_name("name")?, declarator.child_by_field_name("value")?);
+        let name = declarator.child_by_field_name("name")?;
+        let value = declarator.child_by_field_name("value")?;
         let is_new = matches!(value.kind(), "object" | "array" | "call_expression");
         (self.of(name) == "initialState" && is_new).then_some(())?;
         self.open(value.start_byte()..value.start_byte(), &["initial"], "");
@@ -260,7 +264,8 @@ impl Finder<'_> {
 
     /// Rewrites a declaration with a rest pattern, such as `{ [id]: gone, ...rest } = state`.
     fn rest(&mut self, declarator: Node<'_>) -> Option<()> {
-        let (pattern, value) = (declarator.child_by_field_name("name")?, declarator.child_by_field_name("value")?);
+        let pattern = declarator.child_by_field_name("name")?;
+        let value = declarator.child_by_field_name("value")?;
         if pattern.kind() != "object_pattern" || pattern.start_position().row != value.end_position().row {
             return None;
         }
@@ -332,7 +337,8 @@ impl Finder<'_> {
         let mut parts = pair.walk();
         let colon = pair.children(&mut parts).find(|part| part.kind() == ":")?;
         let key = pair.child_by_field_name("key")?;
-        let (start, end) = (key.start_byte(), key.end_byte());
+        let start = key.start_byte();
+        let end = key.end_byte();
         match key.kind() {
             "property_identifier" => {
                 self.edit(start..start, "'");

@@ -91,7 +91,8 @@ struct Pair<'a> {
 impl Pair<'_> {
     /// Sets or removes a property, and sometimes compares everything.
     fn change(&mut self, name: &str, is_removal: bool) {
-        let (key, old) = (Name::new(name.as_bytes()), self.plain.properties.get(name).map(|(_, value)| *value));
+        let key = Name::new(name.as_bytes());
+        let old = self.plain.properties.get(name).map(|(_, value)| *value);
         assert_eq!(self.tree.get(key).map(number_in), old, "{name}");
         self.steps += 1;
         if is_removal {
@@ -154,7 +155,9 @@ impl Pair<'_> {
 /// levels of branches that it had.
 fn grow_and_empty(random: &mut Random, size: usize, mask: u32, rounds: usize) -> usize {
     HASHING.set(Some((random.next_u64(), mask)));
-    let (tree, plain, versions) = (read("{}"), Plain::default(), Versions(Vec::new()));
+    let tree = read("{}");
+    let plain = Plain::default();
+    let versions = Versions(Vec::new());
     let mut pair = Pair { random, tree, plain, versions, size, steps: 0, height: 0 };
     for round in 0..rounds {
         pair.grow(size);
@@ -194,11 +197,14 @@ fn objects_with_colliding_hashes_agree_with_a_plain_model() {
 #[test]
 fn slots_agree_with_a_vector_and_release_their_values() {
     for_seeds(0..10, |_, random| {
-        let (names, counted) = (Vec::from_iter((0..300).map(name_of)), Rc::new(()));
-        let (mut slots, mut plain) = (Slots::new(Keys::new(&[]), []), Vec::new());
+        let names = Vec::from_iter((0..300).map(name_of));
+        let counted = Rc::new(());
+        let mut slots = Slots::new(Keys::new(&[]), []);
+        let mut plain = Vec::new();
         let mut earlier = Vec::new();
         for (step, name) in (0..).zip(&names) {
-            let (nth, value) = (below(random, plain.len() + 1), Some((step, counted.clone())));
+            let nth = below(random, plain.len() + 1);
+            let value = Some((step, counted.clone()));
             let keys = |plain: &[(_, _)]| Keys::new(&Vec::from_iter(plain.iter().map(|(name, _)| *name)));
             if nth == plain.len() || below(random, 3) == 0 && step < 150 {
                 plain.insert(nth, ((Name::new(name.as_bytes()), step), value.clone()));

@@ -54,7 +54,9 @@ impl Comparison {
     pub(crate) fn run(&self, program: &[u8], size_max: usize) -> usize {
         let Comparison { drafts, oracle } = self;
         // Only the leader's earlier states are kept, so the follower changes its tree in place.
-        let (mut leader, mut follower, mut plain) = (drafts.initial(), drafts.initial(), oracle.initial());
+        let mut leader = drafts.initial();
+        let mut follower = drafts.initial();
+        let mut plain = oracle.initial();
         let mut earlier = Vec::new();
         let (operations, _) = program.as_chunks::<OPERATION_BYTES>();
         for (nth, call) in operations.split_inclusive(|operation| operation[0] >= END_MIN).enumerate() {

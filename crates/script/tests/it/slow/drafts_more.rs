@@ -144,7 +144,8 @@ fn out_of_memory_while_finalizing_leaves_no_trace() {
         let mut state = container.initial();
         together(&container, &mut state, calls);
         let json = state.json().unwrap();
-        let (start, n) = (json.chars().take(20).collect::<String>(), calls.iter().filter(|a| **a == json!(0)).count());
+        let start = json.chars().take(20).collect::<String>();
+        let n = calls.iter().filter(|a| **a == json!(0)).count();
         assert!(start.starts_with(&format!("{{\"n\":{n},")), "{start}");
     }
 }
@@ -253,7 +254,8 @@ mod full {
         let mut random = conflux_core::Random::new(3);
         for _ in 0..60 {
             let calls: Vec<_> = (0..5).map(|_| json!(kinds[random.below(kinds.len() as u64) as usize])).collect();
-            let (mut all, mut single) = (container.initial(), container.initial());
+            let mut all = container.initial();
+            let mut single = container.initial();
             // Whether a limit's error has a line depends on when the limit was hit.
             let limit = |outcome: String| {
                 let limits = ["needed more than", "ran longer than", "recursed deeper than"];

@@ -69,7 +69,8 @@ fn a_step_limit_stops_a_call_deterministically() {
         let mut decided = container.decide_batch(&mut state, &batch(0), calls);
         matches!(decided.decisions.pop(), Some(Decision::Action(_)))
     };
-    let (mut fits, mut does_not) = (0, 1 << 28);
+    let mut fits = 0;
+    let mut does_not = 1 << 28;
     assert!(!ends(does_not), "some number is too many");
     while does_not - fits > 1000 {
         let rounds = fits.midpoint(does_not);
@@ -285,7 +286,8 @@ fn other_calls_are_decided_after_one_catches_a_limit() {
 
 /// The greatest depth that fits.
 fn deepest(mut fits: impl FnMut(u32) -> bool) -> u32 {
-    let (mut good, mut bad) = (0, 100_000);
+    let mut good = 0;
+    let mut bad = 100_000;
     while bad - good > 1 {
         let depth = (good + bad) / 2;
         if fits(depth) { good = depth } else { bad = depth }

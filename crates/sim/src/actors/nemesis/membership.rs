@@ -135,7 +135,8 @@ pub(super) async fn join(world: Arc<World>, fault: Fault) -> bool {
     let life = seize_when_free(&world, guest).await;
     kill(&world, guest, &life, Keep::Everything);
     let mut known = world.known();
-    (known.guest, known.slots[guest].busy) = (false, false);
+    known.guest = false;
+    known.slots[guest].busy = false;
     seated
 }
 

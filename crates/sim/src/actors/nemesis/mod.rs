@@ -142,7 +142,8 @@ async fn part(world: &Arc<World>, fault: &Fault) -> bool {
 /// Resets a connection while messages are in flight.
 async fn reset(world: &Arc<World>, fault: &Fault) -> bool {
     announce(world, fault);
-    let (one, other) = (name(fault.node), name(fault.other));
+    let one = name(fault.node);
+    let other = name(fault.other);
     // Slow the link first, so that messages are in flight.
     let by = Duration::from_millis(20);
     let slow =

@@ -50,8 +50,10 @@ pub(crate) fn open_all(world: &Arc<World>) {
     if !world.has_views {
         return;
     }
-    let (steady, users) = (world.schedule.settings.nodes.min(STEADY_PAGES_MAX), world.subject.users.all());
-    let (ports, senders) = (Ports::default(), Senders::default());
+    let steady = world.schedule.settings.nodes.min(STEADY_PAGES_MAX);
+    let users = world.subject.users.all();
+    let ports = Ports::default();
+    let senders = Senders::default();
     for nth in 0..(steady + ROAMING_PAGES).max(users.len()) {
         let number = nth as u64;
         world.known().unsettled_pages.insert(number);
@@ -151,7 +153,8 @@ impl Tab {
             pages
         };
         let sent = self.calls.iter().rev().find(|(_, call)| call.was_sent).map_or(0, |(number, _)| *number);
-        let (key, source) = (u128::from(self.number) + 1, self.number + 1);
+        let key = u128::from(self.number) + 1;
+        let source = self.number + 1;
         let hello =
             Hello { key, principal: Principal::User(self.user.clone()), sent, source, account: Arc::new(Unlimited) };
         // Opening starts the task that computes updates, which must pause and die with its node.
@@ -237,7 +240,8 @@ impl Tab {
     }
 
     async fn act(&mut self, connection: &mut Connection) -> ControlFlow<End> {
-        let (roams, ids) = (self.home.is_none(), self.views.ids());
+        let roams = self.home.is_none();
+        let ids = self.views.ids();
         match self.random.below(100) {
             0..50 if ids.len() < VIEWS_MAX => self.open_view(connection),
             0..15 => {
@@ -349,7 +353,9 @@ impl Tab {
         let Some(oldest) = self.calls.keys().next().copied() else { return };
         for (&number, call) in &mut self.calls {
             if call.due.take_if(|due| *due <= Instant::now()).is_some() {
-                let (since, room, again) = (call.since, call.room.clone(), std::mem::replace(&mut call.was_sent, true));
+                let since = call.since;
+                let room = call.room.clone();
+                let again = std::mem::replace(&mut call.was_sent, true);
                 let args = vec![Value::from(page_tag(self.number, number))];
                 connection.page.call(Call { number, oldest, since, again, room, method: PREPARED_CALL.into(), args });
             }
@@ -366,7 +372,8 @@ impl Tab {
             self.log_line(connection, format_args!("gets {answers}"));
         }
         let checked = self.apply(&update, connection.signals.as_mut());
-        let (page, at) = (self.number, name(connection.at));
+        let page = self.number;
+        let at = name(connection.at);
         self.world
             .check(checked.map_err(|wrong| Wrong::new(wrong.promise, format!("page {page} at {at}: {}", wrong.what))));
         self.grant(self.views.granted_rooms());

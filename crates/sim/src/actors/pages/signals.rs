@@ -52,7 +52,8 @@ impl Signals {
         let is_new = page.watch_view(SUBSCRIPTION, room.clone(), COUNTER_SIGNAL.into(), Vec::new(), Watch::Signals)
             && page.watch_view(SUBSCRIPTION + 1, room.clone(), POSITION_VIEW.into(), Vec::new(), Watch::Absent);
         assert!(is_new, "a connection subscribes once");
-        let (mut all, opened) = (senders.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
+        let mut all = senders.lock().unwrap_or_else(PoisonError::into_inner);
+        let opened = Instant::now();
         all.push(Sent { room: room.clone(), count: 0, at: opened, is_closed: false });
         Signals {
             senders: senders.clone(),
@@ -71,7 +72,8 @@ impl Signals {
 
     pub(super) fn send(&self, page: &mut Page) {
         let sent = &mut self.senders()[self.number];
-        (sent.count, sent.at) = (sent.count + 1, Instant::now());
+        sent.count = sent.count + 1;
+        sent.at = Instant::now();
         let args = vec![self.number.into(), sent.count.into()];
         page.signal(Signal { room: self.room.clone(), name: COUNTER_SIGNAL.into(), args, ttl: SIGNAL_LIFE_MAX });
     }
@@ -94,7 +96,8 @@ impl Signals {
             }
         }
         if let Some(index) = self.index {
-            let (receives, user_id) = (self.held.is_some(), user.id());
+            let receives = self.held.is_some();
+            let user_id = user.id();
             let is_right = receives == is_in_audience(index, user);
             hold!(
                 SignalAudience,
@@ -112,13 +115,14 @@ impl Signals {
     /// Returns whether the page has exactly the latest values of the open connections. Fails if that takes too long after
     /// the faults have ended at `healed`.
     pub(super) fn are_current(&self, healed: Instant) -> Result<bool, crate::base::violation::Wrong> {
-        let (counts, senders) = (self.counts(), self.senders());
+        let counts = self.counts();
+        let senders = self.senders();
         let mut are_current = true;
         for (sender, sent) in
             senders.iter().enumerate().filter(|(_, sent)| self.held.is_some() && sent.room == self.room)
         {
-            let (held, wanted) =
-                (counts.get(&sender).copied(), Some(sent.count).filter(|count| *count > 0 && !sent.is_closed));
+            let held = counts.get(&sender).copied();
+            let wanted = Some(sent.count).filter(|count| *count > 0 && !sent.is_closed);
             let may_have_expired = held.is_none() && sent.at.elapsed() + SPREAD_MAX > SIGNAL_LIFE_MAX;
             if held != wanted && !may_have_expired {
                 let late = sent.at.max(healed).max(self.opened).elapsed();
@@ -137,6 +141,7 @@ impl Signals {
 impl Drop for Signals {
     fn drop(&mut self) {
         let sent = &mut self.senders()[self.number];
-        (sent.is_closed, sent.at) = (true, Instant::now());
+        sent.is_closed = true;
+        sent.at = Instant::now();
     }
 }

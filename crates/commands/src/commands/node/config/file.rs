@@ -331,7 +331,8 @@ fn is_address(value: &toml::Value) -> bool {
 /// Suggests a fix for an unquoted string or a Windows path in double quotes. Never shows the value.
 fn unquoted(line: &str, what: &str) -> Option<String> {
     let (name, value) = line.split_once('=')?;
-    let (name, value) = (name.trim(), value.trim());
+    let name = name.trim();
+    let value = value.trim();
     if what.contains(" is expected") || what.starts_with("unknown field") {
         return None;
     }

@@ -127,9 +127,11 @@ fn merge(
         }
     };
     let users = arguments.for_users.or(file.for_users()).settings()?;
-    let (limits, timing) = (SettingFlags(arguments.limits.0.or(file.settings())), file.timing(&arguments.timing));
+    let limits = SettingFlags(arguments.limits.0.or(file.settings()));
+    let timing = file.timing(&arguments.timing);
     let effects = arguments.effects.or(file.effects());
-    let (history, keep) = (arguments.history.or(file.history()), arguments.keep.or(file.keep()));
+    let history = arguments.history.or(file.history());
+    let keep = arguments.keep.or(file.keep());
     let data = arguments.data.or(file.data);
     history.check(data.as_deref())?;
     let http = arguments.http.or(file.http);

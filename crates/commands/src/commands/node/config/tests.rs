@@ -49,7 +49,8 @@ fn a_channel_replaces_peer_addresses() {
     let list =
         ["--id", "a", "--channel", "wss://h/r", "--cluster-size", "3", "--room-token-file", "t", "--tls-ca", "c"];
     let settings = merged(&list, "[peers]\nb = \"h:1\"\n").expect("flags win");
-    let (token_file, ca) = (Some("t".into()), Some("c".into()));
+    let token_file = Some("t".into());
+    let ca = Some("c".into());
     assert_eq!(settings.medium, Medium::Relay { url: "wss://h/r".into(), key_file: None, token_file, ca });
     let settings = merged(&["--listen", "h:1", "--peers", "b=h:2"], &file.replace("cluster-key-file", "data"));
     assert!(matches!(settings.expect("flags win").medium, Medium::Tcp { .. }));

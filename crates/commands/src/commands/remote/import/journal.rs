@@ -78,7 +78,8 @@ impl Journal {
         let refused = |why| {
             Refusal::naming(&self.path, &format!("{why}. To import all lines, also those that are done, delete it"))
         };
-        let (mut reader, mut line) = (BufReader::new(&self.file), Vec::new());
+        let mut reader = BufReader::new(&self.file);
+        let mut line = Vec::new();
         let mut length = reader.read_until(b'\n', &mut line).map_err(failed)? as u64;
         let Ok(stored) = conflux::plain_json::from_slice::<Identity>(&line) else {
             return Err(Refusal::naming(&self.path, &"it is not a progress file; choose another one with --progress"));

@@ -190,7 +190,8 @@ impl<'a> Lane<'a> {
             Some(socket) => socket,
             None => self.connect().await?.0,
         };
-        let (again, oldest) = (std::mem::replace(&mut self.was_sent, true), self.open.keys().next());
+        let again = std::mem::replace(&mut self.was_sent, true);
+        let oldest = self.open.keys().next();
         let calls = Vec::from_iter(self.open.iter().map(|(number, Call { room, method, args, .. })| {
             json!({
                 "type": "call", "number": number, "oldest": oldest, "since": since, "again": again,

@@ -93,15 +93,20 @@ impl ImportOptions {
         let mut identity = Identity { import: random_request_id(), calls: plan.digest.to_string(), cluster };
         let own_path = || PathBuf::from(format!("{}.progress", self.file.display()));
         let path = self.progress.clone().or_else(|| (!self.is_stdin() && bytes.is_some()).then(own_path));
-        let (mut step, mut outcomes) = (Step::default(), BTreeMap::new());
+        let mut step = Step::default();
+        let mut outcomes = BTreeMap::new();
         let replay = |stored: Step| {
             step = stored;
             report(&mut step, &mut outcomes)
         };
         let journal = path.as_deref().map(|path| Journal::open(path, &mut identity, replay)).transpose()?;
         let lanes = (0..LANES).map(|nth| Lane::new(&nodes, format!("{}/{nth}", identity.import))).collect();
-        let (progress, begun) = (Progress::new(Some(plan.calls), "calls", false), Instant::now());
-        let (time, earlier, finished, last_line) = (None, 0, 0, 0);
+        let progress = Progress::new(Some(plan.calls), "calls", false);
+        let begun = Instant::now();
+        let time = None;
+        let earlier = 0;
+        let finished = 0;
+        let last_line = 0;
         let has_tables = client.tables().is_ok_and(|it| it["tables"].as_array().is_some_and(|all| !all.is_empty()));
         let tables = has_tables.then_some((client, begun, None));
         let mut run =
@@ -225,7 +230,8 @@ impl Run<'_> {
                 let earlier = (count - calls.len()) as u64;
                 (self.earlier, self.finished) = (self.earlier + earlier, self.finished + earlier);
                 self.progress.advance(earlier, earlier);
-                (lane.open, lane.was_sent) = (calls, self.step.since.is_some());
+                lane.open = calls;
+                lane.was_sent = self.step.since.is_some();
             }
             if number < self.step.rounds {
                 continue;
@@ -267,10 +273,12 @@ impl Run<'_> {
         if let Some(caught_up) = answer.take() {
             let _ = tokio::time::timeout(TABLES_PATIENCE, caught_up).await;
         }
-        let (client, (sender, caught_up)) = (client.clone(), tokio::sync::oneshot::channel());
+        let client = client.clone();
+        let (sender, caught_up) = tokio::sync::oneshot::channel();
         // The runtime would wait for one of its own threads before the process could exit.
         std::thread::spawn(move || sender.send(client.tables().is_ok()));
-        (*asked, *answer) = (Instant::now(), Some(caught_up));
+        *asked = Instant::now();
+        *answer = Some(caught_up);
     }
 
     async fn time(&mut self) -> Result<String, End> {
@@ -297,7 +305,8 @@ impl Run<'_> {
                 let mut report = json!(call);
                 let message =
                     answer["message"].as_str().unwrap_or("the cluster no longer knows whether the call took effect");
-                (report["outcome"], report["message"]) = (answer["outcome"].clone(), message.into());
+                report["outcome"] = answer["outcome"].clone();
+                report["message"] = message.into();
                 self.step.reports.push(report);
             }
         }
@@ -319,7 +328,8 @@ impl Run<'_> {
     }
 
     fn summarize(&self, stopped: Option<Exit>, path: Option<&Path>, took: Duration) -> Exit {
-        let (calls, path) = (self.plan.calls, path.map(Path::display));
+        let calls = self.plan.calls;
+        let path = path.map(Path::display);
         let others = String::from_iter(self.outcomes.iter().map(|(outcome, count)| format!(", {count} {outcome}")));
         let done = self.finished.saturating_sub(self.outcomes.values().sum());
         tell!("{done} of {calls} calls done{others}, in {:.1} s", took.as_secs_f64());

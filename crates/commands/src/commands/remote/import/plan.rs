@@ -79,7 +79,10 @@ impl Plan {
 
     /// Gives each room of the next chunk to the lane with the fewest calls. Returns `false` at the end.
     fn read_chunk(&mut self) -> io::Result<bool> {
-        let (mut lanes, mut count, mut bytes, mut json) = (BTreeMap::new(), 0, 0, String::new());
+        let mut lanes = BTreeMap::new();
+        let mut count = 0;
+        let mut bytes = 0;
+        let mut json = String::new();
         while count < CHUNK_CALLS_MAX && bytes < CHUNK_BYTES_MAX && self.file.read_line(&mut json)? > 0 {
             match conflux::plain_json::from_str::<Option<Call>>(&json)? {
                 None if count > 0 => break,
@@ -88,7 +91,8 @@ impl Plan {
                     let shortest = || (0..self.queues.len()).min_by_key(|lane| self.queues[*lane].len()).unwrap_or(0);
                     let lane = *lanes.entry(call.room.clone()).or_insert_with(shortest);
                     self.queues[lane].push_back(call);
-                    (count, bytes) = (count + 1, bytes + json.len());
+                    count = count + 1;
+                    bytes = bytes + json.len();
                 }
             }
             json.clear();
@@ -115,7 +119,8 @@ mod tests {
                 let call = Call { line, room: Some(room.to_string()), method: "m".into(), args: Vec::new() };
                 spool.push(Some(&call).filter(|_| *room > 0))?;
             }
-            let (mut plan, mut places) = (spool.into_plan()?, BTreeMap::new());
+            let mut plan = spool.into_plan()?;
+            let mut places = BTreeMap::new();
             while let Some(round) = plan.next_round()? {
                 for (lane, calls) in round.into_iter().enumerate() {
                     for (number, call) in calls {

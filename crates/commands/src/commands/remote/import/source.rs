@@ -219,7 +219,8 @@ fn part_of_room<'a>(row: &Row, field: &str, text: &'a str) -> Result<&'a str, St
 /// Replaces each `{FIELD}` by the field's value.
 fn fill(template: &str, row: &Row) -> Result<String, String> {
     let fields = &row.fields;
-    let (mut room, mut rest) = (String::new(), template);
+    let mut room = String::new();
+    let mut rest = template;
     while let Some((before, after)) = rest.split_once('{') {
         let (name, after) = after.split_once('}').ok_or("--room has a { without its }")?;
         room.push_str(before);
@@ -247,8 +248,8 @@ mod tests {
     use super::*;
 
     fn calls(text: impl AsRef<[u8]>, method: Option<&str>, room: Option<&str>) -> Result<Value, String> {
-        let (template, mut calls) =
-            (Template { method: method.map(Into::into), room: room.map(Into::into) }, Vec::new());
+        let template = Template { method: method.map(Into::into), room: room.map(Into::into) };
+        let mut calls = Vec::new();
         read_calls(text.as_ref(), &template, true, |call, _| {
             calls.push(call);
             Ok(())

@@ -61,7 +61,9 @@ impl Follower {
         printed: LogPage,
         address: String,
     ) -> Follower {
-        (query.after, query.oldest, query.limit) = (Some(printed.end), true, Some(PAGE));
+        query.after = Some(printed.end);
+        query.oldest = true;
+        query.limit = Some(PAGE);
         Follower { client: client.within(REQUEST_TIME), query, identity, reached: printed.history.last, address }
     }
 
@@ -135,13 +137,16 @@ impl Follower {
 
     /// Continues with the oldest call of another history.
     fn restart(&mut self, identity: Identity) {
-        let (before, now) = (self.identity.generation, identity.generation);
+        let before = self.identity.generation;
+        let now = identity.generation;
         match &self.identity.cluster {
             None => {}
             Some(_) if before == now => tell!("the node belongs to a new cluster: the history starts again"),
             Some(_) => tell!("the generation changed from {before} to {now}: the history starts again"),
         }
-        (self.identity, self.reached, self.query.after) = (identity, Index(0), None);
+        self.identity = identity;
+        self.reached = Index(0);
+        self.query.after = None;
     }
 }
 

@@ -61,7 +61,9 @@ impl LogOptions {
     pub(super) fn run(self) -> Result<Exit, End> {
         let client = self.at.client_in(self.room.as_ref())?;
         let mut query = LogQuery::default();
-        (query.method, query.caller, query.search) = (self.method, self.caller, self.search);
+        query.method = self.method;
+        query.caller = self.caller;
+        query.search = self.search;
         query.rejected = self.rejected;
         // The follower notices a cluster that is replaced after this request.
         let identity = self.follow.then(|| Identity::of(&client)).transpose()?;
@@ -117,14 +119,16 @@ fn newest(
         query.before = found.next.take();
         query.limit = Some((limit - found.calls.len()).min(PAGE));
         let page = client.log(&query)?;
-        let (before, now) = (found.history.generation, page.history.generation);
+        let before = found.history.generation;
+        let now = page.history.generation;
         if before != now {
             let message = format!("the generation changed from {before} to {now} during the search: search again");
             return Err(Refusal::new(message).into());
         }
         progress.advance(page.calls.len() as u64, 0);
         found.calls.extend(page.calls.into_iter().rev());
-        (found.more, found.next) = (page.more, page.next);
+        found.more = page.more;
+        found.next = page.next;
         found.missed |= page.missed;
         found.unrecorded += page.unrecorded;
     }

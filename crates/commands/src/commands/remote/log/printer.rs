@@ -116,7 +116,8 @@ fn cells(call: &LoggedCall) -> [String; COLUMNS] {
         (Some(method), None) => format!("{method} …"),
         (Some(method), Some(args)) => args.iter().fold(method.clone(), |text, value| format!("{text} {value}")),
     };
-    let (index, time) = (call.index.to_string(), timestamp_of_ms(call.time_ms));
+    let index = call.index.to_string();
+    let time = timestamp_of_ms(call.time_ms);
     let room = call.room.as_deref().unwrap_or_default();
     let request = call.from.as_ref().map_or(request.clone(), |from| format!("from {from} {request}").trim_end().into());
     // An upgrade has its author in place of a node.

@@ -59,7 +59,8 @@ contract::test_each_check!(keeps_the_contract, fresh);
 async fn nodes_reconnect_after_a_server_restart() {
     let server = RunningServer::start().await;
     let channel = server.channel("words");
-    let (mut a, mut b) = (attach(&channel, "a").await, attach(&channel, "b").await);
+    let mut a = attach(&channel, "a").await;
+    let mut b = attach(&channel, "b").await;
     reach(&a, &mut b).await;
     let port = server.port;
     drop(server);
@@ -73,9 +74,12 @@ async fn nodes_reconnect_after_a_server_restart() {
 #[tokio::test]
 async fn channels_are_isolated_and_ignore_other_publishers() {
     let server = RunningServer::start().await;
-    let (words, games) = (server.channel("words"), server.channel("games"));
-    let (a, mut b) = (attach(&words, "a").await, attach(&words, "b").await);
-    let (mut other_b, c) = (attach(&games, "b").await, attach(&games, "c").await);
+    let words = server.channel("words");
+    let games = server.channel("games");
+    let a = attach(&words, "a").await;
+    let mut b = attach(&words, "b").await;
+    let mut other_b = attach(&games, "b").await;
+    let c = attach(&games, "c").await;
     reach(&a, &mut b).await;
     reach(&c, &mut other_b).await;
     a.port.broadcast("for the words only".into());
@@ -97,11 +101,14 @@ async fn channels_are_isolated_and_ignore_other_publishers() {
 #[tokio::test]
 async fn clusters_in_different_databases_are_isolated() {
     let server = RunningServer::start().await;
-    let (production, staging) = (server.channel("words"), server.channel_in("2", "words"));
+    let production = server.channel("words");
+    let staging = server.channel_in("2", "words");
     assert_eq!(staging.address(), format!("redis://127.0.0.1:{}/2?channel=words", server.port));
-    let (a, mut b) = (attach(&production, "a").await, attach(&production, "b").await);
+    let a = attach(&production, "a").await;
+    let mut b = attach(&production, "b").await;
     // The same name is free in the other database.
-    let (staged_a, mut staged_b) = (attach(&staging, "a").await, attach(&staging, "b").await);
+    let staged_a = attach(&staging, "a").await;
+    let mut staged_b = attach(&staging, "b").await;
     reach(&a, &mut b).await;
     reach(&staged_a, &mut staged_b).await;
     staged_a.port.broadcast("staged".into());
@@ -136,10 +143,13 @@ async fn database_0_keeps_its_names_and_signatures() {
 async fn a_node_connected_to_a_replica_warns() {
     let primary = RunningServer::start().await;
     let port = free_port();
-    let (of, own) = (primary.port.to_string(), port.to_string());
+    let of = primary.port.to_string();
+    let own = port.to_string();
     let replica = RunningServer::start_with(port, &["--port", &own, "--replicaof", "127.0.0.1", &of]).await;
-    let (good, poor) = (primary.channel("words"), replica.channel("words"));
-    let (a, b) = (attach(&good, "a").await, attach(&poor, "b").await);
+    let good = primary.channel("words");
+    let poor = replica.channel("words");
+    let a = attach(&good, "a").await;
+    let b = attach(&poor, "b").await;
     let statuses = || [good.status(), poor.status()].concat();
     until(statuses, |nodes| nodes.iter().all(|status| status.connected)).await;
     assert_eq!(a.port.troubles(), []);
@@ -158,8 +168,8 @@ async fn a_tls_server_is_verified_by_its_certificate() {
         std::fs::write(&path, text).expect("it is writable");
         path.to_str().expect("it is text").to_owned()
     };
-    let (cert, cert_key) =
-        (write("cert.pem", certified.cert.pem()), write("key.pem", certified.signing_key.serialize_pem()));
+    let cert = write("cert.pem", certified.cert.pem());
+    let cert_key = write("key.pem", certified.signing_key.serialize_pem());
     for version in ["TLSv1.2", "TLSv1.3"] {
         let port = free_port();
         let tls = ["--port", "0", "--tls-port", &port.to_string(), "--tls-protocols", version];
@@ -171,7 +181,8 @@ async fn a_tls_server_is_verified_by_its_certificate() {
         let channel = options().ca(Path::new(&cert)).client_certificate(&cert, &cert_key);
         let channel = RedisChannel::new(channel).expect("the options are good");
         assert_eq!(channel.address(), format!("rediss://localhost:{port}/?channel=words"));
-        let (a, mut b) = (attach(&channel, "a").await, attach(&channel, "b").await);
+        let a = attach(&channel, "a").await;
+        let mut b = attach(&channel, "b").await;
         reach(&a, &mut b).await;
         let stranger = RedisChannel::new(options()).expect("the options are good");
         let error = stranger.attach("c".into()).await.err().expect("no authority of the web signed it").to_string();

@@ -36,10 +36,12 @@ async fn bind(options: TcpOptions) -> TcpChannel {
 
 /// Two nodes that know each other.
 async fn pair(options: fn() -> TcpOptions) -> ((TcpChannel, Attachment), (TcpChannel, Attachment)) {
-    let (a, b) = (bind(options()).await, bind(options()).await);
+    let a = bind(options()).await;
+    let b = bind(options()).await;
     a.set_peer("b", b.local_address().to_string()).expect("it is good");
     b.set_peer("a", a.local_address().to_string()).expect("it is good");
-    let (node_a, node_b) = (attach(&a, "a").await, attach(&b, "b").await);
+    let node_a = attach(&a, "a").await;
+    let node_b = attach(&b, "b").await;
     ((a, node_a), (b, node_b))
 }
 
@@ -222,7 +224,8 @@ async fn listening_beyond_loopback_requires_certificates() {
     // The node advertises `:PORT`, and is dialled back at the IP address that it connected from.
     let other = bind(loopback()).await;
     channel.set_peer("b", other.local_address().to_string()).expect("it is good");
-    let (_a, mut b) = (attach(&channel, "a").await, attach(&other, "b").await);
+    let _a = attach(&channel, "a").await;
+    let mut b = attach(&other, "b").await;
     let learned = until(&other, "a", |status| status.sends).await;
     assert_eq!(learned.address, format!("127.0.0.1:{}", channel.local_address().port()));
     assert!(b.inbox.try_recv().is_none());

@@ -34,7 +34,8 @@ async fn order_holds_while_connections_are_cut() {
     let cut = watch::Sender::new(());
     tokio::spawn(pass_on(proxy_listener, channel_b.local_address(), cut.subscribe()));
     let channel_a = bind(loopback().peer("b", address)).await;
-    let (a, mut b) = (attach(&channel_a, "a").await, attach(&channel_b, "b").await);
+    let a = attach(&channel_a, "a").await;
+    let mut b = attach(&channel_b, "b").await;
     reach(&a, &mut b).await;
     let mut received = Vec::new();
     for number in 0..20_000_u32 {

@@ -85,7 +85,8 @@ async fn dialling(to: &TcpChannel, good: TlsFiles, shown: &TlsFiles) -> (TcpChan
 
 #[tokio::test]
 async fn an_unknown_authority_is_refused_on_both_sides() {
-    let (ours, theirs) = (Authority::new(), Authority::named("theirs"));
+    let ours = Authority::new();
+    let theirs = Authority::named("theirs");
     let (channel_a, mut a) = listening(ours.files("a")).await;
     // The dialer trusts our CA, so our side is the one that refuses.
     let mut files = theirs.files("b");

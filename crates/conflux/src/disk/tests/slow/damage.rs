@@ -87,7 +87,8 @@ async fn a_flipped_bit_outside_the_tail_is_damage() {
     assert!(logs.len() > 2, "there are {} files of the log only", logs.len());
     let snapshot = Path::new(DIRECTORY).join("snapshot-0000000000000009-0000000000000002");
     assert!(files.content(&snapshot).is_some(), "{:?}", files.list(Path::new(DIRECTORY)));
-    let (mut refused, mut cut) = (0, 0);
+    let mut refused = 0;
+    let mut cut = 0;
     for path in logs.iter().chain([&snapshot]) {
         let is_last = Some(path) == logs.last();
         let content = files.content(path).expect("it was listed");

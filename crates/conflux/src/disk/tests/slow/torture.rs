@@ -35,7 +35,8 @@ impl Story {
         state.take(&change);
         self.states.push(state);
         let step = self.states.len() - 1;
-        let (durable, failed) = (self.durable.clone(), self.failed.clone());
+        let durable = self.durable.clone();
+        let failed = self.failed.clone();
         let lasts = !matches!(change, Change::Committed(_));
         let done = move |result| {
             let mut failed = failed.lock().unwrap();

@@ -59,7 +59,8 @@ fn a_receiver_that_is_down_gets_one_round_a_second() {
     for pause in [None, Some(Duration::ZERO), Some(Duration::from_millis(1))] {
         for rooms in [0, 1, 2000] {
             let begun = Instant::now();
-            let (mut queue, mut attempts) = (queue(64, &[], begun), 0);
+            let mut queue = queue(64, &[], begun);
+            let mut attempts = 0;
             for nth in 0..2000 {
                 queue.add(call("mail", (rooms > 0).then(|| (nth % rooms).to_string()).as_deref()), None, begun);
             }
@@ -116,10 +117,13 @@ fn a_blocked_effect_is_stuck_alone() {
 fn seeded_sequences_keep_the_limits_and_finish_every_effect() {
     for seed in 0..200 {
         let random = &mut Random::new(seed);
-        let (running_max, rooms) = ([1, 2, 5, 64][random.below(4) as usize], random.below(6));
+        let running_max = [1, 2, 5, 64][random.below(4) as usize];
+        let rooms = random.below(6);
         let mut now = Instant::now();
-        let (mut queue, mut running) = (queue(running_max, &[], now), Vec::<StartedAttempt>::new());
-        let (mut open, mut again) = (BTreeSet::new(), None);
+        let mut queue = queue(running_max, &[], now);
+        let mut running = Vec::<StartedAttempt>::new();
+        let mut open = BTreeSet::new();
+        let mut again = None;
         for step in 0.. {
             let is_healed = step >= 600;
             match random.below(if is_healed { 1 } else { 8 }) {

@@ -47,7 +47,8 @@ impl Pair<'_> {
     /// Returns a position near the start, near the end or anywhere.
     fn position(&mut self) -> usize {
         let length = self.plain.len();
-        let (near, any) = (pick(self.random, &COUNTS).min(length), below(self.random, length + 1));
+        let near = pick(self.random, &COUNTS).min(length);
+        let any = below(self.random, length + 1);
         pick(self.random, &[near, length - near, any])
     }
 
@@ -78,9 +79,12 @@ impl Pair<'_> {
 
     /// Makes one random change that tends toward `size` items.
     fn change(&mut self, size: usize) {
-        let (length, at) = (self.plain.len(), self.position());
+        let length = self.plain.len();
+        let at = self.position();
         let [one, other] = [(); 2].map(|()| pick(self.random, &COUNTS).min(size.max(length)));
-        let (few, many, grows) = (one.min(other), one.max(other), length < size);
+        let few = one.min(other);
+        let many = one.max(other);
+        let grows = length < size;
         match below(self.random, 12) {
             0 | 1 => {
                 self.last += 1;
@@ -151,7 +155,8 @@ mod full {
             let mut pair = Pair::new(random);
             pair.splice(0, 0, size);
             for _ in 0..3000 {
-                let (length, any) = (pair.plain.len(), below(pair.random, size));
+                let length = pair.plain.len();
+                let any = below(pair.random, size);
                 match seed % 7 {
                     0 => pair.splice(any, 1, 1),
                     1 => pair.splice(length / 2, 0, 1),
