@@ -66,7 +66,9 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
     // `timeout` ends the nodes too.
     let words = ["--kill-after=5", &seconds, "bash", "run", &program, nodes, http, nginx, users, receiver];
     let ran = feed(&place, Path::new("timeout"), &words, "", Duration::from_secs(SECONDS_MAX + 20))?;
-    ran.stdout.lines().filter_map(|line| line.strip_prefix("---- ")).for_each(|line| println!("     {line}"));
+    for line in ran.stdout.lines().filter_map(|line| line.strip_prefix("---- ")) {
+        println!("     {line}");
+    }
     if ran.status == Some(0) {
         return Ok(());
     }

@@ -158,7 +158,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let (_release, released) = mpsc::channel::<()>();
     std::thread::spawn(move || {
         let mut players = [0, 1, 2, 3].map(|seat| Player::join(address, seat));
-        (1..=WARM_UP).for_each(|card| play(&mut players, card));
+        for card in 1..=WARM_UP {
+            play(&mut players, card);
+        }
         start.send(()).expect("the main thread waits");
         for card in WARM_UP + 1..=WARM_UP + MOVES {
             play(&mut players, card);

@@ -619,7 +619,9 @@ impl Message for Postponed {
     fn write(&self, bytes: &mut Vec<u8>) {
         bytes.put_session_id(&self.session);
         bytes.put_varint(self.numbers.len() as u64);
-        self.numbers.iter().for_each(|number| bytes.put_varint(number.0));
+        for number in &self.numbers {
+            bytes.put_varint(number.0);
+        }
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {

@@ -88,7 +88,9 @@ fn report(name: &str, each: u64, setup: &mut dyn FnMut() -> Box<dyn FnMut()>) {
         .map(|_| {
             let mut prepared: Vec<_> = (0..runs).map(|_| setup()).collect();
             let from = Instant::now();
-            prepared.iter_mut().for_each(|run| run());
+            for run in prepared.iter_mut() {
+                run();
+            }
             from.elapsed().as_nanos() as f64 / runs as f64
         })
         .collect();

@@ -118,7 +118,9 @@ impl<I: Clone + Eq + std::fmt::Debug, S: Clone + Ord + std::fmt::Debug> Ledger<I
             Record::Upgrade => {
                 self.place += 1;
                 // New code may encode the same call differently, so existing ids match regardless of the digest.
-                self.chosen.values_mut().for_each(|known| known.call.clear());
+                for known in self.chosen.values_mut() {
+                    known.call.clear();
+                }
                 Ok(None)
             }
             Record::Open { session } => {

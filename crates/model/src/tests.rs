@@ -178,7 +178,9 @@ fn caught(mutant: Mutant, breaks: &'static str, bounds: Bounds, steps: usize, ru
     let path = model.clone().checker().spawn_bfs().join().discovery(breaks);
     let path = path.unwrap_or_else(|| panic!("without {mutant:?}, '{breaks}' is not broken")).into_actions();
     println!("{mutant:?} breaks '{breaks}':");
-    path.iter().for_each(|step| println!("    {step}"));
+    for step in path.iter() {
+        println!("    {step}");
+    }
     assert_eq!(path.len(), steps);
     let mut path = path.into_iter();
     let judged = validate(ROOT, &run(&model, |_| path.next()));

@@ -419,7 +419,9 @@ impl Runtime<Self> for JsContainer {
         let (logged, reached) = logged.split_once('\t').unwrap_or_default();
         record_laps((0..).map(Lap::Call), times);
         for (nth, room) in serde_json::from_str::<Vec<(usize, String)>>(reached).unwrap_or_default() {
-            RoomName::new(&room).iter().for_each(|room| reach::note(nth, room));
+            if let Ok(room) = &RoomName::new(&room) {
+                reach::note(nth, room);
+            }
         }
         for (nth, line) in serde_json::from_str::<Vec<(usize, String)>>(logged).unwrap_or_default() {
             conflux::laps::log(Some(nth), &line);
@@ -650,7 +652,9 @@ impl Container for JsContainer {
             return Err(failure);
         }
         let mut next = state.successor();
-        actions.iter().for_each(|reduction| next.note(reduction.action));
+        for reduction in actions.iter() {
+            next.note(reduction.action);
+        }
         let is_copy = on_copy::is_active();
         self.program.queue.post_for_later(|jobs| {
             let job = if is_copy { "replay" } else { "reduce" };

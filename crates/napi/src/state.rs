@@ -99,7 +99,9 @@ impl JsState {
     /// Returns a copy of this state that also has the rooms of `more`.
     pub(crate) fn merged(&self, more: &JsState) -> JsState {
         let mut merged = self.successor();
-        merged.rooms.iter_mut().for_each(|rooms| rooms.extend(more.rooms.iter().flatten().cloned()));
+        if let Some(rooms) = &mut merged.rooms {
+            rooms.extend(more.rooms.iter().flatten().cloned());
+        }
         let job = format!("[\"merge\",{},{},{}]", self.number(), more.number(), merged.number());
         self.handle.queue.post(|jobs| jobs.push_str(&job));
         merged

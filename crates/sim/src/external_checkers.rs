@@ -139,7 +139,9 @@ fn events(world: &World) -> Vec<Event> {
     events.extend(committed);
     let by_tag = world.decided.by_tag();
     let mut tries: BTreeMap<u64, usize> = BTreeMap::new();
-    known.tries.iter().for_each(|one| *tries.entry(one.tag).or_default() += 1);
+    for one in &known.tries {
+        *tries.entry(one.tag).or_default() += 1;
+    }
     // If a call was retried, it is unknown which attempt had which session and call number.
     for one in known.tries.iter().filter(|one| tries[&one.tag] == 1) {
         let Some([(session, number)]) = by_tag.get(&one.tag).map(Vec::as_slice) else { continue };

@@ -163,7 +163,9 @@ pub(crate) fn run_and_inspect<R>(
         }
         let panics = PANICS.with_borrow(|panics| panics.as_ref().map(|panics| panics.all.clone())).unwrap_or_default();
         world.check(no_panic(&panics));
-        (0..=schedule.settings.nodes).for_each(|node| world.count_losses(node));
+        for node in 0..=schedule.settings.nodes {
+            world.count_losses(node);
+        }
         let wrong = world.known().wrong.clone();
         let (tally, actions, failures) = {
             let known = world.known();
@@ -269,7 +271,9 @@ async fn recover(
 ) -> Result<(), Wrong> {
     world.log_line(Lane::World, format_args!("the faults end"));
     world.known().going = false;
-    world.bucket.iter().for_each(|bucket| bucket.contents().is_faulty = false);
+    if let Some(bucket) = &world.bucket {
+        bucket.contents().is_faulty = false;
+    }
     world.known().weather.clear();
     if timeout(BACK_WITHIN, operator).await.is_err() {
         return Err(stuck("a deploy does not take effect", BACK_WITHIN, &how_they_are(world)));

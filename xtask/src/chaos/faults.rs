@@ -212,7 +212,11 @@ impl Faults<'_> {
                     self.cluster.start(*at)?;
                 }
             }
-            Fault::Pause { .. } => one.hit.iter().for_each(|at| self.cluster.resume(*at)),
+            Fault::Pause { .. } => {
+                for at in &one.hit {
+                    self.cluster.resume(*at);
+                }
+            }
             Fault::Partition { way, .. } => {
                 let now = self.cluster.network.counts();
                 self.cluster.network.set(&one.hit, way, Mode::Pass);

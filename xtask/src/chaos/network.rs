@@ -44,7 +44,9 @@ impl Network {
 
     /// Restores all links.
     pub(super) fn heal(&self) {
-        self.0.iter().for_each(|way| way.link.set(Mode::Pass));
+        for way in self.0.iter() {
+            way.link.set(Mode::Pass);
+        }
     }
 
     /// Returns the counters summed over all links.

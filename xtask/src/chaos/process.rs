@@ -103,7 +103,9 @@ fn live() -> MutexGuard<'static, BTreeSet<u32>> {
 /// Sends SIGKILL to all running children and prevents new ones from starting.
 pub(super) fn kill_all() {
     let live = live();
-    live.iter().for_each(|id| send(*id, Signal::KILL));
+    for id in live.iter() {
+        send(*id, Signal::KILL);
+    }
     // Keep the lock forever, so that `Process::start` blocks until this program exits.
     std::mem::forget(live);
 }

@@ -89,7 +89,9 @@ pub(super) fn calls(record: &Record) -> String {
 /// Appends a line with a total and the count of each label.
 fn line<'a>(text: &mut String, what: &str, count: usize, words: impl Iterator<Item = &'a str>) {
     let mut parts: BTreeMap<&str, u64> = BTreeMap::new();
-    words.for_each(|word| *parts.entry(word).or_default() += 1);
+    for word in words {
+        *parts.entry(word).or_default() += 1;
+    }
     let parts: Vec<String> = parts.iter().map(|(word, count)| format!("{count} {word}")).collect();
     writeln!(text, "{count:>6} {what}: {}", parts.join(", ")).expect("writing to memory");
 }

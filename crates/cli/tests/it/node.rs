@@ -51,7 +51,9 @@ impl Cluster {
     fn running(app: String, place: TestDir, medium: &[&str]) -> Cluster {
         let medium = medium.iter().map(|&flag| flag.to_owned()).collect();
         let mut cluster = Cluster { place, app, medium, http: free(), nodes: [None, None, None] };
-        (0..3).for_each(|at| cluster.start(at));
+        for at in 0..3 {
+            cluster.start(at);
+        }
         cluster
     }
 
@@ -92,18 +94,24 @@ impl Cluster {
 
     /// Recovers the cluster from one node's data, and starts the others empty.
     fn recover(&mut self, from: usize, options: &[&str]) {
-        (0..3).for_each(|at| self.kill(at));
+        for at in 0..3 {
+            self.kill(at);
+        }
         let data = self.place.path(NAMES[from]);
         let recover = ["recover", &self.app, "--id", NAMES[from], "--data", &data, "--yes"];
         conflux(&[&recover, options].concat(), "").ended_with(0);
         self.start(from);
-        (0..3).filter(|at| *at != from).for_each(|at| self.start_empty(at));
+        for at in (0..3).filter(|at| *at != from) {
+            self.start_empty(at);
+        }
     }
 
     /// Checks that the cluster serves, and has lost no word.
     fn assert_continues(&self) {
         append(&self.client(0), "next");
-        (0..3).for_each(|at| assert_eq!(self.words(at), ["one", "last", "next"]));
+        for at in 0..3 {
+            assert_eq!(self.words(at), ["one", "last", "next"]);
+        }
     }
 
     /// A client of all nodes, beginning with one.
@@ -160,8 +168,12 @@ fn random_kills_neither_lose_nor_repeat_acknowledged_calls() {
             .collect();
         // One, two, all at once; the leader among them more often than not.
         for (round, killed) in [&[0][..], &[1, 2], &[0, 1, 2], &[2], &[0, 1], &[0, 1, 2]].into_iter().enumerate() {
-            killed.iter().for_each(|at| cluster.kill(*at));
-            killed.iter().for_each(|at| cluster.start(*at));
+            for at in killed.iter() {
+                cluster.kill(*at);
+            }
+            for at in killed.iter() {
+                cluster.start(*at);
+            }
             append(&cluster.client(round % 3), &format!("round {round}"));
         }
         done.store(true, Ordering::Relaxed);
@@ -204,10 +216,14 @@ fn assert_survives_kills(place: TestDir, url: &str, mut running: Running, start:
     let waiting = std::thread::spawn(move || append(&client, "through"));
     running = start();
     waiting.join().expect("it is answered");
-    (0..3).for_each(|at| cluster.kill(at));
+    for at in 0..3 {
+        cluster.kill(at);
+    }
     drop(running);
     // Nodes that come before the server wait for it.
-    (0..3).for_each(|at| cluster.start(at));
+    for at in 0..3 {
+        cluster.start(at);
+    }
     let _running = start();
     append(&cluster.client(1), "last");
     for (at, name) in NAMES.iter().enumerate() {
@@ -370,7 +386,9 @@ fn a_node_signalled_while_opening_exits() {
 fn a_node_that_cannot_apply_an_entry_rejoins_empty() {
     let mut cluster = Cluster::failing("unapplied-one", "if (word === 'last' && reduced === 0) throw Error('planted')");
     append(&cluster.client(0), "one");
-    (0..3).for_each(|at| assert_eq!(cluster.words(at), ["one"]));
+    for at in 0..3 {
+        assert_eq!(cluster.words(at), ["one"]);
+    }
     cluster.snapshot(2);
     cluster.kill(2);
     append(&cluster.client(0), "last");
@@ -401,10 +419,18 @@ fn an_entry_that_no_node_can_apply_is_recovered_with_a_corrected_reducer() {
     append(&cluster.client(0), "last");
     // A later entry makes every node store that `last` is committed.
     append(&cluster.client(0), "next");
-    (0..3).for_each(|at| assert_eq!(cluster.words(at), ["one", "last", "next"]));
-    (0..3).for_each(|at| cluster.kill(at));
-    (0..3).for_each(|at| cluster.start(at));
-    (0..3).for_each(|at| cluster.assert_stopped_at_entry(at));
+    for at in 0..3 {
+        assert_eq!(cluster.words(at), ["one", "last", "next"]);
+    }
+    for at in 0..3 {
+        cluster.kill(at);
+    }
+    for at in 0..3 {
+        cluster.start(at);
+    }
+    for at in 0..3 {
+        cluster.assert_stopped_at_entry(at);
+    }
     cluster.app = container("words.js");
     cluster.recover(0, &["--changed"]);
     cluster.assert_continues();
@@ -431,18 +457,28 @@ mod slow {
         let mut cluster =
             Cluster::failing("unapplied-most", "if (word === 'last' && !isLeader) throw Error('planted')");
         append(&cluster.client(0), "one");
-        (0..3).for_each(|at| assert_eq!(cluster.words(at), ["one"]));
+        for at in 0..3 {
+            assert_eq!(cluster.words(at), ["one"]);
+        }
         // Only the next leader runs a method after this restart.
-        (0..3).for_each(|at| cluster.kill(at));
-        (0..3).for_each(|at| cluster.start(at));
-        (0..3).for_each(|at| assert_eq!(cluster.words(at), ["one"]));
+        for at in 0..3 {
+            cluster.kill(at);
+        }
+        for at in 0..3 {
+            cluster.start(at);
+        }
+        for at in 0..3 {
+            assert_eq!(cluster.words(at), ["one"]);
+        }
         conflux(&["perform", "append", "\"last\"", "--at", &cluster.http[0]], "");
         let has_applied = |at: &usize| {
             let client = Client::new([&*cluster.http[*at]]).expect("the address is good");
             client.state(false).is_ok_and(|read| read.state == json!(["one", "last"]))
         };
         let survivor = within(|| (0..3).find(has_applied).ok_or("no node has applied the entry"));
-        (0..3).filter(|at| *at != survivor).for_each(|at| cluster.assert_stopped_at_entry(at));
+        for at in (0..3).filter(|at| *at != survivor) {
+            cluster.assert_stopped_at_entry(at);
+        }
         cluster.snapshot(survivor);
         cluster.recover(survivor, &[]);
         cluster.assert_continues();

@@ -122,7 +122,9 @@ impl Bank {
                 let context = format!("{id}: {arguments:?}");
                 let wanted = answer["lines"].as_array().expect("it is a list");
                 assert_eq!(got.len(), wanted.len(), "{context}");
-                got.iter().zip(wanted).for_each(|(got, wanted)| assert_includes(got, wanted, self.local, &context));
+                for (got, wanted) in got.iter().zip(wanted) {
+                    assert_includes(got, wanted, self.local, &context);
+                }
             }
             if let Some(erased) = expected["erased"].as_str() {
                 assert_eq!(files_with(&data.0.join(id), erased), [""; 0]);
@@ -229,7 +231,9 @@ mod asleep {
         // This waits for the unfinished sweep, so each account passes through each `migrate` once.
         node.ask(&["upgrade", &ASLEEP.file("-3.js")]).ended_with(0);
         let rooms = wanted.as_object_mut().expect("it has rooms").values_mut();
-        rooms.filter_map(|room| room.get_mut("migrations")).for_each(|migrations| *migrations = json!(2));
+        for migrations in rooms.filter_map(|room| room.get_mut("migrations")) {
+            *migrations = json!(2);
+        }
         assert_reaches(&wanted);
     }
 

@@ -60,7 +60,9 @@ impl MigratedData {
         if let Some(how) = &self.how {
             tell!("{app} continues with the data of node {} up to index {}; {how}", self.node, self.index);
         }
-        self.notes.iter().for_each(|note| tell!("{note}"));
+        for note in &self.notes {
+            tell!("{note}");
+        }
     }
 }
 

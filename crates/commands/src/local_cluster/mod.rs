@@ -90,7 +90,9 @@ impl Cluster {
     /// Serves the nodes over HTTP from now on, whenever they are up.
     pub(crate) async fn serve(&mut self, http: DevHttp) -> Result<(), Refusal> {
         self.http = http;
-        self.seats.iter().for_each(|seat| self.publish(seat));
+        for seat in &self.seats {
+            self.publish(seat);
+        }
         for node in self.seats.iter().filter_map(|seat| seat.node.as_ref()) {
             self.http.serve(node).await?;
         }
@@ -243,7 +245,9 @@ impl Cluster {
         // A node without actions refuses to take a snapshot, and needs none.
         future::join_all(self.living().map(|node| node.compact())).await;
         if let Some(devtools) = &self.http.devtools {
-            self.seats.iter().for_each(|seat| devtools.set_node(&seat.name, None, seat.wiped));
+            for seat in &self.seats {
+                devtools.set_node(&seat.name, None, seat.wiped);
+            }
         }
         self.close().await;
         let taken = factory.migrate_data(&self.ground);
@@ -255,7 +259,9 @@ impl Cluster {
             }
             // The other nodes start empty and join.
             let node = taken.as_ref().map(|taken| &taken.node);
-            self.seats.iter_mut().for_each(|seat| seat.wiped |= node.is_some_and(|node| seat.name != *node));
+            for seat in &mut self.seats {
+                seat.wiped |= node.is_some_and(|node| seat.name != *node);
+            }
         }
         let factory = &self.factory;
         let ground = &self.ground;
@@ -265,7 +271,9 @@ impl Cluster {
             seat.node = opened.map_err(|error| tell!("node {:?} is down: {error}", seat.name)).ok();
         }))
         .await;
-        self.seats.iter().for_each(|seat| self.publish(seat));
+        for seat in &self.seats {
+            self.publish(seat);
+        }
         for Seat { name, node, .. } in &self.seats {
             self.http.stop(name).await;
             if let Some(node) = node

@@ -141,8 +141,12 @@ impl ServerProgram {
             command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn()?;
         let label = format!("{}: {}", node.id(), self.file.display());
         let mut output = JoinSet::new();
-        child.stdout.take().map(|stream| output.spawn(show_output(stream, node.clone(), label.clone(), false)));
-        child.stderr.take().map(|stream| output.spawn(show_output(stream, node.clone(), label.clone(), true)));
+        if let Some(stream) = child.stdout.take() {
+            output.spawn(show_output(stream, node.clone(), label.clone(), false));
+        }
+        if let Some(stream) = child.stderr.take() {
+            output.spawn(show_output(stream, node.clone(), label.clone(), true));
+        }
         let on_ready = |exports: &Exports| self.report(exports, &label, activity, has_port);
         let serve = async {
             match timeout(CONNECT_TIME, socket.accept()).await {
@@ -236,8 +240,8 @@ async fn show_output(stream: impl AsyncRead + Unpin, node: Arc<dyn JsonNode>, la
         shown += 1;
         let text = one_line(String::from_utf8_lossy(&line).trim_end()).into_owned();
         tell!("{label}: {text}");
-        node.users()
-            .into_iter()
-            .for_each(|users| users.activity().record(EventKind::Output, text.clone(), None, is_error));
+        for users in node.users() {
+            users.activity().record(EventKind::Output, text.clone(), None, is_error);
+        }
     }
 }

@@ -99,7 +99,9 @@ impl Progress {
     /// Changes the total, for work whose size becomes known step by step.
     pub(crate) fn set_total(&mut self, total: u64) {
         self.bytes_total = Some(total);
-        self.bar.iter().for_each(|bar| bar.set_length(total));
+        if let Some(bar) = &self.bar {
+            bar.set_length(total);
+        }
     }
 
     pub(crate) fn advance(&mut self, count: u64, bytes: u64) {
@@ -167,10 +169,14 @@ mod tests {
         let mut recent = Recent::default();
         assert_eq!(recent.left(at(0.0), 0, 1_000), None);
         // Ten a second for a minute, and then one a second.
-        (0..=600u32).for_each(|n| recent.add(at(f64::from(n) / 10.0), n.into()));
+        for n in 0..=600u32 {
+            recent.add(at(f64::from(n) / 10.0), n.into());
+        }
         let seconds = |left: Option<Duration>| left.expect("it moves").as_secs_f64();
         assert!((39.0..=41.0).contains(&seconds(recent.left(at(60.0), 600, 1_000))));
-        (1..=10u32).for_each(|n| recent.add(at(60.0 + f64::from(n)), 600 + u64::from(n)));
+        for n in 1..=10u32 {
+            recent.add(at(60.0 + f64::from(n)), 600 + u64::from(n));
+        }
         assert!((380.0..=400.0).contains(&seconds(recent.left(at(70.0), 610, 1_000))));
         // Without progress there are no new samples, and the estimate grows.
         assert!(seconds(recent.left(at(90.0), 610, 1_000)) > 1_000.0);

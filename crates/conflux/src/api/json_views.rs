@@ -95,7 +95,9 @@ impl<C: Container> JsonViews for Views<C> {
                 let took = begun.until(now);
                 self.usage.record(now.at, |period| {
                     period.views.add_run(&self.label(room, name), took);
-                    room.into_iter().for_each(|room| period.rooms.add(room, took));
+                    for room in room {
+                        period.rooms.add(room, took);
+                    }
                 });
             }
             run

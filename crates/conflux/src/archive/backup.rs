@@ -75,7 +75,9 @@ pub enum BackupError {
 fn header((cluster, generation, index): (u64, u64, Index), length: u64) -> Vec<u8> {
     let mut bytes = BACKUP.to_vec();
     bytes.put_u8(VERSION);
-    [cluster, generation, index.0].into_iter().for_each(|number| bytes.put_u64(number));
+    for number in [cluster, generation, index.0] {
+        bytes.put_u64(number);
+    }
     bytes.put_varint(length);
     bytes
 }

@@ -366,7 +366,9 @@ impl<C: Container> Recovery<C> {
             let advice = "Recover another node, or continue without them with `--skip-damaged`";
             return Err(unreadable(format!("{lost}. {advice}")).into());
         }
-        rest.into_iter().for_each(|rest| held.store.set_sleeping(rest));
+        for rest in rest {
+            held.store.set_sleeping(rest);
+        }
         let roster = held.store.roster();
         // A moved node has a different incarnation from the one that was removed.
         let moved = || roster.has_removed(&self.id) && !held.voters.contains(&self.id);

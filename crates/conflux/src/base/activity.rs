@@ -164,7 +164,9 @@ impl Activity {
     /// Forgets the events from before a purge, and all notes.
     pub(crate) fn forget_before(&self, before_ms: u64) {
         let mut recent = self.lock();
-        recent.events.iter_mut().for_each(|events| events.retain(|event| event.time_ms > before_ms));
+        for events in &mut recent.events {
+            events.retain(|event| event.time_ms > before_ms);
+        }
         (recent.notes, recent.notes_weight) = Default::default();
     }
 }

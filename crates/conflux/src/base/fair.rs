@@ -45,7 +45,9 @@ impl<K: Hash + Eq + Clone> FairQueue<K> {
     pub(crate) fn set_waiting(&mut self, key: &K, is_waiting: bool) {
         if !is_waiting {
             let place = self.shares.get_mut(key).and_then(|share| Some((share.used, share.arrival.take()?)));
-            place.map(|place| self.waiting.remove(&place));
+            if let Some(place) = place {
+                self.waiting.remove(&place);
+            }
             return;
         }
         self.sweep();
@@ -101,7 +103,9 @@ mod tests {
             let costs: Vec<_> = (0..2 + random.below(6)).map(|_| MS * (1 + random.below(50) as u32)).collect();
             let mut queue = FairQueue::default();
             let mut used = vec![Duration::ZERO; costs.len()];
-            (0..costs.len()).for_each(|key| queue.set_waiting(&key, true));
+            for key in 0..costs.len() {
+                queue.set_waiting(&key, true);
+            }
             for _ in 0..2000 {
                 let key = *queue.first().unwrap();
                 used[key] += costs[key];
@@ -116,7 +120,9 @@ mod tests {
     fn a_new_key_goes_first_but_earns_no_credit() {
         let mut queue = FairQueue::default();
         queue.set_waiting(&"busy", true);
-        (0..100).for_each(|_| queue.charge(&"busy", MS));
+        for _ in 0..100 {
+            queue.charge(&"busy", MS);
+        }
         queue.set_waiting(&"new", true);
         let turns = [(); 4].map(|()| {
             let key = *queue.first().unwrap();
@@ -144,7 +150,9 @@ mod tests {
             let random = &mut Random::new(1);
             let mut queue = FairQueue::default();
             Vec::from_iter((0..20_000).map(|_| {
-                (0..2).for_each(|_| queue.set_waiting(&random.below(3000), true));
+                for _ in 0..2 {
+                    queue.set_waiting(&random.below(3000), true);
+                }
                 let key = *queue.first().unwrap();
                 queue.charge(&key, MS * (1 + random.below(5) as u32));
                 queue.set_waiting(&key, false);

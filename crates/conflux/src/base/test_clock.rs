@@ -80,6 +80,8 @@ impl TestClock {
     }
 
     pub(crate) fn report(&self, idle: Idle) {
-        self.waiting().drain(..).for_each(|waiting| _ = waiting.send(idle));
+        for waiting in self.waiting().drain(..) {
+            _ = waiting.send(idle);
+        }
     }
 }

@@ -188,7 +188,9 @@ impl<T> HeldCalls<T> {
             self.held -= before - lane.held.len();
             shortened.extend((lane.held.len() < before).then_some(*id));
         }
-        shortened.into_iter().for_each(|id| self.enqueue(id));
+        for id in shortened {
+            self.enqueue(id);
+        }
     }
 }
 
@@ -260,8 +262,12 @@ mod tests {
     #[test]
     fn another_rooms_call_passes_a_postponed_backlog() {
         let mut world = World::default();
-        (0..800).for_each(|nth| world.make(nth / 16, 0));
-        (0..800).for_each(|_| world.decide(true));
+        for nth in 0..800 {
+            world.make(nth / 16, 0);
+        }
+        for _ in 0..800 {
+            world.decide(true);
+        }
         world.make(99, 1);
         assert_eq!(Vec::from_iter(world.in_flight.iter().map(|(_, (.., room))| *room)), [0, 1]);
     }

@@ -321,7 +321,9 @@ impl<C: Container> Window<C> {
                 self.pending.push_back(pending);
                 continue;
             }
-            pending.turn.into_iter().for_each(|turn| self.held.end(*turn, None));
+            for turn in pending.turn {
+                self.held.end(*turn, None);
+            }
         }
         self.late.clear();
         self.session.number += 1;

@@ -355,7 +355,9 @@ impl World {
             Keep::Some => self.random.below(renamed.len() as u64 + 1) as usize,
             _ => 0,
         };
-        renamed.into_iter().take(kept).for_each(|renamed| self.make_durable(renamed));
+        for renamed in renamed.into_iter().take(kept) {
+            self.make_durable(renamed);
+        }
         for directory in std::mem::take(&mut self.fresh_directories) {
             if keep == Keep::Nothing || self.random.below(2) == 0 {
                 // The directory is lost with all its content, synced or not.
@@ -512,7 +514,9 @@ impl Files for SimulatedFiles {
         world.renamed = rest;
         world.fresh_directories.retain(|fresh| fresh.parent() != Some(directory));
         let synced: Vec<Renamed> = synced;
-        synced.into_iter().for_each(|renamed| world.make_durable(renamed));
+        for renamed in synced {
+            world.make_durable(renamed);
+        }
         world.sweep();
         Ok(())
     }

@@ -138,7 +138,9 @@ async fn fill(node: &Handle, members: &[NodeName], (gap, since): (&Gap, Index), 
     for member in members.iter().cycle() {
         let mut request = Vec::new();
         request.put_u64(since.0);
-        [&*from, gap.before.as_deref().unwrap_or_default()].iter().for_each(|name| request.put_bytes(name.as_bytes()));
+        for name in [&*from, gap.before.as_deref().unwrap_or_default()].iter() {
+            request.put_bytes(name.as_bytes());
+        }
         let answer = timeout(ANSWER_TIME, node.request(member, kind::ROWS, request.into())).await;
         let answer: Bytes = answer.ok().and_then(Result::ok).unwrap_or_default();
         let mut body = answer.get(1..).unwrap_or_default();

@@ -151,7 +151,9 @@ impl Handle {
         let mut key = [0; 32];
         if self.options.is_seeded {
             let random = &mut self.batches.lock().unwrap_or_else(PoisonError::into_inner).1;
-            key.chunks_mut(8).for_each(|part| part.copy_from_slice(&random.next_u64().to_le_bytes()));
+            for part in key.chunks_mut(8) {
+                part.copy_from_slice(&random.next_u64().to_le_bytes());
+            }
         } else {
             rand::rngs::SysRng.try_fill_bytes(&mut key).expect("the operating system provides random bytes");
         }

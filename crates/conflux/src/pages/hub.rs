@@ -176,14 +176,20 @@ impl Hub {
                     Some(()) => has_changed = true,
                     None => return,
                 },
-                rooms = signals.changed() => rooms.into_iter().for_each(|room| self.mark_signals_stale(room)),
+                rooms = signals.changed() => {
+                    for room in rooms {
+                        self.mark_signals_stale(room);
+                    }
+                }
                 command = self.commands.recv() => match command {
                     Some(command) => self.receive(command),
                     None => return,
                 },
                 Some(returned) = OptionFuture::from(self.lending.as_mut().map(|it| it.returned.recv())) => {
                     let Some((returned, lending)) = returned.zip(self.lending.as_mut()) else { return };
-                    lending.receive(returned).into_iter().for_each(|command| self.handle_command(command));
+                    for command in lending.receive(returned) {
+                        self.handle_command(command);
+                    }
                 }
                 Some(_) = OptionFuture::from(self.selects.as_mut().map(|it| it.progress.changed())) => {}
                 Some(answer) = self.answers.next() => self.receive(Command::Answer(answer)),
@@ -216,7 +222,9 @@ impl Hub {
             self.receive(command);
         }
         while let Some(returned) = self.lending.as_mut().and_then(|it| Some((it.returned.try_recv().ok()?, it))) {
-            returned.1.receive(returned.0).into_iter().for_each(|command| self.handle_command(command));
+            for command in returned.1.receive(returned.0) {
+                self.handle_command(command);
+            }
         }
         while let Some(command) = self.selects.as_mut().and_then(|selects| selects.next_command()) {
             self.handle_command(command);
@@ -236,15 +244,21 @@ impl Hub {
         let due = ..=(Instant::now(), PageId::MAX);
         if !self.signalling.is_empty() && self.signals_at <= due.end.0 {
             self.signals_at = due.end.0 + SIGNAL_PAUSE;
-            std::mem::take(&mut self.signalling).into_iter().for_each(|id| self.enqueue(id));
+            for id in std::mem::take(&mut self.signalling) {
+                self.enqueue(id);
+            }
         }
         let mut resumed = Vec::from_iter(self.postponed.extract_if(due, |_| true).map(|(_, id)| id));
         // The users of an address in debt take turns, and so do the pages of each user.
         resumed.sort_by_cached_key(|id| self.tabs.get(id).map(|tab| (tab.link.account.next_turn(), tab.served)));
-        resumed.into_iter().for_each(|id| self.resume(id));
+        for id in resumed {
+            self.resume(id);
+        }
         for (_, id) in Vec::from_iter(self.retries.extract_if(due, |_| true)) {
             let views = self.tabs.get_mut(&id).into_iter().flat_map(|tab| tab.views.values_mut());
-            views.filter(|view| view.is_late).for_each(|view| view.invalidate());
+            for view in views.filter(|view| view.is_late) {
+                view.invalidate();
+            }
             self.enqueue(id);
         }
     }
@@ -279,7 +293,9 @@ impl Hub {
             (_, Some(selects)) => selects.hold(command),
             _ => Some(command),
         };
-        command.into_iter().for_each(|command| self.handle_command(command));
+        for command in command {
+            self.handle_command(command);
+        }
     }
 
     fn handle_command(&mut self, command: Command) {
@@ -294,7 +310,9 @@ impl Hub {
             Command::Renew { id, caller } => {
                 let Some(tab) = self.tabs.get_mut(&id) else { return };
                 tab.principal = Principal::User(caller);
-                tab.views.values_mut().for_each(|view| view.invalidate());
+                for view in tab.views.values_mut() {
+                    view.invalidate();
+                }
                 self.enqueue(id);
             }
             Command::OpenView { id, view, key, watch } => {
@@ -357,7 +375,9 @@ impl Hub {
             }
             Command::Release { id } => {
                 let waiting = self.selects.as_mut().map(|selects| selects.take_commands(Some(id)));
-                waiting.into_iter().flatten().for_each(|command| self.handle_command(command));
+                for command in waiting.into_iter().flatten() {
+                    self.handle_command(command);
+                }
                 let tab = self.detach(id);
                 // If the first task has ended, this one must close the page's views.
                 let kept = self.selects.as_ref().and_then(|selects| selects.give_back(id, tab));
@@ -372,9 +392,13 @@ impl Hub {
         trim(&mut self.tabs);
         for (number, view) in &tab.views {
             self.subscriptions.remove(&(view.room().cloned(), id, *number));
-            view.room().into_iter().chain(&view.reads).for_each(|room| unlink(&mut self.by_room, room, (id, *number)));
+            for room in view.room().into_iter().chain(&view.reads) {
+                unlink(&mut self.by_room, room, (id, *number));
+            }
         }
-        self.selects.iter_mut().for_each(|selects| selects.forget(id));
+        if let Some(selects) = &mut self.selects {
+            selects.forget(id);
+        }
         (tab.lanes, tab.is_postponed, tab.has_read, tab.retry) = Default::default();
         Some(tab)
     }
@@ -405,7 +429,9 @@ impl Hub {
             users.signals().watch(open.room().cloned(), false);
             self.subscriptions.remove(&(open.room().cloned(), id, view));
         }
-        open.room().into_iter().chain(&open.reads).for_each(|room| unlink(&mut self.by_room, room, (id, view)));
+        for room in open.room().into_iter().chain(&open.reads) {
+            unlink(&mut self.by_room, room, (id, view));
+        }
         trim(&mut self.by_room);
     }
 
@@ -415,7 +441,9 @@ impl Hub {
         }
         self.tabs.remove(&id);
         trim(&mut self.tabs);
-        self.selects.iter_mut().for_each(|selects| selects.forget(id));
+        if let Some(selects) = &mut self.selects {
+            selects.forget(id);
+        }
     }
 
     fn end_pages(&mut self) {
@@ -424,12 +452,16 @@ impl Hub {
             self.receive(command);
         }
         let waiting = self.selects.as_mut().map(|selects| selects.take_commands(None));
-        waiting.into_iter().flatten().for_each(|command| self.handle_command(command));
+        for command in waiting.into_iter().flatten() {
+            self.handle_command(command);
+        }
         if let Some(mut lending) = self.lending.take() {
             // The views of a page that is on its way back still count as present.
             lending.returned.close();
             while let Ok(returned) = lending.returned.try_recv() {
-                lending.receive(returned).into_iter().for_each(|command| self.handle_command(command));
+                for command in lending.receive(returned) {
+                    self.handle_command(command);
+                }
             }
             lending.end(self.end);
         }
@@ -505,11 +537,9 @@ impl Hub {
                 let (changed, due) = selects.advance(&reading, &self.tabs);
                 self.mark_stale(changed.as_deref());
                 for id in due {
-                    self.selects
-                        .as_mut()
-                        .zip(self.tabs.get_mut(&id))
-                        .into_iter()
-                        .for_each(|(it, tab)| it.refresh(id, tab));
+                    if let Some((selects, tab)) = self.selects.as_mut().zip(self.tabs.get_mut(&id)) {
+                        selects.refresh(id, tab);
+                    }
                     self.enqueue(id);
                 }
                 plans = self.plan(most, &|page| reading.last_of_page(page));
@@ -550,7 +580,9 @@ impl Hub {
                 break;
             }
         }
-        std::mem::take(&mut self.unfinished).into_iter().for_each(|id| self.enqueue(id));
+        for id in std::mem::take(&mut self.unfinished) {
+            self.enqueue(id);
+        }
         self.caches = round.into_caches(|room| self.backlog.has_room(room));
     }
 
@@ -664,14 +696,18 @@ impl Hub {
     ) -> Stopwatch {
         let Some(tab) = self.tabs.get_mut(&id) else { return begun };
         for (number, view) in tab.views.iter().filter(|(_, view)| view.is_stale && view.watch != Watch::Once) {
-            view.room().map(|room| self.by_room.entry(room.clone()).or_default().insert((id, *number)));
+            if let Some(room) = view.room() {
+                self.by_room.entry(room.clone()).or_default().insert((id, *number));
+            }
         }
         let has_views = tab.views.values().any(|view| view.is_stale);
         let is_whole = round.changes(&tab.principal, &mut tab.views, &*tab.link.account, begun);
         for (number, earlier) in round.relinks.drain(..) {
             let view = &tab.views[&number];
             let dropped = earlier.iter().filter(|room| !view.reads.contains(room));
-            dropped.for_each(|room| unlink(&mut self.by_room, room, (id, number)));
+            for room in dropped {
+                unlink(&mut self.by_room, room, (id, number));
+            }
             for room in view.reads.iter().filter(|_| !bugs::is(Bug::ViewIgnoresReads)) {
                 self.by_room.entry(room.clone()).or_default().insert((id, number));
             }

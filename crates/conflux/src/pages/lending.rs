@@ -80,6 +80,8 @@ impl Lending {
 
     /// Ends the pages that are lent.
     pub(super) fn end(self, why: &'static str) {
-        self.pages.values().for_each(|lent| lent.link.end(why));
+        for lent in self.pages.values() {
+            lent.link.end(why);
+        }
     }
 }

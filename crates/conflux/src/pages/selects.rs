@@ -222,7 +222,9 @@ impl Selects {
         follower
             .keys
             .extend(tab.principal.user().filter(|_| follower.tables != 0).map(|caller| value_key(caller.id())));
-        earlier.keys.difference(&follower.keys).for_each(|key| _ = self.by_key.remove(&(*key, id)));
+        for key in earlier.keys.difference(&follower.keys) {
+            self.by_key.remove(&(*key, id));
+        }
         self.by_key.extend(follower.keys.difference(&earlier.keys).map(|key| (*key, id)));
         if follower.tables != 0 {
             self.followers.insert(id, Follower { serial: self.versions.serial, ..follower });

@@ -256,7 +256,9 @@ fn write_saved(journal: &dyn Journal, head: SnapshotHead, saved: Saved) -> Resul
 fn keep_and_flush(journal: &dyn Journal, finished: &dyn Finished, replica: &dyn Replica) -> Result<(), Stop> {
     let rows = SnapshotRows::of(journal, &finished.bytes())?;
     if bugs::is(Bug::FlushBeforeSnapshot) {
-        rows.as_ref().map(|rows| rows.flush(false));
+        if let Some(rows) = rows.as_ref() {
+            rows.flush(false);
+        }
     }
     if finished.keep()? && rows.is_none_or(|rows| rows.flush(false)) {
         replica.rebase(journal.cold().and_then(|cold| cold.view()));

@@ -105,7 +105,9 @@ impl Pace {
 
     fn change(&self, name: &Name, change: impl Fn(&mut Answers)) {
         let mut members = self.members();
-        members.iter_mut().filter(|(member, _)| member.name == *name).for_each(|(_, answers)| change(answers));
+        for (_, answers) in members.iter_mut().filter(|(member, _)| member.name == *name) {
+            change(answers);
+        }
     }
 
     /// Treats a chunk of a large message from `name` as a sign of life, because that member's Raft responses queue

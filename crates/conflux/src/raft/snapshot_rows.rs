@@ -111,7 +111,9 @@ impl SnapshotRows {
         }
         let mut sleeping = Sleeping::read(since, totals, &mut stream(&self.bytes, RowsHead::BYTES).reader, length)
             .map_err(|error| read_error(&error))?;
-        view.into_iter().for_each(|view| sleeping.rebase(Some(view)));
+        for view in view {
+            sleeping.rebase(Some(view));
+        }
         Ok(sleeping)
     }
 

@@ -319,7 +319,9 @@ impl<C: Container> Replica for Local<C> {
         let await_history = self.recorder.as_ref().map(|recorder| recorder.files.flush(true));
         Box::new(move |output| {
             store.save_to(output)?;
-            await_history.into_iter().for_each(|wait| wait());
+            for wait in await_history {
+                wait();
+            }
             Ok(())
         })
     }
@@ -331,7 +333,9 @@ impl<C: Container> Replica for Local<C> {
         let has_code = carries_code(layout);
         let mut restored = Store::restore_from(container, &mut input, length, Code::Same)?;
         Ok(Box::new(move |sleeping: Option<Sleeping>| {
-            sleeping.into_iter().for_each(|sleeping| restored.set_sleeping(sleeping));
+            for sleeping in sleeping {
+                restored.set_sleeping(sleeping);
+            }
             self.install(restored, has_code);
         }))
     }
@@ -552,7 +556,9 @@ impl<C: Container> Local<C> {
             let mut history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
             history.reset(index, restored.state().clone());
             self.recent_calls().reset(place_of(&restored));
-            self.unsent.iter().for_each(|unsent| unsent.reset(place_of(&restored)));
+            if let Some(unsent) = &self.unsent {
+                unsent.reset(place_of(&restored));
+            }
             // The snapshot that a node opens with continues its own history.
             self.recorder.iter().filter(|_| store.head() != BatchId::ROOT).for_each(Recorder::restart);
             self.published.publish_roster(restored.roster());
@@ -663,7 +669,9 @@ impl<C: Container> AnyReplica for Local<C> {
     }
 
     fn close_history(&self) {
-        self.recorder.iter().for_each(|recorder| recorder.files.close());
+        if let Some(recorder) = &self.recorder {
+            recorder.files.close();
+        }
     }
 
     fn freeze(&self) -> Box<dyn Frozen> {

@@ -90,7 +90,9 @@ impl Recorder {
 
     /// Makes the next batch start a segment, after the state was replaced as a whole.
     pub(crate) fn restart(&self) {
-        self.tail().iter_mut().for_each(|tail| tail.is_stale = true);
+        if let Some(tail) = self.tail().as_mut() {
+            tail.is_stale = true;
+        }
     }
 
     /// Ends the newest segment if it must be forgotten. The next batch then starts one.

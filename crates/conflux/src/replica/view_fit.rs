@@ -177,7 +177,9 @@ fn guess(text: &str, level: usize, found: &mut Vec<Value>) {
             guess(text, level + 1, found);
         }
     } else if let Some(items) = items(text) {
-        items.iter().take(1).for_each(|text| guess(text, level + 1, found));
+        if let Some(text) = items.first() {
+            guess(text, level + 1, found);
+        }
     } else if let Ok(value @ (Value::String(_) | Value::Number(_))) = conflux_core::plain_json::from_str(text) {
         add(value);
     }

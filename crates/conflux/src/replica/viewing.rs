@@ -86,7 +86,9 @@ impl<C: Container> Viewing<C> {
         if let Err(why) = own {
             return ViewError::failed(why).into();
         }
-        ahead.into_iter().flatten().for_each(|room| _ = self.add(room));
+        for room in ahead.into_iter().flatten() {
+            _ = self.add(room);
+        }
         for _ in 0..2 * ROOMS_MAX {
             let state = self.state.borrow().clone();
             let mut is_exact = true;

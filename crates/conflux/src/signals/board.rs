@@ -151,7 +151,9 @@ impl State {
     /// Removes the values in `room` whose sender's run `is_removed` selects.
     fn clear(&mut self, room: &Room, is_removed: impl Fn(u64) -> bool, own: u64) {
         let keys = self.in_room(room).filter(|(key, _)| is_removed(key.sender.start)).map(|(key, _)| key.clone());
-        Vec::from_iter(keys).into_iter().for_each(|key| self.put(key, None, own));
+        for key in Vec::from_iter(keys) {
+            self.put(key, None, own);
+        }
     }
 
     /// Removes the values whose time is over, and those of nodes that are silent or no longer `members`.
@@ -160,7 +162,9 @@ impl State {
         let ended = Vec::from_iter(runs);
         self.peers.retain(|name, _| members.contains(name));
         let over = self.values.iter().filter(|(key, held)| held.expires <= now || ended.contains(&key.sender.start));
-        Vec::from_iter(over.map(|(key, _)| key.clone())).into_iter().for_each(|key| self.put(key, None, own));
+        for key in Vec::from_iter(over.map(|(key, _)| key.clone())) {
+            self.put(key, None, own);
+        }
     }
 
     /// Returns the next message for a peer, if one is needed.
@@ -174,7 +178,9 @@ impl State {
                 Unsent::Values(room) | Unsent::Value(Key { room, .. }) if !peer.watches(&room) => continue,
                 Unsent::Values(room) => {
                     let keys = self.in_room(&room).filter(|(key, _)| key.sender.start == own);
-                    keys.for_each(|(key, _)| peer.push(Unsent::Value(key.clone())));
+                    for (key, _) in keys {
+                        peer.push(Unsent::Value(key.clone()));
+                    }
                     Change::Clear(room)
                 }
                 Unsent::Value(key) => {
@@ -278,7 +284,9 @@ impl Board {
                 }
                 (Entry::Vacant(count), _) => drop(count.insert(1)),
             }
-            state.peers.values_mut().for_each(|peer| peer.push(Unsent::Subscription(room.clone())));
+            for peer in state.peers.values_mut() {
+                peer.push(Unsent::Subscription(room.clone()));
+            }
         });
     }
 
@@ -351,7 +359,9 @@ impl Board {
         let is_waiting = state.is_active() || !state.values.is_empty() || state.peers.values().any(Peer::is_waiting);
         let again = state.swept_at.filter(|_| is_waiting).map(|at| at + SWEEP_PAUSE);
         drop(state);
-        messages.into_iter().for_each(|(name, message)| send(name, message));
+        for (name, message) in messages {
+            send(name, message);
+        }
         again
     }
 }

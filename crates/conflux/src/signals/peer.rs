@@ -170,7 +170,9 @@ impl Peer {
         if resets_rooms {
             self.needs_reset = false;
             self.reset_at = now + RESET_PAUSE;
-            rooms.for_each(|room| self.push(Unsent::Subscription(room.clone())));
+            for room in rooms {
+                self.push(Unsent::Subscription(room.clone()));
+            }
         }
         SignalMessage {
             start: own,

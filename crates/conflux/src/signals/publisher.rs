@@ -136,7 +136,9 @@ impl Drop for Publisher {
             return;
         }
         let (keys, _) = std::mem::take(self.keys.get_mut().unwrap_or_else(PoisonError::into_inner));
-        keys.into_iter().for_each(|key| self.board.withdraw(key, if self.is_page { Duration::ZERO } else { LINGER }));
+        for key in keys {
+            self.board.withdraw(key, if self.is_page { Duration::ZERO } else { LINGER });
+        }
     }
 }
 

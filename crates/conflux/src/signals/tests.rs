@@ -46,7 +46,9 @@ impl Net {
     async fn run(&mut self, time: Duration) {
         for _ in 0..time.as_millis() / TICK.as_millis() {
             self.flush().await;
-            self.in_flight.drain(..).for_each(|(from, to, message)| self.boards[to].receive(&name(from), message));
+            for (from, to, message) in self.in_flight.drain(..) {
+                self.boards[to].receive(&name(from), message);
+            }
         }
     }
 
@@ -152,7 +154,9 @@ async fn limits_refuse_a_signal_and_its_time_ends_it() {
     let page = Publisher::new(net.boards[0].clone(), Some("anna"));
     let send = |nth, json: &str| page.send(room(nth).as_ref(), "n", json, SIGNAL_LIFE).map_err(|it| it.to_string());
     assert!(send(0, &"1".repeat(5000)).unwrap_err().contains("at most 4096"));
-    (0..64).for_each(|nth| send(nth, "1").unwrap());
+    for nth in 0..64 {
+        send(nth, "1").unwrap();
+    }
     assert!(send(64, "1").unwrap_err().contains("at most 64 signals"));
     assert!(page.publish(None, "other", &1, SIGNAL_LIFE).unwrap_err().to_string().contains("no signal"));
     net.run(SIGNAL_LIFE + Duration::from_millis(300)).await;

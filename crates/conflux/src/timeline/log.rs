@@ -280,7 +280,9 @@ impl<C: Container> Past<C> {
                     }
                     _ => None,
                 };
-                logged.into_iter().for_each(|logged| selection.offer(logged));
+                for logged in logged {
+                    selection.offer(logged);
+                }
             }
             let Some(next) = key.step(query.oldest) else { break };
             key = next;

@@ -44,7 +44,9 @@ fn words() -> Words {
 fn both() -> After<v1::Words, Words> {
     let convert = |words: Vec<String>| {
         let mut counts = BTreeMap::new();
-        words.into_iter().for_each(|word| *counts.entry(word).or_default() += 1);
+        for word in words {
+            *counts.entry(word).or_default() += 1;
+        }
         counts
     };
     After::new(v1::words(), words(), convert).expect("it reads all of the earlier one")

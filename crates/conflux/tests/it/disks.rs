@@ -164,7 +164,9 @@ async fn nodes_keep_serving_without_space_for_a_snapshot() {
         node.compact().await.expect("there is room");
     }
     // For a log, and for no second snapshot.
-    cluster.files.iter().for_each(|files| files.set_room(900_000));
+    for files in &cluster.files {
+        files.set_room(900_000);
+    }
     perform(&nodes[0], 15..200).await;
     for node in &nodes {
         let notice = node.watch_status().find(|status| status.notice.clone()).await.expect("it goes on");

@@ -85,7 +85,9 @@ fn words(node: &Tables, name: &str) -> Vec<String> {
 #[track_caller]
 fn assert_filled(node: &Tables, count: usize) {
     assert_eq!(node.list_rooms("r", "", 0).unwrap().unwrap().count, count);
-    (0..count).map(|nth| format!("r{nth}")).for_each(|name| assert_eq!(words(node, &name)[0], name));
+    for name in (0..count).map(|nth| format!("r{nth}")) {
+        assert_eq!(words(node, &name)[0], name);
+    }
 }
 
 /// Uses other rooms until the named one sleeps.
@@ -245,7 +247,9 @@ fn damage(files: &SimulatedFiles, name: &str) {
     let text = format!("<{name}>");
     let places = Vec::from_iter((0..content.len()).filter(|at| content[*at..].starts_with(text.as_bytes())));
     assert!(!places.is_empty(), "{name} is not in the file");
-    places.into_iter().for_each(|at| content[at] ^= 1);
+    for at in places {
+        content[at] ^= 1;
+    }
     files.set_content(Path::new(FILE), content);
 }
 
@@ -269,7 +273,9 @@ async fn files_that_are_damaged_in_different_rooms_repair_each_other() {
         let nodes = [place.open(0).await, place.open(1).await, place.open(2).await];
         fill_pages(&nodes).await;
         close(&nodes).await;
-        place.files.iter().zip(damaged).for_each(|(files, name)| damage(files, name));
+        for (files, name) in place.files.iter().zip(damaged) {
+            damage(files, name);
+        }
         let mut nodes = vec![place.open(0).await, place.open(1).await];
         sleep(Duration::from_secs(5)).await;
         nodes.push(place.open(2).await);
@@ -297,7 +303,9 @@ async fn damaged_nodes_do_not_wait_for_a_whole_one_that_cannot_catch_up() {
     // This empties the logs, so the third node needs a snapshot.
     nodes[0].purge().await.unwrap();
     close(&nodes[..2]).await;
-    place.files.iter().zip(["r15", "r35"]).for_each(|(files, name)| damage(files, name));
+    for (files, name) in place.files.iter().zip(["r15", "r35"]) {
+        damage(files, name);
+    }
     let nodes = [place.open(0).await, place.open(1).await, place.open(2).await];
     let is_whole = |node: &Tables| !node.metrics().are_rooms_damaged && node.list_rooms("", "", 99).is_ok();
     eventually("all files are whole", || nodes.iter().all(is_whole)).await;
@@ -312,7 +320,9 @@ async fn rooms_that_no_node_can_read_fail_alone_and_can_be_left_behind() {
     let nodes = [place.open(0).await, place.open(1).await, place.open(2).await];
     fill_pages(&nodes).await;
     close(&nodes).await;
-    place.files.iter().for_each(|files| damage(files, "r25"));
+    for files in &place.files {
+        damage(files, "r25");
+    }
     let nodes = [place.open(0).await, place.open(1).await, place.open(2).await];
     for node in &nodes {
         wait_for_notice(node, "Their names sort between \"r2").await;
@@ -479,7 +489,9 @@ async fn a_purge_erases_a_room_that_has_slept() {
     until(&nodes[0], |rooms| rooms.get("gone").is_none()).await;
     assert!(nodes[0].purge().await.unwrap().members.iter().all(|member| member.pending.is_none()));
     assert!(!place.files.iter().any(has_secret));
-    nodes.iter().for_each(|node| assert_filled(node, 10));
+    for node in nodes.iter() {
+        assert_filled(node, 10);
+    }
     close(&nodes).await;
 }
 
@@ -663,7 +675,9 @@ mod full {
                 let is_copy = &**to == "c" && fate.is_sending() && frame[frame.len() / 2..].starts_with(b"xxxxxxxx");
                 counter.fetch_add(if is_copy { frame.len() } else { 0 }, Ordering::Relaxed);
             });
-            ["a", "b"].into_iter().for_each(|from| place.channel.slow(from, "c", Duration::from_millis(200)));
+            for from in ["a", "b"] {
+                place.channel.slow(from, "c", Duration::from_millis(200));
+            }
             nodes[2] = open(2).await;
             let leader = leading(&nodes[..2]);
             // Otherwise the calls could leave it behind before its log is full.

@@ -152,7 +152,9 @@ fn replace_in(file: &Path, old: &[u8], new: &[u8]) {
     let mut bytes = std::fs::read(file).unwrap();
     let places = Vec::from_iter((0..bytes.len()).filter(|at| bytes[*at..].starts_with(old)));
     assert!(!places.is_empty());
-    places.into_iter().for_each(|at| bytes[at..at + new.len()].copy_from_slice(new));
+    for at in places {
+        bytes[at..at + new.len()].copy_from_slice(new);
+    }
     std::fs::write(file, bytes).unwrap();
 }
 
@@ -533,7 +535,9 @@ async fn each_update_shows_one_state() -> Checked {
     }
 
     // Without selects, the page returns to the first task and keeps its view.
-    [1, 2].into_iter().for_each(|view| anna.0.close_view(view));
+    for view in [1, 2] {
+        anna.0.close_view(view);
+    }
     sleep(Duration::from_secs(1)).await;
     change(&node, &mut Model::new(), "a", Method::Remove(1)).await;
     anna.next().await;

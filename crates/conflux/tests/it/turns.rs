@@ -105,7 +105,9 @@ impl Container for Sleeper {
             })
             .view("late_twice", move |_: &Self::State, _, ()| {
                 if late.runs() < 20 {
-                    (0..10).for_each(|_| late.work());
+                    for _ in 0..10 {
+                        late.work();
+                    }
                     panic!("the view is out of time");
                 }
                 Ok("in time")
@@ -146,7 +148,9 @@ async fn a_call_passes_another_rooms_slow_calls_which_keep_their_order() {
     let mut pages = join_all((0..12).map(|key| open(&ports[key as usize % 3], key))).await;
     let (busy, quiet) = pages.split_at_mut(9);
     for (page, key) in busy.iter_mut().zip(0..) {
-        (1..=16).for_each(|number| call(page, &nodes[key as usize % 3], ("busy", "slow"), key, number));
+        for number in 1..=16 {
+            call(page, &nodes[key as usize % 3], ("busy", "slow"), key, number);
+        }
     }
     let unordered = nodes.iter().map(|node| JsonNode::in_room(node, &room("busy")).unwrap().unordered(None).unwrap());
     let perform =

@@ -711,7 +711,9 @@ impl Shape {
             let first = types.len();
             types[0].parts.push((role.into(), first));
             types.extend(of_role.into_iter().map(|mut of_role| {
-                of_role.parts.iter_mut().for_each(|(_, at)| *at += first);
+                for (_, at) in of_role.parts.iter_mut() {
+                    *at += first;
+                }
                 of_role
             }));
         }

@@ -60,8 +60,16 @@ impl Entries for Value {
 
     fn each_entry(&self, see: &mut dyn FnMut(String, &Value)) {
         match self {
-            Value::Array(items) => items.iter().enumerate().for_each(|(nth, item)| see(nth.to_string(), item)),
-            Value::Object(entries) => entries.iter().for_each(|(key, entry)| see(key.clone(), entry)),
+            Value::Array(items) => {
+                for (nth, item) in items.iter().enumerate() {
+                    see(nth.to_string(), item);
+                }
+            }
+            Value::Object(entries) => {
+                for (key, entry) in entries.iter() {
+                    see(key.clone(), entry);
+                }
+            }
             _ => {}
         }
     }
@@ -120,7 +128,9 @@ impl Walk<'_> {
 
     fn replace<E: Entries>(&mut self, path: &[String], value: Option<&E>) {
         let mut rows = Vec::new();
-        value.into_iter().for_each(|value| self.collect(path, value, &mut rows));
+        for value in value {
+            self.collect(path, value, &mut rows);
+        }
         self.found.push(Replacement { prefix: self.keys.clone(), rows });
     }
 
@@ -128,7 +138,9 @@ impl Walk<'_> {
         match path {
             [] => rows.extend(self.fields(value).map(|fields| (self.keys.clone(), fields))),
             [field, rest @ ..] if !field.starts_with('$') => {
-                value.entry(field).into_iter().for_each(|entry| self.collect(rest, entry, rows));
+                for entry in value.entry(field) {
+                    self.collect(rest, entry, rows);
+                }
             }
             [_, rest @ ..] => value.each_entry(&mut |key, entry| {
                 self.keys.push(key);

@@ -346,7 +346,9 @@ mod tests {
             let mut together = vec![7];
             let mut apart = vec![7];
             put_varints(&mut together, values);
-            values.into_iter().for_each(|value| apart.put_varint(value));
+            for value in values {
+                apart.put_varint(value);
+            }
             assert_eq!(together, apart);
         }
     }

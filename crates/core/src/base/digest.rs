@@ -19,7 +19,9 @@ impl Digest {
     #[must_use]
     pub fn of_pieces<'a>(pieces: impl IntoIterator<Item = &'a [u8]>) -> Digest {
         let mut hasher = Xxh3::new();
-        pieces.into_iter().for_each(|piece| hasher.update(piece));
+        for piece in pieces {
+            hasher.update(piece);
+        }
         Digest(hasher.digest128())
     }
 }

@@ -66,7 +66,9 @@ pub fn agendas_since<C: Container>(
             agenda.listing.invalid.push(InvalidEffect { id, kind, failure });
             false
         };
-        agenda.effects.iter_mut().for_each(|effects| effects.retain(&mut is_valid));
+        if let Ok(effects) = &mut agenda.effects {
+            effects.retain(&mut is_valid);
+        }
         Agenda { wake: agenda.wake.and_then(|wake| check_wake(wake, elapsed)), ..agenda }
     };
     match panics::caught("wake", || container.runtime().agendas(state, rooms, is_whole, since)) {

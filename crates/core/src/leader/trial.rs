@@ -85,7 +85,9 @@ impl<C: Container> Fork<C> {
             return self.finish((counter, stamps, seed), Vec::from_iter(sweep), false).map(Tried::Discarded);
         }
         let Some(sleeping) = sleeping else {
-            after.into_iter().for_each(|after| self.store.state = after);
+            for after in after {
+                self.store.state = after;
+            }
             return self.finish((counter, stamps, seed), records, compare).map(Tried::Batch);
         };
         let called = records.iter().filter_map(|record| match record {

@@ -61,7 +61,9 @@ pub fn record<C: Container>(container: &C, method: &C::Method, requester: &Reque
     } else {
         let name = panics::caught("writing it", || method.to_call()).ok().and_then(Result::ok).unwrap_or_default().0;
         bytes.put_bytes(shortened(&name, NAME_CHARS_MAX).as_bytes());
-        container.rooms().and_then(|it| it.room_of_method(method)).iter().for_each(|it| it.encode_prefix(&mut bytes));
+        if let Some(room) = container.rooms().and_then(|rooms| rooms.room_of_method(method)) {
+            room.encode_prefix(&mut bytes);
+        }
     }
     bytes.into()
 }

@@ -166,7 +166,9 @@ fn put_settled(bytes: &mut Vec<u8>, level: u8, digests: &[Digest], purged_before
     let count = (digests.len() + usize::from(purge.is_some())).min(SETTLED_MAX);
     bytes.put_varint(count as u64);
     let kept = &digests[digests.len() - (count - usize::from(purge.is_some()))..];
-    kept.iter().copied().chain(purge).for_each(|digest| bytes.put_digest(digest));
+    for digest in kept.iter().copied().chain(purge) {
+        bytes.put_digest(digest);
+    }
     if level >= OWNERS_LEVEL {
         bytes.put_varint(purged_before);
     }

@@ -58,7 +58,9 @@ impl Shape {
     /// share a name. `types` may contain cycles.
     pub(crate) fn new(mut types: Vec<Type>) -> Shape {
         debug_assert!(!types.is_empty() && types.iter().flat_map(|it| &it.parts).all(|(_, at)| *at < types.len()));
-        types.iter_mut().for_each(|it| it.parts.sort());
+        for it in types.iter_mut() {
+            it.parts.sort();
+        }
         let classes = classes(&types);
         // Number the types in breadth-first order from the root, following the sorted parts.
         let mut places = BTreeMap::from([(classes[0], 0)]);
@@ -92,7 +94,9 @@ impl Shape {
         // Detect cycles by topological sort: repeatedly remove types without parents, and see whether any remain.
         let mut parents = vec![0u32; self.types.len()];
         let parts = |at: usize| self.types[at].parts.iter().map(|(_, part)| *part);
-        (0..self.types.len()).flat_map(parts).for_each(|part| parents[part] += 1);
+        for part in (0..self.types.len()).flat_map(parts) {
+            parents[part] += 1;
+        }
         let mut free: Vec<usize> = (0..parents.len()).filter(|at| parents[*at] == 0).collect();
         let mut taken = 0;
         while let Some(at) = free.pop() {

@@ -362,9 +362,9 @@ impl<C: Container> ChosenIds<C> {
             self.forgotten = forgotten;
         }
         let earlier = self.order.iter().take_while(|(_, (decided, _))| *decided <= until);
-        Vec::from_iter(earlier.map(|(position, _)| *position))
-            .into_iter()
-            .for_each(|position| self.drop_contents(position));
+        for position in Vec::from_iter(earlier.map(|(position, _)| *position)) {
+            self.drop_contents(position);
+        }
     }
 
     /// Returns whether a purge would erase any outcome.
@@ -377,7 +377,9 @@ impl<C: Container> ChosenIds<C> {
     /// differently.
     pub(crate) fn trust_ids(&mut self) {
         let numbered = self.entries.series.values_mut().flatten().map(|(_, entry)| entry);
-        self.entries.texts.values_mut().chain(numbered).for_each(|entry| entry.call = ANY_CALL);
+        for entry in self.entries.texts.values_mut().chain(numbered) {
+            entry.call = ANY_CALL;
+        }
     }
 
     pub(crate) fn encode(&self, bytes: &mut Vec<u8>) -> Result<(), PayloadError> {

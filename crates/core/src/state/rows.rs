@@ -45,7 +45,9 @@ impl RowChange {
     /// Appends the change.
     pub fn encode(&self, bytes: &mut Vec<u8>) {
         bytes.put_u64(self.index.0);
-        self.row.iter().for_each(|row| row.encode(bytes));
+        if let Some(row) = &self.row {
+            row.encode(bytes);
+        }
     }
 
     /// Decodes the output of [`encode`](Self::encode).

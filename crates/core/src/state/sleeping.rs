@@ -92,7 +92,9 @@ impl Sleeping {
         self.changed_bytes += entry_bytes(&room, change.row.as_ref());
         if let Some(old) = self.changes.insert(room.clone(), change) {
             self.changed_bytes -= entry_bytes(&room, old.row.as_ref());
-            timer(&old).map(|timer| self.timers.remove(&timer));
+            if let Some(timer) = timer(&old) {
+                self.timers.remove(&timer);
+            }
         }
         self.timers.extend(new_timer);
     }
@@ -218,7 +220,11 @@ impl Sleeping {
         let patched = Sleeping { flushed: Some(flushed), ..self.clone() };
         let mut totals = Totals::default();
         for chunk in patched.chunks(EXPORT_CHUNK) {
-            chunk?.iter().for_each(|(room, stored)| stored.row.iter().for_each(|row| totals.add(room, row)));
+            for (room, stored) in chunk?.iter() {
+                if let Some(row) = &stored.row {
+                    totals.add(room, row);
+                }
+            }
         }
         Ok(Sleeping { totals, ..patched })
     }
@@ -339,7 +345,9 @@ impl Export {
         } else if let Some(from) = &self.next {
             let rows = self.sleeping.rows_from(from, EXPORT_CHUNK)?;
             self.next = rows.last().map(|(room, _)| after(room));
-            rows.iter().for_each(|(room, change)| change.write_entry(room, &mut bytes));
+            for (room, change) in rows.iter() {
+                change.write_entry(room, &mut bytes);
+            }
         }
         self.buffer = io::Cursor::new(bytes);
         Ok(())

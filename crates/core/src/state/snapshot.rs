@@ -135,7 +135,9 @@ impl<C: Container> Store<C> {
             table.put_u8(self.level);
             crate::log::batch::put_elapsed(&mut table, self.sessions.chosen.forgotten);
             self.settled.encode(&mut table, self.level, self.purged_before);
-            self.sessions.chosen.owned_since.into_iter().for_each(|at| crate::log::batch::put_elapsed(&mut table, at));
+            for at in self.sessions.chosen.owned_since {
+                crate::log::batch::put_elapsed(&mut table, at);
+            }
         }
         if self.saves_rows() {
             self.write_sweep(&mut table);

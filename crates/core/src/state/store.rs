@@ -492,7 +492,9 @@ impl<C: Container> Store<C> {
         let applied = self.take(batch, code, None, |session, run| {
             outcomes.extend(run.outcomes().map(|(number, outcome)| (session, number, outcome)));
         })?;
-        outcomes.iter().for_each(|(session, number, outcome)| decided(*session, *number, outcome));
+        for (session, number, outcome) in outcomes.iter() {
+            decided(*session, *number, outcome);
+        }
         Ok(applied)
     }
 

@@ -364,7 +364,9 @@ mod tests {
             Value::Array(items) => {
                 hasher.update(b"array");
                 hasher.update(&(items.len() as u64).to_le_bytes());
-                items.iter().for_each(|item| hasher.update(&of_tree(item).0.to_le_bytes()));
+                for item in items.iter() {
+                    hasher.update(&of_tree(item).0.to_le_bytes());
+                }
             }
             scalar => {
                 hasher.update(b"scalar");

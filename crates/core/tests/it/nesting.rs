@@ -30,7 +30,9 @@ fn grows(others: u32) -> Grows {
         if *action == 0 {
             *tree = Nested::Leaf;
         }
-        (0..*action).for_each(|_| *tree = Nested::In(Box::new(std::mem::replace(tree, Nested::Leaf))));
+        for _ in 0..*action {
+            *tree = Nested::In(Box::new(std::mem::replace(tree, Nested::Leaf)));
+        }
     })
 }
 

@@ -107,7 +107,9 @@ fn signatures_follow_the_clock_of_the_server() {
     let date =
         format!("date: {}\r\n", httpdate::fmt_http_date(SystemTime::UNIX_EPOCH + Duration::from_secs(4_102_488_000)));
     let (bucket, requests) = serving(vec![error(403, &date, "AccessDenied"), answer(200, "", ""), answer(200, "", "")]);
-    (0..2).for_each(|_| bucket.put("parts/1", b"").unwrap());
+    for _ in 0..2 {
+        bucket.put("parts/1", b"").unwrap();
+    }
     let is_corrected = Vec::from_iter(requests.try_iter().map(|line| line.contains("X-Amz-Date=21000101T")));
     assert_eq!(is_corrected, [false, true, true]);
 }

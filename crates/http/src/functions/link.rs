@@ -60,7 +60,9 @@ impl Registration {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        self.link.waiting().as_mut().map(|waiting| waiting.remove(&self.id));
+        if let Some(waiting) = self.link.waiting().as_mut() {
+            waiting.remove(&self.id);
+        }
     }
 }
 
@@ -100,7 +102,9 @@ impl Link {
     pub(super) fn open(self: Arc<Self>, kind: Kind, payload: String, credit: Option<Arc<Semaphore>>) -> Channel {
         let id = self.last_id.fetch_add(1, Ordering::Relaxed);
         let (sender, frames) = unbounded_channel();
-        self.waiting().as_mut().map(|waiting| waiting.insert(id, (sender, credit.clone())));
+        if let Some(waiting) = self.waiting().as_mut() {
+            waiting.insert(id, (sender, credit.clone()));
+        }
         self.send(kind, id, payload);
         Channel { registration: Arc::new(Registration { link: self, id, credit }), frames, is_complete: false }
     }
@@ -206,7 +210,9 @@ async fn write(mut output: impl AsyncWrite + Unpin, mut frames: UnboundedReceive
     let mut waiting = Vec::new();
     let mut bytes = BytesMut::new();
     while frames.recv_many(&mut waiting, 256).await > 0 {
-        waiting.drain(..).for_each(|frame| frame.write(&mut bytes));
+        for frame in waiting.drain(..) {
+            frame.write(&mut bytes);
+        }
         if output.write_all(&bytes).await.is_err() {
             return;
         }

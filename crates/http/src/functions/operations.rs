@@ -372,7 +372,9 @@ fn answer_of_query(result: Result<ViewValue, ViewError>) -> String {
 
 fn failed(error: &conflux::Failure) -> String {
     let mut answer = json!({"code": "failed", "message": error.to_string()});
-    Reason::of(&error.message).into_iter().for_each(|reason| answer["reason"] = json!(reason));
+    for reason in Reason::of(&error.message) {
+        answer["reason"] = json!(reason);
+    }
     answer.to_string()
 }
 

@@ -267,7 +267,9 @@ async fn requests(
         request.extensions_mut().insert(shutdown.clone());
         // Provide the peer address to the application's handlers, as axum's own server does.
         request.extensions_mut().insert(ConnectInfo(peer));
-        encrypted.clone().map(|encrypted| request.extensions_mut().insert(encrypted));
+        if let Some(encrypted) = encrypted.clone() {
+            request.extensions_mut().insert(encrypted);
+        }
         router.clone().call(request.map(Body::new))
     });
     let heads = HeadTimer::new(limits.head_time);

@@ -82,7 +82,9 @@ impl Output {
             }
             ping.to_string()
         };
-        self.pace.iter_mut().for_each(|pace| pace.add_ping(Instant::now()));
+        if let Some(pace) = &mut self.pace {
+            pace.add_ping(Instant::now());
+        }
         send(socket, text).await
     }
 }

@@ -190,7 +190,9 @@ async fn converse<V: Visitor>(socket: &mut WebSocket, visitor: &mut V) -> Result
             Step::Nothing => {}
             Step::Refusal(text) => {
                 // The page counts it as an update.
-                output.pace.as_mut().map(|pace| pace.add_update(0));
+                if let Some(pace) = output.pace.as_mut() {
+                    pace.add_update(0);
+                }
                 send(socket, text).await?;
             }
             Step::Renew(token) => {
@@ -261,7 +263,9 @@ fn handle<V: Visitor>(message: FromPage, page: &mut Page, visitor: &mut V) -> Re
         FromPage::Hello(_) => return Err(End::bad_message("`hello` may come only once")),
         FromPage::Views { close, open } => {
             let (views_max, _) = visitor.limits();
-            close.into_iter().for_each(|id| page.close_view(id));
+            for id in close {
+                page.close_view(id);
+            }
             for view in open {
                 let watch = view.watch();
                 let View { id, room, name, args, .. } = view;

@@ -64,7 +64,9 @@ mod tests {
                 (polled, polls)
             };
             assert_eq!([poll(), poll()], [(Poll::Pending, 1); 2]);
-            (7..9).for_each(|number| sender.send(number).unwrap());
+            for number in 7..9 {
+                sender.send(number).unwrap();
+            }
             assert_eq!([poll(), poll()], [(Poll::Ready(Some(7)), 2), (Poll::Ready(Some(8)), 3)]);
             assert_eq!([poll(), poll()], [(Poll::Pending, 4); 2]);
             Poll::Ready(())

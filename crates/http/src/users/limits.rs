@@ -181,7 +181,9 @@ mod tests {
         assert!(first.charge(20).is_none(), "a burst passes");
         first.charge(1000);
         drop(first);
-        (1..1000).for_each(|other| drop(table.admit(other)));
+        for other in 1..1000 {
+            drop(table.admit(other));
+        }
         assert!(table.admit(0).unwrap().charge(0) > Some(Instant::now() + Duration::from_secs(50)));
         assert!(table.budgets.lock().unwrap().0.len() < 100, "unused budgets are removed");
     }

@@ -79,7 +79,9 @@ impl Origins {
     }
 
     pub(super) fn each_held(&self, mut see: impl FnMut(&OwnedValue)) {
-        self.0.iter().filter_map(|piece| piece.origin.as_ref()).for_each(|origin| see(&origin.view));
+        for origin in self.0.iter().filter_map(|piece| piece.origin.as_ref()) {
+            see(&origin.view);
+        }
     }
 
     /// Returns the sources of the items `from..to`, renumbered from 0.

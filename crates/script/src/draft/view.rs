@@ -95,7 +95,9 @@ impl View {
         let Ok(inner) = self.inner.try_borrow() else { return };
         inner.values.each_held(&mut see);
         inner.origins.each_held(&mut see);
-        inner.since.iter().for_each(|since| since.each_held(&mut see));
+        if let Some(since) = &inner.since {
+            since.each_held(&mut see);
+        }
     }
 
     /// Throws if the view was given to a reducer run that has ended.

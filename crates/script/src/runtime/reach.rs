@@ -141,7 +141,9 @@ impl Reaching {
             _ => drafts.lend(ctx, &state)?,
         };
         values.set(nth, value.clone())?;
-        self.run().iter_mut().for_each(|run| run.lent.push(room.clone()));
+        if let Some(run) = self.run().as_mut() {
+            run.lent.push(room.clone());
+        }
         Ok(value)
     }
 

@@ -25,7 +25,9 @@ impl Entries for Tree {
 
     fn each_entry(&self, see: &mut dyn FnMut(String, &Tree)) {
         if self.is_list() {
-            self.items().enumerate().for_each(|(nth, item)| see(nth.to_string(), item));
+            for (nth, item) in self.items().enumerate() {
+                see(nth.to_string(), item);
+            }
         }
         self.each_property(|name, entry| see(key_of(name), entry));
     }

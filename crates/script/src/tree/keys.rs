@@ -85,8 +85,12 @@ impl Keys {
             let pair = [name.hash, end as u32].map(u32::to_le_bytes);
             bytes.extend_from_slice(pair.as_flattened());
         }
-        names.iter().for_each(|(_, order)| bytes.extend_from_slice(&order.to_le_bytes()));
-        names.iter().for_each(|(name, _)| bytes.extend_from_slice(name.text));
+        for (_, order) in names.iter() {
+            bytes.extend_from_slice(&order.to_le_bytes());
+        }
+        for (name, _) in names.iter() {
+            bytes.extend_from_slice(name.text);
+        }
         let count = u32::try_from(names.len()).expect("a few properties");
         Keys(ThinArc::from_header_and_slice(count, &bytes))
     }

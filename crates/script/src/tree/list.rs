@@ -82,7 +82,9 @@ impl Tree {
             let tail = vector.split_off(at + removed);
             let head = std::mem::replace(&mut vector, tail);
             let ahead: Vec<_> = head.iter().take(at).chain(items.items()).cloned().collect();
-            ahead.into_iter().rev().for_each(|item| vector.push_front(item));
+            for item in ahead.into_iter().rev() {
+                vector.push_front(item);
+            }
         } else {
             let tail = vector.split_off(at).split_off(removed);
             vector.append(items.into_vector());

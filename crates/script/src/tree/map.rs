@@ -177,7 +177,9 @@ impl<V: Clone + Default> Map<V> {
                 .iter()
                 .map(|placed| touch(placed.value) + placed.name.text.first().map_or(0, |byte| usize::from(*byte)));
             std::hint::black_box(touched.sum::<usize>());
-            some.iter().for_each(|placed| see(placed.name, placed.value));
+            for placed in some.iter() {
+                see(placed.name, placed.value);
+            }
         }
     }
 
@@ -410,7 +412,11 @@ impl<V: Clone + Default> Node<V> {
                 let place = name.index().map_or((1 << 32) + u64::from(order), u64::from);
                 Placed { place, name, value }
             })),
-            Node::Branch(branch) => branch.nodes.iter().for_each(|node| node.collect(all)),
+            Node::Branch(branch) => {
+                for node in &branch.nodes {
+                    node.collect(all);
+                }
+            }
         }
     }
 

@@ -186,7 +186,9 @@ impl Tree {
     pub(crate) fn each_property<'a>(&'a self, mut see: impl FnMut(Name<'a>, &'a Tree)) {
         match self {
             Tree::Record(slots) => {
-                slots.keys().iter().zip(slots.values()).for_each(|((name, _), value)| see(name, value));
+                for ((name, _), value) in slots.keys().iter().zip(slots.values()) {
+                    see(name, value);
+                }
             }
             Tree::Map(map) => map.each(Tree::len, see),
             _ => {}

@@ -51,7 +51,9 @@ impl Known {
         if !listing.is_changes {
             self.effects.clear();
         }
-        listing.closed.iter().for_each(|id| drop(self.effects.remove(&**id)));
+        for id in listing.closed.iter() {
+            drop(self.effects.remove(&**id));
+        }
         self.effects.extend(effects.into_iter().map(|effect| (effect.id.to_string(), Some(effect.arguments))));
         self.effects.extend(listing.invalid.iter().map(|effect| (effect.id.to_string(), None)));
         self.bookmark = listing.bookmark;

@@ -142,7 +142,9 @@ fn dropping_a_state_never_waits_and_frees_it() {
             })
         })
         .collect();
-    threads.into_iter().for_each(|thread| thread.join().unwrap());
+    for thread in threads {
+        thread.join().unwrap();
+    }
 }
 
 #[test]

@@ -94,7 +94,11 @@ fn compare(world: &World, past: &PastState<Observed>) -> Result<usize, Wrong> {
     let store = past.store();
     let mut totals = Totals::default();
     for rows in store.sleeping().chunks((64, 1 << 20)) {
-        rows.map_err(broken)?.iter().for_each(|(room, it)| it.row.iter().for_each(|row| totals.add(room, row)));
+        for (room, it) in rows.map_err(broken)?.iter() {
+            if let Some(row) = &it.row {
+                totals.add(room, row);
+            }
+        }
     }
     let history = &world.known().history;
     let head = store.head();

@@ -67,7 +67,9 @@ impl Contents {
 
     fn fate(&mut self) -> Fate {
         let arrived = Vec::from_iter(self.late.extract_if(.., |(_, (_, at))| *at <= Instant::now()));
-        arrived.into_iter().for_each(|(name, (bytes, at))| self.store(name, bytes, at));
+        for (name, (bytes, at)) in arrived {
+            self.store(name, bytes, at);
+        }
         let period = (self.begun.elapsed().as_millis() / PERIOD.as_millis()) as u64;
         // The first period lets the cluster form.
         match Random::new(self.seed ^ period).below(6) {

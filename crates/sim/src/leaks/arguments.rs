@@ -46,7 +46,11 @@ impl StateValues {
 
     fn collect(&mut self, value: &Value) {
         match value {
-            Value::Array(items) => items.iter().for_each(|item| self.collect(item)),
+            Value::Array(items) => {
+                for item in items.iter() {
+                    self.collect(item);
+                }
+            }
             Value::Object(fields) => {
                 for (key, field) in fields {
                     // JSON turns the numeric ids of a map into strings.

@@ -228,7 +228,9 @@ impl Schedule {
                 && fault.what.other < nodes.max(2)
         });
         schedule.asks.retain(|ask| kept.asks.as_ref().is_none_or(|kept| kept.contains(ask.number)));
-        schedule.asks.iter_mut().for_each(|ask| ask.what.node %= nodes);
+        for ask in &mut schedule.asks {
+            ask.what.node %= nodes;
+        }
         schedule
     }
 }
@@ -300,7 +302,9 @@ fn with_joins(
         at += within(random, &(10_000..40_000));
     }
     faults.sort_by_key(|fault| fault.at);
-    faults.iter_mut().enumerate().for_each(|(number, fault)| fault.number = number);
+    for (number, fault) in faults.iter_mut().enumerate() {
+        fault.number = number;
+    }
     faults
 }
 
@@ -357,7 +361,9 @@ fn fill(asks: &mut Vec<Timed<Ask>>, settings: &Settings, random: &mut Random) {
         asks.push(Timed { number: 0, at: like.at, what });
     }
     asks.sort_by_key(|ask| ask.at);
-    asks.iter_mut().enumerate().for_each(|(number, ask)| ask.number = number);
+    for (number, ask) in asks.iter_mut().enumerate() {
+        ask.number = number;
+    }
 }
 
 /// A set of numbers, stored as ranges and written like `0-3,7`.

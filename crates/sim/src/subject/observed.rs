@@ -442,7 +442,9 @@ impl Container for Observed {
         let costs = self.costs;
         let users = Erased::users(&self.inner).wrapped(
             move |outer: &Self::State, _| {
-                costs.into_iter().for_each(|seed| conflux::long::pretend(cost(seed, outer.trail.length)));
+                for seed in costs {
+                    conflux::long::pretend(cost(seed, outer.trail.length));
+                }
                 Ok(&outer.state)
             },
             |outer, disguise| Ok(Marked { state: disguise(&outer.state, None)?, trail: outer.trail }),

@@ -90,7 +90,9 @@ impl Container for Account {
             Method::Pay(mut rooms, amount) => {
                 rooms.extend(rooms.is_empty().then(|| format!("account/{}", context.uuid())));
                 let rooms = BTreeSet::from_iter(rooms.into_iter().filter(is_other));
-                rooms.iter().for_each(|room| context.also(room, &Method::Receive(amount, false)));
+                for room in rooms.iter() {
+                    context.also(room, &Method::Receive(amount, false));
+                }
                 let sum = amount * rooms.len() as i64;
                 let guarantee = state.followed.as_ref().map_or(0, |room| context.read::<State>(room).balance.max(0));
                 if state.balance + OVERDRAFT + guarantee < sum {

@@ -53,7 +53,9 @@ impl Container for Shop {
     }
 
     fn effects(&self, state: &State, effects: &mut Effects<Method>) {
-        state.charges.iter().for_each(|(id, customer)| effects.add(id, "charge", customer, Method::Charged));
+        for (id, customer) in &state.charges {
+            effects.add(id, "charge", customer, Method::Charged);
+        }
     }
 }
 

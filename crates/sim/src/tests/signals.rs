@@ -45,7 +45,9 @@ impl Container for Sum {
 fn sums(leaks: bool) -> Simulation<Sum> {
     let adjust = |schedule: &mut Schedule| {
         schedule.asks.retain(|ask| ask.number.is_multiple_of(4));
-        schedule.asks.iter_mut().enumerate().for_each(|(number, ask)| ask.number = number);
+        for (number, ask) in schedule.asks.iter_mut().enumerate() {
+            ask.number = number;
+        }
         let settings = &mut schedule.settings;
         settings.election_ms = (600, 1000);
         settings.heartbeat_ms = 100;

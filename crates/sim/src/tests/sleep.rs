@@ -95,7 +95,9 @@ mod full {
     fn a_seed_repeats_its_trace() {
         let hash =
             |seed| sleeping_games(2).run_one(seed, &Kept::default(), Looked::default()).expect("it can be run").hash;
-        (0..2).for_each(|seed| assert_eq!(hash(seed), hash(seed), "seed {seed}"));
+        for seed in 0..2 {
+            assert_eq!(hash(seed), hash(seed), "seed {seed}");
+        }
     }
 
     #[test]

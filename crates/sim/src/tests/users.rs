@@ -17,7 +17,9 @@ use crate::{Failed, FaultKind, Kept, Looked, Promise, Schedule, Simulation};
 /// Makes a run cheap. Pages make calls of their own, and much of a run only waits for the grace period of presence.
 pub(super) fn make_cheap(schedule: &mut Schedule) {
     schedule.asks.retain(|ask| ask.number.is_multiple_of(12));
-    schedule.asks.iter_mut().enumerate().for_each(|(number, ask)| ask.number = number);
+    for (number, ask) in schedule.asks.iter_mut().enumerate() {
+        ask.number = number;
+    }
     let settings = &mut schedule.settings;
     settings.election_ms = (600, 1000);
     settings.heartbeat_ms = 100;

@@ -32,7 +32,9 @@ impl Tally {
     }
 
     pub(crate) fn add(&mut self, other: &Tally) {
-        other.iter().for_each(|(what, times)| self.add_times(what, times));
+        for (what, times) in other.iter() {
+            self.add_times(what, times);
+        }
         self.add_leak_coverage(other.leak_coverage());
     }
 

@@ -184,7 +184,9 @@ mod tests {
         let mut record = record();
         record.log = Whole::default();
         record.log.take(&state(entries, 0));
-        record.finals.iter_mut().for_each(|(_, last)| *last = state(entries, 0));
+        for (_, last) in record.finals.iter_mut() {
+            *last = state(entries, 0);
+        }
         record
     }
 

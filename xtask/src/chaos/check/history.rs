@@ -177,7 +177,9 @@ mod tests {
         doctored.finals[0].1.entries.pop();
         assert_broken(&doctored, "one history", &["the last index of a", "expected: 4"]);
         let mut doctored = record();
-        doctored.finals.iter_mut().for_each(|(_, state)| state.index = 6);
+        for (_, state) in doctored.finals.iter_mut() {
+            state.index = 6;
+        }
         assert_broken(&doctored, "one history", &["assembled from reads", "1 to 6"]);
     }
 

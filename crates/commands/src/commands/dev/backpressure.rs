@@ -102,7 +102,9 @@ mod tests {
         }
         tokio::time::advance(took).await;
         let count = places.len();
-        places.into_iter().for_each(|place| pace.answered(place));
+        for place in places {
+            pace.answered(place);
+        }
         count
     }
 

@@ -93,7 +93,9 @@ pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Opti
     history.check(data.as_deref())?;
     let mut private: Vec<PathBuf> = data.iter().chain(&effects.effect_secret_file).cloned().collect();
     let mut effects = effects.load(MissingSecret::Generate)?;
-    effects.server.iter_mut().for_each(|server| server.watches = edits.is_some());
+    if let Some(server) = &mut effects.server {
+        server.watches = edits.is_some();
+    }
     private.extend(effects.server_files());
     let interrupt = Interrupt::listen();
     let mut is_migrated = false;
@@ -175,7 +177,9 @@ async fn serve(
             () = interrupted.happened() => None,
             _ = written.wait_for(|written| written.is_broken) => None,
             () = stuck.due() => {
-                stuck.news(&session.cluster).iter().for_each(|text| session.print_message(text));
+                for text in stuck.news(&session.cluster).iter() {
+                    session.print_message(text);
+                }
                 continue;
             }
             request = session.controls.recv() => {
@@ -218,7 +222,9 @@ async fn serve(
     }
     interrupt.bound(INTERRUPTED_WAIT, cluster.settle()).await;
     cluster.print_findings();
-    stuck.news(&cluster).iter().for_each(|text| tell!("{text}"));
+    for text in stuck.news(&cluster).iter() {
+        tell!("{text}");
+    }
     // Rebuilding an older state from its actions may be too slow after an interrupt.
     let compared = interrupt.exit().is_none() || cluster.is_level();
     let table = if compared { Table::of(&cluster) } else { Table::uncompared(&cluster) };

@@ -262,7 +262,9 @@ impl Session {
                 if let Some(room) = room.as_ref().filter(|_| !kinds.is_empty()) {
                     conflux_core::room_kind::position(&kinds, room).map_err(Refusal::new)?;
                 }
-                self.news.iter().for_each(|news| news.select(room.as_ref()));
+                if let Some(news) = &self.news {
+                    news.select(room.as_ref());
+                }
                 let users = users_of(&**self.cluster.choose(at)?)?;
                 let is_new = match &room {
                     Some(room) => users.is_new_room(room).await,

@@ -48,7 +48,9 @@ pub(crate) fn has_first_key(keys: &Keys, object: &[u8]) -> bool {
 
 pub(crate) fn join_batches(batches: &[Bytes]) -> Vec<u8> {
     let mut content = Vec::with_capacity(batches.iter().map(|batch| batch.len() + 5).sum());
-    batches.iter().for_each(|batch| content.put_bytes(batch));
+    for batch in batches.iter() {
+        content.put_bytes(batch);
+    }
     content
 }
 

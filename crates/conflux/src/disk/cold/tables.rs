@@ -129,7 +129,9 @@ impl Summary {
         let mut bytes = Vec::new();
         bytes.put_digest(Digest(self.disk));
         self.totals.encode(&mut bytes);
-        [self.index.0, self.horizon.0, self.names, self.purged_before].into_iter().for_each(|it| bytes.put_u64(it));
+        for it in [self.index.0, self.horizon.0, self.names, self.purged_before] {
+            bytes.put_u64(it);
+        }
         bytes
     }
 

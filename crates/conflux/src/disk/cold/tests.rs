@@ -85,7 +85,9 @@ impl Subject {
         stream.reader.read_to_end(&mut bytes).unwrap();
         assert_eq!(stream.length, bytes.len() as u64);
         let mut head = vec![8; 29];
-        [self.index.0, 0, since.0].into_iter().for_each(|number| head.put_u64(number));
+        for number in [self.index.0, 0, since.0] {
+            head.put_u64(number);
+        }
         self.sleeping.totals().encode(&mut head);
         head.put_u64(stream.length);
         (RowsHead::decode(&head, u64::MAX).unwrap().unwrap(), bytes)

@@ -189,7 +189,9 @@ impl HistoryFiles {
     pub(crate) fn flush(&self, sync: bool) -> impl FnOnce() + Send + Sync + use<> {
         let (done, flushed) = mpsc::channel();
         let _ = self.jobs.send(Job::Flush(sync, done));
-        lock(&self.writer).iter().for_each(|writer| writer.thread().unpark());
+        if let Some(writer) = lock(&self.writer).as_ref() {
+            writer.thread().unpark();
+        }
         let flushed = Mutex::new(flushed);
         move || {
             let _ = lock(&flushed).recv_timeout(FLUSH_WAIT);
@@ -200,7 +202,9 @@ impl HistoryFiles {
     pub(crate) fn forget_before(&self, lineage: Lineage, before_ms: u64) -> Result<(), String> {
         let (done, forgotten) = mpsc::channel();
         let _ = self.jobs.send(Job::Forget(lineage, before_ms, done));
-        lock(&self.writer).iter().for_each(|writer| writer.thread().unpark());
+        if let Some(writer) = lock(&self.writer).as_ref() {
+            writer.thread().unpark();
+        }
         let forgotten = forgotten.recv().map_err(io::Error::other).flatten();
         forgotten.map_err(|error| format!("cannot remove the history in {}: {error}", self.shared.directory.display()))
     }
@@ -387,7 +391,9 @@ impl Writer {
     fn publish(&mut self, sync: bool) -> io::Result<()> {
         let Some((segment, output)) = &mut self.newest else { return Ok(()) };
         output.flush()?;
-        lock(&self.shared.segments).last_mut().into_iter().for_each(|listed| *listed = *segment);
+        for listed in lock(&self.shared.segments).last_mut() {
+            *listed = *segment;
+        }
         if sync { output.get_ref().sync_data() } else { Ok(()) }
     }
 

@@ -65,7 +65,9 @@ impl Place {
 
     pub(super) fn encode(&self, bytes: &mut Vec<u8>) {
         let Place { key: BatchKey { elapsed_ns, term, counter }, index, time_ms } = *self;
-        [elapsed_ns, term, counter, index.0, time_ms].into_iter().for_each(|number| bytes.put_varint(number));
+        for number in [elapsed_ns, term, counter, index.0, time_ms] {
+            bytes.put_varint(number);
+        }
     }
 
     fn decode(reader: &mut Reader<'_>) -> Result<Place, CodecError> {

@@ -109,7 +109,9 @@ impl EffectRunner {
     pub(crate) fn new(node: Arc<Handle>) -> EffectRunner {
         let mut queue = Queue::default();
         queue.running_max = node.options.settings.effects_running_max();
-        node.options.effects.iter().for_each(|(kind, runner)| queue.register(kind, runner.clone()));
+        for (kind, runner) in node.options.effects.iter() {
+            queue.register(kind, runner.clone());
+        }
         let (is_reset, declared_timeouts, next_work, notice) = Default::default();
         EffectRunner {
             node,
@@ -238,10 +240,9 @@ impl EffectRunner {
                     let (kept, aborted): (Vec<_>, Vec<_>) =
                         std::mem::take(&mut attempts).into_iter().partition(is_awaited);
                     attempts.extend(kept);
-                    aborted
-                        .iter()
-                        .flat_map(|attempt| &attempt.begun)
-                        .for_each(|begun| queue.release(begun, false, now));
+                    for begun in aborted.iter().flat_map(|attempt| &attempt.begun) {
+                        queue.release(begun, false, now);
+                    }
                     if !aborted.is_empty() {
                         continue;
                     }

@@ -186,7 +186,9 @@ impl Queue {
                 let taken = kind.round.map_or(kind.running, |(_, begun)| begun.max(kind.running));
                 let Some((ticket, place)) = kind.turns.begin(taken, self.running_max) else { break };
                 kind.running.add(place);
-                kind.round.iter_mut().for_each(|(_, begun)| begun.add(place));
+                if let Some((_, begun)) = &mut kind.round {
+                    begun.add(place);
+                }
                 let call = &mut self.entries.get_mut(&ticket).expect("a due effect is open").call;
                 call.attempt += 1;
                 let begun = StartedAttempt { ticket, kind: call.kind.clone(), room: call.room.clone(), place, at: now };

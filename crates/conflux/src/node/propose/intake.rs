@@ -271,7 +271,9 @@ impl<C: Container> Intake<C> {
 
     /// Puts selected requests back in front, so that they are scheduled again.
     pub(super) fn put_back(&mut self, requests: Vec<Request<C>>, now: Instant) {
-        self.user_calls.values_mut().for_each(|user| user.refusal = None);
+        for user in self.user_calls.values_mut() {
+            user.refusal = None;
+        }
         self.waits.splice(0..0, requests.iter().map(|_| Wait { since: now, is_counted: false }));
         self.requests.splice(0..0, requests);
         self.has_more = true;
@@ -292,9 +294,9 @@ impl<C: Container> Intake<C> {
             return self.first_tries.clear();
         }
         let mut firsts = BTreeMap::new();
-        self.requests.iter().filter_map(key_of).for_each(|(session, number)| {
+        for (session, number) in self.requests.iter().filter_map(key_of) {
             firsts.entry(session).or_insert(number);
-        });
+        }
         let waits = |(session, number): &CallKey| firsts.get(session).is_some_and(|first| first <= number);
         self.user_calls.retain(|call, _| waits(call));
         self.first_tries.retain(|call, _| waits(call));

@@ -114,7 +114,9 @@ impl<C: Container> Sleep<C> {
                 };
                 let unread = rooms.unread(cause, awake_max).take(most.min(UNCALLED_THREADS * THREAD_ROOMS)).cloned();
                 let (names, others): (Vec<_>, Vec<_>) = unread.partition(may_sleep);
-                others.iter().for_each(|room| rooms.dismiss(room));
+                for room in others.iter() {
+                    rooms.dismiss(room);
+                }
                 let begun = self.read(false, &names, store, rooms, now);
                 if is_paced {
                     pace.charge_reads(cause, begun, now.instant);
@@ -155,7 +157,9 @@ impl<C: Container> Sleep<C> {
                     timers.map_err(|error| self.fail(Unloaded::of_disk(error), now.instant)).unwrap_or_default();
                 let due =
                     timers.iter().take(TIMERS_MAX).take_while(|(due, _)| until_load(*due, now.stamps) == 0).count();
-                timers[..due].iter().for_each(|(_, room)| rooms.want(room, Cause::Timer));
+                for (_, room) in timers[..due].iter() {
+                    rooms.want(room, Cause::Timer);
+                }
                 // Rooms that have gone to sleep during the read may have earlier timers.
                 let first = &mut self.timers[clock as usize];
                 let next = timers.get(due);

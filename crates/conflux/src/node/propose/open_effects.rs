@@ -117,7 +117,9 @@ impl<M> OpenEffects<M> {
             return;
         }
         let Some(OpenEffect { valid, stuck, .. }) = self.open.remove(id) else { return };
-        stuck.into_iter().for_each(|ticket| self.runner.cancel(ticket));
+        for ticket in stuck {
+            self.runner.cancel(ticket);
+        }
         match valid {
             Some((_, Stage::Running(ticket))) => self.runner.cancel(ticket),
             Some((_, Stage::Finished { at, .. })) => drop(self.outcomes.remove(&(at, id.clone()))),
@@ -141,14 +143,18 @@ impl<M> OpenEffects<M> {
                 return Vec::new();
             }
         };
-        self.failure.take().into_iter().for_each(|ticket| self.runner.cancel(ticket));
+        for ticket in self.failure.take() {
+            self.runner.cancel(ticket);
+        }
         self.bookmark = bookmark;
         self.has_more = has_more;
         if !is_changes {
             self.pass = self.pass + 1;
             self.is_sweep_due = true;
         }
-        closed.iter().for_each(|id| self.close(id));
+        for id in closed.iter() {
+            self.close(id);
+        }
         let new = effects.into_iter().filter_map(|effect| self.set(effect, is_changes)).collect();
         for InvalidEffect { id, kind, failure } in invalid {
             let known = self.open.get_mut(&id).and_then(|open| open.stuck.take());
@@ -159,7 +165,9 @@ impl<M> OpenEffects<M> {
         if !has_more {
             if std::mem::take(&mut self.is_sweep_due) {
                 let unlisted = self.open.iter().filter(|(_, open)| open.pass != self.pass);
-                Vec::from_iter(unlisted.map(|(id, _)| id.clone())).iter().for_each(|id| self.close(id));
+                for id in Vec::from_iter(unlisted.map(|(id, _)| id.clone())).iter() {
+                    self.close(id);
+                }
             }
             self.retry_outcomes(now);
         }

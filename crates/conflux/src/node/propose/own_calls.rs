@@ -96,10 +96,12 @@ impl<C: Container> Term<C> {
                 break;
             }
             self.park(leadership, requests.as_deref().unwrap_or_default());
-            loads.iter().for_each(|(room, _)| self.scheduler.rooms.release(room));
-            std::mem::take(&mut postponed)
-                .into_iter()
-                .for_each(|(key, numbers)| leadership.notify_postponed(key, numbers));
+            for (room, _) in loads.iter() {
+                self.scheduler.rooms.release(room);
+            }
+            for (key, numbers) in std::mem::take(&mut postponed) {
+                leadership.notify_postponed(key, numbers);
+            }
             leadership.pace(calls - voided, decided.took);
             let has_ended_early = self.call_back(leadership, &asked);
             self.submit(leadership, decided, summary).await?;
@@ -146,7 +148,9 @@ impl<C: Container> Term<C> {
         if may_read && !unread.is_empty() {
             self.sleep.read_called(&unread, store, known, now);
         }
-        released.iter().for_each(|(room, payer)| _ = called.entry(room.clone()).or_insert(*payer));
+        for (room, payer) in released.iter() {
+            called.entry(room.clone()).or_insert(*payer);
+        }
         released.into_keys().collect()
     }
 
@@ -222,7 +226,9 @@ impl<C: Container> Term<C> {
         self.look_ahead(leadership);
         let has_users = |room: &&RoomName| !attendance.differences(&Some((*room).clone()), &[]).0.is_empty();
         let visited = std::mem::take(&mut self.planner.visited);
-        visited.iter().filter(has_users).for_each(|room| self.scheduler.rooms.want(room, Cause::Visit));
+        for room in visited.iter().filter(has_users) {
+            self.scheduler.rooms.want(room, Cause::Visit);
+        }
         self.sleep.read_uncalled(store, &mut self.scheduler, now);
     }
 

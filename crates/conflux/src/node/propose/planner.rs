@@ -207,7 +207,9 @@ impl<M: Payload + Clone> Planner<M> {
                 rooms.insert(room);
             }
         }
-        rooms.iter().for_each(|room| self.reschedule(room, now));
+        for room in rooms.iter() {
+            self.reschedule(room, now);
+        }
         while self.deferred.first().is_some_and(|(at, _)| *at <= now.instant) {
             self.changed.extend(self.deferred.pop_first().map(|(_, room)| room));
         }
@@ -255,7 +257,9 @@ impl<M: Payload + Clone> Planner<M> {
             times.resize(agendas.len(), HookTimes::default());
             usage.record(now.instant, |period| {
                 let named = rooms.iter().zip(&times).filter_map(|(room, times)| Some((room.as_ref()?, times)));
-                named.for_each(|(room, times)| period.rooms.add(room, times.iter().sum()));
+                for (room, times) in named {
+                    period.rooms.add(room, times.iter().sum());
+                }
             });
             let mut rooms = rooms.into_iter();
             for ((agenda, times), room) in agendas.into_iter().zip(times).zip(&mut rooms) {
@@ -336,8 +340,12 @@ impl<M: Payload + Clone> Planner<M> {
         let Some(Plan { schedule: old, .. }) = self.plans.get_mut(room).filter(|plan| plan.schedule != new) else {
             return;
         };
-        old.at.map(|at| self.by_instant.remove(&(at, room.clone())));
-        old.time_ms.map(|at| self.by_wall_clock.remove(&(at, room.clone())));
+        if let Some(at) = old.at {
+            self.by_instant.remove(&(at, room.clone()));
+        }
+        if let Some(at) = old.time_ms {
+            self.by_wall_clock.remove(&(at, room.clone()));
+        }
         self.by_instant.extend(new.at.map(|at| (at, room.clone())));
         self.by_wall_clock.extend(new.time_ms.map(|at| (at, room.clone())));
         if new.problem.is_some() {

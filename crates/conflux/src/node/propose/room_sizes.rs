@@ -50,7 +50,9 @@ impl Measuring {
             sizes => {
                 let sizes = sizes.unwrap_or_default();
                 let measured = job.rooms.iter().enumerate().rev();
-                measured.for_each(|(nth, room)| rooms.end_measuring(room, sizes.get(nth).copied(), now));
+                for (nth, room) in measured {
+                    rooms.end_measuring(room, sizes.get(nth).copied(), now);
+                }
                 None
             }
         });

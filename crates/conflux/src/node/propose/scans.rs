@@ -101,7 +101,9 @@ impl<C: Container> Scans<C> {
     }
 
     pub(super) fn note_sleep(&mut self, room: &RoomName) {
-        self.trial.iter_mut().for_each(|trial| trial.again.extend([room.clone()]));
+        for trial in self.trial.iter_mut() {
+            trial.again.extend([room.clone()]);
+        }
     }
 
     /// Returns the status text about a sweep that converts rooms, or takes long.

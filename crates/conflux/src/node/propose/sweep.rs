@@ -203,7 +203,9 @@ impl<C: Container> Sleep<C> {
             }
             Step::Tried(Ok(last), count) => {
                 let trial = scans.trial.as_mut().filter(|trial| !trial.cursor.is_over);
-                trial.into_iter().for_each(|trial| trial.cursor.advance(last.as_ref(), count));
+                for trial in trial {
+                    trial.cursor.advance(last.as_ref(), count);
+                }
                 return scans.trial.iter_mut().for_each(|trial| trial.taken.clear());
             }
             Step::Tried(Err(why), _) => why,

@@ -209,7 +209,11 @@ impl<C: Container> Term<C> {
             });
             let (part, later) = rest.split_at(length.count());
             match (leadership.propose_transitions(part).await?, part) {
-                (Ok(()), _) => part.iter().for_each(|(room, transition)| self.follow(room, transition, called, now)),
+                (Ok(()), _) => {
+                    for (room, transition) in part.iter() {
+                        self.follow(room, transition, called, now);
+                    }
+                }
                 (Err(_), [(room, Transition::Sleep(_))]) => self.scheduler.rooms.hold(room, now.instant + BUSY_PAUSE),
                 (Err(why), [(room, _)]) => {
                     let error = unreadable(room, why);
@@ -271,9 +275,9 @@ impl<C: Container> Term<C> {
         self.has_reached |= !reviewed.is_empty();
         if !matches!(decided.tried, Tried::Discarded(_)) {
             let reached = reviewed.iter().flat_map(|(ran, _)| &ran.reached);
-            reached
-                .filter(|room| is_awake(leadership.store(), room))
-                .for_each(|room| self.scheduler.rooms.called(room));
+            for room in reached.filter(|room| is_awake(leadership.store(), room)) {
+                self.scheduler.rooms.called(room);
+            }
             return Ok((decided, Vec::new()));
         }
         for (ran, objection) in &reviewed {

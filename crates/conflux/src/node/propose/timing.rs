@@ -55,7 +55,9 @@ pub(super) fn keep_notes<C: Container>(
     activity: &Activity,
 ) {
     let mut notes = BTreeMap::<usize, CallNotes>::new();
-    lines.into_iter().for_each(|(nth, line)| notes.entry(nth).or_default().lines.push(line));
+    for (nth, line) in lines {
+        notes.entry(nth).or_default().lines.push(line);
+    }
     for (lap, took) in laps {
         if let Lap::Call(nth) = lap {
             notes.entry(*nth).or_default().took = Some(*took);
@@ -63,7 +65,9 @@ pub(super) fn keep_notes<C: Container>(
     }
     let ran = batch.records.iter().enumerate().filter(|(_, record)| has_run(record));
     for (nth, (position, _)) in ran.enumerate() {
-        notes.remove(&nth).into_iter().for_each(|notes| activity.add_notes(batch.header.id, position, notes));
+        for notes in notes.remove(&nth) {
+            activity.add_notes(batch.header.id, position, notes);
+        }
     }
 }
 
@@ -186,8 +190,12 @@ impl CallTimer {
                     *sum = *sum + time;
                 }
             }
-            rooms.iter().for_each(|(room, (_, time))| period.rooms.add(room, *time));
+            for (room, (_, time)) in rooms.iter() {
+                period.rooms.add(room, *time);
+            }
         });
-        rooms.into_iter().for_each(|(room, (calls, time))| scheduler.charge_room(room, calls, time, now));
+        for (room, (calls, time)) in rooms {
+            scheduler.charge_room(room, calls, time, now);
+        }
     }
 }

@@ -384,11 +384,15 @@ impl Scheduler {
         };
         let mut by_payer = BTreeMap::<Payer, Vec<usize>>::new();
         for at in if self.payers.is_empty() { Vec::new() } else { movable(findings) } {
-            asks[at].payer.into_iter().for_each(|payer| by_payer.entry(payer).or_default().push(at));
+            for payer in asks[at].payer {
+                by_payer.entry(payer).or_default().push(at);
+            }
         }
         for (payer, calls) in by_payer {
             let excess = self.payers.select(payer, calls, |at| asks[at].maker, self.turns.length());
-            excess.into_iter().for_each(|at| findings[at] = Finding::Delayed(Delay::Payer));
+            for at in excess {
+                findings[at] = Finding::Delayed(Delay::Payer);
+            }
         }
         if !self.rooms.has_busy() {
             return;
@@ -398,13 +402,17 @@ impl Scheduler {
         let mut by_room = BTreeMap::<&RoomName, Vec<usize>>::new();
         for at in movable(findings) {
             let busy = asks[at].room.filter(|(room, _)| self.rooms.share(room).is_some());
-            busy.into_iter().for_each(|(room, _)| by_room.entry(room).or_default().push(at));
+            for (room, _) in busy {
+                by_room.entry(room).or_default().push(at);
+            }
         }
         for (room, calls) in by_room {
             let allowance = self.allowance(room, others_wait, now);
             let share = self.rooms.share_mut(room).expect("only busy rooms were collected");
             let excess = share.select(calls, |at| asks[at].session, allowance, now);
-            excess.into_iter().for_each(|at| findings[at] = Finding::Delayed(Delay::Turn));
+            for at in excess {
+                findings[at] = Finding::Delayed(Delay::Turn);
+            }
         }
     }
 
@@ -440,7 +448,9 @@ impl Scheduler {
         if self.rooms.enter(room, is_called).is_some() {
             self.pace.charge_load(bytes, now);
         }
-        json_bytes.into_iter().for_each(|bytes| self.rooms.set_size(room, bytes, now));
+        for bytes in json_bytes {
+            self.rooms.set_size(room, bytes, now);
+        }
     }
 
     pub(crate) fn observe_commit(&mut self, took: Duration) {
@@ -522,7 +532,9 @@ fn place(asks: &[Ask<'_>], mut findings: Vec<Finding>, most: usize, facts: Facts
             _ => passing.any = Some(at),
         }
     }
-    sessions.values_mut().for_each(|passing| passing.is_blocked = false);
+    for passing in sessions.values_mut() {
+        passing.is_blocked = false;
+    }
     let mut schedule = Schedule::default();
     let mut runs = 0;
     let mut has_tried = false;

@@ -237,7 +237,9 @@ impl Rooms {
     fn unqueue(&mut self, room: &RoomName) {
         let Some(Use { order, held_until }) = self.records.get_mut(room).and_then(|it| it.used.take()) else { return };
         self.queue.remove(&order);
-        held_until.map(|until| self.held.remove(&(until, room.clone())));
+        if let Some(until) = held_until {
+            self.held.remove(&(until, room.clone()));
+        }
     }
 
     /// Records a use. Without `is_recent`, the room becomes the next to sleep.
@@ -262,7 +264,9 @@ impl Rooms {
         if let Some(before) = record.and_then(|record| std::mem::replace(&mut record.loaded_for, cause)) {
             self.loaded[before as usize] -= 1;
         }
-        cause.into_iter().for_each(|cause| self.loaded[cause as usize] += 1);
+        for cause in cause {
+            self.loaded[cause as usize] += 1;
+        }
     }
 
     /// Starts to keep the rooms in order. `awake` are all rooms of the state.
@@ -321,8 +325,12 @@ impl Rooms {
         self.unqueue(room);
         self.set_loaded_for(room, None);
         if let Some(Size { place, fill, .. }) = self.records.get_mut(room).map(|it| std::mem::take(&mut it.size)) {
-            place.map(|place| self.unmeasured.remove(&place));
-            fill.map(|fill| self.filled.remove(&(fill, room.clone())));
+            if let Some(place) = place {
+                self.unmeasured.remove(&place);
+            }
+            if let Some(fill) = fill {
+                self.filled.remove(&(fill, room.clone()));
+            }
         }
         self.tidy(room);
     }
@@ -363,7 +371,9 @@ impl Rooms {
         let cause = self.unwant(room);
         self.record(room).lookup = Some(Box::new(Lookup { ticket, at: now, found: None, is_paid: false }));
         self.lookups.insert(ticket, room.clone());
-        cause.into_iter().for_each(|cause| self.index_wanted(room, cause));
+        for cause in cause {
+            self.index_wanted(room, cause);
+        }
         Some(ticket)
     }
 
@@ -375,7 +385,9 @@ impl Rooms {
             self.found_bytes += sleeper.bytes();
         }
         self.record(&room).lookup = Some(Box::new(Lookup { ticket, at: now, found: Some(found), is_paid: false }));
-        cause.into_iter().for_each(|cause| self.index_wanted(&room, cause));
+        for cause in cause {
+            self.index_wanted(&room, cause);
+        }
     }
 
     /// Records that the container cannot load a room that was read.
@@ -414,7 +426,9 @@ impl Rooms {
                 self.found_bytes -= sleeper.bytes();
             }
         }
-        cause.into_iter().for_each(|cause| self.index_wanted(room, cause));
+        for cause in cause {
+            self.index_wanted(room, cause);
+        }
         self.tidy(room);
     }
 }

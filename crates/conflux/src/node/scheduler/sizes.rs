@@ -134,7 +134,9 @@ impl Rooms {
         size.received = 0;
         size.measuring = None;
         size.rest = (bytes >= LARGE_ROOM).then(|| Box::new(Rest { until, bytes, changed: 0 }));
-        std::mem::replace(&mut size.fill, fill).map(|before| self.filled.remove(&(before, room.clone())));
+        if let Some(before) = std::mem::replace(&mut size.fill, fill) {
+            self.filled.remove(&(before, room.clone()));
+        }
         self.filled.extend(fill.map(|fill| (fill, room.clone())));
         self.tidy(room);
     }

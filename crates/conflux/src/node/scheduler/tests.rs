@@ -105,9 +105,13 @@ fn the_allowance_follows_the_time_of_a_rooms_calls() {
     scheduler.charge_room(&room, 1, 30 * MS, now);
     assert_eq!([true, false].map(|others_wait| scheduler.allowance(&room, others_wait, now)), [0, 1]);
     assert_eq!(scheduler.allowance(&room, true, now + 30 * MS), 1);
-    (0..20).for_each(|_| scheduler.charge_room(&room, 1, MS / 100, now));
+    for _ in 0..20 {
+        scheduler.charge_room(&room, 1, MS / 100, now);
+    }
     let quick = scheduler.allowance(&room, false, now);
-    (0..50).for_each(|_| scheduler.observe_commit(40 * MS));
+    for _ in 0..50 {
+        scheduler.observe_commit(40 * MS);
+    }
     assert!(quick > 300 && scheduler.allowance(&room, false, now) >= 5 * quick);
     scheduler.observe_commit(MS);
     assert_eq!(scheduler.allowance(&room, false, now), quick);
@@ -150,7 +154,9 @@ fn one_slow_call_among_quick_ones_delays_no_call() {
     scheduler.charge_call(None, || Maker::Operator, Duration::ZERO, now);
     for (quick_calls, runs) in [(0, 4), (16, 4), (15, 1)] {
         let times = std::iter::repeat_n(Duration::ZERO, quick_calls).chain([4 * MS]);
-        times.for_each(|time| scheduler.charge_call(asks[0].payer, || asks[0].maker, time, now));
+        for time in times {
+            scheduler.charge_call(asks[0].payer, || asks[0].maker, time, now);
+        }
         assert_eq!(verdicts(&mut scheduler, &asks, now).into_iter().filter(|it| *it == RUN).count(), runs);
     }
 }
@@ -196,8 +202,12 @@ fn slow_rejections_get_a_hundredth_of_the_time_and_stop_no_colleague() {
 fn the_only_caller_is_not_limited() {
     let mut scheduler = Scheduler::new(1000, 1000);
     let now = Instant::now();
-    (0..1000).for_each(|_| scheduler.charge_call(Some(Payer::Address(1)), || Maker::User(1), 10 * MS, now));
-    (0..3).for_each(|_| scheduler.charge_waste(Payer::Address(1), || MethodUse(1), 200 * MS, now));
+    for _ in 0..1000 {
+        scheduler.charge_call(Some(Payer::Address(1)), || Maker::User(1), 10 * MS, now);
+    }
+    for _ in 0..3 {
+        scheduler.charge_waste(Payer::Address(1), || MethodUse(1), 200 * MS, now);
+    }
     assert!(scheduler.admits_all(1, Facts::default(), now));
 }
 
@@ -241,12 +251,16 @@ fn large_rows_are_charged_once_and_tried_one_at_a_time() {
     let mut scheduler = Scheduler::new(100, 1 << 30);
     let now = Instant::now();
     let rooms = ["a", "b", "c"].map(name);
-    rooms[..2].iter().for_each(|room| read_row(&mut scheduler, room, 20 << 20, now));
+    for room in rooms[..2].iter() {
+        read_row(&mut scheduler, room, 20 << 20, now);
+    }
     let asks = rooms.each_ref().map(|room| ask(room, false, (1, 1), now));
     let schedule = scheduler.schedule(&asks, usize::MAX, SLEEPERS, now);
     assert_eq!((schedule.verdicts, schedule.reads), (vec![RUN, STAYS, STAYS], Vec::new()));
     scheduler.schedule(&asks, usize::MAX, SLEEPERS, now);
-    rooms[..2].iter().for_each(|room| scheduler.rooms.release(room));
+    for room in rooms[..2].iter() {
+        scheduler.rooms.release(room);
+    }
     assert_eq!(scheduler.schedule(&asks[2..], usize::MAX, SLEEPERS, now + 400 * MS).reads, []);
     assert_eq!(scheduler.schedule(&asks[2..], usize::MAX, SLEEPERS, now + 600 * MS).reads, rooms[2..]);
 }
@@ -256,7 +270,9 @@ fn one_payers_rows_keep_neither_other_rows_nor_new_calls_out() {
     let mut scheduler = Scheduler::new(100, 1 << 30);
     let now = Instant::now();
     let rooms = ["a", "b", "c"].map(name);
-    rooms.iter().for_each(|room| read_row(&mut scheduler, room, 100_000, now));
+    for room in rooms.iter() {
+        read_row(&mut scheduler, room, 100_000, now);
+    }
     let asks = [(0, 1), (1, 1), (2, 2)].map(|(nth, address)| ask(&rooms[nth], false, (address, 1), now - READ_GRACE));
     let schedule = scheduler.schedule(&asks, usize::MAX, SLEEPERS, now);
     assert_eq!((schedule.verdicts, schedule.has_more), (vec![RUN, AT_NODE, RUN], false));
@@ -267,7 +283,9 @@ fn the_leader_takes_new_calls_while_large_rows_wait_behind_a_read() {
     let mut scheduler = Scheduler::new(100, 1 << 30);
     let now = Instant::now();
     let rooms = ["a", "b", "c"].map(name);
-    rooms[1..].iter().for_each(|room| read_row(&mut scheduler, room, 2 << 20, now));
+    for room in rooms[1..].iter() {
+        read_row(&mut scheduler, room, 2 << 20, now);
+    }
     let asks = rooms.each_ref().map(|room| Ask { payer: None, may_wait: false, ..ask(room, false, (1, 1), now) });
     let schedule = scheduler.schedule(&asks, usize::MAX, SLEEPERS, now);
     assert_eq!((schedule.verdicts, schedule.has_more), (vec![STAYS; 3], false));
@@ -289,7 +307,9 @@ fn timers_and_a_sweep_share_a_pace_while_calls_arrive() {
             assert!(now == begun || rooms * bytes <= 100_000, "{rooms} rooms at once");
             assert!(now > begun || rooms <= 8, "the loads begin with {rooms} rooms");
             scheduler.pace.charge_reads(cause, rooms, now);
-            (0..rooms).for_each(|_| scheduler.pace.charge_load(bytes, now));
+            for _ in 0..rooms {
+                scheduler.pace.charge_load(bytes, now);
+            }
             loaded[cause as usize] += rooms;
         }
         assert!(
@@ -384,7 +404,9 @@ fn seeded_events_leave_no_stale_read_and_no_record_behind() {
                 7 if measuring.is_empty() => measuring = rooms.begin_measuring(3, now),
                 7 => {
                     let bytes = [None, Some(10), Some(900), Some(200_000)][random.below(4) as usize];
-                    measuring.drain(..).for_each(|room| rooms.end_measuring(&room, bytes, now));
+                    for room in measuring.drain(..) {
+                        rooms.end_measuring(&room, bytes, now);
+                    }
                 }
                 8 if random.below(8) == 0 => {
                     rooms.restart();

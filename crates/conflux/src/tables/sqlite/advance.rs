@@ -110,7 +110,9 @@ impl Database {
         let asleep =
             if has_sleepers { source.sleeping().changed_since(since).ok().flatten() } else { Some(Vec::new()) };
         if asleep.is_none() {
-            self.meta.tables.values_mut().for_each(|stored| stored.build = Some(Default::default()));
+            for stored in self.meta.tables.values_mut() {
+                stored.build = Some(Default::default());
+            }
         }
         let asleep = asleep.into_iter().flatten().filter(|_| !bugs::is(Bug::TableMissesSleepers)).map(Some);
         Ok(were_awake.chain(source.awake()).chain(asleep).map(|room| (room, true)).collect())

@@ -23,7 +23,9 @@ struct Port {
 impl Port {
     fn new(node: &Node<Notes>, files: &[(&str, &str)]) -> Port {
         let mut port = Port { directory: tempfile::tempdir().unwrap(), routes: Router::new() };
-        files.iter().for_each(|(name, text)| port.write(name, text));
+        for (name, text) in files.iter() {
+            port.write(name, text);
+        }
         port.routes =
             users::router(Arc::new(node.clone()), UserOptions::default().www(port.directory.path(), Vec::new()));
         port

@@ -153,7 +153,9 @@ fn the_last_duplicate_key_wins() {
 fn a_key_that_is_not_utf8_has_no_patch() {
     for size in [1, 40] {
         let mut before = read("{}");
-        (0..size).for_each(|nth| before.put(Name::new(format!("k{nth}").as_bytes()), number(nth)));
+        for nth in 0..size {
+            before.put(Name::new(format!("k{nth}").as_bytes()), number(nth));
+        }
         let [one, other] = [(); 2].map(|()| {
             let mut after = before.clone();
             after.put(Name::new(b"\xed\xa0\x80"), Tree::Null);

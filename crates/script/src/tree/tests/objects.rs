@@ -46,7 +46,9 @@ impl Model for Plain {
             self.properties.remove(name);
         } else if let Some(before) = operation["before"].as_str() {
             let place = self.properties[before].0;
-            self.properties.values_mut().for_each(|(order, _)| *order += u64::from(*order >= place));
+            for (order, _) in self.properties.values_mut() {
+                *order += u64::from(*order >= place);
+            }
             self.properties.insert(name.into(), (place, value_of(operation)));
             self.next += 1;
         } else {
@@ -136,7 +138,9 @@ impl Pair<'_> {
         if below(self.random, 2) == 0 {
             names.reverse();
         }
-        names.iter().skip(size).for_each(|name| self.change(name, true));
+        for name in names.iter().skip(size) {
+            self.change(name, true);
+        }
     }
 
     /// Restores a snapshot or nearly exhausts the insertion counter, between two comparisons.
@@ -164,7 +168,9 @@ fn grow_and_empty(random: &mut Random, size: usize, mask: u32, rounds: usize) ->
         pair.disturb();
         let rest = below(pair.random, size);
         pair.shrink(rest);
-        (0..size.min(200)).for_each(|step| pair.change_any(step % 2 == 0));
+        for step in 0..size.min(200) {
+            pair.change_any(step % 2 == 0);
+        }
         pair.disturb();
         pair.shrink(0);
         // A snapshot of an empty object is small again, so the first round always continues without one.

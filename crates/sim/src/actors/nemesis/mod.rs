@@ -99,7 +99,9 @@ async fn part(world: &Arc<World>, fault: &Fault) -> bool {
         FaultKind::OneWay | FaultKind::SlowLink => {}
         FaultKind::LeaderAlone => {
             let Some(leader) = world.leader() else { return false };
-            nodes.for_each(|node| sides[usize::from(node == leader)].push(name(node)));
+            for node in nodes {
+                sides[usize::from(node == leader)].push(name(node));
+            }
         }
         FaultKind::Bridge => {
             for node in nodes {
@@ -110,7 +112,11 @@ async fn part(world: &Arc<World>, fault: &Fault) -> bool {
                 }
             }
         }
-        _ => nodes.for_each(|node| sides[random.below(2) as usize].push(name(node))),
+        _ => {
+            for node in nodes {
+                sides[random.below(2) as usize].push(name(node));
+            }
+        }
     }
     announce(world, fault);
     let is_slow = fault.kind == FaultKind::SlowLink;
@@ -151,7 +157,9 @@ async fn reset(world: &Arc<World>, fault: &Fault) -> bool {
     sleep(fault.lasts.min(Duration::from_millis(200))).await;
     let before = world.channel.fault_counts();
     world.channel.reset(one, other);
-    slow.into_iter().for_each(|number| world.known().weather.lift(number));
+    for number in slow {
+        world.known().weather.lift(number);
+    }
     world.channel.fault_counts().reset > before.reset
 }
 

@@ -167,7 +167,9 @@ impl Tab {
         }
         self.log_line(&connection, format_args!("connects as {}", self.user.id()));
         self.views.reopen(&mut connection.page);
-        self.calls.values_mut().for_each(|call| call.due = Some(Instant::now()));
+        for call in self.calls.values_mut() {
+            call.due = Some(Instant::now());
+        }
         Some(connection)
     }
 

@@ -138,7 +138,9 @@ impl<'a> Lane<'a> {
     async fn connect(&self) -> Result<(Socket, Value), Trouble> {
         let sent = self.open.keys().next_back().filter(|_| self.was_sent).unwrap_or(&0);
         let mut hello = json!({"type": "hello", "page": self.page, "sent": sent});
-        self.nodes.token.iter().for_each(|token| hello["token"] = json!(token));
+        if let Some(token) = &self.nodes.token {
+            hello["token"] = json!(token);
+        }
         let (socket, welcome) = open(&self.nodes.addresses[self.turn], hello).await?;
         let id = welcome["time"].as_str().and_then(|time| time.split('-').next()).unwrap_or_default();
         let cluster = format!("{id}/{}", welcome["generation"]);

@@ -116,7 +116,9 @@ impl ImportOptions {
         let stopped = match ended {
             Ok(stopped) => stopped,
             Err(error) => Some(finish(name, Err(error)).unwrap_or_else(|refusal| {
-                (!refusal.is_quiet()).then(|| tell!("{name}: {refusal}"));
+                if !refusal.is_quiet() {
+                    tell!("{name}: {refusal}");
+                }
                 refusal.unread().exit()
             })),
         };

@@ -155,7 +155,9 @@ fn seeded_sequences_keep_the_limits_and_finish_every_effect() {
                 running.push(begun);
             });
             assert!(again.is_none_or(|again| again > now), "seed {seed}");
-            queue.finished.drain(..).for_each(|finished| assert!(open.remove(&finished.ticket), "seed {seed}"));
+            for finished in queue.finished.drain(..) {
+                assert!(open.remove(&finished.ticket), "seed {seed}");
+            }
             let metrics = queue.metrics(now).remove(0);
             assert_eq!((metrics.open, metrics.running), (open.len(), running.len()), "seed {seed}");
             assert!(running.len() <= running_max && metrics.stuck <= open.len(), "seed {seed}");

@@ -90,9 +90,15 @@ impl Pair<'_> {
                 self.last += 1;
                 let value = number(self.last);
                 assert_eq!(self.tree.change_item(at, |item| *item = value).is_some(), at < length);
-                self.plain.iter_mut().skip(at).take(1).for_each(|item| *item = self.last);
+                if let Some(item) = self.plain.get_mut(at) {
+                    *item = self.last;
+                }
             }
-            2 if grows => (0..many).for_each(|_| self.push()),
+            2 if grows => {
+                for _ in 0..many {
+                    self.push();
+                }
+            }
             3 if grows => {
                 let from = self.position();
                 self.insert_part(at, from, length.min(from + size - length));
@@ -133,7 +139,9 @@ fn lists_agree_with_a_plain_model() {
             while if size == 0 { !pair.plain.is_empty() } else { pair.plain.len() < size } {
                 pair.change(size);
             }
-            (0..if size == 0 { 0 } else { 60 }).for_each(|_| pair.change(size));
+            for _ in 0..if size == 0 { 0 } else { 60 } {
+                pair.change(size);
+            }
             pair.check(1);
             if below(pair.random, 3) == 0 {
                 pair.tree = read(&shown(&pair.tree));
