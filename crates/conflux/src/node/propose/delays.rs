@@ -10,8 +10,14 @@ use crate::node::scheduler::Delay;
 /// Each limit is logged at most once in this time.
 const LOG_PAUSE: Duration = Duration::from_secs(60);
 
-/// For each [`Delay`]: the number of delayed calls, and when that was last logged.
-type Counts = [(u64, Option<Instant>); Delay::ALL.len()];
+/// The record of one [`Delay`].
+#[derive(Clone, Copy, Default)]
+struct DelayedCalls {
+    count: u64,
+    logged_at: Option<Instant>,
+}
+
+type Counts = [DelayedCalls; Delay::ALL.len()];
 
 #[derive(Default)]
 pub(crate) struct Delays(Mutex<Counts>);
@@ -22,17 +28,18 @@ impl Delays {
     }
 
     pub(super) fn record(&self, node: &str, delay: Delay, now: Instant) {
-        let (count, logged_at) = &mut self.lock()[delay as usize];
+        let DelayedCalls { count, logged_at } = &mut self.lock()[delay as usize];
         *count += 1;
         if logged_at.is_none_or(|at| now - at >= LOG_PAUSE) {
             *logged_at = Some(now);
-            let (limit, why) = delay.describe();
+            let limit = delay.label();
+            let why = delay.explanation();
             tracing::info!(target: "conflux::limits", node, "calls wait ({count} so far for the limit `{limit}`), because {why}");
         }
     }
 
     /// Returns the number of delayed calls for each limit.
     pub(crate) fn counts(&self) -> Vec<(&'static str, u64)> {
-        Delay::ALL.into_iter().zip(*self.lock()).map(|(delay, (count, _))| (delay.describe().0, count)).collect()
+        Delay::ALL.into_iter().zip(*self.lock()).map(|(delay, calls)| (delay.label(), calls.count)).collect()
     }
 }

@@ -12,7 +12,10 @@ use conflux_core::{
 use tokio::time::Instant;
 
 use crate::message::{Calls, SentCall};
-use crate::node::scheduler::{Ask, Delay, Maker, MethodUse, Payer, Place, Schedule, Verdict};
+use crate::node::scheduler::{Ask, CalledRoom, Delay, Maker, MethodUse, Payer, Ruling, Schedule, WaitAt};
+
+/// The leader receives no further calls while it keeps this many.
+pub(super) const WAITING_MAX: usize = 4096;
 
 /// Identifies a call by its session and number.
 pub(super) type CallKey = (SessionKey, CallNumber);
@@ -47,7 +50,8 @@ pub(super) fn name_of(method: &impl Payload) -> Option<String> {
 /// Identifies a user's calls of the method `name`. A guest can take a new identity at will, so its id does not count.
 pub(super) fn use_of(user: &UserCall, name: Option<&str>) -> MethodUse {
     let caller = user.requester.caller().filter(|caller| !caller.id().starts_with("guest:"));
-    MethodUse(Digest::of_bytes(name.unwrap_or_default().as_bytes()).0 as u64 ^ caller.map_or(0, hash_of))
+    let name_hash = Digest::of_bytes(name.unwrap_or_default().as_bytes()).0 as u64;
+    MethodUse(name_hash ^ caller.map_or(0, hash_of))
 }
 
 pub(super) fn key_of<C: Container>(request: &Request<C>) -> Option<CallKey> {
@@ -62,6 +66,15 @@ pub(super) fn room_of<'a, C: Container>(container: &C, request: &'a Request<C>) 
     container.rooms()?.room_of_method(method)
 }
 
+/// Returns the room and the method of a call in a room.
+pub(super) fn call_of<'a, C: Container>(
+    container: &C,
+    request: &'a Request<C>,
+) -> Option<(&'a RoomName, &'a C::Method)> {
+    let Request::Call { method, .. } = request else { return None };
+    Some((room_of(container, request)?, method))
+}
+
 /// Returns the size of a method or an action.
 pub(super) fn encoded_length(payload: &impl Payload) -> usize {
     let mut bytes = Vec::new();
@@ -72,8 +85,9 @@ pub(super) fn encoded_length(payload: &impl Payload) -> usize {
 /// The calls for one batch.
 pub(super) struct Selected<C: Container> {
     pub(super) requests: Vec<Request<C>>,
-    /// The number of calls that are only logged as void, and those of them whose nodes are to send them again.
+    /// The number of calls that are only logged as void.
     pub(super) voided: usize,
+    /// Those of them that their nodes are to send again.
     pub(super) postponed: BTreeMap<SessionKey, Vec<CallNumber>>,
 }
 
@@ -94,7 +108,7 @@ struct Wait {
 pub(super) struct Intake<C: Container> {
     /// The requests, in order. Those of one session have consecutive numbers.
     pub(super) requests: Vec<Request<C>>,
-    /// The waits of the first requests.
+    /// The waits of the first requests. The requests after those have not been scheduled yet.
     waits: Vec<Wait>,
     /// The details of the user or effect behind each call that has one.
     pub(super) user_calls: UserCalls,
@@ -108,8 +122,14 @@ pub(super) struct Intake<C: Container> {
 
 impl<C: Container> Default for Intake<C> {
     fn default() -> Self {
-        let (requests, waits, user_calls, first_tries, wanted) = Default::default();
-        Intake { requests, waits, user_calls, first_tries, wanted, has_more: false }
+        Intake {
+            requests: Vec::new(),
+            waits: Vec::new(),
+            user_calls: UserCalls::new(),
+            first_tries: FirstTries::new(),
+            wanted: Vec::new(),
+            has_more: false,
+        }
     }
 }
 
@@ -160,7 +180,7 @@ impl<C: Container> Intake<C> {
             return BTreeSet::new();
         }
         let is_effect =
-            |request: &&Request<C>| self.user(request).is_some_and(|it| it.source == CallSource::RoomEffect);
+            |request: &&Request<C>| self.user(request).is_some_and(|user| user.source == CallSource::RoomEffect);
         self.requests.iter().filter(is_effect).filter_map(|request| room_of(container, request)).cloned().collect()
     }
 
@@ -168,8 +188,9 @@ impl<C: Container> Intake<C> {
         self.user_calls.get(&key_of(request)?)
     }
 
-    pub(super) fn trial(&self, request: &Request<C>) -> Option<&Trial> {
-        self.user(request)?.trial.as_deref()
+    /// Returns the other rooms that the last discarded run of a call has reached.
+    pub(super) fn reached(&self, request: &Request<C>) -> &[RoomName] {
+        self.user(request).and_then(|user| user.trial.as_ref()).map_or(&[], |trial| &trial.rooms)
     }
 
     /// Gives each call that has just arrived the trial that `unpark` returns for it.
@@ -200,73 +221,85 @@ impl<C: Container> Intake<C> {
     ) -> Vec<Ask<'a>> {
         let container = &**store.container();
         let is_awake = |room| container.rooms().is_some_and(|rooms| rooms.contains(store.state(), room));
-        let waits = self.waits.iter().map(|wait| wait.since).chain(std::iter::repeat(now));
-        let asks = self.requests.iter().zip(waits).enumerate().map(|(nth, (request, since))| {
+        let mut asks = Vec::with_capacity(self.requests.len());
+        for (position, request) in self.requests.iter().enumerate() {
             let (method, chosen, user) = match request {
                 Request::Call { method, chosen, .. } => (Some(method), chosen.as_deref(), self.user(request)),
                 _ => (None, None, None),
             };
-            let page = chosen.filter(|_| user.is_some_and(|user| user.oldest_open.is_some()));
-            Ask {
+            // Another caller may choose an id that only looks like a page's.
+            let is_of_page = user.is_some_and(|user| user.oldest_open.is_some());
+            let page_call = chosen.filter(|_| is_of_page).and_then(|chosen| PageCall::parse(&chosen.id));
+            let method_use = match (user, method) {
+                (Some(user), Some(method)) if names_methods => Some(use_of(user, name_of(method).as_deref())),
+                _ => None,
+            };
+            asks.push(Ask {
                 session: key_of(request).map(|(session, _)| session),
-                since,
-                room: room_of(container, request).map(|room| (room, is_awake(room))),
-                absent: absent.get(nth).map_or(&[], Vec::as_slice),
+                since: self.waits.get(position).map_or(now, |wait| wait.since),
+                room: room_of(container, request).map(|name| CalledRoom { name, is_awake: is_awake(name) }),
+                absent: absent.get(position).map_or(&[], Vec::as_slice),
                 trial: user.and_then(|user| user.trial.as_deref()),
                 maker: maker_of(user, || method.map_or(0, encoded_length)),
                 payer: user.and_then(payer_of),
-                method: user
-                    .zip(method)
-                    .filter(|_| names_methods)
-                    .map(|(user, it)| use_of(user, name_of(it).as_deref())),
-                page: page.and_then(|chosen| Some(PageCall::parse(&chosen.id)?.page)),
+                method: method_use,
+                page: page_call.map(|call| call.page),
                 has_id: chosen.is_some(),
                 may_wait: user.is_some_and(UserCall::may_wait),
-            }
-        });
-        asks.collect()
+            });
+        }
+        asks
     }
 
     /// Takes all requests, none of which has waited.
     pub(super) fn select_all(&mut self) -> Selected<C> {
+        debug_assert!(self.waits.is_empty(), "a request that has waited needs the scheduler");
         self.has_more = false;
         Selected::of(std::mem::take(&mut self.requests))
     }
 
     /// Takes the requests that do not stay on the leader. `count` is called once for each call that a limit delays.
+    ///
+    /// A call that fails or waits elsewhere goes into the batch with a refusal, because its number must still be decided.
     pub(super) fn select(&mut self, schedule: Schedule, now: Instant, mut count: impl FnMut(Delay)) -> Selected<C> {
+        assert_eq!(schedule.rulings.len(), self.requests.len(), "each request has one ruling");
+        self.has_more = schedule.has_more;
         self.waits.resize(self.requests.len(), Wait { since: now, is_counted: false });
-        for (at, delay) in schedule.delays {
-            if !std::mem::replace(&mut self.waits[at].is_counted, true) {
+        for (position, delay) in schedule.delays {
+            let wait = &mut self.waits[position];
+            if !wait.is_counted {
+                wait.is_counted = true;
                 count(delay);
             }
         }
-        self.has_more = schedule.has_more;
-        let waiting = std::mem::take(&mut self.requests).into_iter().zip(std::mem::take(&mut self.waits));
+
+        let requests = std::mem::take(&mut self.requests);
+        let waits = std::mem::take(&mut self.waits);
         let mut selected = Selected::of(Vec::new());
-        for ((request, wait), verdict) in waiting.zip(schedule.verdicts) {
-            let refusal = match (verdict, key_of(&request)) {
-                (Verdict::Wait(Place::Leader), _) => {
+        for ((request, wait), ruling) in requests.into_iter().zip(waits).zip(schedule.rulings) {
+            match (ruling, key_of(&request)) {
+                (Ruling::Wait(WaitAt::Leader), _) => {
                     self.requests.push(request);
                     self.waits.push(wait);
                     continue;
                 }
-                (Verdict::Wait(place), Some((session, number))) => {
+                (Ruling::Wait(place), Some((session, number))) => {
                     selected.voided += 1;
-                    if place == Place::Node {
+                    if place == WaitAt::Node {
                         selected.postponed.entry(session).or_default().push(number);
                     }
-                    Some(((session, number), Refusal::Later))
+                    self.refuse((session, number), Refusal::Later);
                 }
-                (Verdict::Fail(failure), Some(call)) => Some((call, Refusal::Failed(failure))),
-                _ => None,
-            };
-            if let Some((call, refusal)) = refusal {
-                self.user_calls.entry(call).or_default().refusal = Some(refusal);
+                (Ruling::Fail(failure), Some(call)) => self.refuse(call, Refusal::Failed(failure)),
+                (Ruling::Run, _) | (_, None) => {}
             }
             selected.requests.push(request);
         }
         selected
+    }
+
+    fn refuse(&mut self, call: CallKey, refusal: Refusal) {
+        self.user_calls.entry(call).or_default().refusal = Some(refusal);
     }
 
     /// Puts selected requests back in front, so that they are scheduled again.
@@ -276,12 +309,14 @@ impl<C: Container> Intake<C> {
         }
         self.waits.splice(0..0, requests.iter().map(|_| Wait { since: now, is_counted: false }));
         self.requests.splice(0..0, requests);
+        // The leader takes no new calls until these have been scheduled.
         self.has_more = true;
     }
 
     /// Drops the waiting calls of a session, because its node sends them again after earlier ones.
     pub(super) fn drop_session(&mut self, key: SessionKey) {
         let is_kept = |request: &Request<C>| key_of(request).is_none_or(|(session, _)| session != key);
+        // Each wait belongs to the request at the same position.
         let mut kept = self.requests.iter().map(is_kept);
         self.waits.retain(|_| kept.next() == Some(true));
         self.requests.retain(is_kept);
@@ -291,13 +326,15 @@ impl<C: Container> Intake<C> {
     pub(super) fn end_batch(&mut self) {
         if self.requests.is_empty() {
             self.user_calls.clear();
-            return self.first_tries.clear();
+            self.first_tries.clear();
+            return;
         }
-        let mut firsts = BTreeMap::new();
+        // The calls of a session leave in order, so all from its first waiting call on still wait.
+        let mut first_waiting = BTreeMap::new();
         for (session, number) in self.requests.iter().filter_map(key_of) {
-            firsts.entry(session).or_insert(number);
+            first_waiting.entry(session).or_insert(number);
         }
-        let waits = |(session, number): &CallKey| firsts.get(session).is_some_and(|first| first <= number);
+        let waits = |(session, number): &CallKey| first_waiting.get(session).is_some_and(|first| first <= number);
         self.user_calls.retain(|call, _| waits(call));
         self.first_tries.retain(|call, _| waits(call));
     }

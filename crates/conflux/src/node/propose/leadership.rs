@@ -11,12 +11,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use conflux_core::bugs::{self, Bug};
 use conflux_core::fork::UserCalls;
-use conflux_core::laps::{self, Lap};
+use conflux_core::laps;
 use conflux_core::level::USERS_LEVEL;
 use conflux_core::sleep::{Ran, Transition, TrialState, Tried};
 use conflux_core::{
-    Addendum, Batch, CallNumber, Container, FirstTries, Fork, Index, RandomKey, Record, Request, Requester, RoomName,
-    SessionId, SessionKey, Stamps, Store, audit,
+    Addendum, Batch, CallNumber, Container, FirstTries, Fork, Halt, Index, RandomKey, Record, Request, Requester,
+    RoomName, SessionId, SessionKey, Stamps, Store, audit,
 };
 use futures_util::stream::FuturesOrdered;
 use tokio::sync::oneshot;
@@ -29,7 +29,8 @@ use crate::message::{Expect, Message, Postponed, Predicted};
 use crate::node::handle::OWN_SESSION;
 use crate::node::mailbox::marks::Mark;
 use crate::node::propose::Proposer;
-use crate::node::propose::timing;
+use crate::node::propose::plan::Now;
+use crate::node::propose::timing::{self, BatchTimes};
 use crate::node::scheduler::BATCH_TIME_MAX;
 use crate::raft::{Proposal, Proposed};
 use crate::replica::local::{Local, Precomputed};
@@ -42,84 +43,106 @@ pub(super) const BATCH_CALLS_MAX: usize = 1024;
 const BATCH_CALLS_MIN: usize = 16;
 /// The leader delays a small batch to gather more calls only if commits are faster than this, and for at most this
 /// long.
-pub(crate) const QUICK_COMMIT: Duration = Duration::from_millis(1);
+pub(super) const QUICK_COMMIT: Duration = Duration::from_millis(1);
 
 type Ticket = Pin<Box<dyn Future<Output = Proposed> + Send>>;
 
-/// The seed and the key from which the calls of a batch draw their random numbers. A batch that is decided again uses the same.
-pub(super) type Draw = Option<(u64, Option<RandomKey>)>;
+/// The source of the random numbers of a batch's calls. A batch that is decided again uses the same.
+pub(super) struct Draw {
+    seed: u64,
+    /// The secret of a cluster from format level 3 on. It is drawn when it is first needed.
+    key: Option<RandomKey>,
+}
 
 /// The calls for one batch, and how to decide them.
 pub(super) struct Work<'a, C: Container> {
     pub(super) requests: Vec<Request<C>>,
-    pub(super) users: (&'a FirstTries, &'a UserCalls),
+    pub(super) first_tries: &'a FirstTries,
+    pub(super) user_calls: &'a UserCalls,
     pub(super) is_timed: bool,
     /// The state to decide them on, if some of their rooms sleep.
-    pub(super) trial: Option<TrialState<C>>,
-    pub(super) draw: &'a mut Draw,
-    /// Decides whether a run stands in which a call has reached another room. It gets the working copy before the calls.
+    pub(super) trial_state: Option<TrialState<C>>,
+    pub(super) draw: &'a mut Option<Draw>,
+    /// Decides whether a run stands in which a call has reached another room. It gets the fork's store before the calls.
     pub(super) accepts: &'a mut dyn FnMut(&Store<C>, &[Ran]) -> bool,
 }
 
 /// The result of deciding calls.
 pub(super) struct Decided<C: Container> {
     pub(super) tried: Tried<C>,
-    pub(super) took: Duration,
-    /// The part of `took` in which the process did not run. It is measured only for a slow batch with laps.
-    pub(super) stalled: Duration,
-    pub(super) laps: Vec<(Lap, Duration)>,
-    /// The lines that the calls have logged.
+    pub(super) times: BatchTimes,
+    /// The lines that the calls have logged, each with the position of its call.
     pub(super) lines: Vec<(usize, String)>,
 }
 
-pub(crate) struct Leadership<'a, C: Container> {
-    pub(crate) proposer: &'a Proposer,
-    pub(crate) local: &'a Local<C>,
-    pub(crate) calls: &'a CallQueue<C>,
-    pub(crate) fork: Fork<C>,
+/// The reason why rooms could not be put to sleep or loaded.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum TransitionError {
+    #[error("the leader has no session")]
+    NoSession,
+    #[error(transparent)]
+    Container(Halt),
+}
+
+/// A batch that has been proposed, and has no result yet.
+struct BatchInFlight {
+    calls: usize,
+    begun: Instant,
+}
+
+/// One fork, and the batches that have been proposed on it.
+pub(super) struct Leadership<'a, C: Container> {
+    pub(super) proposer: &'a Proposer,
+    pub(super) local: &'a Local<C>,
+    pub(super) calls: &'a CallQueue<C>,
+    pub(super) fork: Fork<C>,
     /// How often the replica's state had been replaced as a whole when `fork` was copied from it.
-    pub(crate) resets: u64,
-    pub(crate) since: Instant,
+    resets: u64,
+    /// When `fork` was created.
+    since: Instant,
     /// The time that the cluster served between the last batch and the creation of `fork`.
     idle: Duration,
     /// The format level of a new cluster's first batch, or 0.
-    pub(crate) first_level: u8,
-    pub(crate) in_flight: FuturesOrdered<Ticket>,
+    pub(super) first_level: u8,
+    /// The results of the proposed batches, in order.
+    pub(super) in_flight: FuturesOrdered<Ticket>,
     /// The number of actions left before the replicas next compare their state digests.
     compare_after: u64,
     /// The index of the state in the last comparison on `fork`, and when that comparison began.
     compared: Option<(Index, Instant)>,
     /// The last time at which a batch was in flight, or a member was lagging or silent.
-    pub(crate) quiet_since: Instant,
+    pub(super) quiet_since: Instant,
     /// The number of calls that this container can decide in a fraction of a heartbeat. A batch blocks a thread, and
     /// must not delay heartbeats. The limit starts low, because an oversized batch may have ended the previous
     /// leadership.
-    pub(crate) batch_calls_max: usize,
-    /// The call count and creation time of each batch in flight.
-    pub(crate) flights: VecDeque<(usize, Instant)>,
+    pub(super) batch_calls_max: usize,
+    /// One entry for each of `in_flight`.
+    flights: VecDeque<BatchInFlight>,
     /// Recent commit times, as a moving average.
-    pub(crate) commit_time: Duration,
+    pub(super) commit_time: Duration,
     /// The number of the replica's flushes that `fork` has followed.
-    pub(super) flushes: u64,
+    flushes: u64,
     /// The number of batches that were proposed on `fork`, and how many of the first of them were applied.
-    pub(crate) handed_in: u64,
-    pub(crate) applied: u64,
+    pub(super) handed_in: u64,
+    pub(super) applied: u64,
     /// The session that numbers the leader's own calls, such as timers. No node queues these calls: the next leader asks
     /// the state again.
-    pub(crate) own_session: Option<SessionId>,
+    own_session: Option<SessionId>,
 }
 
 impl<'a, C: Container> Leadership<'a, C> {
-    /// Takes a working copy of the committed state for `term`. The replicas first compare their state digests after
+    /// Takes a fork of the committed state for `term`. The replicas first compare their state digests after
     /// `compare_after` actions.
-    pub(crate) fn new(
+    pub(super) fn new(
         proposer: &'a Proposer,
         local: &'a Local<C>,
         calls: &'a CallQueue<C>,
         term: u64,
         compare_after: u64,
     ) -> Self {
+        // The count is read before the store, so that a flush in between is followed again rather than missed.
         let flushes = local.flushes.load(Ordering::Acquire);
+        // Both are read under one lock, so that the count belongs to this state.
         let (store, resets) = {
             let store = local.store();
             (store.clone(), local.resets())
@@ -151,30 +174,38 @@ impl<'a, C: Container> Leadership<'a, C> {
         }
     }
 
-    pub(crate) fn store(&self) -> &Store<C> {
+    pub(super) fn store(&self) -> &Store<C> {
         self.fork.store()
     }
 
-    /// Lets the working copy drop the changes that the replica has flushed. Returns whether there was a flush.
+    /// Lets the fork drop the changes that the replica has flushed. Returns whether there was a flush.
     pub(super) fn follow_flushes(&mut self) -> bool {
         let flushes = self.local.flushes.load(Ordering::Acquire);
-        let has_flushed = std::mem::replace(&mut self.flushes, flushes) != flushes;
-        if has_flushed {
-            let flushed = self.local.store().sleeping().cold_rows();
-            self.fork.rebase(flushed);
+        if flushes == self.flushes {
+            return false;
         }
-        has_flushed
+        self.flushes = flushes;
+        let flushed = self.local.store().sleeping().cold_rows();
+        self.fork.rebase(flushed);
+        true
     }
 
-    pub(crate) fn stamps(&self) -> conflux_core::Stamps {
+    /// Returns the times that a batch would get now.
+    pub(super) fn stamps(&self) -> Stamps {
         let options = &self.proposer.node.options;
-        let running = || self.fork.stamps(options.wall_clock.now_ms(), self.idle + self.since.elapsed());
-        options.test_clock.as_ref().map_or_else(running, |clock| clock.stamps())
+        match &options.test_clock {
+            Some(clock) => clock.stamps(),
+            None => self.fork.stamps(options.wall_clock.now_ms(), self.idle + self.since.elapsed()),
+        }
+    }
+
+    pub(super) fn now(&self) -> Now {
+        Now { instant: self.proposer.node.now(), stamps: self.stamps() }
     }
 
     /// Gives the next batch its `Addendum`: the secret for its calls' random numbers, and the scripts that must no
     /// longer trigger an automatic upgrade. Only a cluster that has or is reaching format level 3 gets one.
-    pub(crate) fn attach(&mut self, mark: Mark) {
+    pub(super) fn attach(&mut self, mark: Mark) {
         self.attach_with(mark, &mut None);
     }
 
@@ -182,21 +213,24 @@ impl<'a, C: Container> Leadership<'a, C> {
     fn attach_with(&mut self, mark: Mark, key: &mut Option<RandomKey>) {
         let Mark { level, ends_sweep, purge, mut settled, .. } = mark;
         let store = self.fork.store();
+        let level = level.max(self.first_level).max(store.level());
+        if level < USERS_LEVEL {
+            self.fork.attach(None);
+            return;
+        }
         if store.settled_files().is_pending() {
             settled.push(self.proposer.node.program.code);
         }
-        let level = level.max(self.first_level).max(store.level());
-        self.fork.attach((level >= USERS_LEVEL).then(|| {
-            let mut addendum = Addendum::new(*key.get_or_insert_with(|| self.proposer.node.next_key()), settled);
-            addendum.level = level;
-            addendum.ends_sweep = ends_sweep;
-            addendum.purge = purge;
-            addendum
-        }));
+        let key = *key.get_or_insert_with(|| self.proposer.node.next_key());
+        let mut addendum = Addendum::new(key, settled);
+        addendum.level = level;
+        addendum.ends_sweep = ends_sweep;
+        addendum.purge = purge;
+        self.fork.attach(Some(addendum));
     }
 
-    /// Proposes a batch without calls.
-    pub(crate) async fn mark(&mut self, mut mark: Mark, done: Option<oneshot::Sender<()>>) -> Result<(), Stop> {
+    /// Proposes a batch without calls that carries `mark`. `done` is notified once that batch is applied.
+    pub(super) async fn mark(&mut self, mut mark: Mark, done: Option<oneshot::Sender<()>>) -> Result<(), Stop> {
         let (counter, seed, mut key) = self.proposer.node.next_empty_batch();
         let mut stamps = self.stamps();
         if mark.purges {
@@ -216,40 +250,56 @@ impl<'a, C: Container> Leadership<'a, C> {
         self.hand_in(batch, 0, notify).await
     }
 
-    /// Runs the methods of `work`. If that gives a batch, it must be [submitted](Self::submit) next.
+    /// Runs the methods of `work`. If that gives a batch, it must be [submitted](Self::submit) next, because the fork has
+    /// applied it.
     pub(super) fn decide(&mut self, work: Work<'_, C>, stamps: Stamps) -> Result<Decided<C>, Stop> {
-        let Work { mut requests, users, is_timed, trial, draw, accepts } = work;
+        let Work { mut requests, first_tries, user_calls, is_timed, trial_state, draw, accepts } = work;
         let proposer = self.proposer;
-        let comparison = &proposer.divergence.comparison;
-        let compare = (self.compare_after == 0 || comparison.is_wanted())
-            && self.compared.is_none_or(|(index, begun)| comparison.has_rested(index, begun));
+        let compare = self.is_comparison_due();
+
+        // Each run gets a new counter, but a repeated one keeps the random numbers of the first.
         let (counter, seed, key) = if requests.is_empty() {
             proposer.node.next_empty_batch()
         } else {
             let (counter, seed) = proposer.node.next_batch();
             (counter, seed, None)
         };
-        let (seed, key) = draw.get_or_insert((seed, key));
-        self.attach_with(Mark::default(), key);
+        let draw = draw.get_or_insert(Draw { seed, key });
+        self.attach_with(Mark::default(), &mut draw.key);
+        let seed = draw.seed;
+
         let container = self.store().container().clone();
-        let seed = *seed;
+        // A batch ends early so that other rooms get their turn. Without rooms, nothing could pass it.
+        let time_max = if container.rooms().is_some() { BATCH_TIME_MAX } else { Duration::MAX };
         let begun = Instant::now();
         let stopwatch = is_timed.then(Stopwatch::start);
         let ((tried, lines), laps) = proposer.deciding.run_of(&container, || {
             if proposer.node.options.audit {
-                add_audit(&*container, &mut requests, users.1);
+                add_audit(&*container, &mut requests, user_calls);
             }
             let decide = || {
+                let users = (first_tries, user_calls);
                 let accepts = |fork: &Fork<C>, ran: &[Ran]| accepts(fork.store(), ran);
-                let tried = self.fork.try_batch((counter, stamps, seed), requests, users, (compare, trial), accepts);
+                let tried =
+                    self.fork.try_batch((counter, stamps, seed), requests, users, (compare, trial_state), accepts);
                 (tried, laps::take_lines())
             };
-            let limit = if container.rooms().is_some() { BATCH_TIME_MAX } else { Duration::MAX };
-            if is_timed { timing::timed(limit, decide) } else { (decide(), Vec::new()) }
+            if is_timed { timing::timed(time_max, decide) } else { (decide(), Vec::new()) }
         });
         let took = begun.elapsed();
-        let stalled = stopwatch.filter(|_| took > BATCH_TIME_MAX).map_or(Duration::ZERO, |it| it.stalled());
-        Ok(Decided { tried: tried?, took, stalled, laps, lines })
+        let stalled = match stopwatch {
+            Some(stopwatch) if took > BATCH_TIME_MAX => stopwatch.stalled(),
+            _ => Duration::ZERO,
+        };
+        Ok(Decided { tried: tried?, times: BatchTimes { took, stalled, laps }, lines })
+    }
+
+    /// Returns whether the next batch is to make the replicas compare their state digests.
+    fn is_comparison_due(&self) -> bool {
+        let comparison = &self.proposer.divergence.comparison;
+        let is_wanted = self.compare_after == 0 || comparison.is_wanted();
+        // A digest reads the whole state, so each comparison is followed by a rest.
+        is_wanted && self.compared.is_none_or(|(index, begun)| comparison.has_rested(index, begun))
     }
 
     /// Proposes a batch of `calls` calls that were decided in the time `took`.
@@ -274,52 +324,60 @@ impl<'a, C: Container> Leadership<'a, C> {
 
     /// Proposes a batch that runs no method. It may open a session, expire others, or compare the replicas.
     pub(super) async fn propose_plain(&mut self, open: Option<Request<C>>, stamps: Stamps) -> Result<(), Stop> {
-        let requests = Vec::from_iter(open);
-        let users = (&FirstTries::new(), &UserCalls::new());
-        let calls = requests.len();
-        let work = Work { requests, users, is_timed: false, trial: None, draw: &mut None, accepts: &mut |_, _| true };
-        match self.decide(work, stamps)? {
-            Decided { tried: Tried::Batch(Some(batch)), took, .. } => self.submit(batch, calls, took).await,
-            _ => Ok(()),
-        }
+        let calls = usize::from(open.is_some());
+        let work = Work {
+            requests: Vec::from_iter(open),
+            first_tries: &FirstTries::new(),
+            user_calls: &UserCalls::new(),
+            is_timed: false,
+            trial_state: None,
+            draw: &mut None,
+            accepts: &mut |_, _| true,
+        };
+        let decided = self.decide(work, stamps)?;
+        let Tried::Batch(Some(batch)) = decided.tried else { return Ok(()) };
+        self.submit(batch, calls, decided.times.took).await
     }
 
-    /// Returns the open session that numbers the leader's own calls.
+    /// Returns the session that numbers the leader's own calls, and opens one if there is none or the last has expired.
     pub(super) async fn own_session(&mut self, stamps: Stamps) -> Result<Option<(SessionId, SessionKey)>, Stop> {
-        if self.own_session.as_ref().is_none_or(|id| self.store().sessions().key(id).is_none()) {
+        if self.open_own_session().is_none() {
             let me = self.proposer.node.me();
-            let number = self.proposer.node.next_batch().1 | OWN_SESSION;
-            let id = SessionId { node: me.name.clone(), incarnation: me.incarnation, number };
+            let (_, random) = self.proposer.node.next_batch();
+            let id = SessionId { node: me.name.clone(), incarnation: me.incarnation, number: random | OWN_SESSION };
             self.own_session = Some(id.clone());
             self.propose_plain(Some(Request::Open { id, as_of: stamps.elapsed }), stamps).await?;
         }
-        Ok(self.own_session.clone().and_then(|id| self.store().sessions().key(&id).map(|key| (id, key))))
+        Ok(self.open_own_session().map(|(id, key)| (id.clone(), key)))
     }
 
-    /// Proposes a batch that puts rooms to sleep and loads others. The inner error says why the container cannot do that.
+    fn open_own_session(&self) -> Option<(&SessionId, SessionKey)> {
+        let id = self.own_session.as_ref()?;
+        Some((id, self.store().sessions().key(id)?))
+    }
+
+    /// Proposes a batch that puts rooms to sleep and loads others. The outer error stops the node.
     pub(super) async fn propose_transitions(
         &mut self,
         transitions: &[(RoomName, Transition)],
-    ) -> Result<Result<(), String>, Stop> {
+    ) -> Result<Result<(), TransitionError>, Stop> {
         let Some((_, session)) = self.own_session(self.stamps()).await? else {
-            return Ok(Err("the leader has no session".into()));
+            return Ok(Err(TransitionError::NoSession));
         };
         let proposer = self.proposer;
         let container = self.store().container().clone();
         let (counter, seed) = proposer.node.next_batch();
         let stamps = self.stamps();
         self.attach(Mark::default());
-        match proposer
-            .deciding
-            .run_of(&*container, || self.fork.transitions((counter, stamps, seed), session, transitions))
-        {
+        let build = || self.fork.transitions((counter, stamps, seed), session, transitions);
+        match proposer.deciding.run_of(&*container, build) {
             Ok(batch) => self.hand_in(batch, 0, drop).await.map(Ok),
-            Err(halt) => Ok(Err(halt.to_string())),
+            Err(halt) => Ok(Err(TransitionError::Container(halt))),
         }
     }
 
     /// Proposes a batch of `calls` calls to Raft. `over` is called with the proposal's result.
-    pub(crate) async fn hand_in(
+    pub(super) async fn hand_in(
         &mut self,
         batch: Batch<C>,
         calls: usize,
@@ -328,16 +386,19 @@ impl<'a, C: Container> Leadership<'a, C> {
         let proposer = self.proposer;
         let meters = self.proposer.meters.clone();
         let bytes = Bytes::from(batch.encode()?);
+        // The replica can take the state that the fork has made, instead of reducing the actions again. It must have that
+        // state before the batch can be committed.
         if let Some(state) = self.fork.made() {
             self.local.expect(Precomputed { batch: batch.header.id, state, resets: self.resets });
         }
         let proposal = Proposal::with_decoded(bytes, Arc::new(batch));
         let created_at = Instant::now();
         let (queued, proposed) = proposer.node.engine.propose(self.fork.term(), proposal);
+        // Waiting for the engine to queue each batch keeps the batches in order.
         let queued = queued.await;
         meters.in_flight.store(self.in_flight.len() + 1, Ordering::Relaxed);
         self.handed_in += 1;
-        self.flights.push_back((calls, created_at));
+        self.flights.push_back(BatchInFlight { calls, begun: created_at });
         self.in_flight.push_back(Box::pin(async move {
             let proposed = if queued { proposed.await } else { Proposed::Refused };
             if proposed == Proposed::Applied {
@@ -349,9 +410,31 @@ impl<'a, C: Container> Leadership<'a, C> {
         Ok(())
     }
 
+    /// Records that `in_flight` has yielded the result of its oldest batch, and returns how long that batch took.
+    pub(super) fn end_flight(&mut self) -> Duration {
+        let flight = self.flights.pop_front().expect("each batch in flight has an entry");
+        assert_eq!(self.flights.len(), self.in_flight.len(), "each batch in flight has one entry");
+        self.proposer.meters.in_flight.store(self.in_flight.len(), Ordering::Relaxed);
+        let took = flight.begun.elapsed();
+        self.commit_time = (self.commit_time * 7 + took) / 8;
+        self.quiet_since = Instant::now();
+        took
+    }
+
+    pub(super) fn calls_in_flight(&self) -> usize {
+        self.flights.iter().map(|flight| flight.calls).sum()
+    }
+
+    /// Returns whether the recent commits were quick, and the oldest batch in flight still may be.
+    pub(super) fn are_commits_quick(&self) -> bool {
+        let is_overdue = |flight: &BatchInFlight| flight.begun.elapsed() >= QUICK_COMMIT;
+        self.commit_time < QUICK_COMMIT && !self.flights.front().is_some_and(is_overdue)
+    }
+
     /// Adapts the batch size limit to the time that the last batch took.
-    pub(super) fn pace(&mut self, calls: usize, took: Duration) {
+    pub(super) fn adapt_batch_size(&mut self, calls: usize, took: Duration) {
         let bound = self.proposer.node.options.timing.heartbeat / 4;
+        // The limit falls at once to what would have fitted, and doubles only when a batch has reached it.
         if took > bound {
             let fits = calls as u128 * bound.as_nanos() / took.as_nanos();
             self.batch_calls_max = usize::try_from(fits).unwrap_or(BATCH_CALLS_MAX).max(BATCH_CALLS_MIN);
@@ -373,7 +456,7 @@ impl<'a, C: Container> Leadership<'a, C> {
     }
 
     /// Asks the node that owns `session` to resend its calls from number `next`.
-    pub(crate) fn expect(&self, session: &SessionId, next: CallNumber) {
+    pub(super) fn ask_to_resend(&self, session: &SessionId, next: CallNumber) {
         if session.node == self.proposer.node.me().name {
             self.calls.rewind(Some(session), Some(next));
         } else {

@@ -1,169 +1,203 @@
-//! Reads sleeping rooms off the leader's task, and selects the rooms that go to sleep.
-
-use std::collections::BTreeSet;
-use std::time::Duration;
+//! Reads sleeping rooms and their timers off the leader's task.
 
 use conflux_core::bugs::{self, Bug};
-use conflux_core::sleep::{AllRooms, Clock, ROW_BYTES_MAX, Row, Transition, save_room, state_of, unreadable};
+use conflux_core::sleep::{AllRooms, Clock, Due, Row, state_of, unreadable};
 use conflux_core::{Container, RoomError, RoomName, Store, on_copy};
 use futures_util::FutureExt;
 
 use crate::base::process;
-use crate::node::propose::Proposer;
 use crate::node::propose::plan::Now;
-use crate::node::propose::planner::Planner;
 use crate::node::propose::room_sizes::json_length;
-use crate::node::propose::sleep::{BUSY_PAUSE, Read, Sleep, awake_count, is_disk_full, until_load};
-use crate::node::scheduler::{Cause, Found, Rooms, Scheduler, Sleeper, Unloaded};
-
-/// A batch has at most this many transitions. It ends after this many bytes, and so do the sleeps before a batch of calls.
-pub(super) const BATCH_ROOMS: usize = 1024;
-pub(super) const BATCH_BYTES: usize = 2 << 20;
+use crate::node::propose::sleep::{EndedRead, ReadFor, Sleep, is_disk_full, until_load};
+use crate::node::propose::trials::is_awake;
+use crate::node::scheduler::{Cause, ReadResult, Rooms, Scheduler, Sleeper, Unloaded};
 
 /// The number of timers that are read at a time.
 const TIMERS_MAX: usize = 256;
 
 /// The numbers of threads that read rooms for calls, and other rooms. Each reads at most `THREAD_ROOMS` at a time.
-const THREADS: usize = 8;
+const CALLED_THREADS: usize = 8;
 const UNCALLED_THREADS: usize = 4;
 const THREAD_ROOMS: usize = 16;
 
-/// A room that is too large, or cannot be written, is examined again after this long.
-const LARGE_PAUSE: Duration = Duration::from_secs(600);
-
 /// Reads a room that is not in the state, and measures it if it is larger than `unmeasured_max`. Blocks.
-fn look_up<C: Container>(all: &AllRooms<C>, room: &RoomName, unmeasured_max: usize) -> Result<Found, Unloaded> {
-    let Some(stored) = all.row(room).map_err(Unloaded::of_disk)? else { return Ok(Found::Missing) };
+fn look_up<C: Container>(all: &AllRooms<C>, room: &RoomName, unmeasured_max: usize) -> Result<ReadResult, Unloaded> {
+    let Some(stored) = all.row(room).map_err(Unloaded::of_disk)? else { return Ok(ReadResult::Missing) };
     if stored.index <= all.sleeping.since() && bugs::is(Bug::ColdMeansMissing) {
-        return Ok(Found::Missing);
+        return Ok(ReadResult::Missing);
     }
     let is_unswept = all.sweep.as_ref().is_some_and(|sweep| stored.index < sweep.since);
     let load = all.load(room, stored).map_err(Unloaded::of_container)?;
-    let large = load.loaded().filter(|state| state.len() > unmeasured_max).map(|state| [(room.clone(), state.clone())]);
-    let state = large.and_then(|saved| on_copy::run(|| state_of(&*all.container, &all.state, &saved)).ok());
-    let json_bytes = state.map(|state| json_length(&*all.container, &state, room));
-    Ok(Found::Sleeper(Sleeper { load, json_bytes, is_unswept }))
+
+    // The limit applies to a room's JSON, which may be several times as large as its row.
+    let mut json_bytes = None;
+    if let Some(saved) = load.loaded().filter(|saved| saved.len() > unmeasured_max)
+        && let Ok(state) = on_copy::run(|| state_of(&*all.container, &all.state, &[(room.clone(), saved.clone())]))
+    {
+        json_bytes = Some(json_length(&*all.container, &state, room));
+    }
+    Ok(ReadResult::Sleeper(Sleeper { load, json_bytes, is_unswept }))
 }
 
 impl<C: Container> Sleep<C> {
-    /// Starts `work` at once, although the sequencer may not poll it for a while.
-    fn spawn(
-        &mut self,
-        work: impl FnOnce() -> Read + Send + 'static,
-        failed: impl FnOnce(RoomError) -> Read + Send + 'static,
-    ) {
-        let task = process::spawn(process::off_task(work));
-        self.reads
-            .push(task.map(|done| done.flatten().unwrap_or_else(|error| failed(RoomError(error.to_string())))).boxed());
+    /// Starts to read the rooms that calls wait for. If no thread is free for some, the scheduler names those again.
+    pub(super) fn read_called(&mut self, names: &[RoomName], store: &Store<C>, rooms: &mut Rooms, now: Now) {
+        self.read_rooms(ReadFor::Calls, names, store, rooms, now);
+    }
+
+    /// Starts to read the rooms that are to be loaded without a call, and then the next due timers.
+    pub(super) fn read_uncalled(&mut self, store: &Store<C>, scheduler: &mut Scheduler, now: Now) {
+        scheduler.pace_mut().set_resume_at(None);
+        if scheduler.is_paused(now.instant) || is_disk_full(store) {
+            return;
+        }
+        for cause in scheduler.pace().causes() {
+            self.read_wanted(cause, store, scheduler, now);
+        }
+        // Further timers are read only once the rooms of the last ones are loaded. This bounds the memory for a backlog.
+        if store.sleeping().count() > 0 && self.timer_reads == 0 && !scheduler.rooms().is_wanted(Cause::Timer) {
+            self.read_due_timers(Clock::Elapsed, store, now);
+            self.read_due_timers(Clock::Wall, store, now);
+        }
+    }
+
+    /// Starts to read as many of the rooms that are wanted for `cause` as the threads and the pace allow.
+    fn read_wanted(&mut self, cause: Cause, store: &Store<C>, scheduler: &mut Scheduler, now: Now) {
+        let has_sleepers = store.sleeping().count() > 0;
+        // A visitor is waiting, so visits have neither a pace nor a limit.
+        let is_paced = cause != Cause::Visit && has_sleepers;
+        let awake_max = if is_paced { self.uncalled_max(store) } else { usize::MAX };
+        while self.uncalled_reads < UNCALLED_THREADS {
+            let allowance = if is_paced { scheduler.pace().allowance(now.instant) } else { Ok(usize::MAX) };
+            let most = match allowance {
+                Ok(most) => most.min(UNCALLED_THREADS * THREAD_ROOMS),
+                Err(until) => {
+                    if scheduler.rooms().unread(cause, awake_max).next().is_some() {
+                        scheduler.pace_mut().set_resume_at(Some(until));
+                    }
+                    return;
+                }
+            };
+
+            let may_sleep =
+                |room: &RoomName| has_sleepers && store.container().rooms().is_some() && !is_awake(store, room);
+            let wanted = scheduler.rooms().unread(cause, awake_max).take(most).cloned();
+            let (to_read, needless): (Vec<_>, Vec<_>) = wanted.partition(may_sleep);
+            for room in &needless {
+                scheduler.rooms_mut().dismiss(room);
+            }
+            let begun = self.read_rooms(ReadFor::Leader, &to_read, store, scheduler.rooms_mut(), now);
+            if is_paced {
+                scheduler.pace_mut().charge_reads(cause, begun, now.instant);
+            }
+            // Only dismissed rooms leave space for another round.
+            if needless.is_empty() {
+                return;
+            }
+        }
     }
 
     /// Starts to read as many of `names` as the free threads take, and returns their number. They must not be in the state.
-    fn read(&mut self, is_called: bool, names: &[RoomName], store: &Store<C>, rooms: &mut Rooms, now: Now) -> usize {
-        let threads = if is_called { THREADS } else { UNCALLED_THREADS };
-        let share = names.len().div_ceil(threads).clamp(1, THREAD_ROOMS);
+    fn read_rooms(
+        &mut self,
+        purpose: ReadFor,
+        names: &[RoomName],
+        store: &Store<C>,
+        rooms: &mut Rooms,
+        now: Now,
+    ) -> usize {
+        let threads = match purpose {
+            ReadFor::Calls => CALLED_THREADS,
+            ReadFor::Leader => UNCALLED_THREADS,
+        };
+        let rooms_per_thread = names.len().div_ceil(threads).clamp(1, THREAD_ROOMS);
         let mut names = names.iter();
         let mut begun = 0;
-        while self.room_reads[usize::from(is_called)] < threads {
+        while *self.room_reads(purpose) < threads {
             let begin = |room: &RoomName| Some((rooms.begin_read(room, now.instant)?, room.clone()));
-            let part = Vec::from_iter(names.by_ref().filter_map(begin).take(share));
-            if part.is_empty() {
+            let tickets = Vec::from_iter(names.by_ref().filter_map(begin).take(rooms_per_thread));
+            if tickets.is_empty() {
                 break;
             }
-            begun += part.len();
-            let all = store.all_rooms();
-            let copy = part.clone();
-            let unmeasured_max = rooms.unmeasured_max();
-            let read =
-                move |(ticket, room)| (ticket, look_up(&all, &room, unmeasured_max).unwrap_or_else(Found::Unreadable));
-            let failed = move |error: RoomError| {
-                let failed = |(ticket, room)| (ticket, Found::Unreadable(Unloaded::of_disk(unreadable(&room, &error))));
-                Read::Rooms(is_called, copy.into_iter().map(failed).collect())
-            };
-            self.room_reads[usize::from(is_called)] += 1;
-            self.spawn(move || Read::Rooms(is_called, part.into_iter().map(read).collect()), failed);
+            begun += tickets.len();
+            self.spawn_room_reads(purpose, tickets, store.all_rooms(), rooms.unmeasured_max());
         }
         begun
     }
 
-    /// Starts to read the rooms that calls wait for. The scheduler names the others again.
-    pub(super) fn read_called(&mut self, names: &[RoomName], store: &Store<C>, rooms: &mut Rooms, now: Now) {
-        self.read(true, names, store, rooms, now);
+    /// Reads the rooms of `tickets` on one thread.
+    fn spawn_room_reads(
+        &mut self,
+        purpose: ReadFor,
+        tickets: Vec<(u64, RoomName)>,
+        all: AllRooms<C>,
+        unmeasured_max: usize,
+    ) {
+        // Each ticket must get a result even if the thread fails, or its calls would wait forever.
+        let unanswered = tickets.clone();
+        let failed = move |error: RoomError| {
+            let result = |room: &RoomName| ReadResult::Unreadable(Unloaded::of_disk(unreadable(room, &error)));
+            let results = unanswered.iter().map(|(ticket, room)| (*ticket, result(room))).collect();
+            EndedRead::Rooms { purpose, results }
+        };
+        let read = move || {
+            let result = |room: &RoomName| look_up(&all, room, unmeasured_max).unwrap_or_else(ReadResult::Unreadable);
+            let results = tickets.iter().map(|(ticket, room)| (*ticket, result(room))).collect();
+            EndedRead::Rooms { purpose, results }
+        };
+        *self.room_reads(purpose) += 1;
+        self.spawn(read, failed);
     }
 
-    /// Starts to read the due timers, and the rooms that are to be loaded without a call.
-    pub(super) fn read_uncalled(&mut self, store: &Store<C>, scheduler: &mut Scheduler, now: Now) {
-        scheduler.pace.resume_at = None;
-        if scheduler.is_paused(now.instant) || is_disk_full(store) {
-            return;
-        }
-        let Scheduler { rooms, pace, .. } = scheduler;
-        let has_sleepers = store.sleeping().count() > 0;
-        for cause in pace.causes() {
-            let awake_max = if cause == Cause::Visit || !has_sleepers { usize::MAX } else { self.uncalled_max(store) };
-            while self.room_reads[0] < UNCALLED_THREADS {
-                let may_sleep = |room: &RoomName| {
-                    has_sleepers && store.container().rooms().is_some_and(|it| !it.contains(store.state(), room))
-                };
-                let is_paced = cause != Cause::Visit && has_sleepers;
-                let most = match if is_paced { pace.allowance(now.instant) } else { Ok(usize::MAX) } {
-                    Ok(most) => most,
-                    Err(until) => {
-                        pace.resume_at = rooms.unread(cause, awake_max).next().map(|_| until).or(pace.resume_at);
-                        break;
-                    }
-                };
-                let unread = rooms.unread(cause, awake_max).take(most.min(UNCALLED_THREADS * THREAD_ROOMS)).cloned();
-                let (names, others): (Vec<_>, Vec<_>) = unread.partition(may_sleep);
-                for room in others.iter() {
-                    rooms.dismiss(room);
-                }
-                let begun = self.read(false, &names, store, rooms, now);
-                if is_paced {
-                    pace.charge_reads(cause, begun, now.instant);
-                }
-                if others.is_empty() {
-                    break;
-                }
-            }
-        }
-        if !has_sleepers || self.timer_reads > 0 || rooms.is_wanted(Cause::Timer) {
-            return;
-        }
-        for clock in [Clock::Elapsed, Clock::Wall] {
-            let first = self.timers[clock as usize].take_if(|(due, _)| until_load(*due, now.stamps) == 0);
-            let Some((due, room)) = first else { continue };
-            let sleeping = store.sleeping().clone();
-            let read = move || Read::Timers(clock, sleeping.timers_from((due, &room), TIMERS_MAX + 1));
-            self.timer_reads += 1;
-            self.spawn(read, move |error| Read::Timers(clock, Err(error)));
-        }
+    /// Starts to read the timers of sleeping rooms on one clock, if the first of them may be due.
+    fn read_due_timers(&mut self, clock: Clock, store: &Store<C>, now: Now) {
+        let first = self.timers[clock as usize].take_if(|(due, _)| until_load(*due, now.stamps) == 0);
+        let Some((due, room)) = first else { return };
+        let sleeping = store.sleeping().clone();
+        // The additional timer shows where the next read begins.
+        let read = move || EndedRead::Timers(sleeping.timers_from((due, &room), TIMERS_MAX + 1));
+        self.timer_reads += 1;
+        self.spawn(read, move |error| EndedRead::Timers(Err(error)));
+    }
+
+    /// Starts `work` at once, although the sequencer may not poll it for a while. If its thread fails, the result is that of
+    /// `failed`.
+    fn spawn(
+        &mut self,
+        work: impl FnOnce() -> EndedRead + Send + 'static,
+        failed: impl FnOnce(RoomError) -> EndedRead + Send + 'static,
+    ) {
+        let task = process::spawn(process::off_task(work));
+        let ended = task.map(|done| done.flatten().unwrap_or_else(|error| failed(RoomError(error.to_string()))));
+        self.reads.push(ended.boxed());
     }
 
     /// Takes in the result of a read.
-    pub(super) fn end_read(&mut self, read: Read, rooms: &mut Rooms, now: Now) {
+    pub(super) fn end_read(&mut self, read: EndedRead, rooms: &mut Rooms, now: Now) {
         match read {
-            Read::Rooms(is_called, results) => {
-                self.room_reads[usize::from(is_called)] -= 1;
-                for (ticket, found) in results {
-                    if let Found::Unreadable(unloaded) = &found {
+            EndedRead::Rooms { purpose, results } => {
+                *self.room_reads(purpose) -= 1;
+                for (ticket, result) in results {
+                    if let ReadResult::Unreadable(unloaded) = &result {
                         self.miss(unloaded.clone(), now);
                     }
-                    rooms.end_read(ticket, found, now.instant);
+                    rooms.end_read(ticket, result, now.instant);
                 }
             }
-            Read::Timers(clock, timers) => {
+            EndedRead::Timers(Err(error)) => {
                 self.timer_reads -= 1;
-                let timers =
-                    timers.map_err(|error| self.fail(Unloaded::of_disk(error), now.instant)).unwrap_or_default();
-                let due =
-                    timers.iter().take(TIMERS_MAX).take_while(|(due, _)| until_load(*due, now.stamps) == 0).count();
-                for (_, room) in timers[..due].iter() {
+                self.fail(Unloaded::of_disk(error), now.instant);
+            }
+            EndedRead::Timers(Ok(timers)) => {
+                self.timer_reads -= 1;
+                let is_due = |(due, _): &&(Due, RoomName)| until_load(*due, now.stamps) == 0;
+                let due = timers.iter().take(TIMERS_MAX).take_while(is_due).count();
+                for (_, room) in &timers[..due] {
                     rooms.want(room, Cause::Timer);
                 }
-                // Rooms that have gone to sleep during the read may have earlier timers.
-                let first = &mut self.timers[clock as usize];
-                let next = timers.get(due);
-                *first = first.take().into_iter().chain(next.map(|(due, room)| (*due, room.to_string()))).min();
+                if let Some((next, room)) = timers.get(due) {
+                    self.note_timer(*next, room);
+                }
             }
         }
     }
@@ -178,66 +212,17 @@ impl<C: Container> Sleep<C> {
     pub(super) fn note_sleep(&mut self, room: &RoomName, row: &Row) {
         self.scans.note_sleep(room);
         if let Some(due) = row.alarms.timer {
-            let first = &mut self.timers[due.clock as usize];
-            *first = first.take().into_iter().chain([(due, room.to_string())]).min();
+            self.note_timer(due, room);
         }
     }
 
-    /// Returns the sleeps that make space for `loads` more rooms. The `called` rooms stay awake.
-    pub(super) fn sleeps(
-        &mut self,
-        (loads, called): (usize, &BTreeSet<RoomName>),
-        (proposer, store): (&Proposer, &Store<C>),
-        (order, planner): (&mut Rooms, &mut Planner<C::Method>),
-        now: Now,
-    ) -> Vec<(RoomName, Transition)> {
-        let limit = self.limit(store).and_then(|limit| self.scans.limit(limit)).unwrap_or(usize::MAX);
-        let container = &**store.container();
-        let excess = (awake_count(store) + loads).saturating_sub(limit).min(BATCH_ROOMS);
-        let Some(rooms) = container.rooms().filter(|_| excess > 0) else { return Vec::new() };
-        let mut sleeps = Vec::new();
-        let mut bytes = 0;
-        let mut seen = BTreeSet::new();
-        let timer_near = proposer.node.options.timer_near;
-        proposer.planning.run_of(container, || {
-            // Rooms that must stay awake leave the order, so the next round reaches further.
-            while sleeps.len() < excess && bytes < BATCH_BYTES && seen.len() < 2 * BATCH_ROOMS {
-                let most = sleeps.len() + (excess - sleeps.len()).max(THREAD_ROOMS);
-                let oldest =
-                    Vec::from_iter(order.oldest(most, now.instant).into_iter().filter(|it| !seen.contains(it)));
-                if oldest.is_empty() {
-                    break;
-                }
-                for room in oldest {
-                    if sleeps.len() == excess || bytes >= BATCH_BYTES {
-                        break;
-                    }
-                    seen.insert(room.clone());
-                    self.unsaved.take_if(|(unsaved, _)| *unsaved == room);
-                    if !rooms.contains(store.state(), &room) {
-                        order.forget_awake(&room);
-                        continue;
-                    }
-                    let Some(alarms) = planner.alarms(&room, now, timer_near).filter(|_| !called.contains(&room))
-                    else {
-                        continue;
-                    };
-                    match alarms
-                        .map(|alarms| save_room(container, store.state(), &room).map(|bytes| Row { bytes, alarms }))
-                    {
-                        None => order.hold(&room, now.instant + BUSY_PAUSE),
-                        Some(Ok(row)) if row.bytes.len() <= ROW_BYTES_MAX => {
-                            bytes += row.bytes.len();
-                            sleeps.push((room, Transition::Sleep(row)));
-                        }
-                        Some(other) => {
-                            order.hold(&room, now.instant + LARGE_PAUSE);
-                            self.unsaved = other.err().map(|why| (room, why.to_string())).or(self.unsaved.take());
-                        }
-                    }
-                }
-            }
-        });
-        sleeps
+    /// Records a timer of a sleeping room, unless an earlier one is known. A room that has gone to sleep during a read may
+    /// have an earlier timer than that read returns.
+    fn note_timer(&mut self, due: Due, room: &RoomName) {
+        let first = &mut self.timers[due.clock as usize];
+        let timer = (due, room.to_string());
+        if first.as_ref().is_none_or(|first| timer < *first) {
+            *first = Some(timer);
+        }
     }
 }

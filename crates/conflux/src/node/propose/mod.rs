@@ -1,7 +1,29 @@
 //! Takes calls to the leader, and turns them into batches.
+//!
+//! On a follower, `forward` sends the node's calls to the leader. On the leader, one task does everything else. Its state has
+//! three lifetimes:
+//!
+//! | type | lasts for | holds |
+//! |-|-|-|
+//! | [`Proposer`] | the node | the handles to other tasks, and the metrics |
+//! | `Term` | one term as the leader | the scheduler, the plans of the rooms, and the work on sleeping rooms |
+//! | `Leadership` | one *fork*, a working copy of the state that runs ahead of the commit | the fork, and its batches in flight |
+//!
+//! `sequencer` starts and ends terms and forks. The loop in `serving` then takes a call through these steps:
+//!
+//! 1. `gathering` moves it into the `intake`, in the order of its session.
+//! 2. `Term::select` asks the [scheduler](super::scheduler) whether it may run. Meanwhile, `loads` reads its room if that sleeps.
+//! 3. `transitions` loads the room, and puts others to sleep.
+//! 4. `own_calls` runs the room's due timer, which the `planner` knows.
+//! 5. `received_calls` runs its method. `trials` discards that run if the method has reached a room that was not ready.
+//! 6. `leadership` proposes the batch to Raft.
+//!
+//! Between batches, `background` does the work that no call waits for, and `upgrading` proposes new code.
 
+mod background;
 mod delays;
 mod forward;
+mod gathering;
 mod intake;
 mod leadership;
 mod loads;
@@ -9,15 +31,19 @@ mod open_effects;
 mod own_calls;
 mod plan;
 mod planner;
+mod received_calls;
 mod room_sizes;
 mod scans;
 pub(crate) mod sequencer;
+mod serving;
 mod sleep;
 mod sweep;
 mod term;
 mod timer_budget;
 mod timing;
+mod transitions;
 mod trials;
+mod upgrading;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};

@@ -37,8 +37,12 @@ struct OpenEffect<M> {
     pass: u64,
 }
 
-/// A new effect as it was first listed, with its `until`.
-pub(super) type NewEffect = (EffectCall, Option<Duration>);
+/// An effect as it was first listed.
+pub(super) struct NewEffect {
+    pub(super) call: EffectCall,
+    /// The elapsed time of the cluster at which its attempts end.
+    until: Option<Duration>,
+}
 
 pub(super) struct OpenEffects<M> {
     runner: Arc<EffectRunner>,
@@ -51,7 +55,7 @@ pub(super) struct OpenEffects<M> {
     /// Counts the listings that start from the beginning. One may arrive in parts.
     pass: u64,
     /// Whether effects of an earlier pass may remain. They are closed once the last part has arrived.
-    is_sweep_due: bool,
+    has_unlisted: bool,
     pub(super) bookmark: Option<Bookmark>,
     /// Whether the container has further parts to list.
     pub(super) has_more: bool,
@@ -68,7 +72,7 @@ impl<M> OpenEffects<M> {
             outcomes: BTreeSet::new(),
             tried: Vec::new(),
             pass: 0,
-            is_sweep_due: false,
+            has_unlisted: false,
             bookmark: None,
             has_more: false,
             failure: None,
@@ -84,7 +88,7 @@ impl<M> OpenEffects<M> {
         self.has_more || self.open.len() > BACKLOG
     }
 
-    /// Starts on a new working copy of the state, which may lack the effects that were not committed.
+    /// Starts on a new fork, which may lack the effects that were not committed.
     pub(super) fn restart(&mut self) {
         self.bookmark = None;
         self.open.retain(|_, open| !matches!(open.valid, Some((_, Stage::Uncommitted))));
@@ -102,27 +106,31 @@ impl<M> OpenEffects<M> {
         }
     }
 
+    /// Has the runner report an effect as stuck, and returns the ticket of that report. `known` is the ticket of an earlier one.
     fn report(&self, known: Option<Ticket>, id: &Arc<str>, kind: Option<Arc<str>>, why: &str) -> Ticket {
-        let why = self.room.as_ref().map_or_else(|| why.to_owned(), |room| format!("room {room:?}: {why}"));
-        self.runner.block(
-            known,
-            self.call(id, &kind.unwrap_or_else(|| UNKNOWN_KIND.into()), ""),
-            one_line(&why).into_owned(),
-        )
+        let why = match &self.room {
+            Some(room) => format!("room {room:?}: {why}"),
+            None => why.to_owned(),
+        };
+        let kind = kind.unwrap_or_else(|| UNKNOWN_KIND.into());
+        self.runner.block(known, self.call(id, &kind, ""), one_line(&why).into_owned())
     }
 
+    /// Forgets an effect, and cancels its attempts.
     fn close(&mut self, id: &Arc<str>) {
         let is_running = |open: &OpenEffect<M>| matches!(open.valid, Some((_, Stage::Running(_))));
         if bugs::is(Bug::ClosedEffectRecorded) && self.open.get(id).is_some_and(is_running) {
             return;
         }
         let Some(OpenEffect { valid, stuck, .. }) = self.open.remove(id) else { return };
-        for ticket in stuck {
+        if let Some(ticket) = stuck {
             self.runner.cancel(ticket);
         }
         match valid {
             Some((_, Stage::Running(ticket))) => self.runner.cancel(ticket),
-            Some((_, Stage::Finished { at, .. })) => drop(self.outcomes.remove(&(at, id.clone()))),
+            Some((_, Stage::Finished { at, .. })) => {
+                self.outcomes.remove(&(at, id.clone()));
+            }
             _ => {}
         }
     }
@@ -131,9 +139,10 @@ impl<M> OpenEffects<M> {
     pub(super) fn update(
         &mut self,
         effects: Result<Vec<Effect<M>>, Failure>,
-        Listing { invalid, closed, is_changes, has_more, bookmark }: Listing,
+        listing: Listing,
         now: Instant,
     ) -> Vec<NewEffect> {
+        let Listing { invalid, closed, is_changes, has_more, bookmark } = listing;
         let effects = match effects {
             Ok(effects) => effects,
             Err(failure) => {
@@ -143,35 +152,45 @@ impl<M> OpenEffects<M> {
                 return Vec::new();
             }
         };
-        for ticket in self.failure.take() {
+        if let Some(ticket) = self.failure.take() {
             self.runner.cancel(ticket);
         }
         self.bookmark = bookmark;
         self.has_more = has_more;
+        // A whole listing does not name the closed effects. They are those that its pass has not marked by the last part.
         if !is_changes {
-            self.pass = self.pass + 1;
-            self.is_sweep_due = true;
+            self.pass += 1;
+            self.has_unlisted = true;
         }
-        for id in closed.iter() {
+        for id in &closed {
             self.close(id);
         }
         let new = effects.into_iter().filter_map(|effect| self.set(effect, is_changes)).collect();
         for InvalidEffect { id, kind, failure } in invalid {
+            // The report is taken out before the effect is closed, so that the runner keeps its entry.
             let known = self.open.get_mut(&id).and_then(|open| open.stuck.take());
             self.close(&id);
             let stuck = Some(self.report(known, &id, kind, &failure.to_string()));
             self.open.insert(id, OpenEffect { valid: None, stuck, pass: self.pass });
         }
         if !has_more {
-            if std::mem::take(&mut self.is_sweep_due) {
-                let unlisted = self.open.iter().filter(|(_, open)| open.pass != self.pass);
-                for id in Vec::from_iter(unlisted.map(|(id, _)| id.clone())).iter() {
-                    self.close(id);
-                }
-            }
+            self.close_unlisted();
+            // Only a complete listing shows whether the call for an outcome has closed its effect.
             self.retry_outcomes(now);
         }
         new
+    }
+
+    /// Closes the effects that the last whole listing has not named.
+    fn close_unlisted(&mut self) {
+        if !self.has_unlisted {
+            return;
+        }
+        self.has_unlisted = false;
+        let unlisted = self.open.iter().filter(|(_, open)| open.pass != self.pass);
+        for id in Vec::from_iter(unlisted.map(|(id, _)| id.clone())) {
+            self.close(&id);
+        }
     }
 
     /// Adds or replaces an effect. One that has changed starts again, unless it has its outcome.
@@ -190,9 +209,9 @@ impl<M> OpenEffects<M> {
             Some(_) => self.close(&effect.id),
             None => {}
         }
-        let new = (self.call(&effect.id, &effect.kind, &effect.arguments), effect.until);
+        let new = NewEffect { call: self.call(&effect.id, &effect.kind, &effect.arguments), until: effect.until };
         let open = OpenEffect { valid: Some((effect, Stage::Uncommitted)), stuck: None, pass: self.pass };
-        self.open.insert(new.0.id.clone(), open);
+        self.open.insert(new.call.id.clone(), open);
         Some(new)
     }
 
@@ -202,7 +221,9 @@ impl<M> OpenEffects<M> {
             let Some(OpenEffect { valid, stuck, .. }) = self.open.get_mut(&id) else { continue };
             let Some((effect, Stage::Finished { at, pause, .. })) = valid else { continue };
             self.outcomes.remove(&(*at, id.clone()));
-            *at = now + *pause.insert(next_pause(*pause));
+            let backoff = next_pause(*pause);
+            *pause = Some(backoff);
+            *at = now + backoff;
             self.outcomes.insert((*at, id.clone()));
             let known = *stuck;
             let kind = effect.kind.clone();
@@ -212,7 +233,8 @@ impl<M> OpenEffects<M> {
     }
 
     /// Runs an effect whose listing is committed. If it has changed since then, it waits for a later commit.
-    pub(super) fn start(&mut self, (call, until): NewEffect, elapsed: Duration) {
+    pub(super) fn start(&mut self, new: NewEffect, elapsed: Duration) {
+        let NewEffect { call, until } = new;
         if let Some(OpenEffect { valid: Some((effect, stage @ Stage::Uncommitted)), .. }) = self.open.get_mut(&call.id)
             && (&effect.kind, &*effect.arguments, effect.until) == (&call.kind, &*call.arguments, until)
         {

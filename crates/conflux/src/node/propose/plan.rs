@@ -58,6 +58,7 @@ pub(super) enum Job {
 #[derive(Default)]
 pub(super) struct Repeated {
     pub(super) waking: Waking,
+    /// The call that was made last, until the room's next agenda shows whether it had an effect.
     pub(super) tried: Option<(Key, Try)>,
 }
 
@@ -76,7 +77,7 @@ impl Repeated {
 
 /// When a room next needs the leader, and why a call is delayed.
 #[derive(Default, PartialEq, Eq)]
-pub(super) struct Schedule {
+pub(super) struct Outlook {
     pub(super) at: Option<Instant>,
     /// A timer's wall-clock time, which is not converted because that clock may jump.
     pub(super) time_ms: Option<u64>,
@@ -87,13 +88,23 @@ pub(super) struct Schedule {
     pub(super) is_presence_failing: bool,
 }
 
+impl Outlook {
+    /// Has the leader look at the room no later than `at`.
+    fn wake_by(&mut self, at: Instant) {
+        self.at = Some(self.at.map_or(at, |earlier| earlier.min(at)));
+    }
+}
+
+/// The last agenda of one room, and the leader's progress with it.
 pub(super) struct Plan<M> {
     wake: Result<Option<Wake<M>>, Failure>,
     pub(super) timer: Repeated,
     pub(super) effects: OpenEffects<M>,
     pub(super) presence: Option<Presence<M>>,
-    /// The users who have arrived and left since the state recorded them.
-    pub(super) moved: (Vec<String>, Vec<String>),
+    /// The users who are present, and whom the state has not recorded yet.
+    pub(super) arrived: Vec<String>,
+    /// The users whom the state has recorded, and who are no longer present.
+    pub(super) left: Vec<String>,
     pub(super) is_ended: bool,
     /// When this leader first saw the room ask for something.
     created: Instant,
@@ -104,7 +115,8 @@ pub(super) struct Plan<M> {
     pub(super) list_at: Option<Instant>,
     /// Why `present` or `ended` failed in the last listing.
     pub(super) list_problem: Option<String>,
-    pub(super) schedule: Schedule,
+    /// The outlook under which the planner has indexed the room.
+    pub(super) outlook: Outlook,
 }
 
 impl<M: Payload + Clone> Plan<M> {
@@ -114,14 +126,15 @@ impl<M: Payload + Clone> Plan<M> {
             timer: Repeated::default(),
             effects,
             presence: None,
-            moved: Default::default(),
+            arrived: Vec::new(),
+            left: Vec::new(),
             is_ended: false,
             created: Instant::now(),
             upkeep: Repeated::default(),
             is_listed: false,
             list_at: None,
             list_problem: None,
-            schedule: Schedule::default(),
+            outlook: Outlook::default(),
         }
     }
 
@@ -135,16 +148,20 @@ impl<M: Payload + Clone> Plan<M> {
     pub(super) fn alarms(&self, now: Now, timer_near: Duration) -> Option<Alarms> {
         let wake = self.wake.as_ref().ok()?.as_ref();
         let is_due = wake.is_some_and(|wake| wake.remaining(now.stamps.time_ms, now.stamps.elapsed) < timer_near);
-        let has_users = self.presence.as_ref().is_some_and(|it| !it.users.is_empty() || !self.moved.0.is_empty());
+        let has_users =
+            self.presence.as_ref().is_some_and(|presence| !presence.users.is_empty() || !self.arrived.is_empty());
         let has_effects = !self.effects.is_empty() && !bugs::is(Bug::SleepWithOpenEffect);
         let is_busy = is_due || has_users || has_effects || self.effects.has_more || self.list_problem.is_some();
         (self.is_listed && !is_busy && !self.is_ended).then(|| alarms(wake, self.presence.as_ref()))
     }
 
+    /// Takes in the room's timer, which also shows whether the last timer call has had an effect.
     pub(super) fn set_wake(&mut self, wake: Result<Option<Wake<M>>, Failure>, now: Instant) {
         self.wake = wake;
+        // A key costs a digest of the call, so it is computed only when it is needed.
         if self.timer.tried.is_some() {
-            self.timer.settle(self.wake.as_ref().ok().and_then(|wake| wake.as_ref().map(key)), "wake", now);
+            let wanted = self.wake.as_ref().ok().and_then(|wake| wake.as_ref().map(key));
+            self.timer.settle(wanted, "wake", now);
         }
     }
 
@@ -165,9 +182,10 @@ impl<M: Payload + Clone> Plan<M> {
         (is_due && self.timer.waking.waits(key(wake), now.instant).is_none()).then_some(wake)
     }
 
-    /// Returns the users for the next presence call.
+    /// Returns the users who have arrived and those who have left, for the next presence call.
     pub(super) fn presence_change(&self) -> (&[String], &[String]) {
-        let [arrived, left] = [&self.moved.0, &self.moved.1].map(|users| &users[..users.len().min(USERS_PER_CALL_MAX)]);
+        let arrived = &self.arrived[..self.arrived.len().min(USERS_PER_CALL_MAX)];
+        let left = &self.left[..self.left.len().min(USERS_PER_CALL_MAX)];
         (arrived, left)
     }
 
@@ -181,52 +199,83 @@ impl<M: Payload + Clone> Plan<M> {
         self.is_ended && self.awaits_viewers(now).is_none() && (!has_effects || bugs::is(Bug::RoomEndsWithEffects))
     }
 
-    /// Identifies the removal or presence call that the state asks for.
+    /// Identifies the removal or presence call that the state asks for. Such a call has no time, so only its users tell it
+    /// from the next one.
     pub(super) fn wanted_upkeep(&self, now: Instant) -> Option<Key> {
+        if !self.is_listed {
+            return None;
+        }
+        if self.wants_removal(now) {
+            return Some((Duration::ZERO, None));
+        }
         match self.presence_change() {
-            _ if !self.is_listed => None,
-            _ if self.wants_removal(now) => Some((Duration::ZERO, None)),
             ([], []) => None,
             change => Some((Duration::ZERO, Some(Digest::of_bytes(format!("{change:?}").as_bytes())))),
         }
     }
 
-    pub(super) fn next_schedule(&mut self, now: Now) -> Schedule {
-        let mut schedule = Schedule::default();
-        let instant = now.instant;
-        let mut times = vec![self.effects.next_outcome()];
-        match &self.wake {
-            Ok(Some(wake)) => {
-                let remaining = wake.remaining(now.stamps.time_ms, now.stamps.elapsed);
-                schedule.awaits_elapsed = wake.time_ms().is_none();
-                if remaining.is_zero() {
-                    let (pause, why) = self.timer.waking.waits(key(wake), instant).unzip();
-                    times.push(Some(instant + pause.unwrap_or_default()));
-                    schedule.is_wake_failing = why.is_some_and(|why| why != TOO_MANY);
-                    schedule.problem = why.map(str::to_owned);
-                } else {
-                    schedule.time_ms = wake.time_ms();
-                    times.push(schedule.awaits_elapsed.then(|| instant + remaining));
-                }
-            }
-            Ok(None) => {}
+    /// Returns when the room next needs the leader, and which of its calls are failing.
+    pub(super) fn next_outlook(&mut self, now: Now) -> Outlook {
+        let mut outlook = Outlook::default();
+        // The timer goes first, because its problem is the one to report.
+        self.add_timer(&mut outlook, now);
+        self.add_upkeep(&mut outlook, now.instant);
+        if let Some(at) = self.effects.next_outcome() {
+            outlook.wake_by(at);
+        }
+        // The deadlines of effects are elapsed times, too.
+        outlook.awaits_elapsed |= !self.effects.is_empty();
+        outlook
+    }
+
+    fn add_timer(&self, outlook: &mut Outlook, now: Now) {
+        let wake = match &self.wake {
+            Ok(Some(wake)) => wake,
+            Ok(None) => return,
             Err(failure) => {
-                schedule.is_wake_failing = true;
-                schedule.problem = Some(one_line(&failure.to_string()).into_owned());
+                outlook.is_wake_failing = true;
+                outlook.problem = Some(one_line(&failure.to_string()).into_owned());
+                return;
             }
+        };
+        outlook.awaits_elapsed = wake.time_ms().is_none();
+        let remaining = wake.remaining(now.stamps.time_ms, now.stamps.elapsed);
+        if !remaining.is_zero() {
+            match wake.time_ms() {
+                Some(time_ms) => outlook.time_ms = Some(time_ms),
+                None => outlook.wake_by(now.instant + remaining),
+            }
+            return;
         }
-        let upkeep = self.wanted_upkeep(instant);
+        let Some(wait) = self.timer.waking.waits(key(wake), now.instant) else {
+            outlook.wake_by(now.instant);
+            return;
+        };
+        outlook.wake_by(now.instant + wait.time);
+        outlook.is_wake_failing = wait.failure.is_some();
+        outlook.problem = Some(wait.failure.unwrap_or(TOO_MANY).to_owned());
+    }
+
+    fn add_upkeep(&mut self, outlook: &mut Outlook, now: Instant) {
+        let wanted = self.wanted_upkeep(now);
+        // Only current lists show whether the last call has had an effect.
         if self.is_listed {
-            self.upkeep.settle(upkeep, "present", instant);
+            self.upkeep.settle(wanted, "present", now);
         }
-        let (pause, why) = upkeep.and_then(|key| self.upkeep.waking.waits(key, instant)).unzip();
-        times.push(upkeep.map(|_| instant + pause.unwrap_or_default()));
-        times.push(self.awaits_viewers(instant).filter(|_| self.is_ended));
-        let why = why.filter(|why| *why != TOO_MANY);
-        let other = self.list_problem.as_deref().or(why);
-        schedule.is_presence_failing = other.is_some();
-        schedule.problem = schedule.problem.or_else(|| other.map(str::to_owned));
-        schedule.awaits_elapsed |= !self.effects.is_empty();
-        Schedule { at: times.into_iter().flatten().min(), ..schedule }
+        let mut problem = self.list_problem.as_deref();
+        if let Some(key) = wanted {
+            let wait = self.upkeep.waking.waits(key, now).unwrap_or_default();
+            outlook.wake_by(now + wait.time);
+            problem = problem.or(wait.failure);
+        }
+        if self.is_ended
+            && let Some(removable_at) = self.awaits_viewers(now)
+        {
+            outlook.wake_by(removable_at);
+        }
+        outlook.is_presence_failing = problem.is_some();
+        if outlook.problem.is_none() {
+            outlook.problem = problem.map(str::to_owned);
+        }
     }
 }

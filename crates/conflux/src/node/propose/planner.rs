@@ -1,6 +1,6 @@
 //! Keeps the leader's [`Plan`] for every room whose state asks for something, and orders the rooms by their next call.
 //!
-//! A container without rooms is the single room `None`. The plans describe the leader's working copy of the state. A room
+//! A container without rooms is the single room `None`. The plans describe the leader's fork. A room
 //! is asked again only after it has changed, so the work for a batch does not depend on the number of rooms.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -18,7 +18,7 @@ use crate::base::usage::Usage;
 use crate::node::effects::{EffectRunner, Finished};
 use crate::node::presence::Attendance;
 use crate::node::propose::open_effects::{NewEffect, OpenEffects};
-use crate::node::propose::plan::{Job, Now, Plan, Repeated, Schedule};
+use crate::node::propose::plan::{Job, Now, Outlook, Plan, Repeated};
 use crate::node::propose::timer_budget::{Try, key};
 use crate::node::propose::timing::{self, HookTimes, SlowHooks};
 use crate::node::scheduler::BATCH_TIME_MAX;
@@ -35,15 +35,33 @@ pub(super) struct OwnCall<M> {
     pub(super) method: M,
 }
 
-/// Lasts for one term as the leader. It outlives the working copies of the state, so that a call that made one copy
+/// Whether a room can go to sleep.
+pub(super) enum Readiness {
+    /// The room's plan is not current.
+    Unknown,
+    /// The room has work for the leader, or will have some soon.
+    Busy,
+    /// The room can sleep until one of these alarms.
+    Ready(Alarms),
+}
+
+/// How much of their agendas rooms are asked for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum AgendaExtent {
+    Whole,
+    /// The room's lists were long, and are read again only after a pause. Its timer must always be current.
+    TimerOnly,
+}
+
+/// Lasts for one term as the leader. It outlives the forks, so that a call that made one fork
 /// unusable is not retried at once on the next, and running effects are not started again.
-pub(crate) struct Planner<M> {
+pub(super) struct Planner<M> {
     effects: Arc<EffectRunner>,
     attendance: Arc<Attendance>,
     plans: BTreeMap<Room, Plan<M>>,
-    /// The rooms that were not asked on this working copy yet. Their plans are not used.
+    /// The rooms that were not asked on this fork yet. Their plans are not used.
     unplanned: BTreeSet<Room>,
-    /// Where the background work continues, so that frequent new working copies starve no room.
+    /// Where the background work continues, so that frequent new forks starve no room.
     asked_last: Room,
     /// The rooms to ask before the next batch.
     changed: BTreeSet<Room>,
@@ -56,7 +74,7 @@ pub(crate) struct Planner<M> {
     continue_at: Instant,
     /// New effects, each with the number of batches that must be applied before it runs.
     uncommitted: VecDeque<(u64, NewEffect)>,
-    /// Indexes of the plans' [`Schedule`]s.
+    /// Indexes of the plans' [`Outlook`]s.
     by_instant: BTreeSet<(Instant, Room)>,
     by_wall_clock: BTreeSet<(u64, Room)>,
     with_problem: BTreeSet<Room>,
@@ -99,12 +117,17 @@ impl<M: Payload + Clone> Planner<M> {
         }
     }
 
-    /// Starts on a new working copy of the state.
+    /// Starts on a new fork.
     pub(super) fn restart<C: Container<Method = M>>(&mut self, store: &Store<C>) {
         let names = store.container().rooms().map(|rooms| rooms.names(store.state()));
-        self.unplanned = names.map_or_else(|| BTreeSet::from([None]), |names| names.into_iter().map(Some).collect());
+        self.unplanned = match names {
+            Some(names) => names.into_iter().map(Some).collect(),
+            None => BTreeSet::from([None]),
+        };
+        // The plans keep their backoffs and running effects, but make no call until their rooms have been asked again. That
+        // includes the rooms that this fork lacks, whose effects must be closed.
         for room in Vec::from_iter(self.plans.keys().cloned()) {
-            self.set_schedule(&room, Schedule::default());
+            self.set_outlook(&room, Outlook::default());
             self.unplanned.insert(room);
         }
         for plan in self.plans.values_mut() {
@@ -150,7 +173,7 @@ impl<M: Payload + Clone> Planner<M> {
 
     pub(super) fn problem(&self) -> Option<String> {
         let room = self.with_problem.first()?;
-        let problem = self.plans.get(room)?.schedule.problem.as_ref()?;
+        let problem = self.plans.get(room)?.outlook.problem.as_ref()?;
         Some(match (room, self.with_problem.len() - 1) {
             (None, _) => problem.clone(),
             (Some(room), 0) => format!("room {room:?}: {problem}"),
@@ -163,15 +186,17 @@ impl<M: Payload + Clone> Planner<M> {
         self.changed.insert(room);
     }
 
-    /// Returns the alarms with which a room may sleep, or `Some(None)` if it must stay awake. Returns `None` if that is not
-    /// known yet, and has the room asked.
-    pub(super) fn alarms(&mut self, room: &RoomName, now: Now, timer_near: Duration) -> Option<Option<Alarms>> {
+    /// Returns whether a room can go to sleep. If that is not known yet, it has the room asked.
+    pub(super) fn readiness_to_sleep(&mut self, room: &RoomName, now: Now, timer_near: Duration) -> Readiness {
         let room = Some(room.clone());
         if self.unplanned.contains(&room) || self.changed.contains(&room) {
             self.changed.insert(room);
-            return None;
+            return Readiness::Unknown;
         }
-        Some(self.plans.get(&room).map_or(Some(Alarms::default()), |plan| plan.alarms(now, timer_near)))
+        match self.plans.get(&room) {
+            Some(plan) => plan.alarms(now, timer_near).map_or(Readiness::Busy, Readiness::Ready),
+            None => Readiness::Ready(Alarms::default()),
+        }
     }
 
     /// Has `rooms` asked next, if they were not asked yet. Returns whether there are such rooms.
@@ -196,8 +221,8 @@ impl<M: Payload + Clone> Planner<M> {
     pub(super) fn collect_changes(&mut self, now: Now) -> bool {
         let mut rooms = self.attendance.take_changed();
         for room in &rooms {
-            if let Some(Plan { presence: Some(presence), moved, .. }) = self.plans.get_mut(room) {
-                *moved = self.attendance.differences(room, &presence.users);
+            if let Some(Plan { presence: Some(presence), arrived, left, .. }) = self.plans.get_mut(room) {
+                (*arrived, *left) = self.attendance.differences(room, &presence.users);
             } else {
                 self.visited.extend(room.clone());
             }
@@ -207,12 +232,13 @@ impl<M: Payload + Clone> Planner<M> {
                 rooms.insert(room);
             }
         }
-        for room in rooms.iter() {
-            self.reschedule(room, now);
+        for room in &rooms {
+            self.update_outlook(room, now);
         }
         while self.deferred.first().is_some_and(|(at, _)| *at <= now.instant) {
             self.changed.extend(self.deferred.pop_first().map(|(_, room)| room));
         }
+        // Only one backlog is continued at a time.
         if self.continue_at <= now.instant {
             self.changed.extend(self.unfinished.pop_front());
         }
@@ -228,17 +254,17 @@ impl<M: Payload + Clone> Planner<M> {
     }
 
     /// Updates the plans of the changed rooms from `store`, which is the result of the first `batches` batches on this
-    /// working copy.
+    /// fork.
     pub(super) fn ask<C: Container<Method = M>>(&mut self, store: &Store<C>, batches: u64, usage: &Usage, now: Now) {
-        let container = &**store.container();
-        let state = &**store.state();
         let mut whole = Vec::new();
         let mut timer_only = Vec::new();
-        let mut longest = HookTimes::default();
         for room in std::mem::take(&mut self.changed) {
             self.unplanned.remove(&room);
+            let named = store.container().rooms().zip(room.as_ref());
+            let has_left_state = named.is_some_and(|(rooms, room)| !rooms.contains(store.state(), room));
             let list_at = self.plans.get(&room).and_then(|plan| plan.list_at).filter(|at| *at > now.instant);
-            if container.rooms().zip(room.as_ref()).is_some_and(|(rooms, room)| !rooms.contains(state, room)) {
+            if has_left_state {
+                // An empty agenda closes the room's effects, and removes its plan.
                 self.update(&room, Agenda::default(), Some(Duration::ZERO), batches, now);
             } else if let Some(at) = list_at {
                 self.deferred.insert((at, room.clone()));
@@ -247,39 +273,63 @@ impl<M: Payload + Clone> Planner<M> {
                 whole.push(room);
             }
         }
-        for (rooms, is_whole) in [(whole, true), (timer_only, false)].into_iter().filter(|(rooms, _)| !rooms.is_empty())
-        {
-            let bookmarks = Vec::from_iter(rooms.iter().map(|room| self.plans.get(room)?.effects.bookmark.clone()));
-            let (agendas, laps) = timing::timed(BATCH_TIME_MAX, || {
-                agendas_since(container, state, (&rooms, is_whole), &bookmarks, store.stamps().elapsed)
-            });
-            let mut times = timing::by_room(&laps);
-            times.resize(agendas.len(), HookTimes::default());
-            usage.record(now.instant, |period| {
-                let named = rooms.iter().zip(&times).filter_map(|(room, times)| Some((room.as_ref()?, times)));
-                for (room, times) in named {
-                    period.rooms.add(room, times.iter().sum());
-                }
-            });
+
+        let mut longest = HookTimes::default();
+        for (rooms, extent) in [(whole, AgendaExtent::Whole), (timer_only, AgendaExtent::TimerOnly)] {
+            let agendas = self.agendas(store, &rooms, extent, usage, now);
             let mut rooms = rooms.into_iter();
-            for ((agenda, times), room) in agendas.into_iter().zip(times).zip(&mut rooms) {
+            for ((agenda, times), room) in agendas.into_iter().zip(&mut rooms) {
                 // The parts of a backlog are slow by their size, which the container cannot help.
                 if !agenda.listing.has_more {
                     longest = std::array::from_fn(|hook| longest[hook].max(times[hook]));
                 }
-                self.update(&room, agenda, is_whole.then(|| times[1..].iter().sum()), batches, now);
+                let [_wake, lists @ ..] = times;
+                let listed_in = (extent == AgendaExtent::Whole).then(|| lists.iter().sum());
+                self.update(&room, agenda, listed_in, batches, now);
             }
             // The container stopped after a slow room. The others must not delay calls, unless they are called.
             for room in rooms {
-                self.set_schedule(&room, Schedule::default());
+                self.set_outlook(&room, Outlook::default());
                 self.unplanned.insert(room);
             }
         }
         self.slow_hooks.observe(longest);
     }
 
+    /// Runs the container's hooks for `rooms`, and returns each agenda with the times that it took. The container may stop
+    /// before the last room.
+    fn agendas<C: Container<Method = M>>(
+        &self,
+        store: &Store<C>,
+        rooms: &[Room],
+        extent: AgendaExtent,
+        usage: &Usage,
+        now: Now,
+    ) -> Vec<(Agenda<M>, HookTimes)> {
+        if rooms.is_empty() {
+            return Vec::new();
+        }
+        let bookmarks = Vec::from_iter(rooms.iter().map(|room| self.plans.get(room)?.effects.bookmark.clone()));
+        let (agendas, laps) = timing::timed(BATCH_TIME_MAX, || {
+            let asked = (rooms, extent == AgendaExtent::Whole);
+            agendas_since(&**store.container(), &**store.state(), asked, &bookmarks, store.stamps().elapsed)
+        });
+        // A container need not report its times.
+        let mut times = timing::by_room(&laps);
+        times.resize(agendas.len(), HookTimes::default());
+        usage.record(now.instant, |period| {
+            for (room, times) in rooms.iter().zip(&times) {
+                if let Some(room) = room {
+                    period.rooms.add(room, times.iter().sum());
+                }
+            }
+        });
+        agendas.into_iter().zip(times).collect()
+    }
+
     /// Takes in a room's agenda. `listed_in` is the time that its lists took, or `None` if it has only the timer.
     fn update(&mut self, room: &Room, mut agenda: Agenda<M>, listed_in: Option<Duration>, batches: u64, now: Now) {
+        // A container without rooms cannot end.
         if room.is_none() {
             agenda.is_ended = Ok(false);
         }
@@ -294,13 +344,17 @@ impl<M: Payload + Clone> Planner<M> {
         if let Some(took) = listed_in {
             let failure = presence.as_ref().err().or(is_ended.as_ref().err());
             plan.list_problem = failure.map(|failure| one_line(&failure.to_string()).into_owned());
+            // A container that returns a bookmark lists only changes, whose cost does not grow with the list.
             let whole = effects.as_ref().ok().filter(|_| listing.bookmark.is_none());
             let length = whole.map_or(0, |effects| effects.len() + listing.invalid.len());
+            // A new effect must not run before the state that lists it is committed.
             let new = plan.effects.update(effects, listing, now.instant);
             self.uncommitted.extend(new.into_iter().map(|new| (batches, new)));
             plan.presence = presence.unwrap_or_default();
-            let moved = plan.presence.as_ref().map(|presence| self.attendance.differences(room, &presence.users));
-            plan.moved = moved.unwrap_or_default();
+            (plan.arrived, plan.left) = match &plan.presence {
+                Some(presence) => self.attendance.differences(room, &presence.users),
+                None => Default::default(),
+            };
             plan.is_ended = is_ended.unwrap_or_default();
             plan.end_listing(length, took, Instant::now());
             if let Some(at) = plan.list_at.filter(|_| plan.effects.has_more) {
@@ -310,85 +364,100 @@ impl<M: Payload + Clone> Planner<M> {
                 self.continue_at = self.continue_at.max(at);
             }
         }
-        self.reschedule(room, now);
+        self.update_outlook(room, now);
         // The single room keeps its plan, and with it the rate limit of its timers.
         if room.is_some() && self.plans[room].is_empty() {
             self.plans.remove(room);
         }
     }
 
-    /// Runs the effects that were listed by a committed state. `applied` counts this working copy's applied batches.
+    /// Runs the effects that were listed by a committed state. `applied` counts this fork's applied batches.
     pub(super) fn start_effects(&mut self, applied: u64, now: Now) {
         let is_committed = |(batches, _): &mut (u64, _)| *batches <= applied || bugs::is(Bug::EffectBeforeCommit);
         while let Some((_, new)) = self.uncommitted.pop_front_if(is_committed) {
-            if let Some(plan) = self.plans.get_mut(&new.0.room) {
+            if let Some(plan) = self.plans.get_mut(&new.call.room) {
                 plan.effects.start(new, now.stamps.elapsed);
             }
         }
     }
 
-    fn reschedule(&mut self, room: &Room, now: Now) {
+    /// Indexes a room under its present outlook, or has it asked first if its plan belongs to an earlier fork.
+    fn update_outlook(&mut self, room: &Room, now: Now) {
         if self.unplanned.contains(room) {
             self.changed.insert(room.clone());
         } else if let Some(plan) = self.plans.get_mut(room) {
-            let schedule = plan.next_schedule(now);
-            self.set_schedule(room, schedule);
+            let outlook = plan.next_outlook(now);
+            self.set_outlook(room, outlook);
         }
     }
 
-    fn set_schedule(&mut self, room: &Room, new: Schedule) {
-        let Some(Plan { schedule: old, .. }) = self.plans.get_mut(room).filter(|plan| plan.schedule != new) else {
-            return;
-        };
+    /// Replaces a room's outlook, and moves the room in the indexes.
+    fn set_outlook(&mut self, room: &Room, new: Outlook) {
+        let Some(plan) = self.plans.get_mut(room).filter(|plan| plan.outlook != new) else { return };
+        let old = std::mem::replace(&mut plan.outlook, new);
+        let new = &plan.outlook;
+
         if let Some(at) = old.at {
-            self.by_instant.remove(&(at, room.clone()));
+            let was_indexed = self.by_instant.remove(&(at, room.clone()));
+            debug_assert!(was_indexed, "a room is indexed under its instant");
         }
         if let Some(at) = old.time_ms {
-            self.by_wall_clock.remove(&(at, room.clone()));
+            let was_indexed = self.by_wall_clock.remove(&(at, room.clone()));
+            debug_assert!(was_indexed, "a room is indexed under its wall-clock time");
         }
-        self.by_instant.extend(new.at.map(|at| (at, room.clone())));
-        self.by_wall_clock.extend(new.time_ms.map(|at| (at, room.clone())));
-        if new.problem.is_some() {
-            self.with_problem.insert(room.clone());
-        } else {
+        if old.problem.is_some() {
             self.with_problem.remove(room);
         }
-        self.awaiting_elapsed =
-            self.awaiting_elapsed + usize::from(new.awaits_elapsed) - usize::from(old.awaits_elapsed);
-        self.failing_wakes = self.failing_wakes + usize::from(new.is_wake_failing) - usize::from(old.is_wake_failing);
-        self.failing_presences =
-            self.failing_presences + usize::from(new.is_presence_failing) - usize::from(old.is_presence_failing);
-        *old = new;
+        self.awaiting_elapsed -= usize::from(old.awaits_elapsed);
+        self.failing_wakes -= usize::from(old.is_wake_failing);
+        self.failing_presences -= usize::from(old.is_presence_failing);
+
+        if let Some(at) = new.at {
+            self.by_instant.insert((at, room.clone()));
+        }
+        if let Some(at) = new.time_ms {
+            self.by_wall_clock.insert((at, room.clone()));
+        }
+        if new.problem.is_some() {
+            self.with_problem.insert(room.clone());
+        }
+        self.awaiting_elapsed += usize::from(new.awaits_elapsed);
+        self.failing_wakes += usize::from(new.is_wake_failing);
+        self.failing_presences += usize::from(new.is_presence_failing);
     }
 
     /// Returns how long until a room may have a call to make or must be asked.
     pub(super) fn until_due(&self, now: Now) -> Option<Duration> {
-        let instants = self.by_instant.first().into_iter().chain(self.deferred.first());
-        let instants = instants.map(|(at, _)| *at).chain(self.unfinished.front().map(|_| self.continue_at));
-        let by_instant = instants.map(|at| at.saturating_duration_since(now.instant));
-        let by_wall_clock = self.by_wall_clock.first().map(|(at, _)| at.saturating_sub(now.stamps.time_ms));
-        let is_asking = !self.changed.is_empty() || (!self.unplanned.is_empty() && !bugs::is(Bug::IdleRoomsForgotten));
-        by_instant.chain(by_wall_clock.map(Duration::from_millis)).chain(is_asking.then_some(Duration::ZERO)).min()
+        let has_unplanned = !self.unplanned.is_empty() && !bugs::is(Bug::IdleRoomsForgotten);
+        if has_unplanned || !self.changed.is_empty() {
+            return Some(Duration::ZERO);
+        }
+        let until = |at: Instant| at.saturating_duration_since(now.instant);
+        let call = self.by_instant.first().map(|(at, _)| until(*at));
+        let wall_clock_timer = self.by_wall_clock.first().map(|(at_ms, _)| at_ms.saturating_sub(now.stamps.time_ms));
+        let listing = self.deferred.first().map(|(at, _)| until(*at));
+        let backlog = self.unfinished.front().map(|_| until(self.continue_at));
+        [call, wall_clock_timer.map(Duration::from_millis), listing, backlog].into_iter().flatten().min()
     }
 
-    /// Returns those of `rooms` whose timer may run now.
-    pub(super) fn with_due_timer(&self, rooms: &BTreeSet<Room>, now: Now) -> Vec<Room> {
-        let is_due = |room: &&Room| self.plans.get(room).is_some_and(|plan| plan.due_timer(now).is_some());
-        rooms.iter().filter(is_due).cloned().collect()
+    /// Returns whether a room's timer may run now.
+    pub(super) fn has_due_timer(&self, room: &Room, now: Now) -> bool {
+        self.plans.get(room).is_some_and(|plan| plan.due_timer(now).is_some())
     }
 
     /// Returns whether a room's timer may run now, or the room has yet to be asked.
     pub(super) fn may_have_due_timer(&self, room: &RoomName, now: Now) -> bool {
         let room = Some(room.clone());
-        let is_due = self.plans.get(&room).is_some_and(|plan| plan.due_timer(now).is_some());
-        is_due || self.unplanned.contains(&room) || self.changed.contains(&room)
+        self.has_due_timer(&room, now) || self.unplanned.contains(&room) || self.changed.contains(&room)
     }
 
     /// Uses up the rate limit of the timers of `rooms`, because they have delayed other calls for too long.
     pub(super) fn exhaust_timers(&mut self, rooms: &[Room], now: Now) {
         for room in rooms {
-            self.plans.entry(room.clone()).and_modify(|plan| plan.timer.waking.exhaust(now.instant));
-            self.reschedule(room, now);
+            if let Some(plan) = self.plans.get_mut(room) {
+                plan.timer.waking.exhaust(now.instant);
+            }
+            self.update_outlook(room, now);
         }
     }
 
@@ -403,36 +472,45 @@ impl<M: Payload + Clone> Planner<M> {
         most: usize,
         allowance: &dyn Fn(&RoomName) -> Option<usize>,
     ) -> Vec<OwnCall<M>> {
-        let by_instant = self.by_instant.iter().take_while(|(at, _)| *at <= now.instant).map(|(_, room)| room);
-        let by_wall_clock = self.by_wall_clock.iter().take_while(|(at, _)| *at <= now.stamps.time_ms);
-        let may_call = |room: &&Room| room.as_ref().is_none_or(|room| allowance(room).is_some());
-        let by_wall_clock = by_wall_clock.map(|(_, room)| room).filter(may_call);
-        let due = by_wall_clock.take(most).chain(by_instant.filter(may_call).take(most));
-        let mut seen = BTreeSet::new();
-        let rooms: Vec<Room> =
-            urgent.iter().filter(may_call).chain(due).filter(|room| seen.insert(*room)).cloned().collect();
+        let may_call = |room: &Room| room.as_ref().is_none_or(|room| allowance(room).is_some());
+        let rooms = self.due_rooms(urgent, now, most, may_call);
+        let room_count = rooms.len();
         let mut calls = Vec::new();
-        let count = rooms.len();
-        for (nth, room) in rooms.into_iter().enumerate() {
+        for (position, room) in rooms.into_iter().enumerate() {
             let free = most.saturating_sub(calls.len());
             if free == 0 {
                 break;
             }
             // Leave an equal share for each of the rooms that follow.
-            let share = free.div_ceil(count - nth).min(room.as_ref().and_then(allowance).unwrap_or(free));
-            for (job, method) in self.calls_of(store, &room, now, share) {
+            let share = free.div_ceil(room_count - position);
+            let calls_max = share.min(room.as_ref().and_then(allowance).unwrap_or(free));
+            for (job, method) in self.calls_of(store, &room, now, calls_max) {
                 match method {
                     Ok(method) => calls.push(OwnCall { room: room.clone(), job, method }),
+                    // A call that cannot be built backs off like one that has failed.
                     Err(failure) => {
                         self.record_try(room.clone(), job, Box::new(move || (Value::Null, failure.to_string())))
                     }
                 }
             }
-            self.reschedule(&room, now);
+            self.update_outlook(&room, now);
         }
         calls
     }
 
+    /// Returns the `urgent` rooms, and then up to `most` from each clock's index that are due. Each room appears once, and only
+    /// if it `may_call`.
+    fn due_rooms(&self, urgent: &[Room], now: Now, most: usize, may_call: impl Fn(&Room) -> bool) -> Vec<Room> {
+        let by_wall_clock = self.by_wall_clock.iter().take_while(|(at, _)| *at <= now.stamps.time_ms);
+        let by_wall_clock = by_wall_clock.map(|(_, room)| room).filter(|room| may_call(room)).take(most);
+        let by_instant = self.by_instant.iter().take_while(|(at, _)| *at <= now.instant);
+        let by_instant = by_instant.map(|(_, room)| room).filter(|room| may_call(room)).take(most);
+        let due = urgent.iter().filter(|room| may_call(room)).chain(by_wall_clock).chain(by_instant);
+        let mut seen = BTreeSet::new();
+        due.filter(|room| seen.insert(*room)).cloned().collect()
+    }
+
+    /// Returns the next calls of a room: its timer, or else its removal or presence call, or else up to `most` outcomes.
     fn calls_of<C: Container<Method = M>>(
         &self,
         store: &Store<C>,
@@ -444,22 +522,21 @@ impl<M: Payload + Clone> Planner<M> {
         if let Some(wake) = plan.due_timer(now) {
             return vec![(Job::Timer(key(wake)), Ok(wake.method.clone()))];
         }
-        // Presence goes first, because outcomes may never run out.
+        // Presence goes before the outcomes, because those may never run out.
         let upkeep = plan.wanted_upkeep(now.instant);
         let Some(key) = upkeep.filter(|key| plan.upkeep.waking.waits(*key, now.instant).is_none()) else {
             let outcomes = plan.effects.due_outcomes(now.instant).take(most);
             return outcomes.map(|(id, method)| (Job::Outcome(id), method)).collect();
         };
-        let method = match store.container().rooms().zip(room.as_ref()).filter(|_| plan.wants_removal(now.instant)) {
-            Some((rooms, room)) => Some(Ok(rooms.removal(room))),
-            None => {
-                let (arrived, left) = plan.presence_change();
-                plan.presence
-                    .as_ref()
-                    .map(|it| panics::caught("building the call", || (it.method)(arrived.to_vec(), left.to_vec())))
-            }
-        };
-        method.map(|method| (Job::Upkeep(key), method)).into_iter().collect()
+        if plan.wants_removal(now.instant)
+            && let Some((rooms, room)) = store.container().rooms().zip(room.as_ref())
+        {
+            return vec![(Job::Upkeep(key), Ok(rooms.removal(room)))];
+        }
+        let Some(presence) = &plan.presence else { return Vec::new() };
+        let (arrived, left) = plan.presence_change();
+        let method = panics::caught("building the call", || (presence.method)(arrived.to_vec(), left.to_vec()));
+        vec![(Job::Upkeep(key), method)]
     }
 
     /// Records that a call was decided. The room's next agenda shows whether it had an effect.

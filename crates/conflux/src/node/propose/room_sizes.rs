@@ -23,7 +23,7 @@ const JOB_ROOMS: usize = 256;
 const JOB_POLL: Duration = Duration::from_millis(10);
 
 /// A measurement in progress.
-struct Job {
+struct MeasuringJob {
     rooms: Vec<RoomName>,
     /// The sizes of the first rooms, in bytes.
     sizes: oneshot::Receiver<Vec<usize>>,
@@ -31,7 +31,7 @@ struct Job {
 
 #[derive(Default)]
 pub(super) struct Measuring {
-    job: Option<Job>,
+    job: Option<MeasuringJob>,
     due_at: Option<Instant>,
 }
 
@@ -44,23 +44,30 @@ impl Measuring {
 
     /// Starts to measure the rooms that changed longest ago, or takes in their sizes.
     pub(super) fn advance<C: Container>(&mut self, rooms: &mut Rooms, store: &Store<C>, now: Instant) {
-        let job = self.job.take().or_else(|| start(rooms.begin_measuring(JOB_ROOMS, now), store));
-        self.job = job.and_then(|mut job| match job.sizes.try_recv() {
-            Err(TryRecvError::Empty) => Some(job),
-            sizes => {
-                let sizes = sizes.unwrap_or_default();
-                let measured = job.rooms.iter().enumerate().rev();
-                for (nth, room) in measured {
-                    rooms.end_measuring(room, sizes.get(nth).copied(), now);
+        if self.job.is_none() {
+            self.job = start(rooms.begin_measuring(JOB_ROOMS, now), store);
+        }
+        // Without threads, a job has ended as soon as it has started.
+        if let Some(job) = &mut self.job {
+            let sizes = match job.sizes.try_recv() {
+                Ok(sizes) => sizes,
+                Err(TryRecvError::Closed) => Vec::new(),
+                Err(TryRecvError::Empty) => {
+                    self.due_at = Some(now + JOB_POLL);
+                    return;
                 }
-                None
+            };
+            // Each room without a size returns to the front of the queue, so going backwards keeps their order.
+            for (position, room) in job.rooms.iter().enumerate().rev() {
+                rooms.end_measuring(room, sizes.get(position).copied(), now);
             }
-        });
-        self.due_at = Some(now + if self.job.is_some() { JOB_POLL } else { JOB_PAUSE });
+        }
+        self.job = None;
+        self.due_at = Some(now + JOB_PAUSE);
     }
 }
 
-fn start<C: Container>(rooms: Vec<RoomName>, store: &Store<C>) -> Option<Job> {
+fn start<C: Container>(rooms: Vec<RoomName>, store: &Store<C>) -> Option<MeasuringJob> {
     if rooms.is_empty() {
         return None;
     }
@@ -84,7 +91,7 @@ fn start<C: Container>(rooms: Vec<RoomName>, store: &Store<C>) -> Option<Job> {
     } else {
         measure();
     }
-    Some(Job { rooms, sizes })
+    Some(MeasuringJob { rooms, sizes })
 }
 
 /// Returns the length of a room's JSON.

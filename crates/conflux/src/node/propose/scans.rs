@@ -10,7 +10,7 @@ use std::time::Duration;
 use conflux_core::addressing::check_room;
 use conflux_core::container::holds;
 use conflux_core::sleep::{
-    AllRooms, NEEDS_VERSION, Part, RowChange, Sweep, after, has_same_versions, save_room, state_of,
+    Alarms, AllRooms, NEEDS_VERSION, Part, RowChange, Sweep, after, has_same_versions, save_room, state_of,
 };
 use conflux_core::{Agenda, Container, Digest, Failure, Index, RoomError, RoomName, Store, agendas_since, hints};
 use tokio::time::Instant;
@@ -25,13 +25,29 @@ type Rows = Vec<(RoomName, RowChange)>;
 
 /// The result of one step.
 pub(super) enum Step {
-    /// The rooms to load, and the last room that was read. `None` after the last one.
-    Swept(Vec<RoomName>, Option<RoomName>, usize),
-    /// Why the upgrade is refused, or else the last room of a step that reads them in order.
-    Tried(Result<Option<RoomName>, String>, usize),
+    Swept {
+        to_load: Vec<RoomName>,
+        covered: Covered,
+    },
+    /// The error says why the upgrade is refused.
+    Tried(Result<Covered, String>),
     Unreadable(RoomError),
     /// The step only waited for a flush.
     Waited,
+}
+
+/// The rooms that a step has read in the order of their names.
+#[derive(Default)]
+pub(super) struct Covered {
+    /// `None` if no room was left.
+    last: Option<RoomName>,
+    count: usize,
+}
+
+impl Covered {
+    pub(super) fn by(rows: &Rows) -> Covered {
+        Covered { last: rows.last().map(|(room, _)| room.clone()), count: rows.len() }
+    }
 }
 
 /// Where a pass continues, and how many rooms it has read.
@@ -43,27 +59,45 @@ pub(super) struct Cursor {
 }
 
 impl Cursor {
-    pub(super) fn advance(&mut self, last: Option<&RoomName>, rooms: usize) {
-        self.is_over = last.is_none();
-        self.from = last.map(|room| after(room)).unwrap_or_default();
-        self.done += rooms;
+    pub(super) fn advance(&mut self, covered: Covered) {
+        self.is_over = covered.last.is_none();
+        self.from = covered.last.map(|room| after(&room)).unwrap_or_default();
+        self.done += covered.count;
     }
 }
 
-pub(super) struct Trial<C: Container> {
-    /// The digest of the new code, the index of the last upgrade, and whether the upgrade must lose nothing.
-    pub(super) key: (Digest, Index, bool),
+/// Identifies an upgrade across the requests with which its requester polls a long trial.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct TrialKey {
+    /// The digest of the new code.
+    pub(super) code: Digest,
+    /// The index of the last upgrade.
+    pub(super) since: Index,
+    /// Whether the upgrade must lose nothing.
+    pub(super) is_careful: bool,
+}
+
+/// The pass that tries the code of an upgrade on all sleeping rooms.
+pub(super) struct UpgradeTrial<C: Container> {
+    pub(super) key: TrialKey,
     pub(super) next: Arc<C>,
     /// The sweep that the upgrade would leave.
     pub(super) sweep: Option<Sweep<C>>,
     pub(super) cursor: Cursor,
-    /// The rooms that went to sleep behind the cursor, and those of them that the running step has taken.
+    /// The rooms that have gone to sleep since the trial began, and may lie behind the cursor.
     pub(super) again: BTreeSet<RoomName>,
+    /// Those of them that the running step has taken.
     pub(super) taken: Vec<RoomName>,
     pub(super) asked_at: Instant,
     pub(super) refusal: Option<String>,
-    /// After the pass: the request, and the number of steps until no more rooms sleep.
-    pub(super) closing: Option<(ReadyUpgrade, usize)>,
+    pub(super) closing: Option<Closing>,
+}
+
+/// The last phase of a trial, in which its requester waits on the leader.
+pub(super) struct Closing {
+    pub(super) ready: ReadyUpgrade,
+    /// After this many steps, no further room goes to sleep. A busy cluster could otherwise prolong the trial forever.
+    pub(super) steps_left: usize,
 }
 
 pub(super) struct Scans<C: Container> {
@@ -72,7 +106,7 @@ pub(super) struct Scans<C: Container> {
     pub(super) has_missed: bool,
     /// Whether the last step only waited for a flush.
     pub(super) has_waited: bool,
-    pub(super) trial: Option<Trial<C>>,
+    pub(super) trial: Option<UpgradeTrial<C>>,
 }
 
 impl<C: Container> Default for Scans<C> {
@@ -82,10 +116,12 @@ impl<C: Container> Default for Scans<C> {
 }
 
 impl<C: Container> Scans<C> {
+    /// Starts on a new fork. The passes continue only if it has all batches of the last one.
     pub(super) fn restart(&mut self, is_continued: bool) {
         if !is_continued {
             *self = Scans::default();
         }
+        // The running step has ended with the fork, so its rooms must be tried again.
         if let Some(trial) = &mut self.trial {
             trial.again.extend(std::mem::take(&mut trial.taken));
         }
@@ -94,23 +130,26 @@ impl<C: Container> Scans<C> {
     /// Adjusts the number of rooms that may be awake. `None` stops all sleeps.
     pub(super) fn limit(&self, limit: usize) -> Option<usize> {
         match self.trial.as_ref().and_then(|trial| trial.closing.as_ref()) {
-            Some((_, 0)) => None,
+            Some(Closing { steps_left: 0, .. }) => None,
             Some(_) => Some(limit.min(AWAKE_AT_UPGRADE)),
             None => Some(limit),
         }
     }
 
     pub(super) fn note_sleep(&mut self, room: &RoomName) {
-        for trial in self.trial.iter_mut() {
-            trial.again.extend([room.clone()]);
+        if let Some(trial) = &mut self.trial {
+            trial.again.insert(room.clone());
         }
     }
 
     /// Returns the status text about a sweep that converts rooms, or takes long.
     pub(super) fn progress(&self, store: &Store<C>) -> Option<String> {
-        store.sweep().filter(|sweep| sweep.earlier.is_some() || self.sweep.done >= 1000)?;
-        let percent = (self.sweep.done as u64 * 10 / store.sleeping().count().max(1)).min(9) * 10;
-        Some(format!("the sleeping rooms are being adapted to the last upgrade: {percent} % done"))
+        if store.sweep()?.earlier.is_none() && self.sweep.done < 1000 {
+            return None;
+        }
+        // Each change of the text is logged, so it counts in tenths.
+        let tenths = (self.sweep.done as u64 * 10 / store.sleeping().count().max(1)).min(9);
+        Some(format!("the sleeping rooms are being adapted to the last upgrade: {} % done", tenths * 10))
     }
 }
 
@@ -120,23 +159,19 @@ pub(super) fn outdated<C: Container>(
     rows: &Rows,
     elapsed: Duration,
 ) -> Result<Vec<RoomName>, Failure> {
+    let container = &*all.container;
     let mut outdated = Vec::new();
     for Part { before, saved, state } in all.parts(rows, false)? {
         let names = Vec::from_iter(saved.iter().map(|(room, _)| Some(room.clone())));
-        let mut agendas =
-            agendas_since(&*all.container, &state, (&names, true), &vec![None; names.len()], elapsed).into_iter();
+        let bookmarks = vec![None; names.len()];
+        let mut agendas = agendas_since(container, &state, (&names, true), &bookmarks, elapsed).into_iter();
         for (room, bytes) in saved {
-            let stored = rows.iter().find(|(name, _)| *name == room).and_then(|(_, stored)| stored.row.as_ref());
-            let is_idle = agendas.next().is_some_and(|mut agenda: Agenda<_>| {
-                let wake = std::mem::replace(&mut agenda.wake, Ok(None));
-                let presence = std::mem::replace(&mut agenda.presence, Ok(None));
-                let (Ok(wake), Ok(presence)) = (wake, presence) else { return false };
-                let has_users = presence.as_ref().is_some_and(|presence| !presence.users.is_empty());
-                agenda.is_empty()
-                    && !has_users
-                    && stored.map(|row| row.alarms) == Some(alarms(wake.as_ref(), presence.as_ref()))
-            });
-            if !is_idle || (before.is_some() && save_room(&*all.container, &state, &room)? != bytes) {
+            let row = rows.iter().find(|(name, _)| *name == room).and_then(|(_, stored)| stored.row.as_ref());
+            // A room has no agenda if the container has stopped early. Loading it is always safe.
+            let alarms = agendas.next().and_then(alarms_if_idle);
+            let has_same_alarms = alarms.is_some() && alarms == row.map(|row| row.alarms);
+            // Only a row from before a conversion can have another state now.
+            if !has_same_alarms || (before.is_some() && save_room(container, &state, &room)? != bytes) {
                 outdated.push(room);
             }
         }
@@ -144,23 +179,46 @@ pub(super) fn outdated<C: Container>(
     Ok(outdated)
 }
 
-/// Checks that the code of `all` can continue with `rows`. With `is_careful`, it must also lose nothing.
+/// Returns the alarms with which a room with this agenda would sleep, or `None` if it would have to stay awake.
+fn alarms_if_idle<M: 'static>(mut agenda: Agenda<M>) -> Option<Alarms> {
+    // A timer and presence become alarms. Anything else in the agenda needs the leader now.
+    let wake = std::mem::replace(&mut agenda.wake, Ok(None)).ok()?;
+    let presence = std::mem::replace(&mut agenda.presence, Ok(None)).ok()?;
+    let has_users = presence.as_ref().is_some_and(|presence| !presence.users.is_empty());
+    (agenda.is_empty() && !has_users).then(|| alarms(wake.as_ref(), presence.as_ref()))
+}
+
+/// Checks that the code of `all` can continue with `rows`. With `is_careful`, it must also lose nothing. The error is the
+/// refusal for the operator.
 pub(super) fn try_rooms<C: Container>(all: &AllRooms<C>, rows: &Rows, is_careful: bool) -> Result<(), String> {
+    const IF_INTENDED: &str = "If that is intended, upgrade with `conflux upgrade APP.js`";
     let next = &*all.container;
     for (room, _) in rows {
         check_room(next, Some(room)).map_err(|why| format!("the sleeping room {room:?} would be lost: {why}"))?;
     }
     for Part { before, saved, state } in all.parts(rows, true).map_err(|failure| failure.to_string())? {
-        saved.iter().try_for_each(|(room, _)| save_room(next, &state, room).map(drop)).map_err(|it| it.to_string())?;
-        let Some(before) = before.filter(|before| is_careful || has_same_versions(&**before, next)) else { continue };
+        // A converted room must be able to sleep again.
+        for (room, _) in &saved {
+            save_room(next, &state, room).map_err(|failure| failure.to_string())?;
+        }
+
+        // Only a new version that an operator has asked for may change what the rooms hold.
+        let Some(before) = before else { continue };
+        let is_same_version = has_same_versions(&*before, next);
+        if !is_careful && !is_same_version {
+            continue;
+        }
         let old = state_of(&*before, &all.state, &saved).map_err(|failure| failure.to_string())?;
-        let lost = match hints::extends(next, &old, &state) {
-            true if !is_careful => Ok(()),
-            true => holds(next, &state).map_err(|broken| format!("the invariant would not hold: {broken}")),
-            false if has_same_versions(&*before, next) => return Err(NEEDS_VERSION.into()),
-            false => Err("`migrate` changes what is in the state".into()),
-        };
-        lost.map_err(|lost| format!("{lost}. If that is intended, upgrade with `conflux upgrade APP.js`"))?;
+        if !hints::extends(next, &old, &state) {
+            return Err(if is_same_version {
+                NEEDS_VERSION.into()
+            } else {
+                format!("`migrate` changes what is in the state. {IF_INTENDED}")
+            });
+        }
+        if is_careful {
+            holds(next, &state).map_err(|broken| format!("the invariant would not hold: {broken}. {IF_INTENDED}"))?;
+        }
     }
     Ok(())
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use conflux_core::level::SLEEP_LEVEL;
 use conflux_core::sleep::{Clock, Due};
-use conflux_core::{Container, RoomError, RoomName, Stamps, Store};
+use conflux_core::{Container, Failure, RoomError, RoomName, Stamps, Store};
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::Instant;
@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::base::settings::Settings;
 use crate::node::propose::plan::Now;
 use crate::node::propose::scans::{Scans, Step};
-use crate::node::scheduler::{Cause, Found, Scheduler, Unloaded};
+use crate::node::scheduler::{Cause, ReadResult, Rooms, Scheduler, Unloaded};
 use crate::raft::UNFLUSHED_BYTES_MAX;
 
 /// Timers may keep this many times `--rooms-awake` rooms awake, but at least `UNCALLED_MIN`. So may a sweep.
@@ -41,37 +41,54 @@ const FLUSH_PAUSE_MAX: Duration = Duration::from_millis(750);
 /// Rooms can change faster than the disk takes them. Without a pause, each flush would then take longer than the last, and
 /// the log and the changes would fill the memory.
 pub(super) fn flush_pause(backlog: f64, rooms: usize) -> Duration {
-    FLUSH_PAUSE.mul_f64((backlog - 1.0).clamp(0.0, 10.0).powi(2) * rooms as f64).min(FLUSH_PAUSE_MAX)
+    let overrun = (backlog - 1.0).clamp(0.0, 10.0);
+    FLUSH_PAUSE.mul_f64(overrun.powi(2) * rooms as f64).min(FLUSH_PAUSE_MAX)
+}
+
+/// The party that waits for a read of rooms. Each has its own threads, so that neither starves the other.
+#[derive(Clone, Copy)]
+pub(super) enum ReadFor {
+    Calls,
+    /// Timers, visits and the sweep.
+    Leader,
 }
 
 /// The result of work that has read the file of sleeping rooms off the leader's task.
-pub(super) enum Read {
-    /// Whether calls wait for the rooms, and the ticket and the result of each.
-    Rooms(bool, Vec<(u64, Found)>),
-    /// The next timers on a clock.
-    Timers(Clock, Result<Vec<(Due, RoomName)>, RoomError>),
+pub(super) enum EndedRead {
+    /// Each result has the ticket of its read.
+    Rooms { purpose: ReadFor, results: Vec<(u64, ReadResult)> },
+    /// The next timers on one clock, in order.
+    Timers(Result<Vec<(Due, RoomName)>, RoomError>),
+}
+
+/// The last room that could not be read or loaded.
+pub(super) struct ReadFailure {
+    pub(super) unloaded: Unloaded,
+    /// When the work that no call waits for is repeated.
+    pub(super) retry_at: Instant,
 }
 
 /// The leader's state for sleeping rooms. It lasts for one term.
-pub(crate) struct Sleep<C: Container> {
+pub(super) struct Sleep<C: Container> {
+    /// The value of `--rooms-awake`.
     setting: Option<usize>,
     rooms_max: usize,
     /// For each clock, a time and room that no sleeping timer precedes. `None` if there is no such timer.
     pub(super) timers: [Option<(Due, String)>; 2],
-    /// The running reads, and how many of them read rooms without calls, rooms with calls, and timers.
-    /// They describe the present working copy of the state.
-    pub(super) reads: FuturesUnordered<BoxFuture<'static, Read>>,
-    pub(super) room_reads: [usize; 2],
+    /// The running reads, which describe the present fork. The next three fields count them by their kind.
+    pub(super) reads: FuturesUnordered<BoxFuture<'static, EndedRead>>,
+    called_reads: usize,
+    pub(super) uncalled_reads: usize,
     pub(super) timer_reads: usize,
     /// The running step of a pass over the sleeping rooms.
     pub(super) step: Option<BoxFuture<'static, Step>>,
-    /// The last room that could not be read, and when to retry.
-    pub(super) failure: Option<(Unloaded, Instant)>,
+    pub(super) failure: Option<ReadFailure>,
     /// The last room that could not be written.
-    pub(super) unsaved: Option<(RoomName, String)>,
+    pub(super) unsaved: Option<(RoomName, Failure)>,
     pub(super) scans: Scans<C>,
 }
 
+/// Returns the value of [`Sleep::timers`] that makes the leader read all timers from the beginning.
 pub(super) fn first_timers() -> [Option<(Due, String)>; 2] {
     [Clock::Elapsed, Clock::Wall].map(|clock| Some((Due { clock, at_ms: 0 }, String::new())))
 }
@@ -107,7 +124,8 @@ impl<C: Container> Sleep<C> {
             rooms_max: settings.rooms_max(),
             timers: first_timers(),
             reads: FuturesUnordered::new(),
-            room_reads: [0; 2],
+            called_reads: 0,
+            uncalled_reads: 0,
             timer_reads: 0,
             step: None,
             failure: None,
@@ -116,26 +134,41 @@ impl<C: Container> Sleep<C> {
         }
     }
 
-    /// Starts on a new working copy of the state. `is_continued` is whether it has all batches of the last one.
+    /// Starts on a new fork. `is_continued` is whether it has all batches of the last one.
     pub(super) fn restart(&mut self, is_continued: bool) {
         self.timers = first_timers();
         self.reads = FuturesUnordered::new();
-        self.step = None;
-        self.room_reads = [0; 2];
+        self.called_reads = 0;
+        self.uncalled_reads = 0;
         self.timer_reads = 0;
+        self.step = None;
         self.scans.restart(is_continued);
     }
 
-    /// Returns the number of rooms that may be awake, or `None` if no room may sleep.
+    /// Returns the number of threads that are reading rooms for a purpose.
+    pub(super) fn room_reads(&mut self, purpose: ReadFor) -> &mut usize {
+        match purpose {
+            ReadFor::Calls => &mut self.called_reads,
+            ReadFor::Leader => &mut self.uncalled_reads,
+        }
+    }
+
+    /// Returns the number of rooms that the settings allow to be awake, or `None` if no room may sleep.
     pub(super) fn limit(&self, store: &Store<C>) -> Option<usize> {
         let count = store.room_count().filter(|_| store.level() >= SLEEP_LEVEL)?;
-        self.setting.or((store.sleeping().count() > 0 && count > self.rooms_max).then_some(self.rooms_max))
+        // A leader without the setting loads all rooms, unless they would exceed its limit.
+        let are_too_many = store.sleeping().count() > 0 && count > self.rooms_max;
+        self.setting.or(are_too_many.then_some(self.rooms_max))
+    }
+
+    /// Like [`limit`](Self::limit), but also follows the needs of an upgrade that is about to happen.
+    pub(super) fn awake_max(&self, store: &Store<C>) -> Option<usize> {
+        self.scans.limit(self.limit(store)?)
     }
 
     /// Returns the number of rooms that are to sleep now.
     pub(super) fn excess(&self, store: &Store<C>) -> usize {
-        let limit = self.limit(store).and_then(|limit| self.scans.limit(limit));
-        limit.map_or(0, |limit| awake_count(store).saturating_sub(limit))
+        self.awake_max(store).map_or(0, |awake_max| awake_count(store).saturating_sub(awake_max))
     }
 
     /// Returns the number of rooms that timers may keep awake. A sweep may keep as many.
@@ -143,36 +176,51 @@ impl<C: Container> Sleep<C> {
         self.limit(store).map_or(usize::MAX, |limit| limit.saturating_mul(UNCALLED_FACTOR).max(UNCALLED_MIN))
     }
 
+    /// Returns whether a sleeping room may have a timer on the clock of the elapsed time.
     pub(super) fn awaits_elapsed(&self, store: &Store<C>) -> bool {
         store.sleeping().count() > 0 && (self.timers[Clock::Elapsed as usize].is_some() || self.timer_reads > 0)
     }
 
-    pub(super) fn fail(&mut self, error: Unloaded, now: Instant) {
-        self.failure = Some((error, self.failure.as_ref().map_or(now + RETRY_PAUSE, |(_, at)| *at)));
+    /// Records a failure. It does not put off the retry of an earlier one.
+    pub(super) fn fail(&mut self, unloaded: Unloaded, now: Instant) {
+        let retry_at = self.failure.as_ref().map_or(now + RETRY_PAUSE, |failure| failure.retry_at);
+        self.failure = Some(ReadFailure { unloaded, retry_at });
     }
 
     /// Returns how long until a room is to sleep or to be loaded, or a timer is to be read. The end of a read may change that.
     pub(super) fn until_due(&self, store: &Store<C>, scheduler: &Scheduler, now: Now) -> Option<Duration> {
-        let rooms = &scheduler.rooms;
-        let sleeps = if rooms.is_ordered { rooms.until_any(now.instant) } else { Some(Duration::ZERO) };
-        let sleeps = (self.excess(store) > 0).then(|| sleeps.unwrap_or(BUSY_PAUSE));
-        let retry = self.failure.as_ref().map(|(_, at)| at.saturating_duration_since(now.instant));
-        let may_read_timers = store.sleeping().count() > 0
-            && !is_disk_full(store)
-            && self.timer_reads == 0
-            && !rooms.is_wanted(Cause::Timer);
-        let timers = self.timers.iter().flatten().filter(|_| may_read_timers);
-        let timers = timers.map(|(due, _)| Duration::from_millis(until_load(*due, now.stamps))).min();
+        debug_assert_eq!(self.reads.len(), self.called_reads + self.uncalled_reads + self.timer_reads);
+        let rooms = scheduler.rooms();
+        let until = |at: Instant| at.saturating_duration_since(now.instant);
+        let sleeps = match self.excess(store) {
+            0 => None,
+            _ if rooms.is_ordered() => Some(rooms.until_any(now.instant).unwrap_or(BUSY_PAUSE)),
+            _ => Some(Duration::ZERO),
+        };
+        let retry = self.failure.as_ref().map(|failure| until(failure.retry_at));
+        let timers = self.until_timers(store, rooms, now.stamps);
         let loads = rooms.loadable().next().map(|_| Duration::ZERO);
-        let pause = scheduler.paused_until.map(|until| until.saturating_duration_since(now.instant));
-        let reads = scheduler.pace.resume_at.map(|at| at.saturating_duration_since(now.instant));
-        let until = [sleeps, retry, timers, loads, reads].into_iter().flatten().min();
-        until.map(|until| until.max(pause.unwrap_or_default())).or(pause.filter(|pause| !pause.is_zero()))
+        let paced_reads = scheduler.pace().resume_at().map(until);
+        let first = [sleeps, retry, timers, loads, paced_reads].into_iter().flatten().min();
+
+        // None of this happens during a pause for the flush, and the leader must wake at its end in any case.
+        let pause = scheduler.rest_of_pause(now.instant);
+        if pause.is_zero() { first } else { Some(first.unwrap_or_default().max(pause)) }
     }
 
+    /// Returns how long until timers are to be read, or `None` if another event must happen first.
+    fn until_timers(&self, store: &Store<C>, rooms: &Rooms, stamps: Stamps) -> Option<Duration> {
+        if store.sleeping().count() == 0 || is_disk_full(store) || self.timer_reads > 0 || rooms.is_wanted(Cause::Timer)
+        {
+            return None;
+        }
+        self.timers.iter().flatten().map(|(due, _)| Duration::from_millis(until_load(*due, stamps))).min()
+    }
+
+    /// Returns the most serious status warning about sleeping rooms.
     pub(super) fn problem(&self, store: &Store<C>, scheduler: &Scheduler) -> Option<String> {
-        if let Some((Unloaded { error, .. }, _)) = &self.failure {
-            return Some(error.to_string());
+        if let Some(failure) = &self.failure {
+            return Some(failure.unloaded.error.to_string());
         }
         if is_disk_full(store) {
             let who = "users and timers must wait for rooms that are not awake";
@@ -180,7 +228,7 @@ impl<C: Container> Sleep<C> {
         }
         for (cause, who) in [(Cause::Timer, "the timers of sleeping rooms"), (Cause::Sweep, "the last upgrade's sweep")]
         {
-            if scheduler.rooms.is_halted(cause, self.uncalled_max(store)) {
+            if scheduler.rooms().is_halted(cause, self.uncalled_max(store)) {
                 let advice = "raise `--rooms-awake`, or end their open effects";
                 return Some(format!("{who} must wait, because too many loaded rooms cannot sleep: {advice}"));
             }
@@ -215,7 +263,7 @@ mod tests {
             now += callers as f64 / 5000.0;
             now += flush_pause(backlog, callers).as_secs_f64().min((flush_end - now).max(0.0));
             largest = largest.max(backlog);
-            rooms = rooms + callers;
+            rooms += callers;
         }
         (largest, rooms as f64 / now)
     }

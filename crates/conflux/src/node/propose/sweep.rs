@@ -15,26 +15,35 @@ use crate::base::process;
 use crate::node::handle::Handle;
 use crate::node::mailbox::marks::Mark;
 use crate::node::mailbox::{AFTER_REPAIR, ReadyUpgrade, UpgradeAnswer};
-use crate::node::propose::scans::{AWAKE_AT_UPGRADE, Cursor, Step, Trial, outdated, try_rooms};
+use crate::node::propose::scans::{
+    AWAKE_AT_UPGRADE, Closing, Covered, Cursor, Step, TrialKey, UpgradeTrial, outdated, try_rooms,
+};
 use crate::node::propose::sleep::{Sleep, is_disk_full};
 use crate::node::scheduler::{Cause, Rooms, Unloaded};
 
 /// A trial ends if its upgrade is not requested again within this time.
 const TRIAL_PATIENCE: Duration = Duration::from_secs(30);
 
+/// The number of rooms in one step.
+const STEP_ROOMS: usize = STEP.0;
+
+/// The index of an upgrade that is only being tried. Every row precedes it.
+const TRIED_AT: Index = Index(u64::MAX);
+
+/// What becomes of the request for an upgrade.
+enum Admission {
+    /// The upgrade needs no trial.
+    Now,
+    /// The leader keeps the request until the trial ends, which takes at most this many further steps.
+    AfterTrial { steps_left: usize },
+    /// The upgrade is refused, or must be requested again.
+    Answer(UpgradeAnswer),
+}
+
 fn spawn(step: impl FnOnce() -> Result<Step, RoomError> + Send + 'static) -> BoxFuture<'static, Step> {
     // The task starts now, although the sequencer may not poll for a while.
     let task = process::spawn(process::off_task(move || on_copy::run(step).unwrap_or_else(Step::Unreadable)));
-    task.map(|done| done.and_then(|step| step).unwrap_or_else(|error| Step::Unreadable(RoomError(error.to_string()))))
-        .boxed()
-}
-
-/// The batch that a pass asks for at its end.
-pub(super) enum Scanned {
-    /// The trial of this upgrade has passed.
-    Upgrade(ReadyUpgrade),
-    /// All sleeping rooms fit the code of the last upgrade.
-    Swept(Mark),
+    task.map(|done| done.flatten().unwrap_or_else(|error| Step::Unreadable(RoomError(error.to_string())))).boxed()
 }
 
 /// Returns whether the cluster has purged while sleeping rooms still had the state from before an upgrade. That purge has
@@ -45,182 +54,248 @@ fn has_purged_early<C: Container>(store: &Store<C>) -> bool {
     store.purged_before() > upgrade.unwrap_or(0)
 }
 
+/// The trial before an upgrade.
 impl<C: Container> Sleep<C> {
     /// Returns an upgrade that may be proposed now. Otherwise it answers the request, or keeps it for the trial's end.
     pub(super) fn admit_upgrade(&mut self, ready: ReadyUpgrade, store: &Store<C>) -> Option<ReadyUpgrade> {
-        let running = store.container();
-        let asleep = store.sleeping().count();
-        let is_many = self.limit(store).and(store.room_count()).is_some_and(|count| count > AWAKE_AT_UPGRADE);
-        let Some(next) = (asleep > 0 || is_many).then(|| ready.upgrade.container(&**running).ok()).flatten() else {
-            return Some(ready);
-        };
-        let answer = |ready: ReadyUpgrade, answer| ready.answer.send(answer).ok().and(None);
-        let key = (next.code(), ready.since, ready.is_careful);
-        if self.scans.trial.as_ref().is_none_or(|trial| trial.key != key) {
-            let Ok(sweep) = store.sweep_after(&next) else {
-                if let Some((Unloaded { error, is_disk_error: false }, _)) = &self.failure {
-                    let why = format!(
-                        "the last upgrade is unfinished: {error}. Correct `migrate` without a new `version` first"
-                    );
-                    return answer(ready, UpgradeAnswer::Refused(why));
-                }
-                // Rooms go to sleep and are loaded during the pass, so it may read more than sleep now.
-                let done = asleep.min(self.scans.sweep.done as u64);
-                let done = format!("{done} of {asleep} sleeping rooms are adapted to the last one");
-                return answer(ready, UpgradeAnswer::Waiting(done));
-            };
-            let is_converting = converts(&**running, &*next);
-            let mut earlier = sweep.and_then(|sweep| sweep.earlier).filter(|(since, _)| *since <= store.index());
-            if is_converting && !store.goes_back_to(&next) {
-                earlier = Some((Index(u64::MAX), running.clone()));
+        match self.examine_upgrade(&ready, store) {
+            Admission::Now => return Some(ready),
+            Admission::AfterTrial { steps_left } => {
+                let trial = self.scans.trial.as_mut().expect("the upgrade waits for a trial");
+                trial.closing = Some(Closing { ready, steps_left });
             }
-            if sorts_rooms(&**running, &*next) || (earlier.is_none() && !is_converting) {
-                return Some(ready);
+            Admission::Answer(answer) => {
+                // The requester may have timed out.
+                let _ = ready.answer.send(answer);
             }
-            self.step = None;
-            self.scans.trial = Some(Trial {
-                key,
-                next,
-                sweep: Some(Sweep { since: Index(u64::MAX), earlier }),
-                cursor: Cursor::default(),
-                again: BTreeSet::new(),
-                taken: Vec::new(),
-                asked_at: Instant::now(),
-                refusal: None,
-                closing: None,
-            });
         }
-        let steps = store.room_count().unwrap_or(0).saturating_sub(asleep as usize) / STEP.0;
-        let trial = self.scans.trial.as_mut()?;
-        trial.asked_at = Instant::now();
-        if let Some(why) = trial.refusal.take() {
-            self.scans.trial = None;
-            return answer(ready, UpgradeAnswer::Refused(why));
-        }
-        if !trial.cursor.is_over && asleep > (AWAKE_AT_UPGRADE + trial.cursor.done) as u64 {
-            let done = format!("the new code was tried on {} of {asleep} sleeping rooms", trial.cursor.done);
-            return answer(ready, UpgradeAnswer::Waiting(done));
-        }
-        trial.closing = Some((ready, 2 * (steps + trial.again.len() / STEP.0) + 16));
         None
     }
 
-    /// Starts the next step, if none is running.
-    pub(super) fn scan(&mut self, node: &Arc<Handle>, store: &Store<C>, rooms: &Rooms) -> Option<Scanned> {
-        if self.step.is_some() {
-            return None;
+    /// Begins the trial of an upgrade if it needs one, or reports on the trial that an earlier request has begun.
+    fn examine_upgrade(&mut self, ready: &ReadyUpgrade, store: &Store<C>) -> Admission {
+        let asleep = store.sleeping().count();
+        let room_count = store.room_count().unwrap_or(0);
+        let must_sleep_first = self.limit(store).is_some() && room_count > AWAKE_AT_UPGRADE;
+        if asleep == 0 && !must_sleep_first {
+            return Admission::Now;
         }
-        let may_sleep = || !rooms.is_ordered || rooms.until_any(node.now()) == Some(Duration::ZERO);
-        let is_settled = self.excess(store) == 0 || !may_sleep();
-        // A room that the container cannot load must not hold up the others.
-        let is_failing = self.failure.as_ref().is_some_and(|(it, _)| it.is_disk_error || self.scans.sweep.is_over);
+        // The fork refuses code that does not load, and says why.
+        let Ok(next) = ready.upgrade.container(&**store.container()) else { return Admission::Now };
+
+        let key = TrialKey { code: next.code(), since: ready.since, is_careful: ready.is_careful };
+        if self.scans.trial.as_ref().is_none_or(|trial| trial.key != key)
+            && let Some(admission) = self.begin_trial(key, next, store)
+        {
+            return admission;
+        }
+        let trial = self.scans.trial.as_mut().expect("a trial has begun");
+        trial.asked_at = Instant::now();
+        if let Some(why) = trial.refusal.take() {
+            self.scans.trial = None;
+            return Admission::Answer(UpgradeAnswer::Refused(why));
+        }
+        // While much is left, the requester gets the progress, and asks again.
+        if !trial.cursor.is_over && asleep > (AWAKE_AT_UPGRADE + trial.cursor.done) as u64 {
+            let done = format!("the new code was tried on {} of {asleep} sleeping rooms", trial.cursor.done);
+            return Admission::Answer(UpgradeAnswer::Waiting(done));
+        }
+        // Each room that is awake may still go to sleep, and must then be tried. The margin allows for new rooms.
+        let awake = room_count.saturating_sub(asleep as usize);
+        let steps = awake / STEP_ROOMS + trial.again.len() / STEP_ROOMS;
+        Admission::AfterTrial { steps_left: 2 * steps + 16 }
+    }
+
+    /// Begins a trial of the code `next` in place of any other. If it begins none, it returns what becomes of the request.
+    fn begin_trial(&mut self, key: TrialKey, next: Arc<C>, store: &Store<C>) -> Option<Admission> {
+        let running = store.container();
+        let Ok(sweep) = store.sweep_after(&next) else {
+            return Some(Admission::Answer(self.answer_during_sweep(store)));
+        };
+        // This is the code that wrote the rows that `next` must convert.
+        let is_converting = converts(&**running, &*next);
+        let earlier = if is_converting && !store.goes_back_to(&next) {
+            Some((TRIED_AT, running.clone()))
+        } else {
+            sweep.and_then(|sweep| sweep.earlier).filter(|(since, _)| *since <= store.index())
+        };
+        if sorts_rooms(&**running, &*next) || (earlier.is_none() && !is_converting) {
+            return Some(Admission::Now);
+        }
+
+        // The result of a running step would be taken for this trial's.
+        self.step = None;
+        self.scans.trial = Some(UpgradeTrial {
+            key,
+            next,
+            sweep: Some(Sweep { since: TRIED_AT, earlier }),
+            cursor: Cursor::default(),
+            again: BTreeSet::new(),
+            taken: Vec::new(),
+            asked_at: Instant::now(),
+            refusal: None,
+            closing: None,
+        });
+        None
+    }
+
+    /// Returns the answer to an upgrade that must wait for the sweep of the last one.
+    fn answer_during_sweep(&self, store: &Store<C>) -> UpgradeAnswer {
+        // The sweep cannot end while the container fails on a room.
+        if let Some(failure) = self.failure.as_ref().filter(|failure| !failure.unloaded.is_disk_error) {
+            let error = &failure.unloaded.error;
+            return UpgradeAnswer::Refused(format!(
+                "the last upgrade is unfinished: {error}. Correct `migrate` without a new `version` first"
+            ));
+        }
+        // Rooms go to sleep and are loaded during the pass, so it may read more than sleep now.
+        let asleep = store.sleeping().count();
+        let done = asleep.min(self.scans.sweep.done as u64);
+        UpgradeAnswer::Waiting(format!("{done} of {asleep} sleeping rooms are adapted to the last one"))
+    }
+
+    /// Returns the upgrade whose trial has passed, or else starts the trial's next step. No step must be running.
+    pub(super) fn continue_trial(&mut self, store: &Store<C>, rooms: &Rooms, now: Instant) -> Option<ReadyUpgrade> {
+        self.scans.trial.as_ref()?;
+        let can_more_sleep = !rooms.is_ordered() || rooms.until_any(now) == Some(Duration::ZERO);
+        let is_settled = self.excess(store) == 0 || !can_more_sleep;
         self.scans.trial.take_if(|trial| trial.asked_at.elapsed() > TRIAL_PATIENCE);
-        if let Some(trial) = self.scans.trial.as_mut().filter(|trial| trial.refusal.is_none()) {
-            trial.closing.take_if(|(ready, _)| ready.answer.is_closed());
-            let is_tried = trial.cursor.is_over && trial.again.is_empty();
-            if let Some((_, steps)) = trial.closing.as_mut().filter(|_| trial.cursor.is_over) {
-                if is_tried && (is_settled || *steps == 0) {
-                    return self
-                        .scans
-                        .trial
-                        .take()
-                        .and_then(|trial| trial.closing)
-                        .map(|(ready, _)| Scanned::Upgrade(ready));
-                }
-                *steps = steps.saturating_sub(usize::from(!is_tried));
-            }
-            if !is_tried {
-                let all = AllRooms { container: trial.next.clone(), sweep: trial.sweep.clone(), ..store.all_rooms() };
-                let from = (!trial.cursor.is_over).then(|| trial.cursor.from.clone());
-                trial.taken = std::iter::from_fn(|| trial.again.pop_first())
-                    .take(if from.is_none() { STEP.0 } else { 0 })
-                    .collect();
-                let again = trial.taken.clone();
-                let is_careful = trial.key.2;
-                self.step = Some(spawn(move || {
-                    let mut rows = from.as_ref().map_or(Ok(Vec::new()), |from| all.sleeping.rows_from(from, STEP))?;
-                    let last = rows.last().map(|(room, _)| room.clone());
-                    let count = rows.len();
-                    for room in again {
-                        rows.extend(all.sleeping.get(&room)?.map(|stored| (room, stored)));
-                    }
-                    Ok(Step::Tried(try_rooms(&all, &rows, is_careful).map(|()| last), count))
-                }));
-                return None;
+        let trial = self.scans.trial.as_mut().filter(|trial| trial.refusal.is_none())?;
+        trial.closing.take_if(|closing| closing.ready.answer.is_closed());
+
+        if trial.cursor.is_over && trial.again.is_empty() {
+            // Every sleeping room has been tried. The upgrade still waits for more rooms to sleep, because calls stand
+            // still while it converts those that are awake.
+            let closing = trial.closing.take_if(|closing| is_settled || closing.steps_left == 0)?;
+            self.scans.trial = None;
+            return Some(closing.ready);
+        }
+        if trial.cursor.is_over
+            && let Some(closing) = &mut trial.closing
+        {
+            closing.steps_left = closing.steps_left.saturating_sub(1);
+        }
+        self.step = Some(trial_step(trial, store));
+        None
+    }
+}
+
+/// Starts a step that tries the next rooms in order or, after the last one, some that have gone to sleep meanwhile.
+fn trial_step<C: Container>(trial: &mut UpgradeTrial<C>, store: &Store<C>) -> BoxFuture<'static, Step> {
+    let all = AllRooms { container: trial.next.clone(), sweep: trial.sweep.clone(), ..store.all_rooms() };
+    let is_careful = trial.key.is_careful;
+    if !trial.cursor.is_over {
+        trial.taken.clear();
+        let from = trial.cursor.from.clone();
+        return spawn(move || {
+            let rows = all.sleeping.rows_from(&from, STEP)?;
+            Ok(Step::Tried(try_rooms(&all, &rows, is_careful).map(|()| Covered::by(&rows))))
+        });
+    }
+    trial.taken = std::iter::from_fn(|| trial.again.pop_first()).take(STEP_ROOMS).collect();
+    let rooms = trial.taken.clone();
+    spawn(move || {
+        let mut rows = Vec::new();
+        for room in rooms {
+            // The room may have been loaded again.
+            if let Some(stored) = all.sleeping.get(&room)? {
+                rows.push((room, stored));
             }
         }
+        Ok(Step::Tried(try_rooms(&all, &rows, is_careful).map(|()| Covered::default())))
+    })
+}
+
+/// The sweep after an upgrade, and the results of steps.
+impl<C: Container> Sleep<C> {
+    /// Returns the mark that ends a complete sweep, or else starts the sweep's next step. No step must be running.
+    pub(super) fn continue_sweep(&mut self, node: &Arc<Handle>, store: &Store<C>, rooms: &Rooms) -> Option<Mark> {
+        // Without a limit, the rooms that an earlier leader has put to sleep are all loaded.
         let wakes_all = store.sleeping().count() > 0 && self.limit(store).is_none();
-        let is_waiting = is_failing || rooms.is_wanted(Cause::Sweep) || is_disk_full(store);
-        if is_waiting || (store.sweep().is_none() && !wakes_all) {
+        if store.sweep().is_none() && !wakes_all {
             return None;
         }
+        // A room that the container cannot load must not hold up the others, so it delays only the next pass.
+        let is_failing =
+            self.failure.as_ref().is_some_and(|failure| failure.unloaded.is_disk_error || self.scans.sweep.is_over);
+        if is_failing || rooms.is_wanted(Cause::Sweep) || is_disk_full(store) {
+            return None;
+        }
+
         let scans = &mut self.scans;
         if scans.sweep.is_over {
-            let is_complete = !std::mem::take(&mut scans.has_missed) && store.sweep().is_some();
+            let has_missed = std::mem::take(&mut scans.has_missed);
             scans.sweep = Cursor::default();
-            if is_complete {
-                return Some(Scanned::Swept(Mark {
-                    ends_sweep: true,
-                    purges: has_purged_early(store),
-                    ..Mark::default()
-                }));
+            if !has_missed && store.sweep().is_some() {
+                return Some(Mark { ends_sweep: true, purges: has_purged_early(store), ..Mark::default() });
             }
         }
+
         // More work would make the leader pause. Still take one step after each flush, in case calls keep the disk busy.
-        if !std::mem::take(&mut scans.has_waited) && node.engine.backlog() > 1.0 {
+        let has_waited = std::mem::take(&mut scans.has_waited);
+        if !has_waited && node.engine.backlog() > 1.0 {
             let node = node.clone();
             let flushed = process::spawn(async move { node.engine.await_compaction().await });
             self.step = Some(flushed.map(|_| Step::Waited).boxed());
-            return None;
+        } else {
+            self.step = Some(sweep_step(store, scans.sweep.from.clone(), wakes_all));
         }
-        let all = store.all_rooms();
-        let from = scans.sweep.from.clone();
-        let elapsed = store.stamps().elapsed;
-        self.step = Some(spawn(move || {
-            let mut rows = all.sleeping.rows_from(&from, STEP)?;
-            let last = rows.last().map(|(room, _)| room.clone());
-            let count = rows.len();
-            rows.retain(|(_, stored)| wakes_all || all.sweep.as_ref().is_some_and(|sweep| stored.index < sweep.since));
-            // After a failure, loading the rooms one by one finds the cause.
-            let selected = if wakes_all { None } else { outdated(&all, &rows, elapsed).ok() };
-            Ok(Step::Swept(selected.unwrap_or_else(|| rows.into_iter().map(|(room, _)| room).collect()), last, count))
-        }));
         None
     }
 
     /// Applies the result of the running step.
     pub(super) fn end_step(&mut self, step: Step, rooms: &mut Rooms, now: Instant) {
         self.step = None;
-        let scans = &mut self.scans;
-        let refusal = match step {
-            Step::Waited => {
-                scans.has_waited = true;
-                return;
-            }
-            Step::Swept(selected, last, count) => {
-                scans.sweep.advance(last.as_ref(), count);
-                return selected.iter().for_each(|room| rooms.want(room, Cause::Sweep));
-            }
-            Step::Tried(Ok(last), count) => {
-                let trial = scans.trial.as_mut().filter(|trial| !trial.cursor.is_over);
-                for trial in trial {
-                    trial.cursor.advance(last.as_ref(), count);
+        match step {
+            Step::Waited => self.scans.has_waited = true,
+            Step::Swept { to_load, covered } => {
+                self.scans.sweep.advance(covered);
+                for room in &to_load {
+                    rooms.want(room, Cause::Sweep);
                 }
-                return scans.trial.iter_mut().for_each(|trial| trial.taken.clear());
             }
-            Step::Tried(Err(why), _) => why,
+            Step::Tried(Ok(covered)) => {
+                let Some(trial) = &mut self.scans.trial else { return };
+                if !trial.cursor.is_over {
+                    trial.cursor.advance(covered);
+                }
+                trial.taken.clear();
+            }
+            Step::Tried(Err(why)) => self.refuse_upgrade(why),
             Step::Unreadable(error) => {
                 self.fail(Unloaded::of_disk(error.clone()), now);
-                format!("{error}. {AFTER_REPAIR}")
+                self.refuse_upgrade(format!("{error}. {AFTER_REPAIR}"));
             }
-        };
-        let Some(trial) = &mut self.scans.trial else { return };
-        match trial.closing.take() {
-            Some((ready, _)) => {
-                let _ = ready.answer.send(UpgradeAnswer::Refused(refusal));
-                self.scans.trial = None;
-            }
-            None => trial.refusal = Some(refusal),
         }
     }
+
+    /// Refuses the upgrade that is being tried. If its requester is not waiting now, the next request gets the refusal.
+    fn refuse_upgrade(&mut self, why: String) {
+        let Some(trial) = &mut self.scans.trial else { return };
+        match trial.closing.take() {
+            Some(closing) => {
+                let _ = closing.ready.answer.send(UpgradeAnswer::Refused(why));
+                self.scans.trial = None;
+            }
+            None => trial.refusal = Some(why),
+        }
+    }
+}
+
+/// Starts a step that selects the rooms to load among the next ones, beginning at the name `from`.
+fn sweep_step<C: Container>(store: &Store<C>, from: String, wakes_all: bool) -> BoxFuture<'static, Step> {
+    let all = store.all_rooms();
+    let elapsed = store.stamps().elapsed;
+    spawn(move || {
+        let mut rows = all.sleeping.rows_from(&from, STEP)?;
+        let covered = Covered::by(&rows);
+        if !wakes_all {
+            rows.retain(|(_, stored)| all.sweep.as_ref().is_some_and(|sweep| stored.index < sweep.since));
+            // After a failure, all rooms are selected, because loading them one by one finds the cause.
+            if let Ok(to_load) = outdated(&all, &rows, elapsed) {
+                return Ok(Step::Swept { to_load, covered });
+            }
+        }
+        Ok(Step::Swept { to_load: rows.into_iter().map(|(room, _)| room).collect(), covered })
+    })
 }

@@ -1,59 +1,70 @@
-//! Carries out the scheduler's decisions: prepares the rooms of the calls that may run, and has their batch built.
+//! The leader's state for one term, and the steps that all of its batches share: selecting calls, deciding them, and
+//! submitting the result.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use conflux_core::bugs::{self, Bug};
 use conflux_core::level::PARTS_NEED_LEVEL;
 use conflux_core::room_access::changed_rooms;
-use conflux_core::sleep::{Ran, Transition, TrialState, Tried, unreadable};
-use conflux_core::{Batch, Container, Record, Refusal, Request, RoomName, Stamps, Store, Verdict};
+use conflux_core::sleep::{Ran, Transition, TrialState, Tried};
+use conflux_core::{Batch, Container, Record, Request, RoomName, Stamps, Store, Verdict};
 
 use crate::node::propose::Proposer;
-use crate::node::propose::intake::{CallKey, Intake, Selected, encoded_length, key_of, maker_of, payer_of, room_of};
+use crate::node::propose::intake::{Intake, Selected, WAITING_MAX, call_of, encoded_length, payer_of, room_of};
 use crate::node::propose::leadership::{Decided, Draw, Leadership, Work};
-use crate::node::propose::loads::{BATCH_BYTES, BATCH_ROOMS};
 use crate::node::propose::plan::Now;
 use crate::node::propose::planner::Planner;
 use crate::node::propose::room_sizes::{Measuring, json_length};
-use crate::node::propose::sleep::{BUSY_PAUSE, Sleep, flush_pause, is_disk_full, may_precede_call};
-use crate::node::propose::timing::{self, CallTimer};
-use crate::node::propose::trials::{Called, Calls, Objection, Review, Trials, is_awake, remember};
-use crate::node::scheduler::{Facts, Maker, Scheduler, Unloaded};
+use crate::node::propose::sleep::{Sleep, is_disk_full};
+use crate::node::propose::timing::{self, BatchTimes, CallTimer};
+use crate::node::propose::trials::{CallOrigin, Objection, Review, Reviewed, Trials, is_awake, remember};
+use crate::node::scheduler::{Facts, Scheduler};
 use crate::stop::Stop;
 
-/// The leader receives no further calls while it keeps this many.
-pub(super) const WAITING_MAX: usize = 4096;
-
-/// The state that lasts for a whole term as the leader, across its working copies of the state.
+/// The state that lasts for a whole term as the leader, across its forks.
 pub(super) struct Term<C: Container> {
+    pub(super) number: u64,
     pub(super) scheduler: Scheduler,
     pub(super) planner: Planner<C::Method>,
     pub(super) sleep: Sleep<C>,
     pub(super) measuring: Measuring,
     /// Whether a call has reached another room. Until then, calls are not copied for a second run.
     pub(super) has_reached: bool,
-    /// These three belong to the present working copy.
+
+    // The remaining fields belong to the present fork.
     pub(super) intake: Intake<C>,
     pub(super) trials: Trials,
     call_timer: CallTimer,
 }
 
-/// The sleeping rooms that a batch's calls see, and the copy of the state that has them.
-pub(super) type Sleepers<'a, C> = Option<(&'a [(RoomName, Transition)], TrialState<C>)>;
+/// One run of the methods of a batch. A batch may need several before one stands.
+pub(super) struct BatchRun<'a, C: Container> {
+    pub(super) requests: Vec<Request<C>>,
+    pub(super) origin: CallOrigin<'a>,
+    /// The sleeping rooms that the calls see, sorted by name.
+    pub(super) loads: &'a [(RoomName, Transition)],
+    /// A copy of the state that has those rooms, unless there are none.
+    pub(super) trial_state: Option<TrialState<C>>,
+    /// The random numbers of an earlier run. The first run sets them.
+    pub(super) draw: &'a mut Option<Draw>,
+    pub(super) stamps: Stamps,
+}
 
-/// The calls of a run that was discarded, each with the objection to it.
-pub(super) type Objected = Vec<(Ran, Option<Objection>)>;
-
-pub(super) fn now_of<C: Container>(leadership: &Leadership<'_, C>) -> Now {
-    Now { instant: leadership.proposer.node.now(), stamps: leadership.stamps() }
+/// Describes the calls of a batch.
+pub(super) struct BatchSummary {
+    pub(super) calls: usize,
+    /// The rooms that a trial has caused to be loaded. They pay for both runs of their methods.
+    pub(super) loaded: BTreeSet<RoomName>,
+    /// Whether the leader has made the calls by itself.
+    pub(super) is_own: bool,
 }
 
 impl<C: Container> Term<C> {
-    pub(super) fn new(proposer: &Proposer) -> Self {
+    pub(super) fn new(number: u64, proposer: &Proposer) -> Self {
         let Proposer { node, effects, attendance, .. } = proposer;
         let settings = &node.options.settings;
         Term {
+            number,
             scheduler: Scheduler::new(settings.rooms_max(), settings.room_bytes_max()),
             planner: Planner::new(effects.clone(), attendance.clone(), node.published.news_now().generation),
             sleep: Sleep::new(settings),
@@ -65,356 +76,193 @@ impl<C: Container> Term<C> {
         }
     }
 
-    /// Starts on a new working copy of the state.
-    pub(super) fn begin(&mut self, leadership: &Leadership<'_, C>) {
+    /// Starts on a new fork.
+    pub(super) fn begin_fork(&mut self, leadership: &Leadership<'_, C>) {
+        assert_eq!(leadership.fork.term(), self.number, "a fork belongs to the term that has taken it");
         self.planner.restart(leadership.store());
         self.call_timer = CallTimer::new(&**leadership.store().container());
     }
 
-    /// Drops everything that describes the working copy of the state.
-    pub(super) fn end(&mut self, leadership: &Leadership<'_, C>) {
-        self.sleep.restart(leadership.applied == leadership.handed_in);
-        self.scheduler.rooms.restart();
-        (self.intake, self.trials) = Default::default();
+    /// Drops everything that describes the fork.
+    pub(super) fn end_fork(&mut self, leadership: &Leadership<'_, C>) {
+        let are_all_applied = leadership.applied == leadership.handed_in;
+        self.sleep.restart(are_all_applied);
+        self.scheduler.rooms_mut().restart();
+        self.intake = Intake::default();
+        self.trials = Trials::default();
     }
 
     /// Takes the waiting calls that go into the next batch, and starts to read the rooms that others wait for.
     pub(super) fn select(&mut self, leadership: &Leadership<'_, C>) -> Selected<C> {
         let store = leadership.store();
-        let node = &leadership.proposer.node;
-        let Term { scheduler, intake, trials, .. } = &mut *self;
         let container = &**store.container();
-        let instant = node.now();
+        let node = &leadership.proposer.node;
+        let now = node.now();
+        let waiting = self.intake.requests.len();
         let mut facts = Facts {
             rooms: store.room_count().unwrap_or(0),
             has_sleepers: store.sleeping().count() > 0,
             is_disk_full: is_disk_full(store),
-            is_queue_full: intake.requests.len() >= WAITING_MAX,
+            is_queue_full: waiting >= WAITING_MAX,
             has_lost_rooms: false,
         };
-        if trials.has_parked() {
-            intake.attach_trials(|request, user| trials.unpark(call_of(container, request)?, user));
+
+        // A call that returns from its node must be scheduled with the rooms that its last run has reached.
+        if self.trials.has_parked() {
+            self.intake.attach_trials(|request, user| {
+                let (room, method) = call_of(container, request)?;
+                self.trials.unpark(room, method, user)
+            });
         }
-        let targets = intake.rooms_of_effects(container);
-        let is_plain = targets.is_empty() && !intake.has_waited();
-        if intake.requests.is_empty() || (is_plain && scheduler.admits_all(intake.requests.len(), facts, instant)) {
-            return intake.select_all();
+
+        // Usually no limit is near, and the scheduler need not see the calls.
+        let rooms_of_effects = self.intake.rooms_of_effects(container);
+        let are_plain = rooms_of_effects.is_empty() && !self.intake.has_waited();
+        if waiting == 0 || (are_plain && self.scheduler.admits_all(waiting, facts, now)) {
+            return self.intake.select_all();
         }
-        for room in targets {
-            if scheduler.rooms.must_measure(&room, 0) {
-                scheduler.rooms.set_size(&room, json_length(container, store.state(), &room), instant);
+
+        // These rooms cannot wait for the measuring in the background, because the scheduler would hold their effects.
+        for room in rooms_of_effects {
+            if self.scheduler.rooms().must_measure(&room, 0) {
+                let bytes = json_length(container, store.state(), &room);
+                self.scheduler.rooms_mut().set_size(&room, bytes, now);
             }
         }
         facts.has_lost_rooms = self.sleep.failure.is_some() && node.has_lost_rooms();
+
         let absent = self.absent_rooms(store);
-        let scheduler = &mut self.scheduler;
-        let intake = &mut self.intake;
-        let asks = intake.asks(store, &absent, scheduler.has_pauses(), instant);
-        let schedule = scheduler.schedule(&asks, leadership.batch_calls_max, facts, instant);
-        self.sleep.read_called(&schedule.reads, store, &mut scheduler.rooms, now_of(leadership));
+        let asks = self.intake.asks(store, &absent, self.scheduler.has_pauses(), now);
+        let schedule = self.scheduler.schedule(&asks, leadership.batch_calls_max, facts, now);
+        self.sleep.read_called(&schedule.reads, store, self.scheduler.rooms_mut(), leadership.now());
         let delays = &leadership.proposer.meters.delays;
-        intake.select(schedule, instant, |delay| delays.record(&node.me().name, delay, instant))
+        self.intake.select(schedule, now, |delay| delays.record(&node.me().name, delay, now))
     }
 
-    /// Returns, for each waiting call, the other rooms that are not in the state, and that it or a timer before it needs.
+    /// Returns, for each waiting call, the other rooms that it needs and that are not in the state. The list is empty while no
+    /// call has ever reached another room.
     fn absent_rooms(&self, store: &Store<C>) -> Vec<Vec<RoomName>> {
-        let absent = |request| {
-            let reached = self.intake.trial(request).map_or(&[][..], |trial| &trial.rooms);
-            let timers = room_of(&**store.container(), request).into_iter().chain(reached);
-            let needed = reached.iter().chain(timers.flat_map(|room| self.trials.before_timer(room)));
-            needed.filter(|room| !is_awake(store, room)).cloned().collect()
+        if !self.has_reached {
+            return Vec::new();
+        }
+        let absent_for = |request| {
+            let reached = self.intake.reached(request);
+            // The due timers of all its rooms run before the call, so it also needs the rooms that those timers reach.
+            let with_timers = room_of(&**store.container(), request).into_iter().chain(reached);
+            let for_timers = with_timers.flat_map(|room| self.trials.before_timer(room));
+            reached.iter().chain(for_timers).filter(|room| !is_awake(store, room)).cloned().collect()
         };
-        if self.has_reached { self.intake.requests.iter().map(absent).collect() } else { Vec::new() }
+        self.intake.requests.iter().map(absent_for).collect()
     }
 
-    /// Returns the rooms of the calls that are to run, if anything depends on them.
-    pub(super) fn called(&self, leadership: &Leadership<'_, C>, requests: &[Request<C>]) -> Called {
-        let store = leadership.store();
-        let mut called = Called::new();
-        if self.planner.has_plans() || store.sleeping().count() > 0 || self.sleep.limit(store).is_some() {
-            for (request, user) in requests.iter().map(|request| (request, self.intake.user(request))) {
-                let reached = user.and_then(|user| user.trial.as_ref()).map_or(&[][..], |trial| &trial.rooms);
-                for room in room_of(&**store.container(), request).into_iter().chain(reached) {
-                    if user.is_none_or(|it| it.refusal.is_none()) && !called.contains_key(room) {
-                        called.insert(room.clone(), user.and_then(payer_of));
-                    }
-                }
-            }
-        }
-        called
-    }
-
-    /// Returns the loads of the `called` rooms that sleep.
-    pub(super) fn loads_of(&self, called: &Called) -> Vec<(RoomName, Transition)> {
-        let load = |room: &RoomName| Some((room.clone(), self.scheduler.rooms.sleeper(room)?.load.clone()));
-        called.keys().filter_map(load).collect()
-    }
-
-    /// Proposes the sleeps that are due, and the loads of the `needed` rooms and of those that the leader's own work needs. The
-    /// `called` rooms stay awake. Returns `false` if one of them could not be loaded.
-    pub(super) async fn move_rooms(
-        &mut self,
-        leadership: &mut Leadership<'_, C>,
-        called: &Called,
-        needed: &BTreeSet<RoomName>,
-    ) -> Result<bool, Stop> {
-        let proposer = leadership.proposer;
-        let store = leadership.store();
-        let now = now_of(leadership);
-        let rooms = &mut self.scheduler.rooms;
-        let has_sleepers = store.sleeping().count() > 0;
-        let Some(access) = store.container().rooms().filter(|_| self.sleep.limit(store).is_some() || has_sleepers)
-        else {
-            return Ok(true);
-        };
-        if !rooms.is_ordered {
-            rooms.order(&access.names(store.state()));
-        }
-        let mut loads = BTreeSet::from_iter(rooms.loadable().cloned());
-        for room in called.keys() {
-            match rooms.sleeper(room) {
-                // A due timer runs before the room's calls. After an upgrade, only the loaded room shows whether it has one.
-                Some(sleeper) => {
-                    let (Transition::Sleep(row) | Transition::Load { row, .. }) = &sleeper.load;
-                    let is_due = row.alarms.timer.is_some_and(|due| may_precede_call(due, now.stamps));
-                    if is_due || sleeper.is_unswept || needed.contains(room) {
-                        loads.insert(room.clone());
-                    }
-                }
-                None if access.contains(store.state(), room) => rooms.called(room),
-                // Without a read, the call could create a sleeping room again.
-                None if has_sleepers && rooms.found(room).is_none() && !bugs::is(Bug::UnreadMeansMissing) => {
-                    return Ok(false);
-                }
-                None => {}
-            }
-        }
-        let awake = BTreeSet::from_iter(called.keys().cloned());
-        let mut transitions =
-            self.sleep.sleeps((loads.len(), &awake), (proposer, store), (rooms, &mut self.planner), now);
-        let pause = flush_pause(proposer.node.engine.backlog(), transitions.len());
-        transitions
-            .extend(loads.into_iter().filter_map(|room| Some((room.clone(), rooms.sleeper(&room)?.load.clone()))));
-        let until = (!pause.is_zero()).then(|| now.instant + pause);
-        self.scheduler.paused_until = self.scheduler.paused_until.max(until);
-        let mut rest = &transitions[..];
-        let mut most = BATCH_ROOMS;
-        let mut are_loaded = true;
-        while !rest.is_empty() {
-            let mut bytes = 0;
-            let length = rest.iter().take(most).take_while(|(_, transition)| {
-                let (Transition::Sleep(row) | Transition::Load { row, .. }) = transition;
-                bytes += row.bytes.len();
-                bytes - row.bytes.len() < 2 * BATCH_BYTES
-            });
-            let (part, later) = rest.split_at(length.count());
-            match (leadership.propose_transitions(part).await?, part) {
-                (Ok(()), _) => {
-                    for (room, transition) in part.iter() {
-                        self.follow(room, transition, called, now);
-                    }
-                }
-                (Err(_), [(room, Transition::Sleep(_))]) => self.scheduler.rooms.hold(room, now.instant + BUSY_PAUSE),
-                (Err(why), [(room, _)]) => {
-                    let error = unreadable(room, why);
-                    self.sleep.miss(Unloaded::of_container(error.clone()), now);
-                    self.scheduler.rooms.fail_load(room, error, now.instant);
-                    are_loaded &= !called.contains_key(room);
-                }
-                // Find the room that the container cannot read.
-                (Err(_), _) => {
-                    most = part.len() / 2;
-                    continue;
-                }
-            }
-            rest = later;
-        }
-        Ok(are_loaded)
-    }
-
-    fn follow(&mut self, room: &RoomName, transition: &Transition, called: &Called, now: Now) {
-        self.planner.touch(Some(room.clone()));
-        match transition {
-            Transition::Sleep(row) => {
-                self.scheduler.rooms.leave(room);
-                self.sleep.note_sleep(room, row);
-            }
-            Transition::Load { row, .. } => {
-                if let Some(Some(payer)) = called.get(room) {
-                    self.scheduler.charge_load(*payer, row.bytes.len(), now.instant);
-                }
-                self.scheduler.enter(room, called.contains_key(room), now.instant);
-            }
-        }
-    }
-
-    /// Runs the methods of `requests`. If the run is discarded, returns its calls, whose details then have their trials.
+    /// Runs the methods of a batch once. If the run is discarded, it also returns the review of each call, and records a
+    /// trial with each. Otherwise that list is empty.
     pub(super) fn decide(
         &mut self,
         leadership: &mut Leadership<'_, C>,
-        (requests, calls): (Vec<Request<C>>, Calls<'_>),
-        (sleepers, draw): (Sleepers<'_, C>, &mut Draw),
-        stamps: Stamps,
-    ) -> Result<(Decided<C>, Objected), Stop> {
-        let scheduler = &self.scheduler;
-        let planner = &self.planner;
+        run: BatchRun<'_, C>,
+    ) -> Result<(Decided<C>, Vec<Reviewed>), Stop> {
+        let BatchRun { requests, origin, loads, trial_state, draw, stamps } = run;
+        let proposer = leadership.proposer;
         let Intake { first_tries, user_calls, .. } = &self.intake;
-        let is_required =
-            leadership.proposer.node.options.audit || user_calls.values().any(|it| payer_of(it).is_some());
-        let is_timed = self.call_timer.begin(&**leadership.store().container(), &requests, is_required);
-        let (loads, trial) = sleepers.unzip();
-        let now = Now { instant: leadership.proposer.node.now(), stamps };
-        let review = Review { scheduler, planner, user_calls, loads: loads.unwrap_or_default(), calls, now };
-        let mut reviewed = Objected::new();
+        let must_time = proposer.node.options.audit || user_calls.values().any(|user| payer_of(user).is_some());
+        let is_timed = self.call_timer.begin(&**leadership.store().container(), &requests, must_time);
+
+        // The fork asks for a review only if a call has reached another room.
+        let now = Now { instant: proposer.node.now(), stamps };
+        let review = Review { scheduler: &self.scheduler, planner: &self.planner, user_calls, loads, origin, now };
+        let mut reviewed = Vec::new();
         let accepts = &mut |store: &Store<C>, ran: &[Ran]| {
-            reviewed = ran.iter().cloned().zip(review.objections(store, ran)).collect();
-            reviewed.iter().all(|(_, objection)| objection.is_none())
+            reviewed = review.review(store, ran);
+            reviewed.iter().all(|call| call.objection.is_none())
         };
-        let work = Work { requests, users: (first_tries, user_calls), is_timed, trial, draw, accepts };
+        let work = Work { requests, first_tries, user_calls, is_timed, trial_state, draw, accepts };
         let decided = leadership.decide(work, stamps)?;
         self.has_reached |= !reviewed.is_empty();
-        if !matches!(decided.tried, Tried::Discarded(_)) {
-            let reached = reviewed.iter().flat_map(|(ran, _)| &ran.reached);
-            for room in reached.filter(|room| is_awake(leadership.store(), room)) {
-                self.scheduler.rooms.called(room);
-            }
-            return Ok((decided, Vec::new()));
-        }
-        for (ran, objection) in &reviewed {
-            if matches!(objection, Some(Objection::Fails(message)) if message == PARTS_NEED_LEVEL) {
-                leadership.proposer.upgrades.hasten_level();
-            }
-            remember(self.intake.user_calls.entry(ran.call).or_default(), ran, objection.as_ref());
-        }
-        Ok((decided, reviewed))
-    }
 
-    /// Charges a discarded run, which `took` this long, to the `requests` that have caused that.
-    pub(super) fn charge_discard(
-        &mut self,
-        leadership: &Leadership<'_, C>,
-        (requests, objected): (&[Request<C>], &Objected),
-        took: Duration,
-    ) {
-        let causes = BTreeSet::from_iter(objected.iter().filter(|(_, it)| it.is_some()).map(|(ran, _)| ran.call));
-        let time = took / causes.len().max(1) as u32;
-        let now = leadership.proposer.node.now();
-        for request in requests.iter().filter(|request| key_of(request).is_some_and(|call| causes.contains(&call))) {
-            let user = self.intake.user(request);
-            self.scheduler.charge_call(user.and_then(payer_of), || maker_of(user, || 0), time, now);
-            if let Some(room) = room_of(&**leadership.store().container(), request) {
-                self.scheduler.charge_room(room, 1, time, now);
+        if matches!(decided.tried, Tried::Discarded(_)) {
+            for call in &reviewed {
+                if matches!(&call.objection, Some(Objection::Fails(message)) if message == PARTS_NEED_LEVEL) {
+                    proposer.upgrades.hasten_level();
+                }
+                remember(self.intake.user_calls.entry(call.ran.call).or_default(), call);
+            }
+            return Ok((decided, reviewed));
+        }
+        // Reading a room counts as a use, so that a room that many calls consult stays awake.
+        for room in reviewed.iter().flat_map(|call| &call.ran.reached) {
+            if is_awake(leadership.store(), room) {
+                self.scheduler.rooms_mut().called(room);
             }
         }
-    }
-
-    /// Keeps the trials of those `requests` that will be made again, because they were logged as void or not at all.
-    pub(super) fn park(&mut self, leadership: &Leadership<'_, C>, requests: &[Request<C>]) {
-        for (request, (session, number)) in requests.iter().filter_map(|it| Some((it, key_of(it)?))) {
-            if let Some(user) = self.intake.user_calls.get_mut(&(session, number)).filter(|user| user.trial.is_some())
-                && (user.refusal == Some(Refusal::Later) || leadership.fork.next(session) <= Some(number))
-                && let Some(call) = call_of(&**leadership.store().container(), request)
-            {
-                self.trials.park(call, user, leadership.proposer.node.now());
-            }
-        }
+        Ok((decided, Vec::new()))
     }
 
     /// Charges the calls of a batch, notes the rooms that it has changed, and proposes it.
     pub(super) async fn submit(
         &mut self,
         leadership: &mut Leadership<'_, C>,
-        Decided { tried, took, stalled, laps, lines }: Decided<C>,
-        Summary { calls, loaded, is_own }: Summary,
+        decided: Decided<C>,
+        summary: BatchSummary,
     ) -> Result<(), Stop> {
+        let Decided { tried, times, lines } = decided;
         let batch = match tried {
             Tried::Batch(Some(batch)) => batch,
+            // This batch has no calls. It has expired sessions on the fork, so the log must have it, too.
             Tried::Discarded(Some(batch)) => return leadership.submit(batch, 0, Duration::ZERO).await,
-            _ => return Ok(()),
+            Tried::Batch(None) | Tried::Discarded(None) | Tried::Needs(_) => return Ok(()),
         };
         let proposer = leadership.proposer;
         if self.call_timer.is_timing() {
-            let users = (!is_own).then_some(&self.intake.user_calls);
-            let charged = (&mut self.scheduler, &*proposer.usage);
-            self.call_timer.end((&batch, took, stalled), (&laps, &loaded), users, charged, proposer.node.now());
+            self.charge_batch(proposer, &batch, &times, &summary);
             if proposer.node.options.audit {
-                timing::keep_notes(&batch, &laps, lines, &proposer.node.activity);
+                timing::keep_notes(&batch, &times.laps, lines, &proposer.node.activity);
             }
         }
-        self.touch_rooms(leadership, &batch);
+        self.touch_rooms(leadership.store(), &batch);
         leadership.send_decisions(&batch, &mut self.intake.wanted);
-        leadership.submit(batch, calls, took).await
+        leadership.submit(batch, summary.calls, times.took).await
     }
 
-    /// Notes the rooms that the actions of `batch` have changed.
-    fn touch_rooms(&mut self, leadership: &Leadership<'_, C>, batch: &Batch<C>) {
-        let store = leadership.store();
-        let Some(rooms) = store.container().rooms() else { return self.planner.touch(None) };
+    /// Charges the time of each call to its payer and its room, and adds it to the node's statistics.
+    fn charge_batch(&mut self, proposer: &Proposer, batch: &Batch<C>, times: &BatchTimes, summary: &BatchSummary) {
+        let now = proposer.node.now();
+        let mut calls = self.call_timer.end(batch, times, &summary.loaded);
+        // The leader's own calls have no payer.
+        if !summary.is_own {
+            calls.retain(|timed| {
+                let user = self.intake.user_calls.get(&timed.call.key);
+                // A call that the scheduler has failed has a record, but has not run.
+                let has_run = user.is_none_or(|user| user.refusal.is_none());
+                if has_run {
+                    timed.charge_payer(&mut self.scheduler, user, times.stalled, now);
+                }
+                has_run
+            });
+        }
+        let rooms = timing::sum_by_room(&calls);
+        self.call_timer.report(&calls, &rooms, &proposer.usage);
+        for (room, sum) in rooms {
+            self.scheduler.charge_room(room, sum.calls, sum.time, now);
+        }
+    }
+
+    /// Notes the rooms that the actions of `batch` have changed. `store` is the state after that batch.
+    fn touch_rooms(&mut self, store: &Store<C>, batch: &Batch<C>) {
+        let Some(access) = store.container().rooms() else {
+            self.planner.touch(None);
+            return;
+        };
         for record in batch.records.iter() {
             let Record::Call { verdict: Verdict::Action(action), .. } = record else { continue };
-            for room in changed_rooms(rooms, action) {
+            for room in changed_rooms(access, action) {
                 self.planner.touch(Some(room.clone()));
-                match rooms.contains(store.state(), room) {
-                    true => self.scheduler.rooms.change(room, || encoded_length(&**action)),
-                    false => self.scheduler.rooms.leave(room),
+                if access.contains(store.state(), room) {
+                    self.scheduler.rooms_mut().change(room, || encoded_length(&**action));
+                } else {
+                    self.scheduler.rooms_mut().leave(room);
                 }
             }
         }
     }
-
-    /// Asks nodes to resend the calls left undecided because the container ended a batch early. `asked` has the last call
-    /// of each session in it. Returns whether it did.
-    pub(super) fn call_back(&mut self, leadership: &Leadership<'_, C>, asked: &[CallKey]) -> bool {
-        let mut has_asked = false;
-        // With a damaged state, all nodes resend at the next fork.
-        for (key, last) in asked.iter().filter(|_| !leadership.fork.is_damaged()) {
-            if leadership.fork.next(*key).is_some_and(|next| next > *last) {
-                continue;
-            }
-            self.intake.drop_session(*key);
-            if let Some(session) = leadership.store().sessions().get(*key) {
-                leadership.expect(session.id(), session.next());
-                has_asked = true;
-            }
-        }
-        has_asked
-    }
-
-    /// Charges the rooms that were read for a trial, whose copy of the state `took` this long to build.
-    pub(super) fn charge_trial(&mut self, loads: &[(RoomName, Transition)], called: &Called, took: Duration, now: Now) {
-        let bytes = |load: &Transition| load.loaded().map_or(0, |state| state.len());
-        let total = loads.iter().map(|(_, load)| bytes(load)).sum::<usize>().max(1);
-        for (room, load) in loads {
-            let payer = called[room];
-            let time = took.mul_f64(bytes(load) as f64 / total as f64);
-            self.scheduler.charge_call(payer, || Maker::Operator, time, now.instant);
-            self.scheduler.charge_room(room, 1, time, now.instant);
-        }
-    }
-}
-
-fn call_of<'a, C: Container>(container: &C, request: &'a Request<C>) -> Option<(&'a RoomName, &'a C::Method)> {
-    let Request::Call { method, .. } = request else { return None };
-    Some((room_of(container, request)?, method))
-}
-
-/// Describes the calls of a batch.
-pub(super) struct Summary {
-    pub(super) calls: usize,
-    /// The rooms that a trial has caused to be loaded. They pay for both runs of their methods.
-    pub(super) loaded: BTreeSet<RoomName>,
-    /// Whether the leader has made them by itself.
-    pub(super) is_own: bool,
-}
-
-/// Returns the last call number of each consecutive run of calls from one session.
-pub(super) fn asked<C: Container>(requests: &[Request<C>]) -> Vec<CallKey> {
-    let mut runs: Vec<CallKey> = Vec::new();
-    for (session, number) in requests.iter().filter_map(key_of) {
-        match runs.last_mut() {
-            Some((last, latest)) if *last == session => *latest = number,
-            _ => runs.push((session, number)),
-        }
-    }
-    runs
 }

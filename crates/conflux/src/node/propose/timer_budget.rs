@@ -64,14 +64,23 @@ struct Stuck {
     why: String,
 }
 
+/// The wait of a call that is due.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Holdup<'a> {
+    pub(crate) time: Duration,
+    /// Why the last attempt had no effect. Without that, the call waits only for the rate limit.
+    pub(crate) failure: Option<&'a str>,
+}
+
 impl Waking {
     /// Returns how long a call must wait and why, or `None` if it may run now.
-    pub(crate) fn waits(&self, key: Key, now: Instant) -> Option<(Duration, &str)> {
+    pub(crate) fn waits(&self, key: Key, now: Instant) -> Option<Holdup<'_>> {
         if let Some(stuck) = self.stuck.as_ref().filter(|stuck| stuck.key == key && stuck.again > now) {
-            return Some((stuck.again - now, &stuck.why));
+            return Some(Holdup { time: stuck.again - now, failure: Some(&stuck.why) });
         }
+        // The call may run if the budget would have paid for it within the time that it can save up.
         let debt = (self.earned_at? + EACH).saturating_duration_since(now + SAVED_MAX);
-        (!debt.is_zero()).then_some((debt, TOO_MANY))
+        (!debt.is_zero()).then_some(Holdup { time: debt, failure: None })
     }
 
     /// Counts one timer call against the rate limit.
@@ -110,7 +119,7 @@ mod tests {
         let mut pauses = Vec::new();
         for _ in 0..8 {
             waking.record_stall(CALL, now, "it breaks".into());
-            pauses.extend(waking.waits(CALL, now).map(|(pause, _)| pause.as_secs()));
+            pauses.extend(waking.waits(CALL, now).map(|wait| wait.time.as_secs()));
         }
         assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 60, 60]);
         assert_eq!(waking.waits((EACH, None), now), None);

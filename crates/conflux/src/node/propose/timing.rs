@@ -3,14 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use conflux_core::fork::UserCalls;
 use conflux_core::laps::{self, Lap};
-use conflux_core::{Batch, CallNumber, Container, Record, Request, RoomName, SessionKey, Verdict, panics};
+use conflux_core::{Batch, Container, Record, Request, RoomName, UserCall, Verdict, panics};
 use tokio::time::Instant;
 
 use crate::base::activity::{Activity, CallNotes};
 use crate::base::usage::Usage;
-use crate::node::propose::intake::{maker_of, name_of, payer_of, use_of};
+use crate::node::propose::intake::{CallKey, maker_of, name_of, payer_of, use_of};
 use crate::node::scheduler::Scheduler;
 
 /// Without rooms, the times serve only the metrics. Of the batches with more calls than this, one in as many is measured.
@@ -44,6 +43,7 @@ pub(super) fn by_room(laps: &[(Lap, Duration)]) -> Vec<HookTimes> {
         let of = |hook| laps.iter().filter(|(lap, _)| *lap == hook).map(|(_, time)| *time).sum();
         [Lap::Wake, Lap::Effects, Lap::Present, Lap::Ended].map(of)
     };
+    // `wake` is the first function that runs for each room.
     laps.chunk_by(|_, (next, _)| *next != Lap::Wake).map(sum).collect()
 }
 
@@ -63,9 +63,10 @@ pub(super) fn keep_notes<C: Container>(
             notes.entry(*nth).or_default().took = Some(*took);
         }
     }
+    // The container counts only the calls that it has run, whereas the devtools find notes by the position of the record.
     let ran = batch.records.iter().enumerate().filter(|(_, record)| has_run(record));
     for (nth, (position, _)) in ran.enumerate() {
-        for notes in notes.remove(&nth) {
+        if let Some(notes) = notes.remove(&nth) {
             activity.add_notes(batch.header.id, position, notes);
         }
     }
@@ -94,12 +95,75 @@ impl SlowHooks {
     }
 }
 
-/// A call's session, number, room and method.
-type NamedCall = (SessionKey, CallNumber, Option<RoomName>, Option<String>);
+/// The times of one run of a batch.
+pub(super) struct BatchTimes {
+    pub(super) took: Duration,
+    /// The part of `took` in which the process did not run. It is measured only for a slow batch with laps.
+    pub(super) stalled: Duration,
+    pub(super) laps: Vec<(Lap, Duration)>,
+}
 
-/// Measures the calls of the batches on one working copy of the state.
+/// The facts about a call that its run consumes, and that are needed afterwards.
+pub(super) struct NamedCall {
+    pub(super) key: CallKey,
+    room: Option<RoomName>,
+    method: Option<String>,
+}
+
+/// A call with the time that it has cost.
+pub(super) struct TimedCall<'a> {
+    pub(super) call: &'a NamedCall,
+    /// Whether the call was rejected or has failed.
+    is_waste: bool,
+    /// The time that the container has reported for the last run.
+    reported: Option<Duration>,
+    runs: u32,
+    /// The time of all runs.
+    time: Duration,
+}
+
+impl TimedCall<'_> {
+    /// Charges the call to its payer. The `stalled` time of its batch does not count toward pausing its method.
+    pub(super) fn charge_payer(
+        &self,
+        scheduler: &mut Scheduler,
+        user: Option<&UserCall>,
+        stalled: Duration,
+        now: Instant,
+    ) {
+        let payer = user.and_then(payer_of);
+        scheduler.charge_call(payer, || maker_of(user, || 0), self.time, now);
+        if self.is_waste
+            && let Some((user, payer)) = user.zip(payer)
+        {
+            let worked = self.time.saturating_sub(stalled * self.runs);
+            scheduler.charge_waste(payer, || use_of(user, self.call.method.as_deref()), worked, now);
+        }
+    }
+}
+
+/// The calls of one room in a batch.
+#[derive(Default)]
+pub(super) struct RoomSum {
+    pub(super) calls: u32,
+    pub(super) time: Duration,
+}
+
+pub(super) fn sum_by_room<'a>(calls: &[TimedCall<'a>]) -> BTreeMap<&'a RoomName, RoomSum> {
+    let mut sums = BTreeMap::<_, RoomSum>::new();
+    for timed in calls {
+        let Some(room) = &timed.call.room else { continue };
+        let sum = sums.entry(room).or_default();
+        sum.calls += 1;
+        sum.time += timed.time;
+    }
+    sums
+}
+
+/// Measures the calls of the batches on one fork.
 #[derive(Default)]
 pub(super) struct CallTimer {
+    /// The container's methods. Callers can send any name, and only these appear in the statistics.
     methods: BTreeSet<String>,
     large_batches: u32,
     /// The calls of the batch that is being measured, and the number of batches that it stands for.
@@ -117,14 +181,18 @@ impl CallTimer {
     pub(super) fn begin<C: Container>(&mut self, container: &C, requests: &[Request<C>], is_required: bool) -> bool {
         let rooms = container.rooms();
         self.calls.clear();
-        self.weight = if rooms.is_none() && !is_required && requests.len() > SAMPLING as usize { SAMPLING } else { 1 };
-        self.large_batches = self.large_batches.wrapping_add(u32::from(self.weight > 1));
-        if self.large_batches.is_multiple_of(self.weight) {
-            self.calls.extend(requests.iter().filter_map(|request| {
-                let Request::Call { session, number, method, .. } = request else { return None };
-                let room = rooms.and_then(|rooms| rooms.room_of_method(method)).cloned();
-                Some((*session, *number, room, name_of(method)))
-            }));
+        self.weight = 1;
+        if rooms.is_none() && !is_required && requests.len() > SAMPLING as usize {
+            self.weight = SAMPLING;
+            self.large_batches = self.large_batches.wrapping_add(1);
+            if !self.large_batches.is_multiple_of(SAMPLING) {
+                return false;
+            }
+        }
+        for request in requests {
+            let Request::Call { session, number, method, .. } = request else { continue };
+            let room = rooms.and_then(|rooms| rooms.room_of_method(method)).cloned();
+            self.calls.push(NamedCall { key: (*session, *number), room, method: name_of(method) });
         }
         self.is_timing()
     }
@@ -133,69 +201,63 @@ impl CallTimer {
         !self.calls.is_empty()
     }
 
-    /// Charges the `laps` of a batch that `took` this long to their rooms, methods and payers. The calls in the `loaded`
-    /// rooms have run twice. `users` is `None` for the leader's own calls. The `stalled` time does not count toward
-    /// pausing a method.
+    /// Divides the time of a batch among its calls. The calls in the `loaded` rooms have run twice.
     pub(super) fn end<C: Container>(
         &self,
-        (batch, took, stalled): (&Batch<C>, Duration, Duration),
-        (laps, loaded): (&[(Lap, Duration)], &BTreeSet<RoomName>),
-        users: Option<&UserCalls>,
-        (scheduler, usage): (&mut Scheduler, &Usage),
-        now: Instant,
-    ) {
-        let mut named = self.calls.iter();
-        let ran = batch.records.iter().filter(|record| has_run(record)).filter_map(|record| match record {
-            Record::Call { session, number, verdict, .. } => {
-                let is_waste = matches!(verdict, Verdict::Rejected(_) | Verdict::Failed(_));
-                named.find(|call| (call.0, call.1) == (*session, *number)).map(|call| (call, is_waste))
-            }
-            _ => None,
-        });
-        let mut times = Vec::from_iter(ran.map(|call| (call, None)));
-        let mut measured = Duration::ZERO;
-        for (lap, time) in laps {
-            if let Lap::Call(nth) = lap
-                && let Some((_, sum)) = times.get_mut(*nth)
+        batch: &Batch<C>,
+        times: &BatchTimes,
+        loaded: &BTreeSet<RoomName>,
+    ) -> Vec<TimedCall<'_>> {
+        // A lap names its call by the position among the calls that have run.
+        let mut calls = self.calls_that_ran(batch);
+        let mut all_reported = Duration::ZERO;
+        for (lap, time) in &times.laps {
+            if let Lap::Call(position) = lap
+                && let Some(timed) = calls.get_mut(*position)
             {
-                *sum = Some(sum.unwrap_or(Duration::ZERO) + *time);
-                measured += *time;
+                *timed.reported.get_or_insert_default() += *time;
+                all_reported += *time;
             }
         }
+
         // A call that a limit has stopped reports no lap, nor do the calls of a container that overrides `decide_batch`.
-        let unmeasured = times.iter().filter(|(_, time)| time.is_none()).count() as u32;
-        let estimate = took.saturating_sub(measured) / unmeasured.max(1);
-        let mut rooms = BTreeMap::<&RoomName, (u32, Duration)>::new();
+        // Those calls share the rest of the time.
+        let unreported = calls.iter().filter(|timed| timed.reported.is_none()).count() as u32;
+        let estimate = times.took.saturating_sub(all_reported) / unreported.max(1);
+        for timed in &mut calls {
+            if timed.call.room.as_ref().is_some_and(|room| loaded.contains(room)) {
+                timed.runs = 2;
+            }
+            timed.time = timed.reported.unwrap_or(estimate) * timed.runs;
+        }
+        calls
+    }
+
+    /// Returns the calls that were passed to the container, still without their times.
+    fn calls_that_ran<C: Container>(&self, batch: &Batch<C>) -> Vec<TimedCall<'_>> {
+        // The records have the order of the noted calls, so one pass over both suffices.
+        let mut noted = self.calls.iter();
+        let mut calls = Vec::with_capacity(self.calls.len());
+        for record in batch.records.iter().filter(|record| has_run(record)) {
+            let Record::Call { session, number, verdict, .. } = record else { continue };
+            let Some(call) = noted.find(|call| call.key == (*session, *number)) else { continue };
+            let is_waste = matches!(verdict, Verdict::Rejected(_) | Verdict::Failed(_));
+            calls.push(TimedCall { call, is_waste, reported: None, runs: 1, time: Duration::ZERO });
+        }
+        calls
+    }
+
+    /// Adds the times of a batch to the node's statistics of methods and rooms.
+    pub(super) fn report(&self, calls: &[TimedCall<'_>], rooms: &BTreeMap<&RoomName, RoomSum>, usage: &Usage) {
         usage.record(Instant::now(), |period| {
-            for (((session, number, room, method), is_waste), time) in times {
-                let runs = 1 + u32::from(room.as_ref().is_some_and(|room| loaded.contains(room)));
-                let time = time.unwrap_or(estimate) * runs;
-                if let Some(users) = users {
-                    let user = users.get(&(*session, *number));
-                    // A call that the scheduler has failed has not run.
-                    if user.is_some_and(|user| user.refusal.is_some()) {
-                        continue;
-                    }
-                    scheduler.charge_call(user.and_then(payer_of), || maker_of(user, || 0), time, now);
-                    if let Some((user, payer)) = user.filter(|_| is_waste).and_then(|it| Some((it, payer_of(it)?))) {
-                        let worked = time.saturating_sub(stalled * runs);
-                        scheduler.charge_waste(payer, || use_of(user, method.as_deref()), worked, now);
-                    }
-                }
-                if let Some(method) = method.as_ref().filter(|method| self.methods.contains(*method)) {
-                    period.methods.add(method, time * self.weight);
-                }
-                if let Some((calls, sum)) = room.as_ref().map(|room| rooms.entry(room).or_default()) {
-                    *calls = *calls + 1;
-                    *sum = *sum + time;
+            for timed in calls {
+                if let Some(method) = timed.call.method.as_ref().filter(|method| self.methods.contains(*method)) {
+                    period.methods.add(method, timed.time * self.weight);
                 }
             }
-            for (room, (_, time)) in rooms.iter() {
-                period.rooms.add(room, *time);
+            for (room, sum) in rooms {
+                period.rooms.add(room, sum.time);
             }
         });
-        for (room, (calls, time)) in rooms {
-            scheduler.charge_room(room, calls, time, now);
-        }
     }
 }

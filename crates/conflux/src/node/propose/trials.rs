@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use crate::node::propose::intake::maker_of;
 use crate::node::propose::plan::Now;
 use crate::node::propose::planner::Planner;
-use crate::node::scheduler::{Found, Maker, Payer, Scheduler};
+use crate::node::scheduler::{Maker, Payer, ReadResult, Scheduler};
 use crate::replica::rooms::{room_too_large, too_many_rooms};
 
 /// A call fails after this many runs that have reached a room too early. A chain of 16 rooms needs 15.
@@ -49,9 +49,16 @@ pub(super) enum Objection {
 }
 
 impl Objection {
+    /// Returns whether the call can run once the room that it has reached is ready.
     pub(super) fn is_early(&self) -> bool {
         matches!(self, Objection::Absent | Objection::Timer)
     }
+}
+
+/// One call of a run in which some call has reached another room.
+pub(super) struct Reviewed {
+    pub(super) ran: Ran,
+    pub(super) objection: Option<Objection>,
 }
 
 /// The facts by which a run is reviewed.
@@ -59,92 +66,113 @@ pub(super) struct Review<'a, M> {
     pub(super) scheduler: &'a Scheduler,
     pub(super) planner: &'a Planner<M>,
     pub(super) user_calls: &'a UserCalls,
-    /// The sleeping rooms that the calls have seen.
+    /// The sleeping rooms that the calls have seen, sorted by name.
     pub(super) loads: &'a [(RoomName, Transition)],
-    pub(super) calls: Calls<'a>,
+    pub(super) origin: CallOrigin<'a>,
     pub(super) now: Now,
 }
 
-/// The kind of a batch's calls.
+/// The makers of a batch's calls.
 #[derive(Clone, Copy)]
-pub(super) enum Calls<'a> {
-    /// They come from nodes. The due timers of these rooms have run.
-    Received(&'a Called),
-    /// The leader has made them, in these rooms.
-    Own(&'a [Option<RoomName>]),
+pub(super) enum CallOrigin<'a> {
+    /// The calls come from nodes. The due timers of these rooms have run.
+    Nodes(&'a Called),
+    /// The leader has made the calls, one in each of these rooms.
+    Leader(&'a [Option<RoomName>]),
 }
 
 impl<M: Payload + Clone> Review<'_, M> {
-    /// Returns the objection to each call. `store` is the working copy before them.
-    pub(super) fn objections<C: Container>(&self, store: &Store<C>, ran: &[Ran]) -> Vec<Option<Objection>> {
+    /// Finds the objection to each call. `store` is the fork's store before the calls.
+    pub(super) fn review<C: Container>(&self, store: &Store<C>, ran: &[Ran]) -> Vec<Reviewed> {
+        let mut reviewed = Vec::new();
+        // The rooms that the calls so far have created, changed from outside, and been made in by the leader.
         let mut created = BTreeSet::new();
         let mut changed = BTreeSet::new();
-        let mut called = BTreeSet::new();
-        // A call after one that was too early may have seen its void changes.
-        let mut objections = Vec::new();
+        let mut own_rooms = BTreeSet::new();
+        // A call after one that was too early may have seen its void changes, and must not fail because of them.
         let mut is_exact = true;
-        for (nth, call) in ran.iter().enumerate() {
+        for (position, call) in ran.iter().enumerate() {
             let user = self.user_calls.get(&call.call);
-            let own = if let Calls::Own(rooms) = self.calls { rooms[nth].as_ref() } else { None };
-            let (misses, yields) = counts(user);
-            let has_had_timer = |room: &RoomName| match self.calls {
-                Calls::Received(called) => called.contains_key(room),
-                Calls::Own(_) => yields >= OWN_YIELDS_MAX || called.contains(room),
+            let trial = user.and_then(|user| user.trial.as_deref());
+            let own_room = match self.origin {
+                CallOrigin::Nodes(_) => None,
+                CallOrigin::Leader(rooms) => rooms[position].as_ref(),
             };
-            let is_outdated = own.is_some_and(|own| changed.contains(own));
-            let objection = match call.reached.iter().find_map(|room| self.examine(store, room, has_had_timer(room))) {
+            let has_had_timer = |room: &RoomName| match self.origin {
+                CallOrigin::Nodes(called) => called.contains_key(room),
+                CallOrigin::Leader(_) => {
+                    own_rooms.contains(room) || trial.is_some_and(|trial| trial.yields >= OWN_YIELDS_MAX)
+                }
+            };
+
+            let is_outdated = own_room.is_some_and(|room| changed.contains(room));
+            let has_missed_too_often = trial.is_some_and(|trial| trial.misses >= MISSES_MAX);
+            let unready = call.reached.iter().find_map(|room| self.examine(store, room, has_had_timer(room)));
+            let objection = match unready {
                 _ if is_outdated && !bugs::is(Bug::OwnCallAfterChange) => Some(Objection::Outdated),
-                Some(found) if found.is_early() && misses >= MISSES_MAX => Some(Objection::Fails(UNSTABLE.into())),
-                None if is_exact => self.refusal(store, (call, user), &mut created).map(Objection::Fails),
-                found => found,
+                Some(early) if early.is_early() && has_missed_too_often => Some(Objection::Fails(UNSTABLE.into())),
+                Some(objection) => Some(objection),
+                None if is_exact => self.refusal(store, call, user, &mut created).map(Objection::Fails),
+                None => None,
             };
+
             is_exact &= !objection.as_ref().is_some_and(Objection::is_early);
-            changed.extend(call.changed.iter().filter(|room| Some(*room) != own));
-            called.extend(own);
-            objections.push(objection);
+            changed.extend(call.changed.iter().filter(|room| Some(*room) != own_room));
+            own_rooms.extend(own_room);
+            reviewed.push(Reviewed { ran: call.clone(), objection });
         }
-        objections
+        reviewed
     }
 
+    /// Returns an objection unless a call that has reached `room` has seen its true state.
     fn examine<C: Container>(&self, store: &Store<C>, room: &RoomName, has_had_timer: bool) -> Option<Objection> {
-        let is_ready = match (self.scheduler.rooms.found(room), self.calls) {
-            _ if is_awake(store, room) => {
-                let is_due = !has_had_timer && self.planner.may_have_due_timer(room, self.now);
-                return (is_due && !bugs::is(Bug::ReachSkipsTimers)).then_some(Objection::Timer);
-            }
-            _ if store.sleeping().count() == 0 || bugs::is(Bug::ReachMissesSleepers) => true,
-            (Some(Found::Missing), _) => true,
+        if is_awake(store, room) {
+            let is_due = !has_had_timer && self.planner.may_have_due_timer(room, self.now);
+            return (is_due && !bugs::is(Bug::ReachSkipsTimers)).then_some(Objection::Timer);
+        }
+        // Without sleeping rooms, a room that is not in the state does not exist.
+        if store.sleeping().count() == 0 || bugs::is(Bug::ReachMissesSleepers) {
+            return None;
+        }
+        match (self.scheduler.rooms().found(room), self.origin) {
+            (Some(ReadResult::Missing), _) => None,
             // The scheduler decides whether a received call waits for a repair. The leader repeats its own after a pause.
-            (Some(Found::Unreadable(unloaded)), Calls::Own(_)) => {
-                return Some(Objection::Fails(unloaded.error.to_string()));
+            (Some(ReadResult::Unreadable(unloaded)), CallOrigin::Leader(_)) => {
+                Some(Objection::Fails(unloaded.error.to_string()))
             }
-            _ => self.loads.binary_search_by_key(&room, |(room, _)| room).is_ok(),
-        };
-        (!is_ready).then_some(Objection::Absent)
+            _ if self.loads.binary_search_by_key(&room, |(room, _)| room).is_ok() => None,
+            _ => Some(Objection::Absent),
+        }
     }
 
     /// Returns why the action of a call is not allowed. `created` has the rooms that the earlier calls create.
+    ///
+    /// The scheduler has applied the limits to the call's own room, but could not know the other rooms that it changes.
     fn refusal<'a, C: Container>(
         &self,
         store: &Store<C>,
-        (call, user): (&'a Ran, Option<&UserCall>),
+        call: &'a Ran,
+        user: Option<&UserCall>,
         created: &mut BTreeSet<&'a RoomName>,
     ) -> Option<String> {
-        let Scheduler { rooms, rooms_max, .. } = self.scheduler;
+        let rooms = self.scheduler.rooms();
         // Users can set timers, so the leader's own calls are exempt only in their own rooms.
-        let is_limited = matches!(self.calls, Calls::Own(_)) || maker_of(user, || 0) != Maker::Operator;
-        let mut targets = call.changed.iter().filter(|room| call.reached.contains(room));
-        if targets.clone().next().is_some() && store.level() < PARTS_LEVEL {
-            return Some(PARTS_NEED_LEVEL.into());
+        let is_limited = matches!(self.origin, CallOrigin::Leader(_)) || maker_of(user, || 0) != Maker::Operator;
+        for room in call.changed.iter().filter(|room| call.reached.contains(room)) {
+            if store.level() < PARTS_LEVEL {
+                return Some(PARTS_NEED_LEVEL.into());
+            }
+            if is_limited && rooms.is_too_large(room) {
+                return Some(room_too_large(room, rooms.bytes_max()));
+            }
         }
-        if let Some(room) = targets.find(|room| is_limited && rooms.is_too_large(room)) {
-            return Some(room_too_large(room, rooms.bytes_max()));
-        }
+
         let is_new =
             |room: &&RoomName| !is_awake(store, room) && rooms.sleeper(room).is_none() && !created.contains(room);
         let new = Vec::from_iter(call.changed.iter().filter(is_new));
-        if is_limited && !new.is_empty() && store.room_count().unwrap_or(0) + created.len() + new.len() > *rooms_max {
-            return Some(too_many_rooms(*rooms_max));
+        let rooms_max = self.scheduler.rooms_max();
+        if is_limited && !new.is_empty() && store.room_count().unwrap_or(0) + created.len() + new.len() > rooms_max {
+            return Some(too_many_rooms(rooms_max));
         }
         created.extend(new);
         None
@@ -155,20 +183,21 @@ pub(super) fn is_awake<C: Container>(store: &Store<C>, room: &RoomName) -> bool 
     store.container().rooms().is_some_and(|rooms| rooms.contains(store.state(), room))
 }
 
-/// Returns the misses and the yields of a call's earlier runs.
-fn counts(user: Option<&UserCall>) -> (u32, u32) {
-    user.and_then(|user| user.trial.as_ref()).map_or((0, 0), |trial| (trial.misses, trial.yields))
-}
-
 /// Records a discarded run with the details of its call.
-pub(super) fn remember(user: &mut UserCall, ran: &Ran, objection: Option<&Objection>) {
-    let (mut misses, mut yields) = counts(Some(user));
-    misses += u32::from(objection.is_some_and(Objection::is_early));
-    yields += u32::from(objection == Some(&Objection::Timer));
-    let failure = match objection {
-        Some(Objection::Fails(message)) => Some(Failure { message: message.clone(), at: None }),
-        _ => None,
-    };
+pub(super) fn remember(user: &mut UserCall, reviewed: &Reviewed) {
+    let Reviewed { ran, objection } = reviewed;
+    let mut misses = user.trial.as_ref().map_or(0, |trial| trial.misses);
+    let mut yields = user.trial.as_ref().map_or(0, |trial| trial.yields);
+    let mut failure = None;
+    match objection {
+        Some(Objection::Absent) => misses += 1,
+        Some(Objection::Timer) => {
+            misses += 1;
+            yields += 1;
+        }
+        Some(Objection::Fails(message)) => failure = Some(Failure { message: message.clone(), at: None }),
+        Some(Objection::Outdated) | None => {}
+    }
     user.trial = Some(Box::new(Trial { misses, yields, rooms: ran.reached.clone(), seed: ran.seed, failure }));
 }
 
@@ -189,7 +218,7 @@ struct Parked {
     trial: Box<Trial>,
 }
 
-/// The state that belongs to the present working copy.
+/// The state that belongs to the present fork.
 #[derive(Default)]
 pub(super) struct Trials {
     /// The trials of calls that were logged as void or left undecided, by room and method. Such a call returns under a new
@@ -200,7 +229,7 @@ pub(super) struct Trials {
     /// The rooms whose own call waits until other rooms have been read.
     pub(super) awaited: BTreeMap<RoomName, Awaited>,
     /// The rooms whose due timers go first, because one of the leader's own calls has reached them.
-    pub(super) first: BTreeSet<RoomName>,
+    pub(super) reached: BTreeSet<RoomName>,
 }
 
 impl Trials {
@@ -208,7 +237,8 @@ impl Trials {
         self.parked_count > 0
     }
 
-    pub(super) fn park(&mut self, (room, method): (&RoomName, &impl Payload), user: &mut UserCall, since: Instant) {
+    /// Takes the trial of a call that leaves the leader, and keeps it for the call's return.
+    pub(super) fn park(&mut self, room: &RoomName, method: &impl Payload, user: &mut UserCall, since: Instant) {
         let Some(trial) = user.trial.take().filter(|_| self.parked_count < PARKED_MAX) else { return };
         let Ok(digest) = digest_foreign(method) else { return };
         let parked = Parked { maker: maker_of(Some(user), || 0), since, trial };
@@ -216,18 +246,22 @@ impl Trials {
         self.parked_count += 1;
     }
 
+    /// Takes the oldest parked trial of an equal call by the same maker.
     pub(super) fn unpark(
         &mut self,
-        (room, method): (&RoomName, &impl Payload),
+        room: &RoomName,
+        method: &impl Payload,
         user: Option<&UserCall>,
     ) -> Option<Box<Trial>> {
-        let equal = self.parked.get_mut(room)?.get_mut(&digest_foreign(method).ok()?)?;
+        let of_room = self.parked.get_mut(room)?;
+        let equal = of_room.get_mut(&digest_foreign(method).ok()?)?;
         let maker = maker_of(user, || 0);
-        let parked = equal.remove(equal.iter().position(|parked| parked.maker == maker)?);
+        let position = equal.iter().position(|parked| parked.maker == maker)?;
         self.parked_count -= 1;
-        Some(parked.trial)
+        Some(equal.remove(position).trial)
     }
 
+    /// Drops the parked trials whose calls have not returned.
     pub(super) fn expire(&mut self, now: Instant) {
         if self.parked.is_empty() || self.expire_at.is_some_and(|at| now < at) {
             return;
@@ -240,6 +274,10 @@ impl Trials {
             });
             !calls.is_empty()
         });
+        debug_assert_eq!(
+            self.parked_count,
+            self.parked.values().flat_map(BTreeMap::values).map(Vec::len).sum::<usize>()
+        );
     }
 
     /// Returns the rooms that must be read before the timer of `room` can run.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::payers::time_for;
+use super::payers::{RowUse, time_for};
 use super::rooms::Cause;
 
 /// The pace applies for this long after a call.
@@ -21,8 +21,10 @@ const UNUSED_MAX: Duration = Duration::from_millis(64);
 /// A row's size is known only after its read, so several large ones may arrive at once. They delay others by at most this.
 const DEBT_MAX: Duration = Duration::from_secs(2);
 
+/// Gives each room a span of time, and lets it be read once that span lies in the past.
 #[derive(Default)]
-pub(crate) struct Pace {
+pub(crate) struct LoadPace {
+    /// When the last call arrived.
     called_at: Option<Instant>,
     /// The time up to which the rooms so far have used up the pace.
     used_until: Option<Instant>,
@@ -30,10 +32,10 @@ pub(crate) struct Pace {
     row_time: Duration,
     is_sweep_first: bool,
     /// When to read the rooms that the pace has held back.
-    pub(crate) resume_at: Option<Instant>,
+    resume_at: Option<Instant>,
 }
 
-impl Pace {
+impl LoadPace {
     pub(super) fn note_call(&mut self, now: Instant) {
         self.called_at = Some(now);
     }
@@ -49,20 +51,36 @@ impl Pace {
 
     /// Returns the start of the time that no room has used, or `None` if the pace does not apply.
     fn unused_since(&self, now: Instant) -> Option<Instant> {
-        self.called_at.filter(|at| now - *at < CALL_MEMORY)?;
-        let before = |time| now.checked_sub(time).unwrap_or(now);
-        // After a second without loads, there is nothing to catch up on.
-        let used_until = self.used_until.filter(|until| now < *until + CALL_MEMORY);
-        Some(used_until.map_or(before(UNUSED_MIN), |until| until.max(before(UNUSED_MAX))))
+        let has_calls = self.called_at.is_some_and(|at| now - at < CALL_MEMORY);
+        if !has_calls {
+            return None;
+        }
+        let ago = |time| now.checked_sub(time).unwrap_or(now);
+        match self.used_until {
+            Some(until) if now < until + CALL_MEMORY => Some(until.max(ago(UNUSED_MAX))),
+            // After a second without loads, there is nothing to catch up on.
+            _ => Some(ago(UNUSED_MIN)),
+        }
     }
 
     /// Returns the number of rooms that may be read now, or else the time until which they must wait.
     pub(crate) fn allowance(&self, now: Instant) -> Result<usize, Instant> {
         let Some((since, called_at)) = self.unused_since(now).zip(self.called_at) else { return Ok(usize::MAX) };
         if now < since + UNUSED_MIN {
+            // The wait also ends when the pace no longer applies.
             return Err((since + UNUSED_MIN).min(called_at + CALL_MEMORY));
         }
-        Ok(((now - since).div_duration_f64(self.row_time.max(ROOM_TIME)) as usize).max(1))
+        let rooms = (now - since).div_duration_f64(self.row_time.max(ROOM_TIME)) as usize;
+        Ok(rooms.max(1))
+    }
+
+    /// Returns when to read the rooms that the pace has held back.
+    pub(crate) fn resume_at(&self) -> Option<Instant> {
+        self.resume_at
+    }
+
+    pub(crate) fn set_resume_at(&mut self, resume_at: Option<Instant>) {
+        self.resume_at = resume_at;
     }
 
     /// Records that the reads of this many rooms have begun.
@@ -75,7 +93,8 @@ impl Pace {
 
     /// Records that a row of this size was loaded.
     pub(crate) fn charge_load(&mut self, bytes: usize, now: Instant) {
-        self.row_time = time_for(bytes, true);
+        self.row_time = time_for(bytes, RowUse::Load);
+        // The read has been charged `ROOM_TIME` already.
         self.charge(self.row_time.saturating_sub(ROOM_TIME), now);
     }
 

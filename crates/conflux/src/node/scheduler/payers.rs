@@ -1,4 +1,7 @@
 //! Charges the leader's work to the address or user that has caused it, in whichever rooms.
+//!
+//! A debt is kept as the time at which it will be paid. Each charge moves that time forward, and the payer must wait while
+//! it lies further ahead than the allowed burst.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -66,10 +69,19 @@ pub(crate) enum Payer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct MethodUse(pub(crate) u64);
 
-struct Account {
+/// What the leader has done with the row of a sleeping room.
+#[derive(Clone, Copy)]
+pub(super) enum RowUse {
+    Read,
+    Load,
+}
+
+/// The debts of a payer that has caused costly work recently. Other payers have no account.
+struct PayerAccount {
     /// The times at which the payer's debts will be paid.
     time_paid_at: Instant,
     bytes_paid_at: Instant,
+    /// The predicted time of the next call.
     per_call: Duration,
     /// The number of quick calls since the last slow one.
     quick_calls: u32,
@@ -81,11 +93,12 @@ struct Account {
 
 #[derive(Default)]
 pub(super) struct Payers {
-    accounts: BTreeMap<Payer, Account>,
+    accounts: BTreeMap<Payer, PayerAccount>,
     /// The end of the pause of each method that has wasted time. After the first such call, it is the time of that call.
     pauses: BTreeMap<(Payer, MethodUse), Instant>,
-    /// The payer of the last call, and when a call last had another payer than the call before it.
+    /// The payer of the last call. A call without a payer counts as another party's.
     last: Option<Option<Payer>>,
+    /// When a call last had another payer than the call before it.
     shared_at: Option<Instant>,
     expire_at: Option<Instant>,
 }
@@ -128,9 +141,8 @@ impl Payers {
     /// Returns how many of a payer's calls may have their rooms read at a time. A row is charged only after its read, so many
     /// large ones at once would arrive as a burst.
     pub(super) fn reads_max(&self, payer: Payer) -> usize {
-        self.accounts
-            .get(&payer)
-            .map_or(READS_MAX, |account| (TURN_BYTES / account.row_bytes.max(1)).clamp(1, READS_MAX))
+        let Some(account) = self.accounts.get(&payer) else { return READS_MAX };
+        (TURN_BYTES / account.row_bytes.max(1)).clamp(1, READS_MAX)
     }
 
     /// Selects the `calls` of a payer that fit into a turn, and returns the others. The user who has waited longest goes
@@ -142,7 +154,9 @@ impl Payers {
         maker_of: impl Fn(usize) -> Maker,
         turn: Duration,
     ) -> Vec<usize> {
-        let Some(account) = self.accounts.get(&payer).filter(|it| it.per_call >= FREE_TIME) else { return Vec::new() };
+        let Some(account) = self.accounts.get(&payer).filter(|account| account.per_call >= FREE_TIME) else {
+            return Vec::new();
+        };
         calls.sort_by_key(|call| match maker_of(*call) {
             Maker::User(user) => account.users.get(&user).copied(),
             _ => None,
@@ -150,8 +164,8 @@ impl Payers {
         calls.split_off(calls_in(turn, account.per_call).min(calls.len()))
     }
 
-    fn account(&mut self, payer: Payer, now: Instant) -> &mut Account {
-        let new = || Account {
+    fn account(&mut self, payer: Payer, now: Instant) -> &mut PayerAccount {
+        let new = || PayerAccount {
             time_paid_at: now,
             bytes_paid_at: now,
             per_call: Duration::ZERO,
@@ -167,6 +181,7 @@ impl Payers {
         self.shared_at.is_some_and(|at| now - at < MEMORY)
     }
 
+    /// Records that a call of `maker` took `time`.
     pub(super) fn charge_time(
         &mut self,
         payer: Option<Payer>,
@@ -174,23 +189,28 @@ impl Payers {
         time: Duration,
         now: Instant,
     ) {
-        if self.last.replace(payer).is_some_and(|last| last != payer) {
+        if self.last.is_some_and(|last| last != payer) {
             self.shared_at = Some(now);
         }
+        self.last = Some(payer);
         let Some(payer) = payer.filter(|_| !bugs::is(Bug::AddressNeverPays)) else { return };
-        if time < if self.is_shared(now) { FREE_TIME } else { SLOW_CALL } {
-            // A few quick calls must not hide the slow ones among them.
-            self.accounts.entry(payer).and_modify(|account| {
+
+        let free_time = if self.is_shared(now) { FREE_TIME } else { SLOW_CALL };
+        if time < free_time {
+            if let Some(account) = self.accounts.get_mut(&payer) {
+                // The prediction falls slowly, so that a few quick calls do not hide the slow ones among them.
                 account.per_call -= account.per_call / 16;
                 account.quick_calls = account.quick_calls.saturating_add(1);
-            });
+            }
             return;
         }
+
         let account = self.account(payer, now);
         account.time_paid_at = account.time_paid_at.max(now) + time * TIME_SHARES;
-        if std::mem::take(&mut account.quick_calls) < SLOW_RUN {
+        if account.quick_calls < SLOW_RUN {
             account.per_call = predict(account.per_call, time);
         }
+        account.quick_calls = 0;
         if let Maker::User(user) = maker() {
             account.users.insert(user, now);
         }
@@ -207,19 +227,25 @@ impl Payers {
     ) {
         if time > WASTE && matches!(payer, Payer::Address(_)) && self.is_shared(now) {
             let pause = (time * WASTE_SHARES).min(PAUSE_MAX);
+            // The first call gets a pause that has ended already.
             self.pauses.entry((payer, method())).and_modify(|until| *until = now + pause).or_insert(now);
         }
     }
 
-    pub(super) fn charge_bytes(&mut self, payer: Payer, bytes: usize, is_loaded: bool, now: Instant) {
+    /// Records that a row of this size was read or loaded for a payer.
+    pub(super) fn charge_bytes(&mut self, payer: Payer, bytes: usize, row_use: RowUse, now: Instant) {
         let account = self.account(payer, now);
         account.row_bytes = bytes;
-        account.bytes_paid_at = account.bytes_paid_at.max(now) + time_for(bytes, is_loaded);
+        account.bytes_paid_at = account.bytes_paid_at.max(now) + time_for(bytes, row_use);
     }
 }
 
 /// Returns the time in which a payer pays for reading or for loading a row.
-pub(super) fn time_for(bytes: usize, is_loaded: bool) -> Duration {
-    let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).saturating_mul(if is_loaded { LOAD_FACTOR } else { 1 });
+pub(super) fn time_for(bytes: usize, row_use: RowUse) -> Duration {
+    let factor = match row_use {
+        RowUse::Read => 1,
+        RowUse::Load => LOAD_FACTOR,
+    };
+    let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).saturating_mul(factor);
     Duration::from_secs(bytes.into()) / BYTES_PER_SECOND
 }

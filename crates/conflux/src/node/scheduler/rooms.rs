@@ -1,6 +1,17 @@
 //! The scheduler's record of each room, and the indexes over those records.
+//!
+//! A room that is not in the leader's state goes through these steps:
+//!
+//! ```text
+//!  a call needs it,                   begin_read         end_read                  enter         leave
+//!  or `want` gives it a `Cause`  ---------------> read ------------> has a result -------> awake -------> asleep
+//! ```
+//!
+//! The result of a read is valid only while the room stays out of the state. Entering and leaving therefore drop it, and a
+//! read that was still running ends with a ticket that is no longer known.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Index, IndexMut};
 use std::time::Duration;
 
 use conflux_core::bugs::{self, Bug};
@@ -9,15 +20,15 @@ use conflux_core::{RoomError, RoomName};
 use tokio::time::Instant;
 
 use super::turns::{MEMORY, Share};
-use crate::base::lookup::{self, trim};
+use crate::base::lookup::{Lookup, trim};
 
 /// The result of a read is kept this long for a call that has to be sent again.
-const FOUND_LIFE: Duration = Duration::from_secs(1);
+const RESULT_LIFE: Duration = Duration::from_secs(1);
 
 /// No read begins while the rows that have been read and not yet used have this many bytes.
-const FOUND_BYTES_MAX: usize = 32 << 20;
+const ROW_BYTES_MAX: usize = 32 << 20;
 
-/// The reason to load a room that has no call.
+/// The reason to load a room that has no call. A later variant overrules an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Cause {
     /// A user has opened a view. The room is loaded only if it tracks presence.
@@ -34,12 +45,13 @@ impl Cause {
 
 /// The result of reading a room that is not in the state.
 #[derive(Clone)]
-pub(crate) enum Found {
+pub(crate) enum ReadResult {
     Missing,
     Sleeper(Sleeper),
     Unreadable(Unloaded),
 }
 
+/// A sleeping room that has been read.
 #[derive(Clone)]
 pub(crate) struct Sleeper {
     /// The action that loads the room.
@@ -53,6 +65,11 @@ pub(crate) struct Sleeper {
 impl Sleeper {
     pub(crate) fn bytes(&self) -> usize {
         self.load.loaded().map_or(0, |state| state.len())
+    }
+
+    fn must_be_loaded_for(&self, cause: Cause) -> bool {
+        let Transition::Load { row, .. } = &self.load else { return false };
+        cause != Cause::Visit || row.alarms.tracks_presence
     }
 }
 
@@ -74,19 +91,20 @@ impl Unloaded {
     }
 }
 
-/// A read of a room.
-pub(super) struct Lookup {
+/// A read of a room that is not in the state.
+pub(super) struct RoomRead {
     ticket: u64,
     /// When the read began or, once it has a result, when it ended.
     pub(super) at: Instant,
-    pub(super) found: Option<Found>,
+    pub(super) result: Option<ReadResult>,
     /// Whether a payer has been charged for the row.
     is_paid: bool,
 }
 
-/// The place of a room that is awake in the order in which rooms go to sleep.
+/// The last use of a room that is awake.
 #[derive(Clone, Copy)]
 struct Use {
+    /// The room with the lowest value is the next to sleep.
     order: i64,
     /// If the room could not sleep: when to try again.
     held_until: Option<Instant>,
@@ -99,7 +117,7 @@ pub(super) enum Fill {
     NearlyFull,
 }
 
-/// The last measurement of a large room, after which it rests.
+/// The last measurement of a large room, after which the room is not measured for a while.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Rest {
     pub(super) until: Instant,
@@ -112,7 +130,7 @@ pub(super) struct Rest {
 #[derive(Default, PartialEq, Eq)]
 pub(super) struct Size {
     /// The room's key in `Rooms::unmeasured`.
-    pub(super) place: Option<i64>,
+    pub(super) position: Option<i64>,
     /// The bytes of the calls that `room` effects have made in the room since it was measured.
     pub(super) received: usize,
     /// The value of `received` when a running measurement began.
@@ -123,50 +141,79 @@ pub(super) struct Size {
 
 /// Everything that the scheduler knows about one room. An empty record is removed.
 #[derive(Default)]
-pub(super) struct Record {
+pub(super) struct RoomRecord {
     used: Option<Use>,
     /// The cause for which the room is awake, unless it has been called since.
     loaded_for: Option<Cause>,
     /// The cause for which the room is to be loaded.
     wanted_for: Option<Cause>,
-    lookup: Option<Box<Lookup>>,
+    read: Option<Box<RoomRead>>,
     share: Option<Box<Share>>,
     pub(super) size: Size,
 }
 
-impl Record {
+impl RoomRecord {
     fn is_empty(&self) -> bool {
         let is_absent = self.used.is_none() && self.loaded_for.is_none() && self.wanted_for.is_none();
-        is_absent && self.lookup.is_none() && self.share.is_none() && self.size == Size::default()
+        is_absent && self.read.is_none() && self.share.is_none() && self.size == Size::default()
     }
 }
 
+/// The progress of the rooms that have one [`Cause`].
+#[derive(Default)]
+struct Loads {
+    /// The wanted rooms whose read has not begun.
+    unread: BTreeSet<RoomName>,
+    /// The number of wanted rooms that are being read, or wait for their load.
+    reading: usize,
+    /// The number of rooms that are awake for the cause.
+    loaded: usize,
+}
+
+#[derive(Default)]
+struct LoadsByCause([Loads; 3]);
+
+impl Index<Cause> for LoadsByCause {
+    type Output = Loads;
+
+    fn index(&self, cause: Cause) -> &Loads {
+        &self.0[cause as usize]
+    }
+}
+
+impl IndexMut<Cause> for LoadsByCause {
+    fn index_mut(&mut self, cause: Cause) -> &mut Loads {
+        &mut self.0[cause as usize]
+    }
+}
+
+/// The records of all rooms. Each of the other collections is an index, and holds exactly the rooms that its comment
+/// describes.
 #[derive(Default)]
 pub(crate) struct Rooms {
-    pub(super) records: lookup::Lookup<RoomName, Record>,
+    pub(super) records: Lookup<RoomName, RoomRecord>,
     pub(super) bytes_max: usize,
-    /// Numbers the uses, the reads and the places in `unmeasured`.
+    /// Numbers the uses, the reads and the positions in `unmeasured`. It only grows, so a negated value precedes all others.
     pub(super) counter: i64,
     /// Whether the rooms that are awake are kept in order, which is needed only if rooms may sleep.
-    pub(crate) is_ordered: bool,
-    /// The rooms that may be able to sleep, least recently used first, and those that could not.
+    is_ordered: bool,
+    /// The rooms with a [`Use`] that are not held, least recently used first.
     queue: BTreeMap<i64, RoomName>,
+    /// The rooms with a [`Use`] that are held, by the end of the hold.
     held: BTreeSet<(Instant, RoomName)>,
-    /// For each [`Cause`]: the rooms that are to be read, the number of those that are being read or wait for their load,
-    /// and the number of rooms that are awake for it.
-    unread: [BTreeSet<RoomName>; 3],
-    reading: [usize; 3],
-    loaded: [usize; 3],
+    loads: LoadsByCause,
     /// The wanted rooms that have been read.
     loadable: BTreeSet<RoomName>,
-    /// The rooms with a [`Lookup`], by its ticket, and the size of their rows.
-    lookups: BTreeMap<u64, RoomName>,
-    found_bytes: usize,
+    /// The rooms with a [`RoomRead`], by its ticket.
+    reads: BTreeMap<u64, RoomName>,
+    /// The size of the rows in the results of those reads.
+    row_bytes: usize,
+    /// The rooms with a [`Share`].
     busy: BTreeSet<RoomName>,
     expire_at: Option<Instant>,
     /// The rooms that have changed since they were measured, in that order.
     pub(super) unmeasured: BTreeMap<i64, RoomName>,
-    /// The rooms that are full or nearly full, the full ones first.
+    /// The rooms with a [`Fill`], the full ones first.
     pub(super) filled: BTreeSet<(Fill, RoomName)>,
 }
 
@@ -175,38 +222,46 @@ impl Rooms {
         Rooms { bytes_max, ..Rooms::default() }
     }
 
-    pub(super) fn record(&mut self, room: &RoomName) -> &mut Record {
+    /// Returns a room's record, which it creates if necessary. The caller must fill it, or [`tidy`](Self::tidy) it.
+    pub(super) fn record(&mut self, room: &RoomName) -> &mut RoomRecord {
         self.records.entry(room.clone()).or_default()
     }
 
+    /// Removes a room's record if it is empty.
     pub(super) fn tidy(&mut self, room: &RoomName) {
-        if self.records.get(room).is_some_and(Record::is_empty) {
+        if self.records.get(room).is_some_and(RoomRecord::is_empty) {
             self.records.remove(room);
             trim(&mut self.records);
         }
     }
 
-    /// Starts on a new working copy of the state, in which other rooms may sleep. The wanted rooms stay wanted.
+    /// Starts on a new fork, in which other rooms may sleep. The wanted rooms stay wanted.
     pub(crate) fn restart(&mut self) {
         self.is_ordered = false;
-        while let Some(room) = self.lookups.values().next().cloned() {
-            self.drop_lookup(&room);
+        while let Some(room) = self.reads.values().next().cloned() {
+            self.drop_read(&room);
         }
+        debug_assert_eq!(self.row_bytes, 0, "only the results of reads hold rows");
+        debug_assert!(self.loadable.is_empty(), "only a room that has been read is loadable");
     }
 
+    /// Forgets the results that no call has used, and the shares of rooms that are no longer busy.
     pub(super) fn expire(&mut self, now: Instant) {
-        if (self.lookups.is_empty() && self.busy.is_empty()) || self.expire_at.is_some_and(|at| now < at) {
+        if (self.reads.is_empty() && self.busy.is_empty()) || self.expire_at.is_some_and(|at| now < at) {
             return;
         }
-        self.expire_at = Some(now + FOUND_LIFE / 4);
-        let is_old = |room: &&RoomName| {
-            let Record { lookup, wanted_for, .. } = &self.records[*room];
-            wanted_for.is_none() && lookup.as_ref().is_some_and(|it| it.found.is_some() && now - it.at >= FOUND_LIFE)
+        self.expire_at = Some(now + RESULT_LIFE / 4);
+
+        let is_unused = |room: &&RoomName| {
+            let record = &self.records[*room];
+            let is_old = record.read.as_ref().is_some_and(|read| read.result.is_some() && now - read.at >= RESULT_LIFE);
+            is_old && record.wanted_for.is_none()
         };
-        for room in Vec::from_iter(self.lookups.values().filter(is_old).cloned()) {
-            self.drop_lookup(&room);
+        for room in Vec::from_iter(self.reads.values().filter(is_unused).cloned()) {
+            self.drop_read(&room);
         }
-        let is_idle = |room: &RoomName| self.records[room].share.as_ref().is_none_or(|it| now - it.busy_at >= MEMORY);
+
+        let is_idle = |room: &RoomName| self.records[room].share.as_ref().is_none_or(|share| share.idle(now) >= MEMORY);
         for room in Vec::from_iter(self.busy.extract_if(.., is_idle)) {
             self.record(&room).share = None;
             self.tidy(&room);
@@ -217,70 +272,90 @@ impl Rooms {
         !self.busy.is_empty()
     }
 
+    /// Returns the share of a busy room. Most leaders have no such room, and are spared the search.
     pub(super) fn share(&self, room: &RoomName) -> Option<&Share> {
-        self.has_busy().then(|| self.records.get(room)?.share.as_deref()).flatten()
+        if self.has_busy() { self.records.get(room)?.share.as_deref() } else { None }
     }
 
     pub(super) fn share_mut(&mut self, room: &RoomName) -> Option<&mut Share> {
-        self.has_busy().then(|| self.records.get_mut(room)?.share.as_deref_mut()).flatten()
+        if self.has_busy() { self.records.get_mut(room)?.share.as_deref_mut() } else { None }
     }
 
     pub(super) fn make_busy(&mut self, room: &RoomName, share: Share) {
         self.record(room).share = Some(Box::new(share));
-        self.busy.insert(room.clone());
+        let is_new = self.busy.insert(room.clone());
+        debug_assert!(is_new, "a busy room keeps its share");
     }
 }
 
 /// The order in which rooms go to sleep.
 impl Rooms {
-    /// Takes a room out of that order.
-    fn unqueue(&mut self, room: &RoomName) {
-        let Some(Use { order, held_until }) = self.records.get_mut(room).and_then(|it| it.used.take()) else { return };
-        self.queue.remove(&order);
-        if let Some(until) = held_until {
-            self.held.remove(&(until, room.clone()));
-        }
-    }
-
-    /// Records a use. Without `is_recent`, the room becomes the next to sleep.
-    pub(crate) fn touch(&mut self, room: &RoomName, is_recent: bool) {
-        if self.is_ordered {
-            self.unqueue(room);
-            self.counter += 1;
-            let order = if is_recent { self.counter } else { -self.counter };
-            self.record(room).used = Some(Use { order, held_until: None });
-            self.queue.insert(order, room.clone());
-        }
-    }
-
-    /// Records that a room that is awake is being called. It no longer counts against the cause that has loaded it.
-    pub(crate) fn called(&mut self, room: &RoomName) {
-        self.set_loaded_for(room, None);
-        self.touch(room, true);
-    }
-
-    fn set_loaded_for(&mut self, room: &RoomName, cause: Option<Cause>) {
-        let record = if cause.is_some() { Some(self.record(room)) } else { self.records.get_mut(room) };
-        if let Some(before) = record.and_then(|record| std::mem::replace(&mut record.loaded_for, cause)) {
-            self.loaded[before as usize] -= 1;
-        }
-        for cause in cause {
-            self.loaded[cause as usize] += 1;
-        }
+    pub(crate) fn is_ordered(&self) -> bool {
+        self.is_ordered
     }
 
     /// Starts to keep the rooms in order. `awake` are all rooms of the state.
     pub(crate) fn order(&mut self, awake: &[RoomName]) {
         self.is_ordered = true;
         let awake = BTreeSet::from_iter(awake);
-        let known = self.queue.values().chain(self.held.iter().map(|it| &it.1));
+
+        // The last fork may have loaded rooms in batches that were never committed.
+        let known = self.queue.values().chain(self.held.iter().map(|(_, room)| room));
         for room in Vec::from_iter(known.filter(|room| !awake.contains(room)).cloned()) {
             self.forget_awake(&room);
         }
+        // This leader has not seen a use of the other rooms, so they sleep first.
         for room in awake {
             if self.records.get(room).is_none_or(|record| record.used.is_none()) {
-                self.touch(room, false);
+                self.sleep_first(room);
             }
+        }
+    }
+
+    /// Makes a room the last to sleep.
+    pub(super) fn sleep_last(&mut self, room: &RoomName) {
+        self.requeue(room, self.counter + 1);
+    }
+
+    /// Makes a room the next to sleep.
+    fn sleep_first(&mut self, room: &RoomName) {
+        self.requeue(room, -(self.counter + 1));
+    }
+
+    fn requeue(&mut self, room: &RoomName, order: i64) {
+        if !self.is_ordered {
+            return;
+        }
+        self.unqueue(room);
+        self.counter += 1;
+        self.record(room).used = Some(Use { order, held_until: None });
+        let displaced = self.queue.insert(order, room.clone());
+        debug_assert!(displaced.is_none(), "each use has its own number");
+    }
+
+    /// Takes a room out of the order.
+    fn unqueue(&mut self, room: &RoomName) {
+        let Some(used) = self.records.get_mut(room).and_then(|record| record.used.take()) else { return };
+        let was_indexed = match used.held_until {
+            Some(until) => self.held.remove(&(until, room.clone())),
+            None => self.queue.remove(&used.order).is_some(),
+        };
+        debug_assert!(was_indexed, "a room with a use is either queued or held");
+    }
+
+    /// Records that a room that is awake is being called. It no longer counts against the cause that has loaded it.
+    pub(crate) fn called(&mut self, room: &RoomName) {
+        self.set_loaded_for(room, None);
+        self.sleep_last(room);
+    }
+
+    fn set_loaded_for(&mut self, room: &RoomName, cause: Option<Cause>) {
+        if let Some(before) = self.records.get_mut(room).and_then(|record| record.loaded_for.take()) {
+            self.loads[before].loaded -= 1;
+        }
+        if let Some(cause) = cause {
+            self.record(room).loaded_for = Some(cause);
+            self.loads[cause].loaded += 1;
         }
     }
 
@@ -288,17 +363,19 @@ impl Rooms {
     pub(crate) fn hold(&mut self, room: &RoomName, until: Instant) {
         let used = self.records.get_mut(room).and_then(|record| record.used.as_mut());
         let Some(used) = used.filter(|used| used.held_until.is_none()) else { return };
-        self.queue.remove(&used.order);
+        let queued = self.queue.remove(&used.order);
+        debug_assert_eq!(queued.as_ref(), Some(room), "a room that is not held is queued under its order");
         used.held_until = Some(until);
         self.held.insert((until, room.clone()));
     }
 
     /// Returns the `most` least recently used rooms that are not held.
     pub(crate) fn oldest(&mut self, most: usize, now: Instant) -> Vec<RoomName> {
-        while self.held.first().is_some_and(|(until, _)| *until <= now)
-            && let Some((_, room)) = self.held.pop_first()
-            && let Some(used) = self.records.get_mut(&room).and_then(|record| record.used.as_mut())
-        {
+        // A room whose hold has ended returns to its old position.
+        while self.held.first().is_some_and(|(until, _)| *until <= now) {
+            let (_, room) = self.held.pop_first().expect("the loop has seen it");
+            let used = self.records.get_mut(&room).and_then(|record| record.used.as_mut());
+            let used = used.expect("a held room has a use");
             used.held_until = None;
             self.queue.insert(used.order, room);
         }
@@ -307,29 +384,34 @@ impl Rooms {
 
     /// Returns how long until [`oldest`](Self::oldest) has a room.
     pub(crate) fn until_any(&self, now: Instant) -> Option<Duration> {
-        let held = self.held.first().map(|(until, _)| until.saturating_duration_since(now));
-        if self.queue.is_empty() { held } else { Some(Duration::ZERO) }
+        if !self.queue.is_empty() {
+            return Some(Duration::ZERO);
+        }
+        self.held.first().map(|(until, _)| until.saturating_duration_since(now))
     }
 
     /// Records that a room has left the state, because it sleeps or was removed.
     pub(crate) fn leave(&mut self, room: &RoomName) {
         self.forget_awake(room);
         if !bugs::is(Bug::ReadOutlivesSleep) {
-            self.drop_lookup(room);
+            self.drop_read(room);
         }
     }
 
-    /// Corrects the record of a room that was awake only in an earlier working copy. Its read stays valid, and a call may
-    /// rely on that already.
+    /// Corrects the record of a room that was awake only in an earlier fork. Its read stays valid, and a call may rely on
+    /// that already.
     pub(crate) fn forget_awake(&mut self, room: &RoomName) {
         self.unqueue(room);
         self.set_loaded_for(room, None);
-        if let Some(Size { place, fill, .. }) = self.records.get_mut(room).map(|it| std::mem::take(&mut it.size)) {
-            if let Some(place) = place {
-                self.unmeasured.remove(&place);
+        if let Some(record) = self.records.get_mut(room) {
+            let size = std::mem::take(&mut record.size);
+            if let Some(position) = size.position {
+                let queued = self.unmeasured.remove(&position);
+                debug_assert_eq!(queued.as_ref(), Some(room), "an unmeasured room is indexed under its position");
             }
-            if let Some(fill) = fill {
-                self.filled.remove(&(fill, room.clone()));
+            if let Some(fill) = size.fill {
+                let was_indexed = self.filled.remove(&(fill, room.clone()));
+                debug_assert!(was_indexed, "a room with a fill is indexed under it");
             }
         }
         self.tidy(room);
@@ -340,96 +422,108 @@ impl Rooms {
     pub(super) fn enter(&mut self, room: &RoomName, is_called: bool) -> Option<Cause> {
         let cause = self.unwant(room).filter(|cause| !is_called && *cause != Cause::Visit);
         self.set_loaded_for(room, cause);
-        self.touch(room, cause.is_none());
-        self.drop_lookup(room);
+        // A timer or a sweep needs its room only once, and must not displace the rooms that users are working in.
+        if cause.is_some() {
+            self.sleep_first(room);
+        } else {
+            self.sleep_last(room);
+        }
+        self.drop_read(room);
         cause
     }
 }
 
 /// The reads of rooms that are not in the state.
 impl Rooms {
-    pub(super) fn lookup(&self, room: &RoomName) -> Option<&Lookup> {
-        self.records.get(room)?.lookup.as_deref()
+    pub(super) fn read(&self, room: &RoomName) -> Option<&RoomRead> {
+        self.records.get(room)?.read.as_deref()
     }
 
     /// Returns the result of reading a room. It stays valid until the room next enters or leaves the state.
-    pub(crate) fn found(&self, room: &RoomName) -> Option<&Found> {
-        self.lookup(room)?.found.as_ref()
+    pub(crate) fn found(&self, room: &RoomName) -> Option<&ReadResult> {
+        self.read(room)?.result.as_ref()
     }
 
     pub(crate) fn sleeper(&self, room: &RoomName) -> Option<&Sleeper> {
-        if let Found::Sleeper(sleeper) = self.found(room)? { Some(sleeper) } else { None }
+        if let ReadResult::Sleeper(sleeper) = self.found(room)? { Some(sleeper) } else { None }
     }
 
     /// Records that a read begins, and returns its ticket. Returns `None` if it must not begin.
     pub(crate) fn begin_read(&mut self, room: &RoomName, now: Instant) -> Option<u64> {
-        if self.found_bytes >= FOUND_BYTES_MAX || self.lookup(room).is_some() {
+        if self.row_bytes >= ROW_BYTES_MAX || self.read(room).is_some() {
             return None;
         }
         self.counter += 1;
         let ticket = self.counter.unsigned_abs();
-        let cause = self.unwant(room);
-        self.record(room).lookup = Some(Box::new(Lookup { ticket, at: now, found: None, is_paid: false }));
-        self.lookups.insert(ticket, room.clone());
-        for cause in cause {
-            self.index_wanted(room, cause);
-        }
+        self.replace_read(room, Some(RoomRead { ticket, at: now, result: None, is_paid: false }));
         Some(ticket)
     }
 
     /// Takes in the result of a read, unless the room has entered or left the state since it began.
-    pub(crate) fn end_read(&mut self, ticket: u64, found: Found, now: Instant) {
-        let Some(room) = self.lookups.get(&ticket).cloned() else { return };
-        let cause = self.unwant(&room);
-        if let Found::Sleeper(sleeper) = &found {
-            self.found_bytes += sleeper.bytes();
-        }
-        self.record(&room).lookup = Some(Box::new(Lookup { ticket, at: now, found: Some(found), is_paid: false }));
-        for cause in cause {
-            self.index_wanted(&room, cause);
-        }
+    pub(crate) fn end_read(&mut self, ticket: u64, result: ReadResult, now: Instant) {
+        let Some(room) = self.reads.get(&ticket).cloned() else { return };
+        debug_assert!(self.found(&room).is_none(), "a read ends only once");
+        self.replace_read(&room, Some(RoomRead { ticket, at: now, result: Some(result), is_paid: false }));
     }
 
     /// Records that the container cannot load a room that was read.
     pub(crate) fn fail_load(&mut self, room: &RoomName, error: RoomError, now: Instant) {
         self.unwant(room);
-        self.drop_lookup(room);
+        self.drop_read(room);
         if let Some(ticket) = self.begin_read(room, now) {
-            self.end_read(ticket, Found::Unreadable(Unloaded::of_container(error)), now);
+            self.end_read(ticket, ReadResult::Unreadable(Unloaded::of_container(error)), now);
         }
     }
 
     /// Returns the size of a row that has been read, but only once.
     pub(super) fn take_unpaid(&mut self, room: &RoomName) -> Option<usize> {
         let bytes = self.sleeper(room)?.bytes();
-        let lookup = self.records.get_mut(room)?.lookup.as_mut()?;
-        (!std::mem::replace(&mut lookup.is_paid, true)).then_some(bytes)
+        let read = self.records.get_mut(room)?.read.as_mut()?;
+        if read.is_paid {
+            return None;
+        }
+        read.is_paid = true;
+        Some(bytes)
     }
 
     /// Returns whether the rows that have been read may soon keep further reads from beginning.
     pub(super) fn is_crowded(&self) -> bool {
-        self.found_bytes >= FOUND_BYTES_MAX / 2
+        self.row_bytes >= ROW_BYTES_MAX / 2
     }
 
     /// Frees the row of a room whose calls do not need it now.
     pub(crate) fn release(&mut self, room: &RoomName) {
         if self.records.get(room).is_some_and(|record| record.wanted_for.is_none()) {
-            self.drop_lookup(room);
+            self.drop_read(room);
         }
     }
 
-    fn drop_lookup(&mut self, room: &RoomName) {
+    fn drop_read(&mut self, room: &RoomName) {
+        self.replace_read(room, None);
+        self.tidy(room);
+    }
+
+    /// Sets a room's read, and updates the indexes that depend on it.
+    fn replace_read(&mut self, room: &RoomName, new: Option<RoomRead>) {
+        let row_bytes = |read: &RoomRead| match &read.result {
+            Some(ReadResult::Sleeper(sleeper)) => sleeper.bytes(),
+            _ => 0,
+        };
+        // A wanted room is indexed by the stage of its read, so it must leave that index before the read changes.
         let cause = self.unwant(room);
-        if let Some(lookup) = self.records.get_mut(room).and_then(|record| record.lookup.take()) {
-            self.lookups.remove(&lookup.ticket);
-            if let Some(Found::Sleeper(sleeper)) = &lookup.found {
-                self.found_bytes -= sleeper.bytes();
-            }
+        if let Some(old) = self.records.get_mut(room).and_then(|record| record.read.take()) {
+            let indexed = self.reads.remove(&old.ticket);
+            debug_assert_eq!(indexed.as_ref(), Some(room), "a read is indexed under its ticket");
+            self.row_bytes -= row_bytes(&old);
         }
-        for cause in cause {
+        if let Some(new) = new {
+            self.reads.insert(new.ticket, room.clone());
+            self.row_bytes += row_bytes(&new);
+            self.record(room).read = Some(Box::new(new));
+        }
+        if let Some(cause) = cause {
             self.index_wanted(room, cause);
         }
-        self.tidy(room);
     }
 }
 
@@ -437,9 +531,9 @@ impl Rooms {
 impl Rooms {
     /// Has a room loaded if it sleeps. A visit is overruled by any other cause, because it may need no load.
     pub(crate) fn want(&mut self, room: &RoomName, cause: Cause) {
-        if matches!(self.found(room), Some(Found::Unreadable(_))) {
+        if matches!(self.found(room), Some(ReadResult::Unreadable(_))) {
             // A new read reports its failure again, and the cause then repeats its work.
-            self.drop_lookup(room);
+            self.drop_read(room);
         }
         let cause = self.unwant(room).map_or(cause, |known| known.max(cause));
         self.index_wanted(room, cause);
@@ -447,25 +541,29 @@ impl Rooms {
 
     /// Gives a room without a cause this one, unless its read has shown that it needs no load.
     fn index_wanted(&mut self, room: &RoomName, cause: Cause) {
-        match self.lookup(room).map(|lookup| lookup.found.as_ref()) {
-            None => drop(self.unread[cause as usize].insert(room.clone())),
-            Some(None) => self.reading[cause as usize] += 1,
-            Some(Some(Found::Sleeper(Sleeper { load: Transition::Load { row, .. }, .. })))
-                if cause != Cause::Visit || row.alarms.tracks_presence =>
-            {
-                self.reading[cause as usize] += 1;
+        match self.read(room).map(|read| &read.result) {
+            None => {
+                self.loads[cause].unread.insert(room.clone());
+            }
+            Some(None) => self.loads[cause].reading += 1,
+            Some(Some(ReadResult::Sleeper(sleeper))) if sleeper.must_be_loaded_for(cause) => {
+                self.loads[cause].reading += 1;
                 self.loadable.insert(room.clone());
             }
             Some(Some(_)) => return,
         }
-        self.record(room).wanted_for = Some(cause);
+        let before = self.record(room).wanted_for.replace(cause);
+        debug_assert_eq!(before, None, "a room counts against one cause at most");
     }
 
     /// Withdraws a room's cause, and returns it. The caller must [`tidy`](Self::tidy) the record, or fill it again.
     fn unwant(&mut self, room: &RoomName) -> Option<Cause> {
-        let cause = self.records.get_mut(room)?.wanted_for.take()?;
-        if !self.unread[cause as usize].remove(room) {
-            self.reading[cause as usize] -= 1;
+        let record = self.records.get_mut(room)?;
+        let cause = record.wanted_for.take()?;
+        let was_unread = self.loads[cause].unread.remove(room);
+        debug_assert_eq!(was_unread, record.read.is_none(), "a wanted room is unread until its read begins");
+        if !was_unread {
+            self.loads[cause].reading -= 1;
             self.loadable.remove(room);
         }
         Some(cause)
@@ -479,19 +577,21 @@ impl Rooms {
 
     /// Returns whether any room has yet to be loaded for a cause.
     pub(crate) fn is_wanted(&self, cause: Cause) -> bool {
-        !self.unread[cause as usize].is_empty() || self.reading[cause as usize] > 0
+        let loads = &self.loads[cause];
+        !loads.unread.is_empty() || loads.reading > 0
     }
 
     /// Returns the next rooms to read for a cause that may keep `awake_max` rooms awake. A backlog of effects in those rooms
     /// thus stops only the cause that has produced it.
     pub(crate) fn unread(&self, cause: Cause, awake_max: usize) -> impl Iterator<Item = &RoomName> {
-        let taken = self.reading[cause as usize] + self.loaded[cause as usize];
-        self.unread[cause as usize].iter().take(awake_max.saturating_sub(taken))
+        let loads = &self.loads[cause];
+        loads.unread.iter().take(awake_max.saturating_sub(loads.reading + loads.loaded))
     }
 
     /// Returns whether a cause has rooms to load, and keeps `awake_max` rooms awake already.
     pub(crate) fn is_halted(&self, cause: Cause, awake_max: usize) -> bool {
-        !self.unread[cause as usize].is_empty() && self.loaded[cause as usize] >= awake_max
+        let loads = &self.loads[cause];
+        !loads.unread.is_empty() && loads.loaded >= awake_max
     }
 
     /// Returns the wanted rooms that have been read.
@@ -499,22 +599,24 @@ impl Rooms {
         self.loadable.iter()
     }
 
-    /// Panics unless the indexes describe the records.
+    /// Panics unless the indexes describe the records. It reads all records, so only tests call it.
     #[cfg(test)]
     pub(super) fn check(&self) {
-        let count = |is_counted: &dyn Fn(&Record) -> bool| self.records.values().filter(|it| is_counted(it)).count();
-        assert_eq!(count(&Record::is_empty), 0);
-        assert_eq!(count(&|it| it.used.is_some()), self.queue.len() + self.held.len());
-        assert_eq!(count(&|it| it.lookup.is_some()), self.lookups.len());
-        assert_eq!(count(&|it| it.share.is_some()), self.busy.len());
-        assert_eq!(count(&|it| it.size.place.is_some()), self.unmeasured.len());
-        assert_eq!(count(&|it| it.size.fill.is_some()), self.filled.len());
-        let rows = self.lookups.values().filter_map(|room| self.sleeper(room));
-        assert_eq!(rows.map(Sleeper::bytes).sum::<usize>(), self.found_bytes);
-        for (nth, cause) in Cause::ALL.into_iter().enumerate() {
-            assert_eq!(count(&|it| it.loaded_for == Some(cause)), self.loaded[nth]);
-            assert_eq!(count(&|it| it.wanted_for == Some(cause) && it.lookup.is_none()), self.unread[nth].len());
-            assert_eq!(count(&|it| it.wanted_for == Some(cause) && it.lookup.is_some()), self.reading[nth]);
+        let count =
+            |is_counted: &dyn Fn(&RoomRecord) -> bool| self.records.values().filter(|it| is_counted(it)).count();
+        assert_eq!(count(&RoomRecord::is_empty), 0);
+        assert_eq!(count(&|record| record.used.is_some()), self.queue.len() + self.held.len());
+        assert_eq!(count(&|record| record.read.is_some()), self.reads.len());
+        assert_eq!(count(&|record| record.share.is_some()), self.busy.len());
+        assert_eq!(count(&|record| record.size.position.is_some()), self.unmeasured.len());
+        assert_eq!(count(&|record| record.size.fill.is_some()), self.filled.len());
+        let rows = self.reads.values().filter_map(|room| self.sleeper(room));
+        assert_eq!(rows.map(Sleeper::bytes).sum::<usize>(), self.row_bytes);
+        for cause in Cause::ALL {
+            let loads = &self.loads[cause];
+            assert_eq!(count(&|record| record.loaded_for == Some(cause)), loads.loaded);
+            assert_eq!(count(&|record| record.wanted_for == Some(cause) && record.read.is_none()), loads.unread.len());
+            assert_eq!(count(&|record| record.wanted_for == Some(cause) && record.read.is_some()), loads.reading);
         }
     }
 }

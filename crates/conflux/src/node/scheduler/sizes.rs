@@ -1,4 +1,7 @@
 //! Decides which rooms to measure, and finds those that are larger than their limit.
+//!
+//! Measuring writes a room whole, so it cannot follow each action. A room that changes joins a queue instead, and the leader
+//! measures the rooms of that queue in the background. A room can therefore exceed its limit for a moment.
 
 use std::time::Duration;
 
@@ -20,6 +23,19 @@ const REST_PER_MIB: Duration = Duration::from_secs(1);
 /// A room of at least this size blocks the leader while it is measured, and rests even if it is full.
 const HUGE_ROOM: usize = 4 << 20;
 
+impl Rest {
+    /// Returns whether the room need not be measured yet. `bytes_max` is the limit of its size.
+    fn lasts(&self, bytes_max: usize, now: Instant) -> bool {
+        let changes_max = match bytes_max.checked_sub(self.bytes) {
+            Some(space) => (space / 2).max(bytes_max / 100),
+            None if self.bytes >= HUGE_ROOM => usize::MAX,
+            // A full room refuses its users, so an operator's repair must show at once.
+            None => 0,
+        };
+        now < self.until && self.changed < changes_max
+    }
+}
+
 impl Rooms {
     pub(super) fn has_full(&self) -> bool {
         self.filled.first().is_some_and(|(fill, _)| *fill == Fill::Full)
@@ -32,7 +48,7 @@ impl Rooms {
     /// Like [`is_full`](Self::is_full), also for a sleeping room that has been read.
     pub(crate) fn is_too_large(&self, room: &RoomName) -> bool {
         self.is_full(room)
-            || self.sleeper(room).and_then(|it| it.json_bytes).is_some_and(|bytes| bytes > self.bytes_max)
+            || self.sleeper(room).and_then(|sleeper| sleeper.json_bytes).is_some_and(|bytes| bytes > self.bytes_max)
     }
 
     pub(crate) fn bytes_max(&self) -> usize {
@@ -42,7 +58,10 @@ impl Rooms {
     /// Returns the status warning about the fullest room.
     pub(crate) fn size_problem(&self) -> Option<String> {
         let (fill, room) = self.filled.first()?;
-        Some(if *fill == Fill::Full { room_too_large } else { room_nearly_full }(room, self.bytes_max))
+        Some(match fill {
+            Fill::Full => room_too_large(room, self.bytes_max),
+            Fill::NearlyFull => room_nearly_full(room, self.bytes_max),
+        })
     }
 
     /// Returns the size above which a sleeping room's row must be measured.
@@ -52,33 +71,48 @@ impl Rooms {
 
     /// Records that an action has changed a room that still exists. `bytes` returns the size of the action.
     pub(crate) fn change(&mut self, room: &RoomName, bytes: impl FnOnce() -> usize) {
-        self.touch(room, true);
+        self.sleep_last(room);
         if let Some(rest) = &mut self.record(room).size.rest {
             rest.changed += bytes();
         }
-        self.enqueue(room, false);
+        self.measure_last(room);
     }
 
     /// Records that a `room` effect makes a call of this size.
     pub(super) fn receive(&mut self, room: &RoomName, bytes: usize) {
         self.record(room).size.received += bytes;
-        self.enqueue(room, false);
+        self.measure_last(room);
     }
 
-    fn enqueue(&mut self, room: &RoomName, is_first: bool) {
-        let place = if is_first { -self.counter - 1 } else { self.counter + 1 };
-        if *self.record(room).size.place.get_or_insert(place) == place {
-            self.counter += 1;
-            self.unmeasured.insert(place, room.clone());
+    fn measure_first(&mut self, room: &RoomName) {
+        self.enqueue(room, -(self.counter + 1));
+    }
+
+    fn measure_last(&mut self, room: &RoomName) {
+        self.enqueue(room, self.counter + 1);
+    }
+
+    /// Adds a room to the unmeasured ones. A room that is among them keeps its position, so frequent changes cannot put off
+    /// its measurement.
+    fn enqueue(&mut self, room: &RoomName, position: i64) {
+        let size = &mut self.record(room).size;
+        if size.position.is_some() {
+            return;
         }
+        size.position = Some(position);
+        self.counter += 1;
+        let displaced = self.unmeasured.insert(position, room.clone());
+        debug_assert!(displaced.is_none(), "each room has its own position");
     }
 
     /// Returns whether a room must be measured before the next `room` effect, once it has received `more` bytes.
     pub(crate) fn must_measure(&self, room: &RoomName, more: usize) -> bool {
         let size = self.records.get(room).map(|record| &record.size);
+        let received = size.map_or(0, |size| size.received) + more;
+        // A huge room is measured only once it may be full, because measuring it blocks the leader.
         let huge = size.and_then(|size| size.rest.as_ref()).filter(|rest| rest.bytes >= HUGE_ROOM);
-        let space = huge.map_or(0, |rest| self.bytes_max.saturating_sub(rest.bytes));
-        size.map_or(0, |size| size.received) + more > space.max(self.unmeasured_max())
+        let known_space = huge.map_or(0, |rest| self.bytes_max.saturating_sub(rest.bytes));
+        received > known_space.max(self.unmeasured_max())
     }
 
     pub(crate) fn has_unmeasured(&self) -> bool {
@@ -89,25 +123,21 @@ impl Rooms {
     /// [`end_measuring`](Self::end_measuring).
     pub(crate) fn begin_measuring(&mut self, most: usize, now: Instant) -> Vec<RoomName> {
         let bytes_max = self.bytes_max;
-        let is_resting = |rest: &Rest| {
-            let allowed = match bytes_max.checked_sub(rest.bytes) {
-                Some(space) => (space / 2).max(bytes_max / 100),
-                None if rest.bytes >= HUGE_ROOM => usize::MAX,
-                None => 0,
-            };
-            now < rest.until && rest.changed < allowed
-        };
-        let mut rooms = Vec::from_iter(std::iter::from_fn(|| self.unmeasured.pop_first()).take(most).map(|it| it.1));
-        rooms.retain(|room| {
-            let size = &mut self.record(room).size;
-            let rests = size.rest.as_deref().is_some_and(is_resting);
-            size.place = None;
-            size.measuring = (!rests).then_some(size.received);
-            if rests {
-                self.enqueue(room, false);
+        // All candidates are taken first, because the rooms that rest return to the same queue.
+        let candidates = Vec::from_iter(std::iter::from_fn(|| self.unmeasured.pop_first()).take(most));
+        let mut rooms = Vec::new();
+        for (position, room) in candidates {
+            let size = &mut self.record(&room).size;
+            debug_assert_eq!(size.position, Some(position), "an unmeasured room is indexed under its position");
+            size.position = None;
+            if size.rest.as_ref().is_some_and(|rest| rest.lasts(bytes_max, now)) {
+                size.measuring = None;
+                self.measure_last(&room);
+            } else {
+                size.measuring = Some(size.received);
+                rooms.push(room);
             }
-            !rests
-        });
+        }
         rooms
     }
 
@@ -115,29 +145,48 @@ impl Rooms {
     /// the state or has been measured again meanwhile.
     pub(crate) fn end_measuring(&mut self, room: &RoomName, bytes: Option<usize>, now: Instant) {
         let Some(size) = self.records.get_mut(room).map(|record| &mut record.size) else { return };
-        let Some(measured) = size.measuring.take() else { return };
-        let Some(bytes) = bytes else { return self.enqueue(room, true) };
-        let received = size.received - measured;
+        let Some(received_before) = size.measuring.take() else { return };
+        let Some(bytes) = bytes else {
+            self.measure_first(room);
+            return;
+        };
+        // The measurement was of a copy, which lacks the calls that have arrived since.
+        let received_since = size.received - received_before;
         self.set_size(room, bytes, now);
-        if received > 0 {
-            self.record(room).size.received = received;
+        if received_since > 0 {
+            self.record(room).size.received = received_since;
         }
     }
 
     /// Records the present size of a room.
     pub(crate) fn set_size(&mut self, room: &RoomName, bytes: usize, now: Instant) {
-        let warning = self.bytes_max / 100 * WARNING_PERCENT + self.bytes_max % 100 * WARNING_PERCENT / 100;
-        let fill =
-            if bytes > self.bytes_max { Some(Fill::Full) } else { (bytes > warning).then_some(Fill::NearlyFull) };
-        let until = now + REST_PER_MIB * u32::try_from(bytes >> 10).unwrap_or(u32::MAX) / 1024;
+        let fill = self.fill_of(bytes);
+        let kibibytes = u32::try_from(bytes >> 10).unwrap_or(u32::MAX);
+        let rest = Rest { until: now + REST_PER_MIB * kibibytes / 1024, bytes, changed: 0 };
+
         let size = &mut self.record(room).size;
         size.received = 0;
         size.measuring = None;
-        size.rest = (bytes >= LARGE_ROOM).then(|| Box::new(Rest { until, bytes, changed: 0 }));
+        size.rest = (bytes >= LARGE_ROOM).then(|| Box::new(rest));
         if let Some(before) = std::mem::replace(&mut size.fill, fill) {
-            self.filled.remove(&(before, room.clone()));
+            let was_indexed = self.filled.remove(&(before, room.clone()));
+            debug_assert!(was_indexed, "a room with a fill is indexed under it");
         }
-        self.filled.extend(fill.map(|fill| (fill, room.clone())));
+        if let Some(fill) = fill {
+            self.filled.insert((fill, room.clone()));
+        }
         self.tidy(room);
+    }
+
+    fn fill_of(&self, bytes: usize) -> Option<Fill> {
+        // The limit is divided first, because it may be `usize::MAX`.
+        let warning = self.bytes_max / 100 * WARNING_PERCENT + self.bytes_max % 100 * WARNING_PERCENT / 100;
+        if bytes > self.bytes_max {
+            Some(Fill::Full)
+        } else if bytes > warning {
+            Some(Fill::NearlyFull)
+        } else {
+            None
+        }
     }
 }

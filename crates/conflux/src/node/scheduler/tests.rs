@@ -1,15 +1,18 @@
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use conflux_core::sleep::{Alarms, Row, Transition};
-use conflux_core::{Random, RoomError};
+use conflux_core::{Failure, Random, RoomError, SessionKey};
 
+use super::examination::READ_TIME_MAX;
+use super::placement::method_paused;
 use super::*;
 
 const MS: Duration = Duration::from_millis(1);
-const RUN: Verdict = Verdict::Run;
-const STAYS: Verdict = Verdict::Wait(Place::Leader);
-const AT_NODE: Verdict = Verdict::Wait(Place::Node);
-const AT_CALLER: Verdict = Verdict::Wait(Place::Caller);
+const RUN: Ruling = Ruling::Run;
+const STAYS: Ruling = Ruling::Wait(WaitAt::Leader);
+const AT_NODE: Ruling = Ruling::Wait(WaitAt::Node);
+const AT_CALLER: Ruling = Ruling::Wait(WaitAt::Caller);
 
 const SLEEPERS: Facts =
     Facts { rooms: 10, has_sleepers: true, is_disk_full: false, has_lost_rooms: false, is_queue_full: false };
@@ -18,16 +21,20 @@ fn name(text: &str) -> RoomName {
     RoomName::new(text).unwrap()
 }
 
-fn sleeper(version: u8) -> Found {
+fn sleeper(version: u8) -> ReadResult {
     let row =
         Row { bytes: Arc::from([version]), alarms: Alarms { timer: None, tracks_presence: version.is_multiple_of(2) } };
-    Found::Sleeper(Sleeper { load: Transition::Load { row, converted: None }, json_bytes: None, is_unswept: false })
+    ReadResult::Sleeper(Sleeper {
+        load: Transition::Load { row, converted: None },
+        json_bytes: None,
+        is_unswept: false,
+    })
 }
 
 /// A call of the user `user` at the address `address`, over HTTP.
 fn ask(room: &RoomName, is_awake: bool, (address, user): (u64, u64), since: Instant) -> Ask<'_> {
     let session = Some(SessionKey(1));
-    let room = Some((room, is_awake));
+    let room = Some(CalledRoom { name: room, is_awake });
     let payer = Some(Payer::Address(address));
     let maker = Maker::User(user);
     let method = Some(MethodUse(user));
@@ -46,8 +53,8 @@ fn ask(room: &RoomName, is_awake: bool, (address, user): (u64, u64), since: Inst
     }
 }
 
-fn verdicts(scheduler: &mut Scheduler, asks: &[Ask<'_>], now: Instant) -> Vec<Verdict> {
-    scheduler.schedule(asks, usize::MAX, SLEEPERS, now).verdicts
+fn rulings(scheduler: &mut Scheduler, asks: &[Ask<'_>], now: Instant) -> Vec<Ruling> {
+    scheduler.schedule(asks, usize::MAX, SLEEPERS, now).rulings
 }
 
 #[test]
@@ -57,15 +64,15 @@ fn a_call_passes_one_whose_room_is_read_slowly() {
     let [cold, warm] = ["cold", "warm"].map(name);
     let asks = [ask(&cold, false, (1, 1), now), ask(&warm, true, (2, 2), now)];
     let schedule = scheduler.schedule(&asks, usize::MAX, SLEEPERS, now);
-    assert_eq!((schedule.verdicts, schedule.reads), (vec![STAYS, STAYS], vec![cold.clone()]));
+    assert_eq!((schedule.rulings, schedule.reads), (vec![STAYS, STAYS], vec![cold.clone()]));
     let ticket = scheduler.rooms.begin_read(&cold, now).unwrap();
-    assert_eq!(verdicts(&mut scheduler, &asks, now + READ_GRACE), [AT_NODE, RUN]);
-    assert_eq!(verdicts(&mut scheduler, &asks[..1], now + READ_GRACE), [STAYS], "no call needs to pass it");
+    assert_eq!(rulings(&mut scheduler, &asks, now + READ_GRACE), [AT_NODE, RUN]);
+    assert_eq!(rulings(&mut scheduler, &asks[..1], now + READ_GRACE), [STAYS], "no call needs to pass it");
     let ordered = [Ask { may_wait: false, ..asks[0] }, asks[1], Ask { session: Some(SessionKey(2)), ..asks[1] }];
-    assert_eq!(verdicts(&mut scheduler, &ordered, now + READ_GRACE), [STAYS, STAYS, RUN]);
-    assert_eq!(verdicts(&mut scheduler, &ordered, now + READ_TIME_MAX), [AT_CALLER, RUN, RUN]);
+    assert_eq!(rulings(&mut scheduler, &ordered, now + READ_GRACE), [STAYS, STAYS, RUN]);
+    assert_eq!(rulings(&mut scheduler, &ordered, now + READ_TIME_MAX), [AT_CALLER, RUN, RUN]);
     scheduler.rooms.end_read(ticket, sleeper(1), now);
-    assert_eq!(verdicts(&mut scheduler, &asks, now), [RUN, RUN]);
+    assert_eq!(rulings(&mut scheduler, &asks, now), [RUN, RUN]);
 }
 
 #[test]
@@ -74,11 +81,11 @@ fn an_unreadable_room_fails_only_if_no_node_has_it() {
     let now = Instant::now();
     let room = name("bad");
     let ticket = scheduler.rooms.begin_read(&room, now).unwrap();
-    scheduler.rooms.end_read(ticket, Found::Unreadable(Unloaded::of_disk(RoomError("damaged".into()))), now);
+    scheduler.rooms.end_read(ticket, ReadResult::Unreadable(Unloaded::of_disk(RoomError("damaged".into()))), now);
     let asks = [ask(&room, false, (1, 1), now)];
-    assert_eq!(verdicts(&mut scheduler, &asks, now), [AT_CALLER]);
-    let lost = scheduler.schedule(&asks, 1, Facts { has_lost_rooms: true, ..SLEEPERS }, now).verdicts;
-    assert_eq!(lost, [Verdict::Fail(Failure { message: "damaged".into(), at: None })]);
+    assert_eq!(rulings(&mut scheduler, &asks, now), [AT_CALLER]);
+    let lost = scheduler.schedule(&asks, 1, Facts { has_lost_rooms: true, ..SLEEPERS }, now).rulings;
+    assert_eq!(lost, [Ruling::Fail(Failure { message: "damaged".into(), at: None })]);
 }
 
 #[test]
@@ -131,9 +138,9 @@ fn an_address_gets_a_quarter_of_the_time_and_its_users_take_turns() {
     let mut runs = [0_u32; 3];
     while now < begun + Duration::from_secs(20) {
         let asks = Vec::from_iter(rooms.iter().enumerate().map(|(nth, room)| ask(room, true, who(nth), now)));
-        let verdicts = verdicts(&mut scheduler, &asks, now);
-        assert_eq!(verdicts[40], RUN);
-        for nth in (0..asks.len()).filter(|nth| verdicts[*nth] == RUN) {
+        let rulings = rulings(&mut scheduler, &asks, now);
+        assert_eq!(rulings[40], RUN);
+        for nth in (0..asks.len()).filter(|nth| rulings[*nth] == RUN) {
             let time = if nth < 40 { CALL } else { Duration::ZERO };
             now += time;
             scheduler.charge_call(asks[nth].payer, || asks[nth].maker, time, now);
@@ -157,7 +164,7 @@ fn one_slow_call_among_quick_ones_delays_no_call() {
         for time in times {
             scheduler.charge_call(asks[0].payer, || asks[0].maker, time, now);
         }
-        assert_eq!(verdicts(&mut scheduler, &asks, now).into_iter().filter(|it| *it == RUN).count(), runs);
+        assert_eq!(rulings(&mut scheduler, &asks, now).into_iter().filter(|it| *it == RUN).count(), runs);
     }
 }
 
@@ -174,9 +181,9 @@ fn slow_rejections_get_a_hundredth_of_the_time_and_stop_no_colleague() {
         scheduler.expire(now);
         scheduler.charge_call(None, || Maker::Operator, Duration::ZERO, now);
         let [slow, colleague] = [1, 2].map(|user| Ask { page: Some(user.into()), ..ask(&room, true, (1, user), now) });
-        colleague_at = if verdicts(&mut scheduler, &[colleague], now) == [RUN] { now } else { colleague_at };
+        colleague_at = if rulings(&mut scheduler, &[colleague], now) == [RUN] { now } else { colleague_at };
         assert!(now - colleague_at < 8 * CALL, "the colleague waits only for the address's share");
-        if verdicts(&mut scheduler, &[slow], now) == [RUN] {
+        if rulings(&mut scheduler, &[slow], now) == [RUN] {
             runs.push((now - begun).as_secs());
             now += CALL;
             scheduler.charge_call(slow.payer, || slow.maker, CALL, now);
@@ -186,13 +193,13 @@ fn slow_rejections_get_a_hundredth_of_the_time_and_stop_no_colleague() {
     }
     assert_eq!(runs, [0, 1, 31, 61, 92]);
     let by_route = ask(&room, true, (1, 1), now);
-    let failure = Verdict::Fail(Failure { message: method_paused(Duration::from_secs(22)), at: None });
+    let failure = Ruling::Fail(Failure { message: method_paused(Duration::from_secs(22)), at: None });
     let by_page = Ask { page: Some(1), has_id: true, ..by_route };
     let schedule =
         scheduler.schedule(&[Ask { has_id: true, ..by_route }, by_page, by_route, by_page], 9, SLEEPERS, now);
-    assert_eq!((schedule.verdicts, schedule.delays.len()), (vec![AT_CALLER, failure.clone(), AT_NODE, AT_CALLER], 4));
-    assert_eq!(verdicts(&mut scheduler, &[by_route], now + FAILURE_PAUSE), [failure]);
-    assert_eq!(verdicts(&mut scheduler, &[ask(&room, true, (2, 1), now)], now), [RUN]);
+    assert_eq!((schedule.rulings, schedule.delays.len()), (vec![AT_CALLER, failure.clone(), AT_NODE, AT_CALLER], 4));
+    assert_eq!(rulings(&mut scheduler, &[by_route], now + FAILURE_PAUSE), [failure]);
+    assert_eq!(rulings(&mut scheduler, &[ask(&room, true, (2, 1), now)], now), [RUN]);
     now += Duration::from_secs(90);
     scheduler.expire(now);
     assert!(scheduler.admits_all(1, Facts::default(), now));
@@ -219,7 +226,7 @@ fn an_address_that_loads_much_waits_only_for_sleeping_rooms() {
     scheduler.charge_load(Payer::Address(1), 6 << 20, now);
     let cold = scheduler.schedule(&[ask(&room, false, (1, 1), now)], 1, SLEEPERS, now);
     assert_eq!((cold.reads, cold.delays), (Vec::new(), vec![(0, Delay::Payer)]));
-    assert_eq!(verdicts(&mut scheduler, &[ask(&room, true, (1, 1), now)], now), [RUN]);
+    assert_eq!(rulings(&mut scheduler, &[ask(&room, true, (1, 1), now)], now), [RUN]);
     let later = now + Duration::from_secs(1);
     assert_eq!(scheduler.schedule(&[ask(&room, false, (1, 1), now)], 1, SLEEPERS, later).reads, [room]);
 }
@@ -234,7 +241,7 @@ fn a_read_outlives_the_record_of_a_load_that_was_never_committed() {
     scheduler.rooms.restart();
     let ticket = scheduler.rooms.begin_read(&room, now).unwrap();
     scheduler.rooms.end_read(ticket, sleeper(1), now);
-    assert_eq!(verdicts(&mut scheduler, &[ask(&room, false, (1, 1), now)], now), [RUN]);
+    assert_eq!(rulings(&mut scheduler, &[ask(&room, false, (1, 1), now)], now), [RUN]);
     scheduler.rooms.order(&[]);
     assert!(scheduler.rooms.sleeper(&room).is_some() && scheduler.rooms.oldest(1, now).is_empty());
 }
@@ -243,7 +250,7 @@ fn read_row(scheduler: &mut Scheduler, room: &RoomName, bytes: usize, now: Insta
     let row = Row { bytes: vec![0; bytes].into(), alarms: Alarms { timer: None, tracks_presence: false } };
     let found = Sleeper { load: Transition::Load { row, converted: None }, json_bytes: None, is_unswept: false };
     let ticket = scheduler.rooms.begin_read(room, now).unwrap();
-    scheduler.rooms.end_read(ticket, Found::Sleeper(found), now);
+    scheduler.rooms.end_read(ticket, ReadResult::Sleeper(found), now);
 }
 
 #[test]
@@ -256,7 +263,7 @@ fn large_rows_are_charged_once_and_tried_one_at_a_time() {
     }
     let asks = rooms.each_ref().map(|room| ask(room, false, (1, 1), now));
     let schedule = scheduler.schedule(&asks, usize::MAX, SLEEPERS, now);
-    assert_eq!((schedule.verdicts, schedule.reads), (vec![RUN, STAYS, STAYS], Vec::new()));
+    assert_eq!((schedule.rulings, schedule.reads), (vec![RUN, STAYS, STAYS], Vec::new()));
     scheduler.schedule(&asks, usize::MAX, SLEEPERS, now);
     for room in rooms[..2].iter() {
         scheduler.rooms.release(room);
@@ -275,7 +282,7 @@ fn one_payers_rows_keep_neither_other_rows_nor_new_calls_out() {
     }
     let asks = [(0, 1), (1, 1), (2, 2)].map(|(nth, address)| ask(&rooms[nth], false, (address, 1), now - READ_GRACE));
     let schedule = scheduler.schedule(&asks, usize::MAX, SLEEPERS, now);
-    assert_eq!((schedule.verdicts, schedule.has_more), (vec![RUN, AT_NODE, RUN], false));
+    assert_eq!((schedule.rulings, schedule.has_more), (vec![RUN, AT_NODE, RUN], false));
 }
 
 #[test]
@@ -288,7 +295,7 @@ fn the_leader_takes_new_calls_while_large_rows_wait_behind_a_read() {
     }
     let asks = rooms.each_ref().map(|room| Ask { payer: None, may_wait: false, ..ask(room, false, (1, 1), now) });
     let schedule = scheduler.schedule(&asks, usize::MAX, SLEEPERS, now);
-    assert_eq!((schedule.verdicts, schedule.has_more), (vec![STAYS; 3], false));
+    assert_eq!((schedule.rulings, schedule.has_more), (vec![STAYS; 3], false));
 }
 
 #[test]
@@ -301,7 +308,7 @@ fn timers_and_a_sweep_share_a_pace_while_calls_arrive() {
         assert_eq!(scheduler.pace.allowance(begun), Ok(usize::MAX));
         let mut loaded = [0_usize; 3];
         for now in (0..20_000).step_by(step).map(|ms| begun + ms * MS) {
-            verdicts(&mut scheduler, &[ask(&room, true, (1, 1), now)], now);
+            rulings(&mut scheduler, &[ask(&room, true, (1, 1), now)], now);
             let cause = scheduler.pace.causes()[1];
             let rooms = scheduler.pace.allowance(now).inspect_err(|until| assert!(*until > now)).unwrap_or(0);
             assert!(now == begun || rooms * bytes <= 100_000, "{rooms} rooms at once");
@@ -320,7 +327,7 @@ fn timers_and_a_sweep_share_a_pace_while_calls_arrive() {
     }
 }
 
-/// Checks the order of verdicts for any calls: a session's calls leave the leader in order, an ordered call is never passed,
+/// Checks the order of rulings for any calls: a session's calls leave the leader in order, an ordered call is never passed,
 /// and a page's call never runs after one of its earlier calls was delayed.
 #[test]
 fn seeded_calls_keep_their_order() {
@@ -341,16 +348,16 @@ fn seeded_calls_keep_their_order() {
             Ask { session: Some(SessionKey(session)), page, may_wait: page.is_some() || random.below(4) > 0, ..plain }
         }));
         let most = 1 + random.below(20) as usize;
-        let verdicts = scheduler.schedule(&asks, most, SLEEPERS, now + 3 * MS).verdicts;
-        assert!(verdicts.iter().filter(|verdict| **verdict == RUN).count() <= most, "seed {seed}");
-        assert!(verdicts.contains(&RUN) || !verdicts.contains(&AT_NODE), "seed {seed} returns calls for nothing");
-        for (at, (ask, verdict)) in asks.iter().zip(&verdicts).enumerate() {
-            assert!(ask.may_wait || [RUN, STAYS].contains(verdict), "seed {seed}");
-            assert!(*verdict != RUN || ask.room.is_some_and(|(room, _)| *room != rooms[2]), "seed {seed}");
-            for (earlier, before) in asks.iter().zip(&verdicts).take(at).filter(|(it, _)| it.session == ask.session) {
-                assert!(*before != STAYS || *verdict == STAYS, "seed {seed}");
+        let rulings = scheduler.schedule(&asks, most, SLEEPERS, now + 3 * MS).rulings;
+        assert!(rulings.iter().filter(|ruling| **ruling == RUN).count() <= most, "seed {seed}");
+        assert!(rulings.contains(&RUN) || !rulings.contains(&AT_NODE), "seed {seed} returns calls for nothing");
+        for (at, (ask, ruling)) in asks.iter().zip(&rulings).enumerate() {
+            assert!(ask.may_wait || [RUN, STAYS].contains(ruling), "seed {seed}");
+            assert!(*ruling != RUN || ask.room.is_some_and(|room| *room.name != rooms[2]), "seed {seed}");
+            for (earlier, before) in asks.iter().zip(&rulings).take(at).filter(|(it, _)| it.session == ask.session) {
+                assert!(*before != STAYS || *ruling == STAYS, "seed {seed}");
                 assert!(
-                    earlier.page.is_none_or(|it| Some(it) != ask.page) || *before == RUN || *verdict != RUN,
+                    earlier.page.is_none_or(|it| Some(it) != ask.page) || *before == RUN || *ruling != RUN,
                     "seed {seed}"
                 );
             }
@@ -377,7 +384,7 @@ fn seeded_events_leave_no_stale_read_and_no_record_behind() {
             let rooms = &mut scheduler.rooms;
             let is_awake = awake.contains(room);
             match random.below(10) {
-                0 | 1 if is_awake || matches!(rooms.found(room), Some(Found::Missing)) => {
+                0 | 1 if is_awake || matches!(rooms.found(room), Some(ReadResult::Missing)) => {
                     awake.insert(room.clone());
                     rooms.change(room, || 1);
                 }
@@ -387,7 +394,7 @@ fn seeded_events_leave_no_stale_read_and_no_record_behind() {
                     rooms.leave(room);
                 }
                 3 if !is_awake => {
-                    let found = asleep.get(room).map_or(Found::Missing, |version| sleeper(*version));
+                    let found = asleep.get(room).map_or(ReadResult::Missing, |version| sleeper(*version));
                     reads.extend(rooms.begin_read(room, now).map(|ticket| (ticket, found)));
                 }
                 4 if !reads.is_empty() => {

@@ -27,6 +27,7 @@ pub(super) fn predict(before: Duration, latest: Duration) -> Duration {
     latest.max((before + latest) / 2)
 }
 
+/// Adapts the length of a turn to the time of a commit.
 #[derive(Default)]
 pub(super) struct Turns {
     /// The shortest recent time of a commit. An average would grow with the turns, because they delay its measurement.
@@ -35,6 +36,7 @@ pub(super) struct Turns {
 
 impl Turns {
     pub(super) fn observe_commit(&mut self, took: Duration) {
+        // The estimate falls at once, and rises gradually.
         self.commit_time = took.min(self.commit_time + self.commit_time / 8 + TURN_MIN / 4);
     }
 
@@ -49,7 +51,8 @@ pub(super) struct Share {
     per_call: Duration,
     /// After a long turn, the room yields to other rooms for as long as that turn took.
     rests_until: Instant,
-    pub(super) busy_at: Instant,
+    /// When the room last used at least half a turn.
+    busy_at: Instant,
     /// When a call from each node's session last ran. The node that has waited longest goes first.
     served: BTreeMap<Option<SessionKey>, Instant>,
 }
@@ -57,13 +60,15 @@ pub(super) struct Share {
 impl Share {
     /// Returns a share for a room whose `calls` have taken at least half a turn.
     pub(super) fn if_busy(calls: u32, time: Duration, turn: Duration, now: Instant) -> Option<Share> {
-        (time >= turn / 2).then(|| {
-            let mut share = Share { per_call: Duration::ZERO, rests_until: now, busy_at: now, served: BTreeMap::new() };
-            share.observe(calls, time, turn, now);
-            share
-        })
+        if time < turn / 2 {
+            return None;
+        }
+        let mut share = Share { per_call: Duration::ZERO, rests_until: now, busy_at: now, served: BTreeMap::new() };
+        share.observe(calls, time, turn, now);
+        Some(share)
     }
 
+    /// Records that `calls` calls of the room took `time` in one batch.
     pub(super) fn observe(&mut self, calls: u32, time: Duration, turn: Duration, now: Instant) {
         self.per_call = predict(self.per_call, time / calls.max(1));
         if time >= turn / 2 {
@@ -72,6 +77,11 @@ impl Share {
         if time > 2 * turn {
             self.rests_until = now + time;
         }
+    }
+
+    /// Returns how long the room has not been busy.
+    pub(super) fn idle(&self, now: Instant) -> Duration {
+        now - self.busy_at
     }
 
     pub(super) fn rests(&self, now: Instant) -> bool {
@@ -91,9 +101,12 @@ impl Share {
         now: Instant,
     ) -> Vec<usize> {
         self.served.retain(|_, at| now - *at < MEMORY);
+        // The sort is stable, so the calls of a session keep their order.
         calls.sort_by_key(|call| self.served.get(&session_of(*call)).copied());
         let excess = calls.split_off(allowance.min(calls.len()));
-        self.served.extend(calls.first().map(|call| (session_of(*call), now)));
+        if let Some(first) = calls.first() {
+            self.served.insert(session_of(*first), now);
+        }
         excess
     }
 }

@@ -1,0 +1,100 @@
+//! Proposes the batch of an upgrade, and the mark that ends its sweep.
+
+use conflux_core::Container;
+use futures_util::FutureExt;
+use tokio::time::Instant;
+
+use crate::message::Source;
+use crate::node::mailbox::{ReadyUpgrade, UpgradeAnswer};
+use crate::node::propose::serving::Serving;
+use crate::node::propose::term::Term;
+use crate::raft::Proposed;
+use crate::stop::Stop;
+
+impl<C: Container> Serving<'_, C> {
+    /// Advances the passes over the sleeping rooms. Returns an upgrade that needs no more of them.
+    pub(super) async fn next_upgrade(&mut self) -> Result<Option<ReadyUpgrade>, Stop> {
+        let proposer = self.proposer;
+        let store = self.leadership.store();
+        let Term { sleep, scheduler, .. } = &mut *self.term;
+        // The `select!` of a busy leader may always have another event first.
+        if let Some(step) = sleep.step.as_mut().and_then(FutureExt::now_or_never) {
+            sleep.end_step(step, scheduler.rooms_mut(), proposer.node.now());
+        }
+        if let Some(ready) = proposer.mailbox.take_upgrade()
+            && let Some(admitted) = proposer.deciding.run(true, || sleep.admit_upgrade(ready, store))
+        {
+            return Ok(Some(admitted));
+        }
+        // Only one step runs at a time. A trial goes before a sweep, because an operator waits for it.
+        if sleep.step.is_none() {
+            if let Some(tried) = sleep.continue_trial(store, scheduler.rooms(), proposer.node.now()) {
+                return Ok(Some(tried));
+            }
+            if sleep.step.is_none()
+                && let Some(mark) = sleep.continue_sweep(&proposer.node, store, scheduler.rooms())
+            {
+                self.leadership.mark(mark, None).await?;
+            }
+        }
+        Ok(None)
+    }
+
+    /// Builds and proposes the batch of an upgrade. Returns whether it has proposed one.
+    pub(super) async fn propose_upgrade(&mut self, ready: ReadyUpgrade) -> Result<bool, Stop> {
+        if !self.is_current(&ready) {
+            // Dropping the sender of the answer makes the requester check the running edition again.
+            return Ok(false);
+        }
+        let ReadyUpgrade { upgrade, is_careful, mark, answer, .. } = ready;
+        let proposer = self.proposer;
+        let stamps = self.leadership.stamps();
+        let (counter, seed) = proposer.node.next_batch();
+        self.leadership.attach(mark);
+
+        let container = self.leadership.store().container().clone();
+        let fork = &mut self.leadership.fork;
+        let begun = Instant::now();
+        let built = proposer.deciding.run_of(&container, || {
+            if is_careful {
+                fork.upgrade_safely(counter, stamps, seed, upgrade)
+            } else {
+                fork.upgrade(counter, stamps, seed, upgrade)
+            }
+        });
+        let batch = match built {
+            Ok(batch) => batch,
+            Err(failure) => {
+                let _ = answer.send(UpgradeAnswer::Refused(failure.to_string()));
+                return Ok(false);
+            }
+        };
+        tracing::info!(
+            "{} is upgrading the cluster to another version of the code; loading the state took {:?}",
+            proposer.node.me().name,
+            begun.elapsed()
+        );
+
+        // The new code may have fixed the calls that failed.
+        self.term.planner.forget_backoffs();
+        proposer.waking_notice.set(None);
+        // Each node converts the state by itself, so the results are compared at once.
+        proposer.divergence.comparison.want();
+        let notify = move |proposed| {
+            if proposed == Proposed::Applied {
+                let _ = answer.send(UpgradeAnswer::Applied);
+            }
+        };
+        self.leadership.hand_in(batch, 0, notify).await?;
+        Ok(true)
+    }
+
+    /// Returns whether the checks of an upgrade still apply, and its requester still waits.
+    fn is_current(&self, ready: &ReadyUpgrade) -> bool {
+        let store = self.leadership.store();
+        let running = Source { version: store.container().version(), code: store.code() };
+        // An upgrade and its rollback would have left the same code.
+        let has_upgraded_since = store.editions().last().is_some_and(|edition| edition.index > ready.since);
+        running == ready.from && !has_upgraded_since && ready.term == self.term.number && !ready.answer.is_closed()
+    }
+}
