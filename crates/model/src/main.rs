@@ -42,7 +42,7 @@ fn plan(arguments: &[String]) -> Option<Plan> {
             plan.model.mutant = Mutant::ALL.into_iter().find(named)?;
             continue;
         }
-        let bounds: _ = &mut plan.model.bounds;
+        let bounds = &mut plan.model.bounds;
         let number: u8 = value.parse().ok()?;
         match option.as_str() {
             "--depth" => plan.depth = number.into(),

@@ -105,7 +105,9 @@ impl World {
         if common(&node.log, &held) < applied {
             node.log = held;
         }
-        (node.applied, node.store, node.saved) = (applied, store.clone(), Some((applied, store.clone())));
+        node.applied = applied;
+        node.store = store.clone();
+        node.saved = Some((applied, store.clone()));
         self.commit();
         if to < self.lines.len() {
             self.reconcile(to, &store, true);

@@ -60,8 +60,9 @@ fn start_calls(node: &Node<JsContainer>, written: &str) -> impl Iterator<Item = 
     std::iter::from_fn(move || Some((lines.next()?, lines.next()?)))
         .map(move |(head, call)| {
             let mut parts = head.splitn(3, ' ');
-            let mut number = || parts.next().and_then(|part| part.parse::<u32>().ok()).unwrap_or_default();
-            let (number, timeout) = (number(), number());
+            let mut next_number = || parts.next().and_then(|part| part.parse::<u32>().ok()).unwrap_or_default();
+            let number = next_number();
+            let timeout = next_number();
             let started = contain("starting", || describe(node, call, timeout, parts.next()).map(Perform::start));
             async move {
                 let answer = async {

@@ -280,9 +280,9 @@ mod full {
         for seed in SEEDS {
             let seen: Result<Seen, Refusal> = after(seed, |world| judge(&events(world)));
             let seen = seen.unwrap_or_else(|refusal| panic!("seed {seed}: {refusal}"));
-            skipped = skipped + seen.skipped;
-            reported = reported + seen.told;
-            voids = voids + seen.voids;
+            skipped += seen.skipped;
+            reported += seen.told;
+            voids += seen.voids;
         }
         assert!(skipped > 0 && reported > 1000 && voids > 0, "{skipped} skipped, {reported} told, {voids} voids");
     }

@@ -79,7 +79,6 @@ impl ServerProgram {
             return Err(refused(String::from_utf8_lossy(&output.stderr).trim()));
         }
         let files = conflux::plain_json::from_slice(&output.stdout).map_err(|error| refused(&error.to_string()))?;
-        let (webhooks, timed, functions) = Default::default();
         Ok(ServerProgram {
             file: file.into(),
             files,
@@ -87,9 +86,9 @@ impl ServerProgram {
             runner,
             memory_mb,
             watches: false,
-            webhooks,
-            timed,
-            functions,
+            webhooks: Default::default(),
+            timed: Default::default(),
+            functions: Default::default(),
         })
     }
 
@@ -229,8 +228,8 @@ async fn show_output(stream: impl AsyncRead + Unpin, node: Arc<dyn JsonNode>, la
             return;
         }
         if shown >= LINES_MAX {
-            omitted = omitted + 1;
-            unpaused = unpaused + line.len();
+            omitted += 1;
+            unpaused += line.len();
             if omitted % FLOOD_LINES == 0 || unpaused >= FLOOD_BYTES {
                 unpaused = 0;
                 sleep(FLOOD_PAUSE).await;
@@ -240,7 +239,7 @@ async fn show_output(stream: impl AsyncRead + Unpin, node: Arc<dyn JsonNode>, la
         shown += 1;
         let text = one_line(String::from_utf8_lossy(&line).trim_end()).into_owned();
         tell!("{label}: {text}");
-        for users in node.users() {
+        if let Some(users) = node.users() {
             users.activity().record(EventKind::Output, text.clone(), None, is_error);
         }
     }

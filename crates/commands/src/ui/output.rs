@@ -87,7 +87,7 @@ fn timestamp(seconds: u64, millis: u32) -> String {
         let length = [31, 28 + u64::from(is_leap), 31, 30, 31, 30, 31, 31, 30, 31, 30, 31][month - 1];
         let Some(rest) = days.checked_sub(length) else { break };
         days = rest;
-        year = year + u64::from(month == 12);
+        year += u64::from(month == 12);
         month = month % 12 + 1;
     }
     let day = days + 1;

@@ -366,7 +366,7 @@ impl<C: Container> Recovery<C> {
             let advice = "Recover another node, or continue without them with `--skip-damaged`";
             return Err(unreadable(format!("{lost}. {advice}")).into());
         }
-        for rest in rest {
+        if let Some(rest) = rest {
             held.store.set_sleeping(rest);
         }
         let roster = held.store.roster();

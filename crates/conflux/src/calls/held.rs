@@ -165,7 +165,7 @@ impl<T> HeldCalls<T> {
                 let lane = self.lanes.get_mut(&id).expect("a queued lane is known");
                 let (_, released) = lane.held.pop_first().expect("a queued lane has a call");
                 lane.queued_in = None;
-                lane.in_flight = lane.in_flight + 1;
+                lane.in_flight += 1;
                 group.in_flight += 1;
                 self.held -= 1;
                 self.enqueue(id);

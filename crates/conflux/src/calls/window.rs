@@ -321,7 +321,7 @@ impl<C: Container> Window<C> {
                 self.pending.push_back(pending);
                 continue;
             }
-            for turn in pending.turn {
+            if let Some(turn) = pending.turn {
                 self.held.end(*turn, None);
             }
         }

@@ -206,7 +206,9 @@ impl Segments {
             next => next?,
         };
         self.directory.put_in_place(&name_of(number))?;
-        (self.present, self.sequence, self.durable) = (next, sequence, sequence);
+        self.present = next;
+        self.sequence = sequence;
+        self.durable = sequence;
         self.older.clear();
         numbers.into_iter().try_for_each(|number| self.directory.remove(&name_of(number)))?;
         self.directory.sync().map(Ok)
@@ -334,7 +336,8 @@ impl Segments {
             next => next?,
         };
         self.directory.put_in_place(&name_of(next.number))?;
-        (self.sequence, self.durable) = (sequence, sequence);
+        self.sequence = sequence;
+        self.durable = sequence;
         let present = std::mem::replace(&mut self.present, next);
         self.older.push_back(Older { number: present.number, highest: present.highest });
         self.remove_purged()

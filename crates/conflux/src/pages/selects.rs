@@ -62,7 +62,6 @@ pub(super) struct Selects {
 
 impl Selects {
     pub(super) fn new(tables: Arc<Tables>, lender: UnboundedSender<Returned>) -> Selects {
-        let (waiting, versions, followers, by_key) = Default::default();
         let progress = tables.progress();
         let now = Instant::now();
         Selects {
@@ -70,10 +69,10 @@ impl Selects {
             progress,
             pauses: Pauses::default(),
             lender,
-            waiting,
-            versions,
-            followers,
-            by_key,
+            waiting: Default::default(),
+            versions: Default::default(),
+            followers: Default::default(),
+            by_key: Default::default(),
             cursor: None,
             cycled: 0,
             portion_at: now,

@@ -49,7 +49,8 @@ impl Engine {
         }
         let others: BTreeSet<&Member> = groups.iter().flatten().filter(|member| **member != self.me).collect();
         let ask = |member: &Member| {
-            let (member, answer) = (member.clone(), self.peers.link(member).beat(vote.clone()));
+            let answer = self.peers.link(member).beat(vote.clone());
+            let member = member.clone();
             async move { (member, answer.await) }
         };
         let mut answers: FuturesUnordered<_> = others.into_iter().map(ask).collect();

@@ -111,7 +111,7 @@ impl SnapshotRows {
         }
         let mut sleeping = Sleeping::read(since, totals, &mut stream(&self.bytes, RowsHead::BYTES).reader, length)
             .map_err(|error| read_error(&error))?;
-        for view in view {
+        if let Some(view) = view {
             sleeping.rebase(Some(view));
         }
         Ok(sleeping)

@@ -219,8 +219,14 @@ impl Published {
     pub(crate) fn join(&self, source: Source) {
         let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         if running.source != source {
-            let (carried, former, editions, methods, has_tables) = Default::default();
-            *running = Arc::new(Running { source, carried, former, editions, methods, has_tables });
+            *running = Arc::new(Running {
+                source,
+                carried: Default::default(),
+                former: Default::default(),
+                editions: Default::default(),
+                methods: Default::default(),
+                has_tables: Default::default(),
+            });
         }
     }
 

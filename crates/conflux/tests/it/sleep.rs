@@ -691,7 +691,7 @@ mod full {
                     nodes[1 - leader].close().await;
                 }
                 perform(&nodes[leader], "x", say("again")).await.unwrap();
-                calls = calls + 1;
+                calls += 1;
                 longest_log = longest_log.max(nodes[2].metrics().log.entries);
                 assert!(calls < 1000, "the repair never ends");
                 sleep(Duration::from_millis(20)).await;

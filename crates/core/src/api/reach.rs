@@ -83,7 +83,7 @@ impl<'a, S> Others<'a, S> {
         let room = RoomName::new(room).map_err(|error| error.to_string())?;
         let state = (self.find)(self.states, &room)?;
         let is_new = self.progress().reach.as_mut().map_or(Ok(false), |reach| reach.add(&room, is_called))?;
-        for nth in self.nth.filter(|_| is_new) {
+        if let Some(nth) = self.nth.filter(|_| is_new) {
             reach::note(nth, &room);
         }
         Ok((room, state))

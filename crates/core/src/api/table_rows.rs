@@ -128,7 +128,7 @@ impl Walk<'_> {
 
     fn replace<E: Entries>(&mut self, path: &[String], value: Option<&E>) {
         let mut rows = Vec::new();
-        for value in value {
+        if let Some(value) = value {
             self.collect(path, value, &mut rows);
         }
         self.found.push(Replacement { prefix: self.keys.clone(), rows });
@@ -138,7 +138,7 @@ impl Walk<'_> {
         match path {
             [] => rows.extend(self.fields(value).map(|fields| (self.keys.clone(), fields))),
             [field, rest @ ..] if !field.starts_with('$') => {
-                for entry in value.entry(field) {
+                if let Some(entry) = value.entry(field) {
                     self.collect(rest, entry, rows);
                 }
             }

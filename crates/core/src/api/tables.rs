@@ -97,8 +97,16 @@ impl Table {
         let path = if from.is_empty() { Vec::new() } else { strings(from.split('.')) };
         let keys =
             path.iter().filter_map(|part| Some((part.strip_prefix('$')?.to_owned(), ColumnType::Text))).collect();
-        let (fields, indexes, searched) = Default::default();
-        Table { name: name.into(), kind: None, path, keys, fields, indexes, searched, is_from_javascript: false }
+        Table {
+            name: name.into(),
+            kind: None,
+            path,
+            keys,
+            fields: Default::default(),
+            indexes: Default::default(),
+            searched: Default::default(),
+            is_from_javascript: false,
+        }
     }
 
     /// Adds a column for a field of the entries, or sets the type of a `$` part. A column named `value` holds an entry that

@@ -26,8 +26,15 @@ impl UnwindSafe for Viewer<'_> {}
 
 impl<'a> Viewer<'a> {
     pub(super) fn new(caller: &'a Caller, room: Option<&'a RoomName>, liveness: Liveness<'a>) -> Self {
-        let (was_read, reads, reached) = Default::default();
-        Viewer { caller, room, was_read, liveness, reads, others: None, reached }
+        Viewer {
+            caller,
+            room,
+            was_read: Default::default(),
+            liveness,
+            reads: Default::default(),
+            others: None,
+            reached: Default::default(),
+        }
     }
 
     /// Returns a viewer of `room`, or of the same room for `None`.

@@ -85,7 +85,7 @@ impl<C: Container> Fork<C> {
             return self.finish((counter, stamps, seed), Vec::from_iter(sweep), false).map(Tried::Discarded);
         }
         let Some(sleeping) = sleeping else {
-            for after in after {
+            if let Some(after) = after {
                 self.store.state = after;
             }
             return self.finish((counter, stamps, seed), records, compare).map(Tried::Batch);

@@ -177,12 +177,11 @@ impl<C: Container> Clone for ChosenIds<C> {
 
 impl<C: Container> Default for ChosenIds<C> {
     fn default() -> Self {
-        let (texts, series, order, large) = Default::default();
-        let entries = Entries { texts, series };
+        let entries = Entries { texts: Default::default(), series: Default::default() };
         ChosenIds {
             entries,
-            order,
-            large,
+            order: Default::default(),
+            large: Default::default(),
             large_bytes: 0,
             forgotten: Duration::ZERO,
             is_bounded: false,

@@ -135,7 +135,7 @@ impl<C: Container> Store<C> {
             table.put_u8(self.level);
             crate::log::batch::put_elapsed(&mut table, self.sessions.chosen.forgotten);
             self.settled.encode(&mut table, self.level, self.purged_before);
-            for at in self.sessions.chosen.owned_since {
+            if let Some(at) = self.sessions.chosen.owned_since {
                 crate::log::batch::put_elapsed(&mut table, at);
             }
         }

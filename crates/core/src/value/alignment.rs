@@ -52,8 +52,8 @@ fn changed_runs(a: &[&str], b: &[&str]) -> Option<Vec<(Range<usize>, Range<usize
         }
         for Step { reached: (i, j), .. } in row.iter_mut().flatten() {
             let equal = a[*i..].iter().zip(&b[*j..]).take_while(|(a, b)| a == b).count();
-            *i = *i + equal;
-            *j = *j + equal;
+            *i += equal;
+            *j += equal;
         }
         rows.push(row);
     }

@@ -120,7 +120,7 @@ impl Patch {
             }
             before = &before[removed..];
             after = &after[added..];
-            index = index + added;
+            index += added;
         }
         Ok(())
     }

@@ -432,8 +432,8 @@ fn a_call_that_may_have_been_forgotten_is_not_decided_again() {
     let mut number = 0;
     // Returns whether the call takes effect.
     let mut try_at = |store: &mut Store<Counter>, now: Duration, id: &str, first_try: Duration| {
-        counter = counter + 1;
-        number = number + 1;
+        counter += 1;
+        number += 1;
         let first_tries = FirstTries::from([((SessionKey(1), CallNumber(number)), first_try)]);
         let before = store.index();
         let requests = vec![call(number, 1, chosen(id), 1)];

@@ -263,9 +263,7 @@ impl Operations {
                     Some(caller) => scoped.as_caller(caller).ok_or_else(|| invalid("this node has no users"))?,
                     None => scoped,
                 };
-                let mut options = JsonPerform::default();
-                options.timeout = time;
-                options.request_id = request_id;
+                let options = JsonPerform { timeout: time, request_id };
                 let source = payers.zip(address).map(|(payers, address)| payers.source(address));
                 let outcome = node.unordered(source).unwrap_or(node).perform(&name, args, options);
                 Ok(outcome.map_err(|error| invalid_call(&error))?.map(answer_of).boxed())
@@ -372,7 +370,7 @@ fn answer_of_query(result: Result<ViewValue, ViewError>) -> String {
 
 fn failed(error: &conflux::Failure) -> String {
     let mut answer = json!({"code": "failed", "message": error.to_string()});
-    for reason in Reason::of(&error.message) {
+    if let Some(reason) = Reason::of(&error.message) {
         answer["reason"] = json!(reason);
     }
     answer.to_string()

@@ -66,7 +66,7 @@ impl<'a> EffectReader<'a> {
             return self.refuse(id, Some(kind), &wrong("until", "be a number: milliseconds of `elapsed`"));
         };
         let id: Arc<str> = id.into();
-        let room: _ = self.room.cloned();
+        let room = self.room.cloned();
         self.effects.push(Effect {
             id: id.clone(),
             kind,

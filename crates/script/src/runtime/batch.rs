@@ -143,7 +143,8 @@ impl<'js, 'a> Running<'js, 'a> {
     fn select(&mut self, kind: &'a Kind) -> rquickjs::Result<()> {
         if kind.nth != self.kind.nth {
             kind.select(&self.ctx)?;
-            (self.kind, self.methods) = (kind, vec![None; kind.methods.len()]);
+            self.kind = kind;
+            self.methods = vec![None; kind.methods.len()];
         }
         Ok(())
     }

@@ -51,7 +51,8 @@ impl Engine {
                 .with_room(room);
             // The prelude rejects numbers that are out of range.
             #[expect(clippy::cast_sign_loss, reason = "it is not negative")]
-            let (time_ms, at) = (at.ceil() as u64, Duration::from_secs_f64(at / 1_000.0));
+            let time_ms = at.ceil() as u64;
+            let at = Duration::from_secs_f64(at / 1_000.0);
             Ok(if is_wall { Wake::at_time(time_ms, method) } else { Wake { at, method } })
         })
     }

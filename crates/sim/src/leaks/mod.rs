@@ -209,7 +209,7 @@ impl Check<'_> {
                 let (room, job) = pick(random, &jobs);
                 Step::Job { room, job, seed }
             } else {
-                calls_left = calls_left - 1;
+                calls_left -= 1;
                 timers = 0;
                 let Some((caller, method)) = self.choose_call(&history, &mut steering, seed, random)? else { continue };
                 // A probe must not repeat a call that may have a secret as its argument.

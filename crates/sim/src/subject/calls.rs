@@ -81,8 +81,14 @@ struct Tables {
 
 impl Default for Calls {
     fn default() -> Self {
-        let (decided, costs, kept_seeds, fingerprints, prepared, purposes) = Default::default();
-        Calls(Mutex::new(Tables { decided, costs, kept_seeds, fingerprints, prepared, purposes }))
+        Calls(Mutex::new(Tables {
+            decided: Default::default(),
+            costs: Default::default(),
+            kept_seeds: Default::default(),
+            fingerprints: Default::default(),
+            prepared: Default::default(),
+            purposes: Default::default(),
+        }))
     }
 }
 

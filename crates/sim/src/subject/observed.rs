@@ -272,8 +272,8 @@ impl Runtime<Self> for Observed {
                 let time = call_cost(seed, call.method.tag);
                 self.decided.record_cost(call.method.tag, batch.seed, time);
                 laps::record(Lap::Call(nth), time);
-                sum = sum + time;
-                nth = nth + 1;
+                sum += time;
+                nth += 1;
             }
             calls.truncate(nth);
         }
@@ -442,7 +442,7 @@ impl Container for Observed {
         let costs = self.costs;
         let users = Erased::users(&self.inner).wrapped(
             move |outer: &Self::State, _| {
-                for seed in costs {
+                if let Some(seed) = costs {
                     conflux::long::pretend(cost(seed, outer.trail.length));
                 }
                 Ok(&outer.state)

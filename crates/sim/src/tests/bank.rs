@@ -124,7 +124,7 @@ impl Container for Account {
         let next = GRID * (2 + (context.elapsed().as_millis() / GRID.as_millis()) as u32);
         match action {
             Action::Booked(amount, is_late) => {
-                state.balance = state.balance + amount;
+                state.balance += amount;
                 state.receipt = Some(context.uuid());
                 state.is_closed = false;
                 state.was_late = state.was_late || *is_late;

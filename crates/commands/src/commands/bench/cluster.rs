@@ -83,7 +83,8 @@ impl<C: Container> Bed<C> {
         let channel = open(channel).await?;
         let mut members = Vec::new();
         for name in &names[1..] {
-            let (name, directory) = (name.clone(), data.join(&**name));
+            let directory = data.join(&**name);
+            let name = name.clone();
             let started = tokio::task::spawn_blocking(move || Member::start(name, &directory)).await;
             members.push(started.expect("the task does not panic")?);
         }

@@ -37,7 +37,8 @@ impl StuckEffects {
         let mut stuck = BTreeSet::new();
         let can_run = |kind: &str| cluster.has_webhook(kind) || kind == ROOM_EFFECT && cluster.has_rooms();
         for effects in cluster.living().flat_map(|node| node.metrics().effects) {
-            let (kind, Some(problem)) = (effects.kind, effects.problem) else { continue };
+            let Some(problem) = effects.problem else { continue };
+            let kind = effects.kind;
             stuck.insert(kind.clone());
             if !self.reported.insert(kind.clone()) {
                 continue;

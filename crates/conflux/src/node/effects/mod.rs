@@ -112,15 +112,14 @@ impl EffectRunner {
         for (kind, runner) in node.options.effects.iter() {
             queue.register(kind, runner.clone());
         }
-        let (is_reset, declared_timeouts, next_work, notice) = Default::default();
         EffectRunner {
             node,
             queue: Mutex::new(queue),
             changed: Notify::new(),
-            is_reset,
-            declared_timeouts,
-            next_work,
-            notice,
+            is_reset: Default::default(),
+            declared_timeouts: Default::default(),
+            next_work: Default::default(),
+            notice: Default::default(),
         }
     }
 

@@ -123,8 +123,8 @@ impl Report {
 
     pub(super) fn count_upload(&self, bytes: usize) {
         let mut counters = lock(&self.counters);
-        counters.uploads = counters.uploads + 1;
-        counters.uploaded_bytes = counters.uploaded_bytes + bytes as u64;
+        counters.uploads += 1;
+        counters.uploaded_bytes += bytes as u64;
     }
 
     /// Records the error of a task's latest attempt, or that the attempt has succeeded.

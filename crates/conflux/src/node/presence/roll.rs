@@ -130,7 +130,7 @@ impl Roll {
     fn subtract(&mut self, visit: Visit, until: Instant) {
         let seen = self.rooms.get_mut(&visit.0).and_then(|users| users.get_mut(&visit.1));
         let seen = seen.expect("a node's users are counted");
-        seen.nodes = seen.nodes - 1;
+        seen.nodes -= 1;
         seen.until = seen.until.max(until);
         if seen.nodes == 0 {
             self.leaving.insert((seen.until, visit));

@@ -72,7 +72,7 @@ impl Signals {
 
     pub(super) fn send(&self, page: &mut Page) {
         let sent = &mut self.senders()[self.number];
-        sent.count = sent.count + 1;
+        sent.count += 1;
         sent.at = Instant::now();
         let args = vec![self.number.into(), sent.count.into()];
         page.signal(Signal { room: self.room.clone(), name: COUNTER_SIGNAL.into(), args, ttl: SIGNAL_LIFE_MAX });

@@ -131,8 +131,16 @@ pub(super) struct Lane<'a> {
 
 impl<'a> Lane<'a> {
     pub(super) fn new(nodes: &'a Nodes, page: String) -> Lane<'a> {
-        let (socket, open, answered) = Default::default();
-        Lane { nodes, page, turn: 0, socket, open, was_sent: false, answered, deadline: Instant::now() }
+        Lane {
+            nodes,
+            page,
+            turn: 0,
+            socket: Default::default(),
+            open: Default::default(),
+            was_sent: false,
+            answered: Default::default(),
+            deadline: Instant::now(),
+        }
     }
 
     async fn connect(&self) -> Result<(Socket, Value), Trouble> {

@@ -230,7 +230,8 @@ impl Run<'_> {
                 self.last_line = calls.values().map(|call| call.line).fold(self.last_line, u64::max);
                 calls.retain(|_, call| number >= self.step.rounds && !self.step.answered.contains(&call.line));
                 let earlier = (count - calls.len()) as u64;
-                (self.earlier, self.finished) = (self.earlier + earlier, self.finished + earlier);
+                self.earlier += earlier;
+                self.finished += earlier;
                 self.progress.advance(earlier, earlier);
                 lane.open = calls;
                 lane.was_sent = self.step.since.is_some();

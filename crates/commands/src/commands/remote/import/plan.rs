@@ -91,8 +91,8 @@ impl Plan {
                     let shortest = || (0..self.queues.len()).min_by_key(|lane| self.queues[*lane].len()).unwrap_or(0);
                     let lane = *lanes.entry(call.room.clone()).or_insert_with(shortest);
                     self.queues[lane].push_back(call);
-                    count = count + 1;
-                    bytes = bytes + json.len();
+                    count += 1;
+                    bytes += json.len();
                 }
             }
             json.clear();
