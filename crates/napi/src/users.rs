@@ -127,7 +127,7 @@ impl LimitOptions {
 /// The result of the application's `authenticate`, as `users.js` writes it.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-enum Verdict {
+enum Authenticated {
     /// The user, and when the sign-in expires in milliseconds since 1970.
     SignedIn(User, Option<u64>),
     Refused(String),
@@ -142,8 +142,8 @@ async fn authenticate(queue: Arc<Queue>, node: u32, function: u32, token: String
     let unavailable = SignInError::Unavailable;
     let answer = queue.ask_async(job).await.map_err(|Ended| unavailable("the JavaScript thread has ended".into()))?;
     let unreadable = |error: serde_json::Error| format!("the result of authenticate cannot be read: {error}");
-    match serde_json::from_str::<Verdict>(&answer).map_err(unreadable).map_err(unavailable)? {
-        Verdict::SignedIn(user, expires) => {
+    match serde_json::from_str::<Authenticated>(&answer).map_err(unreadable).map_err(unavailable)? {
+        Authenticated::SignedIn(user, expires) => {
             let signed_in = SignedIn::new(user.caller().map_err(|why| unavailable(format!("authenticate: {why}")))?);
             // A time that the system cannot represent is never reached.
             Ok(match expires.and_then(|time| SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(time))) {
@@ -151,7 +151,7 @@ async fn authenticate(queue: Arc<Queue>, node: u32, function: u32, token: String
                 None => signed_in,
             })
         }
-        Verdict::Refused(why) => Err(SignInError::Refused(why)),
-        Verdict::Unavailable(why) => Err(unavailable(why)),
+        Authenticated::Refused(why) => Err(SignInError::Refused(why)),
+        Authenticated::Unavailable(why) => Err(unavailable(why)),
     }
 }

@@ -26,7 +26,7 @@ use crate::migration::{self, Earlier};
 use crate::runtime::exports::placed;
 use crate::runtime::host::{Purpose, Streams};
 use crate::runtime::rooms::{key, named};
-use crate::runtime::shared_heap::{Broken, Engine, Pace};
+use crate::runtime::shared_heap::{Broken, CallTimeLimits, Engine};
 use crate::source::semantics_version::RULES;
 use crate::source::{Sources, supported};
 use crate::state::ScriptState;
@@ -593,7 +593,9 @@ impl Container for ScriptContainer {
         }
         let decisions = state.change(|state| match self.live_check() {
             Some(check) => check.decide(&self.engine, state, batch, &calls),
-            None => self.engine.decide(state, batch, (batch.base, 0), &calls, Pace::of(&self.options)).decisions,
+            None => {
+                self.engine.decide(state, batch, (batch.base, 0), &calls, CallTimeLimits::of(&self.options)).decisions
+            }
         });
         Decided { decisions, damaged: false }
     }

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use crate::api::json::{JsonState, JsonViews, StateVersion};
 use crate::api::json_node::{comparable, unprintable};
 use crate::base::process;
-use crate::base::usage::{Stopwatch, Usage};
+use crate::base::usage::{Usage, WorkStopwatch};
 use crate::replica::rooms::rooms_sleep;
 use crate::replica::viewing::Viewing;
 use crate::tables::{Reading, SelectRequest};
@@ -83,7 +83,7 @@ impl<C: Container> JsonViews for Views<C> {
         liveness: Liveness<'_>,
     ) -> LiveRun {
         self.rooms.run((room, ahead), |state| {
-            let begun = Stopwatch::start();
+            let begun = WorkStopwatch::start();
             let is_select = reader == Reader::View && self.is_select(room, name);
             let run = match is_select {
                 true => self.select(state, (room, name), caller, arguments),
@@ -91,11 +91,11 @@ impl<C: Container> JsonViews for Views<C> {
             };
             // A page can send any name.
             if is_select || (reader == Reader::View && self.users.views().any(|view| view == name)) {
-                let now = Stopwatch::start();
+                let now = WorkStopwatch::start();
                 let took = begun.until(now);
                 self.usage.record(now.at, |period| {
                     period.views.add_run(&self.label(room, name), took);
-                    for room in room {
+                    if let Some(room) = room {
                         period.rooms.add(room, took);
                     }
                 });

@@ -10,14 +10,14 @@ use crate::base::platform::processor_time;
 ///
 /// It uses the processor time of the whole process, because a container may run its code on another thread.
 #[derive(Clone, Copy)]
-pub(crate) struct Stopwatch {
+pub(crate) struct StallStopwatch {
     started: Instant,
     used_before: Option<Duration>,
 }
 
-impl Stopwatch {
-    pub(crate) fn start() -> Stopwatch {
-        Stopwatch { started: Instant::now(), used_before: processor_time() }
+impl StallStopwatch {
+    pub(crate) fn start() -> StallStopwatch {
+        StallStopwatch { started: Instant::now(), used_before: processor_time() }
     }
 
     pub(crate) fn elapsed(&self) -> Duration {

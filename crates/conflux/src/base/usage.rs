@@ -58,30 +58,30 @@ pub struct Runs {
 
 /// Measures synchronous work on one thread, without the time for which the container reports that it only waited.
 #[derive(Clone, Copy)]
-pub(crate) struct Stopwatch {
+pub(crate) struct WorkStopwatch {
     /// When the stopwatch was started.
     pub(crate) at: Instant,
     waited: Duration,
     pretended: Duration,
 }
 
-impl Stopwatch {
-    pub(crate) fn start() -> Stopwatch {
-        Stopwatch { at: Instant::now(), waited: long::total_waited(), pretended: long::total_pretended() }
+impl WorkStopwatch {
+    pub(crate) fn start() -> WorkStopwatch {
+        WorkStopwatch { at: Instant::now(), waited: long::total_waited(), pretended: long::total_pretended() }
     }
 
     /// Returns the time used between the starts of this stopwatch and of a `later` one.
-    pub(crate) fn until(self, later: Stopwatch) -> Duration {
+    pub(crate) fn until(self, later: WorkStopwatch) -> Duration {
         self.passed(later).saturating_sub(later.waited.saturating_sub(self.waited))
     }
 
     /// Like [`until`](Self::until), including the time for which the container waited.
-    pub(crate) fn passed(self, later: Stopwatch) -> Duration {
+    pub(crate) fn passed(self, later: WorkStopwatch) -> Duration {
         later.at - self.at + later.pretended.saturating_sub(self.pretended)
     }
 
     pub(crate) fn used(self) -> Duration {
-        self.until(Stopwatch::start())
+        self.until(WorkStopwatch::start())
     }
 }
 

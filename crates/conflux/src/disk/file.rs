@@ -27,7 +27,7 @@ use super::place::{self, DiskIdentity};
 use super::segments::{OpenLog, SEGMENT_BYTES, Segments, number_of};
 use super::simulated::SimulatedFiles;
 use super::snapshot::{self, Writing};
-use super::writer::{Pace, Writer};
+use super::writer::{Writer, WriterMode};
 use super::{
     Change, Contents, Disk, DiskError, DiskMetrics, Done, Draft, Incidents, Journal, KeptSnapshot, Opened, SnapshotHead,
 };
@@ -50,30 +50,30 @@ pub struct FileDisk {
     /// A configured name that identifies this machine in place of `/etc/machine-id`, which may not be stable.
     machine: Option<String>,
     segment_bytes: u64,
-    pace: Pace,
+    pace: WriterMode,
 }
 
 impl FileDisk {
     /// Creates a disk that uses the directory at `path`.
     pub fn new(path: impl Into<PathBuf>) -> Self {
-        FileDisk::on(Arc::new(RealFiles), path.into(), Pace::Thread)
+        FileDisk::on(Arc::new(RealFiles), path.into(), WriterMode::Thread)
     }
 
     /// Creates a disk on simulated files, without a writer thread. Queued changes are synced together, `latency` after
     /// the first of them was queued. They are written earlier, so that a power failure can occur between the write and
     /// the sync.
     pub fn simulated(files: SimulatedFiles, path: impl Into<PathBuf>, latency: Duration) -> Self {
-        let pace = Pace::Task(Arc::new(AtomicU64::new(latency.as_micros() as u64)));
+        let pace = WriterMode::Task(Arc::new(AtomicU64::new(latency.as_micros() as u64)));
         FileDisk::on(Arc::new(files), path.into(), pace)
     }
 
-    fn on(files: Arc<dyn Files>, path: PathBuf, pace: Pace) -> Self {
+    fn on(files: Arc<dyn Files>, path: PathBuf, pace: WriterMode) -> Self {
         FileDisk { files, path, moved: false, machine: None, segment_bytes: SEGMENT_BYTES, pace }
     }
 
     /// Changes the latency of a simulated disk and all its clones. Has no effect on a real disk.
     pub fn set_latency(&self, latency: Duration) {
-        if let Pace::Task(present) = &self.pace {
+        if let WriterMode::Task(present) = &self.pace {
             present.store(latency.as_micros() as u64, Ordering::Relaxed);
         }
     }
@@ -231,9 +231,9 @@ impl Disk for FileDisk {
         let pace = self.pace.clone();
         let writer = Writer::new(directory.clone(), place.disk, pace, segments, contents.snapshot.clone());
         let thread = match &self.pace {
-            Pace::Task(_) => None,
+            WriterMode::Task(_) => None,
             #[expect(clippy::disallowed_methods, reason = "files that are real; simulated ones have Pace::Task")]
-            Pace::Thread => {
+            WriterMode::Thread => {
                 let writer = writer.clone();
                 let thread =
                     std::thread::Builder::new().name("conflux-disk".into()).spawn(move || writer.serve_to_the_end());
@@ -256,7 +256,7 @@ impl Disk for FileDisk {
     }
 
     fn blocks(&self) -> bool {
-        matches!(self.pace, Pace::Thread)
+        matches!(self.pace, WriterMode::Thread)
     }
 }
 
@@ -347,7 +347,7 @@ impl Journal for FileJournal {
     }
 
     fn blocks(&self) -> bool {
-        matches!(self.writer.pace, Pace::Thread)
+        matches!(self.writer.pace, WriterMode::Thread)
     }
 
     fn incidents(&self) -> Option<&dyn Incidents> {

@@ -23,7 +23,7 @@ const GROUP_BYTES: usize = 4 * 1024 * 1024;
 
 /// How the writer runs.
 #[derive(Clone, Debug)]
-pub(super) enum Pace {
+pub(super) enum WriterMode {
     /// On a dedicated thread that blocks in system calls.
     Thread,
     /// As a task, so that a simulation controls time. Holds the simulated latency, in microseconds, from queueing a
@@ -36,7 +36,7 @@ pub(super) enum Pace {
 pub(super) struct Writer {
     pub(super) directory: Directory,
     pub(super) disk: u128,
-    pub(super) pace: Pace,
+    pub(super) pace: WriterMode,
     queue: Mutex<Queue>,
     pub(super) ring: Condvar,
     pub(super) syncs: Arc<Histogram>,
@@ -97,7 +97,7 @@ impl Writer {
     pub(super) fn new(
         directory: Directory,
         disk: u128,
-        pace: Pace,
+        pace: WriterMode,
         store: Segments,
         snapshot: Option<KeptSnapshot>,
     ) -> Arc<Writer> {
@@ -226,11 +226,11 @@ impl Writer {
                     queue.waiting.push_back((change, done));
                     match &self.pace {
                         // Unlock first, because the woken thread locks the queue.
-                        Pace::Thread => {
+                        WriterMode::Thread => {
                             drop(queue);
                             self.ring.notify_one();
                         }
-                        Pace::Task(latency) => {
+                        WriterMode::Task(latency) => {
                             let latency = Duration::from_micros(latency.load(Ordering::Relaxed));
                             if !std::mem::replace(&mut queue.expected, true) {
                                 let writer = self.clone();
@@ -263,7 +263,7 @@ impl Writer {
         let (sender, receiver) = mpsc::channel();
         let done: Done = Box::new(move |result| drop(sender.send(result)));
         self.enqueue(change, done);
-        if matches!(self.pace, Pace::Task(_)) {
+        if matches!(self.pace, WriterMode::Task(_)) {
             self.drain();
         }
         receiver.recv().unwrap_or(Err(DiskError::Closed))

@@ -44,21 +44,21 @@ const STEP_PAUSE: Duration = Duration::from_millis(250);
 const SCAN_PAUSE: Duration = Duration::from_secs(3600);
 
 /// Where a scan continues.
-enum Place {
+enum ScanPosition {
     Rows(String),
     Timers(Due, String),
 }
 
 /// Reads the next part. Reading verifies checksums, and the cold store records any damage.
-fn step(sleeping: &Sleeping, place: Place) -> Option<Place> {
-    let timers = |clock| Place::Timers(Due { clock, at_ms: 0 }, String::new());
+fn step(sleeping: &Sleeping, place: ScanPosition) -> Option<ScanPosition> {
+    let timers = |clock| ScanPosition::Timers(Due { clock, at_ms: 0 }, String::new());
     match place {
-        Place::Rows(from) => match sleeping.rows_from(&from, STEP).ok()?.last() {
-            Some((room, _)) => Some(Place::Rows(after(room))),
+        ScanPosition::Rows(from) => match sleeping.rows_from(&from, STEP).ok()?.last() {
+            Some((room, _)) => Some(ScanPosition::Rows(after(room))),
             None => Some(timers(Clock::Elapsed)),
         },
-        Place::Timers(from, room) => match sleeping.timers_from((from, &room), 16 * STEP.0).ok()?.pop() {
-            Some((due, room)) => Some(Place::Timers(due, after(&room))),
+        ScanPosition::Timers(from, room) => match sleeping.timers_from((from, &room), 16 * STEP.0).ok()?.pop() {
+            Some((due, room)) => Some(ScanPosition::Timers(due, after(&room))),
             None => (from.clock == Clock::Elapsed).then(|| timers(Clock::Wall)),
         },
     }
@@ -116,7 +116,9 @@ fn rows_in(sleeping: &Sleeping, request: &[u8], index: Index) -> Result<Vec<u8>,
 
 /// Answers a member that asks for the rows that it cannot read.
 pub(super) fn answer_rows(node: &Arc<Handle>, arrival: Arrival) {
-    let (Some(reply), request, node) = (arrival.reply, arrival.body, node.clone()) else { return };
+    let Some(reply) = arrival.reply else { return };
+    let request = arrival.body;
+    let node = node.clone();
     process::spawn(async move {
         let index = node.published.index();
         let sleeping = node.replica.sleeping();
@@ -171,13 +173,13 @@ async fn patch_file(node: &Handle, cold: &ColdStore, gaps: &mut Option<Vec<Gap>>
     let sleeping = node.replica.sleeping();
     let is_repeat = gaps.is_some();
     let since = sleeping.since();
-    let mut patch = Patch::default();
-    patch.gaps = match gaps.take() {
+    let known_gaps = match gaps.take() {
         Some(gaps) => gaps,
         None => {
             off_task(node.keeper.journal(), move || sleeping.gaps().gaps).await.map_err(|error| error.to_string())?
         }
     };
+    let mut patch = Patch { gaps: known_gaps, ..Patch::default() };
     let View { voters, learners, .. } = node.engine.view();
     let members = Vec::from_iter(voters.into_iter().chain(learners).filter(|it| it != node.me()).map(|it| it.name));
     let mut open = Patch::default();
@@ -254,7 +256,7 @@ pub(super) async fn scan_and_repair(node: Arc<Handle>) {
             while node.published.news_now().level < Some(SLEEP_LEVEL) {
                 sleep(SCAN_PAUSE).await;
             }
-            let mut place = Some(Place::Rows(String::new()));
+            let mut place = Some(ScanPosition::Rows(String::new()));
             while let Some(here) = place {
                 sleep(STEP_PAUSE).await;
                 let replica = node.replica.clone();

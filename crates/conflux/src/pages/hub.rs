@@ -26,7 +26,7 @@ use crate::api::json::{JsonNode, JsonUsers, Principal, StateVersion};
 use crate::base::lookup::{Lookup, trim};
 use crate::base::offload::Offload;
 use crate::base::process;
-use crate::base::usage::Stopwatch;
+use crate::base::usage::WorkStopwatch;
 use crate::pages::backlog::{Backlog, Lane, PageId, Reason};
 use crate::pages::command::{Answer, Command};
 use crate::pages::lending::Lending;
@@ -293,7 +293,7 @@ impl Hub {
             (_, Some(selects)) => selects.hold(command),
             _ => Some(command),
         };
-        for command in command {
+        if let Some(command) = command {
             self.handle_command(command);
         }
     }
@@ -552,7 +552,7 @@ impl Hub {
         };
         self.version = Some(state.version());
         let mut round = Round::new(state, users, std::mem::take(&mut self.caches), self.selects.is_some());
-        let begun = Stopwatch::start();
+        let begun = WorkStopwatch::start();
         let mut now = begun;
         let mut is_over = false;
         self.served = 0;
@@ -587,7 +587,7 @@ impl Hub {
     }
 
     /// Gives a page its turn, unless it must wait or needs none. Returns the time afterwards.
-    fn serve_page(&mut self, (lane, id, last): &Planned, round: &mut Round<'_>, begun: Stopwatch) -> Stopwatch {
+    fn serve_page(&mut self, (lane, id, last): &Planned, round: &mut Round<'_>, begun: WorkStopwatch) -> WorkStopwatch {
         let Some(tab) = self.tabs.get_mut(id) else { return begun };
         if let Ok(place) = tab.lanes.binary_search(lane) {
             tab.lanes.remove(place);
@@ -617,7 +617,7 @@ impl Hub {
             let rooms = (room.as_ref(), Some(&*open.reads));
             let run = || round.state.run_live(rooms, (*reader, name), caller, args, Liveness::Once);
             let run = (!open.result.is_closed()).then(run);
-            let ended = Stopwatch::start();
+            let ended = WorkStopwatch::start();
             tab.charge(pool, begun.until(ended));
             if let Some(selects) = &mut self.selects {
                 selects.pauses.note_turn(|| Some(Payer::of(caller, tab.link.source)), begun.until(ended), ended.at);
@@ -643,7 +643,7 @@ impl Hub {
         if !has_signal || ((is_behind || !tab.answers.is_empty()) && !tab.link.skips_update()) {
             return self.update((*id, *last), pool, round, begun);
         }
-        let ended = Stopwatch::start();
+        let ended = WorkStopwatch::start();
         tab.charge(pool, begun.until(ended));
         tab.quickness.note_signal(begun.until(ended));
         // A quick signal says nothing about the page's views.
@@ -692,8 +692,8 @@ impl Hub {
         (id, last): (PageId, Option<u64>),
         pool: Pool,
         round: &mut Round<'_>,
-        begun: Stopwatch,
-    ) -> Stopwatch {
+        begun: WorkStopwatch,
+    ) -> WorkStopwatch {
         let Some(tab) = self.tabs.get_mut(&id) else { return begun };
         for (number, view) in tab.views.iter().filter(|(_, view)| view.is_stale && view.watch != Watch::Once) {
             if let Some(room) = view.room() {
@@ -712,7 +712,7 @@ impl Hub {
                 self.by_room.entry(room.clone()).or_default().insert((id, number));
             }
         }
-        let ended = Stopwatch::start();
+        let ended = WorkStopwatch::start();
         let now = ended.at;
         let took = begun.until(ended);
         tab.charge(pool, took);

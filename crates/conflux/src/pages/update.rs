@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use smol_str::SmolStr;
 
 use crate::api::json::{JsonState, JsonUsers, JsonViews, Principal};
-use crate::base::usage::Stopwatch;
+use crate::base::usage::WorkStopwatch;
 use crate::pages::account::Account;
 use crate::pages::answer::{explained, refusal};
 
@@ -79,7 +79,7 @@ struct Rendered {
 }
 
 /// The rooms that a view has read in a run that is void, because one of them must first be read from the disk.
-struct Trial(Box<[RoomName]>);
+struct VoidReads(Box<[RoomName]>);
 
 /// A view's number, and the other rooms that its previous run had read.
 pub(super) type Relink = (u32, Box<[RoomName]>);
@@ -311,7 +311,6 @@ impl<'a> Round<'a> {
     ) -> Round<'a> {
         let items = String::with_capacity(SHORT_VALUE);
         let time = Duration::ZERO;
-        let (relinks, replaced) = Default::default();
         Round {
             has_selects: state.has_selects(),
             page_time_max: if has_tables { SELECTS_TIME_MAX } else { PAGE_TIME_MAX },
@@ -319,8 +318,8 @@ impl<'a> Round<'a> {
             users,
             caches,
             items,
-            relinks,
-            replaced,
+            relinks: Default::default(),
+            replaced: Default::default(),
             last_room: None,
             page_shared_time: time,
             shared_time: time,
@@ -348,7 +347,7 @@ impl<'a> Round<'a> {
         principal: &Principal,
         views: &mut OpenViews,
         account: &dyn Account,
-        begun: Stopwatch,
+        begun: WorkStopwatch,
     ) -> bool {
         self.items.clear();
         self.relinks.clear();
@@ -367,7 +366,7 @@ impl<'a> Round<'a> {
         principal: &Principal,
         views: &mut OpenViews,
         account: &dyn Account,
-        begun: Stopwatch,
+        begun: WorkStopwatch,
     ) -> bool {
         let mut is_whole = true;
         let mut time = PageTime::default();
@@ -380,7 +379,7 @@ impl<'a> Round<'a> {
                     let reads = view.audience.as_ref().or(result.as_ref()).map(|it| it.reads.clone());
                     (Some(result), reads.unwrap_or_default())
                 }
-                Err(Trial(reads)) => (None, reads),
+                Err(VoidReads(reads)) => (None, reads),
             };
             let earlier = std::mem::replace(&mut view.reads, reads);
             if view.watch != Watch::Once && earlier.len() + view.reads.len() > 0 {
@@ -456,7 +455,7 @@ impl<'a> Round<'a> {
         view: &mut OpenView,
         principal: &Principal,
         account: &dyn Account,
-    ) -> Result<Option<Arc<Rendered>>, Trial> {
+    ) -> Result<Option<Arc<Rendered>>, VoidReads> {
         let Some(key) = &view.key else { return Ok(None) };
         if view.watch != Watch::Signals {
             return self.result((key, view), view.sent.as_ref(), principal, account).map(Some);
@@ -482,13 +481,13 @@ impl<'a> Round<'a> {
         before: Option<&Arc<Rendered>>,
         principal: &Principal,
         account: &dyn Account,
-    ) -> Result<Arc<Rendered>, Trial> {
+    ) -> Result<Arc<Rendered>, VoidReads> {
         let (room, name, _, reader) = &*key.0;
         let audience = usize::from(principal.is_operator());
         if let Some(shared) = self.caches.0.get(room).and_then(|cache| cache.shared[audience].get(key)) {
             return Ok(shared.clone());
         }
-        let begun = Stopwatch::start();
+        let begun = WorkStopwatch::start();
         let is_current = |before: &&Arc<Rendered>| {
             // After a trial, the rooms of the earlier run have not been read ahead.
             let inputs = principal.user().zip(before.trace.as_ref()).filter(|_| before.reads == view.reads);
@@ -526,14 +525,14 @@ impl<'a> Round<'a> {
         liveness: Liveness<'_>,
         principal: &Principal,
         account: &dyn Account,
-    ) -> Result<Rendered, Trial> {
+    ) -> Result<Rendered, VoidReads> {
         let (room, name, arguments, reader) = &*key.0;
         Ok(match (principal, conflux_core::plain_json::from_str::<Vec<Value>>(arguments)) {
             (Principal::User(caller), Ok(arguments)) => {
                 let LiveRun { value, is_shared, trace, rooms, is_trial } =
                     self.state.run_live((room.as_ref(), Some(ahead)), (*reader, name), caller, &arguments, liveness);
                 if is_trial {
-                    return Err(Trial(rooms.into()));
+                    return Err(VoidReads(rooms.into()));
                 }
                 Rendered { content: render((*reader, name), value, account), is_shared, trace, reads: rooms.into() }
             }

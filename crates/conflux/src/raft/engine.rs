@@ -17,9 +17,9 @@ use super::incoming_snapshot::Receiving;
 use super::log::{self, Log, LogMetrics, SnapshotMeters};
 use super::machine::{Machine, Position, Replica};
 use super::network::{ClusterId, Peers};
-use super::pace::Pace;
+use super::pace::ElectionPace;
 use super::restart_gate::RestartGate;
-use super::types::{CommittedLeaderId, LogId, Proposal, Types, Verdict};
+use super::types::{CommittedLeaderId, EntryResult, LogId, Proposal, Types};
 use super::unflushed::Unflushed;
 use super::view::{ServerMetrics, View, Watcher, view, without_contacts};
 use crate::base::options::Timing;
@@ -134,7 +134,7 @@ impl Engine {
             };
             let config = config.validate().map_err(|error| Stop::Engine(error.to_string()))?;
             let applied = position.lock().unwrap_or_else(PoisonError::into_inner).shared_applied.clone();
-            let pace = Arc::new(Pace::new(timing));
+            let pace = Arc::new(ElectionPace::new(timing));
             let flow = Arc::default();
             let seen = Arc::default();
             let commit_updates = Arc::default();
@@ -252,8 +252,8 @@ impl Engine {
         let proposed = Box::pin(async move {
             match answer.await {
                 Ok(Ok(response)) => match response.data {
-                    Verdict::Applied => Proposed::Applied,
-                    Verdict::Skipped => Proposed::Skipped,
+                    EntryResult::Applied => Proposed::Applied,
+                    EntryResult::Skipped => Proposed::Skipped,
                 },
                 Ok(Err(ClientWriteError::LogEntryDiscarded(_))) | Err(_) => Proposed::Unknown,
                 Ok(Err(_)) => Proposed::Refused,

@@ -14,7 +14,7 @@ use openraft::ServerState;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
 
 use super::engine::Engine;
-use super::pace::Pace;
+use super::pace::ElectionPace;
 use super::runtime::lengthened;
 use crate::base::watch;
 use crate::member::Member;
@@ -65,7 +65,7 @@ impl Engine {
         }
     }
 
-    pub(super) fn pace(&self) -> &Pace {
+    pub(super) fn pace(&self) -> &ElectionPace {
         &self.peers.pace
     }
 

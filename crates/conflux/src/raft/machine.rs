@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::log::{Log, head_of, meta_of};
 use super::snapshot_rows::{self, KEPT_ROWS_MAX, SnapshotRows};
 use super::types::{
-    Entry, LogId, Payload, Proposal, Snapshot, SnapshotData, SnapshotMeta, StoredMembership, Types, Verdict,
+    Entry, EntryResult, LogId, Payload, Proposal, Snapshot, SnapshotData, SnapshotMeta, StoredMembership, Types,
 };
 use crate::base::watch;
 use crate::disk::{DiskError, Draft, Finished, InMemory, Journal, KeptSnapshot, SnapshotBytes, SnapshotHead};
@@ -33,7 +33,7 @@ pub(crate) type Install = Box<dyn FnOnce(Option<Sleeping>) + Send>;
 pub(crate) trait Replica: Send + Sync + 'static {
     /// Applies consecutive batches, then makes the new state visible to readers. Returns whether each batch was applied
     /// or skipped.
-    fn apply(&self, batches: &[Proposal]) -> Result<Vec<Verdict>, Stop>;
+    fn apply(&self, batches: &[Proposal]) -> Result<Vec<EntryResult>, Stop>;
 
     /// Returns whether this replica runs the version of the application code that produced the next batch. If not, it
     /// stops applying batches until it receives another member's state, which includes that code.
@@ -255,10 +255,10 @@ fn write_saved(journal: &dyn Journal, head: SnapshotHead, saved: Saved) -> Resul
 /// Makes a snapshot of this node's state durable, and then flushes its sleeping rooms.
 fn keep_and_flush(journal: &dyn Journal, finished: &dyn Finished, replica: &dyn Replica) -> Result<(), Stop> {
     let rows = SnapshotRows::of(journal, &finished.bytes())?;
-    if bugs::is(Bug::FlushBeforeSnapshot) {
-        if let Some(rows) = rows.as_ref() {
-            rows.flush(false);
-        }
+    if bugs::is(Bug::FlushBeforeSnapshot)
+        && let Some(rows) = &rows
+    {
+        rows.flush(false);
     }
     if finished.keep()? && rows.is_none_or(|rows| rows.flush(false)) {
         replica.rebase(journal.cold().and_then(|cold| cold.view()));
@@ -310,9 +310,9 @@ impl RaftStateMachine<Types> for Machine {
             let mut verdicts = verdicts.into_iter();
             for (entry, responder) in run {
                 let verdict = match entry.payload {
-                    Payload::Normal(_) if Some(entry.log_id.index) <= applied_before => Verdict::Skipped,
+                    Payload::Normal(_) if Some(entry.log_id.index) <= applied_before => EntryResult::Skipped,
                     Payload::Normal(_) => verdicts.next().expect("one verdict a batch"),
-                    _ => Verdict::Applied,
+                    _ => EntryResult::Applied,
                 };
                 if let Some(responder) = responder {
                     responder.send(verdict);

@@ -23,7 +23,7 @@ use tokio::time::{Instant, timeout_at};
 use super::commit_updates::CommitUpdates;
 use super::flow::{Flow, Transfers, Window};
 use super::machine::off_task;
-use super::pace::Pace;
+use super::pace::ElectionPace;
 use super::rpc::{Addressed, Candidacy, Message, Piece};
 use super::runtime::lengthened;
 use super::seen::Seen;
@@ -44,7 +44,7 @@ const PIECE_BYTES: usize = 256 * 1024;
 /// The pause between polls of a follower that is installing a snapshot. The follower also delays each response.
 const ASK_AGAIN: Duration = Duration::from_millis(50);
 
-/// A timeout that in effect never expires. Used for large messages, which `Pace::lost` times out instead.
+/// A timeout that in effect never expires. Used for large messages, which `ElectionPace::lost` times out instead.
 const FOREVER: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The id of this node's cluster, or 0 until it is known. Shared by all senders.
@@ -57,7 +57,7 @@ pub(super) struct Peers {
     /// This node's disk, which determines whether reading a snapshot for a follower may block.
     pub(super) journal: Arc<dyn Journal>,
     pub(super) commit_updates: Arc<CommitUpdates>,
-    pub(super) pace: Arc<Pace>,
+    pub(super) pace: Arc<ElectionPace>,
     pub(super) flow: Arc<Flow>,
     pub(super) seen: Arc<Seen>,
     pub(super) transfers: Arc<Transfers>,

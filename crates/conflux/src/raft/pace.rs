@@ -27,7 +27,7 @@ const WARN_INTERVAL: Duration = Duration::from_secs(60);
 const ANSWERS_LATE: Duration = Duration::from_secs(30);
 
 /// The election timer and the members' response times. Shared by the RPC clients of all members.
-pub(super) struct Pace {
+pub(super) struct ElectionPace {
     pub(super) timing: Timing,
     elections: Mutex<Elections>,
     /// Notified when the next election has moved earlier.
@@ -51,9 +51,9 @@ struct Answers {
     warned_at: Option<Instant>,
 }
 
-impl Pace {
-    pub(super) fn new(timing: &Timing) -> Pace {
-        Pace {
+impl ElectionPace {
+    pub(super) fn new(timing: &Timing) -> ElectionPace {
+        ElectionPace {
             timing: *timing,
             elections: Mutex::new(Elections::new(timing, Instant::now())),
             earlier: Notify::new(),

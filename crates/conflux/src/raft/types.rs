@@ -57,7 +57,7 @@ impl fmt::Display for Proposal {
 
 /// The result of applying an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum EntryResult {
     /// The batch was applied, or the entry was not a batch.
     Applied,
     /// Every node skips the batch, because it was built on a batch other than the last one applied.
@@ -70,7 +70,7 @@ pub(crate) struct Types;
 
 impl openraft::RaftTypeConfig for Types {
     type D = Proposal;
-    type R = Verdict;
+    type R = EntryResult;
     type NodeId = Member;
     type Node = openraft::EmptyNode;
     type Term = u64;

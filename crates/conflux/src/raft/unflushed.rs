@@ -1,7 +1,7 @@
 //! Makes a follower answer a heartbeat only after the entries that it received earlier.
 //!
 //! openraft answers a heartbeat at once, and entries once they are on the disk. The leader relies on the order, though. It
-//! takes an answer to a later message as proof that an append was lost (`Pace::lost`), and it notices a follower whose disk
+//! takes an answer to a later message as proof that an append was lost (`ElectionPace::lost`), and it notices a follower whose disk
 //! hangs only because that follower falls silent.
 
 use std::sync::atomic::{AtomicU64, Ordering};

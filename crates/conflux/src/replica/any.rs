@@ -8,7 +8,7 @@ use conflux_core::sleep::{Sleeping, Stream};
 use conflux_core::{Container, Digest, Halt, Index, PayloadError, RoomError, Store, Upgrade};
 
 use crate::base::offload::Offload;
-use crate::disk::history::segment::Place;
+use crate::disk::history::segment::HistoryPoint;
 use crate::message::{Checkpoint, Source};
 use crate::replica::recorder::place_of;
 
@@ -73,7 +73,7 @@ pub(crate) struct SampleDigest {
 pub(crate) trait Frozen: Send {
     fn generation(&self) -> u64;
     fn index(&self) -> Index;
-    fn place(&self) -> Place;
+    fn place(&self) -> HistoryPoint;
     fn purged_before(&self) -> u64;
     /// Leaves out the remembered outcomes of calls, which may quote data that has left the state.
     fn erase_outcomes(&mut self);
@@ -102,7 +102,7 @@ impl<C: Container> Frozen for Store<C> {
         Store::index(self)
     }
 
-    fn place(&self) -> Place {
+    fn place(&self) -> HistoryPoint {
         place_of(self)
     }
 

@@ -24,7 +24,7 @@ use crate::base::process;
 use crate::calls::call_queue::CallQueue;
 use crate::calls::trace;
 use crate::message::{Checkpoint, Source};
-use crate::raft::{Ignored, IgnoredActions, Install, Proposal, Replica, Saved, Verdict};
+use crate::raft::{EntryResult, Ignored, IgnoredActions, Install, Proposal, Replica, Saved};
 use crate::replica::any::{AnyReplica, Frozen, SampleDigest};
 use crate::replica::fit;
 use crate::replica::published::{Published, StateInfo};
@@ -290,7 +290,7 @@ fn batch<C: Container>(
 }
 
 impl<C: Container> Replica for Local<C> {
-    fn apply(&self, proposals: &[Proposal]) -> Result<Vec<Verdict>, Stop> {
+    fn apply(&self, proposals: &[Proposal]) -> Result<Vec<EntryResult>, Stop> {
         let container = self.store().container().clone();
         let apply = || panics::caught("applying a committed entry", || self.try_apply(proposals));
         let applied = self.applying.run_of(&container, apply).unwrap_or_else(|failure| {
@@ -319,7 +319,7 @@ impl<C: Container> Replica for Local<C> {
         let await_history = self.recorder.as_ref().map(|recorder| recorder.files.flush(true));
         Box::new(move |output| {
             store.save_to(output)?;
-            for wait in await_history {
+            if let Some(wait) = await_history {
                 wait();
             }
             Ok(())
@@ -333,7 +333,7 @@ impl<C: Container> Replica for Local<C> {
         let has_code = carries_code(layout);
         let mut restored = Store::restore_from(container, &mut input, length, Code::Same)?;
         Ok(Box::new(move |sleeping: Option<Sleeping>| {
-            for sleeping in sleeping {
+            if let Some(sleeping) = sleeping {
                 restored.set_sleeping(sleeping);
             }
             self.install(restored, has_code);
@@ -353,7 +353,7 @@ impl<C: Container> Replica for Local<C> {
 }
 
 impl<C: Container> Local<C> {
-    fn try_apply(&self, proposals: &[Proposal]) -> Result<Vec<Verdict>, Stop> {
+    fn try_apply(&self, proposals: &[Proposal]) -> Result<Vec<EntryResult>, Stop> {
         // Decode before locking, so that readers wait only for reducers.
         let mut batches = Vec::with_capacity(proposals.len());
         let decoded = proposals.iter().try_for_each(|proposal| {
@@ -392,7 +392,7 @@ impl<C: Container> Local<C> {
     }
 
     /// Applies a prefix of `batches`, at least one, and publishes the result once.
-    fn apply_some(&self, batches: &[(Arc<Batch<C>>, &[u8])], verdicts: &mut Vec<Verdict>) -> Result<(), Stop> {
+    fn apply_some(&self, batches: &[(Arc<Batch<C>>, &[u8])], verdicts: &mut Vec<EntryResult>) -> Result<(), Stop> {
         let begun = Instant::now();
         let mut resolved = Vec::new();
         let mut store = self.store.write().unwrap_or_else(PoisonError::into_inner);
@@ -435,7 +435,7 @@ impl<C: Container> Local<C> {
             let held = batch.held_bytes().max(encoded.len());
             bytes += held;
             verdicts.push(match applied {
-                Applied::Skipped => Verdict::Skipped,
+                Applied::Skipped => EntryResult::Skipped,
                 Applied::Changes(new) => {
                     trace::applied(self.calls.node(), batch, &store);
                     is_upgraded = new.is_upgrade();
@@ -467,7 +467,7 @@ impl<C: Container> Local<C> {
                         self.calls.resolve(std::mem::take(&mut resolved), store.sessions().chosen_forgotten());
                         self.calls.reconcile(&store, false);
                     }
-                    Verdict::Applied
+                    EntryResult::Applied
                 }
             });
             if is_upgraded || begun.elapsed() > HOLD_MAX {

@@ -5,16 +5,16 @@ use std::collections::VecDeque;
 
 use conflux_core::{Changes, Container};
 
-use crate::disk::history::segment::Place;
+use crate::disk::history::segment::HistoryPoint;
 use crate::replica::recorder::place_after;
 
 pub(crate) struct RecentCalls<C: Container> {
     /// The batches, oldest first, each with its size.
     batches: VecDeque<(Changes<C>, usize)>,
     /// All calls after this place are held.
-    pub(crate) start: Place,
+    pub(crate) start: HistoryPoint,
     /// The place after the last applied batch.
-    pub(crate) end: Place,
+    pub(crate) end: HistoryPoint,
     /// The number of held records and their size, and the limits of both.
     held: (usize, usize),
     limits: (usize, usize),
@@ -27,17 +27,17 @@ pub(crate) fn has_entries<C: Container>(changes: &Changes<C>) -> bool {
 
 impl<C: Container> RecentCalls<C> {
     pub(crate) fn new(calls_max: usize, bytes_max: usize) -> Self {
-        let start = Place::default();
+        let start = HistoryPoint::default();
         let limits = (calls_max, bytes_max);
         RecentCalls { batches: VecDeque::new(), start, end: start, held: (0, 0), limits }
     }
 
-    pub(crate) fn places(&self) -> (Place, Place) {
+    pub(crate) fn places(&self) -> (HistoryPoint, HistoryPoint) {
         (self.start, self.end)
     }
 
     /// Forgets all calls, and continues at `place`.
-    pub(crate) fn reset(&mut self, place: Place) {
+    pub(crate) fn reset(&mut self, place: HistoryPoint) {
         *self = RecentCalls { start: place, end: place, ..RecentCalls::new(self.limits.0, self.limits.1) };
     }
 

@@ -12,7 +12,7 @@ use crate::base::clock::WallClock;
 use crate::disk::DiskError;
 use crate::disk::history::HistoryFiles;
 use crate::disk::history::limit::HistoryLimit;
-use crate::disk::history::segment::{Head, Lineage, Place};
+use crate::disk::history::segment::{Head, HistoryPoint, Lineage};
 use crate::raft::ClusterId;
 
 /// A segment ends after this many actions or bytes of batches, so that rebuilding a state or listing calls stays quick.
@@ -33,7 +33,7 @@ const RETRY_PAUSE_NS: u64 = 10_000_000_000;
 #[derive(Default)]
 struct Tail {
     head: Head,
-    end: Place,
+    end: HistoryPoint,
     batch_bytes: u64,
     /// Whether the state was replaced since, so that the actions may not lead to it.
     is_stale: bool,
@@ -48,14 +48,14 @@ pub(crate) struct Recorder {
 }
 
 /// Returns the place of a store's state.
-pub(crate) fn place_of<C: Container>(store: &Store<C>) -> Place {
-    Place::new(store.head(), store.stamps(), store.index())
+pub(crate) fn place_of<C: Container>(store: &Store<C>) -> HistoryPoint {
+    HistoryPoint::new(store.head(), store.stamps(), store.index())
 }
 
 /// Returns the place after an applied batch.
-pub(crate) fn place_after<C: Container>(changes: &Changes<C>) -> Place {
+pub(crate) fn place_after<C: Container>(changes: &Changes<C>) -> HistoryPoint {
     let Header { id, stamps, .. } = changes.batch().header;
-    Place::new(id, stamps, changes.last())
+    HistoryPoint::new(id, stamps, changes.last())
 }
 
 impl Recorder {
@@ -107,7 +107,7 @@ impl Recorder {
         let version = store.container().version();
         let code = store.code();
 
-        let next = Place::new(next.id, next.stamps, next.base);
+        let next = HistoryPoint::new(next.id, next.stamps, next.base);
         if let Some(tail) = self.tail().as_ref().filter(|tail| tail.head.lineage == lineage) {
             // After a restart the node applies batches that are recorded already.
             if next.key <= tail.end.key {
@@ -135,8 +135,14 @@ impl Recorder {
         let lineage = self.lineage(store.generation());
         let version = store.container().version();
         let code = store.code();
-        let head =
-            Head { lineage, version, code, start: place_of(store), first_time_ms, previous_end: Place::default() };
+        let head = Head {
+            lineage,
+            version,
+            code,
+            start: place_of(store),
+            first_time_ms,
+            previous_end: HistoryPoint::default(),
+        };
         let container = store.container().clone();
         let state = store.state().clone();
         self.files.start(head, container.edition(), Box::new(move |output| container.save(&state, output).map(drop)));

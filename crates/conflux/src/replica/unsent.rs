@@ -10,7 +10,7 @@ use bytes::Bytes;
 use conflux_core::Index;
 use tokio::time::Instant;
 
-use crate::disk::history::segment::{BatchKey, Place};
+use crate::disk::history::segment::{BatchKey, HistoryPoint};
 
 /// The memory of an entry without its batch.
 const ENTRY_BYTES: usize = size_of::<Entry>() + 32;
@@ -18,7 +18,7 @@ const ENTRY_BYTES: usize = size_of::<Entry>() + 32;
 struct Entry {
     /// The positions before and after the batch.
     from: BatchKey,
-    to: Place,
+    to: HistoryPoint,
     /// The index of the state before the batch.
     from_index: Index,
     bytes: Bytes,
@@ -76,7 +76,7 @@ impl Unsent {
     }
 
     /// Adds the batch that the replica has just applied. A full queue drops its oldest batches, and never waits.
-    pub(super) fn push(&self, to: Place, batch: &[u8]) {
+    pub(super) fn push(&self, to: HistoryPoint, batch: &[u8]) {
         // A copy does not keep the larger buffer alive in which the batch has arrived.
         let bytes = Bytes::copy_from_slice(batch);
         let applied_at = Instant::now();
@@ -90,7 +90,7 @@ impl Unsent {
     }
 
     /// Starts again, because a snapshot has replaced the state.
-    pub(super) fn reset(&self, head: Place) {
+    pub(super) fn reset(&self, head: HistoryPoint) {
         *self.lock() = Queue { head: head.key, head_index: head.index, ..Queue::default() };
     }
 
@@ -134,7 +134,7 @@ impl Unsent {
             }
             run.batches.push(entry.bytes.clone());
             run.to = entry.to.key;
-            bytes = bytes + entry.bytes.len();
+            bytes += entry.bytes.len();
         }
         Some(run)
     }
@@ -155,8 +155,8 @@ mod tests {
         BatchKey { counter, ..BatchKey::default() }
     }
 
-    fn place(counter: u64) -> Place {
-        Place { key: key(counter), index: Index(counter), time_ms: 0 }
+    fn place(counter: u64) -> HistoryPoint {
+        HistoryPoint { key: key(counter), index: Index(counter), time_ms: 0 }
     }
 
     /// The model is the range of the batches that are held. Each batch consists of its own number.

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::signals::message::{Change, SignalMessage};
-use crate::signals::pace::Pace;
+use crate::signals::pace::SignalRate;
 use crate::signals::peer::{Peer, Unsent};
 use crate::signals::values::{Key, Room, SenderId, Values};
 
@@ -62,7 +62,7 @@ struct State {
     watched: BTreeMap<Room, usize>,
     /// The crowded, watched rooms whose values have changed since the last flush.
     changed: BTreeSet<Room>,
-    pace: Pace,
+    pace: SignalRate,
     /// Set by a change that another node should get at once.
     is_urgent: bool,
     listeners: Vec<Weak<Listener>>,

@@ -21,14 +21,14 @@ const BURST: Duration = Duration::from_millis(100);
 
 /// The recent signals, as the times at which their intervals end.
 #[derive(Default)]
-pub(super) struct Pace {
+pub(super) struct SignalRate {
     node: Option<Instant>,
     rooms: BTreeMap<Room, Instant>,
     /// When the rooms without recent signals were last removed.
     swept_at: Option<Instant>,
 }
 
-impl Pace {
+impl SignalRate {
     /// Counts a signal that has arrived from a page, from the application or from another node.
     pub(super) fn count(&mut self, room: &Room, now: Instant) {
         let later = |end: Instant, interval| (end.max(now) + interval).min(now + 2 * BURST);
@@ -61,7 +61,7 @@ mod tests {
     }
 
     /// Sends signals to random rooms for ten seconds. Returns the percentage that has waited, and the time afterwards.
-    fn send(pace: &mut Pace, rooms: u64, per_second: u64, mut now: Instant) -> (u64, Instant) {
+    fn send(pace: &mut SignalRate, rooms: u64, per_second: u64, mut now: Instant) -> (u64, Instant) {
         let mut random = Random::new(rooms);
         let mut waited = 0;
         for _ in 0..10 * per_second {
@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn only_dense_signals_wait() {
-        let waiting = |rooms, per_second| send(&mut Pace::default(), rooms, per_second, Instant::now()).0;
+        let waiting = |rooms, per_second| send(&mut SignalRate::default(), rooms, per_second, Instant::now()).0;
         assert_eq!(waiting(100, 1000), 0);
         assert!(waiting(100, 2000) < 5);
         assert!(waiting(10, 2000) > 95);
@@ -84,7 +84,7 @@ mod tests {
 
     #[test]
     fn a_crowd_stays_in_its_room_and_ends() {
-        let mut pace = Pace::default();
+        let mut pace = SignalRate::default();
         let (_, now) = send(&mut pace, 1, 1000, Instant::now());
         assert!(pace.is_crowded(&room(0), now) && !pace.is_crowded(&room(1), now));
         assert!(!pace.is_crowded(&room(0), now + BURST));
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn signals_to_new_rooms_take_bounded_memory() {
-        let mut pace = Pace::default();
+        let mut pace = SignalRate::default();
         send(&mut pace, u64::MAX, 20_000, Instant::now());
         assert!(pace.rooms.len() < 2000, "{}", pace.rooms.len());
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use conflux_core::panics;
 use tokio::time::Instant;
 
-use crate::base::stopwatch::Stopwatch;
+use crate::base::stopwatch::StallStopwatch;
 use crate::tables::results::Fault;
 use crate::tables::schema::{SELECT_TIME, is_late};
 use crate::tables::sqlite::Database;
@@ -60,7 +60,7 @@ impl Runner {
                 let _ = answer.send((database, result.unwrap_or_else(|failure| Err(failure.to_string().into()))));
             }
         };
-        let stopwatch = Stopwatch::start();
+        let stopwatch = StallStopwatch::start();
         jobs.send(Box::new(job)).expect("the thread runs until its queue is dropped");
 
         let answered = loop {

@@ -9,7 +9,7 @@ use conflux_core::tables::WithoutObject;
 use conflux_core::{ColumnType, RoomName, Select, Table};
 use smol_str::SmolStr;
 
-use crate::base::stopwatch::Stopwatch;
+use crate::base::stopwatch::StallStopwatch;
 
 /// A set of tables has one bit for each position in [`Schema::tables`].
 pub(super) type TableSet = u64;
@@ -26,7 +26,7 @@ pub(super) const SELECT_TIME: Duration = Duration::from_millis(100);
 const REAL_TIME_FACTOR: u32 = 5;
 
 /// Returns whether a statement has used up its time limit.
-pub(super) fn is_late(stopwatch: &Stopwatch, limit: Duration) -> bool {
+pub(super) fn is_late(stopwatch: &StallStopwatch, limit: Duration) -> bool {
     let elapsed = stopwatch.elapsed();
     elapsed > limit && (elapsed > limit * REAL_TIME_FACTOR || elapsed > limit + stopwatch.stalled())
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::base::json::json;
-use crate::disk::history::segment::{BatchKey, Place};
+use crate::disk::history::segment::{BatchKey, HistoryPoint};
 use crate::node::handle::OWN_SESSION;
 use crate::replica::rooms::{changes_room, is_transition};
 use crate::timeline::answer::{CallOutcome, CallResult, CallSource, LogPage, LoggedCall, TimelineError};
@@ -280,7 +280,7 @@ impl<C: Container> Past<C> {
                     }
                     _ => None,
                 };
-                for logged in logged {
+                if let Some(logged) = logged {
                     selection.offer(logged);
                 }
             }
@@ -322,7 +322,7 @@ fn is_candidate<C: Container>(container: &C, query: &LogQuery, verdict: &Verdict
 /// Returns whether calls between `low` and `high`, up to `index_max`, may be outside all `held` ranges. Without
 /// `has_start`, the search begins where the oldest range does.
 fn has_hole(
-    mut held: Vec<(Place, Place)>,
+    mut held: Vec<(HistoryPoint, HistoryPoint)>,
     (mut low, high): (CallId, CallId),
     has_start: bool,
     index_max: Index,

@@ -62,9 +62,9 @@ pub(crate) fn try_calls<C: Container>(
     if conflux_core::addressing::sorts_rooms(&**store.container(), new) {
         return (0, None, None);
     }
-    let mut trial = Trial::default();
+    let mut trial = RehearsedCalls::default();
     let stopped = trial.run(&mut Past::new(core, local), store, new).err();
-    let Trial { tried, refused } = trial;
+    let RehearsedCalls { tried, refused } = trial;
     let named: Vec<String> = refused.iter().rev().take(NAMED_MAX).map(name).collect();
     let count = refused.len();
     let rest = if refused.len() > NAMED_MAX { "; and earlier ones" } else { "" };
@@ -74,13 +74,13 @@ pub(crate) fn try_calls<C: Container>(
 }
 
 #[derive(Default)]
-struct Trial {
+struct RehearsedCalls {
     tried: u64,
     /// The calls that the new code did not accept, with its results.
     refused: Vec<LoggedCall>,
 }
 
-impl Trial {
+impl RehearsedCalls {
     /// Tries the calls, oldest first. Returns the reason if it stops early.
     fn run<C: Container>(&mut self, past: &mut Past<C>, store: &Store<C>, new: &C) -> Result<(), String> {
         let running = &**store.container();

@@ -37,7 +37,7 @@ pub struct ChangeGroup {
 
 /// The JSON texts at one place. At least one exists, and they differ.
 #[derive(Clone, Copy)]
-struct Place<'a> {
+struct DifferingTexts<'a> {
     source: usize,
     before: Option<&'a str>,
     after: Option<&'a str>,
@@ -47,26 +47,26 @@ struct Place<'a> {
 #[derive(Default)]
 struct Children<'a> {
     /// By their keys.
-    of_objects: BTreeMap<Cow<'a, str>, Vec<Place<'a>>>,
+    of_objects: BTreeMap<Cow<'a, str>, Vec<DifferingTexts<'a>>>,
     /// Each with its index.
-    of_lists: Vec<(usize, Place<'a>)>,
+    of_lists: Vec<(usize, DifferingTexts<'a>)>,
 }
 
 impl<'a> Children<'a> {
     /// Adds the differing parts of a place. Returns `false` if it has none that could be named.
-    fn add(&mut self, Place { source, before, after }: Place<'a>) -> bool {
+    fn add(&mut self, DifferingTexts { source, before, after }: DifferingTexts<'a>) -> bool {
         let mut has_parts = false;
         if let (Some(before), Some(after)) = (before.and_then(entries), after.and_then(entries)) {
             let mut after = BTreeMap::from_iter(after);
             let kept = Vec::from_iter(before.into_iter().map(|(key, text)| (after.remove(&key), Some(text), key)));
             let added = after.into_iter().map(|(key, text)| (Some(text), None, key));
             for (after, before, key) in kept.into_iter().chain(added).filter(|(after, before, _)| before != after) {
-                self.of_objects.entry(key).or_default().push(Place { source, before, after });
+                self.of_objects.entry(key).or_default().push(DifferingTexts { source, before, after });
                 has_parts = true;
             }
         } else if let (Some(before), Some(after)) = (before.and_then(items), after.and_then(items)) {
             for (i, j) in unequal_pairs(&before, &after, usize::MAX) {
-                let place = Place { source, before: i.map(|i| before[i]), after: j.map(|j| after[j]) };
+                let place = DifferingTexts { source, before: i.map(|i| before[i]), after: j.map(|j| after[j]) };
                 self.of_lists.push((j.or(i).unwrap_or_default(), place));
                 has_parts = true;
             }
@@ -78,7 +78,8 @@ impl<'a> Children<'a> {
 /// Returns groups that cover every difference within each pair of JSON texts. A missing text stands for a missing value.
 #[must_use]
 pub fn change_groups<'a>(pairs: impl IntoIterator<Item = (Option<&'a str>, Option<&'a str>)>) -> Vec<ChangeGroup> {
-    let places = pairs.into_iter().enumerate().map(|(source, (before, after))| Place { source, before, after });
+    let places =
+        pairs.into_iter().enumerate().map(|(source, (before, after))| DifferingTexts { source, before, after });
     let places = Vec::from_iter(places.filter(|place| place.before != place.after));
     let mut groups = Vec::new();
     deep(|| describe("", places, PATHS_MAX, &mut groups));
@@ -86,7 +87,7 @@ pub fn change_groups<'a>(pairs: impl IntoIterator<Item = (Option<&'a str>, Optio
 }
 
 /// Adds the groups for the `places` that share a path. They may divide into about `paths_max` further paths.
-fn describe(path: &str, places: Vec<Place<'_>>, paths_max: usize, groups: &mut Vec<ChangeGroup>) {
+fn describe(path: &str, places: Vec<DifferingTexts<'_>>, paths_max: usize, groups: &mut Vec<ChangeGroup>) {
     let mut children = Children::default();
     let mut ends = Vec::new();
     for place in places {
@@ -181,7 +182,7 @@ mod tests {
                 let inner = draw(random, depth - 1);
                 before[&key] = inner.0;
                 after[&key] = inner.1;
-                count = count + inner.2;
+                count += inner.2;
             }
         }
         (before, after, count)

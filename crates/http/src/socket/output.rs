@@ -11,7 +11,7 @@ use serde_json::json;
 use tokio::time::{Instant, timeout};
 
 use crate::socket::messages::End;
-use crate::socket::pace::Pace;
+use crate::socket::pace::FlowControl;
 use crate::socket::parts::{self, PART_BYTES, Parts};
 
 /// A browser that takes longer than this to read one message is disconnected.
@@ -20,7 +20,7 @@ pub(super) const WRITE_TIME: Duration = Duration::from_secs(20);
 /// The state of the messages to a page.
 pub(super) struct Output {
     /// `None` for a page without the feature `flow`, which gets whole updates as fast as they can be written.
-    pub(super) pace: Option<Pace>,
+    pub(super) pace: Option<FlowControl>,
     may_deflate: bool,
     /// The rest of a large update.
     pub(super) parts: Option<Box<Parts>>,
@@ -30,7 +30,7 @@ pub(super) struct Output {
 
 impl Output {
     pub(super) fn new(has_flow: bool, may_deflate: bool, release: Option<u64>) -> Output {
-        Output { pace: has_flow.then(Pace::new), may_deflate, parts: None, release }
+        Output { pace: has_flow.then(FlowControl::new), may_deflate, parts: None, release }
     }
 
     pub(super) async fn update(

@@ -22,7 +22,7 @@ const QUEUED_MAX: u64 = 4;
 const PARTS: (usize, usize) = (3, 64);
 const PART_DELAY: Duration = Duration::from_millis(500);
 
-pub(super) struct Pace {
+pub(super) struct FlowControl {
     /// The unanswered pings, each with its time and the number of updates before it.
     pings: VecDeque<(Instant, u64)>,
     updates: u64,
@@ -36,9 +36,9 @@ pub(super) struct Pace {
     fastest: Duration,
 }
 
-impl Pace {
-    pub(super) fn new() -> Pace {
-        Pace {
+impl FlowControl {
+    pub(super) fn new() -> FlowControl {
+        FlowControl {
             pings: VecDeque::new(),
             updates: 0,
             confirmed: 0,
@@ -117,7 +117,7 @@ mod tests {
     /// Runs a page for a minute, in steps of 1 ms. Returns the numbers of updates and pings, and the greatest age of a
     /// state that the page began to handle in the second half.
     fn run(change_ms: u64, one_way_ms: u64, handling_ms: impl Fn(u64) -> u64) -> (u64, u64, u64) {
-        let mut pace = Pace::new();
+        let mut pace = FlowControl::new();
         let start = Instant::now();
         let mut pongs = VecDeque::from([2 * one_way_ms]);
         let mut free_at = 0;
@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn only_a_call_that_has_all_updates_spares_the_ping() {
         for (lag, needs_ping) in [(0, false), (1, true)] {
-            let mut pace = Pace { stride: 4, ..Pace::new() };
+            let mut pace = FlowControl { stride: 4, ..FlowControl::new() };
             let is_pinged = (1..100).any(|updates| {
                 let is_due = pace.add_update(100);
                 pace.add_taken(updates - lag);

@@ -18,7 +18,7 @@ use crate::server::Ending;
 use crate::socket::input::{Input, Received};
 use crate::socket::messages::{self, End, FromPage, Greeting, View};
 use crate::socket::output::{Output, WRITE_TIME, release_text, send, time};
-use crate::socket::pace::Pace;
+use crate::socket::pace::FlowControl;
 
 /// The timeout for each step of signing in, such as receiving `hello` or verifying the token.
 pub(crate) const SIGN_IN_TIME: Duration = Duration::from_secs(5);
@@ -137,10 +137,10 @@ async fn converse<V: Visitor>(socket: &mut WebSocket, visitor: &mut V) -> Result
         if timer.deadline() != wake_at {
             timer.as_mut().reset(wake_at);
         }
-        let may_read = held.is_none() || output.pace.as_ref().is_some_and(Pace::awaits_pong);
+        let may_read = held.is_none() || output.pace.as_ref().is_some_and(FlowControl::awaits_pong);
         let poll_input = if held.is_some() { Input::poll_pong } else { Input::poll_next };
-        let wants_update = output.parts.is_none() && output.pace.as_ref().is_none_or(Pace::admits_update);
-        let wants_part = output.parts.is_some() && output.pace.as_ref().is_none_or(Pace::admits_part);
+        let wants_update = output.parts.is_none() && output.pace.as_ref().is_none_or(FlowControl::admits_update);
+        let wants_part = output.parts.is_some() && output.pace.as_ref().is_none_or(FlowControl::admits_part);
         let step = tokio::select! {
             biased;
             update = page.next_if(wants_update) => Step::Update(update.map_err(End::unavailable)?),
@@ -150,7 +150,7 @@ async fn converse<V: Visitor>(socket: &mut WebSocket, visitor: &mut V) -> Result
                     return Err(End::Error("expired", "the token has expired".into()));
                 }
                 if now.saturating_duration_since(last_contact) > SILENCE_MAX
-                    || output.pace.as_ref().is_some_and(Pace::is_abandoned)
+                    || output.pace.as_ref().is_some_and(FlowControl::is_abandoned)
                 {
                     return Err(End::Error("timeout", "the page did not answer".into()));
                 }

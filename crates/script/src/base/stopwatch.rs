@@ -15,16 +15,16 @@ thread_local! {
 
 /// A stopwatch for one run of code. Only the thread that started it may read it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Stopwatch {
+pub(crate) struct CpuStopwatch {
     started: Instant,
     /// An upper bound of the thread's CPU time at the start. `None` if the system does not report it.
     base: Option<Duration>,
 }
 
-impl Stopwatch {
-    pub(crate) fn start() -> Stopwatch {
+impl CpuStopwatch {
+    pub(crate) fn start() -> CpuStopwatch {
         let started = Instant::now();
-        Stopwatch { started, base: reading(started).map(|(at, time)| time + started.duration_since(at)) }
+        CpuStopwatch { started, base: reading(started).map(|(at, time)| time + started.duration_since(at)) }
     }
 
     /// Returns the real time since the start.
@@ -83,13 +83,13 @@ mod tests {
 
     #[test]
     fn a_stall_is_not_work_but_a_loop_is() {
-        let stopwatch = Stopwatch::start();
+        let stopwatch = CpuStopwatch::start();
         let limit = Duration::from_millis(50);
         std::thread::sleep(limit * 2);
         assert!(stopwatch.elapsed() > limit && !stopwatch.has_worked(limit));
         while !stopwatch.has_worked(limit) {
             assert!(stopwatch.elapsed() < Duration::from_secs(60), "the work is not counted");
         }
-        assert!(!Stopwatch::start().has_worked(limit));
+        assert!(!CpuStopwatch::start().has_worked(limit));
     }
 }

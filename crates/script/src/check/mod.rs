@@ -45,7 +45,7 @@ use crate::check::budget::Allowance;
 use crate::runtime::batch::ScriptDecision;
 use crate::runtime::exports::{Cut, Kind};
 use crate::runtime::host::Purpose;
-use crate::runtime::shared_heap::{Engine, Pace};
+use crate::runtime::shared_heap::{CallTimeLimits, Engine};
 use crate::source::Sources;
 use crate::tree::Tree;
 
@@ -111,7 +111,7 @@ impl Check {
         batch: &BatchContext,
         calls: &[Call<Method>],
     ) -> Vec<ScriptDecision> {
-        let clock = Clock { started: Instant::now(), pace: Pace::of(&self.options) };
+        let clock = Clock { started: Instant::now(), pace: CallTimeLimits::of(&self.options) };
         let mut is_due = self.deciding.permits(calls.len().min(PART));
         let mut decisions = Vec::with_capacity(calls.len());
         let mut place = batch.base;
@@ -380,7 +380,7 @@ impl Check {
 /// Tracks the remaining time of a batch.
 struct Clock {
     started: Instant,
-    pace: Pace,
+    pace: CallTimeLimits,
 }
 
 impl Clock {
@@ -395,13 +395,13 @@ impl Clock {
 
     /// Returns the time limits for the real run of the calls, as opposed to a rerun for comparison. The first call of a
     /// batch gets its full time.
-    fn pace(&self) -> Pace {
-        Pace { together: self.left_together(), alone: self.pace.alone }
+    fn pace(&self) -> CallTimeLimits {
+        CallTimeLimits { together: self.left_together(), alone: self.pace.alone }
     }
 
     /// Returns the time limits for a rerun: exactly the remaining time.
-    fn whole(&self) -> Pace {
-        Pace { together: self.left(), alone: self.left() }
+    fn whole(&self) -> CallTimeLimits {
+        CallTimeLimits { together: self.left(), alone: self.left() }
     }
 }
 
@@ -419,7 +419,7 @@ fn steps(
     batch: &BatchContext,
     (base, first): (Index, usize),
     calls: &[Call<Method>],
-    pace: Pace,
+    pace: CallTimeLimits,
 ) -> (Vec<Step>, bool) {
     let started = Instant::now();
     let mut steps: Vec<Step> = Vec::with_capacity(calls.len());

@@ -30,7 +30,7 @@ pub(crate) struct Judged {
 
 /// Time limits for calls.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Pace {
+pub(crate) struct CallTimeLimits {
     /// The limit for all calls together.
     pub(crate) together: Duration,
     /// The limit for a call that runs by itself: either it is the only call, or it is being retried after the shared
@@ -38,11 +38,11 @@ pub(crate) struct Pace {
     pub(crate) alone: Duration,
 }
 
-impl Pace {
+impl CallTimeLimits {
     /// Returns the limits for a batch, which takes at most slightly longer than one call may. The node does nothing
     /// else meanwhile, and undecided calls go into the next batch.
-    pub(crate) fn of(options: &Options) -> Pace {
-        Pace { together: options.method_time / 4, alone: options.method_time }
+    pub(crate) fn of(options: &Options) -> CallTimeLimits {
+        CallTimeLimits { together: options.method_time / 4, alone: options.method_time }
     }
 }
 
@@ -76,7 +76,7 @@ impl Engine {
         batch: &BatchContext,
         (base, first): (Index, usize),
         calls: &[Call<Method>],
-        pace: Pace,
+        pace: CallTimeLimits,
     ) -> Judged {
         let started = Instant::now();
         let mut counted = Duration::ZERO;

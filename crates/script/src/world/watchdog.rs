@@ -6,7 +6,7 @@ use std::time::Duration;
 use conflux_core::long;
 
 use crate::base::barrier;
-use crate::base::stopwatch::Stopwatch;
+use crate::base::stopwatch::CpuStopwatch;
 use crate::world::memory::Memory;
 
 /// How long applying one batch may take before a warning is logged.
@@ -39,7 +39,7 @@ pub(crate) struct Watch {
 /// One run of script code.
 #[derive(Clone, Copy, Debug)]
 struct Task {
-    started: Stopwatch,
+    started: CpuStopwatch,
     /// The duration after which the run next reports that it is blocking the thread.
     long_after: Duration,
     /// The time limit. `None` for committed actions, which must not be stopped, or nodes would diverge.
@@ -94,7 +94,7 @@ pub(crate) struct Hit {
 
 impl Task {
     fn new(limit: Option<Duration>) -> Task {
-        let started = Stopwatch::start();
+        let started = CpuStopwatch::start();
         let long_after = LONG;
         Task { started, long_after, limit, is_reported: false, asked: 0, stops: 0, is_late: false, stack: None }
     }

@@ -40,7 +40,7 @@ type Method<F> = <<F as Factory>::Container as Container>::Method;
 type Action<F> = <<F as Factory>::Container as Container>::Action;
 
 /// Runs calls on a container without a cluster, and repeats them in a new instance to compare the results.
-pub(crate) struct Trial<'a, F: Factory> {
+pub(crate) struct DoubleRun<'a, F: Factory> {
     factory: &'a F,
     container: F::Container,
     origin: Origin,
@@ -117,13 +117,13 @@ impl Difference {
     }
 }
 
-impl<'a, F: Factory> Trial<'a, F> {
+impl<'a, F: Factory> DoubleRun<'a, F> {
     pub(crate) fn new(factory: &'a F, container: F::Container) -> Result<Self, Refusal> {
         let session = SessionId { node: "check".into(), incarnation: Incarnation(1), number: 1 };
         let state = container.initial();
         let mut saved = Vec::new();
         container.save(&state, &mut saved).map_err(|error| unusable("the initial state", &error))?;
-        let mut trial = Trial {
+        let mut trial = DoubleRun {
             factory,
             room: container
                 .rooms()
@@ -409,7 +409,7 @@ mod tests {
     /// Runs the calls, each a method and an optional word, and returns the differences.
     fn differences(calls: &[(&str, Option<&str>)]) -> Vec<Difference> {
         let factory = SharedFactory::new(Words::default(), "words".into());
-        let mut trial = Trial::new(&factory, factory.make().expect("it is made")).expect("its state is written");
+        let mut trial = DoubleRun::new(&factory, factory.make().expect("it is made")).expect("its state is written");
         for (line, (name, word)) in (1..).zip(calls) {
             let arguments = word.iter().map(|&word| word.into()).collect();
             let _ = trial.call(line, (*name).into(), None, name, arguments).expect("its values are written");
@@ -443,7 +443,7 @@ mod tests {
     #[test]
     fn answers_are_classified_by_outcome() {
         let factory = SharedFactory::new(Words::default(), "words".into());
-        let mut trial = Trial::new(&factory, factory.make().expect("it is made")).expect("its state is written");
+        let mut trial = DoubleRun::new(&factory, factory.make().expect("it is made")).expect("its state is written");
         let mut call = |name: &str, arguments: Vec<Value>| {
             trial.call(1, name.into(), None, name, arguments).expect("its values are written")
         };

@@ -19,7 +19,7 @@ use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::{say, tell};
 use crate::ui::progress::Progress;
 
-use self::double_run::{Answered, Trial};
+use self::double_run::{Answered, DoubleRun};
 
 /// The maximum number of differences printed. Later ones mostly follow from the first.
 const DIFFERENCES_MAX: usize = 10;
@@ -41,7 +41,7 @@ fn check_files<F: Factory>(factory: &F, files: &[PathBuf]) -> Result<Exit, Refus
     let mut is_good = true;
     if !sources.iter().any(|source| matches!(source, Source::Lines(_))) {
         let mut counts = Counts::default();
-        let mut trial = Trial::new(factory, container)?;
+        let mut trial = DoubleRun::new(factory, container)?;
         counts.print_findings(&mut trial)?;
         try_views(&trial, &factory.views(), None)?;
         is_good &= counts.broken + counts.failed_agendas == 0;
@@ -63,7 +63,7 @@ fn check_files<F: Factory>(factory: &F, files: &[PathBuf]) -> Result<Exit, Refus
 
 fn perform<F: Factory>(factory: &F, path: &Path, lines: Box<dyn BufRead>, methods: &[String]) -> Result<bool, Refusal> {
     let mut counts = Counts::default();
-    let mut trial = Trial::new(factory, factory.make()?)?;
+    let mut trial = DoubleRun::new(factory, factory.make()?)?;
     counts.print_findings(&mut trial)?;
     let mut untried_views = factory.views();
     let mut last_caller = None;
@@ -144,7 +144,7 @@ fn perform<F: Factory>(factory: &F, path: &Path, lines: Box<dyn BufRead>, method
 
 /// Runs each view once without arguments, as `caller` or else as a new user. A failure is only a warning, because the
 /// view may require arguments.
-fn try_views<F: Factory>(trial: &Trial<'_, F>, views: &[String], caller: Option<Caller>) -> Result<(), Refusal> {
+fn try_views<F: Factory>(trial: &DoubleRun<'_, F>, views: &[String], caller: Option<Caller>) -> Result<(), Refusal> {
     let caller = caller.unwrap_or_else(|| Caller::new("u1").expect("the id is valid"));
     for name in views {
         if let Some(failure) = trial.bare_view_failure(name, &caller) {
@@ -204,7 +204,7 @@ impl Counts {
         say!("line {line}: {error}")
     }
 
-    fn print_findings<F: Factory>(&mut self, trial: &mut Trial<'_, F>) -> Result<(), Refusal> {
+    fn print_findings<F: Factory>(&mut self, trial: &mut DoubleRun<'_, F>) -> Result<(), Refusal> {
         for difference in trial.take_differences() {
             let count = if difference.is_broken() {
                 &mut self.broken

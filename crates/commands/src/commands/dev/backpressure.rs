@@ -38,7 +38,7 @@ impl Entrance {
 
 /// Adjusts the limit on unanswered input lines: raises it while answers are fast, and halves it when one is slow.
 /// Queueing alone then does not make a call miss its deadline.
-pub(crate) struct Pace {
+pub(crate) struct InputWindow {
     places: Arc<Semaphore>,
     slow: Duration,
     limit: usize,
@@ -49,10 +49,10 @@ pub(crate) struct Pace {
     stale: usize,
 }
 
-impl Pace {
+impl InputWindow {
     /// Starts at the initial limit. `deadline` is each call's timeout, and a short one lowers what counts as slow.
-    pub(crate) fn new(deadline: Duration) -> Pace {
-        Pace {
+    pub(crate) fn new(deadline: Duration) -> InputWindow {
+        InputWindow {
             places: Arc::new(Semaphore::new(IN_FLIGHT_FIRST)),
             slow: SLOW.min(deadline / DEADLINE_SHARE),
             limit: IN_FLIGHT_FIRST,
@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     /// Admits as many lines as possible and answers each after `took`. Returns their number.
-    async fn round(pace: &mut Pace, took: Duration) -> usize {
+    async fn round(pace: &mut InputWindow, took: Duration) -> usize {
         let entrance = pace.entrance();
         let mut places = Vec::new();
         while entrance.0.available_permits() > 0 {
@@ -110,7 +110,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn fast_answers_widen_the_window_and_slow_ones_shrink_it() {
-        let mut pace = Pace::new(Duration::from_secs(10));
+        let mut pace = InputWindow::new(Duration::from_secs(10));
         assert_eq!(round(&mut pace, Duration::from_millis(1)).await, 8);
         assert_eq!(round(&mut pace, Duration::from_millis(1)).await, 16);
         for _ in 0..8 {
@@ -128,7 +128,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_short_deadline_shrinks_the_window_sooner() {
-        let mut pace = Pace::new(Duration::from_secs(1));
+        let mut pace = InputWindow::new(Duration::from_secs(1));
         assert_eq!(round(&mut pace, Duration::from_millis(200)).await, 8);
         assert_eq!(round(&mut pace, Duration::from_millis(200)).await, 4);
     }

@@ -10,7 +10,7 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 
-use crate::commands::dev::backpressure::{Entrance, IN_FLIGHT_MAX, LinePermit, Pace};
+use crate::commands::dev::backpressure::{Entrance, IN_FLIGHT_MAX, InputWindow, LinePermit};
 use crate::commands::dev::reply::Answer;
 use crate::ui::exit::output_error_message;
 use crate::ui::output::tell;
@@ -49,7 +49,7 @@ impl Printer {
         let (queue, items) = mpsc::channel(IN_FLIGHT_MAX);
         let tally = Tally::default();
         let (tally_sender, written) = watch::channel(tally);
-        let pace = Pace::new(deadline);
+        let pace = InputWindow::new(deadline);
         let entrance = pace.entrance();
         let writer = Writer {
             output,
@@ -123,7 +123,7 @@ struct Writer<W> {
     /// Counts both buffered and written answers.
     tally: Tally,
     written: watch::Sender<Tally>,
-    pace: Pace,
+    pace: InputWindow,
     /// Whether there is an interactive prompt. If so, the `:outcome` hint follows every call whose outcome is unknown;
     /// otherwise only the first.
     prompted: bool,

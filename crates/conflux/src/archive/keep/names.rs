@@ -17,7 +17,7 @@ use std::fmt;
 
 use conflux_core::Index;
 
-use crate::disk::history::segment::{BatchKey, Lineage, Place};
+use crate::disk::history::segment::{BatchKey, HistoryPoint, Lineage};
 
 pub(crate) const ORDER: &str = "order";
 pub(crate) const SERIES_FOLDER: &str = "series";
@@ -100,7 +100,7 @@ pub(crate) fn position_of(name: &str) -> Option<(Series, BatchKey)> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Base {
     pub(crate) series: Series,
-    pub(crate) place: Place,
+    pub(crate) place: HistoryPoint,
     /// The time of the last purge that its state has seen.
     pub(crate) purged_before: u64,
     pub(crate) parts: u64,
@@ -108,13 +108,13 @@ pub(crate) struct Base {
 
 impl Base {
     pub(crate) fn name(&self) -> String {
-        let Base { series, place: Place { key, index: Index(index), time_ms }, purged_before, parts } = *self;
+        let Base { series, place: HistoryPoint { key, index: Index(index), time_ms }, purged_before, parts } = *self;
         format!("{}-{time_ms:x}-{index:x}-{purged_before:x}-{parts:x}", Stem(BASES, series, key))
     }
 
     pub(crate) fn parse(name: &str) -> Option<Base> {
         let (series, key, [time_ms, index, purged_before, parts]) = fields(name)?;
-        let base = Base { series, place: Place { key, index: Index(index), time_ms }, purged_before, parts };
+        let base = Base { series, place: HistoryPoint { key, index: Index(index), time_ms }, purged_before, parts };
         (base.name() == name).then_some(base)
     }
 
@@ -201,7 +201,7 @@ mod tests {
             assert_eq!(object(one).name().cmp(&object(other).name()), one.cmp(&other));
             assert_eq!(object(one).name() < SERIES.after(BATCHES, key(other)), one <= other);
             assert_eq!(Batches::parse(&object(one).name()), Some(object(one)));
-            let place = Place { key: key(one), index: Index(number), time_ms: other.0 };
+            let place = HistoryPoint { key: key(one), index: Index(number), time_ms: other.0 };
             let base = Base { series: SERIES, place, purged_before: other.1, parts: other.2 };
             assert_eq!(Base::parse(&base.name()), Some(base));
             assert_eq!(position_of(&base.part(number)), Some((SERIES, key(one))));

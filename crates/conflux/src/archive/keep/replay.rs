@@ -14,7 +14,7 @@ use crate::archive::keep::error::KeepError;
 use crate::archive::keep::names::{self, BATCHES, Base, Batches, Series};
 use crate::archive::keep::stream::ContinuousBackup;
 use crate::archive::keep::{cipher, objects};
-use crate::disk::history::segment::{BatchKey, Place};
+use crate::disk::history::segment::{BatchKey, HistoryPoint};
 use crate::disk::{ColdStore, Disk, Journal};
 use crate::replica::recorder::place_of;
 
@@ -209,7 +209,7 @@ impl<C: Container> PastState<C> {
                 counter.count();
                 for bytes in objects::split_batches(&content).map_err(|error| self.gap(error))? {
                     let header = Batch::<C>::peek(bytes).map_err(unreadable)?;
-                    let Place { key, time_ms, .. } = Place::new(header.id, header.stamps, header.base);
+                    let HistoryPoint { key, time_ms, .. } = HistoryPoint::new(header.id, header.stamps, header.base);
                     if time_ms > until.0 || until.1.is_some_and(|last| key > last) {
                         return Ok(true);
                     }

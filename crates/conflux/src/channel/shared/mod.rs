@@ -27,7 +27,7 @@ use crate::channel::ChannelMetrics;
 use crate::channel::lock::lock;
 use crate::channel::outbox::{FrameLimit, Next, Outbox};
 use envelope::{Envelope, EnvelopeError, Kind, Life, Signer};
-use trust::{Trust, Verdict};
+use trust::{EnvelopeAction, Trust};
 
 /// Fuzzing hook: feeds envelopes to a node called `name` and returns the accepted messages. The challenge nonce is
 /// fixed.
@@ -36,7 +36,9 @@ pub fn delivered(name: Name, envelopes: impl IntoIterator<Item = Envelope>) -> V
     let mut trust = Trust::new(name, 1, || 7);
     let now = Instant::now();
     let verdicts = envelopes.into_iter().map(|envelope| trust.judge(envelope, now));
-    verdicts.filter_map(|verdict| if let Verdict::Deliver(message) = verdict { Some(message) } else { None }).collect()
+    verdicts
+        .filter_map(|verdict| if let EnvelopeAction::Deliver(message) = verdict { Some(message) } else { None })
+        .collect()
 }
 
 const CONNECT_TIME: Duration = Duration::from_secs(10);
@@ -288,16 +290,19 @@ impl Station {
             let deadline = Instant::now() + CLAIM_TIME;
             while let Ok(Some(received)) = timeout_at(deadline, link.receiver.next()).await {
                 match self.judge(received.map_err(unreachable)?) {
-                    Verdict::Taken => return Err(ChannelError::NameTaken { name: self.name.clone() }),
+                    EnvelopeAction::Taken => return Err(ChannelError::NameTaken { name: self.name.clone() }),
                     // If two nodes claim a name at once, the one with the smaller life wins and answers `Taken`. The
                     // other does not yield to a claim, which could be a replay, but only to this answer, which names
                     // its life.
-                    Verdict::Claimed(other) if other > self.life => {
+                    EnvelopeAction::Claimed(other) if other > self.life => {
                         let to = Some(self.name.clone());
                         self.send(&mut *link.sender, Note { kind: Kind::Taken, to, about: other }).await?;
                     }
                     // Drop these: frames may be lost, and challenges are repeated.
-                    Verdict::Deliver(_) | Verdict::Reply(..) | Verdict::Claimed(_) | Verdict::Nothing => {}
+                    EnvelopeAction::Deliver(_)
+                    | EnvelopeAction::Reply(..)
+                    | EnvelopeAction::Claimed(_)
+                    | EnvelopeAction::Nothing => {}
                 }
             }
         }
@@ -321,12 +326,12 @@ impl Station {
         (to, envelope.encode(&self.signer))
     }
 
-    fn judge(&self, bytes: Bytes) -> Verdict {
+    fn judge(&self, bytes: Bytes) -> EnvelopeAction {
         match Envelope::decode(bytes, &self.signer) {
             Ok(envelope) => lock(&self.trust).judge(envelope, Instant::now()),
             Err(error) => {
                 self.refuse(&error);
-                Verdict::Nothing
+                EnvelopeAction::Nothing
             }
         }
     }
@@ -447,16 +452,16 @@ async fn listen(station: &Station, mut receiver: BoxStream<'static, Result<Bytes
     while let Some(received) = receiver.next().await {
         match station.judge(received?) {
             // A frame that does not fit is dropped, and the inbox counts it.
-            Verdict::Deliver(message) => {
+            EnvelopeAction::Deliver(message) => {
                 station.deliver.deliver(message);
             }
-            Verdict::Reply(kind, to, about) => station.outbox.push_note(Note { kind, to: Some(to), about }),
+            EnvelopeAction::Reply(kind, to, about) => station.outbox.push_note(Note { kind, to: Some(to), about }),
             // A closed outbox drops this note, so a closed node no longer defends its name.
-            Verdict::Claimed(life) => {
+            EnvelopeAction::Claimed(life) => {
                 let to = Some(station.name.clone());
                 station.outbox.push_note(Note { kind: Kind::Taken, to, about: life });
             }
-            Verdict::Taken | Verdict::Nothing => {}
+            EnvelopeAction::Taken | EnvelopeAction::Nothing => {}
         }
     }
     Ok(())

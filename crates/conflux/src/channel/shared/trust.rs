@@ -22,7 +22,7 @@ const NODES_MAX: usize = 1024;
 
 /// The action to take for an envelope.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum EnvelopeAction {
     /// Deliver this message.
     Deliver(Message),
     /// Send an envelope of this kind to this node, with this nonce.
@@ -58,28 +58,28 @@ impl Trust {
     }
 
     /// Decides what to do with an envelope whose signature is already verified.
-    pub(super) fn judge(&mut self, envelope: Envelope, now: Instant) -> Verdict {
+    pub(super) fn judge(&mut self, envelope: Envelope, now: Instant) -> EnvelopeAction {
         let Envelope { kind, to, from, life, number, about, frame } = envelope;
         if to.as_ref().is_some_and(|to| *to != self.name) {
-            return Verdict::Nothing;
+            return EnvelopeAction::Nothing;
         }
         if from == self.name {
             // This node's own envelope, echoed by the medium, or one from another node with the same name.
             return match kind {
-                Kind::Claim if life != self.life => Verdict::Claimed(life),
-                Kind::Taken if about == self.life && life != self.life => Verdict::Taken,
-                _ => Verdict::Nothing,
+                Kind::Claim if life != self.life => EnvelopeAction::Claimed(life),
+                Kind::Taken if about == self.life && life != self.life => EnvelopeAction::Taken,
+                _ => EnvelopeAction::Nothing,
             };
         }
         match kind {
-            Kind::Challenge if to.is_some() => Verdict::Reply(Kind::Proof, from, about),
+            Kind::Challenge if to.is_some() => EnvelopeAction::Reply(Kind::Proof, from, about),
             Kind::Proof => {
                 let known = self.known(&from);
                 let asked = known.challenge.take_if(|(challenge, _)| *challenge == about).is_some();
                 if asked && known.proven.is_none_or(|(proven, latest)| proven != life || latest < number) {
                     known.proven = Some((life, number));
                 }
-                Verdict::Nothing
+                EnvelopeAction::Nothing
             }
             Kind::Frame => {
                 let draw = self.draw;
@@ -87,15 +87,15 @@ impl Trust {
                 match &mut known.proven {
                     Some((proven, latest)) if *proven == life => {
                         if number <= *latest {
-                            return Verdict::Nothing;
+                            return EnvelopeAction::Nothing;
                         }
                         *latest = number;
-                        Verdict::Deliver(Message { from, frame })
+                        EnvelopeAction::Deliver(Message { from, frame })
                     }
                     _ => known.challenge(from, draw, now),
                 }
             }
-            Kind::Challenge | Kind::Claim | Kind::Taken => Verdict::Nothing,
+            Kind::Challenge | Kind::Claim | Kind::Taken => EnvelopeAction::Nothing,
         }
     }
 
@@ -111,14 +111,14 @@ impl Trust {
 }
 
 impl Known {
-    fn challenge(&mut self, from: Name, draw: fn() -> u128, now: Instant) -> Verdict {
+    fn challenge(&mut self, from: Name, draw: fn() -> u128, now: Instant) -> EnvelopeAction {
         let challenge = match self.challenge {
-            Some((_, when)) if now - when < CHALLENGE_PAUSE => return Verdict::Nothing,
+            Some((_, when)) if now - when < CHALLENGE_PAUSE => return EnvelopeAction::Nothing,
             Some((challenge, _)) => challenge,
             None => draw(),
         };
         self.challenge = Some((challenge, now));
-        Verdict::Reply(Kind::Challenge, from, challenge)
+        EnvelopeAction::Reply(Kind::Challenge, from, challenge)
     }
 }
 
@@ -134,8 +134,8 @@ mod tests {
         Envelope { kind, to: to.map(Into::into), from: from.into(), life, number, about, frame }
     }
 
-    fn delivered(frame: &'static str) -> Verdict {
-        Verdict::Deliver(Message { from: "a".into(), frame: frame.into() })
+    fn delivered(frame: &'static str) -> EnvelopeAction {
+        EnvelopeAction::Deliver(Message { from: "a".into(), frame: frame.into() })
     }
 
     fn frame(life: Life, number: u64) -> Envelope {
@@ -151,27 +151,31 @@ mod tests {
         (Trust::new("b".into(), B, || 1), Instant::now())
     }
 
-    fn asks(challenge: u128) -> Verdict {
-        Verdict::Reply(Kind::Challenge, "a".into(), challenge)
+    fn asks(challenge: u128) -> EnvelopeAction {
+        EnvelopeAction::Reply(Kind::Challenge, "a".into(), challenge)
     }
 
     #[test]
     fn frames_after_a_proof_are_accepted_once_in_order() {
         let (mut trust, now) = trust();
         assert_eq!(trust.judge(frame(A, 1), now), asks(1));
-        assert_eq!(trust.judge(frame(A, 2), now), Verdict::Nothing, "asked a moment ago");
+        assert_eq!(trust.judge(frame(A, 2), now), EnvelopeAction::Nothing, "asked a moment ago");
         trust.draw = || 2;
         assert_eq!(trust.judge(frame(A, 2), now + CHALLENGE_PAUSE), asks(1), "the same: an answer may be on its way");
-        assert_eq!(trust.judge(proof(A, 3, 2), now), Verdict::Nothing);
-        assert_eq!(trust.judge(frame(A, 4), now), Verdict::Nothing, "that was no answer");
-        assert_eq!(trust.judge(proof(A, 3, 1), now), Verdict::Nothing);
-        assert_eq!(trust.judge(frame(A, 1), now), Verdict::Nothing, "from before the proof");
+        assert_eq!(trust.judge(proof(A, 3, 2), now), EnvelopeAction::Nothing);
+        assert_eq!(trust.judge(frame(A, 4), now), EnvelopeAction::Nothing, "that was no answer");
+        assert_eq!(trust.judge(proof(A, 3, 1), now), EnvelopeAction::Nothing);
+        assert_eq!(trust.judge(frame(A, 1), now), EnvelopeAction::Nothing, "from before the proof");
         assert_eq!(trust.judge(frame(A, 4), now), delivered("a 4"));
-        assert_eq!(trust.judge(frame(A, 4), now), Verdict::Nothing, "again");
+        assert_eq!(trust.judge(frame(A, 4), now), EnvelopeAction::Nothing, "again");
         assert_eq!(trust.judge(frame(A, 6), now), delivered("a 6"));
-        assert_eq!(trust.judge(frame(A, 5), now), Verdict::Nothing, "late");
+        assert_eq!(trust.judge(frame(A, 5), now), EnvelopeAction::Nothing, "late");
         assert_eq!(trust.judge(envelope(Kind::Frame, None, "a", A, 7, 0), now), delivered("a 7"));
-        assert_eq!(trust.judge(envelope(Kind::Frame, Some("c"), "a", A, 8, 0), now), Verdict::Nothing, "for another");
+        assert_eq!(
+            trust.judge(envelope(Kind::Frame, Some("c"), "a", A, 8, 0), now),
+            EnvelopeAction::Nothing,
+            "for another"
+        );
     }
 
     #[test]
@@ -190,10 +194,10 @@ mod tests {
         trust.judge(proof(A, 5, 1), now);
         assert_eq!(trust.judge(frame(A, 6), now), asks(3));
         trust.judge(proof(A, 5, 1), now);
-        assert_eq!(trust.judge(frame(A, 7), now), Verdict::Nothing);
+        assert_eq!(trust.judge(frame(A, 7), now), EnvelopeAction::Nothing);
         // The live sender answers the challenge instead.
         trust.judge(proof(0xa1, 5, 3), now);
-        assert_eq!(trust.judge(frame(0xa1, 4), now), Verdict::Nothing, "from before the proof");
+        assert_eq!(trust.judge(frame(0xa1, 4), now), EnvelopeAction::Nothing, "from before the proof");
         assert_eq!(trust.judge(frame(0xa1, 6), now), delivered("a1 6"));
     }
 
@@ -206,7 +210,7 @@ mod tests {
         trust.draw = || 2;
         assert_eq!(trust.judge(frame(0xa0, 1), now), asks(2));
         trust.judge(proof(A, 3, 2), now);
-        assert_eq!(trust.judge(frame(A, 9), now), Verdict::Nothing, "again");
+        assert_eq!(trust.judge(frame(A, 9), now), EnvelopeAction::Nothing, "again");
         assert_eq!(trust.judge(frame(A, 10), now), delivered("a 10"));
     }
 
@@ -214,19 +218,19 @@ mod tests {
     fn a_challenge_is_answered_with_a_proof() {
         let (mut trust, now) = trust();
         let ask = |to| envelope(Kind::Challenge, to, "a", A, 1, 9);
-        assert_eq!(trust.judge(ask(Some("b")), now), Verdict::Reply(Kind::Proof, "a".into(), 9));
-        assert_eq!(trust.judge(ask(Some("c")), now), Verdict::Nothing);
-        assert_eq!(trust.judge(ask(None), now), Verdict::Nothing);
+        assert_eq!(trust.judge(ask(Some("b")), now), EnvelopeAction::Reply(Kind::Proof, "a".into(), 9));
+        assert_eq!(trust.judge(ask(Some("c")), now), EnvelopeAction::Nothing);
+        assert_eq!(trust.judge(ask(None), now), EnvelopeAction::Nothing);
     }
 
     #[test]
     fn a_duplicate_name_is_distinguished_from_an_echo() {
         let (mut trust, now) = trust();
-        assert_eq!(trust.judge(envelope(Kind::Claim, None, "b", B, 1, 0), now), Verdict::Nothing);
-        assert_eq!(trust.judge(envelope(Kind::Claim, None, "b", 7, 1, 0), now), Verdict::Claimed(7));
-        assert_eq!(trust.judge(envelope(Kind::Taken, Some("b"), "b", 7, 1, B), now), Verdict::Taken);
-        assert_eq!(trust.judge(envelope(Kind::Taken, Some("b"), "b", 7, 1, 0xb0), now), Verdict::Nothing);
-        assert_eq!(trust.judge(envelope(Kind::Frame, None, "b", B, 1, 0), now), Verdict::Nothing);
+        assert_eq!(trust.judge(envelope(Kind::Claim, None, "b", B, 1, 0), now), EnvelopeAction::Nothing);
+        assert_eq!(trust.judge(envelope(Kind::Claim, None, "b", 7, 1, 0), now), EnvelopeAction::Claimed(7));
+        assert_eq!(trust.judge(envelope(Kind::Taken, Some("b"), "b", 7, 1, B), now), EnvelopeAction::Taken);
+        assert_eq!(trust.judge(envelope(Kind::Taken, Some("b"), "b", 7, 1, 0xb0), now), EnvelopeAction::Nothing);
+        assert_eq!(trust.judge(envelope(Kind::Frame, None, "b", B, 1, 0), now), EnvelopeAction::Nothing);
     }
 
     #[test]

@@ -18,7 +18,7 @@ use std::time::Duration;
 use conflux_core::PayloadError;
 
 use self::limit::HistoryLimit;
-use self::segment::{Head, Lineage, Place, SegmentReader, StoredBatch, write_frame, write_start};
+use self::segment::{Head, HistoryPoint, Lineage, SegmentReader, StoredBatch, write_frame, write_start};
 use super::DiskError;
 use super::directory::TEMPORARY;
 use super::files::{Exclusive, Files, Open, RealFiles};
@@ -46,7 +46,7 @@ type Encode = Box<dyn FnOnce(&mut Vec<u8>) -> Result<(), PayloadError> + Send>;
 
 enum Job {
     Start(Head, Option<Arc<[u8]>>, Save),
-    Append(Place, usize, Encode),
+    Append(HistoryPoint, usize, Encode),
     Flush(bool, Sender<()>),
     /// Removes the segments that have started before a time.
     Forget(Lineage, u64, Sender<io::Result<()>>),
@@ -60,7 +60,7 @@ pub(crate) struct Segment {
     /// The default value if the file is unreadable.
     pub(crate) head: Head,
     /// The place after the last batch that readers can see.
-    pub(crate) end: Place,
+    pub(crate) end: HistoryPoint,
     bytes: u64,
 }
 
@@ -179,7 +179,7 @@ impl HistoryFiles {
     }
 
     /// Queues a batch of about `bytes` bytes. Never blocks.
-    pub(crate) fn append(&self, place: Place, bytes: usize, encode: Encode) {
+    pub(crate) fn append(&self, place: HistoryPoint, bytes: usize, encode: Encode) {
         self.shared.queued_bytes.fetch_add(bytes, Ordering::Relaxed);
         let _ = self.jobs.send(Job::Append(place, bytes, encode));
     }
@@ -285,7 +285,8 @@ impl Writer {
                     segment.head = head;
                     segment.end = end;
                     if let (None, Some((state_bytes, bytes))) = (next, sizes) {
-                        (segment.bytes, batch_bytes) = (state_bytes + bytes, bytes);
+                        segment.bytes = state_bytes + bytes;
+                        batch_bytes = bytes;
                         let output = OpenOptions::new().append(true).open(&file)?;
                         OpenOptions::new().write(true).open(&file)?.set_len(segment.bytes)?;
                         shared.state_bytes.store(state_bytes, Ordering::Relaxed);
@@ -377,7 +378,7 @@ impl Writer {
         Ok(())
     }
 
-    fn append(&mut self, place: Place, encode: Encode) -> io::Result<()> {
+    fn append(&mut self, place: HistoryPoint, encode: Encode) -> io::Result<()> {
         let Some((segment, output)) = &mut self.newest else { return Ok(()) };
         let mut bytes = Vec::new();
         place.encode(&mut bytes);
@@ -391,7 +392,7 @@ impl Writer {
     fn publish(&mut self, sync: bool) -> io::Result<()> {
         let Some((segment, output)) = &mut self.newest else { return Ok(()) };
         output.flush()?;
-        for listed in lock(&self.shared.segments).last_mut() {
+        if let Some(listed) = lock(&self.shared.segments).last_mut() {
             *listed = *segment;
         }
         if sync { output.get_ref().sync_data() } else { Ok(()) }

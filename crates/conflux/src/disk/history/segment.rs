@@ -5,7 +5,7 @@
 //! frame: the head        which cluster and code, where the segment starts, where the previous one ended
 //! frame: the edition     the container's code, if the cluster replicates it
 //! frames: the state      as the container saves it, in pieces, and then an empty frame
-//! frames: the batches    each with its `Place`
+//! frames: the batches    each with its `HistoryPoint`
 //!
 //! frame = length u32, CRC-32 u32, content
 //! ```
@@ -46,17 +46,21 @@ impl BatchKey {
 
 /// The point in the history just after a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct HistoryPoint {
     pub(crate) key: BatchKey,
     /// The index of the state.
     pub(crate) index: Index,
     pub(crate) time_ms: u64,
 }
 
-impl Place {
-    pub(crate) fn new(batch: BatchId, stamps: Stamps, index: Index) -> Place {
+impl HistoryPoint {
+    pub(crate) fn new(batch: BatchId, stamps: Stamps, index: Index) -> HistoryPoint {
         let elapsed_ns = u64::try_from(stamps.elapsed.as_nanos()).unwrap_or(u64::MAX);
-        Place { key: BatchKey { elapsed_ns, term: batch.term, counter: batch.counter }, index, time_ms: stamps.time_ms }
+        HistoryPoint {
+            key: BatchKey { elapsed_ns, term: batch.term, counter: batch.counter },
+            index,
+            time_ms: stamps.time_ms,
+        }
     }
 
     pub(crate) fn stamps(&self) -> Stamps {
@@ -64,17 +68,17 @@ impl Place {
     }
 
     pub(super) fn encode(&self, bytes: &mut Vec<u8>) {
-        let Place { key: BatchKey { elapsed_ns, term, counter }, index, time_ms } = *self;
+        let HistoryPoint { key: BatchKey { elapsed_ns, term, counter }, index, time_ms } = *self;
         for number in [elapsed_ns, term, counter, index.0, time_ms] {
             bytes.put_varint(number);
         }
     }
 
-    fn decode(reader: &mut Reader<'_>) -> Result<Place, CodecError> {
+    fn decode(reader: &mut Reader<'_>) -> Result<HistoryPoint, CodecError> {
         let mut next = || reader.varint("a place in the history");
         let key = BatchKey { elapsed_ns: next()?, term: next()?, counter: next()? };
         match next()? {
-            index if index >> 63 == 0 => Ok(Place { key, index: Index(index), time_ms: next()? }),
+            index if index >> 63 == 0 => Ok(HistoryPoint { key, index: Index(index), time_ms: next()? }),
             index => Err(CodecError::invalid("an index in the history", index)),
         }
     }
@@ -95,11 +99,11 @@ pub(crate) struct Head {
     pub(crate) version: u32,
     pub(crate) code: Digest,
     /// The place of the saved state.
-    pub(crate) start: Place,
+    pub(crate) start: HistoryPoint,
     /// The leader's time at the first batch.
     pub(crate) first_time_ms: u64,
     /// The end of the previous file, so that opening need not read it.
-    pub(crate) previous_end: Place,
+    pub(crate) previous_end: HistoryPoint,
 }
 
 impl Head {
@@ -161,7 +165,7 @@ fn invalid(error: impl ToString) -> io::Error {
 
 /// A batch as it is stored.
 pub(crate) struct StoredBatch {
-    pub(crate) place: Place,
+    pub(crate) place: HistoryPoint,
     /// The output of `Changes::encode`.
     pub(crate) bytes: Vec<u8>,
 }
@@ -188,9 +192,9 @@ impl<R: BufRead + Seek> SegmentReader<R> {
                 lineage: Lineage { cluster: reader.u64(what)?, generation: reader.u64(what)? },
                 version: reader.u32(what)?,
                 code: reader.digest(what)?,
-                start: Place::decode(&mut reader)?,
+                start: HistoryPoint::decode(&mut reader)?,
                 first_time_ms: reader.u64(what)?,
-                previous_end: Place::decode(&mut reader)?,
+                previous_end: HistoryPoint::decode(&mut reader)?,
             })
         };
         reader.head = decode(&reader.frame(Vec::new())?).map_err(invalid)?;
@@ -243,7 +247,7 @@ impl<R: BufRead + Seek> SegmentReader<R> {
         let mut size = 0;
         while let Ok(mut bytes) = self.frame(Vec::new()) {
             let mut reader = Reader::new(&bytes);
-            let Ok(place) = Place::decode(&mut reader) else { break };
+            let Ok(place) = HistoryPoint::decode(&mut reader) else { break };
             size += 8 + bytes.len() as u64;
             let place_length = bytes.len() - reader.left();
             bytes.drain(..place_length);

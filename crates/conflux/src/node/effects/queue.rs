@@ -10,7 +10,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::node::effect_call::{EffectCall, EffectError, EffectMetrics, ROOM_EFFECT, Runner};
-use crate::node::effects::turns::{Occupancy, Place, Ticket, Turns};
+use crate::node::effects::turns::{AttemptSlot, Occupancy, Ticket, Turns};
 
 /// The pause after the first failed attempt. It doubles each time, up to `PAUSE_MAX`, and is shortened at random by up
 /// to a half.
@@ -22,7 +22,7 @@ pub(super) struct StartedAttempt {
     ticket: Ticket,
     kind: Arc<str>,
     room: Option<RoomName>,
-    place: Place,
+    place: AttemptSlot,
     at: Instant,
 }
 

@@ -21,7 +21,7 @@ const ADVANCE: Duration = Duration::from_millis(1);
 
 /// The place that an attempt occupies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum AttemptSlot {
     /// Any room may take it.
     Shared,
     /// Only a room without attempts in progress and without a recent failure may take it.
@@ -41,14 +41,14 @@ impl Occupancy {
         Occupancy { all, shared: if has_rooms { all.saturating_sub(1 + all.div_ceil(4)).max(1) } else { all } }
     }
 
-    pub(super) fn add(&mut self, place: Place) {
+    pub(super) fn add(&mut self, place: AttemptSlot) {
         self.all += 1;
-        self.shared += usize::from(place == Place::Shared);
+        self.shared += usize::from(place == AttemptSlot::Shared);
     }
 
-    pub(super) fn remove(&mut self, place: Place) {
+    pub(super) fn remove(&mut self, place: AttemptSlot) {
         self.all -= 1;
-        self.shared -= usize::from(place == Place::Shared);
+        self.shared -= usize::from(place == AttemptSlot::Shared);
     }
 
     pub(super) fn max(self, other: Occupancy) -> Occupancy {
@@ -72,7 +72,7 @@ struct Due {
 #[derive(Default)]
 pub(super) struct Turns {
     rooms: BTreeMap<Room, Due>,
-    /// The rooms with a due effect, by the [`Place`] that they may take.
+    /// The rooms with a due effect, by the [`AttemptSlot`] that they may take.
     queues: [FairQueue<Room>; 2],
     /// The two queues alternate.
     was_reserved_last: bool,
@@ -84,8 +84,8 @@ impl Turns {
         let result = change(due);
         let is_waiting = !due.first_attempts.is_empty() || !due.retries.is_empty();
         let is_quiet = due.running == 0 && !due.has_failed;
-        self.queues[Place::Reserved as usize].set_waiting(room, is_waiting && is_quiet);
-        self.queues[Place::Shared as usize].set_waiting(room, is_waiting && !is_quiet);
+        self.queues[AttemptSlot::Reserved as usize].set_waiting(room, is_waiting && is_quiet);
+        self.queues[AttemptSlot::Shared as usize].set_waiting(room, is_waiting && !is_quiet);
         if due.open == 0 && due.running == 0 {
             self.rooms.remove(room);
         }
@@ -119,16 +119,16 @@ impl Turns {
     }
 
     /// Takes the effect whose turn it is, if a place is free for it.
-    pub(super) fn begin(&mut self, taken: Occupancy, running_max: usize) -> Option<(Ticket, Place)> {
-        let mut places = [Place::Reserved, Place::Shared];
+    pub(super) fn begin(&mut self, taken: Occupancy, running_max: usize) -> Option<(Ticket, AttemptSlot)> {
+        let mut places = [AttemptSlot::Reserved, AttemptSlot::Shared];
         places.rotate_left(usize::from(self.was_reserved_last));
         let (place, room) = places.into_iter().find_map(|place| {
             let room = self.queues[place as usize].first()?;
             let limit = Occupancy::limit(running_max, room.is_some());
-            let is_free = taken.all < limit.all && (place == Place::Reserved || taken.shared < limit.shared);
+            let is_free = taken.all < limit.all && (place == AttemptSlot::Reserved || taken.shared < limit.shared);
             is_free.then(|| (place, room.clone()))
         })?;
-        self.was_reserved_last = place == Place::Reserved;
+        self.was_reserved_last = place == AttemptSlot::Reserved;
         self.queues[place as usize].charge(&room, ADVANCE);
         let ticket = self.change(&room, |due| {
             due.running += 1;
@@ -142,7 +142,7 @@ impl Turns {
     }
 
     /// Records the end of an attempt. `has_failed` is set if it will be retried.
-    pub(super) fn end(&mut self, room: &Room, place: Place, took: Duration, has_failed: bool) {
+    pub(super) fn end(&mut self, room: &Room, place: AttemptSlot, took: Duration, has_failed: bool) {
         self.queues[place as usize].charge(room, took);
         self.change(room, |due| (due.running, due.has_failed) = (due.running - 1, has_failed));
     }

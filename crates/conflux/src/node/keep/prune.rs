@@ -143,13 +143,13 @@ fn needs_purged_batches(backup: &ContinuousBackup, base: &Base, purged_before: u
 mod tests {
     use super::*;
     use crate::archive::keep::names::Series;
-    use crate::disk::history::segment::Place;
+    use crate::disk::history::segment::HistoryPoint;
 
     /// Each base is its series, its time, and the time of its last purge.
     fn first_kept(bases: &[(u64, u64, u64)], kept_from: u64, purged_before: u64) -> usize {
         let base = |&(number, time_ms, purged_before)| Base {
             series: Series { number, cluster: number, generation: 0 },
-            place: Place { time_ms, ..Place::default() },
+            place: HistoryPoint { time_ms, ..HistoryPoint::default() },
             purged_before,
             parts: 1,
         };

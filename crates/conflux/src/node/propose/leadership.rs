@@ -22,7 +22,7 @@ use futures_util::stream::FuturesOrdered;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::base::stopwatch::Stopwatch;
+use crate::base::stopwatch::StallStopwatch;
 use crate::calls::call_queue::{AnyCalls, CallQueue};
 use crate::calls::trace;
 use crate::message::{Expect, Message, Postponed, Predicted};
@@ -272,7 +272,7 @@ impl<'a, C: Container> Leadership<'a, C> {
         // A batch ends early so that other rooms get their turn. Without rooms, nothing could pass it.
         let time_max = if container.rooms().is_some() { BATCH_TIME_MAX } else { Duration::MAX };
         let begun = Instant::now();
-        let stopwatch = is_timed.then(Stopwatch::start);
+        let stopwatch = is_timed.then(StallStopwatch::start);
         let ((tried, lines), laps) = proposer.deciding.run_of(&container, || {
             if proposer.node.options.audit {
                 add_audit(&*container, &mut requests, user_calls);

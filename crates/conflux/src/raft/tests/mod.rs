@@ -14,7 +14,7 @@ use openraft::{RaftLogReader, StorageError};
 
 use super::log::{Log, log_id};
 use super::machine::{Install, Machine, Replica, Saved};
-use super::types::{Entry, Payload, Proposal, Types, Verdict};
+use super::types::{Entry, EntryResult, Payload, Proposal, Types};
 use crate::base::watch;
 use crate::disk::{Disk, EntryId, FileDisk, MemoryDisk, SimulatedFiles};
 use crate::member::Member;
@@ -29,8 +29,8 @@ impl From<u64> for Member {
 struct Empty;
 
 impl Replica for Empty {
-    fn apply(&self, proposals: &[Proposal]) -> Result<Vec<Verdict>, Stop> {
-        Ok(vec![Verdict::Applied; proposals.len()])
+    fn apply(&self, proposals: &[Proposal]) -> Result<Vec<EntryResult>, Stop> {
+        Ok(vec![EntryResult::Applied; proposals.len()])
     }
 
     fn save(&self) -> Saved {

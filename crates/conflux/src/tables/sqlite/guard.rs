@@ -8,7 +8,7 @@ use std::time::Duration;
 use rusqlite::Connection;
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 
-use crate::base::stopwatch::Stopwatch;
+use crate::base::stopwatch::StallStopwatch;
 use crate::tables::schema::{SELECT_TIME, is_late};
 use crate::tables::sqlite::long_run::LongRun;
 
@@ -20,7 +20,7 @@ const CHECKS_PER_MS: u128 = 200;
 
 /// The time limit of the running statements.
 struct Limit {
-    stopwatch: Stopwatch,
+    stopwatch: StallStopwatch,
     time: Duration,
     checks_left: u128,
     has_interrupted: bool,
@@ -93,7 +93,7 @@ impl Guard {
     /// Interrupts the statements of `work` after `time`, or when the node closes. Also returns whether it has done so.
     pub(super) fn within<R>(&self, time: Duration, work: impl FnOnce() -> R) -> (R, bool) {
         let checks_left = time.as_millis() * CHECKS_PER_MS;
-        let stopwatch = Stopwatch::start();
+        let stopwatch = StallStopwatch::start();
         self.rules().limit = Some(Limit { stopwatch, time, checks_left, has_interrupted: false, long_run: None });
         let result = work();
         (result, self.rules().limit.take().is_some_and(|limit| limit.has_interrupted))
@@ -132,7 +132,7 @@ mod tests {
         let guard = Guard::default();
         let limit = Duration::from_millis(20);
         guard.within(limit, || {
-            let stopwatch = Stopwatch::start();
+            let stopwatch = StallStopwatch::start();
             while stopwatch.elapsed().saturating_sub(stopwatch.stalled()) < limit * 2 {}
             assert!(guard.is_over());
         });

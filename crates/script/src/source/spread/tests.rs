@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use super::{GLOBAL, is_quiet, rewrite};
-use crate::base::stopwatch::Stopwatch;
+use crate::base::stopwatch::CpuStopwatch;
 
 /// Returns the rewritten text, with `$` standing for the global.
 fn rewritten(text: &str) -> String {
@@ -162,7 +162,7 @@ mod full {
                 format!("...{}", close.repeat(DEPTH)),
                 format!("x = [...a]; x = {}1{}", open.repeat(DEPTH), close.repeat(DEPTH)),
             ] {
-                let stopwatch = Stopwatch::start();
+                let stopwatch = CpuStopwatch::start();
                 let _ = rewrite(&text, true);
                 assert!(!stopwatch.has_worked(Duration::from_secs(5)), "{open} {:?}", stopwatch.elapsed());
             }
