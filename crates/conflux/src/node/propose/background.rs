@@ -32,7 +32,7 @@ impl<C: Container> Term<C> {
             self.planner.visited = attendance.visited();
         }
 
-        // Looking ahead finds the visited rooms, and wanting them lets the last step read them.
+        // `look_ahead` collects the visited rooms, and `read_uncalled` reads those that are wanted here.
         self.look_ahead(leadership);
         for room in std::mem::take(&mut self.planner.visited) {
             let (visitors, _) = attendance.differences(&Some(room.clone()), &[]);

@@ -59,7 +59,7 @@ impl Proposer {
             }
             let view = watcher.view();
             if view.leader != leader {
-                // A new leader has none of the calls that the last one had not committed.
+                // A new leader may lack any call that has no outcome yet.
                 leader = view.leader;
                 #[cfg(feature = "bugs")]
                 if bugs::is(Bug::UnknownSentAnew) {

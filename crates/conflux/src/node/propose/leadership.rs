@@ -269,7 +269,7 @@ impl<'a, C: Container> Leadership<'a, C> {
         let seed = draw.seed;
 
         let container = self.store().container().clone();
-        // A batch ends early so that other rooms get their turn. Without rooms, nothing could pass it.
+        // A batch ends early only so that other rooms get their turn.
         let time_max = if container.rooms().is_some() { BATCH_TIME_MAX } else { Duration::MAX };
         let begun = Instant::now();
         let stopwatch = is_timed.then(StallStopwatch::start);

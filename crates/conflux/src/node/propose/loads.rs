@@ -133,7 +133,7 @@ impl<C: Container> Sleep<C> {
         all: AllRooms<C>,
         unmeasured_max: usize,
     ) {
-        // Each ticket must get a result even if the thread fails, or its calls would wait forever.
+        // Each ticket must get a result even if the thread fails. Otherwise this fork would never read its room again.
         let unanswered = tickets.clone();
         let failed = move |error: RoomError| {
             let result = |room: &RoomName| ReadResult::Unreadable(Unloaded::of_disk(unreadable(room, &error)));

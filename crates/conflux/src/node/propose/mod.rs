@@ -13,7 +13,8 @@
 //!
 //! 1. `gathering` moves it into the `intake`, in the order of its session.
 //! 2. `Term::select` asks the [scheduler](super::scheduler) whether it may run. Meanwhile, `loads` reads its room if that sleeps.
-//! 3. `transitions` loads the room, and puts others to sleep.
+//! 3. `transitions` loads the room if it may have a due timer, or once step 5 has shown that the call has an action.
+//!    Other rooms go to sleep to make space.
 //! 4. `own_calls` runs the room's due timer, which the `planner` knows.
 //! 5. `received_calls` runs its method. `trials` discards that run if the method has reached a room that was not ready.
 //! 6. `leadership` proposes the batch to Raft.

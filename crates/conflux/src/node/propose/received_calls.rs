@@ -4,7 +4,8 @@
 //! therefore run several times:
 //!
 //! - The calls in sleeping rooms first run as a *trial*, on a copy of the state that has those rooms. If that changes any of
-//!   them, they are loaded, and all calls run again. A rejected call thus never writes a room to the log.
+//!   them, they are loaded, and all calls run again. A rejected call thus writes no room to the log, unless that room
+//!   may have a due timer.
 //! - If a call reaches a room that is not ready, the run is discarded, and all calls return to the scheduler.
 
 use std::collections::BTreeSet;
@@ -58,7 +59,7 @@ impl<C: Container> Term<C> {
                 break;
             }
 
-            // The called rooms that still sleep are only lent to the calls.
+            // The called rooms that still sleep are not loaded yet. The calls see them in a copy of the state.
             let loads = self.loads_of(&called);
             let mut trial_state = None;
             if !loads.is_empty() {
@@ -113,7 +114,7 @@ impl<C: Container> Term<C> {
     }
 
     /// Returns the rooms of the calls that are to run, and those that their last runs have reached. The result is empty if
-    /// nothing depends on it, because the container has neither timers nor sleeping rooms.
+    /// nothing depends on it: no room has a plan, and no room sleeps or may go to sleep.
     fn called_rooms(&self, leadership: &Leadership<'_, C>, requests: &[Request<C>]) -> Called {
         let store = leadership.store();
         let mut called = Called::new();

@@ -96,7 +96,8 @@ pub(super) struct UpgradeTrial<C: Container> {
 /// The last phase of a trial, in which its requester waits on the leader.
 pub(super) struct Closing {
     pub(super) ready: ReadyUpgrade,
-    /// After this many steps, no further room goes to sleep. A busy cluster could otherwise prolong the trial forever.
+    /// Counts down the steps after the cursor has passed the last room. At 0, no further room goes to sleep, because a
+    /// busy cluster could otherwise prolong the trial forever.
     pub(super) steps_left: usize,
 }
 

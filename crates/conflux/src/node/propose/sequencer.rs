@@ -127,7 +127,7 @@ impl<C: Container> Sequencer<C> {
 
         let mut serving = Serving::new(leadership, term);
         let after = serving.serve(watcher).await;
-        // The replica must not take a state from a fork that has ended.
+        // The batches in flight may never be applied, and their precomputed states would stay in memory.
         self.local.expect_nothing();
         serving.term.end_fork(&serving.leadership);
         inherited.was_damaged = serving.leadership.fork.is_damaged();

@@ -203,7 +203,7 @@ impl<C: Container> Sleep<C> {
         let paced_reads = scheduler.pace().resume_at().map(until);
         let first = [sleeps, retry, timers, loads, paced_reads].into_iter().flatten().min();
 
-        // None of this happens during a pause for the flush, and the leader must wake at its end in any case.
+        // The leader does not wake for this work during a pause for the flush. It always wakes when that pause ends.
         let pause = scheduler.rest_of_pause(now.instant);
         if pause.is_zero() { first } else { Some(first.unwrap_or_default().max(pause)) }
     }

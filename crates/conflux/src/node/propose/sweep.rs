@@ -34,7 +34,7 @@ const TRIED_AT: Index = Index(u64::MAX);
 enum Admission {
     /// The upgrade needs no trial.
     Now,
-    /// The leader keeps the request until the trial ends, which takes at most this many further steps.
+    /// The leader keeps the request until the trial ends. See [`Closing::steps_left`].
     AfterTrial { steps_left: usize },
     /// The upgrade is refused, or must be requested again.
     Answer(UpgradeAnswer),

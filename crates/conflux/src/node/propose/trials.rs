@@ -77,7 +77,7 @@ pub(super) struct Review<'a, M> {
 pub(super) enum CallOrigin<'a> {
     /// The calls come from nodes. The due timers of these rooms have run.
     Nodes(&'a Called),
-    /// The leader has made the calls, one in each of these rooms.
+    /// The leader has made the calls. The list has the room of each call, in order.
     Leader(&'a [Option<RoomName>]),
 }
 
@@ -85,7 +85,8 @@ impl<M: Payload + Clone> Review<'_, M> {
     /// Finds the objection to each call. `store` is the fork's store before the calls.
     pub(super) fn review<C: Container>(&self, store: &Store<C>, ran: &[Ran]) -> Vec<Reviewed> {
         let mut reviewed = Vec::new();
-        // The rooms that the calls so far have created, changed from outside, and been made in by the leader.
+        // The rooms that the calls so far have created, the other rooms that they have changed, and the rooms of the
+        // leader's own calls among them.
         let mut created = BTreeSet::new();
         let mut changed = BTreeSet::new();
         let mut own_rooms = BTreeSet::new();

@@ -2,7 +2,8 @@
 //!
 //! The log decides the calls of a session strictly by their numbers. A call that stays on the leader therefore keeps all
 //! later calls of its session there, too. If one of those needs to pass it, the call is logged as void instead, and is
-//! sent again under a new number. That costs a commit, so a call stays on the leader whenever it harms no other.
+//! sent again under a new number. That costs a commit, so a call that waits for a read, a flush or its payer stays on the
+//! leader while no call needs to pass it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -68,7 +69,8 @@ fn find_passers(asks: &[Ask<'_>], findings: &[CallFinding], now: Instant) -> BTr
     let mut blocked = BTreeSet::new();
     for (position, (ask, finding)) in asks.iter().zip(findings).enumerate() {
         match finding {
-            // A failing disk may not recover, so such a call returns to its caller even if it keeps an order.
+            // A call that waits for the disk blocks no other. The disk may not recover, so that call returns to its
+            // caller even if it keeps an order.
             CallFinding::Delayed(delay) if !ask.may_wait && *delay != Delay::Disk => {
                 blocked.insert(ask.session);
             }
