@@ -20,7 +20,7 @@ bless:
     cargo xtask bless
 
 # Opens a prompt on a three-node cluster.
-dev app="examples/words.js":
+dev app="examples/words/app.js":
     cargo run -- dev {{app}}
 
 # Injects faults into real nodes for the given minutes, and checks every answer.

@@ -43,10 +43,10 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const SHOWN: [(&str, &str); 7] = [
     ("README.md", "examples/poker/app.js"),
     ("README.md", "examples/poker/public/page.js"),
-    ("docs/how-it-works.md", "examples/words.js"),
-    ("docs/how-it-works.md", "examples/words.lines"),
-    ("docs/how-it-works.md", "examples/words.expected"),
-    ("docs/guide/scripts.md", "examples/conflux-2016.js"),
+    ("docs/how-it-works.md", "examples/words/app.js"),
+    ("docs/how-it-works.md", "examples/words/input.lines"),
+    ("docs/how-it-works.md", "examples/words/output.expected"),
+    ("docs/guide/scripts.md", "examples/conflux-2016/app.js"),
     ("docs/guide/scripts.md", "examples/time/lock.js"),
 ];
 

@@ -1,7 +1,10 @@
 //! Runs every example and compares its output with a file.
 //!
-//! `examples/NAME.js` gets `NAME.lines` as input. So does the Rust example in `examples/NAME/` if that file exists.
-//! Otherwise it runs with no arguments. Standard output is compared with `NAME.expected`.
+//! Each example is a folder in `examples`, with a Rust crate or the script `app.js`. A script runs in `conflux dev` and
+//! gets `input.lines` as input. A crate runs its own command `dev` if it has that file, and otherwise runs with no
+//! arguments. Standard output is compared with `output.expected`.
+//!
+//! The module `npm` tests the examples that have a `package.json`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,6 +14,12 @@ use crate::steps::{Failure, Ran, feed};
 
 /// How long an example may take.
 const PATIENCE: Duration = Duration::from_secs(180);
+
+/// The file in an example's folder that has its standard input.
+const INPUT: &str = "input.lines";
+
+/// The file in an example's folder that has its expected standard output.
+const OUTPUT: &str = "output.expected";
 
 /// What to do with the output.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -34,30 +43,30 @@ pub(crate) fn built(root: &Path, name: &str) -> PathBuf {
 /// Runs all examples.
 pub(crate) fn all(root: &Path, compare: Compare) -> Result<(), Failure> {
     let directory = root.join("examples");
-    let mut names: Vec<PathBuf> = fs::read_dir(&directory)
+    let mut folders: Vec<PathBuf> = fs::read_dir(&directory)
         .and_then(|entries| entries.map(|entry| entry.map(|entry| entry.path())).collect())
         .map_err(|error| format!("cannot list {}: {error}", directory.display()))?;
-    names.sort();
-    for path in names {
-        let name = path.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
-        if path.extension().is_some_and(|extension| extension == "js") {
-            let app = format!("examples/{name}.js");
-            let lines = read(&directory.join(format!("{name}.lines")))?;
-            one(&directory, name, compare, || feed(root, &built(root, "conflux"), &["dev", &app], &lines, PATIENCE))?;
-        } else if path.join("Cargo.toml").exists() {
+    folders.sort();
+    for folder in folders {
+        let name = folder.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+        let input = folder.join(INPUT);
+        if folder.join("Cargo.toml").exists() {
             let program = built(root, &format!("conflux-example-{name}"));
-            let lines = directory.join(format!("{name}.lines"));
-            one(&directory, name, compare, || match lines.exists() {
-                true => feed(root, &program, &["dev"], &read(&lines)?, PATIENCE),
+            one(&folder, name, compare, || match input.exists() {
+                true => feed(root, &program, &["dev"], &read(&input)?, PATIENCE),
                 false => feed(root, &program, &[], "", PATIENCE),
             })?;
+        } else if input.exists() || folder.join(OUTPUT).exists() {
+            let app = format!("examples/{name}/app.js");
+            let lines = read(&input)?;
+            one(&folder, name, compare, || feed(root, &built(root, "conflux"), &["dev", &app], &lines, PATIENCE))?;
         }
     }
     Ok(())
 }
 
 fn one(
-    directory: &Path,
+    folder: &Path,
     name: &str,
     compare: Compare,
     work: impl FnOnce() -> Result<Ran, Failure>,
@@ -67,7 +76,7 @@ fn one(
     if ran.status != Some(0) {
         return Err(format!("example {name} exited with {:?}\n{}{}", ran.status, ran.stdout, ran.stderr));
     }
-    let file = directory.join(format!("{name}.expected"));
+    let file = folder.join(OUTPUT);
     if compare == Compare::Write {
         return fs::write(&file, ran.stdout).map_err(|error| format!("cannot write {}: {error}", file.display()));
     }

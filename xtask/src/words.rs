@@ -19,9 +19,9 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
     // A node that has answered a call has applied all earlier ones. A rejected call ensures that without changing the
     // state.
     input.push_str(":state\n@b append 0\n@b :state\n@c append 0\n@c :state\n");
-    let ran = feed(root, &built(root, "conflux"), &["dev", "examples/words.js"], &input, Duration::from_secs(120))?;
+    let ran = feed(root, &built(root, "conflux"), &["dev", "examples/words/app.js"], &input, Duration::from_secs(120))?;
     if ran.status != Some(0) {
-        return Err(format!("`conflux dev examples/words.js` exited with {:?}\n{}", ran.status, ran.stderr));
+        return Err(format!("`conflux dev examples/words/app.js` exited with {:?}\n{}", ran.status, ran.stderr));
     }
     let states: Vec<&str> = ran.stdout.lines().filter(|line| line.starts_with("{\"state\":")).collect();
     let expected = format!("{{\"state\":[{}],\"index\":{}}}", words.join(","), words.len());

@@ -159,7 +159,7 @@ test('an unsuccessful perform reports the reason', async () => {
 })
 
 test('a container can be an ES module, whose reducer changes the state in place', async () => {
-  const file = path.join(__dirname, '..', '..', '..', 'examples', 'words.js')
+  const file = path.join(__dirname, '..', '..', '..', 'examples', 'words', 'app.js')
   const source = `data:text/javascript,${encodeURIComponent(fs.readFileSync(file, 'utf8'))}`
   const [a, b] = cluster({ ...(await import(source)) })
   await a.perform('append', ['foo'])

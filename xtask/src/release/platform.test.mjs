@@ -84,7 +84,7 @@ before(() => {
   }
   if (system === process.platform) execFileSync('tar', ['-xf', archive])
   else execFileSync('python3', ['-m', 'zipfile', '-e', archive, '.'])
-  write({ 'words.js': source('examples/words.js'), 'www/assets/a.txt': 'public' })
+  write({ 'words.js': source('examples/words/app.js'), 'www/assets/a.txt': 'public' })
 })
 
 after(async () => {
@@ -94,8 +94,8 @@ after(async () => {
 })
 
 test("the manual's session gives the manual's output and digest", async () => {
-  const [output, log] = await run([...PROGRAM, 'dev', 'words.js'], { input: source('examples/words.lines') })
-  assert.equal(output, source('examples/words.expected'))
+  const [output, log] = await run([...PROGRAM, 'dev', 'words.js'], { input: source('examples/words/input.lines') })
+  assert.equal(output, source('examples/words/output.expected'))
   assert.deepEqual(log.match(/\b[\da-f]{32}$/gm), source('docs/how-it-works.md').match(/\b[\da-f]{32}$/gm))
 })
 
@@ -279,7 +279,7 @@ test("the main package installs this platform's part, whose addon runs nodes wit
       dependencies: { conflux: file('conflux') },
       overrides: Object.fromEntries(parts.map((name) => [name, file(name)])),
     }),
-    'project/words.mjs': source('examples/words.js'),
+    'project/words.mjs': source('examples/words/app.js'),
     'project/main.mjs': `import conflux from 'conflux'
       import * as words from './words.mjs'
       const nodes = [...'abc'].map((id) => conflux({ ...words, id, clusterSize: 3, channel: { name: 'memory' }, disk: 'addon/' + id, timeout: 90000 }))

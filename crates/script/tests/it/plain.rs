@@ -8,12 +8,13 @@ use conflux_script::{Action, ScriptContainer};
 use serde_json::json;
 
 fn example(name: &str) -> ScriptContainer {
-    ScriptContainer::load(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples").join(name)).unwrap()
+    let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples");
+    ScriptContainer::load(examples.join(name).join("app.js")).unwrap()
 }
 
 #[test]
 fn the_words_example_runs_a_batch() {
-    let words = example("words.js");
+    let words = example("words");
     let follower = words.another().unwrap();
     let mut fork = words.initial();
     let calls = vec![
@@ -60,16 +61,16 @@ fn the_words_example_runs_a_batch() {
     assert_eq!(&*restored.json().unwrap(), r#"["foo","bar","foo"]"#);
     assert_eq!(third.invariant(&restored), Ok(()));
     let too_long = third.restore(&mut json!(["x".repeat(99)]).to_string().as_bytes()).unwrap();
-    assert_eq!(third.invariant(&too_long), Err("it is false at words.js:16".into()));
+    assert_eq!(third.invariant(&too_long), Err("it is false at app.js:16".into()));
 
     assert_eq!(words.code(), third.code());
-    assert_ne!(words.code(), example("conflux-2016.js").code());
-    assert_eq!((words.version(), words.methods(), words.files()), (1, vec!["append".into()], vec!["words.js".into()]));
+    assert_ne!(words.code(), example("conflux-2016").code());
+    assert_eq!((words.version(), words.methods(), words.files()), (1, vec!["append".into()], vec!["app.js".into()]));
 }
 
 #[test]
 fn a_script_in_the_2016_format_runs() {
-    let container = example("conflux-2016.js");
+    let container = example("conflux-2016");
     let mut state = container.initial();
     assert_eq!(&*state.json().unwrap(), "[]");
     assert_eq!(action(decide(&container, &mut state, "append", &json!(["foo"]))), "\"foo\"");
@@ -81,7 +82,7 @@ fn a_script_in_the_2016_format_runs() {
 
 #[test]
 fn decide_and_reduce_work_outside_a_batch() {
-    let words = example("words.js");
+    let words = example("words");
     let origin = crate::common::origin();
     let batch = batch(0);
     let context = batch.deciding(0, conflux_core::Index(1), &origin);
@@ -99,8 +100,8 @@ fn decide_and_reduce_work_outside_a_batch() {
 
 #[test]
 fn a_state_from_another_heap_is_accepted() {
-    let a = example("words.js");
-    let b = example("words.js");
+    let a = example("words");
+    let b = example("words");
     let mut state = a.initial();
     decide(&a, &mut state, "append", &json!(["foo"]));
     decide(&b, &mut state, "append", &json!(["bar"]));
@@ -109,7 +110,7 @@ fn a_state_from_another_heap_is_accepted() {
 
 #[test]
 fn hostile_bytes_are_errors() {
-    let words = example("words.js");
+    let words = example("words");
     for bytes in [&b""[..], b"\xff\xfe", b"[1,", b"\"\\ud800\"", b"1e999", "[".repeat(1 << 20).as_bytes()] {
         assert!(words.restore(&mut &*bytes).is_err());
         assert!(Action::decode(bytes).is_err());
@@ -127,7 +128,7 @@ fn hostile_bytes_are_errors() {
 
 #[test]
 fn dropping_a_state_never_waits_and_frees_it() {
-    let words = std::sync::Arc::new(example("words.js"));
+    let words = std::sync::Arc::new(example("words"));
     let threads: Vec<_> = (0..4)
         .map(|_| {
             let words = words.clone();
