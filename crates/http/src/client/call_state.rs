@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use conflux::Index;
 
-use super::{ClientError, Performed};
-use crate::client::cluster_clock::Watch;
-use crate::client::is_outcome;
+use super::cluster_clock::Watch;
+use super::error::{ClientError, is_outcome};
+use super::outcome::Performed;
 
 /// Tracks whether any attempt of one call may have taken effect, and how much time is left for retries.
 ///

@@ -9,7 +9,10 @@ use serde_json::Value;
 use ureq::BodyReader;
 use ureq::http::StatusCode;
 
-use super::{ANSWER_BYTES_MAX, Answer, Backoff, Client, ClientError, ERROR_BYTES_MAX, Miss, miss, refusal};
+use super::backoff::Backoff;
+use super::failover::should_try_next;
+use super::response::{ANSWER_BYTES_MAX, Answer, ERROR_BYTES_MAX, Miss, miss, refusal};
+use super::{Client, ClientError};
 use crate::protocol::json;
 
 /// The read timeout of a subscription. By default, nodes send a keep-alive comment every 15 s.
@@ -140,7 +143,7 @@ impl Events {
                         tried.push((address.to_string(), error.to_string()));
                         continue;
                     }
-                    if !super::should_try_next(&error) {
+                    if !should_try_next(&error) {
                         return Err(error);
                     }
                     refused = Some(error);
@@ -165,7 +168,7 @@ impl Events {
             }
             match self.connect() {
                 Err(ClientError::Unreachable { .. }) if !is_over => {}
-                Err(error) if super::should_try_next(&error) && !is_over => {}
+                Err(error) if should_try_next(&error) && !is_over => {}
                 done => return done,
             }
         }

@@ -7,8 +7,13 @@ use std::time::{Duration, Instant};
 
 use serde::Deserialize;
 
-use super::{Address, Backoff, Client, ClientError, Miss, Turn, answer_of, read_good, should_try_next};
-use crate::client::cluster_clock::{FirstTry, Watch};
+use super::address::Address;
+use super::backoff::Backoff;
+use super::cluster_clock::{FirstTry, Watch};
+use super::failover::should_try_next;
+use super::request::Turn;
+use super::response::{Miss, answer_of, read_good};
+use super::{Client, ClientError};
 
 #[derive(Deserialize)]
 struct Time {

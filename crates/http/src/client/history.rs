@@ -7,7 +7,9 @@ use serde_json::{Value, json};
 use ureq::http::StatusCode;
 
 use super::address::{Address, escaped};
-use super::{Answer, Client, ClientError, Need, may_be_asked_again, read_good, refusal};
+use super::failover::{Need, may_be_asked_again};
+use super::response::{Answer, read_good, refusal};
+use super::{Client, ClientError};
 use crate::protocol::json::read_with_arguments;
 
 /// The levels around an argument in the response of `/inspect/log`: the page, its calls, the call and its arguments.

@@ -4,30 +4,40 @@ use std::ops::ControlFlow;
 use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
+use conflux::Caller;
 use conflux::ids::NumberedCall;
-use conflux::{Caller, Index};
 use rand::RngExt;
-use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use ureq::http::StatusCode;
 
-use super::address::Address;
-use super::error::is_outcome;
+use super::Client;
+use super::backoff::Backoff;
+use super::call_state::CallState;
+use super::cluster_clock::FirstTry;
+use super::error::{ClientError, Refusal, is_outcome};
+use super::failover::{SHARE_MIN, share, should_try_next};
 use super::first_try::explain_unsupported;
-use super::{
-    Answer, Backoff, Client, ClientError, MARGIN, Miss, PerformOptions, Performed, Refusal, SHARE_MIN, Turn, answer_of,
-    parse, read_good, share, should_try_next,
-};
-use crate::client::call_state::CallState;
-use crate::client::cluster_clock::FirstTry;
+use super::outcome::Performed;
+use super::request::Turn;
+use super::response::{Miss, answer_of};
 
 /// The default timeout of a call. It matches the node's default.
 const PERFORM_TIME: Duration = Duration::from_secs(10);
+/// Extra time for a response, beyond the timeout sent to the node.
+const MARGIN: Duration = Duration::from_secs(5);
 /// The upper bound for any timeout, to avoid overflowing `Instant`.
 const TIME_MAX: Duration = Duration::from_secs(365 * 86_400);
 
 /// The largest timeout sent to a node. Nodes refuse more than an hour, and each has its own limit too.
 const NODE_TIMEOUT_MAX: Duration = Duration::from_secs(240);
+
+/// Options for performing a call.
+#[derive(Clone, Debug, Default)]
+pub struct PerformOptions {
+    /// The total timeout, including retries. Defaults to 10 s.
+    pub timeout: Option<Duration>,
+    /// A request id chosen by the caller. The same call with the same id takes effect only once.
+    pub request_id: Option<String>,
+}
 
 /// Which submission of a call this is. A caller may submit the same call several times through `perform_again`.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -315,28 +325,6 @@ impl Client {
     /// turn a known failure into an unknown outcome.
     fn is_too_late(&self, left: Duration) -> bool {
         self.addresses.len() > 1 && left < SHARE_MIN
-    }
-
-    /// Parses the outcome of a call from a response.
-    pub(super) fn performed(&self, address: &Address, answer: &Answer) -> Result<Performed, ClientError> {
-        #[derive(Deserialize)]
-        struct NotVisible {
-            request_id: String,
-            index: Index,
-        }
-        if answer.status == StatusCode::ACCEPTED {
-            let NotVisible { request_id, index } = parse(address, &answer.body)?;
-            return Err(ClientError::NotVisible { request_id, index });
-        }
-        read_good(address, answer).map_err(|error| match error {
-            ClientError::Refused { refusal, .. }
-                if refusal.code == "unknown" && refusal.details.contains_key("request_id") =>
-            {
-                let request_id = refusal.details["request_id"].as_str().unwrap_or_default().to_owned();
-                ClientError::Unknown { request_id, why: format!("{} had no answer in time", address.as_str()) }
-            }
-            error => error,
-        })
     }
 }
 

@@ -6,10 +6,13 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
+use std::time::{Duration, Instant};
 
-use conflux::{JsonChange, JsonEvent};
+use conflux::{Index, JsonChange, JsonEvent};
+use serde_json::{Value, json};
 
-use super::*;
+use super::failover::SHARE_MIN;
+use super::{Client, ClientError, PerformOptions, Performed};
 
 /// A received request.
 struct ReceivedRequest {
