@@ -2,12 +2,14 @@
 //!
 //! The modules build on each other in this order:
 //!
+//! - `error` names the steps, and the reasons why they fail.
 //! - `report` holds the status of the backup, and `orders` the requests of operators.
 //! - `uploader` holds the state that all terms share.
 //! - `term` uploads the batches and the bases of one term.
 //! - `survey` decides whether this cluster may write to the bucket, `prune` deletes, and `read_back` looks for damage.
 //! - `upkeep` decides which of those steps comes next.
 
+mod error;
 mod orders;
 mod prune;
 mod read_back;

@@ -3,6 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use super::error::OrderError;
+
 /// The leader remembers this many orders, so that a repeated request finds its outcome.
 const ORDERS_MAX: usize = 16;
 
@@ -42,8 +44,8 @@ impl Order {
     }
 }
 
-/// The error is a message for the operator.
-pub(super) type Outcome = Result<(), String>;
+/// The answer to an order.
+pub(super) type Outcome = Result<(), OrderError>;
 
 type Queue = VecDeque<(Order, Option<Outcome>)>;
 
@@ -63,7 +65,7 @@ impl Orders {
             return outcome.clone();
         }
         if queue.len() == ORDERS_MAX && queue.pop_front_if(|(_, outcome)| outcome.is_some()).is_none() {
-            return Some(Err(format!("{ORDERS_MAX} requests for a base are already waiting")));
+            return Some(Err(OrderError::TooMany { waiting: ORDERS_MAX }));
         }
         queue.push_back((order, None));
         None
@@ -95,13 +97,13 @@ mod tests {
         let orders = Orders::default();
         let order = |id| Order { id, request: BaseRequest::Always };
         assert!((0..ORDERS_MAX as u64).all(|id| orders.place(order(id)).is_none()));
-        assert!(matches!(orders.place(order(99)), Some(Err(_))));
+        assert!(matches!(orders.place(order(99)), Some(Err(OrderError::TooMany { .. }))));
 
         assert_eq!(orders.next(), Some(order(0)));
         orders.finish(order(0), Ok(()));
-        assert_eq!(orders.place(order(0)), Some(Ok(())));
+        assert!(matches!(orders.place(order(0)), Some(Ok(()))));
         assert_eq!(orders.next(), Some(order(1)));
-        assert_eq!(orders.place(order(99)), None);
+        assert!(orders.place(order(99)).is_none());
     }
 
     proptest::proptest! {

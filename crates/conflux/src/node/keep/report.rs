@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+use super::error::{UploadError, WriteRefusal};
 use crate::archive::keep::ContinuousBackup;
 use crate::base::notice::Notice;
 use crate::node::handle::Handle;
@@ -62,7 +63,7 @@ pub(super) struct Failing {
     since: Instant,
     /// The time of the latest failure.
     pub(super) at: Instant,
-    pub(super) why: String,
+    pub(super) why: UploadError,
 }
 
 /// An object that the latest state has needed, and that the bucket no longer returns.
@@ -76,7 +77,7 @@ pub(super) struct Damage {
 #[derive(Default)]
 pub(super) struct Facts {
     /// Why this cluster must not write to the bucket.
-    pub(super) refusal: Option<String>,
+    pub(super) refusal: Option<WriteRefusal>,
     /// The condition of each [`Task`].
     failing: [Option<Failing>; Task::COUNT],
     /// The damage remains after the repair, until an operator has seen it: some times are lost, and the cause may persist.
@@ -128,7 +129,7 @@ impl Report {
     }
 
     /// Records the error of a task's latest attempt, or that the attempt has succeeded.
-    pub(super) fn set_failure(&self, task: Task, error: Option<String>) {
+    pub(super) fn set_failure(&self, task: Task, error: Option<UploadError>) {
         lock(&self.counters).failures += u64::from(error.is_some());
         let failing = &mut self.facts().failing[task as usize];
         let at = Instant::now();
@@ -146,7 +147,7 @@ impl Report {
     }
 
     /// Records that this cluster must not write to the bucket. Whatever else was known about it no longer matters.
-    pub(super) fn refuse(&self, why: String) {
+    pub(super) fn refuse(&self, why: WriteRefusal) {
         let facts = &mut *self.facts();
         *facts = Facts {
             refusal: Some(why),

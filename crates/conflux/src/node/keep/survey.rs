@@ -5,10 +5,11 @@ use std::time::Duration;
 use conflux_core::bugs::{self, Bug};
 use tokio::time::sleep;
 
+use super::error::{UploadError, UploadStep, WriteRefusal};
 use super::term::Term;
 use super::uploader::Uploader;
 use crate::archive::keep::names::{self, Base, Series};
-use crate::archive::keep::{ContinuousBackup, KeepError, objects};
+use crate::archive::keep::{BucketError, ContinuousBackup, KeepError, objects};
 use crate::disk::history::segment::Lineage;
 
 /// A restored cluster takes over a backup only once that has not grown for this long, plus one interval between uploads. A
@@ -41,17 +42,15 @@ impl Survey {
     }
 }
 
+/// The reason why there is no survey.
+#[derive(Debug, thiserror::Error)]
 pub(super) enum SurveyError {
-    /// A request has failed.
-    Failed(String),
-    /// This cluster must not write to the bucket. It asks again unless the refusal `is_final`.
-    Refused { why: String, is_final: bool },
-}
-
-impl From<String> for SurveyError {
-    fn from(why: String) -> SurveyError {
-        SurveyError::Failed(why)
-    }
+    /// A step has failed.
+    #[error(transparent)]
+    Failed(#[from] UploadError),
+    /// This cluster must not write to the bucket.
+    #[error(transparent)]
+    Refused(#[from] WriteRefusal),
 }
 
 /// The right of this cluster to replace the backup of its original, or of a copy.
@@ -78,9 +77,9 @@ pub(super) async fn survey(term: &Term<'_>, claim: &mut Claim) -> Result<Survey,
     let list = |backup: &ContinuousBackup| {
         let bases = backup.bases()?;
         let marker = bases.last().map(|last| backup.bucket.get(&last.name())).transpose()?;
-        Ok::<_, KeepError>((bases, marker.flatten()))
+        Ok::<_, BucketError>((bases, marker.flatten()))
     };
-    let (bases, marker) = uploader.request(list).await?;
+    let (bases, marker) = uploader.request(UploadStep::ListBases, list).await?;
     let last = bases.last().copied();
     let marker_error = last.and_then(|last| objects::open(&backup.keys, &last.name(), marker.clone()).err());
     let own = last.filter(|last| last.series.lineage() == lineage);
@@ -96,12 +95,10 @@ pub(super) async fn survey(term: &Term<'_>, claim: &mut Claim) -> Result<Survey,
     let Lineage { cluster, generation } = lineage;
     let series = own.map(|last| last.series).or(begun).unwrap_or(Series { number, cluster, generation });
     if term.series() != Some(series) && !term.resume(series, own).await? {
-        let why = "it has later calls than this cluster, whose data directory must be an old copy. Restore from the backup, or \
-            continue without those calls by `conflux recover`";
-        return Err(SurveyError::Refused { why: why.into(), is_final: true });
+        return Err(WriteRefusal::BucketIsAhead.into());
     }
     let is_whole = match own {
-        Some(base) => uploader.request(move |backup| backup.has_parts(&base)).await?,
+        Some(base) => uploader.request(UploadStep::ListParts, move |backup| backup.has_parts(&base)).await?,
         None => false,
     };
     if own.is_some() {
@@ -116,16 +113,12 @@ pub(super) async fn survey(term: &Term<'_>, claim: &mut Claim) -> Result<Survey,
     })
 }
 
-fn check_release(uploader: &Uploader, generation: u64) -> Result<(), SurveyError> {
+fn check_release(uploader: &Uploader, generation: u64) -> Result<(), WriteRefusal> {
     let is_released = generation == 0 || uploader.node.options.settings.release_effects() == Some(generation);
     if is_released || bugs::is(Bug::CopyUploads) {
         return Ok(());
     }
-    let why = format!(
-        "this cluster was restored or recovered, and may be a copy. If it replaces the original, start all its nodes with \
-         `--release-effects {generation}`"
-    );
-    Err(SurveyError::Refused { why, is_final: true })
+    Err(WriteRefusal::NotReleased { generation })
 }
 
 /// Checks that this cluster may begin a series after `last`, which is the base of another cluster.
@@ -136,62 +129,54 @@ async fn check_succession(
     marker_error: Option<KeepError>,
     claim: &mut Claim,
 ) -> Result<(), SurveyError> {
-    let refuse = |why: String| Err(SurveyError::Refused { why, is_final: false });
     let other = last.series.cluster;
-    let advice = "Give each cluster a location of its own";
 
     // The bases of this cluster may have been deleted by its successor.
     let is_earlier = |series: &Series| series.lineage() == lineage && series.number <= last.series.number;
-    let all_series = uploader.request(ContinuousBackup::series).await?;
+    let all_series = uploader.request(UploadStep::ListSeries, ContinuousBackup::series).await?;
     let own_position = all_series.iter().position(is_earlier);
     let is_replaced = own_position.is_some();
     if let Some(own_position) = own_position.filter(|_| *claim != Claim::Ordered) {
         let is_other_older = all_series[..own_position].iter().any(|it| it.lineage() == last.series.lineage());
-        let next_step = match is_other_older {
-            true => {
-                "That cluster wrote there first, so this one seems to be its copy. Give this one a location of its own"
-            }
-            false => {
-                "If that cluster is a copy, run `conflux base --take-over` here. Otherwise stop this cluster, or use another location"
-            }
-        };
-        return refuse(format!("the cluster {other:x} has replaced this one there. {next_step}"));
+        let refusal =
+            if is_other_older { WriteRefusal::TakenBack { other } } else { WriteRefusal::TakenOver { other } };
+        return Err(refusal.into());
     }
     if !is_replaced && lineage.generation == 0 {
-        return refuse(format!("it has the backup of the cluster {other:x}. {advice}"));
+        return Err(WriteRefusal::OtherCluster { other }.into());
     }
     if let Some(error) = marker_error.filter(|_| !is_replaced) {
-        return refuse(format!("it may belong to another application: {error}. {advice}"));
+        return Err(WriteRefusal::OtherApplication(Box::new(error)).into());
     }
     if *claim == Claim::IfQuiet && is_lost(uploader, lineage, last).await? {
         *claim = Claim::Lost;
     }
     if *claim == Claim::Lost {
-        return refuse(format!(
-            "the cluster {other:x} was still writing there when this one began. If this cluster is a copy, give it a location of \
-             its own. If it replaces that cluster, stop that one, and run `conflux base --take-over` here"
-        ));
+        return Err(WriteRefusal::StillWriting { other }.into());
     }
     Ok(())
 }
 
 /// Returns whether the cluster of `last` has been seen writing. The bucket has a record of that, which outlasts a restart.
-async fn is_lost(uploader: &Uploader, lineage: Lineage, last: Base) -> Result<bool, String> {
+async fn is_lost(uploader: &Uploader, lineage: Lineage, last: Base) -> Result<bool, UploadError> {
     let was_refused = move |backup: &ContinuousBackup| backup.bucket.get(&names::refusal(lineage));
-    if uploader.request(was_refused).await?.is_some() {
+    if uploader.request(UploadStep::CheckForCopy, was_refused).await?.is_some() {
         return Ok(true);
     }
     let has_grown = grows(uploader, last).await?;
     if has_grown {
-        let recorded = uploader.request(move |backup| backup.bucket.put(&names::refusal(lineage), &[])).await;
-        recorded.unwrap_or_else(|why| tracing::warn!("the bucket has no record that this cluster is a copy: {why}"));
+        let record = move |backup: &ContinuousBackup| backup.bucket.put(&names::refusal(lineage), &[]);
+        if let Err(why) = uploader.request(UploadStep::RecordCopy, record).await {
+            tracing::warn!("the bucket has no record that this cluster is a copy: {why}");
+        }
     }
     Ok(has_grown)
 }
 
 /// Watches the series of the bucket's last base. Returns whether its cluster uploads anything meanwhile.
-async fn grows(uploader: &Uploader, last: Base) -> Result<bool, String> {
-    let objects = uploader.request(move |backup| backup.batches_after(last.series, last.place.key, None)).await?;
+async fn grows(uploader: &Uploader, last: Base) -> Result<bool, UploadError> {
+    let list = move |backup: &ContinuousBackup| backup.batches_after(last.series, last.place.key, None);
+    let objects = uploader.request(UploadStep::CheckForCopy, list).await?;
     let end = objects.last().map_or(last.place.key, |object| object.to);
     let written_ms = objects.last().map_or(0, |object| object.first_time_ms).max(last.place.time_ms);
     let age = Duration::from_millis(uploader.node.options.wall_clock.now_ms().saturating_sub(written_ms));
@@ -200,7 +185,7 @@ async fn grows(uploader: &Uploader, last: Base) -> Result<bool, String> {
 
     let has_grown = move |backup: &ContinuousBackup| {
         let has_batches = !backup.batches_after(last.series, end, Some(end))?.is_empty();
-        Ok::<_, KeepError>(has_batches || backup.bases()?.last() != Some(&last))
+        Ok::<_, BucketError>(has_batches || backup.bases()?.last() != Some(&last))
     };
-    uploader.request(has_grown).await
+    uploader.request(UploadStep::CheckForCopy, has_grown).await
 }

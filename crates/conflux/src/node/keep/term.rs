@@ -4,13 +4,14 @@
 //! a batch of its leader's own term, so no two leaders write the same one.
 
 use std::io::Read;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use conflux_core::bugs::{self, Bug};
 use futures_util::future::join;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::error::{UploadError, UploadStep};
 use super::report::Task;
 use super::uploader::{POLL, Uploader};
 use crate::archive::backup::BackupReader;
@@ -120,7 +121,7 @@ impl<'a> Term<'a> {
     }
 
     /// Uploads the batches that wait, except those of later terms.
-    pub(super) async fn send_all(&self) -> Result<(), String> {
+    pub(super) async fn send_all(&self) -> Result<(), UploadError> {
         let Uploader { backup, unsent, .. } = self.uploader;
         loop {
             let (object, run) = {
@@ -134,7 +135,7 @@ impl<'a> Term<'a> {
             };
             let bytes: u64 = run.batches.iter().map(|batch| batch.len() as u64).sum();
             let put = move |backup: &ContinuousBackup| backup.put(&object.name(), &objects::join_batches(&run.batches));
-            self.uploader.report.count_upload(self.uploader.request(put).await?);
+            self.uploader.report.count_upload(self.uploader.request(UploadStep::UploadBatches, put).await?);
             let cursor = &mut *self.cursor();
             if cursor.sent == Some(object.from) {
                 cursor.sent = Some(object.to);
@@ -148,10 +149,11 @@ impl<'a> Term<'a> {
     }
 
     /// Continues after the last batch that follows `base`. Returns `false` if the bucket is ahead of the cluster.
-    pub(super) async fn resume(&self, series: Series, base: Option<Base>) -> Result<bool, String> {
+    pub(super) async fn resume(&self, series: Series, base: Option<Base>) -> Result<bool, UploadError> {
         let mut cursor = Cursor { series: Some(series), ..Cursor::default() };
         if let Some(start) = base.map(|base| base.place.key) {
-            let objects = self.uploader.request(move |backup| backup.batches_after(series, start, None)).await?;
+            let list = move |backup: &ContinuousBackup| backup.batches_after(series, start, None);
+            let objects = self.uploader.request(UploadStep::ListBatches, list).await?;
             // Afterwards this node has every batch that any leader can have uploaded before the list.
             self.uploader.catch_up().await?;
             if objects.last().map_or(start, |last| last.to) > self.uploader.unsent.head() {
@@ -168,17 +170,17 @@ impl<'a> Term<'a> {
     }
 
     /// Uploads the present state. `is_first` says that the series has no base yet.
-    pub(super) async fn take_base(&self, series: Series, is_first: bool) -> Result<(), String> {
+    pub(super) async fn take_base(&self, series: Series, is_first: bool) -> Result<(), UploadError> {
         let Uploader { node, mailbox, backup, report, hurry, .. } = self.uploader;
         if is_first {
-            self.uploader.request(move |backup| backup.begin(series)).await?;
+            self.uploader.request(UploadStep::BeginSeries, move |backup| backup.begin(series)).await?;
         }
         let is_marked = mailbox.commit_mark(self.number, Mark::default(), node.options.deadline).await;
         let mut store = node.replica.freeze();
         let place = store.place();
         let purged_before = store.purged_before();
         if !is_marked || place.key.term != self.number {
-            return Err("the leader cannot commit".into());
+            return Err(UploadError::NotCommitted);
         }
         let follows_gap = {
             let cursor = &mut *self.cursor();
@@ -194,12 +196,12 @@ impl<'a> Term<'a> {
             store.erase_outcomes();
             store.save()
         });
-        let saved = saved.await.map_err(|error| error.to_string())?;
-        let saved = saved.map_err(|error| format!("the state cannot be saved: {error}"))?;
+        let saved = saved.await.map_err(|error| UploadError::interrupted(UploadStep::SaveState, error))?;
+        let saved = saved.map_err(UploadError::SaveState)?;
         let input = BackupReader::new((series.cluster, series.generation, place.index), saved);
         let base = Base { series, place, purged_before, parts: input.length.div_ceil(backup.part_bytes as u64) };
         if bugs::is(Bug::BaseCompleteEarly) {
-            self.put(base.name(), vec![follows_gap.into()]).await?;
+            self.put(UploadStep::CompleteBase, base.name(), vec![follows_gap.into()]).await?;
         }
         let mut uploaded = Vec::new();
         let is_ready = async {
@@ -209,11 +211,11 @@ impl<'a> Term<'a> {
         };
         if let Err(why) = is_ready.await {
             // Each attempt has other names, so a base that always fails would fill the bucket.
-            let _ = self.uploader.request(move |backup| backup.bucket.delete(&uploaded)).await;
+            let _ = self.uploader.request(UploadStep::DeleteParts, move |backup| backup.bucket.delete(&uploaded)).await;
             return Err(why);
         }
         let is_before_gap = self.cursor().sent.is_none();
-        self.put(base.name(), vec![(follows_gap || is_before_gap).into()]).await?;
+        self.put(UploadStep::CompleteBase, base.name(), vec![(follows_gap || is_before_gap).into()]).await?;
         if self.cursor().sent.is_some() {
             report.facts().gap_since = None;
         }
@@ -221,7 +223,7 @@ impl<'a> Term<'a> {
     }
 
     /// Waits until the batches up to `position` are uploaded or lost. Fails if they keep failing, as they do in a full bucket.
-    async fn wait_for_batches(&self, position: BatchKey) -> Result<(), String> {
+    async fn wait_for_batches(&self, position: BatchKey) -> Result<(), UploadError> {
         // The cause of earlier failures may be gone, so only a new attempt counts.
         let begun = Instant::now();
         self.uploader.hurry.notify_one();
@@ -235,7 +237,12 @@ impl<'a> Term<'a> {
     }
 
     /// Uploads the parts of a base, and adds their names to `uploaded`.
-    async fn put_parts(&self, base: &Base, mut input: BackupReader, uploaded: &mut Vec<String>) -> Result<(), String> {
+    async fn put_parts(
+        &self,
+        base: &Base,
+        mut input: BackupReader,
+        uploaded: &mut Vec<String>,
+    ) -> Result<(), UploadError> {
         let length = self.uploader.backup.part_bytes as u64;
         for number in 0..base.parts {
             let read = process::off_task(move || {
@@ -243,22 +250,22 @@ impl<'a> Term<'a> {
                 input.by_ref().take(length).read_to_end(&mut part).map(|_| (input, part))
             });
             let part;
-            let read = read.await.map_err(|error| error.to_string())?;
-            (input, part) = read.map_err(|error| format!("the sleeping rooms cannot be read: {error}"))?;
-            self.put(base.part(number), part).await?;
+            let read = read.await.map_err(|error| UploadError::interrupted(UploadStep::ReadRooms, error))?;
+            (input, part) = read.map_err(|error| UploadError::ReadRooms(Arc::new(error)))?;
+            self.put(UploadStep::UploadPart, base.part(number), part).await?;
             uploaded.push(base.part(number));
         }
         Ok(())
     }
 
     /// Uploads an object of a base.
-    async fn put(&self, name: String, content: Vec<u8>) -> Result<(), String> {
+    async fn put(&self, step: UploadStep, name: String, content: Vec<u8>) -> Result<(), UploadError> {
         let content = bytes::Bytes::from(content);
         let mut attempt = 1;
         loop {
             let name = name.clone();
             let content = content.clone();
-            match self.uploader.request(move |backup| backup.put(&name, &content)).await {
+            match self.uploader.request(step, move |backup| backup.put(&name, &content)).await {
                 Err(_) if attempt < ATTEMPTS => sleep(POLL * attempt).await,
                 result => return result.map(|bytes| self.uploader.report.count_upload(bytes)),
             }

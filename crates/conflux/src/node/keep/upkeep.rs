@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+use super::error::{OrderError, UploadError, UploadStep};
 use super::orders::{BaseRequest, Order, Outcome};
 use super::prune::{self, Horizon, Pruned};
 use super::read_back::{ROUND_PERIOD, Read, ReadBack};
@@ -155,10 +156,10 @@ impl<'a> Upkeep<'a> {
         self.uploader.report.set_failure(task, None);
     }
 
-    fn note_failure(&mut self, task: Task, why: String) {
+    fn note_failure(&mut self, task: Task, why: UploadError) {
         self.backoffs[task as usize].lengthen(2 * POLL, RETRY_PAUSE_MAX);
         if task != Task::Pruning {
-            self.finish_order(Err(why.clone()));
+            self.finish_order(Err(OrderError::Failed(why.clone())));
         }
         self.uploader.report.set_failure(task, Some(why));
     }
@@ -202,12 +203,12 @@ impl<'a> Upkeep<'a> {
         match survey(self.term, &mut self.claim).await {
             Ok(survey) => self.adopt(survey),
             Err(SurveyError::Failed(why)) => self.note_failure(Task::Listing, why),
-            Err(SurveyError::Refused { why, is_final }) => {
+            Err(SurveyError::Refused(why)) => {
                 self.term.stop();
                 report.refuse(why.clone());
-                self.is_refused_for_good = is_final;
+                self.is_refused_for_good = why.is_final();
                 self.backoffs[Task::Listing as usize].lengthen(RETRY_PAUSE_MAX, RETRY_PAUSE_MAX);
-                self.finish_order(Err(why));
+                self.finish_order(Err(OrderError::Refused(why)));
             }
         }
         true
@@ -223,7 +224,7 @@ impl<'a> Upkeep<'a> {
                 self.note_success(Task::Bases);
                 report.note_repair();
             } else {
-                self.note_failure(Task::Bases, "it does not return all of the base that was just uploaded".into());
+                self.note_failure(Task::Bases, UploadError::IncompleteBase);
             }
         } else if let Some(base) = survey.own_base().filter(|_| survey.whole_base.is_none() && !report.is_damaged()) {
             let problem = format!("a part of {} is missing", base.name());
@@ -310,7 +311,8 @@ impl<'a> Upkeep<'a> {
 
         let bases = survey.bases.clone();
         let is_purging = report.facts().purged_before < horizon.purged_before;
-        let pruned = self.uploader.request(move |backup| prune::step(backup, &bases, horizon, is_purging)).await;
+        let step = move |backup: &ContinuousBackup| prune::step(backup, &bases, horizon, is_purging);
+        let pruned = self.uploader.request(UploadStep::Prune, step).await;
         self.is_pruned = matches!(pruned, Ok(Pruned::Done));
         match pruned {
             Ok(Pruned::Done) if is_purging => report.facts().purged_before = horizon.purged_before,
@@ -356,7 +358,7 @@ impl<'a> Upkeep<'a> {
         };
 
         report.facts().reading_since = Some(Instant::now());
-        let result = self.uploader.request(step).await;
+        let result = self.uploader.request(UploadStep::ReadBack, step).await;
         report.facts().reading_since = None;
         match result {
             Err(why) => self.note_failure(Task::Reading, why),
@@ -387,7 +389,7 @@ impl<'a> Upkeep<'a> {
                 // The whole bucket may be gone, together with the record of this series.
                 self.survey = None;
                 if self.begun.as_ref().is_some_and(|it| it.has_base) {
-                    self.finish_order(Err(format!("the new base cannot be read back: {error}")));
+                    self.finish_order(Err(OrderError::Damaged(Box::new(error))));
                 }
             }
         }

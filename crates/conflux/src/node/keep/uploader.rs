@@ -9,9 +9,10 @@ use futures_util::future::BoxFuture;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
+use super::error::{UploadError, UploadStep};
 use super::orders::{BaseRequest, Order, Orders};
 use super::report::Report;
-use crate::archive::keep::ContinuousBackup;
+use crate::archive::keep::{BucketError, ContinuousBackup};
 use crate::base::process;
 use crate::node::handle::Handle;
 use crate::node::leader_requests::{LeaderReply, LeaderRequests, LeaderService, MemberError};
@@ -66,7 +67,7 @@ impl Uploader {
         let location = self.backup.location();
         let mut pause = POLL;
         loop {
-            let obstacle = match self.request(ContinuousBackup::bases).await {
+            let obstacle = match self.request(UploadStep::ListBases, ContinuousBackup::bases).await {
                 Ok(bases) if bases.is_empty() || bugs::is(Bug::FoundsOverBucket) => None,
                 Ok(_) => Some(format!(
                     "{location} already has a backup, so this empty node founds no cluster. To bring the data back, stop \
@@ -86,8 +87,8 @@ impl Uploader {
     }
 
     /// Waits until this node has applied everything that is committed.
-    pub(super) async fn catch_up(&self) -> Result<(), String> {
-        self.reader.read_barrier(self.node.options.deadline).await.map_err(|error| error.to_string())
+    pub(super) async fn catch_up(&self) -> Result<(), UploadError> {
+        self.reader.read_barrier(self.node.options.deadline).await.map_err(UploadError::CatchUp)
     }
 
     /// Asks the leader for a base, and waits for as long as the leader works on it.
@@ -107,18 +108,21 @@ impl Uploader {
         self.unsent.trim(HOLD_TIME + 2 * self.backup.every, self.node.published.news_now().purged_before);
     }
 
-    /// Runs blocking work on the bucket.
-    pub(super) async fn request<T: Send + 'static, E: ToString + Send + 'static>(
+    /// Runs blocking work on the bucket. An error names the `step`.
+    pub(super) async fn request<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&ContinuousBackup) -> Result<T, E> + Send + 'static,
-    ) -> Result<T, String> {
+        step: UploadStep,
+        work: impl FnOnce(&ContinuousBackup) -> Result<T, BucketError> + Send + 'static,
+    ) -> Result<T, UploadError> {
         let backup = self.backup.clone();
         let delay = self.backup.bucket.simulated_delay();
         if !delay.is_zero() {
             sleep(delay).await;
         }
-        let result = process::off_task(move || work(&backup)).await.map_err(|error| error.to_string())?;
-        result.map_err(|error| error.to_string())
+        match process::off_task(move || work(&backup)).await {
+            Ok(result) => result.map_err(|source| UploadError::Bucket { step, source }),
+            Err(error) => Err(UploadError::interrupted(step, error)),
+        }
     }
 
     /// Waits briefly until the batches that were applied so far can be restored, or another leader is responsible for them.
