@@ -43,7 +43,7 @@ fn read(world: &World, bucket: &SimulatedBucket, time_ms: Option<u64>) -> Result
     loop {
         let container = Arc::new(Observed { program, ..container(world) });
         match (bucket.backup().read(container, time_ms, &scratch(), &mut |_, _| {}), &mut program) {
-            (Err(KeepError::Code(_)), Program::Rust { runs: runs @ 1.., .. }) if time_ms.is_some() => *runs -= 1,
+            (Err(KeepError::Rebuild(_)), Program::Rust { runs: runs @ 1.., .. }) if time_ms.is_some() => *runs -= 1,
             (result, _) => return result,
         }
     }

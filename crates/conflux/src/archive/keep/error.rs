@@ -1,7 +1,10 @@
 //! The errors of reading a continuous backup, and the times in them.
 
+use std::io;
 use std::time::Duration;
 
+use conflux_core::codec::CodecError;
+use conflux_core::{BatchError, Halt, Index, RestoreError};
 use jiff::Timestamp;
 
 use crate::archive::keep::bucket::BucketError;
@@ -42,12 +45,72 @@ pub enum KeepError {
     /// None of the keys has sealed an object.
     #[error("the backup was sealed with the key {0}, which the key file lacks: pass the file that the nodes had")]
     Key(String),
-    /// The container cannot load a base or apply a batch.
+    /// This build cannot read any backup, because it lacks the feature `keep`. If the container cannot load a base or
+    /// apply a batch, the error is [`Rebuild`](Self::Rebuild).
     #[error("this code cannot read the backup: {0}. Use the code that the cluster ran at that time")]
     Code(String),
     /// The scratch disk cannot be used.
     #[error("the scratch directory cannot be used: {0}")]
     Scratch(String),
+    /// The objects are intact, but this program cannot turn them into a state.
+    #[error("this code cannot read the backup: {0}. Use the code that the cluster ran at that time")]
+    Rebuild(#[from] RebuildError),
+}
+
+/// The step that failed while a state was rebuilt from intact objects.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RebuildError {
+    /// A base ends too early, or its header has an unknown format.
+    #[error("reading the base at index {index}: {message}")]
+    ReadBase {
+        /// The index of the base.
+        index: Index,
+        /// The kind of the I/O error. That error itself can be neither cloned nor compared.
+        kind: io::ErrorKind,
+        /// The text of the I/O error.
+        message: String,
+    },
+    /// The header of a base's sleeping rooms cannot be decoded.
+    #[error("decoding the sleeping rooms of the base at index {index}: {source}")]
+    DecodeRooms {
+        /// The index of the base.
+        index: Index,
+        /// The decoder's error.
+        source: CodecError,
+    },
+    /// The container cannot load the state of a base.
+    #[error("loading the base at index {index}: {source}")]
+    LoadBase {
+        /// The index of the base.
+        index: Index,
+        /// The store's error.
+        source: RestoreError,
+    },
+    /// A batch cannot be decoded.
+    #[error("decoding the batch after index {index}: {source}")]
+    DecodeBatch {
+        /// The index that the state had reached.
+        index: Index,
+        /// The decoder's error.
+        source: BatchError,
+    },
+    /// The container cannot apply a batch.
+    #[error("applying the batch after index {index}: {source}")]
+    ApplyBatch {
+        /// The index that the state had reached.
+        index: Index,
+        /// The store's error.
+        source: Halt,
+    },
+    /// The digest of a state cannot be computed.
+    #[error("computing the digest at index {index}: {source}")]
+    Digest {
+        /// The index of the state.
+        index: Index,
+        /// The store's error.
+        source: Halt,
+    },
 }
 
 /// Formats milliseconds since 1970 as a time in UTC that [`parse_time`] accepts.
@@ -76,6 +139,17 @@ pub fn parse_time(text: &str, now_ms: u64) -> Result<u64, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_failed_rebuild_names_its_step_and_keeps_its_source() {
+        use std::error::Error;
+
+        let halt = Halt::Version { came: 2, is: 1 };
+        let error = KeepError::from(RebuildError::ApplyBatch { index: Index(7), source: halt.clone() });
+        assert!(error.to_string().contains(&format!("applying the batch after index 7: {halt}")), "{error}");
+        let cause = error.source().and_then(|step| step.source());
+        assert_eq!(cause.and_then(|cause| cause.downcast_ref::<Halt>()), Some(&halt));
+    }
 
     #[test]
     fn times_need_a_zone_and_must_be_past() {

@@ -34,7 +34,7 @@ pub(crate) mod stream;
 mod verify;
 
 pub use self::bucket::{Bucket, BucketError, DirectoryBucket, OBJECT_BYTES_MAX};
-pub use self::error::{KeepError, format_time, parse_time};
+pub use self::error::{KeepError, RebuildError, format_time, parse_time};
 pub use self::keys::Keys;
 #[doc(hidden)]
 pub use self::objects::fuzz_objects;

@@ -1,5 +1,6 @@
 //! Rebuilds a past state from a base and the batches after it. All functions block.
 
+use std::fmt::Display;
 use std::io::{self, Cursor, Read};
 use std::sync::Arc;
 
@@ -10,11 +11,11 @@ use conflux_core::{Applied, Batch, Code, Container, Digest, Index, Payload, Room
 use serde_json::Value;
 
 use crate::archive::backup;
-use crate::archive::keep::error::KeepError;
+use crate::archive::keep::error::{KeepError, RebuildError};
 use crate::archive::keep::names::{self, BATCHES, Base, Batches, Series};
 use crate::archive::keep::stream::ContinuousBackup;
 use crate::archive::keep::{cipher, objects};
-use crate::disk::history::segment::{BatchKey, HistoryPoint};
+use crate::disk::history::segment::{BatchKey, HistoryPoint, Lineage};
 use crate::disk::{ColdStore, Disk, Journal};
 use crate::replica::recorder::place_of;
 
@@ -27,16 +28,25 @@ pub type Progress<'a> = &'a mut dyn FnMut(u64, u64);
 /// An open scratch disk. Only its cold store is used.
 pub(super) struct Scratch(Arc<dyn Journal>);
 
+/// Describes a failed `step` on the scratch disk. The released variant has room for a text only.
+fn scratch_failed(step: &str, error: impl Display) -> KeepError {
+    KeepError::Scratch(format!("{step}: {error}"))
+}
+
 impl Scratch {
     pub(super) fn open(disk: &dyn Disk) -> Result<Arc<Scratch>, KeepError> {
-        let (contents, journal) = disk.open("scratch").map_err(|error| KeepError::Scratch(error.to_string()))?;
+        let (contents, journal) = disk.open("scratch").map_err(|error| scratch_failed("opening it", error))?;
+        // The journal is wrapped first, so that a refusal closes it, too.
         let scratch = Arc::new(Scratch(journal));
-        contents.identity.map_or(Ok(scratch), |_| Err(KeepError::Scratch("it has the data of a node".into())))
+        if contents.identity.is_some() {
+            return Err(KeepError::Scratch("it has the data of a node".into()));
+        }
+        Ok(scratch)
     }
 
     /// Writes rows into the cold store, and returns all rooms that sleep afterwards.
     fn flush(cold: &Arc<ColdStore>, head: &RowsHead, rows: &mut dyn Read) -> Result<Sleeping, KeepError> {
-        cold.flush(head, rows, true).map_err(KeepError::Scratch)?;
+        cold.flush(head, rows, true).map_err(|error| scratch_failed("writing the sleeping rooms", error))?;
         let mut sleeping =
             Sleeping::read(head.index, head.totals, &mut io::empty(), 0).expect("there is nothing to read");
         sleeping.rebase(cold.view());
@@ -87,6 +97,13 @@ impl Read for Parts<'_, '_> {
     }
 }
 
+/// The last batches that [`PastState::advance`] may apply.
+#[derive(Clone, Copy)]
+pub(super) struct AdvanceLimit {
+    pub(super) time_ms: u64,
+    pub(super) position: Option<BatchKey>,
+}
+
 /// A state that was read from a continuous backup. It holds the scratch disk open, because its sleeping rooms are there.
 pub struct PastState<C: Container> {
     pub(crate) store: Store<C>,
@@ -98,10 +115,6 @@ impl<C: Container> std::fmt::Debug for PastState<C> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("PastState").field("index", &self.index()).field("time_ms", &self.time_ms()).finish()
     }
-}
-
-fn unreadable(why: impl ToString) -> KeepError {
-    KeepError::Code(why.to_string())
 }
 
 impl<C: Container> PastState<C> {
@@ -155,7 +168,8 @@ impl<C: Container> PastState<C> {
 
     /// Returns a digest of all rooms, whether they sleep or not.
     pub(super) fn digest(&self) -> Result<Digest, KeepError> {
-        Ok(Digest(self.store.digest().map_err(unreadable)?.0 ^ self.store.sleeping().totals().sum))
+        let awake = self.store.digest().map_err(|source| RebuildError::Digest { index: self.index(), source })?;
+        Ok(Digest(awake.0 ^ self.store.sleeping().totals().sum))
     }
 
     pub(super) fn position(&self) -> BatchKey {
@@ -163,44 +177,60 @@ impl<C: Container> PastState<C> {
     }
 
     pub(super) fn of_base(
-        (backup, base): (&ContinuousBackup, &Base),
+        backup: &ContinuousBackup,
+        base: &Base,
         container: &Arc<C>,
         scratch: &Arc<Scratch>,
         counter: &mut Counter<'_>,
     ) -> Result<PastState<C>, KeepError> {
         counter.needed += base.parts;
         let mut parts = Parts { backup, base, next: 0, part: Cursor::default(), counter, failed: None };
-        let store = Self::load(&mut parts, container.clone(), scratch.0.cold());
-        let store = parts.failed.map_or(store, Err)?;
-        Ok(PastState { store, cluster: base.series.cluster, scratch: scratch.clone() })
+        let loaded = Self::load(&mut parts, base.place.index, container.clone(), scratch.0.cold());
+        // If a part could not be fetched, an error of `load` is only the consequence.
+        if let Some(error) = parts.failed {
+            return Err(error);
+        }
+        Ok(PastState { store: loaded?, cluster: base.series.cluster, scratch: scratch.clone() })
     }
 
-    fn load(input: &mut dyn Read, container: Arc<C>, cold: Option<Arc<ColdStore>>) -> Result<Store<C>, KeepError> {
-        let length = backup::skip_header(input).map_err(unreadable)?;
+    /// Loads the base at `index` from `input`. With a cold store, the sleeping rooms go there instead of into memory.
+    fn load(
+        input: &mut dyn Read,
+        index: Index,
+        container: Arc<C>,
+        cold: Option<Arc<ColdStore>>,
+    ) -> Result<Store<C>, KeepError> {
+        let read_failed =
+            |error: io::Error| RebuildError::ReadBase { index, kind: error.kind(), message: error.to_string() };
+        let load_failed = |source| KeepError::Rebuild(RebuildError::LoadBase { index, source });
+
+        let length = backup::skip_header(input).map_err(read_failed)?;
         let mut start = Vec::new();
-        input.take(length.min(RowsHead::BYTES)).read_to_end(&mut start).map_err(unreadable)?;
-        let Some((head, cold)) = RowsHead::decode(&start, length).map_err(unreadable)?.zip(cold) else {
-            return Store::restore_from(container, &mut start.chain(input), length, Code::Same).map_err(unreadable);
+        input.take(length.min(RowsHead::BYTES)).read_to_end(&mut start).map_err(read_failed)?;
+        let head = RowsHead::decode(&start, length).map_err(|source| RebuildError::DecodeRooms { index, source })?;
+        let Some((head, cold)) = head.zip(cold) else {
+            return Store::restore_from(container, &mut start.chain(input), length, Code::Same).map_err(load_failed);
         };
         let mut rows = input.take(head.length);
         let sleeping = Scratch::flush(&cold, &head, &mut rows)?;
         // A cold store that has these rows already does not read them.
-        io::copy(&mut rows, &mut io::sink()).map_err(unreadable)?;
+        io::copy(&mut rows, &mut io::sink()).map_err(read_failed)?;
         let mut rest = head.without_rows(Stream::of(Vec::new())).reader.chain(input);
         let mut store =
-            Store::restore_from(container, &mut rest, length - head.length, Code::Same).map_err(unreadable)?;
+            Store::restore_from(container, &mut rest, length - head.length, Code::Same).map_err(load_failed)?;
         store.set_sleeping(sleeping);
         Ok(store)
     }
 
-    /// Applies the batches of `chain` up to the time and the position in `until`. Returns whether a later batch follows.
+    /// Applies the batches of `chain` up to the `limit`. Returns whether a later batch follows.
     pub(super) fn advance(
         &mut self,
-        (backup, chain): (&ContinuousBackup, &[Batches]),
-        until: (u64, Option<BatchKey>),
+        backup: &ContinuousBackup,
+        chain: &[Batches],
+        limit: AdvanceLimit,
         counter: &mut Counter<'_>,
     ) -> Result<bool, KeepError> {
-        let needed = chain.partition_point(|object| object.first_time_ms <= until.0);
+        let needed = chain.partition_point(|object| object.first_time_ms <= limit.time_ms);
         counter.needed += needed as u64;
         for window in chain[..needed].chunks(WINDOW) {
             let names = Vec::from_iter(window.iter().map(Batches::name));
@@ -208,9 +238,10 @@ impl<C: Container> PastState<C> {
                 let content = objects::open(&backup.keys, name, object?).map_err(|error| self.gap(error))?;
                 counter.count();
                 for bytes in objects::split_batches(&content).map_err(|error| self.gap(error))? {
-                    let header = Batch::<C>::peek(bytes).map_err(unreadable)?;
+                    let header = Batch::<C>::peek(bytes)
+                        .map_err(|source| RebuildError::DecodeBatch { index: self.index(), source })?;
                     let HistoryPoint { key, time_ms, .. } = HistoryPoint::new(header.id, header.stamps, header.base);
-                    if time_ms > until.0 || until.1.is_some_and(|last| key > last) {
+                    if time_ms > limit.time_ms || limit.position.is_some_and(|last| key > last) {
                         return Ok(true);
                     }
                     // Two leaders may have uploaded the same batch.
@@ -225,7 +256,9 @@ impl<C: Container> PastState<C> {
     }
 
     fn apply(&mut self, bytes: &[u8]) -> Result<(), KeepError> {
-        match self.store.apply(&Batch::decode(bytes).map_err(unreadable)?, |_, _, _| {}).map_err(unreadable)? {
+        let index = self.index();
+        let batch = Batch::<C>::decode(bytes).map_err(|source| RebuildError::DecodeBatch { index, source })?;
+        match self.store.apply(&batch, |_, _, _| {}).map_err(|source| RebuildError::ApplyBatch { index, source })? {
             Applied::Changes(_) => Ok(()),
             Applied::Skipped => {
                 Err(self.gap(format!("the batch after index {} belongs to another history", self.index())))
@@ -238,7 +271,7 @@ impl<C: Container> PastState<C> {
         let sleeping = self.store.sleeping();
         let Some(cold) = self.scratch.0.cold().filter(|_| sleeping.changed_bytes() > bytes_max) else { return Ok(()) };
         let (since, mut rows) =
-            sleeping.export(sleeping.since()).map_err(|error| KeepError::Scratch(error.to_string()))?;
+            sleeping.export(sleeping.since()).map_err(|error| scratch_failed("reading the sleeping rooms", error))?;
         let head = RowsHead::of_changes((since, self.index()), sleeping.totals(), rows.length);
         self.store.set_sleeping(Scratch::flush(&cold, &head, &mut rows.reader)?);
         Ok(())
@@ -271,43 +304,63 @@ impl ContinuousBackup {
     ) -> Result<PastState<C>, KeepError> {
         let bases = self.bases_without_copies()?;
         let time_ms = time_ms.unwrap_or(u64::MAX);
-        let earliest_ms = bases.iter().map(|base| base.place.time_ms).min().unwrap_or_default();
-        let last = bases.iter().rposition(|base| base.place.time_ms <= time_ms);
-        let last = last.ok_or(KeepError::TooEarly { earliest_ms })?;
+        let Some(chosen) = bases.iter().rposition(|base| base.place.time_ms <= time_ms) else {
+            let earliest_ms = bases.iter().map(|base| base.place.time_ms).min().unwrap_or_default();
+            return Err(KeepError::TooEarly { earliest_ms });
+        };
+        let base = &bases[chosen];
+        // The next base bounds the batches, unless another cluster wrote it: positions compare only within a lineage.
+        let next_base = bases.get(chosen + 1).filter(|next| next.series.lineage() == base.series.lineage());
+        let next_position = next_base.map(|next| next.place.key);
+
         let scratch = Scratch::open(scratch)?;
         let mut counter = Counter { read: 0, needed: 0, progress };
-        let series = bases[last].series;
-        let mut at = last;
-        let mut past = loop {
-            match PastState::of_base((self, &bases[at]), &container, &scratch, &mut counter) {
-                // The batches also lead from the previous base to this one.
-                Err(error @ KeepError::Object { .. }) if at > 0 && bases[at - 1].series == series => {
-                    tracing::warn!("{error}, so the previous base is used");
-                    at -= 1;
-                }
-                loaded => break loaded?,
-            }
-        };
-        let next =
-            bases.get(last + 1).filter(|base| base.series.lineage() == series.lineage()).map(|base| base.place.key);
-        let objects = self.batches_after(series, past.position(), next)?;
+        let mut past = self.load_last_intact_base(&bases[..=chosen], &container, &scratch, &mut counter)?;
+        let objects = self.batches_after(base.series, past.position(), next_position)?;
         let chain = names::chain(past.position(), &objects);
-        let is_exact = past.advance((self, &chain), (time_ms, None), &mut counter)?;
-        let end = [next, objects.last().map(|object| object.to), Some(bases[last].place.key)].into_iter().max();
-        let is_short = end.flatten() > Some(past.position()) && past.time_ms() < time_ms;
-        if is_short && !is_exact && !bugs::is(Bug::RestoreIgnoresGap) {
-            let was_taken_over = bases.get(last + 1).is_some_and(|base| next.is_some() && base.series != series)
-                && objects.last().is_none_or(|object| object.to <= past.position());
-            return Err(if was_taken_over {
-                past.gap("a copy held the backup at that time")
-            } else {
-                past.missing_batches()
-            });
+        let has_later_batch = past.advance(self, &chain, AdvanceLimit { time_ms, position: None }, &mut counter)?;
+
+        // The chain ends at the first gap. If it ended before the requested time, although the bucket shows that the
+        // history went further, the state may lack calls from before that time.
+        let has_reached_time = has_later_batch || past.time_ms() >= time_ms;
+        let uploaded_end = objects.last().map(|object| object.to);
+        let known_end = Some(base.place.key).max(next_position).max(uploaded_end);
+        if !has_reached_time && known_end > Some(past.position()) && !bugs::is(Bug::RestoreIgnoresGap) {
+            // A cluster begins a new series when it takes the location back from a copy. It uploaded nothing meanwhile.
+            let has_new_series = next_base.is_some_and(|next| next.series != base.series);
+            let has_applied_all = uploaded_end.is_none_or(|end| end <= past.position());
+            if has_new_series && has_applied_all {
+                return Err(past.gap("a copy held the backup at that time"));
+            }
+            return Err(past.missing_batches());
         }
-        if last + 1 == bases.len() {
-            self.check_later_series(series, &past, time_ms)?;
+        if chosen + 1 == bases.len() {
+            self.check_later_series(base.series, &past, time_ms)?;
         }
         Ok(past)
+    }
+
+    /// Loads the last of the `bases`. If one of its objects is missing or damaged, it falls back to the earlier bases of the
+    /// same series, because the batches also lead from those to the last one.
+    fn load_last_intact_base<C: Container>(
+        &self,
+        bases: &[Base],
+        container: &Arc<C>,
+        scratch: &Arc<Scratch>,
+        counter: &mut Counter<'_>,
+    ) -> Result<PastState<C>, KeepError> {
+        let mut position = bases.len() - 1;
+        loop {
+            let base = &bases[position];
+            let has_fallback = position > 0 && bases[position - 1].series == base.series;
+            match PastState::of_base(self, base, container, scratch, counter) {
+                Err(error @ KeepError::Object { .. }) if has_fallback => {
+                    tracing::warn!("{error}, so the previous base is used");
+                    position -= 1;
+                }
+                loaded => return loaded,
+            }
+        }
     }
 
     /// Fails if a successor of the `last` series had calls by `time_ms`, which no base makes restorable. `past` is the latest
@@ -336,24 +389,42 @@ impl ContinuousBackup {
     pub(super) fn bases_without_copies(&self) -> Result<Vec<Base>, KeepError> {
         let bases = self.complete_bases()?;
         let all_series = self.series()?;
-        let latest = bases.last().map(|base| base.series.lineage());
-        let is_of_copy = |base: &Base| {
-            let wrote_before =
-                |lineage| all_series.iter().any(|it| it.lineage() == lineage && it.number < base.series.number);
-            let mut later =
-                bases.iter().filter(|it| it.series.number > base.series.number).map(|it| it.series.lineage());
-            Some(base.series.lineage()) != latest
-                && later.any(|lineage| lineage != base.series.lineage() && wrote_before(lineage))
-        };
-        Ok(bases.iter().filter(|base| !is_of_copy(base)).copied().collect())
+        let latest_lineage = bases.last().map(|base| base.series.lineage());
+        let mut kept = Vec::new();
+        for base in &bases {
+            // The cluster that wrote last holds the location now, so all its bases count.
+            let is_of_holder = Some(base.series.lineage()) == latest_lineage;
+            if is_of_holder || !was_taken_back(base.series, &bases, &all_series) {
+                kept.push(*base);
+            }
+        }
+        Ok(kept)
     }
 
     /// Lists the bases, of which there is at least one.
     fn complete_bases(&self) -> Result<Vec<Base>, KeepError> {
         if let Some(why) = cipher::MISSING {
-            return Err(unreadable(why));
+            return Err(KeepError::Code(why.into()));
         }
         self.check_order()?;
-        Some(self.bases()?).filter(|bases| !bases.is_empty()).ok_or(KeepError::Empty)
+        let bases = self.bases()?;
+        if bases.is_empty() {
+            return Err(KeepError::Empty);
+        }
+        Ok(bases)
     }
+}
+
+/// Returns whether another cluster wrote to the location before `series`, and completed a base after it. Then `series`
+/// belongs to a copy, and its calls are not part of that cluster's history.
+///
+/// The earlier writers come from `all_series`, because their bases may have been pruned.
+fn was_taken_back(series: Series, bases: &[Base], all_series: &[Series]) -> bool {
+    let has_later_base = |lineage: Lineage| {
+        bases.iter().any(|base| base.series.lineage() == lineage && base.series.number > series.number)
+    };
+    all_series
+        .iter()
+        .filter(|earlier| earlier.number < series.number && earlier.lineage() != series.lineage())
+        .any(|earlier| has_later_base(earlier.lineage()))
 }

@@ -6,7 +6,7 @@ use conflux_core::{Container, Index};
 
 use crate::archive::keep::error::{KeepError, format_time};
 use crate::archive::keep::names::{self, Base};
-use crate::archive::keep::replay::{Counter, PastState, Progress, Scratch};
+use crate::archive::keep::replay::{AdvanceLimit, Counter, PastState, Progress, Scratch};
 use crate::archive::keep::stream::ContinuousBackup;
 use crate::disk::Disk;
 
@@ -57,7 +57,7 @@ impl ContinuousBackup {
             let next = remaining.peek().copied();
             let until = next.filter(|next| next.series == base.series);
             let expected = replayed.take();
-            let result = PastState::of_base((self, base), container, &scratch, &mut counter).and_then(|mut past| {
+            let result = PastState::of_base(self, base, container, &scratch, &mut counter).and_then(|mut past| {
                 match expected {
                     Some(digest) if digest == past.digest()? => compared.push(past.index()),
                     Some(_) => problems.push(format!(
@@ -83,7 +83,7 @@ impl ContinuousBackup {
                 Err(KeepError::Gap { last_ms, .. }) if self.get(&next.name()).is_ok_and(|content| content == [1]) => {
                     notes.push(format!("nothing was kept between {} and {to}", format_time(last_ms)));
                 }
-                Err(error @ KeepError::Code(_)) => notes.push(format!("between {from} and {to}: {error}")),
+                Err(error @ KeepError::Rebuild(_)) => notes.push(format!("between {from} and {to}: {error}")),
                 Err(error) => problems.push(format!("between {from} and {to}: {error}")),
             }
         };
@@ -111,7 +111,8 @@ impl ContinuousBackup {
         let until = until.map(|next| next.place.key);
         let mut objects = self.batches_after(base.series, past.position(), until)?;
         objects.retain(|object| until.is_none_or(|until| object.from < until));
-        past.advance((self, &names::chain(past.position(), &objects)), (u64::MAX, until), counter)?;
+        let chain = names::chain(past.position(), &objects);
+        past.advance(self, &chain, AdvanceLimit { time_ms: u64::MAX, position: until }, counter)?;
         let end = until.or(objects.last().map(|object| object.to));
         if end > Some(past.position()) { Err(past.missing_batches()) } else { Ok(()) }
     }
