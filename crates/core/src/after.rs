@@ -128,9 +128,10 @@ impl<Old: Container, New: Container> After<Old, New> {
             }
             _ => return Err(fails(crate::api::room_access::ROOMS_CHANGED.into())),
         }
-        check::<Old::Method, New::Method>("method").map_err(fails)?;
-        check::<Old::Action, New::Action>("action").map_err(fails)?;
-        check::<Old::Rejection, New::Rejection>("rejection").map_err(fails)?;
+        let incompatible = |error: Incompatibility| fails(error.to_string());
+        check::<Old::Method, New::Method>("method").map_err(incompatible)?;
+        check::<Old::Action, New::Action>("action").map_err(incompatible)?;
+        check::<Old::Rejection, New::Rejection>("rejection").map_err(incompatible)?;
         Ok(After { old: Arc::new(old), new: Arc::new(new), convert, runs_old: false })
     }
 
@@ -169,15 +170,26 @@ impl<Old: Container, New: Container> After<Old, New> {
     }
 }
 
+/// The reason that a type of the new container cannot replace the old container's.
+#[derive(Debug, thiserror::Error)]
+enum Incompatibility {
+    /// The new type lacks a variant. `role` is "method", "action" or "rejection".
+    #[error("it has no {role} `{name}`. Keep it: earlier calls may still refer to it")]
+    MissingVariant { role: &'static str, name: String },
+    /// The new type cannot decode a value of the old type, or loses a part of it.
+    #[error(transparent)]
+    Unreadable(#[from] Failure),
+}
+
 /// Checks with random values that `New` can decode every `Old`. Skips the sampling if no values can be generated.
-fn check<Old: Payload, New: Payload>(role: &str) -> Result<(), String> {
+fn check<Old: Payload, New: Payload>(role: &'static str) -> Result<(), Incompatibility> {
     let has = New::variants();
     if let Some(gone) = Old::variants().into_iter().find(|name| !has.is_empty() && !has.contains(name)) {
-        return Err(format!("it has no {role} `{gone}`. Keep it: earlier calls may still refer to it"));
+        return Err(Incompatibility::MissingVariant { role, name: gone });
     }
     for seed in 0..SAMPLES {
         let Ok(value) = Old::sample(&mut Random::new(seed)) else { return Ok(()) };
-        kept::<Old, New>(&value, role).map_err(|failure| failure.message)?;
+        kept::<Old, New>(&value, role)?;
     }
     Ok(())
 }

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::base::context::Context;
-use crate::base::reach::{self, OtherRooms, Reach};
+use crate::base::reach::{self, OtherRooms, Reach, ReachError};
 use crate::base::room::RoomName;
 use crate::value::payload::{Payload, encode_foreign};
 
@@ -32,27 +32,26 @@ impl<'a> Context<'a> {
     pub fn also(&self, room: &str, method: &impl Payload) {
         let mut bytes = Vec::new();
         let queued = encode_foreign(method, &mut bytes)
-            .map_err(|error| format!("the method cannot be written: {error}"))
-            .and_then(|()| self.others.ok_or(OUTSIDE)?.also(room, bytes));
+            .map_err(ReachError::Unwritable)
+            .and_then(|()| self.others.ok_or(ReachError::Outside)?.also(room, bytes));
         if let Err(why) = queued {
             panic!("also({room:?}): {why}");
         }
     }
 }
 
-const OUTSIDE: &str = "only the methods and views of `Rooms` or `Kinds` can reach other rooms";
-
 #[track_caller]
 pub(crate) fn read<'a, S: 'static>(others: Option<&'a dyn OtherRooms>, room: &str) -> &'a S {
-    let state = others.ok_or_else(|| OUTSIDE.to_owned()).and_then(|others| others.read(room));
-    match state.and_then(|it| it.downcast_ref().ok_or_else(|| format!("the state is not a `{}`", type_name::<S>()))) {
+    let state = others.ok_or(ReachError::Outside).and_then(|others| others.read(room));
+    let wrong_type = || ReachError::WrongType { expected: type_name::<S>() };
+    match state.and_then(|it| it.downcast_ref().ok_or_else(wrong_type)) {
         Ok(state) => state,
         Err(why) => panic!("read({room:?}): {why}"),
     }
 }
 
 /// Finds the state of a room in that of all rooms. Fails if the room has no kind.
-pub(crate) type Find<S> = for<'a> fn(&'a S, &str) -> Result<&'a dyn Any, String>;
+pub(crate) type Find<S> = for<'a> fn(&'a S, &str) -> Result<&'a dyn Any, ReachError>;
 
 /// The rooms as one call or view sees them.
 pub(crate) struct Others<'a, S> {
@@ -79,10 +78,10 @@ impl<'a, S> Others<'a, S> {
         self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn add(&self, room: &str, is_called: bool) -> Result<(RoomName, &'a dyn Any), String> {
-        let room = RoomName::new(room).map_err(|error| error.to_string())?;
+    fn add(&self, room: &str, is_called: bool) -> Result<(RoomName, &'a dyn Any), ReachError> {
+        let room = RoomName::new(room)?;
         let state = (self.find)(self.states, &room)?;
-        let is_new = self.progress().reach.as_mut().map_or(Ok(false), |reach| reach.add(&room, is_called))?;
+        let is_new = self.progress().reach.as_mut().map_or(Ok(false), |reach| reach.admit(&room, is_called))?;
         if let Some(nth) = self.nth.filter(|_| is_new) {
             reach::note(nth, &room);
         }
@@ -100,11 +99,11 @@ impl<'a, S> Others<'a, S> {
 }
 
 impl<S: Sync> OtherRooms for Others<'_, S> {
-    fn read(&self, room: &str) -> Result<&dyn Any, String> {
+    fn read(&self, room: &str) -> Result<&dyn Any, ReachError> {
         Ok(self.add(room, false)?.1)
     }
 
-    fn also(&self, room: &str, method: Vec<u8>) -> Result<(), String> {
+    fn also(&self, room: &str, method: Vec<u8>) -> Result<(), ReachError> {
         let (room, _) = self.add(room, true)?;
         self.progress().queue.push_back((room, method));
         Ok(())

@@ -3,12 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use crate::base::random::Random;
-use crate::base::room::RoomName;
-pub use crate::base::room::kind_name;
+pub use crate::base::room::{NO_KIND, kind_name};
+use crate::base::room::{RoomName, UnknownKind};
 use crate::reflect::call::CallError;
-
-/// Begins the error message for a room whose name has no kind.
-pub const NO_KIND: &str = "there is no kind of room";
 
 /// The description of one kind of room.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,12 +59,14 @@ impl RoomKind {
 /// # Errors
 /// Returns a message that lists the kinds.
 pub fn position(kinds: &[RoomKind], room: &str) -> Result<usize, String> {
+    locate(kinds, room).map_err(|error| error.to_string())
+}
+
+/// Like [`position`], with a typed error.
+pub(crate) fn locate(kinds: &[RoomKind], room: &str) -> Result<usize, UnknownKind> {
     let name = kind_name(room);
-    kinds.iter().position(|kind| kind.name == name).ok_or_else(|| {
-        let known = Vec::from_iter(kinds.iter().map(|kind| kind.name.as_str())).join(", ");
-        let example = kinds.first().map_or("KIND", |kind| &kind.name);
-        format!("{NO_KIND} {name:?}; the kinds are {known}, and a room has a name such as \"{example}/1\"")
-    })
+    let unknown = || UnknownKind { name: name.to_owned(), kinds: kinds.iter().map(|kind| kind.name.clone()).collect() };
+    kinds.iter().position(|kind| kind.name == name).ok_or_else(unknown)
 }
 
 /// Returns the kind of a room, if there is a room and it has one.

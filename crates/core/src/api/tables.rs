@@ -236,14 +236,48 @@ impl Declared {
     }
 }
 
-fn check_fields(declaration: &Value, known: &[&str]) -> Result<(), String> {
-    let unknown = declaration.as_object().into_iter().flat_map(Map::keys).find(|name| !known.contains(&name.as_str()));
-    unknown.map_or(Ok(()), |name| Err(format!("it has no option {name:?}; the options are {}", known.join(", "))))
+/// A mistake in the declaration of one table or select.
+#[derive(Debug, thiserror::Error)]
+enum DeclarationError {
+    /// The declaration has an option that does not exist.
+    #[error("it has no option {name:?}; the options are {}", known.join(", "))]
+    UnknownOption { name: String, known: &'static [&'static str] },
+    /// The value of a table's option has the wrong form.
+    #[error("`{option}` is {given}, but must be {form}")]
+    WrongForm { option: &'static str, given: Value, form: &'static str },
+    /// A column has a type that does not exist.
+    #[error("the column {column:?} has the unknown type {given}; the types are {}", type_names())]
+    UnknownType { column: String, given: Value },
+    /// A select's `sql` is missing or has the wrong form.
+    #[error("`sql` must be a string, or an object of strings")]
+    InvalidSql,
+    /// A select's `rooms` has a value other than `'all'`.
+    #[error("`rooms` is {given}: write 'all', or leave it out for the select's own room")]
+    InvalidRooms { given: Value },
+    /// A select does not say who may run it.
+    #[error("it needs a function `params` that decides who may ask, or `public: true`")]
+    MissingParams,
+    /// A select's `params` is not a function.
+    #[error("`params` must be a function")]
+    InvalidParams,
 }
 
-fn parse_table(name: &str, declaration: &Value) -> Result<Table, String> {
+fn type_names() -> String {
+    TYPES.map(|(name, _)| name).join(", ")
+}
+
+fn check_fields(declaration: &Value, known: &'static [&'static str]) -> Result<(), DeclarationError> {
+    let unknown = declaration.as_object().into_iter().flat_map(Map::keys).find(|name| !known.contains(&name.as_str()));
+    unknown.map_or(Ok(()), |name| Err(DeclarationError::UnknownOption { name: name.clone(), known }))
+}
+
+fn parse_table(name: &str, declaration: &Value) -> Result<Table, DeclarationError> {
     check_fields(declaration, &["from", "columns", "indexes", "search"])?;
-    let wrong = |field: &str, form: &str| format!("`{field}` is {}, but must be {form}", declaration[field]);
+    let wrong = |option: &'static str, form: &'static str| DeclarationError::WrongForm {
+        option,
+        given: declaration[option].clone(),
+        form,
+    };
     let from = declaration["from"].as_str().ok_or_else(|| wrong("from", "a path such as 'issues.$id'"))?;
     let mut table = Table::new(name, from);
     let columns = &declaration["columns"];
@@ -252,8 +286,7 @@ fn parse_table(name: &str, declaration: &Value) -> Result<Table, String> {
     }
     for (column, given) in columns.as_object().into_iter().flatten() {
         let Some((_, column_type)) = TYPES.iter().find(|(name, _)| given == name) else {
-            let types = TYPES.map(|(name, _)| name).join(", ");
-            return Err(format!("the column {column:?} has the unknown type {given}; the types are {types}"));
+            return Err(DeclarationError::UnknownType { column: column.clone(), given: given.clone() });
         };
         table = table.column(column, *column_type);
     }
@@ -270,24 +303,24 @@ fn parse_table(name: &str, declaration: &Value) -> Result<Table, String> {
 }
 
 /// If `params` is a function, the declaration has its source.
-fn parse_select(declaration: &Value) -> Result<Select, String> {
+fn parse_select(declaration: &Value) -> Result<Select, DeclarationError> {
     check_fields(declaration, &["sql", "rooms", "params", "public", "scans"])?;
     let statements = match &declaration["sql"] {
         Value::String(sql) => Some(vec![("", sql.as_str())]),
         Value::Object(named) => named.iter().map(|(name, sql)| Some((name.as_str(), sql.as_str()?))).collect(),
         _ => None,
     };
-    let select = Select::among(statements.ok_or("`sql` must be a string, or an object of strings")?);
+    let select = Select::among(statements.ok_or(DeclarationError::InvalidSql)?);
     let sees_all_rooms = match &declaration["rooms"] {
         Value::Null => false,
         rooms if rooms == "all" => true,
-        rooms => return Err(format!("`rooms` is {rooms}: write 'all', or leave it out for the select's own room")),
+        rooms => return Err(DeclarationError::InvalidRooms { given: rooms.clone() }),
     };
     let without_object = match &declaration["params"] {
         Value::String(source) => WithoutObject::of_source(source),
         Value::Null if declaration["public"] == true => WithoutObject::Admit,
-        Value::Null => return Err("it needs a function `params` that decides who may ask, or `public: true`".into()),
-        _ => return Err("`params` must be a function".into()),
+        Value::Null => return Err(DeclarationError::MissingParams),
+        _ => return Err(DeclarationError::InvalidParams),
     };
     Ok(Select { sees_all_rooms, scans: declaration["scans"] == true, without_object, ..select })
 }

@@ -510,7 +510,7 @@ impl<S: 'static, M: 'static> Users<S, M> {
             let reader = *reader;
             let own = name.clone();
             users = users.reader(reader, name, move |state, viewer, arguments| {
-                let rules = all.of(viewer.room).map_err(ViewError::failed)?;
+                let rules = all.of(viewer.room)?;
                 rules.find(reader, &own).ok_or_else(|| rules.unknown(reader, &own))?(state, viewer, arguments)
             });
         }
@@ -625,8 +625,10 @@ struct ByKind<S, M> {
 }
 
 impl<S, M> ByKind<S, M> {
-    fn of(&self, room: Option<&RoomName>) -> Result<&Users<S, M>, String> {
-        Ok(&self.rules[room_kind::position(&self.kinds, room.ok_or(NEEDS_ROOM)?)?])
+    fn of(&self, room: Option<&RoomName>) -> Result<&Users<S, M>, ViewError> {
+        let room = room.ok_or_else(|| ViewError::failed(NEEDS_ROOM))?;
+        let nth = room_kind::position(&self.kinds, room).map_err(ViewError::failed)?;
+        Ok(&self.rules[nth])
     }
 }
 

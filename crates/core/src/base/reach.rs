@@ -8,8 +8,9 @@ use std::cell::RefCell;
 use std::fmt;
 
 use crate::base::failure::Failure;
+use crate::base::payload_error::PayloadError;
 pub use crate::base::random::{MethodSeed, kept_seeds, with_kept_seeds};
-use crate::base::room::RoomName;
+use crate::base::room::{RoomName, RoomNameError, UnknownKind};
 
 /// The number of rooms that one call or view may reach, including its own. `reach.js` has the same limit.
 pub const ROOMS_MAX: usize = 16;
@@ -41,12 +42,17 @@ impl Reach {
     /// # Errors
     /// Fails if there would be too many rooms, or a second method in one room.
     pub fn add(&mut self, room: &RoomName, is_called: bool) -> Result<bool, String> {
+        self.admit(room, is_called).map_err(|error| error.to_string())
+    }
+
+    /// Like [`add`](Self::add), with a typed error.
+    pub(crate) fn admit(&mut self, room: &RoomName, is_called: bool) -> Result<bool, ReachError> {
         let is_new = *room != self.own && !self.others.contains(room);
         if is_new && self.others.len() + 1 >= ROOMS_MAX {
-            return Err(format!("a call or a view may reach {ROOMS_MAX} rooms, and {room:?} would be one more"));
+            return Err(ReachError::TooManyRooms { room: room.clone() });
         }
         if is_called && (*room == self.own || self.called.contains(room)) {
-            return Err(format!("a call runs at most one method in each room, and {room:?} has one already"));
+            return Err(ReachError::SecondMethod { room: room.clone() });
         }
         self.others.extend(is_new.then(|| room.clone()));
         self.called.extend(is_called.then(|| room.clone()));
@@ -59,12 +65,41 @@ impl Reach {
     }
 }
 
+/// The reason that a method or a view cannot reach another room.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ReachError {
+    /// The running function has no access to other rooms.
+    #[error("only the methods and views of `Rooms` or `Kinds` can reach other rooms")]
+    Outside,
+    /// The room's name is invalid.
+    #[error(transparent)]
+    InvalidName(#[from] RoomNameError),
+    /// The room's name has no kind.
+    #[error(transparent)]
+    UnknownKind(#[from] UnknownKind),
+    /// The room does not exist, and only the container knows its initial state.
+    #[error("the state was read without its container")]
+    WithoutContainer,
+    /// The call or the view has already reached [`ROOMS_MAX`] rooms.
+    #[error("a call or a view may reach {ROOMS_MAX} rooms, and {room:?} would be one more")]
+    TooManyRooms { room: RoomName },
+    /// The call already has a method in the room.
+    #[error("a call runs at most one method in each room, and {room:?} has one already")]
+    SecondMethod { room: RoomName },
+    /// The room's state does not have the requested type.
+    #[error("the state is not a `{expected}`")]
+    WrongType { expected: &'static str },
+    /// The method for the other room cannot be encoded.
+    #[error("the method cannot be written: {0}")]
+    Unwritable(#[source] PayloadError),
+}
+
 /// Gives a Rust method or view access to other rooms.
 pub(crate) trait OtherRooms: Sync {
-    fn read(&self, room: &str) -> Result<&dyn Any, String>;
+    fn read(&self, room: &str) -> Result<&dyn Any, ReachError>;
 
     /// Queues an encoded method.
-    fn also(&self, room: &str, method: Vec<u8>) -> Result<(), String>;
+    fn also(&self, room: &str, method: Vec<u8>) -> Result<(), ReachError>;
 }
 
 impl fmt::Debug for dyn OtherRooms + '_ {

@@ -16,6 +16,9 @@ const NAME_BYTES_MAX: usize = 128;
 /// The first byte of a payload that belongs to a room. Neither JSON nor MessagePack starts with it.
 pub(crate) const ROOM_MARK: u8 = 0xC1;
 
+/// Begins the error message for a room whose name has no kind.
+pub const NO_KIND: &str = "there is no kind of room";
+
 /// The name of a room: 1 to 128 bytes of text without control characters. Cloning is cheap.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RoomName(SmolStr);
@@ -24,6 +27,20 @@ pub struct RoomName(SmolStr);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct RoomNameError(String);
+
+/// The error for a room whose name selects none of the container's kinds.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{NO_KIND} {name:?}; the kinds are {}, and a room has a name such as \"{}/1\"",
+    kinds.join(", "),
+    kinds.first().map_or("KIND", String::as_str)
+)]
+pub(crate) struct UnknownKind {
+    /// The part of the room's name that selects a kind.
+    pub(crate) name: String,
+    /// The names of the container's kinds.
+    pub(crate) kinds: Vec<String>,
+}
 
 impl RoomName {
     /// Checks a name.

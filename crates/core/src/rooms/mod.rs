@@ -486,7 +486,7 @@ impl<C: Container> Container for Rooms<C> {
     fn sample(&self, random: &mut Random) -> Result<Option<Self::Method>, String> {
         room_kind::sample_call(self.kinds(), random, |room, random| {
             let method = match self.by_name() {
-                Some(set) => set.sample_of(self.initial.position(room)?, random),
+                Some(set) => set.sample_of(self.initial.position(room).map_err(|error| error.to_string())?, random),
                 None => sampled(&self.inner, random),
             };
             Ok(method?.map(|method| InRoom::new(room, method)))

@@ -15,7 +15,8 @@ use crate::base::codec::{Reader, Writer};
 use crate::base::digest::Digest;
 use crate::base::failure::Failure;
 use crate::base::payload_error::PayloadError;
-use crate::base::room::RoomName;
+use crate::base::reach::ReachError;
+use crate::base::room::{RoomName, UnknownKind};
 use crate::reflect::call::CallError;
 use crate::reflect::shape::Shape;
 use crate::value::payload::Payload;
@@ -36,11 +37,11 @@ pub(super) struct Initial<S> {
 
 impl<S> Initial<S> {
     /// Returns the position of a room's kind, which is 0 if there are no kinds.
-    pub(super) fn position(&self, room: &str) -> Result<usize, String> {
-        if self.kinds.is_empty() { Ok(0) } else { room_kind::position(&self.kinds, room) }
+    pub(super) fn position(&self, room: &str) -> Result<usize, UnknownKind> {
+        if self.kinds.is_empty() { Ok(0) } else { room_kind::locate(&self.kinds, room) }
     }
 
-    pub(super) fn of(&self, room: &str) -> Result<&S, String> {
+    pub(super) fn of(&self, room: &str) -> Result<&S, UnknownKind> {
         Ok(&self.states[self.position(room)?])
     }
 }
@@ -184,9 +185,12 @@ impl<S> RoomStates<S> {
 
 impl<S: Payload> RoomStates<S> {
     /// Returns a room's state for a method or a view of another room.
-    pub(super) fn find<'a>(&'a self, room: &str) -> Result<&'a dyn Any, String> {
-        let initial = || self.initial.as_ref().ok_or("the state was read without its container")?.of(room);
-        self.get(room).map_or_else(initial, Ok).map(S::readable)
+    pub(super) fn find<'a>(&'a self, room: &str) -> Result<&'a dyn Any, ReachError> {
+        let state = match self.get(room) {
+            Some(state) => state,
+            None => self.initial.as_ref().ok_or(ReachError::WithoutContainer)?.of(room)?,
+        };
+        Ok(S::readable(state))
     }
 }
 
