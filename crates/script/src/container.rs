@@ -90,8 +90,8 @@ impl ScriptContainer {
     /// Like [`load_with`](Self::load_with), but leaves the warnings to [`warn`](Self::warn).
     #[doc(hidden)]
     pub fn load_quietly(path: &Path, options: Options) -> Result<ScriptContainer, ScriptError> {
-        let unreadable = |message| ScriptError::Unreadable { path: path.into(), message };
-        let sources = Sources::on_disk(path).map_err(unreadable)?;
+        let sources = Sources::on_disk(path)
+            .map_err(|error| ScriptError::Unreadable { path: path.into(), message: error.to_string() })?;
         if let Err(why) = supported(sources.entry()) {
             let message = format!("{why}: {}", sources.bundling(sources.entry()));
             return Err(ScriptError::Unsupported { at: path.display().to_string(), message });
@@ -256,7 +256,7 @@ impl ScriptContainer {
     /// Same as [`load`](Self::load). Also fails if the bytes are not in that format.
     pub fn of_history(edition: &[u8], options: Options) -> Result<ScriptContainer, ScriptError> {
         let sources = Sources::of_edition(edition)
-            .map_err(|message| ScriptError::Unreadable { path: "the edition".into(), message })?;
+            .map_err(|error| ScriptError::Unreadable { path: "the edition".into(), message: error.to_string() })?;
         let mut script = Self::new(Arc::new(sources), options, PathBuf::new())?;
         script.edition = Some(edition.into());
         Ok(script)

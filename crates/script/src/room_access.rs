@@ -85,7 +85,7 @@ impl RoomAccess<ScriptState, Method, Action> for Engine {
     fn state_of(&self, _: &ScriptState, rooms: &Saved) -> Result<ScriptState, PayloadError> {
         let mut state = Builder::with_capacity(rooms.len());
         for (room, bytes) in rooms {
-            state.add(room.as_bytes(), read_room(bytes).map_err(PayloadError::new)?);
+            state.add(room.as_bytes(), read_room(bytes)?);
         }
         Ok(ScriptState::new(state.build()))
     }

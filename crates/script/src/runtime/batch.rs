@@ -400,7 +400,7 @@ impl<'js, 'a> Running<'js, 'a> {
         let room = key(room);
         if let Some(bytes) = action.transition().and_then(|transition| transition.loaded()) {
             let put = |own| self.state.put(room, own);
-            return Ok(read_room(bytes).map(put).map_err(|message| Failure { message, at: None }));
+            return Ok(read_room(bytes).map(put).map_err(|error| Failure { message: error.to_string(), at: None }));
         }
         if action.json().is_empty() {
             self.state.remove(room);

@@ -178,7 +178,7 @@ pub(crate) fn object<'js>(
 
     let resolving = sources.clone();
     let resolve = move |ctx: Ctx<'js>, base: String, specifier: String| {
-        resolving.resolve(&base, &specifier).map_err(|why| Exception::throw_message(&ctx, &why))
+        resolving.resolve(&base, &specifier).map_err(|error| Exception::throw_message(&ctx, &error.to_string()))
     };
     host.set("resolve", barrier::function(ctx, resolve)?)?;
     let reading = sources.clone();

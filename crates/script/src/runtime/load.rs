@@ -40,7 +40,9 @@ pub(crate) fn load_script(
         .catch(ctx)
         .map_err(threw)?;
     let entry = sources.entry();
-    let text = sources.read(entry).map_err(|message| ScriptError::Unreadable { path: shown(entry).into(), message })?;
+    let text = sources
+        .read(entry)
+        .map_err(|error| ScriptError::Unreadable { path: shown(entry).into(), message: error.to_string() })?;
     let (exports, plain) = match form(ctx, entry, &text) {
         Form::Module => (evaluate_module(ctx, sources, &text).catch(ctx).map_err(threw)?, false),
         Form::CommonJs => {
@@ -310,7 +312,7 @@ impl Resolver for Files {
         _: Option<ImportAttributes<'js>>,
     ) -> rquickjs::Result<String> {
         barrier::throwing(Callback::Resolve, || {
-            self.0.resolve(base, name).map_err(|why| Exception::throw_message(ctx, &why))
+            self.0.resolve(base, name).map_err(|error| Exception::throw_message(ctx, &error.to_string()))
         })
     }
 }

@@ -1,7 +1,7 @@
 //! Finds the state that a script's function sees: that of one room, or the whole state of a script without rooms.
 
 use conflux_core::room_access::{HAS_NO_ROOMS, NEEDS_ROOM};
-use conflux_core::{Failure, RoomName, room_kind};
+use conflux_core::{Failure, PayloadError, RoomName, room_kind};
 
 use crate::runtime::exports::{Kind, Script};
 use crate::tree::{self, Builder, Name, Tree};
@@ -77,8 +77,9 @@ impl Script {
 }
 
 /// Parses the state of a room that has slept.
-pub(crate) fn read_room(bytes: &[u8]) -> Result<Tree, String> {
-    tree::read(std::str::from_utf8(bytes).map_err(|error| error.to_string())?).map_err(|error| error.to_string())
+pub(crate) fn read_room(bytes: &[u8]) -> Result<Tree, PayloadError> {
+    let text = std::str::from_utf8(bytes).map_err(PayloadError::new)?;
+    tree::read(text).map_err(PayloadError::new)
 }
 
 /// Returns a room's key in the object of all rooms.

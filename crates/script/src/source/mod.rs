@@ -1,5 +1,6 @@
 //! Resolves and reads a script's files. Each is read once and cached, so that other heaps load identical sources.
 
+mod error;
 pub(crate) mod getter_scan;
 pub(crate) mod globals_lint;
 mod newer_features;
@@ -16,7 +17,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use conflux_core::{Digest, text};
 
 use crate::base::line_table::LineTable;
-
+use crate::source::error::{ResolveError, ScriptEditionError, SourceFileError, UnsupportedSyntax};
 use crate::source::semantics_version::{IMMER_RULES, ROOM_RULES, RULES};
 
 const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -87,15 +88,11 @@ impl Text {
 
 impl Sources {
     /// Uses the file at `path` as the entry file, and its directory as the root.
-    pub(crate) fn on_disk(path: &Path) -> Result<Sources, String> {
-        let path = path.canonicalize().map_err(|error| error_message(&error))?;
-        let entry = path
-            .file_name()
-            .and_then(|name| name.to_str())
-            .ok_or("its file name is missing or not valid UTF-8")?
-            .to_owned();
+    pub(crate) fn on_disk(path: &Path) -> Result<Sources, SourceFileError> {
+        let path = path.canonicalize()?;
+        let entry = path.file_name().and_then(|name| name.to_str()).ok_or(SourceFileError::InvalidName)?.to_owned();
         if path.is_dir() {
-            return Err("it is a directory; name the JavaScript file in it".into());
+            return Err(SourceFileError::IsDirectory);
         }
         let root = path.parent().map(Path::to_path_buf);
         Ok(Sources { root, ..Sources::in_memory(&entry, []) })
@@ -176,16 +173,13 @@ impl Sources {
     }
 
     /// Reads what [`to_edition`](Self::to_edition) wrote.
-    pub(crate) fn of_edition(edition: &[u8]) -> Result<Sources, String> {
-        let Edition { entry, files, rules } = conflux_core::plain_json::from_slice::<Edition<String>>(edition)
-            .map_err(|error| format!("it is not a valid edition: {error}"))?;
+    pub(crate) fn of_edition(edition: &[u8]) -> Result<Sources, ScriptEditionError> {
+        let Edition { entry, files, rules } = conflux_core::plain_json::from_slice::<Edition<String>>(edition)?;
         if !files.contains_key(&entry) {
-            return Err(format!("it is not a valid edition: the file {entry:?} is missing"));
+            return Err(ScriptEditionError::MissingEntry { entry });
         }
         if let Some(rules) = rules.filter(|rules| !(IMMER_RULES..=ROOM_RULES).contains(rules)) {
-            return Err(format!(
-                "the script needs rules {rules}, which this release of conflux lacks: start a newer one"
-            ));
+            return Err(ScriptEditionError::UnknownRules { rules });
         }
         let sources = Sources::in_memory(&entry, files.into_iter().map(|(name, text)| (name, text.into())));
         Ok(Sources { rules_max: rules.unwrap_or(RULES), ..sources })
@@ -245,49 +239,42 @@ impl Sources {
     }
 
     /// Resolves an import in the file `base` to a file name.
-    pub(crate) fn resolve(&self, base: &str, specifier: &str) -> Result<String, String> {
+    pub(crate) fn resolve(&self, base: &str, specifier: &str) -> Result<String, ResolveError> {
         if specifier == "conflux/better-auth" {
-            return Err(format!("{base} imports {specifier}, which is for servers: import {specifier}/kind here"));
+            return Err(ResolveError::ForServers { base: base.into(), specifier: specifier.into() });
         }
         let is_bundled = ["conflux/checked", "conflux/better-auth/kind"].contains(&specifier);
         if specifier == "conflux" || (specifier.starts_with("conflux/") && !is_bundled) {
-            return Err(format!(
-                "{base} imports the package conflux: it opens nodes itself, so run it with node. To run its \
-                 container here, put initialState, methods and reduce into a file of their own, and export them"
-            ));
+            return Err(ResolveError::NeedsNode { base: base.into() });
         }
         if !specifier.starts_with("./") && !specifier.starts_with("../") {
-            return Err(format!(
-                "cannot import {specifier:?} from {base}: only files beside the script can be imported, by ./ or ../; \
-                 run conflux from its npm package, or bundle packages into one file with: {}",
-                self.bundling(base)
-            ));
+            let command = self.bundling(base);
+            return Err(ResolveError::NotRelative { base: base.into(), specifier: specifier.into(), command });
         }
-        let name = self.normalized(base, specifier).ok_or_else(|| {
-            format!("cannot import {specifier:?} from {base}: it lies outside the directory of the script")
-        })?;
-        supported(&name)
-            .map_err(|why| format!("cannot import {specifier:?} from {base}: {why}: {}", self.bundling(base)))?;
-        ENDINGS
-            .iter()
-            .map(|ending| format!("{name}{ending}"))
-            .find(|candidate| self.exists(candidate))
-            .ok_or_else(|| format!("cannot import {specifier:?} from {base}: there is no file {name}"))
+        let Some(name) = self.normalized(base, specifier) else {
+            return Err(ResolveError::Outside { base: base.into(), specifier: specifier.into() });
+        };
+        if let Err(source) = supported(&name) {
+            let command = self.bundling(base);
+            return Err(ResolveError::Unsupported { base: base.into(), specifier: specifier.into(), source, command });
+        }
+        let found = ENDINGS.iter().map(|ending| format!("{name}{ending}")).find(|candidate| self.exists(candidate));
+        found.ok_or_else(|| ResolveError::NotFound { base: base.into(), specifier: specifier.into(), name })
     }
 
-    pub(crate) fn read(&self, name: &str) -> Result<Arc<str>, String> {
+    pub(crate) fn read(&self, name: &str) -> Result<Arc<str>, SourceFileError> {
         if let Some(text) = self.texts().get(name) {
             return Ok(text.runs.clone());
         }
-        let path = self.path(name).ok_or_else(|| format!("there is no file {name}"))?;
+        let path = self.path(name).ok_or_else(|| SourceFileError::NotInScript { name: name.into() })?;
         let mut bytes = Vec::new();
         // A special file reports no length and may be endless.
-        let file = std::fs::File::open(&path).map_err(|error| error_message(&error))?;
-        file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(|error| error_message(&error))?;
+        let file = std::fs::File::open(&path)?;
+        file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
         if bytes.len() as u64 > FILE_BYTES_MAX {
-            return Err(format!("it has more than {FILE_BYTES_MAX} bytes, which is the limit for a file"));
+            return Err(SourceFileError::TooLarge { bytes_max: FILE_BYTES_MAX });
         }
-        let text = Text::new(&text::decode(&bytes).map_err(|error| error.to_string())?);
+        let text = Text::new(&text::decode(&bytes)?);
         let runs = text.runs.clone();
         self.texts().insert(name.to_owned(), text);
         Ok(runs)
@@ -385,20 +372,11 @@ impl Hashed {
 }
 
 /// Rejects file types that must first be compiled to JavaScript.
-pub(crate) fn supported(name: &str) -> Result<(), String> {
+pub(crate) fn supported(name: &str) -> Result<(), UnsupportedSyntax> {
     match name.rsplit_once('.') {
-        Some((_, "ts" | "mts" | "cts")) => {
-            Err("it is TypeScript; run conflux from its npm package, or compile it to JavaScript with".into())
-        }
-        Some((_, "tsx" | "jsx")) => Err("it has JSX syntax; compile it to JavaScript with".into()),
+        Some((_, "ts" | "mts" | "cts")) => Err(UnsupportedSyntax::TypeScript),
+        Some((_, "tsx" | "jsx")) => Err(UnsupportedSyntax::Jsx),
         _ => Ok(()),
-    }
-}
-
-fn error_message(error: &std::io::Error) -> String {
-    match error.kind() {
-        std::io::ErrorKind::NotFound => "there is no such file".into(),
-        _ => format!("it cannot be read: {error}"),
     }
 }
 
@@ -427,7 +405,7 @@ mod tests {
             ("main.js", "./types.ts", "TypeScript"),
             ("main.js", "./nothing", "no file nothing"),
         ] {
-            let error = sources.resolve(base, specifier).unwrap_err();
+            let error = sources.resolve(base, specifier).unwrap_err().to_string();
             assert!(error.contains(part), "{error}");
         }
     }
@@ -476,7 +454,7 @@ mod tests {
         for (bad, part) in
             [("{", "EOF"), (r#"{"entry":"a.js","files":{}}"#, "\"a.js\" is missing"), ("[]", "invalid length")]
         {
-            let error = Sources::of_edition(bad.as_bytes()).unwrap_err();
+            let error = Sources::of_edition(bad.as_bytes()).unwrap_err().to_string();
             assert!(error.contains(part), "{error}");
         }
     }
