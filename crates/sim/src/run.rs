@@ -20,6 +20,7 @@ use crate::actors::receivers;
 use crate::actors::restorer;
 use crate::actors::subscribers;
 use crate::base::display;
+use crate::base::error::SeedError;
 use crate::base::names::{name, number};
 use crate::base::random::chance;
 use crate::base::violation::{Checked, Promise, Wrong, hold};
@@ -128,7 +129,7 @@ pub(crate) fn without_panic_output<R>(work: impl FnOnce() -> R) -> R {
 }
 
 /// Runs a schedule on its own runtime, whose clock only advances when all tasks are idle.
-pub(crate) fn run(schedule: &Schedule, subject: &Subject, looked: Looked) -> Result<Run, String> {
+pub(crate) fn run(schedule: &Schedule, subject: &Subject, looked: Looked) -> Result<Run, SeedError> {
     run_and_inspect(schedule, subject, looked, |_| ()).map(|(run, ())| run)
 }
 
@@ -138,12 +139,12 @@ pub(crate) fn run_and_inspect<R>(
     subject: &Subject,
     looked: Looked,
     inspect: impl FnOnce(&World) -> R,
-) -> Result<(Run, R), String> {
+) -> Result<(Run, R), SeedError> {
     catch_panics();
     PANICS.set(Some(Panics::default()));
     conflux::seed_thread(schedule.seed);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
-    let runtime = runtime.map_err(|error| format!("cannot create the async runtime: {error}"))?;
+    let runtime = runtime.map_err(SeedError::Runtime)?;
     let whole_run = async {
         let begun = Instant::now();
         let trace = Arc::new(Trace::new(looked.view, looked.print));
@@ -186,22 +187,22 @@ pub(crate) fn run_and_inspect<R>(
             view: world.trace.view(&format!("seed {}", schedule.seed)),
             simulated: begun.elapsed(),
         };
-        Ok::<_, String>((run, inspect(&world)))
+        Ok::<_, SeedError>((run, inspect(&world)))
     };
     let report = panic::catch_unwind(AssertUnwindSafe(|| runtime.block_on(whole_run)));
     drop(runtime);
     // Dropping the runtime drops its tasks, which may panic too.
     let panics = PANICS.take().unwrap_or_default();
     let (mut run, seen) = report.unwrap_or_else(|_| {
-        let message = panics.all.last().map_or("", String::as_str);
-        Err(format!("seed {}: a bug in the simulation, or in node code that it calls: {message}", schedule.seed))
+        let message = panics.all.last().cloned().unwrap_or_default();
+        Err(SeedError::RunPanicked { seed: schedule.seed, message })
     })?;
     if let Err(wrong) = no_panic(&panics.all) {
         run.wrong.get_or_insert(wrong);
     }
     // A failure to generate calls says nothing about conflux, so it is an error, not a violation.
     if let Some(Wrong { promise: Promise::Samples, what }) = &run.wrong {
-        return Err(format!("seed {}: no call could be generated: {what}", schedule.seed));
+        return Err(SeedError::Sampling { seed: schedule.seed, message: what.clone() });
     }
     Ok((run, seen))
 }

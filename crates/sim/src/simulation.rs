@@ -12,6 +12,7 @@ use conflux::{Caller, Container, EffectCall, EffectError, Failure, Random};
 use serde_json::Value;
 
 use crate::base::display::counted;
+use crate::base::error::SeedError;
 use crate::base::names::NODES_MAX;
 use crate::base::violation::{Promise, Wrong};
 use crate::cluster::history::Failures;
@@ -345,7 +346,7 @@ impl<C: Container> Simulation<C> {
         let stop = AtomicBool::new(false);
         let of = self.seeds.end.saturating_sub(self.seeds.start);
         let passed = Mutex::new(Passed::default());
-        let failed: Mutex<Option<(u64, Result<Wrong, String>)>> = Mutex::new(None);
+        let failed: Mutex<Option<(u64, Result<Wrong, SeedError>)>> = Mutex::new(None);
         let work = || {
             while !stop.load(Ordering::Relaxed) && !self.subject.is_stopped() {
                 // The counter must not wrap around.
@@ -390,7 +391,7 @@ impl<C: Container> Simulation<C> {
                 self.report_progress(&Progress::Broken { seed, wrong: wrong.clone() });
                 Err(Failed::Broken(Box::new(on_its_own_thread(|| self.shrunk(seed, wrong)))))
             }
-            Some((_, Err(error))) => Err(Failed::Unusable(error)),
+            Some((_, Err(error))) => Err(Failed::Unusable(error.to_string())),
             None => {
                 passed.missing = passed.tally.missing(&self.wanted.faults);
                 if passed.is_idle() {
@@ -415,11 +416,11 @@ impl<C: Container> Simulation<C> {
     pub fn run_one(&self, seed: u64, kept: &Kept, looked: Looked) -> Result<Run, String> {
         let whole = self.schedule(seed);
         whole.has(kept).map_err(|why| format!("seed {seed} has no such part: {why}"))?;
-        self.check_and_run(&whole.keep(kept), looked)
+        self.check_and_run(&whole.keep(kept), looked).map_err(|error| error.to_string())
     }
 
     /// Tests the container for leaks of data that users must not see and then, unless it finds one, runs the schedule.
-    fn check_and_run(&self, schedule: &Schedule, looked: Looked) -> Result<Run, String> {
+    fn check_and_run(&self, schedule: &Schedule, looked: Looked) -> Result<Run, SeedError> {
         let coverage = match leaks::check(&self.subject, schedule.seed, self.wanted.length)? {
             Ok(coverage) => coverage,
             Err(leak) => return Ok(run_of_leak(leak)),

@@ -29,6 +29,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use crate::base::display;
+use crate::base::error::SeedError;
 use crate::base::names::{name, number};
 use crate::base::violation::{Checked, Promise, Wrong};
 use crate::check::step::Step;
@@ -144,15 +145,15 @@ impl World {
         subject: Subject,
         trace: Arc<Trace>,
         deliver: Deliver,
-    ) -> Result<Arc<Self>, String> {
+    ) -> Result<Arc<Self>, SeedError> {
         let channel = MemoryChannel::seeded(schedule.seed);
         let decided = Arc::<Calls>::default();
         let program = subject.founded_by(schedule.seed);
         let container = Arc::new(Observed::plain(subject.make()?, decided.clone(), program.of_checker()));
         match subject.rooms_awake {
-            Some(0) => return Err("at least one room must be awake".into()),
+            Some(0) => return Err(SeedError::NoRoomAwake),
             Some(_) if Container::rooms(&*container).is_none() => {
-                return Err("no room can sleep, because the container has no rooms".into());
+                return Err(SeedError::SleepWithoutRooms);
             }
             _ => {}
         }

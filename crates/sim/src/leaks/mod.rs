@@ -16,6 +16,7 @@ use std::time::Duration;
 use conflux::panics::caught;
 use conflux::{Caller, Container, Decision, Failure, Payload, Random, RoomName};
 
+use crate::base::error::SeedError;
 use crate::base::random::{chance, pick};
 use crate::base::violation::{Promise, Wrong};
 use crate::leaks::arguments::StateValues;
@@ -82,20 +83,19 @@ const TRIES_MAX: usize = 1_000;
 
 /// Runs the leak check for a seed. The inner error is a leak, with its shrunk history. The outer error is the reason
 /// that the check cannot run.
-pub(crate) fn check(subject: &Subject, seed: u64, length: Duration) -> Result<Result<LeakCoverage, Wrong>, String> {
+pub(crate) fn check(subject: &Subject, seed: u64, length: Duration) -> Result<Result<LeakCoverage, Wrong>, SeedError> {
     let container = subject.make()?;
     let container: &Erased = &container;
-    let run = || -> Result<Result<LeakCoverage, Wrong>, String> {
-        conflux::tables::check(container)?;
+    let run = || -> Result<Result<LeakCoverage, Wrong>, SeedError> {
+        conflux::tables::check(container).map_err(SeedError::InvalidTables)?;
         let rules = container.users();
         if rules.views_and_selects().next().is_none() && subject.users != SimulatedUsers::default() {
-            return Err(
-                "the container has no views, so it admits no users: add a view, or give no users or claims".into()
-            );
+            return Err(SeedError::UsersWithoutViews);
         }
         Ok(Check { subject, container, rules }.run(seed, length.as_secs().max(CALLS_MIN)))
     };
-    without_panic_output(|| caught("the container", run)).map_err(|failure| format!("seed {seed}: {failure}"))?
+    without_panic_output(|| caught("the container", run))
+        .map_err(|failure| SeedError::ContainerPanicked { seed, failure })?
 }
 
 struct Check<'a> {

@@ -17,6 +17,7 @@ use conflux::container::sampled;
 use conflux::panics::caught;
 use conflux::{Container, Failure, Random, RoomName};
 
+use crate::base::error::SeedError;
 use crate::base::violation::{Promise, Wrong};
 use crate::subject::erased::{AnyMethod, AnyState, Erased};
 use crate::subject::program::Program;
@@ -89,8 +90,8 @@ impl Subject {
         self.fatal.as_ref().is_some_and(|fatal| fatal(failure))
     }
 
-    pub(crate) fn make(&self) -> Result<Arc<Erased>, String> {
-        (self.make)()
+    pub(crate) fn make(&self) -> Result<Arc<Erased>, SeedError> {
+        (self.make)().map_err(SeedError::MakeContainer)
     }
 
     /// Generates a call, in a random room if it needs one and names none. Returns `None` if there is nothing to call this
