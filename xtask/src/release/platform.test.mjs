@@ -94,7 +94,9 @@ after(async () => {
 })
 
 test("the manual's session gives the manual's output and digest", async () => {
-  const [output, log] = await run([...PROGRAM, 'dev', 'words.js'], { input: source('examples/words/input.lines') })
+  const [output, log] = await run([...PROGRAM, 'dev', 'words.js'], {
+    input: source('examples/words/input.lines'),
+  })
   assert.equal(output, source('examples/words/output.expected'))
   assert.deepEqual(log.match(/\b[\da-f]{32}$/gm), source('docs/how-it-works.md').match(/\b[\da-f]{32}$/gm))
 })
