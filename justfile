@@ -15,7 +15,7 @@ fix:
     cargo fmt --all
     npm --prefix packages/conflux run format
 
-# Saves the examples' current output as their expected output.
+# Saves the examples' current output as their expected output, and regenerates the references.
 bless:
     cargo xtask bless
 

@@ -7,7 +7,7 @@ import { ROOT } from '../packages/conflux/scripts/markdown.js'
 import { INDEX } from './contents.js'
 import { checkLinks } from './links.js'
 import { collectPages, llmsText, unlistedPages } from './pages.js'
-import { generateReference } from './reference.js'
+import { checkReference } from './reference.js'
 
 const [SOURCE, SITE] = ['site/pages', 'target/site'].map((folder) => path.join(ROOT, folder))
 
@@ -22,7 +22,8 @@ function writeFiles(folder, files) {
 const problems = unlistedPages().map(
   (file) => `${file} is not listed: add a line to ${INDEX}, or for a decision record to the README beside it`,
 )
-const pages = collectPages(await generateReference(problems), problems)
+await checkReference(problems)
+const pages = collectPages(problems)
 for (const folder of [SOURCE, SITE]) fs.rmSync(folder, { recursive: true, force: true })
 writeFiles(SOURCE, pages)
 await build(path.join(ROOT, 'site'))

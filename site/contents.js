@@ -9,6 +9,9 @@ export const INDEX = 'docs/index.md'
 /** The page below which the sidebar lists the generated pages. */
 export const API = 'docs/reference/javascript-api.md'
 
+/** The folder of the generated pages. They are committed, so that the npm package is built without TypeDoc. */
+export const GENERATED = 'docs/reference/api'
+
 /** @typedef {{ title: string, file: string, description: string }} Entry */
 
 export const manifest = JSON.parse(read('packages/conflux/package.json'))
@@ -16,7 +19,7 @@ export const manifest = JSON.parse(read('packages/conflux/package.json'))
 /** Returns the file of an entry point's types. @param {any} target a value of `exports` @returns {string | undefined} */
 const typesOf = (target) => target.types ?? target.default?.types
 
-/** The modules of the JavaScript reference: the package's entry points, and the types that have none. */
+/** The modules of the JavaScript reference: the package's entry points, and the types that have none. `page` is generated from `file`. */
 export const MODULES = [
   ...Object.entries(manifest.exports)
     .filter(([, target]) => typesOf(target))
@@ -31,15 +34,12 @@ export const MODULES = [
   { title: '/client.js', file: 'packages/conflux/browser/client.d.ts', name: 'http-client' },
   { title: 'History types', file: 'packages/conflux/types/timeline.d.ts', name: 'history' },
   { title: 'conflux.d.ts', file: 'crates/commands/templates/conflux.d.ts', name: 'script' },
-].map(({ title, file, name }) => ({ title, file, page: `reference/api/${name}.md` }))
+].map(({ title, file, name }) => ({ title, file, page: `${GENERATED}/${name}.md` }))
 
-/** Returns the path of a file's page in the site. A file of types has its generated page, and a hidden folder loses its dot, because VitePress skips it. @param {string} file */
+/** Returns the path of a file's page in the site. A hidden folder loses its dot, because VitePress skips it. @param {string} file */
 export function pageOf(file) {
   if (file.startsWith('docs/')) return file.slice('docs/'.length)
-  return (
-    MODULES.find((module) => module.file === file)?.page ??
-    `repository/${file.replace(/\.md$/, '').replace(/(^|\/)\./g, '$1')}.md`
-  )
+  return `repository/${file.replace(/\.md$/, '').replace(/(^|\/)\./g, '$1')}.md`
 }
 
 /** @param {string} file */

@@ -1,4 +1,4 @@
-// Collects the Markdown of the site: the manual, the generated reference, and each file outside `docs/` that a page links to.
+// Collects the Markdown of the site: the manual, and each file outside `docs/` that a page links to.
 
 import fs from 'node:fs'
 import path from 'node:path'
@@ -16,6 +16,7 @@ const placeOf = (file) =>
 export function unlistedPages() {
   const listed = new Set([
     INDEX,
+    ...MODULES.map(({ page }) => page),
     ...sections().flatMap(({ entries }) => entries.map(({ file }) => file)),
     ...linkedFiles(DECISIONS, read(DECISIONS)).filter(
       (file) => path.posix.dirname(file) === path.posix.dirname(DECISIONS),
@@ -34,13 +35,13 @@ function sourcePage(file) {
 /**
  * Returns the content of each of the site's files by its path, and adds the links to missing files to `problems`.
  *
- * @param {Map<string, string>} reference the generated Markdown by its file of types @param {string[]} problems
+ * @param {string[]} problems
  */
-export function collectPages(reference, problems) {
+export function collectPages(problems) {
   /** @type {Map<string, string | Buffer>} */
   const pages = new Map()
   // The loop also visits the files that it adds.
-  const files = new Set([...reference.keys(), ...filesIn('docs').filter((file) => file.endsWith('.md'))])
+  const files = new Set(filesIn('docs').filter((file) => file.endsWith('.md')))
 
   /** @param {string} from @param {import('../packages/conflux/scripts/markdown.js').Link} link */
   function follow(from, link) {
@@ -60,13 +61,7 @@ export function collectPages(reference, problems) {
   }
 
   for (const file of files) {
-    // A doc comment names a page by its path, which also holds in the installed package.
-    const generated = reference.get(file)?.replace(/`(docs\/[\w/-]+\.md)`/g, (text, page) => {
-      const title = exists(page) ? /^# (.+)/m.exec(read(page))?.[1] : undefined
-      return follow(file, { text: title ?? text, file: page, hash: '', isImage: false })
-    })
-    if (generated) pages.set(placeOf(file), generated)
-    else if (IMAGE.test(file)) pages.set(placeOf(file), fs.readFileSync(path.join(ROOT, file)))
+    if (IMAGE.test(file)) pages.set(placeOf(file), fs.readFileSync(path.join(ROOT, file)))
     else
       pages.set(
         placeOf(file),
@@ -85,7 +80,8 @@ export function llmsText() {
           `- [${entry.title}](${pageOf(entry.file)}): ${entry.description}\n`,
           ...(entry.file === API
             ? MODULES.map(
-                (module) => `- [${module.title}](${module.page}): the generated reference of this module\n`,
+                (module) =>
+                  `- [${module.title}](${pageOf(module.page)}): the generated reference of this module\n`,
               )
             : []),
         ])

@@ -1,4 +1,4 @@
-// Generates the JavaScript reference from the doc comments of the package's types.
+// Generates the JavaScript reference from the doc comments of the package's types, and compares it with the committed pages.
 
 import fs from 'node:fs'
 import os from 'node:os'
@@ -6,13 +6,13 @@ import path from 'node:path'
 import Slugger from 'github-slugger'
 import { Application, Converter, ReflectionKind, TSConfigReader, TypeScript as ts } from 'typedoc'
 import { MarkdownTheme, MarkdownThemeContext, ModuleRouter } from 'typedoc-plugin-markdown'
-import { ROOT } from '../packages/conflux/scripts/markdown.js'
-import { MODULES } from './contents.js'
+import { ROOT, filesIn, linkOn, read } from '../packages/conflux/scripts/markdown.js'
+import { GENERATED, MODULES, exists } from './contents.js'
 
 /** @typedef {import('typedoc').DeclarationReflection} DeclarationReflection */
 /** @typedef {import('typedoc').Reflection} Reflection */
 
-/** Names each module's file as the site does. */
+/** Names each module's file as the manual does. */
 class Router extends ModuleRouter {
   /** @param {Reflection} reflection */
   getIdealBaseName(reflection) {
@@ -139,6 +139,7 @@ function readPages(folder) {
     const text = fs.readFileSync(path.join(folder, name), 'utf8').replace(/^#+ Call Signature\n\n/gm, '')
     return {
       file,
+      page,
       name,
       text: text.replace(/^(#+) (.*?)(?: \{#(.+)\})?$/gm, (_, level, title, anchor) => {
         anchors.set(`${name}#${anchor}`, slugger.slug(title))
@@ -146,18 +147,33 @@ function readPages(folder) {
       }),
     }
   })
-  return new Map(
-    pages.map(({ file, name, text }) => [
-      file,
-      text.replace(
-        /\]\(([\w.-]*)#(.+?)\)/g,
-        (_, page, anchor) => `](${page}#${anchors.get(`${page || name}#${anchor}`) ?? anchor})`,
-      ),
-    ]),
-  )
+  return pages.map(({ file, page, name, text }) => ({
+    file,
+    page,
+    text: text.replace(
+      /\]\(([\w.-]*)#(.+?)\)/g,
+      (_, target, anchor) => `](${target}#${anchors.get(`${target || name}#${anchor}`) ?? anchor})`,
+    ),
+  }))
 }
 
-/** Returns the Markdown of each module by its file of types, and adds what is wrong to `problems`. @param {string[]} problems */
+/**
+ * Turns each path of a guide into a link. A doc comment names a guide by its path, which also holds in the installed package.
+ *
+ * @param {string} page @param {string} text
+ */
+function linkGuides(page, text) {
+  return text.replace(/`(docs\/[\w/-]+\.md)`/g, (code, guide) => {
+    // A missing guide still gets a link, so that the check of the links reports it.
+    const title = exists(guide) ? /^# (.+)/m.exec(read(guide))?.[1] : undefined
+    return linkOn(page, { text: title ?? code, file: guide, hash: '', isImage: false })
+  })
+}
+
+/** Returns a comment for contributors. The site and the package leave it out. @param {string} file */
+const noticeOf = (file) => `<!-- Generated from ${file}. Edit that file, and run \`cargo xtask bless\`. -->`
+
+/** Returns the Markdown of each module by the path of its page, and adds what is wrong to `problems`. @param {string[]} problems */
 export async function generateReference(problems) {
   const out = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-reference-'))
   /** @type {import('typedoc').TypeDocOptions & import('typedoc-plugin-markdown').PluginOptions} */
@@ -226,8 +242,19 @@ export async function generateReference(problems) {
     await typedoc.generateOutputs(project)
     if (typedoc.logger.hasErrors() || typedoc.logger.hasWarnings())
       problems.push('TypeDoc has printed warnings: see above')
-    return readPages(out)
+    return new Map(
+      readPages(out).map(({ file, page, text }) => [page, `${noticeOf(file)}\n${linkGuides(page, text)}`]),
+    )
   } finally {
     fs.rmSync(out, { recursive: true, force: true })
+  }
+}
+
+/** Adds the committed pages that are out of date to `problems`, and what is wrong with the types. @param {string[]} problems */
+export async function checkReference(problems) {
+  const reference = await generateReference(problems)
+  for (const page of new Set([...reference.keys(), ...filesIn(GENERATED)])) {
+    const isCurrent = exists(page) && read(page) === reference.get(page)
+    if (!isCurrent) problems.push(`${page} differs from the package's types: run \`cargo xtask bless\``)
   }
 }

@@ -75,7 +75,7 @@ export default defineConfig({
         link: `/${pageOf(entry.file)}`,
         ...(entry.file === API && {
           collapsed: true,
-          items: MODULES.map((module) => ({ text: module.title, link: `/${module.page}` })),
+          items: MODULES.map((module) => ({ text: module.title, link: `/${pageOf(module.page)}` })),
         }),
       })),
     })),

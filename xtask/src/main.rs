@@ -59,7 +59,7 @@ Build:
   npm     build the optimized npm package for this platform, as a .tgz for `npm install`
   release [PLATFORM,...]
           build the npm packages and archives for Linux, macOS and Windows; see `cargo xtask release --help`
-  bless   regenerate the expected output of the examples, and the command reference
+  bless   regenerate the expected output of the examples, the command reference and the JavaScript reference
 
 Search for bugs, and measure:
   chaos [--apps NAME,...] [--minutes N] [--seed N] [--channel tcp|redis|relay] [--faults KIND,...]
@@ -188,13 +188,14 @@ fn suite(suite: &Suite, words: &[&str]) -> ExitCode {
     }
 }
 
-/// Saves the current output of the examples as their expected output.
+/// Saves the current output of the examples as their expected output, and regenerates the references.
 fn bless(root: &Path) -> bool {
-    let mut steps = Steps::new(root, 3, false);
+    let mut steps = Steps::new(root, 4, false);
     steps.step("build", workspace::build);
     steps.step("examples", |root| examples::all(root, Compare::Write));
-    steps.step("reference", |root| reference::commands(root, Compare::Write));
-    println!("\nLook at what changed in {} before you keep it.", steps.root().join("examples").display());
+    steps.step("command reference", |root| reference::commands(root, Compare::Write));
+    steps.step("JavaScript reference", site::write_reference);
+    println!("\nLook at what changed in examples and docs/reference of {} before you keep it.", steps.root().display());
     steps.finish()
 }
 

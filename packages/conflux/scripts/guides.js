@@ -1,6 +1,6 @@
 'use strict'
-// Copies the manual into the package, so that each installation has the guides of its version. A link to a file that the package lacks
-// becomes that file's path in the repository.
+// Copies the manual into the package, so that each installation has the guides and the reference of its version. A link to a file
+// that the package lacks becomes that file's path in the repository.
 
 const fs = require('node:fs')
 const path = require('node:path')
@@ -29,6 +29,6 @@ for (const file of filesIn('docs').filter(placeOf)) {
   const text = withLinks(file, read(file), (link) => {
     const place = placeOf(link.file)
     return place ? linkOn(file, { ...link, file: place }) : unlinked(link)
-  })
+  }).trimStart()
   fs.writeFileSync(copy, file === 'docs/index.md' ? text.replace('\n\n', `\n\n${NOTE}\n\n`) : text)
 }

@@ -46,6 +46,25 @@ test('the package has the manual, and each file that it names', (t) => {
   assert.deepEqual(missing, [])
 })
 
+test('the package has a reference page for each entry point', () => {
+  const { exports } = JSON.parse(read('packages/conflux/package.json'))
+  const entryPoints = Object.keys(exports)
+    .filter((name) => name !== './package.json')
+    .map((name) => path.posix.join('conflux', name))
+  const overview = 'packages/conflux/docs/reference/javascript-api.md'
+  const linked = new Map()
+  withLinks(overview, read(overview), ({ text, file }) => String(linked.set(text, file)))
+
+  for (const name of entryPoints) {
+    const page = linked.get(`\`${name}\``)
+    assert.equal(page, `packages/conflux/docs/reference/api/${name.replaceAll('/', '-')}.md`)
+    const [title] = read(page).split('\n')
+    assert.equal(title, `# ${name}`)
+  }
+  const typeFiles = [...linked.values()].filter((file) => /\.d\.m?ts$/.test(file))
+  assert.deepEqual(typeFiles, [])
+})
+
 test('a link to a file outside the package becomes its path', () => {
   const page =
     'See [the game](../../examples/cards/README.md#rules), [`app.ts`](../../examples/cards/app.ts) and [Raft](https://raft.github.io).'
