@@ -52,8 +52,9 @@ mod of_tcp {
 
     use super::ChannelError;
     use crate::base::address::{advertised, shown};
+    use crate::channel::tcp::certificates::TlsError;
     use crate::channel::tcp::layout::{ADDRESS_BYTES_MAX, SCHEME};
-    use crate::channel::tcp::{QueueLimits, TlsError};
+    use crate::channel::tcp::queue_limits::QueueLimits;
 
     /// Describes why an address was rejected.
     fn address_problem(given: &str) -> String {

@@ -45,13 +45,14 @@ use tokio::net::{TcpListener, lookup_host};
 use tokio::sync::mpsc;
 
 mod accept;
-mod certificates;
+pub(super) mod certificates;
 mod dial;
 mod endpoint;
 mod handshake;
 pub mod layout;
 mod options;
 mod peer;
+pub(super) mod queue_limits;
 #[cfg_attr(not(feature = "tls"), path = "tls_missing.rs")]
 mod tls;
 mod tls_slot;
@@ -59,7 +60,8 @@ mod tls_slot;
 pub use super::error::TcpError;
 pub use certificates::{CertificateName, TlsError, TlsFiles, certificate_name};
 pub use options::TcpOptions;
-pub use peer::{PeerStatus, QueueLimits};
+pub use peer::PeerStatus;
+pub use queue_limits::QueueLimits;
 
 use super::{Attachment, Channel, ChannelError, Inbox, InboxLimits, Name, check_name};
 use crate::channel::lock::lock;

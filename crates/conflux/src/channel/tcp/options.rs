@@ -6,7 +6,7 @@ use litemap::LiteMap;
 
 use super::certificates::TlsFiles;
 use super::layout::{ADDRESS_BYTES_MAX, SCHEME};
-use super::peer::QueueLimits;
+use super::queue_limits::QueueLimits;
 use crate::base::address::{Address, advertised};
 use crate::channel::Name;
 use crate::channel::error::{TcpError, check_name};
