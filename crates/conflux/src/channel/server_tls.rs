@@ -61,10 +61,10 @@ impl ServerTls {
         Ok(ServerTls { connector: Arc::new(config).into(), name })
     }
 
-    /// Performs the TLS handshake. The error is a human-readable message.
-    pub(super) async fn connect(&self, stream: TcpStream) -> Result<Box<dyn Stream>, String> {
+    /// Performs the TLS handshake.
+    pub(super) async fn connect(&self, stream: TcpStream) -> io::Result<Box<dyn Stream>> {
         let connected = self.connector.connect(self.name.clone(), stream).await;
-        Ok(Box::new(connected.map_err(|error| problem(&error))?))
+        Ok(Box::new(connected.map_err(with_advice)?))
     }
 }
 
@@ -72,15 +72,15 @@ fn bad_file(file: &Path, error: &dyn Display) -> SharedError {
     SharedError::File { file: secret::shown(file), reason: error.to_string() }
 }
 
-/// Describes a failed TLS handshake in human-readable form.
-fn problem(error: &io::Error) -> String {
+/// Replaces the error for an unknown authority by one that names the remedy.
+fn with_advice(error: io::Error) -> io::Error {
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
-    match cause {
-        Some(rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer)) => {
-            "the server's certificate was signed by an authority that this node does not know: specify the file with \
-             that authority's certificate (--tls-ca)"
-                .to_owned()
-        }
-        _ => error.to_string(),
+    if !matches!(cause, Some(rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer))) {
+        return error;
     }
+    io::Error::new(
+        error.kind(),
+        "the server's certificate was signed by an authority that this node does not know: specify the file with \
+         that authority's certificate (--tls-ca)",
+    )
 }

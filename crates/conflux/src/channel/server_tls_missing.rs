@@ -1,5 +1,6 @@
 //! A stub that replaces `server_tls` in builds without the `tls` feature.
 
+use std::io;
 use std::path::PathBuf;
 
 use tokio::net::TcpStream;
@@ -21,7 +22,7 @@ impl ServerTls {
     }
 
     #[expect(clippy::unused_async, reason = "as where there is TLS")]
-    pub(super) async fn connect(&self, _: TcpStream) -> Result<Box<dyn Stream>, String> {
+    pub(super) async fn connect(&self, _: TcpStream) -> io::Result<Box<dyn Stream>> {
         match *self {}
     }
 }

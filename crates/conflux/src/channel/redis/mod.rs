@@ -32,16 +32,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ::redis::aio::{MultiplexedConnection, PubSub, PubSubStream};
-use ::redis::{
-    AsyncConnectionConfig, ConnectionAddr, ErrorKind, IntoConnectionInfo, RedisConnectionInfo, RedisError, RedisResult,
-    Value,
-};
+use ::redis::{AsyncConnectionConfig, ConnectionAddr, IntoConnectionInfo, RedisConnectionInfo, RedisResult, Value};
 use bytes::Bytes;
 use futures_core::future::BoxFuture;
 use futures_util::{StreamExt, stream};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+mod error;
 #[cfg(test)]
 #[expect(clippy::disallowed_methods, reason = "tests begin tasks of no node")]
 mod tests;
@@ -50,10 +48,11 @@ pub use super::shared::{ClusterKey, KeyError, SharedError, SharedStatus};
 
 use super::server_tls::ServerTls;
 use super::shared::envelope::{ENVELOPE_BYTES_MAX, Signer};
-use super::shared::{self, Link, LinkSender, Medium, SILENCE_MAX, Stations};
+use super::shared::{self, Link, LinkError, LinkSender, Medium, SILENCE_MAX, Stations};
 use super::stream::{Stream, connect};
 use super::{Attachment, Channel, ChannelError, Name};
 use crate::base::address::shown;
+use error::RedisLinkError;
 
 const ANSWER_TIME: Duration = Duration::from_secs(5);
 
@@ -241,27 +240,27 @@ impl Server {
         format!("{}\n{name}", self.place)
     }
 
-    async fn dial(&self) -> Result<Box<dyn Stream>, String> {
+    async fn dial(&self) -> Result<Box<dyn Stream>, RedisLinkError> {
         let address = &self.address;
         let stream = connect(address).await?;
         match &self.tls {
             None => Ok(Box::new(stream)),
             Some(tls) => match timeout(ANSWER_TIME, tls.connect(stream)).await {
-                Ok(connected) => connected.map_err(|error| format!("{address}: {error}")),
-                Err(_) => Err(format!("{address} accepted the connection, but does not speak TLS")),
+                Ok(connected) => connected.map_err(|source| RedisLinkError::Tls { address: address.clone(), source }),
+                Err(_) => Err(RedisLinkError::TlsTimeout { address: address.clone() }),
             },
         }
     }
 
-    /// Runs one step of connecting with a timeout, and turns a failure into a message.
-    async fn answered<T>(&self, step: impl Future<Output = RedisResult<T>>) -> Result<T, String> {
+    /// Runs one step of connecting with a timeout.
+    async fn answered<T>(&self, step: impl Future<Output = RedisResult<T>>) -> Result<T, RedisLinkError> {
         match timeout(ANSWER_TIME, step).await {
-            Ok(done) => done.map_err(|error| format!("{}: {}", self.address, error_message(&error))),
-            Err(_) => Err(format!("{} accepted the connection, but sent nothing", self.address)),
+            Ok(done) => done.map_err(|source| RedisLinkError::Setup { address: self.address.clone(), source }),
+            Err(_) => Err(RedisLinkError::SetupTimeout { address: self.address.clone() }),
         }
     }
 
-    async fn subscribe(&self, name: &Name) -> Result<Link, String> {
+    async fn subscribe(&self, name: &Name) -> Result<Link, LinkError> {
         let config = AsyncConnectionConfig::new().set_response_timeout(Some(ANSWER_TIME));
         let opening = MultiplexedConnection::new_with_config(&self.login, self.dial().await?, config);
         let (mut publish, driver) = self.answered(opening).await?;
@@ -281,7 +280,8 @@ impl Server {
         });
         // Keep the sink alive: dropping it would end the subscription.
         let receiver = stream::unfold((stream, sink, address.clone()), |(mut stream, sink, address)| async move {
-            Some((receive(&mut stream, &address).await, (stream, sink, address)))
+            let received = receive(&mut stream, &address).await;
+            Some((received.map_err(LinkError::from), (stream, sink, address)))
         });
         Ok(Link {
             sender: Box::new(Sender { publish, _task: task, own, all, is_replica, address }),
@@ -299,17 +299,8 @@ async fn is_replica(publish: &mut MultiplexedConnection) -> bool {
 }
 
 impl Medium for Server {
-    fn connect<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Link, String>> {
+    fn connect<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Link, LinkError>> {
         Box::pin(self.subscribe(name))
-    }
-}
-
-/// Formats a Redis error on one line. A parse error gets a fixed text, because the library's text would include the
-/// bytes that it could not parse.
-fn error_message(error: &RedisError) -> String {
-    match error.kind() {
-        ErrorKind::Parse => "the server at that address is not a Redis server".to_owned(),
-        _ => error.to_string().split_whitespace().collect::<Vec<_>>().join(" "),
     }
 }
 
@@ -326,24 +317,27 @@ struct Sender {
 }
 
 impl LinkSender for Sender {
-    fn send(&mut self, batch: Vec<(Option<Name>, Bytes)>) -> BoxFuture<'_, Result<(), String>> {
+    fn send(&mut self, batch: Vec<(Option<Name>, Bytes)>) -> BoxFuture<'_, Result<(), LinkError>> {
         let mut pipe = ::redis::pipe();
         for (to, bytes) in batch {
             let channel = to.map_or_else(|| self.all.clone(), |to| format!("{}\n{to}", self.all));
             pipe.cmd("PUBLISH").arg(channel).arg(&*bytes).ignore();
         }
-        Box::pin(async move { pipe.query_async::<()>(&mut self.publish).await.map_err(|error| error_message(&error)) })
+        Box::pin(async move {
+            let published = pipe.query_async::<()>(&mut self.publish).await;
+            published.map_err(|source| LinkError::from(RedisLinkError::Publish { source }))
+        })
     }
 
-    fn beat(&mut self) -> BoxFuture<'_, Result<(), String>> {
+    fn beat(&mut self) -> BoxFuture<'_, Result<(), LinkError>> {
         let mut publish = ::redis::cmd("PUBLISH");
         publish.arg(&self.own).arg(BEAT);
         Box::pin(async move {
-            publish.query_async::<()>(&mut self.publish).await.map_err(|error| error_message(&error))?;
+            publish.query_async::<()>(&mut self.publish).await.map_err(|source| RedisLinkError::Publish { source })?;
             match (self.is_replica, is_replica(&mut self.publish).await) {
                 // A failover has happened. Reconnect, because the address may now lead to the new primary.
-                (false, true) => Err(format!("{} became a replica", self.address)),
-                (true, false) => Err(format!("{} became a primary", self.address)),
+                (false, true) => Err(LinkError::from(RedisLinkError::BecameReplica { address: self.address.clone() })),
+                (true, false) => Err(LinkError::from(RedisLinkError::BecamePrimary { address: self.address.clone() })),
                 _ => Ok(()),
             }
         })
@@ -355,11 +349,11 @@ impl LinkSender for Sender {
     }
 }
 
-async fn receive(stream: &mut PubSubStream, address: &str) -> Result<Bytes, String> {
+async fn receive(stream: &mut PubSubStream, address: &str) -> Result<Bytes, RedisLinkError> {
     loop {
         let message = match timeout(SILENCE_MAX, stream.next()).await {
-            Err(_) => return Err(format!("{address} was silent for {SILENCE_MAX:?}")),
-            Ok(None) => return Err(format!("{address} closed the connection")),
+            Err(_) => return Err(RedisLinkError::Silent { address: address.into() }),
+            Ok(None) => return Err(RedisLinkError::Closed { address: address.into() }),
             Ok(Some(message)) => message,
         };
         let bytes = message.get_payload_bytes();

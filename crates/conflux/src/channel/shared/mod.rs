@@ -64,17 +64,20 @@ const GOOD_TIME: Duration = Duration::from_secs(1);
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
+/// The reason why a link cannot be opened, or has ended. Each medium has its own type, which this module only shows.
+pub(super) type LinkError = Box<dyn std::error::Error + Send + Sync>;
+
 /// A transport on which all nodes can hear each other: a relay group or a Redis channel.
 pub(super) trait Medium: Send + Sync + 'static {
     /// Connects on behalf of the named node. The error message tells the user what to do.
-    fn connect<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Link, String>>;
+    fn connect<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Link, LinkError>>;
 }
 
 pub(super) struct Link {
     pub(super) sender: Box<dyn LinkSender>,
     /// Incoming envelopes, which may be for other nodes or from this node. An error means that the connection has
     /// ended, which includes silence for [`SILENCE_MAX`].
-    pub(super) receiver: BoxStream<'static, Result<Bytes, String>>,
+    pub(super) receiver: BoxStream<'static, Result<Bytes, LinkError>>,
     /// A warning that some nodes may not receive this node's messages although it is connected, or `None` if there is
     /// no such risk.
     pub(super) caution: Option<String>,
@@ -82,9 +85,9 @@ pub(super) struct Link {
 
 pub(super) trait LinkSender: Send {
     /// Sends the envelopes in order, each to the named node or, for `None`, to all.
-    fn send(&mut self, batch: Vec<(Option<Name>, Bytes)>) -> BoxFuture<'_, Result<(), String>>;
+    fn send(&mut self, batch: Vec<(Option<Name>, Bytes)>) -> BoxFuture<'_, Result<(), LinkError>>;
 
-    fn beat(&mut self) -> BoxFuture<'_, Result<(), String>>;
+    fn beat(&mut self) -> BoxFuture<'_, Result<(), LinkError>>;
 
     fn close(&mut self) -> BoxFuture<'_, ()>;
 }
@@ -283,7 +286,9 @@ impl Station {
     async fn open(&self) -> Result<Link, ChannelError> {
         let mut link = match timeout(CONNECT_TIME, self.medium.connect(&self.name)).await {
             Ok(connected) => connected.map_err(unreachable)?,
-            Err(_) => return Err(unreachable(format!("no connection within {CONNECT_TIME:?}"))),
+            Err(_) => {
+                return Err(ChannelError::Unreachable { reason: format!("no connection within {CONNECT_TIME:?}") });
+            }
         };
         for _ in 0..2 {
             self.send(&mut *link.sender, Note { kind: Kind::Claim, to: None, about: 0 }).await?;
@@ -358,8 +363,8 @@ impl Station {
     }
 }
 
-fn unreachable(reason: String) -> ChannelError {
-    ChannelError::Unreachable { reason }
+fn unreachable(error: LinkError) -> ChannelError {
+    ChannelError::Unreachable { reason: error.to_string() }
 }
 
 async fn keep(station: Arc<Station>, first: Link) {
@@ -423,10 +428,13 @@ async fn converse(station: &Station, link: Link) -> String {
         ended = talk(station, sender) => ended,
         () = async { station.closed().await; sleep(FLUSH_TIME).await } => Ok(()),
     };
-    ended.err().unwrap_or_else(|| "it was closed".into())
+    match ended {
+        Ok(()) => "it was closed".into(),
+        Err(error) => error.to_string(),
+    }
 }
 
-async fn talk(station: &Station, mut sender: Box<dyn LinkSender>) -> Result<(), String> {
+async fn talk(station: &Station, mut sender: Box<dyn LinkSender>) -> Result<(), LinkError> {
     let mut beat = interval_at(Instant::now() + BEAT, BEAT);
     beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -448,7 +456,10 @@ async fn talk(station: &Station, mut sender: Box<dyn LinkSender>) -> Result<(), 
     }
 }
 
-async fn listen(station: &Station, mut receiver: BoxStream<'static, Result<Bytes, String>>) -> Result<(), String> {
+async fn listen(
+    station: &Station,
+    mut receiver: BoxStream<'static, Result<Bytes, LinkError>>,
+) -> Result<(), LinkError> {
     while let Some(received) = receiver.next().await {
         match station.judge(received?) {
             // A frame that does not fit is dropped, and the inbox counts it.

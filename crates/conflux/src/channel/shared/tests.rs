@@ -37,11 +37,11 @@ impl Air {
 }
 
 impl Medium for Air {
-    fn connect<'a>(&'a self, _: &'a Name) -> BoxFuture<'a, Result<Link, String>> {
+    fn connect<'a>(&'a self, _: &'a Name) -> BoxFuture<'a, Result<Link, LinkError>> {
         let link = Link {
             sender: Box::new(Transmitter(self.0.clone())),
             receiver: stream::unfold(self.0.subscribe(), |mut receiver| async move {
-                Some((receiver.recv().await.map_err(|error| error.to_string()), receiver))
+                Some((receiver.recv().await.map_err(LinkError::from), receiver))
             })
             .boxed(),
             caution: None,
@@ -53,7 +53,7 @@ impl Medium for Air {
 struct Transmitter(broadcast::Sender<Bytes>);
 
 impl LinkSender for Transmitter {
-    fn send(&mut self, batch: Vec<(Option<Name>, Bytes)>) -> BoxFuture<'_, Result<(), String>> {
+    fn send(&mut self, batch: Vec<(Option<Name>, Bytes)>) -> BoxFuture<'_, Result<(), LinkError>> {
         for (_, bytes) in batch {
             // An error means that there are no receivers.
             let _ = self.0.send(bytes);
@@ -61,7 +61,7 @@ impl LinkSender for Transmitter {
         Box::pin(async { Ok(()) })
     }
 
-    fn beat(&mut self) -> BoxFuture<'_, Result<(), String>> {
+    fn beat(&mut self) -> BoxFuture<'_, Result<(), LinkError>> {
         Box::pin(async { Ok(()) })
     }
 

@@ -132,28 +132,51 @@ async fn open_at(
     address: &str,
     patience: Duration,
 ) -> Result<Box<dyn Stream>, Trouble> {
-    let stream = connect(address, patience).await.map_err(Trouble::unreachable)?;
+    let stream = connect(address, patience).await.map_err(|error| Trouble::unreachable(error.to_string()))?;
     match timeout(HANDSHAKE_TIME, greet(endpoint, peer, number, stream, address)).await {
         Ok(opened) => opened,
         Err(_) => Err(Trouble::unreachable(format!("{address} accepted the connection, but sent nothing"))),
     }
 }
 
-async fn connect(address: &str, patience: Duration) -> Result<TcpStream, String> {
+/// The reason why a peer accepted no connection at `address`.
+#[derive(Debug, thiserror::Error)]
+enum PeerConnectError {
+    /// The lookup of the host failed.
+    #[error("{address} cannot be resolved: {source}")]
+    Resolve { address: String, source: io::Error },
+    /// The lookup of the host timed out.
+    #[error("{address} cannot be resolved: the name server does not answer")]
+    ResolveTimeout { address: String },
+    /// The lookup of the host found nothing.
+    #[error("{address} cannot be resolved: the name has no address")]
+    NoAddress { address: String },
+    /// The host's last address refused the connection, or is unreachable.
+    #[error("{address}: {source}")]
+    Connect { address: String, source: io::Error },
+    /// The host's last address did not answer.
+    #[error("{address} does not answer")]
+    Timeout { address: String },
+    /// The connected socket could not be configured.
+    #[error(transparent)]
+    Configure(io::Error),
+}
+
+async fn connect(address: &str, patience: Duration) -> Result<TcpStream, PeerConnectError> {
     let found = match timeout(CONNECT_TIME, lookup_host(address)).await {
         Ok(Ok(found)) => found,
-        Ok(Err(error)) => return Err(format!("{address} cannot be resolved: {error}")),
-        Err(_) => return Err(format!("{address} cannot be resolved: the name server does not answer")),
+        Ok(Err(source)) => return Err(PeerConnectError::Resolve { address: address.into(), source }),
+        Err(_) => return Err(PeerConnectError::ResolveTimeout { address: address.into() }),
     };
-    let mut failed = format!("{address} cannot be resolved: the name has no address");
+    let mut failed = PeerConnectError::NoAddress { address: address.into() };
     for socket in found {
         match timeout(patience, TcpStream::connect(socket)).await {
             Ok(Ok(stream)) => {
-                stream.set_nodelay(true).map_err(|error| error.to_string())?;
+                stream.set_nodelay(true).map_err(PeerConnectError::Configure)?;
                 return Ok(stream);
             }
-            Ok(Err(error)) => failed = format!("{address}: {error}"),
-            Err(_) => failed = format!("{address} does not answer"),
+            Ok(Err(source)) => failed = PeerConnectError::Connect { address: address.into(), source },
+            Err(_) => failed = PeerConnectError::Timeout { address: address.into() },
         }
     }
     Err(failed)

@@ -127,20 +127,35 @@ impl Tls {
     /// Checks that the other side's already verified certificate is issued for `node`.
     pub(super) fn check_name(&self, shown: &Certificates, node: &Name) -> Result<(), Refusal> {
         let shown = shown.first().expect("TLS asked for a certificate");
-        check_name(shown, node).map_err(|reason| Refusal { kind: RefusalKind::Certificate, reason })
+        check_name(shown, node).map_err(|error| Refusal { kind: RefusalKind::Certificate, reason: error.to_string() })
     }
 
     /// Checks that this node's own certificate is issued for its name.
     pub(super) fn check_own_name(&self, node: &str) -> Result<(), TlsError> {
-        check_name(&self.own, node).map_err(|reason| TlsError::WrongName { cert: self.file.clone(), reason })
+        check_name(&self.own, node)
+            .map_err(|error| TlsError::WrongName { cert: self.file.clone(), reason: error.to_string() })
     }
 }
 
-/// Checks that a certificate is issued for `node`. The error describes the mismatch.
-fn check_name(certificate: &CertificateDer<'_>, node: &str) -> Result<(), String> {
+/// The reason why a certificate does not identify `node`.
+#[derive(Debug, thiserror::Error)]
+enum CertificateNameError {
+    /// The certificate does not parse.
+    #[error("the certificate of {node:?} cannot be read")]
+    Unreadable { node: String },
+    /// The certificate lists `names`, and lacks `expected`.
+    #[error(
+        "the certificate of {node:?} is for {names}: it must have the {kind} {expected} among its subject alternative \
+         names"
+    )]
+    Mismatch { node: String, names: String, kind: &'static str, expected: String },
+}
+
+/// Checks that a certificate is issued for `node`.
+fn check_name(certificate: &CertificateDer<'_>, node: &str) -> Result<(), CertificateNameError> {
     // A verified certificate always parses. If it does not, it matches no name.
     let Ok(certificate) = webpki::EndEntityCert::try_from(certificate) else {
-        return Err(format!("the certificate of {node:?} cannot be read"));
+        return Err(CertificateNameError::Unreadable { node: node.into() });
     };
     let dns: Vec<&str> = certificate.valid_dns_names().collect();
     let uris: Vec<&str> = certificate.valid_uri_names().collect();
@@ -153,10 +168,7 @@ fn check_name(certificate: &CertificateDer<'_>, node: &str) -> Result<(), String
         return Ok(());
     }
     let names = if dns.is_empty() && uris.is_empty() { "nobody".into() } else { [dns, uris].concat().join(", ") };
-    Err(format!(
-        "the certificate of {node:?} is for {names}: it must have the {kind} {expected} among its subject alternative \
-         names"
-    ))
+    Err(CertificateNameError::Mismatch { node: node.into(), names, kind, expected: expected.clone() })
 }
 
 /// Accepts any server certificate signed by a trusted CA, regardless of the names in it.

@@ -37,6 +37,7 @@ use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder, Message};
 use tokio_tungstenite::{WebSocketStream, client_async_with_config};
 
+mod error;
 mod groups;
 mod relay;
 #[cfg(test)]
@@ -48,10 +49,11 @@ pub use relay::{Relay, RelayError, RelayOptions};
 
 use super::server_tls::ServerTls;
 use super::shared::envelope::{ENVELOPE_BYTES_MAX, Signer};
-use super::shared::{self, Link, LinkSender, Medium, SILENCE_MAX, Stations};
+use super::shared::{self, Link, LinkError, LinkSender, Medium, SILENCE_MAX, Stations};
 use super::stream::{Stream, connect};
 use super::{Attachment, Channel, ChannelError, Name};
 use crate::base::address::shown;
+use error::RelayLinkError;
 
 /// The header with the node's hex-encoded name. It lets the relay skip messages addressed to other nodes.
 const NODE_HEADER: &str = "conflux-node";
@@ -192,12 +194,14 @@ fn limits() -> WebSocketConfig {
 type Socket = WebSocketStream<Box<dyn Stream>>;
 
 impl Group {
-    async fn dial(&self, name: &Name) -> Result<Socket, String> {
+    async fn dial(&self, name: &Name) -> Result<Socket, RelayLinkError> {
         let address = &self.address;
         let stream = connect(address).await?;
         let stream: Box<dyn Stream> = match &self.tls {
             None => Box::new(stream),
-            Some(tls) => tls.connect(stream).await.map_err(|error| format!("{address}: {error}"))?,
+            Some(tls) => {
+                tls.connect(stream).await.map_err(|source| RelayLinkError::Tls { address: address.clone(), source })?
+            }
         };
         let node: String = name.bytes().map(|byte| format!("{byte:02x}")).collect();
         let mut request = ClientRequestBuilder::new(self.uri.clone()).with_header(NODE_HEADER, node);
@@ -208,19 +212,25 @@ impl Group {
             Ok((socket, _)) => Ok(socket),
             Err(tungstenite::Error::Http(response)) => {
                 let reason = response.body().as_deref().map(String::from_utf8_lossy).unwrap_or_default();
-                Err(format!("{address} refuses this node: {}: {}", response.status(), reason.trim()))
+                Err(RelayLinkError::Refused {
+                    address: address.clone(),
+                    status: response.status(),
+                    reason: reason.trim().to_owned(),
+                })
             }
-            Err(error) => Err(format!("{address} is not a relay: {error}")),
+            Err(source) => Err(RelayLinkError::Handshake { address: address.clone(), source }),
         }
     }
 }
 
 impl Medium for Group {
-    fn connect<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Link, String>> {
+    fn connect<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Link, LinkError>> {
         Box::pin(async move {
             let (sink, stream) = self.dial(name).await?.split();
-            let receiver =
-                stream::unfold(stream, |mut stream| async move { Some((receive(&mut stream).await, stream)) });
+            let receiver = stream::unfold(stream, |mut stream| async move {
+                let received = receive(&mut stream).await;
+                Some((received.map_err(LinkError::from), stream))
+            });
             Ok(Link { sender: Box::new(Sender(sink)), receiver: receiver.boxed(), caution: None })
         })
     }
@@ -229,18 +239,18 @@ impl Medium for Group {
 struct Sender(SplitSink<Socket, Message>);
 
 impl LinkSender for Sender {
-    fn send(&mut self, batch: Vec<(Option<Name>, Bytes)>) -> BoxFuture<'_, Result<(), String>> {
+    fn send(&mut self, batch: Vec<(Option<Name>, Bytes)>) -> BoxFuture<'_, Result<(), LinkError>> {
         Box::pin(async move {
             for (_, bytes) in batch {
-                self.0.feed(Message::Binary(bytes)).await.map_err(|error| error.to_string())?;
+                self.0.feed(Message::Binary(bytes)).await?;
             }
-            self.0.flush().await.map_err(|error| error.to_string())
+            self.0.flush().await.map_err(LinkError::from)
         })
     }
 
-    fn beat(&mut self) -> BoxFuture<'_, Result<(), String>> {
+    fn beat(&mut self) -> BoxFuture<'_, Result<(), LinkError>> {
         // The relay answers with a pong, which keeps the connection from timing out.
-        Box::pin(async move { self.0.send(Message::Ping(Bytes::new())).await.map_err(|error| error.to_string()) })
+        Box::pin(async move { self.0.send(Message::Ping(Bytes::new())).await.map_err(LinkError::from) })
     }
 
     fn close(&mut self) -> BoxFuture<'_, ()> {
@@ -251,15 +261,15 @@ impl LinkSender for Sender {
     }
 }
 
-async fn receive(stream: &mut SplitStream<Socket>) -> Result<Bytes, String> {
+async fn receive(stream: &mut SplitStream<Socket>) -> Result<Bytes, RelayLinkError> {
     loop {
         match timeout(SILENCE_MAX, stream.next()).await {
-            Err(_) => return Err(format!("the relay was silent for {SILENCE_MAX:?}")),
-            Ok(None) => return Err("the relay closed the connection".into()),
-            Ok(Some(Err(error))) => return Err(error.to_string()),
+            Err(_) => return Err(RelayLinkError::Silent),
+            Ok(None) => return Err(RelayLinkError::Closed),
+            Ok(Some(Err(error))) => return Err(RelayLinkError::Socket(error)),
             Ok(Some(Ok(Message::Binary(bytes)))) => return Ok(bytes),
             Ok(Some(Ok(Message::Close(Some(close))))) => {
-                return Err(format!("the relay closed the connection: {}", close.reason));
+                return Err(RelayLinkError::ClosedWithReason { reason: close.reason.to_string() });
             }
             Ok(Some(Ok(_))) => {}
         }

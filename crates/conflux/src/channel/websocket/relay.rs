@@ -21,6 +21,7 @@ use tokio_tungstenite::tungstenite::protocol::CloseFrame;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::{self, Message};
 
+use super::error::GuestError;
 use super::groups::{Groups, Seat};
 use super::{GROUP_BYTES_MAX, NODE_HEADER, Socket, limits};
 use crate::base::secret;
@@ -287,12 +288,8 @@ async fn serve(listener: TcpListener, server: Arc<Server>) {
                 Ok(Ok(Some((socket, Entry { group, name, seat, inbox })))) => {
                     tracing::info!(room = group, node = &*name, guests = server.groups.guests(), "{from} connected");
                     let end = attend(socket, seat, inbox).await;
-                    tracing::info!(
-                        room = group,
-                        node = &*name,
-                        "{from} disconnected: {}",
-                        end.err().unwrap_or_default()
-                    );
+                    let reason = end.err().map(|error| error.to_string()).unwrap_or_default();
+                    tracing::info!(room = group, node = &*name, "{from} disconnected: {reason}");
                 }
             }
         });
@@ -418,18 +415,18 @@ fn plain_answer(head: &[u8]) -> Option<String> {
     Some(format!("HTTP/1.1 {status}\r\n{more}content-length: {length}\r\nconnection: close\r\n\r\n{body}"))
 }
 
-/// Forwards messages in both directions until one side ends the connection. The error gives the reason.
-async fn attend(socket: Socket, seat: Seat, mut inbox: Inbox) -> Result<(), String> {
+/// Forwards messages in both directions until one side ends the connection.
+async fn attend(socket: Socket, seat: Seat, mut inbox: Inbox) -> Result<(), GuestError> {
     let (mut sink, mut stream) = socket.split();
     let receiving = async {
         loop {
             let deadline = Instant::now() + SILENCE_MAX;
             match timeout_at(deadline, stream.next()).await {
-                Err(_) => return Err(format!("it was silent for {SILENCE_MAX:?}")),
+                Err(_) => return Err(GuestError::Silent),
                 Ok(None) => return Ok(()),
-                Ok(Some(Err(error))) => return Err(error.to_string()),
+                Ok(Some(Err(error))) => return Err(GuestError::Socket(error)),
                 Ok(Some(Ok(Message::Binary(bytes)))) if !seat.pass_on(&bytes) => {
-                    return Err("it sent a message that is not a conflux envelope".to_owned());
+                    return Err(GuestError::NotEnvelope);
                 }
                 Ok(Some(Ok(_))) => {}
             }
@@ -450,8 +447,8 @@ async fn attend(socket: Socket, seat: Seat, mut inbox: Inbox) -> Result<(), Stri
             // A node that reads nothing for this long is considered gone.
             let sending = send_with_more(&mut sink, first, &mut inbox);
             match timeout(SILENCE_MAX, sending).await {
-                Ok(sent) => sent.map_err(|error| error.to_string())?,
-                Err(_) => return Err("the other side is not reading".to_owned()),
+                Ok(sent) => sent.map_err(GuestError::Socket)?,
+                Err(_) => return Err(GuestError::NotReading),
             }
         }
     };
@@ -460,8 +457,8 @@ async fn attend(socket: Socket, seat: Seat, mut inbox: Inbox) -> Result<(), Stri
         end = receiving => end,
         end = forwarding => end,
     };
-    if let Err(reason) = &end {
-        let close = CloseFrame { code: CloseCode::Policy, reason: reason.as_str().into() };
+    if let Err(error) = &end {
+        let close = CloseFrame { code: CloseCode::Policy, reason: error.to_string().into() };
         // The node may no longer be listening.
         let _ = timeout(Duration::from_secs(1), sink.send(Message::Close(Some(close)))).await;
     }
