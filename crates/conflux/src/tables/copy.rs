@@ -39,6 +39,13 @@ pub(crate) enum Pass {
     Failed,
 }
 
+/// A reader needs a table that is still being built.
+#[derive(Debug, thiserror::Error)]
+#[error("{BEHIND}: the table {table} is being built")]
+pub(super) struct TableNotBuilt {
+    table: String,
+}
+
 /// The changes of one pass.
 struct Delta {
     /// `None` if anything may have changed.
@@ -114,7 +121,7 @@ impl Copy {
         let has_code = earlier.as_ref().is_some_and(|it| now.source.has_code_of(&*it.source));
         let schema = match has_code {
             true => self.versions.schema.clone(),
-            false => Arc::new(Database::with_schema(now.source.declarations())?.1),
+            false => Arc::new(Database::with_schema(now.source.declarations()).map_err(Fault::other)?.1),
         };
         now.changed.take_if(|_| !has_code);
         let written = database.advance(earlier.as_ref(), &now, &schema)?;
@@ -156,9 +163,9 @@ impl Copy {
     }
 
     /// Fails if one of `tables` is being built.
-    pub(super) fn check_built(&self, tables: TableSet) -> Result<(), String> {
+    pub(super) fn check_built(&self, tables: TableSet) -> Result<(), TableNotBuilt> {
         match positions(tables & self.building).next().filter(|_| !bugs::is(Bug::HalfBuiltTableAnswers)) {
-            Some(nth) => Err(format!("{BEHIND}: the table {} is being built", self.versions.schema.tables[nth].name)),
+            Some(nth) => Err(TableNotBuilt { table: self.versions.schema.tables[nth].name.clone() }),
             None => Ok(()),
         }
     }
@@ -171,8 +178,8 @@ impl Copy {
         path: Option<&Path>,
     ) -> Result<Selected, Fault> {
         let schema = self.versions.schema.clone();
-        let (select, run) = Run::of(&schema, request)?;
-        self.check_built(run.statement.tables)?;
+        let (select, run) = Run::of(&schema, request).map_err(Fault::other)?;
+        self.check_built(run.statement.tables).map_err(Fault::other)?;
         // Only the changes of its own room make a page forget a shared result.
         let is_shared = !select.sees_all_rooms && run.statement.parameters.iter().all(|name| name != "caller");
         let key = Results::key_of(&run);
@@ -182,7 +189,7 @@ impl Copy {
 
         let payer = Payer::of(request.caller, source);
         let begun = Instant::now();
-        self.overruns.admit(&run.statement, &payer, begun)?;
+        self.overruns.admit(&run.statement, &payer, begun).map_err(Fault::other)?;
         let (result, abandoned) = self.run(&run, path);
         select.runs.fetch_add(1, Ordering::Relaxed);
         select.micros.fetch_add(begun.elapsed().as_micros() as u64, Ordering::Relaxed);

@@ -7,6 +7,7 @@
 
 mod condition;
 mod copy;
+mod declaration_error;
 mod moment;
 mod overruns;
 mod parameters;

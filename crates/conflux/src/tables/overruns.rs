@@ -36,6 +36,17 @@ impl Payer {
     }
 }
 
+/// The reason why a statement that has overrun before must not run now.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum OverrunRefusal {
+    /// The payer's pause is not over.
+    #[error("the select did not run, because another select of this user has just run too long {STOPPED}")]
+    Paused,
+    /// The node cannot afford to abandon another run.
+    #[error("{BEHIND}: {ABANDONED_MAX} selects have exceeded their time limit, and still run")]
+    TooManyAbandoned,
+}
+
 struct Overrun {
     payer: Payer,
     begun: Instant,
@@ -55,18 +66,16 @@ impl Overruns {
     /// Fails if a statement must not run now.
     ///
     /// A statement that has never overrun may always run. Otherwise one slow select would fail all later selects of its page.
-    pub(super) fn admit(&mut self, statement: &Statement, payer: &Payer, now: Instant) -> Result<(), String> {
+    pub(super) fn admit(&mut self, statement: &Statement, payer: &Payer, now: Instant) -> Result<(), OverrunRefusal> {
         self.0.retain(|it| it.took.get().is_none_or(|took| now < it.begun + *took * (1 + PAUSE_FACTOR)));
         if !statement.has_overrun.load(Ordering::Relaxed) {
             return Ok(());
         }
         if self.0.iter().any(|overrun| overrun.payer == *payer) {
-            return Err(format!(
-                "the select did not run, because another select of this user has just run too long {STOPPED}"
-            ));
+            return Err(OverrunRefusal::Paused);
         }
         if self.0.iter().filter(|overrun| overrun.took.get().is_none()).count() >= ABANDONED_MAX {
-            return Err(format!("{BEHIND}: {ABANDONED_MAX} selects have exceeded their time limit, and still run"));
+            return Err(OverrunRefusal::TooManyAbandoned);
         }
         Ok(())
     }
@@ -85,7 +94,7 @@ mod tests {
     }
 
     fn refusal(overruns: &mut Overruns, statement: &Statement, id: &str, now: Instant) -> Option<Reason> {
-        overruns.admit(statement, &payer(id, 1), now).err().map(|message| Reason::of(&message).unwrap())
+        overruns.admit(statement, &payer(id, 1), now).err().map(|refusal| Reason::of(&refusal.to_string()).unwrap())
     }
 
     #[test]

@@ -9,8 +9,36 @@ use serde_json::Value;
 
 use crate::tables::schema::{Prepared, Statement};
 
+/// The reason why a statement cannot be chosen, or its parameters cannot be bound.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ParameterError {
+    /// The select's function admits nobody. `returned` describes its result.
+    #[error(
+        "`params` must return an object with the parameters of the SQL, not {returned}. To refuse a user, call `reject`"
+    )]
+    NotObject { returned: String },
+    /// The function chose a statement that the select lacks. `chosen` is JSON.
+    #[error("`params` returned {chosen} as `statement`; the statements are {names}")]
+    UnknownStatement { chosen: String, names: String },
+    /// The function returned a parameter that the node binds.
+    #[error("`params` must not return `{name}`, because the node binds :{name}: choose another name")]
+    Reserved { name: &'static str },
+    /// The function left out a parameter of the statement.
+    #[error("`params` returned no `{name}`: return null for no value")]
+    Missing { name: String },
+    /// A list is bound to `in (:name)`.
+    #[error(
+        "the parameter :{name} is a list, which `in (:{name})` treats as one text: write \
+         `in (select value from json_each(:{name}))`"
+    )]
+    ListAfterIn { name: String },
+    /// The SQL writes a parameter in another of SQLite's forms, such as `?`.
+    #[error("write the parameter {written} with a colon and a name, as in :status")]
+    WithoutColon { written: String },
+}
+
 /// Returns the statement that the function's result chooses. Fails if that result admits nobody.
-pub(super) fn statement_of<'a>(select: &'a Prepared, params: &Value) -> Result<&'a Arc<Statement>, String> {
+pub(super) fn statement_of<'a>(select: &'a Prepared, params: &Value) -> Result<&'a Arc<Statement>, ParameterError> {
     match (params, select.without_object) {
         (Value::Object(_), _) | (Value::Null, WithoutObject::Admit) => {}
         (Value::Null, WithoutObject::AdmitWithWarning) => {
@@ -24,15 +52,13 @@ pub(super) fn statement_of<'a>(select: &'a Prepared, params: &Value) -> Result<&
         }
         _ => {
             let returned = if params.is_null() { "nothing".to_owned() } else { params.to_string() };
-            return Err(format!(
-                "`params` must return an object with the parameters of the SQL, not {returned}. To refuse a user, call `reject`"
-            ));
+            return Err(ParameterError::NotObject { returned });
         }
     }
     let chosen = select.statements.iter().find(|(name, _)| name.is_empty() || params["statement"] == **name);
     chosen.map(|(_, statement)| statement).ok_or_else(|| {
         let names = Vec::from_iter(select.statements.iter().map(|(name, _)| &**name)).join(", ");
-        format!("`params` returned {} as `statement`; the statements are {names}", params["statement"])
+        ParameterError::UnknownStatement { chosen: params["statement"].to_string(), names }
     })
 }
 
@@ -42,16 +68,14 @@ pub(super) fn bind(
     room: Option<&RoomName>,
     caller: &Caller,
     params: &Value,
-) -> Result<Vec<Value>, String> {
+) -> Result<Vec<Value>, ParameterError> {
     if let Some(name) = ["caller", "room"].into_iter().find(|name| params.get(name).is_some()) {
-        return Err(format!("`params` must not return `{name}`, because the node binds :{name}: choose another name"));
+        return Err(ParameterError::Reserved { name });
     }
     let value = |name: &String| match &**name {
         "caller" => Ok(caller.id().into()),
         "room" => Ok(room.map_or("", |room| room).into()),
-        _ => {
-            params.get(name).cloned().ok_or_else(|| format!("`params` returned no `{name}`: return null for no value"))
-        }
+        _ => params.get(name).cloned().ok_or_else(|| ParameterError::Missing { name: name.clone() }),
     };
     let values = statement.parameters.iter().map(value).collect::<Result<Vec<_>, _>>()?;
     check_lists(&statement.sql, &statement.parameters, &values)?;
@@ -59,13 +83,10 @@ pub(super) fn bind(
 }
 
 /// Fails if a list is bound to `in (:name)`. SQLite would compare with the list's JSON text, and silently find nothing.
-pub(super) fn check_lists(sql: &str, names: &[String], values: &[Value]) -> Result<(), String> {
+pub(super) fn check_lists(sql: &str, names: &[String], values: &[Value]) -> Result<(), ParameterError> {
     let mut lists = names.iter().zip(values).filter(|(_, value)| value.is_array()).map(|(name, _)| name);
     match lists.find(|name| is_alone_after_in(sql, name)) {
-        Some(name) => Err(format!(
-            "the parameter :{name} is a list, which `in (:{name})` treats as one text: write \
-             `in (select value from json_each(:{name}))`"
-        )),
+        Some(name) => Err(ParameterError::ListAfterIn { name: name.clone() }),
         None => Ok(()),
     }
 }

@@ -1,5 +1,6 @@
 //! The results and errors of SQL.
 
+use std::error::Error;
 use std::time::Duration;
 
 use conflux_core::Index;
@@ -32,7 +33,8 @@ pub enum SqlError {
 }
 
 /// A failure of SQLite, or of reading the rooms.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
 pub(super) struct Fault {
     pub(super) message: String,
     pub(super) kind: FaultKind,
@@ -52,6 +54,11 @@ pub(super) enum FaultKind {
 impl Fault {
     pub(super) fn damage(message: String) -> Fault {
         Fault { message, kind: FaultKind::Damage }
+    }
+
+    /// Wraps an error that is neither damage, nor an overrun, nor one of SQLite.
+    pub(super) fn other(error: impl Error) -> Fault {
+        Fault { message: error.to_string(), kind: FaultKind::Other }
     }
 
     pub(super) fn overrun(limit: Duration) -> Fault {

@@ -6,7 +6,7 @@ use conflux_core::reason::BEHIND;
 use conflux_core::{Caller, RoomName};
 use serde_json::Value;
 
-use crate::tables::parameters::{bind, statement_of};
+use crate::tables::parameters::{ParameterError, bind, statement_of};
 use crate::tables::schema::{Integers, Prepared, Schema, Statement};
 
 /// A user's request for the rows of a select.
@@ -17,6 +17,20 @@ pub(crate) struct SelectRequest<'a> {
     pub(crate) caller: &'a Caller,
     /// The JSON that the select's function has returned.
     pub(crate) params: &'a str,
+}
+
+/// The reason why a [`SelectRequest`] cannot run.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SelectRequestError {
+    /// The tables still have the schema of other code, which lacks the select.
+    #[error("{BEHIND}")]
+    UnknownSelect,
+    /// The result of the select's function does not parse.
+    #[error(transparent)]
+    Json(serde_json::Error),
+    /// The result of the select's function does not fit the SQL.
+    #[error(transparent)]
+    Parameter(#[from] ParameterError),
 }
 
 /// Everything but the rows that decides the result of a select.
@@ -31,10 +45,13 @@ pub(super) struct Run {
 
 impl Run {
     /// Returns the select that a request names, and its run.
-    pub(super) fn of<'a>(schema: &'a Schema, request: SelectRequest<'_>) -> Result<(&'a Prepared, Run), String> {
+    pub(super) fn of<'a>(
+        schema: &'a Schema,
+        request: SelectRequest<'_>,
+    ) -> Result<(&'a Prepared, Run), SelectRequestError> {
         let SelectRequest { room, name, caller, params } = request;
-        let select = schema.select(room, name).ok_or(BEHIND)?;
-        let params = conflux_core::plain_json::from_str(params).map_err(|error| error.to_string())?;
+        let select = schema.select(room, name).ok_or(SelectRequestError::UnknownSelect)?;
+        let params = conflux_core::plain_json::from_str(params).map_err(SelectRequestError::Json)?;
         let statement = statement_of(select, &params)?.clone();
         let parameters = bind(&statement, room, caller, &params)?;
         let only_room = (!select.sees_all_rooms).then(|| room.map(ToString::to_string).unwrap_or_default());

@@ -133,41 +133,75 @@ fn is_name(name: &str) -> bool {
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
 }
 
+/// Describes the names that [`is_name`] accepts.
+const NAME_FORM: &str = "use up to 64 ASCII letters, digits and _, and start with a letter";
+
+/// A mistake in the declaration of one table.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum TableMistake {
+    /// The table's name would need escaping, or could be one of the node's own.
+    #[error("its name is invalid: {NAME_FORM}")]
+    Name,
+    /// A part of the path is empty.
+    #[error("the path {path:?} has an empty part: write it like \"issues.$id\"")]
+    EmptyPathPart { path: String },
+    /// The keys and fields together exceed the limit.
+    #[error("it has {count} columns; at most {COLUMNS_MAX} are allowed")]
+    TooManyColumns { count: usize },
+    /// A column's name would need escaping, or could be one of the node's own.
+    #[error("the column {column:?} has an invalid name: {NAME_FORM}")]
+    ColumnName { column: String },
+    /// The table declares the column that the node adds.
+    #[error("every table has the column \"room\", with the name of the row's room: leave it out")]
+    RoomColumn,
+    /// A key has a type that cannot hold a part of a path.
+    #[error("the column {column:?} is a key of the path, so its type must be text, name or integer")]
+    KeyType { column: String },
+    /// An index lists no column.
+    #[error("an index needs at least one column")]
+    EmptyIndex,
+    /// An index lists a column that the table lacks.
+    #[error("an index names {column:?}, which is not a column")]
+    UnknownIndexColumn { column: String },
+    /// A searched column is not a field with text.
+    #[error("{column:?} cannot be searched: declare it as a column of the type text")]
+    NotSearchable { column: String },
+}
+
 /// Checks what SQLite cannot check, and that a declaration is safe to write into SQL.
-pub(super) fn check_table(table: &Table) -> Result<(), String> {
-    const FORM: &str = "use up to 64 ASCII letters, digits and _, and start with a letter";
+pub(super) fn check_table(table: &Table) -> Result<(), TableMistake> {
     let columns = || table.keys.iter().chain(&table.fields);
     let type_of = |name: &str| columns().find(|(known, _)| known == name).map(|(_, column_type)| *column_type);
     if !is_name(&table.name) {
-        return Err(format!("its name is invalid: {FORM}"));
+        return Err(TableMistake::Name);
     }
     if table.path.iter().any(String::is_empty) {
-        return Err(format!("the path {:?} has an empty part: write it like \"issues.$id\"", table.path.join(".")));
+        return Err(TableMistake::EmptyPathPart { path: table.path.join(".") });
     }
     if columns().count() > COLUMNS_MAX {
-        return Err(format!("it has {} columns; at most {COLUMNS_MAX} are allowed", columns().count()));
+        return Err(TableMistake::TooManyColumns { count: columns().count() });
     }
     for (name, _) in columns() {
         if !is_name(name) {
-            return Err(format!("the column {name:?} has an invalid name: {FORM}"));
+            return Err(TableMistake::ColumnName { column: name.clone() });
         }
         if name.eq_ignore_ascii_case("room") {
-            return Err("every table has the column \"room\", with the name of the row's room: leave it out".into());
+            return Err(TableMistake::RoomColumn);
         }
     }
     if let Some((name, _)) = table.keys.iter().find(|(_, it)| !it.is_text() && *it != ColumnType::Integer) {
-        return Err(format!("the column {name:?} is a key of the path, so its type must be text, name or integer"));
+        return Err(TableMistake::KeyType { column: name.clone() });
     }
     if table.indexes.iter().any(Vec::is_empty) {
-        return Err("an index needs at least one column".into());
+        return Err(TableMistake::EmptyIndex);
     }
     let mut indexed = table.indexes.iter().flatten().map(|name| name.strip_suffix(" desc").unwrap_or(name));
     if let Some(name) = indexed.find(|name| *name != "room" && type_of(name).is_none()) {
-        return Err(format!("an index names {name:?}, which is not a column"));
+        return Err(TableMistake::UnknownIndexColumn { column: name.to_owned() });
     }
     let is_text_field = |name: &&String| table.fields.iter().any(|(field, it)| field == *name && it.is_text());
     match table.searched.iter().find(|name| !is_text_field(name)) {
-        Some(name) => Err(format!("{name:?} cannot be searched: declare it as a column of the type text")),
+        Some(name) => Err(TableMistake::NotSearchable { column: name.clone() }),
         None => Ok(()),
     }
 }

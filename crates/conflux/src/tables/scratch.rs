@@ -4,6 +4,7 @@ use conflux_core::runtime::{Liveness, Reader};
 use conflux_core::{Caller, Container, Digest, Payload, RoomName, Users, ViewError};
 use serde_json::Value;
 
+use crate::tables::results::Fault;
 use crate::tables::run::{Run, SelectRequest};
 use crate::tables::schema::{Schema, positions};
 use crate::tables::shared::OPERATOR_TIME;
@@ -19,7 +20,8 @@ pub fn check<C: Container>(container: &C) -> Result<Vec<String>, String> {
     if declarations.tables.is_empty() && declarations.selects.is_empty() {
         return Ok(Vec::new());
     }
-    Ok(Database::with_schema(declarations)?.1.warnings)
+    let (_, schema) = Database::with_schema(declarations).map_err(|error| error.to_string())?;
+    Ok(schema.warnings)
 }
 
 /// Returns whether `new` has tables or selects, and they differ from those of `running`.
@@ -46,7 +48,8 @@ impl Scratch {
     /// # Errors
     /// Fails as [`check`] does.
     pub fn new<C: Container>(container: &C) -> Result<Scratch, String> {
-        let (database, schema) = Database::with_schema(Declarations::of(container))?;
+        let (database, schema) =
+            Database::with_schema(Declarations::of(container)).map_err(|error| error.to_string())?;
         Ok(Scratch { database, schema, contents: None, isolates_rooms: false })
     }
 
@@ -57,7 +60,7 @@ impl Scratch {
         Scratch { isolates_rooms: true, ..self }
     }
 
-    fn fill<C: Container>(&mut self, container: &C, state: &C::State, only: Option<&RoomName>) -> Result<(), String> {
+    fn fill<C: Container>(&mut self, container: &C, state: &C::State, only: Option<&RoomName>) -> Result<(), Fault> {
         let contents = state.digest().ok().map(|digest| (digest, only.cloned()));
         if contents.is_some() && contents == self.contents {
             return Ok(());
@@ -67,7 +70,7 @@ impl Scratch {
         for room in rooms_in(container, state).into_iter().filter(|room| only.is_none() || room.as_ref() == only) {
             let own = Vec::from_iter(positions(self.schema.tables_of(room.as_ref())));
             let tables = Vec::from_iter(own.iter().map(|nth| &self.schema.tables[*nth]));
-            let found = rows_in(container, (None, state), &[room], &tables)?;
+            let found = rows_in(container, (None, state), &[room], &tables).map_err(Fault::other)?;
             all.extend(found.into_iter().map(|(room, nth, rows)| (room, own[nth], rows)));
         }
         self.database.fill(&self.schema, all)?;
@@ -98,7 +101,7 @@ impl Scratch {
     ) -> Result<String, ViewError> {
         let params = users.run_live(room, (Reader::Select, name), state, caller, arguments, Liveness::Once).value?;
         let request = SelectRequest { room, name, caller, params: &params.json() };
-        let (_, run) = Run::of(&self.schema, request).map_err(ViewError::failed)?;
+        let (_, run) = Run::of(&self.schema, request).map_err(|error| ViewError::failed(error.to_string()))?;
         let only = room.filter(|_| self.isolates_rooms && run.only_room.is_some());
         self.fill(container, state, only).map_err(ViewError::failed)?;
         self.database.select(&run).map_err(|fault| ViewError::failed(fault.message))

@@ -291,14 +291,14 @@ impl Tables {
     }
 
     /// Like [`read`](Self::read), for a state that is at least as new as the node's is now.
-    pub(crate) async fn read_current(self: &Arc<Self>, patience: Duration) -> Result<Reading, String> {
+    pub(crate) async fn read_current(self: &Arc<Self>, patience: Duration) -> Result<Reading, SqlError> {
         let is_failing = matches!(*lock(&self.condition), Condition::Failing(_));
         let patience = if is_failing { patience.min(FAILING_PATIENCE) } else { patience };
         let reading = async {
             self.next_pass().await?;
             self.read_unless_closing().await
         };
-        timeout(patience, reading).await.ok().flatten().ok_or_else(|| self.why_behind())
+        timeout(patience, reading).await.ok().flatten().ok_or_else(|| SqlError::Unavailable(self.why_behind()))
     }
 
     /// Waits for a pass that starts after now, or until the node closes.
@@ -449,7 +449,7 @@ impl Tables {
         if !self.are_declared() {
             return Ok(json!({"tables": [], "selects": []}));
         }
-        let Reading { copy, .. } = self.read_current(OPERATOR_TIME).await.map_err(SqlError::Unavailable)?;
+        let Reading { copy, .. } = self.read_current(OPERATOR_TIME).await?;
         let Schema { tables, selects, .. } = &*copy.versions.schema;
         let tables = tables.iter().enumerate().map(|(nth, table)| {
             let columns =
@@ -478,8 +478,8 @@ impl Tables {
             self.remove().await;
             return Ok(());
         }
-        let Reading { tables, mut copy } = self.read_current(OPERATOR_TIME).await?;
-        copy.check_built(TableSet::MAX)?;
+        let Reading { tables, mut copy } = self.read_current(OPERATOR_TIME).await.map_err(|error| error.to_string())?;
+        copy.check_built(TableSet::MAX).map_err(|error| error.to_string())?;
         *lock(&self.settled) = None;
         lock(&self.busy_since).get_or_insert_with(Instant::now);
         let purged = process::off_task(move || {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use conflux_core::sleep::{AllRooms, Sleeping};
 use conflux_core::tables::Replacement;
-use conflux_core::{Container, Digest, RoomName, Select, Table, panics};
+use conflux_core::{Container, Digest, Failure, RoomError, RoomName, Select, Table, panics};
 use smol_str::SmolStr;
 
 /// A room, or `None` for the state of a container without rooms.
@@ -44,6 +44,17 @@ impl Declarations {
     }
 }
 
+/// The reason why the rows of a room cannot be found.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FindRowsError {
+    /// The container failed to load a room, or to list its rows.
+    #[error(transparent)]
+    Container(#[from] Failure),
+    /// A sleeping room cannot be read.
+    #[error(transparent)]
+    Sleeping(#[from] RoomError),
+}
+
 pub(crate) trait Source: Any + Send + Sync {
     fn declarations(&self) -> Declarations;
 
@@ -56,7 +67,12 @@ pub(crate) trait Source: Any + Send + Sync {
     fn sleeping(&self) -> &Sleeping;
 
     /// Returns how the rows of `rooms` differ from those in `earlier`. A room may be awake, asleep or gone. Blocks.
-    fn rows(&self, earlier: Option<&dyn Source>, rooms: &[Room], tables: &[&Table]) -> Result<Vec<Found>, String>;
+    fn rows(
+        &self,
+        earlier: Option<&dyn Source>,
+        rooms: &[Room],
+        tables: &[&Table],
+    ) -> Result<Vec<Found>, FindRowsError>;
 }
 
 /// Like [`Source::rows`], for rooms that exist in `state`.
@@ -65,13 +81,13 @@ pub(super) fn rows_in<C: Container>(
     (earlier, state): (Option<&C::State>, &C::State),
     rooms: &[Room],
     tables: &[&Table],
-) -> Result<Vec<Found>, String> {
+) -> Result<Vec<Found>, Failure> {
     if rooms.is_empty() {
         return Ok(Vec::new());
     }
     let rows = panics::caught("finding the rows", || container.runtime().rows(earlier, state, rooms, tables));
     let places = rooms.iter().flat_map(|room| (0..tables.len()).map(move |nth| (room, nth)));
-    let rows = rows.flatten().map_err(|failure| failure.to_string())?;
+    let rows = rows.flatten()?;
     Ok(places.zip(rows).map(|((room, nth), replacements)| (room.clone(), nth, replacements)).collect())
 }
 
@@ -114,20 +130,25 @@ impl<C: Container> Source for AllRooms<C> {
         &self.sleeping
     }
 
-    fn rows(&self, earlier: Option<&dyn Source>, rooms: &[Room], tables: &[&Table]) -> Result<Vec<Found>, String> {
+    fn rows(
+        &self,
+        earlier: Option<&dyn Source>,
+        rooms: &[Room],
+        tables: &[&Table],
+    ) -> Result<Vec<Found>, FindRowsError> {
         let earlier = earlier.and_then(|it| (it as &dyn Any).downcast_ref::<Self>()).map(|it| &*it.state);
         let (awake, others): (Vec<Room>, Vec<Room>) = rooms.iter().cloned().partition(|it| Source::is_awake(self, it));
         let mut found = rows_in(&*self.container, (earlier, &self.state), &awake, tables)?;
         let mut asleep = Vec::new();
         for room in others.into_iter().flatten() {
-            match self.row(&room).map_err(|error| error.to_string())? {
+            match self.row(&room)? {
                 Some(row) => asleep.push((room, row)),
                 None => {
                     found.extend((0..tables.len()).map(|nth| (Some(room.clone()), nth, vec![Replacement::default()])))
                 }
             }
         }
-        for part in self.parts(&asleep, false).map_err(|failure| failure.to_string())? {
+        for part in self.parts(&asleep, false)? {
             let rooms = Vec::from_iter(part.saved.into_iter().map(|(room, _)| Some(room)));
             found.extend(rows_in(&*self.container, (earlier, &part.state), &rooms, tables)?);
         }

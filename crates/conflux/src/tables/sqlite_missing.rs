@@ -8,6 +8,7 @@ use std::time::Duration;
 use conflux_core::Index;
 use serde_json::{Map, Value};
 
+use crate::tables::declaration_error::DeclarationError;
 use crate::tables::moment::{Capture, Written};
 use crate::tables::results::Fault;
 use crate::tables::run::Run;
@@ -38,8 +39,8 @@ impl Database {
         Err(MISSING.to_owned().into())
     }
 
-    pub(super) fn with_schema(_: Declarations) -> Result<(Database, Schema), String> {
-        Err(MISSING.into())
+    pub(super) fn with_schema(_: Declarations) -> Result<(Database, Schema), DeclarationError> {
+        Err(DeclarationError::Database(MISSING.to_owned().into()))
     }
 
     pub(super) fn snapshot(_: &Path) -> Result<Database, Fault> {

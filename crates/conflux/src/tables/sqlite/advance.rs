@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::tables::moment::{Capture, Written};
 use crate::tables::results::Fault;
 use crate::tables::schema::{Schema, TableSet, positions};
-use crate::tables::source::{Found, Room, Source, room_text};
+use crate::tables::source::{FindRowsError, Found, Room, Source, room_text};
 use crate::tables::sqlite::database::Database;
 use crate::tables::sqlite::rows::RowWriter;
 
@@ -69,7 +69,8 @@ impl Database {
             .map(|(room, _)| (room.clone(), self.reached(schema, room)));
         for group in Vec::from_iter(rooms).chunk_by(|one, other| one.1 == other.1).flat_map(|it| it.chunks(STEP.0)) {
             let rooms = Vec::from_iter(group.iter().map(|(room, _)| room.clone()));
-            self.write(schema, rows_of(source, earlier, &rooms, (schema, group[0].1))?, &mut written)?;
+            let rows = rows_of(source, earlier, &rooms, (schema, group[0].1)).map_err(Fault::other)?;
+            self.write(schema, rows, &mut written)?;
         }
         self.build_problem = None;
         for _ in 0..BUILD_STEPS_MAX {
@@ -177,7 +178,7 @@ impl Database {
         }
         match rows_of(source, None, &Vec::from_iter(rooms), (schema, tables)) {
             Ok(found) => self.write(schema, found, written)?,
-            Err(why) => return Ok(self.wait_for(why)),
+            Err(error) => return Ok(self.wait_for(error.to_string())),
         }
         for nth in positions(tables) {
             let build = (end != last).then(|| (end.clone(), count));
@@ -199,7 +200,7 @@ fn rows_of(
     earlier: Option<&dyn Source>,
     rooms: &[Room],
     (schema, tables): (&Schema, TableSet),
-) -> Result<Vec<Found>, String> {
+) -> Result<Vec<Found>, FindRowsError> {
     if tables == 0 {
         return Ok(Vec::new());
     }

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use conflux_core::bugs::{self, Bug};
 use conflux_core::{Select, Table};
 
+use crate::tables::declaration_error::DeclarationError;
+use crate::tables::parameters::ParameterError;
 use crate::tables::results::Fault;
 use crate::tables::schema::{
     Prepared, SELECT_TIME, Schema, Statement, TABLES_MAX, TableSet, check_table, positions, set_of,
@@ -39,11 +41,11 @@ pub(super) struct Compiled<'a> {
 
 impl Compiled<'_> {
     /// Returns the names of the parameters, without their colons.
-    pub(super) fn parameters(&self) -> Result<Vec<String>, String> {
+    pub(super) fn parameters(&self) -> Result<Vec<String>, ParameterError> {
         let name = |nth| {
             let name = self.statement.parameter_name(nth).unwrap_or("?");
             let bare = name.strip_prefix(':').map(str::to_owned);
-            bare.ok_or_else(|| format!("write the parameter {name} with a colon and a name, as in :status"))
+            bare.ok_or_else(|| ParameterError::WithoutColon { written: name.to_owned() })
         };
         (1..=self.statement.parameter_count()).map(name).collect()
     }
@@ -51,10 +53,10 @@ impl Compiled<'_> {
 
 impl Database {
     /// Checks declarations, and returns empty tables in memory together with their schema.
-    pub(in crate::tables) fn with_schema(declarations: Declarations) -> Result<(Database, Schema), String> {
+    pub(in crate::tables) fn with_schema(declarations: Declarations) -> Result<(Database, Schema), DeclarationError> {
         let Declarations { tables, selects, clash } = declarations;
         if let Some(name) = clash {
-            return Err(format!("{name:?} is both a view and a select: rename one of them"));
+            return Err(DeclarationError::ViewAndSelect { name });
         }
         let (tables, stamps) = tables.into_iter().unzip();
         let mut schema = Schema { tables, stamps, ..Schema::default() };
@@ -113,16 +115,17 @@ impl Database {
         decoy: &Decoy,
         select: &Select,
         subject: String,
-    ) -> Result<Prepared, String> {
+    ) -> Result<Prepared, DeclarationError> {
         if select.statements.is_empty() {
-            return Err(format!("{subject} has no statement"));
+            return Err(DeclarationError::NoStatement { subject });
         }
         let mut statements = Vec::new();
         for (name, sql) in &select.statements {
             let subject =
                 if name.is_empty() { subject.clone() } else { format!("the statement {name:?} of {subject}") };
             let statement = self.prepare_statement(schema, decoy, select, sql);
-            let statement = statement.map_err(|fault| format!("{subject}: {}", fault.message))?;
+            let statement =
+                statement.map_err(|source| DeclarationError::Statement { subject: subject.clone(), source })?;
             if let Some(table) = statement.scanned.as_ref().filter(|_| !select.scans) {
                 schema.warnings.push(format!(
                     "{subject} reads the whole table {table}, and fails once that takes {SELECT_TIME:?}: add an index, or \
@@ -154,7 +157,7 @@ impl Database {
 
         let visible = if select.sees_all_rooms { 0 } else { self.tables_not_redefined(written, schema) };
         let sql = confined(written, schema, visible, all_rows, Access::Indexed);
-        let parameters = self.compile(&sql)?.parameters()?;
+        let parameters = self.compile(&sql)?.parameters().map_err(Fault::other)?;
         // The decoy gets the same rewrite, so a mistake in the rewrite can refuse a statement, but cannot let one escape.
         let is_confined = || decoy.admits(&confined(written, schema, visible, stand_in, Access::Indexed));
         if !select.sees_all_rooms && !bugs::is(Bug::SelectSkipsDecoy) && !is_confined() {
@@ -164,7 +167,7 @@ impl Database {
 
         let program = Program::of(&self.connection, &sql)?;
         for literal in program.literals().iter().filter(|literal| dates::FUNCTIONS.contains(&literal.function)) {
-            dates::check_argument(literal.function, literal.position, literal.text.as_bytes())?;
+            dates::check_argument(literal.function, literal.position, literal.text.as_bytes()).map_err(Fault::other)?;
         }
         let plan = self.plan_of(&sql)?;
         let has_query = QUERY_FUNCTIONS.iter().any(|name| functions.contains(*name));
@@ -204,15 +207,15 @@ impl Database {
     }
 }
 
-fn check_tables(tables: &[Table]) -> Result<(), String> {
+fn check_tables(tables: &[Table]) -> Result<(), DeclarationError> {
     if tables.len() > TABLES_MAX {
-        return Err(format!("there are {} tables; at most {TABLES_MAX} are allowed", tables.len()));
+        return Err(DeclarationError::TooManyTables { count: tables.len() });
     }
     for (nth, table) in tables.iter().enumerate() {
         let name = &table.name;
-        check_table(table).map_err(|why| format!("the table {name:?}: {why}"))?;
+        check_table(table).map_err(|source| DeclarationError::Table { name: name.clone(), source })?;
         if tables[..nth].iter().any(|other| other.name.eq_ignore_ascii_case(name)) {
-            return Err(format!("there are two tables named {name:?}: all kinds of room share the names of tables"));
+            return Err(DeclarationError::DuplicateTable { name: name.clone() });
         }
     }
     Ok(())

@@ -14,13 +14,29 @@ use crate::tables::sqlite::scope::{Scope, SharedScope};
 
 pub(super) const FUNCTIONS: [&str; 7] = ["date", "datetime", "julianday", "strftime", "time", "timediff", "unixepoch"];
 
+/// A call of a function for dates whose result would depend on the node.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum DateError {
+    /// The time is a word such as `now`.
+    #[error("{function}('{word}') could have another result on the same state: pass the time as a parameter")]
+    Clock { function: String, word: &'static str },
+    /// The time is left out, which also means now.
+    #[error("{function}() without a time could have another result on the same state: pass the time as a parameter")]
+    NoTime { function: String },
+    /// A modifier converts to or from local time.
+    #[error(
+        "{function}() with '{word}' depends on the node's time zone: pass an offset such as '+2 hours' as a parameter"
+    )]
+    TimeZone { function: String, word: &'static str },
+}
+
 pub(super) fn register(connection: &Connection, scope: &SharedScope) -> Result<()> {
     for name in FUNCTIONS {
         let scope = scope.clone();
         let plain = OnceCell::new();
         connection.create_scalar_function(name, -1, PURE, move |context| {
             if scope.get() != Scope::Operator {
-                check_call(name, context).map_err(function_error)?;
+                check_call(name, context).map_err(|error| function_error(error.to_string()))?;
             }
             let plain = plain.get_or_init(Connection::open_in_memory).as_ref();
             call(plain.map_err(|error| function_error(error.to_string()))?, name, context)
@@ -30,7 +46,7 @@ pub(super) fn register(connection: &Connection, scope: &SharedScope) -> Result<(
 }
 
 /// Fails if the argument at a position of a function makes the result depend on the node.
-pub(super) fn check_argument(function: &str, position: usize, argument: &[u8]) -> Result<(), String> {
+pub(super) fn check_argument(function: &str, position: usize, argument: &[u8]) -> Result<(), DateError> {
     let times = match function {
         "strftime" => 1..2,
         "timediff" => 0..2,
@@ -42,23 +58,17 @@ pub(super) fn check_argument(function: &str, position: usize, argument: &[u8]) -
         |words: &[&'static str]| words.iter().copied().find(|word| argument.eq_ignore_ascii_case(word.as_bytes()));
 
     if let Some(word) = find(&["now", "subsec", "subsecond"]).filter(|_| times.contains(&position)) {
-        return Err(reads_clock(&format!("{function}('{word}')")));
+        return Err(DateError::Clock { function: function.into(), word });
     }
     if let Some(word) = find(&["localtime", "utc"]).filter(|_| position >= times.end) {
-        return Err(format!(
-            "{function}() with '{word}' depends on the node's time zone: pass an offset such as '+2 hours' as a parameter"
-        ));
+        return Err(DateError::TimeZone { function: function.into(), word });
     }
     Ok(())
 }
 
-fn reads_clock(call: &str) -> String {
-    format!("{call} could have another result on the same state: pass the time as a parameter")
-}
-
-fn check_call(function: &str, context: &Context<'_>) -> Result<(), String> {
+fn check_call(function: &str, context: &Context<'_>) -> Result<(), DateError> {
     if context.len() <= usize::from(function == "strftime") {
-        return Err(reads_clock(&format!("{function}() without a time")));
+        return Err(DateError::NoTime { function: function.into() });
     }
     for position in 0..context.len() {
         if let ValueRef::Text(bytes) | ValueRef::Blob(bytes) = context.get_raw(position) {

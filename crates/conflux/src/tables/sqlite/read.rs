@@ -19,6 +19,17 @@ use crate::tables::sqlite::values;
 /// The approximate limit on the size of an operator's result.
 const RESULT_BYTES_MAX: usize = 64 << 20;
 
+/// The rows of a statement exceed their limit.
+#[derive(Debug, thiserror::Error)]
+enum ResultTooLarge {
+    /// A select has the limit of a view.
+    #[error("the select has more than {VIEW_BYTES_MAX} bytes: {VIEW_TOO_LARGE}")]
+    Select,
+    /// An operator's statement has the limit [`RESULT_BYTES_MAX`].
+    #[error("the result exceeds {limit_mib} MiB: add a limit, or query the file of `conflux sql --output`")]
+    Operator { limit_mib: usize },
+}
+
 impl Database {
     /// Interrupts the statements of `work` after `time`, or when the node closes.
     pub(super) fn within<R>(&self, time: Duration, work: impl FnOnce() -> Result<R, Fault>) -> Result<R, Fault> {
@@ -54,7 +65,7 @@ impl Database {
                 serde_json::to_writer(&mut json, &value).expect("JSON can be written to memory");
                 json.push(b',');
                 if json.len() > VIEW_BYTES_MAX {
-                    return Err(format!("the select has more than {VIEW_BYTES_MAX} bytes: {VIEW_TOO_LARGE}"));
+                    return Err(ResultTooLarge::Select);
                 }
             }
             json.pop();
@@ -85,14 +96,14 @@ impl Database {
             return Err(format!("{BEHIND}: the table {name} is being built, as `conflux status` shows").into());
         }
 
-        let names = compiled.parameters()?;
+        let names = compiled.parameters().map_err(Fault::other)?;
         if let Some(name) = given.keys().find(|name| !names.contains(name)) {
             return Err(format!("the SQL has no parameter :{name}").into());
         }
         let value =
             |name: &String| given.get(name).cloned().ok_or_else(|| format!("the parameter :{name} has no value"));
         let parameters = names.iter().map(value).collect::<Result<Vec<_>, _>>()?;
-        check_lists(sql, &names, &parameters)?;
+        check_lists(sql, &names, &parameters).map_err(Fault::other)?;
 
         let columns = compiled.statement.column_names().map(str::to_owned).collect();
         let mut rows = Vec::new();
@@ -102,8 +113,7 @@ impl Database {
             bytes += sizes.iter().sum::<usize>() + size_of_val(&*values);
             rows.push(values);
             if bytes > RESULT_BYTES_MAX {
-                let advice = "add a limit, or query the file of `conflux sql --output`";
-                return Err(format!("the result exceeds {} MiB: {advice}", RESULT_BYTES_MAX >> 20));
+                return Err(ResultTooLarge::Operator { limit_mib: RESULT_BYTES_MAX >> 20 });
             }
             Ok(())
         };
@@ -121,15 +131,16 @@ fn each_row(
     statement: &mut rusqlite::Statement<'_>,
     parameters: &[Value],
     integers: Integers,
-    mut visit: impl FnMut(&mut Cells<'_>) -> Result<(), String>,
+    mut visit: impl FnMut(&mut Cells<'_>) -> Result<(), ResultTooLarge>,
 ) -> Result<(), Fault> {
     let types = Vec::from_iter(statement.columns().map(|column| column.decl_type().map(str::to_owned)));
     let mut rows = statement.query(params_from_iter(parameters.iter().map(values::parameter)))?;
     while let Some(row) = rows.next()? {
-        visit(&mut types.iter().enumerate().map(|(nth, declared)| {
+        let mut cells = types.iter().enumerate().map(|(nth, declared)| {
             let value = row.get_ref_unwrap(nth);
             (values::result(value, declared.as_deref(), integers), value.as_bytes().map_or(0, <[u8]>::len))
-        }))?;
+        });
+        visit(&mut cells).map_err(Fault::other)?;
     }
     Ok(())
 }

@@ -31,7 +31,8 @@ impl Fixture {
     pub(super) fn new(tables: impl IntoIterator<Item = Table>, select: Select) -> Result<Fixture, String> {
         let tables = tables.into_iter().map(|table| (table, String::new())).collect();
         let selects = vec![(None, "it".into(), select.into())];
-        let (database, schema) = Database::with_schema(Declarations { tables, selects, clash: None })?;
+        let declarations = Declarations { tables, selects, clash: None };
+        let (database, schema) = Database::with_schema(declarations).map_err(|error| error.to_string())?;
         Ok(Fixture { database, schema })
     }
 
@@ -53,7 +54,7 @@ impl Fixture {
         let room = "own".parse().unwrap();
         let caller = Caller::new("anna").unwrap();
         let request = SelectRequest { room: Some(&room), name: "it", caller: &caller, params: &params.to_string() };
-        let (_, run) = Run::of(&self.schema, request)?;
+        let (_, run) = Run::of(&self.schema, request).map_err(|error| error.to_string())?;
         Ok(self.database.select(&run)?)
     }
 
