@@ -304,7 +304,7 @@ impl Regression {
             let of_line = |error| RegressionError::Line { path: path.to_owned(), line: nth + 1, error };
             let object: Map<String, Value> =
                 conflux_core::plain_json::from_str(line).map_err(|error| of_line(error.to_string()))?;
-            let expected = Expected::parse(&object).map_err(of_line)?;
+            let expected = Expected::parse(&object).map_err(|error| of_line(error.to_string()))?;
             Ok::<_, RegressionError>((object.get("replay").and_then(Value::as_str).map(str::to_owned), expected))
         });
         let head = lines.next().transpose()?;
@@ -460,20 +460,19 @@ impl Expected {
         holds(container, state).map_err(Wrong::Invariant)
     }
 
-    fn parse(object: &Map<String, Value>) -> Result<Expected, String> {
+    fn parse(object: &Map<String, Value>) -> Result<Expected, ExpectationError> {
         if let Some(key) =
             object.keys().find(|key| !["replay", "index", "action", "digest", "state"].contains(&key.as_str()))
         {
-            return Err(format!("unknown key {key:?}: the valid keys are index, action, digest and state"));
+            return Err(ExpectationError::UnknownKey { key: key.clone() });
         }
-        let index =
-            object.get("index").and_then(Value::as_u64).ok_or("\"index\" is missing or is not a whole number")?;
+        let index = object.get("index").and_then(Value::as_u64).ok_or(ExpectationError::Index)?;
         let digest = object.get("digest").map(|digest| {
             let digits = digest.as_str().filter(|digits| digits.len() == 32);
             digits.and_then(|digits| u128::from_str_radix(digits, 16).ok()).map(Digest)
         });
         let digest = match digest {
-            Some(None) => return Err("\"digest\" is invalid: expected 32 hexadecimal digits".to_owned()),
+            Some(None) => return Err(ExpectationError::Digest),
             digest => digest.flatten(),
         };
         Ok(Expected {
@@ -495,6 +494,20 @@ impl Expected {
         line.extend(rest.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))));
         line
     }
+}
+
+/// The reason why a line of a test is not an [`Expected`].
+#[derive(Debug, thiserror::Error)]
+enum ExpectationError {
+    /// The line has a key that the format lacks.
+    #[error("unknown key {key:?}: the valid keys are index, action, digest and state")]
+    UnknownKey { key: String },
+    /// The line has no valid index.
+    #[error("\"index\" is missing or is not a whole number")]
+    Index,
+    /// The line has a digest, which does not parse.
+    #[error("\"digest\" is invalid: expected 32 hexadecimal digits")]
+    Digest,
 }
 
 /// An action, and the state that it leads to.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use conflux_core::audit::{AuditRecord, AuditedMethod};
 use conflux_core::text::one_line;
-use conflux_core::{BatchContext, Call, Changes, Container, Index, Origin, RoomName, Store, Verdict};
+use conflux_core::{BatchContext, Call, Changes, Container, Failure, Index, Origin, RoomName, Store, Verdict};
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -69,8 +69,26 @@ pub(crate) fn try_calls<C: Container>(
     let count = refused.len();
     let rest = if refused.len() > NAMED_MAX { "; and earlier ones" } else { "" };
     let rejected = || format!("{count} of {tried} recent calls would now be rejected: {}{rest}", named.join("; "));
-    let stopped = stopped.map(|why| format!("not all recent calls were tried with the new code: {}", one_line(&why)));
+    let stopped =
+        stopped.map(|why| format!("not all recent calls were tried with the new code: {}", one_line(&why.to_string())));
     (tried, (count > 0).then(rejected), stopped)
+}
+
+/// The reason why not all recent calls were tried.
+#[derive(Debug, thiserror::Error)]
+enum RehearsalError {
+    /// The calls, or the state before them, cannot be read.
+    #[error(transparent)]
+    Past(#[from] TimelineError),
+    /// The new code cannot convert the state before the calls.
+    #[error("`migrate` fails on the state at index {index}: {source}")]
+    Migrate { index: Index, source: Failure },
+    /// The calls take too long.
+    #[error("it reached only index {index} in {TIME_MAX:?}")]
+    OutOfTime { index: Index },
+    /// The new code cannot apply a committed action.
+    #[error("the reducer fails on the action at index {index}: {source}")]
+    Reducer { index: Index, source: Failure },
 }
 
 #[derive(Default)]
@@ -81,16 +99,16 @@ struct RehearsedCalls {
 }
 
 impl RehearsedCalls {
-    /// Tries the calls, oldest first. Returns the reason if it stops early.
-    fn run<C: Container>(&mut self, past: &mut Past<C>, store: &Store<C>, new: &C) -> Result<(), String> {
+    /// Tries the calls, oldest first.
+    fn run<C: Container>(&mut self, past: &mut Past<C>, store: &Store<C>, new: &C) -> Result<(), RehearsalError> {
         let running = &**store.container();
-        let batches = recent_batches(past, store).map_err(|it| it.to_string())?;
+        let batches = recent_batches(past, store)?;
         let has_audit = |changes: &Changes<C>| changes.calls().any(|call| call.audit.is_some());
         let Some(audited) = batches.iter().position(has_audit) else { return Ok(()) };
-        let start = past.point(batches[audited].batch().header.base).map_err(|error| error.to_string())?;
+        let start = past.point(batches[audited].batch().header.base)?;
         let mut state = C::State::clone(&start.state);
         if !store.goes_back_to(new) {
-            let failed = |failure| format!("`migrate` fails on the state at index {}: {failure}", start.index);
+            let failed = |source| RehearsalError::Migrate { index: start.index, source };
             new.take_over(running, &mut state, true).map_err(failed)?;
         }
         let begun = Instant::now();
@@ -98,7 +116,7 @@ impl RehearsedCalls {
             let mut actions = changes.iter();
             for call in changes.calls().filter(|call| matches!(call.verdict, Verdict::Action(_) | Verdict::Nothing)) {
                 if begun.elapsed() > TIME_MAX {
-                    return Err(format!("it reached only index {} in {TIME_MAX:?}", call.index));
+                    return Err(RehearsalError::OutOfTime { index: call.index });
                 }
                 let action = matches!(call.verdict, Verdict::Action(_)).then(|| actions.next()).flatten();
                 let record = call.audit.and_then(|bytes| AuditRecord::decode(bytes).ok());
@@ -121,7 +139,7 @@ impl RehearsedCalls {
                     }
                 }
                 if let Some(Err(failure)) = action.map(|action| fit::try_action(store, new, &action, &mut state)) {
-                    return Err(format!("the reducer fails on the action at index {}: {failure}", call.index));
+                    return Err(RehearsalError::Reducer { index: call.index, source: failure });
                 }
             }
         }
