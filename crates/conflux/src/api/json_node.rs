@@ -376,7 +376,7 @@ impl<C: Container> JsonNode for Node<C> {
     fn state_at(&self, index: Index) -> Option<Value> {
         let state = Node::state_at(self, index)?;
         match self.room.as_ref().filter(|_| self.local().store().sleeping().may_have_slept(index)) {
-            Some(room) => Some(self.shown(&*room_at((self.core().clone(), self.local().clone()), index, room).ok()?)),
+            Some(room) => Some(self.shown(&*room_at(self.core().clone(), self.local().clone(), index, room).ok()?)),
             None => Some(self.shown(&state)),
         }
     }

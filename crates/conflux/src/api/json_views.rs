@@ -43,7 +43,8 @@ impl<C: Container> Views<C> {
     fn select(
         &self,
         state: &C::State,
-        (room, name): (Option<&RoomName>, &str),
+        room: Option<&RoomName>,
+        name: &str,
         caller: &Caller,
         arguments: &[Value],
     ) -> LiveRun {
@@ -86,7 +87,7 @@ impl<C: Container> JsonViews for Views<C> {
             let begun = WorkStopwatch::start();
             let is_select = reader == Reader::View && self.is_select(room, name);
             let run = match is_select {
-                true => self.select(state, (room, name), caller, arguments),
+                true => self.select(state, room, name, caller, arguments),
                 false => self.users.run_live(room, (reader, name), state, caller, arguments, liveness),
             };
             // A page can send any name.

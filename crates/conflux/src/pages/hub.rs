@@ -74,8 +74,13 @@ const POSTPONED: &str =
 /// A page that does not read may pile up this many answers.
 const ANSWERS_MAX: usize = 64 * PageCall::WINDOW as usize;
 
-/// A page to serve, with the number of its last applied call if that may be new to it.
-type Planned = (Lane, PageId, Option<u64>);
+/// A page to serve in a round.
+struct PlannedPage {
+    lane: Lane,
+    id: PageId,
+    /// The number of the page's last applied call, if that may be new to the page.
+    last: Option<u64>,
+}
 
 pub(super) struct Hub {
     node: Arc<dyn JsonNode>,
@@ -515,14 +520,16 @@ impl Hub {
     }
 
     /// Returns the first `most` pages of the backlog. Those that wait only for signals are last.
-    fn plan(&self, most: usize, last_of_page: &dyn Fn(u128) -> Option<u64>) -> Vec<Planned> {
+    fn plan(&self, most: usize, last_of_page: &dyn Fn(u128) -> Option<u64>) -> Vec<PlannedPage> {
         let last = |id| {
             let tab = self.tabs.get(&id).filter(|tab| tab.link.lock().highest > tab.last)?;
             last_of_page(tab.link.key)
         };
-        let mut plans = Vec::from_iter(self.backlog.iter().take(most).map(|(lane, id)| (lane.clone(), id, last(id))));
+        let waiting = self.backlog.iter().take(most);
+        let mut plans =
+            Vec::from_iter(waiting.map(|(lane, id)| PlannedPage { lane: lane.clone(), id, last: last(id) }));
         if !self.subscriptions.is_empty() {
-            plans.sort_by_key(|((_, reason), ..)| *reason == Reason::Signal);
+            plans.sort_by_key(|PlannedPage { lane: (_, reason), .. }| *reason == Reason::Signal);
         }
         plans
     }
@@ -556,7 +563,7 @@ impl Hub {
         let mut now = begun;
         let mut is_over = false;
         self.served = 0;
-        for turn in plans.chunk_by(|one, other| one.0 == other.0) {
+        for turn in plans.chunk_by(|one, other| one.lane == other.lane) {
             let turn_begun = now;
             let mut count = 0;
             while let Some(planned) = turn.get(count).filter(|_| !is_over) {
@@ -569,8 +576,8 @@ impl Hub {
                     long::goes_on();
                 }
             }
-            self.backlog.end_turn(&turn[0].0, count, turn_begun.until(now));
-            for (_, id, _) in &turn[..count] {
+            self.backlog.end_turn(&turn[0].lane, count, turn_begun.until(now));
+            for PlannedPage { id, .. } in &turn[..count] {
                 if self.tabs.get(id).and_then(|tab| tab.signals.as_ref()).is_some_and(|it| !it.waiting.is_empty()) {
                     self.enqueue(*id);
                 }
@@ -587,7 +594,8 @@ impl Hub {
     }
 
     /// Gives a page its turn, unless it must wait or needs none. Returns the time afterwards.
-    fn serve_page(&mut self, (lane, id, last): &Planned, round: &mut Round<'_>, begun: WorkStopwatch) -> WorkStopwatch {
+    fn serve_page(&mut self, planned: &PlannedPage, round: &mut Round<'_>, begun: WorkStopwatch) -> WorkStopwatch {
+        let PlannedPage { lane, id, last } = planned;
         let Some(tab) = self.tabs.get_mut(id) else { return begun };
         if let Ok(place) = tab.lanes.binary_search(lane) {
             tab.lanes.remove(place);
@@ -641,7 +649,7 @@ impl Hub {
             tab.answers.extend(refusal.filter(|_| tab.answers.len() < ANSWERS_MAX / 2));
         }
         if !has_signal || ((is_behind || !tab.answers.is_empty()) && !tab.link.skips_update()) {
-            return self.update((*id, *last), pool, round, begun);
+            return self.update(*id, *last, pool, round, begun);
         }
         let ended = WorkStopwatch::start();
         tab.charge(pool, begun.until(ended));
@@ -689,7 +697,8 @@ impl Hub {
     /// Builds a page's update. Returns the time afterwards.
     fn update(
         &mut self,
-        (id, last): (PageId, Option<u64>),
+        id: PageId,
+        last: Option<u64>,
         pool: Pool,
         round: &mut Round<'_>,
         begun: WorkStopwatch,

@@ -458,10 +458,10 @@ impl<'a> Round<'a> {
     ) -> Result<Option<Arc<Rendered>>, VoidReads> {
         let Some(key) = &view.key else { return Ok(None) };
         if view.watch != Watch::Signals {
-            return self.result((key, view), view.sent.as_ref(), principal, account).map(Some);
+            return self.result(key, view, view.sent.as_ref(), principal, account).map(Some);
         }
         if view.audience.is_none() || view.is_audience_stale {
-            view.audience = Some(self.result((key, view), view.audience.as_ref(), principal, account)?);
+            view.audience = Some(self.result(key, view, view.audience.as_ref(), principal, account)?);
             view.is_audience_stale = false;
         }
         let is_included = view.audience.as_ref().is_some_and(|audience| audience.value().is_some());
@@ -477,7 +477,8 @@ impl<'a> Round<'a> {
     /// Returns a view's result: that of another page, the one from `before` if it is still current, or a new one.
     fn result(
         &mut self,
-        (key, view): (&ViewKey, &OpenView),
+        key: &ViewKey,
+        view: &OpenView,
         before: Option<&Arc<Rendered>>,
         principal: &Principal,
         account: &dyn Account,
@@ -502,7 +503,7 @@ impl<'a> Round<'a> {
                 let is_untraced = view.changes >= CHANGES_UNTRACED && is_short && *reader == Reader::View;
                 let liveness =
                     if view.watch == Watch::Once || is_untraced { Liveness::Once } else { Liveness::Live(earlier) };
-                let mut rendered = self.run((key, &view.reads), liveness, principal, account)?;
+                let mut rendered = self.run(key, &view.reads, liveness, principal, account)?;
                 // Each page must see for itself that a view ran out of time, so that it runs the view again.
                 rendered.is_shared &= !(rendered.is_failed() && begun.used() > LATE);
                 Arc::new(rendered)
@@ -521,7 +522,8 @@ impl<'a> Round<'a> {
     /// Runs a view whose rooms `ahead` have been read from the disk.
     fn run(
         &self,
-        (key, ahead): (&ViewKey, &[RoomName]),
+        key: &ViewKey,
+        ahead: &[RoomName],
         liveness: Liveness<'_>,
         principal: &Principal,
         account: &dyn Account,
@@ -534,7 +536,7 @@ impl<'a> Round<'a> {
                 if is_trial {
                     return Err(VoidReads(rooms.into()));
                 }
-                Rendered { content: render((*reader, name), value, account), is_shared, trace, reads: rooms.into() }
+                Rendered { content: render(*reader, name, value, account), is_shared, trace, reads: rooms.into() }
             }
             (Principal::Operator, _) if name == "state" && *reader == Reader::View => {
                 Rendered::of(Content::State(self.state.state(room.as_ref())), true)
@@ -544,7 +546,7 @@ impl<'a> Round<'a> {
     }
 }
 
-fn render((reader, name): (Reader, &str), value: Result<ViewValue, ViewError>, account: &dyn Account) -> Content {
+fn render(reader: Reader, name: &str, value: Result<ViewValue, ViewError>, account: &dyn Account) -> Content {
     if let Err(ViewError::Failed(failure)) = &value {
         account.log("user_view", &format!("the {reader} {name:?} failed: {failure}"));
     }

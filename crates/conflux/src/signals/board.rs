@@ -169,7 +169,7 @@ impl State {
 
     /// Returns the next message for a peer, if one is needed.
     fn message_for(&self, peer: &mut Peer, own: u64, now: Instant) -> Option<SignalMessage> {
-        let mut message = peer.begin(own, (self.watched.keys(), self.own_count), now);
+        let mut message = peer.begin(own, self.watched.keys(), self.own_count, now);
         let mut bytes = 0;
         while let Some(unsent) = peer.pop(bytes) {
             let change = match unsent {
@@ -232,7 +232,7 @@ impl Board {
     }
 
     /// Sets the value of one of this node's senders. Returns `false`, and withdraws the value, if it does not fit.
-    pub(super) fn set(&self, key: Key, (item, source): (Arc<str>, u64), expires: Instant) -> bool {
+    pub(super) fn set(&self, key: Key, item: Arc<str>, source: u64, expires: Instant) -> bool {
         self.change(|state| {
             let before = state.values.get(&key).map_or(0, |held| cost(&held.item));
             let fits = cost(&item) <= before || {

@@ -156,7 +156,8 @@ impl Peer {
     pub(super) fn begin<'a>(
         &mut self,
         own: u64,
-        (rooms, held): (impl ExactSizeIterator<Item = &'a Room>, usize),
+        rooms: impl ExactSizeIterator<Item = &'a Room>,
+        held: usize,
         now: Instant,
     ) -> SignalMessage {
         let watched: usize = self.runs.iter().map(|run| run.watched.len()).sum();

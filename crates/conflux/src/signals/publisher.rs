@@ -121,7 +121,7 @@ impl Publisher {
             keys.insert(key.clone());
         }
         let item = format!(r#"{{"id":"{}","caller":{},"value":{json}}}"#, self.id, self.caller);
-        match self.board.set(key, (item.into(), self.source), Instant::now() + life.min(SIGNAL_LIFE_MAX)) {
+        match self.board.set(key, item.into(), self.source, Instant::now() + life.min(SIGNAL_LIFE_MAX)) {
             true => Ok(()),
             false => Err(SignalError(format!(
                 "the values of the signal {name} take too much memory: send smaller or fewer ones"

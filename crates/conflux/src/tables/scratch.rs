@@ -70,7 +70,7 @@ impl Scratch {
         for room in rooms_in(container, state).into_iter().filter(|room| only.is_none() || room.as_ref() == only) {
             let own = Vec::from_iter(positions(self.schema.tables_of(room.as_ref())));
             let tables = Vec::from_iter(own.iter().map(|nth| &self.schema.tables[*nth]));
-            let found = rows_in(container, (None, state), &[room], &tables).map_err(Fault::other)?;
+            let found = rows_in(container, None, state, &[room], &tables).map_err(Fault::other)?;
             all.extend(found.into_iter().map(|(room, nth, rows)| (room, own[nth], rows)));
         }
         self.database.fill(&self.schema, all)?;

@@ -78,7 +78,8 @@ pub(crate) trait Source: Any + Send + Sync {
 /// Like [`Source::rows`], for rooms that exist in `state`.
 pub(super) fn rows_in<C: Container>(
     container: &C,
-    (earlier, state): (Option<&C::State>, &C::State),
+    earlier: Option<&C::State>,
+    state: &C::State,
     rooms: &[Room],
     tables: &[&Table],
 ) -> Result<Vec<Found>, Failure> {
@@ -138,7 +139,7 @@ impl<C: Container> Source for AllRooms<C> {
     ) -> Result<Vec<Found>, FindRowsError> {
         let earlier = earlier.and_then(|it| (it as &dyn Any).downcast_ref::<Self>()).map(|it| &*it.state);
         let (awake, others): (Vec<Room>, Vec<Room>) = rooms.iter().cloned().partition(|it| Source::is_awake(self, it));
-        let mut found = rows_in(&*self.container, (earlier, &self.state), &awake, tables)?;
+        let mut found = rows_in(&*self.container, earlier, &self.state, &awake, tables)?;
         let mut asleep = Vec::new();
         for room in others.into_iter().flatten() {
             match self.row(&room)? {
@@ -150,7 +151,7 @@ impl<C: Container> Source for AllRooms<C> {
         }
         for part in self.parts(&asleep, false)? {
             let rooms = Vec::from_iter(part.saved.into_iter().map(|(room, _)| Some(room)));
-            found.extend(rows_in(&*self.container, (earlier, &part.state), &rooms, tables)?);
+            found.extend(rows_in(&*self.container, earlier, &part.state, &rooms, tables)?);
         }
         Ok(found)
     }

@@ -241,7 +241,7 @@ impl<C: Container> Past<C> {
         'batches: loop {
             let changes = match query.oldest {
                 true => self.batch_from(&segments, key)?.filter(|it| it.batch().header.base <= index_max),
-                false => self.batch_up_to(&segments, (key, index_max))?,
+                false => self.batch_up_to(&segments, key, index_max)?,
             };
             let Some(changes) = changes.filter(|it| (low.0..=high.0).contains(&key_of(it))) else { break };
             key = key_of(&changes);
@@ -300,7 +300,8 @@ impl<C: Container> Past<C> {
         }
         let in_memory = self.local.recent_calls().places();
         let held = segments.iter().map(|segment| (segment.head.start, segment.end)).chain([in_memory]).collect();
-        let missed = has_hole(held, searched, after.is_some(), index_max);
+        let (low, high) = searched;
+        let missed = has_hole(held, low, high, after.is_some(), index_max);
         let next = next.map(|id| id.to_string());
         let end = end.max(whole.0).to_string();
         Ok(LogPage { calls, more, next, end, missed, unrecorded, history: self.reach() })
@@ -323,7 +324,8 @@ fn is_candidate<C: Container>(container: &C, query: &LogQuery, verdict: &Verdict
 /// `has_start`, the search begins where the oldest range does.
 fn has_hole(
     mut held: Vec<(HistoryPoint, HistoryPoint)>,
-    (mut low, high): (CallId, CallId),
+    mut low: CallId,
+    high: CallId,
     has_start: bool,
     index_max: Index,
 ) -> bool {

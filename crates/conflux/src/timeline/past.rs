@@ -334,7 +334,8 @@ impl<C: Container> Past<C> {
     pub(super) fn batch_up_to(
         &mut self,
         segments: &[Segment],
-        (key, index): (BatchKey, Index),
+        key: BatchKey,
+        index: Index,
     ) -> Result<Option<Changes<C>>, TimelineError> {
         let fits = |changes: &Changes<C>| key_of(changes) <= key && changes.batch().header.base <= index;
         if let Some(changes) = self.local.recent_calls().around(fits)[0] {

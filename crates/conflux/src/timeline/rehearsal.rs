@@ -37,7 +37,7 @@ fn recent_batches<C: Container>(past: &mut Past<C>, store: &Store<C>) -> Result<
     let mut key = Some(place_of(store).key);
     while records < CALLS_MAX
         && let Some(last) = key
-        && let Some(changes) = past.batch_up_to(&segments, (last, store.index()))?
+        && let Some(changes) = past.batch_up_to(&segments, last, store.index())?
         && changes.batch().header.base >= first
     {
         records += changes.calls().count();
@@ -124,9 +124,8 @@ impl RehearsedCalls {
                     let base = Index(call.index.0 - u64::from(action.is_some()));
                     let again = Call { method, origin: Origin { session: call.session.clone(), number: call.number } };
                     let own = new.rooms().and_then(|rooms| rooms.room_of_method(&again.method)).cloned();
-                    let run = |batch: &BatchContext| {
-                        decide((new, &state), &BatchContext { base, ..*batch }, again, requester)
-                    };
+                    let run =
+                        |batch: &BatchContext| decide(new, &state, &BatchContext { base, ..*batch }, again, requester);
                     let ((result, _), reached) = changes.batch().with_context(run);
                     // An action has had its rooms loaded. Any other room that is missing here may have slept.
                     let is_missing = |room: &RoomName| new.rooms().is_some_and(|rooms| !rooms.contains(&state, room));

@@ -24,7 +24,8 @@ fn failed(error: RoomError) -> TimelineError {
 
 /// Returns a state at `index` that has `room` if the room existed then.
 pub(crate) fn room_at<C: Container>(
-    (core, local): (Arc<Core>, Arc<Local<C>>),
+    core: Arc<Core>,
+    local: Arc<Local<C>>,
     index: Index,
     room: &RoomName,
 ) -> Result<Arc<C::State>, TimelineError> {

@@ -48,7 +48,8 @@ type Decided<S> = (CallResult, Option<(S, Vec<RoomName>)>);
 
 /// Runs a method on a copy of `state`, as the leader would. Also returns the other rooms that it has reached.
 pub(super) fn decide<C: Container>(
-    (container, state): (&C, &C::State),
+    container: &C,
+    state: &C::State,
     context: &BatchContext,
     Call { method, origin }: Call<C::Method>,
     requester: Requester,
@@ -281,7 +282,7 @@ impl<C: Container> Past<C> {
         let context = BatchContext { base: index, stamps, seed: stamps.elapsed.as_nanos() as u64 };
         let awake = container.rooms().map_or(0, |rooms| rooms.count(&point.state));
         let (mut result, after) = self.reaching(&mut point, |point| {
-            decide((&*container, &point.state), &context, call.clone(), caller.clone().into())
+            decide(&*container, &point.state, &context, call.clone(), caller.clone().into())
         })?;
         let parts = after.as_ref().map_or(&[][..], |(_, parts)| parts);
         let rooms_max = node.options.settings.rooms_max();

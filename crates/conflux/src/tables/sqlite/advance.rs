@@ -69,7 +69,7 @@ impl Database {
             .map(|(room, _)| (room.clone(), self.reached(schema, room)));
         for group in Vec::from_iter(rooms).chunk_by(|one, other| one.1 == other.1).flat_map(|it| it.chunks(STEP.0)) {
             let rooms = Vec::from_iter(group.iter().map(|(room, _)| room.clone()));
-            let rows = rows_of(source, earlier, &rooms, (schema, group[0].1)).map_err(Fault::other)?;
+            let rows = rows_of(source, earlier, &rooms, schema, group[0].1).map_err(Fault::other)?;
             self.write(schema, rows, &mut written)?;
         }
         self.build_problem = None;
@@ -91,7 +91,7 @@ impl Database {
     /// Replaces all rows.
     pub(in crate::tables) fn fill(&mut self, schema: &Schema, rows: Vec<Found>) -> Result<(), Fault> {
         for (nth, table) in schema.tables.iter().enumerate() {
-            let rooms = self.rooms(&format!("_{}", table.name), ("", END.as_str()), usize::MAX)?;
+            let rooms = self.rooms(&format!("_{}", table.name), "", END.as_str(), usize::MAX)?;
             let ended = rooms.into_iter().map(|room| (room, nth, vec![Replacement::default()]));
             self.write(schema, ended.collect(), &mut Written::default())?;
         }
@@ -106,7 +106,7 @@ impl Database {
         since: Index,
         has_sleepers: bool,
     ) -> Result<BTreeMap<Room, bool>, Fault> {
-        let were_awake = self.rooms("__awake", ("", END.as_str()), usize::MAX)?;
+        let were_awake = self.rooms("__awake", "", END.as_str(), usize::MAX)?;
         let were_awake = were_awake.into_iter().filter(|_| !bugs::is(Bug::TableForgetsEndedRooms));
         let asleep =
             if has_sleepers { source.sleeping().changed_since(since).ok().flatten() } else { Some(Vec::new()) };
@@ -119,8 +119,8 @@ impl Database {
         Ok(were_awake.chain(source.awake()).chain(asleep).map(|room| (room, true)).collect())
     }
 
-    /// Returns the first `most` rooms of a table from the first name on, and before the second.
-    fn rooms(&self, table: &str, (from, end): (&str, &str), most: usize) -> Result<Vec<Room>, Fault> {
+    /// Returns the first `most` rooms of a table from the name `from` on, and before `end`.
+    fn rooms(&self, table: &str, from: &str, end: &str, most: usize) -> Result<Vec<Room>, Fault> {
         let sql = format!(r#"select distinct room from "{table}" where room >= ? and room < ? order by room"#);
         let mut statement = self.connection.prepare_cached(&sql)?;
         let rooms = statement.query_map([from, end], |row| Ok(room_of(&row.get::<_, String>(0)?)))?;
@@ -162,7 +162,7 @@ impl Database {
         // The rooms of a kind have its name, or start with its name and a slash, which sorts before `0`.
         let from = next.as_str().max(kind.unwrap_or_default());
         let last = kind.map_or(END.clone(), |kind| format!("{kind}0"));
-        let awake = self.rooms("__awake", (from, &last), STEP.0)?;
+        let awake = self.rooms("__awake", from, &last, STEP.0)?;
         let asleep = match source.sleeping().rows_from(from, STEP) {
             Ok(rows) => Vec::from_iter(rows.into_iter().map(|(room, _)| Some(room))),
             Err(error) => return Ok(self.wait_for(error.to_string())),
@@ -174,9 +174,9 @@ impl Database {
         let mut rooms = BTreeSet::from_iter(awake.into_iter().chain(asleep).filter(is_wanted));
         let count = count + rooms.len() as u64;
         for nth in positions(tables) {
-            rooms.extend(self.rooms(&format!("_{}", schema.tables[nth].name), (from, &end), usize::MAX)?);
+            rooms.extend(self.rooms(&format!("_{}", schema.tables[nth].name), from, &end, usize::MAX)?);
         }
-        match rows_of(source, None, &Vec::from_iter(rooms), (schema, tables)) {
+        match rows_of(source, None, &Vec::from_iter(rooms), schema, tables) {
             Ok(found) => self.write(schema, found, written)?,
             Err(error) => return Ok(self.wait_for(error.to_string())),
         }
@@ -199,7 +199,8 @@ fn rows_of(
     source: &dyn Source,
     earlier: Option<&dyn Source>,
     rooms: &[Room],
-    (schema, tables): (&Schema, TableSet),
+    schema: &Schema,
+    tables: TableSet,
 ) -> Result<Vec<Found>, FindRowsError> {
     if tables == 0 {
         return Ok(Vec::new());
