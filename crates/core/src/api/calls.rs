@@ -53,7 +53,7 @@ impl<'a, A> Reduction<'a, A> {
     #[must_use]
     pub fn context(&self, batch: &BatchContext) -> Context<'a> {
         let seed = Seed::of(batch.seed, self.nth, Stream::Reduce);
-        Context::of(self.index, batch.stamps, (self.session, self.number), seed)
+        Context::of(self.index, batch.stamps, self.session, self.number, seed)
     }
 }
 
@@ -74,7 +74,7 @@ impl BatchContext {
     #[must_use]
     pub fn deciding<'a>(&self, nth: usize, index: Index, origin: &'a Origin) -> Context<'a> {
         let seed = Seed::of(self.seed, nth, Stream::Decide);
-        let mut context = Context::of(index, self.stamps, (&origin.session, origin.number), seed);
+        let mut context = Context::of(index, self.stamps, &origin.session, origin.number, seed);
         context.nth = nth;
         context
     }
@@ -82,7 +82,7 @@ impl BatchContext {
     /// Returns the context for reducing the action of the `nth` call of the batch.
     #[must_use]
     pub fn reducing<'a>(&self, nth: usize, index: Index, origin: &'a Origin) -> Context<'a> {
-        Context::of(index, self.stamps, (&origin.session, origin.number), Seed::of(self.seed, nth, Stream::Reduce))
+        Context::of(index, self.stamps, &origin.session, origin.number, Seed::of(self.seed, nth, Stream::Reduce))
     }
 }
 

@@ -72,7 +72,7 @@ impl Context<'static> {
     pub fn for_tests() -> Self {
         static SESSION: LazyLock<SessionId> =
             LazyLock::new(|| SessionId { node: "a".into(), incarnation: Incarnation(1), number: 1 });
-        Context::of(Index(1), Stamps::default(), (&SESSION, CallNumber::FIRST), Seed::Plain(0))
+        Context::of(Index(1), Stamps::default(), &SESSION, CallNumber::FIRST, Seed::Plain(0))
     }
 }
 
@@ -80,10 +80,10 @@ impl<'a> Context<'a> {
     /// Creates a context from its parts. In tests, [`for_tests`](Context::for_tests) is shorter.
     #[must_use]
     pub fn new(index: Index, stamps: Stamps, origin: &'a Origin, seed: u64) -> Self {
-        Context::of(index, stamps, (&origin.session, origin.number), Seed::Plain(seed))
+        Context::of(index, stamps, &origin.session, origin.number, Seed::Plain(seed))
     }
 
-    pub(crate) fn of(index: Index, stamps: Stamps, (session, number): (&'a SessionId, CallNumber), seed: Seed) -> Self {
+    pub(crate) fn of(index: Index, stamps: Stamps, session: &'a SessionId, number: CallNumber, seed: Seed) -> Self {
         Context { index, stamps, session, number, seed, caller: None, room: None, nth: 0, part: 0, others: None }
     }
 

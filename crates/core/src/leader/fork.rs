@@ -325,13 +325,13 @@ impl<C: Container> Fork<C> {
         stamps: Stamps,
         seed: u64,
         requests: Vec<Request<C>>,
-        users: (&FirstTries, &UserCalls),
+        (first_tries, user_calls): (&FirstTries, &UserCalls),
         compare: bool,
     ) -> Result<Option<Batch<C>>, Halt> {
-        let stamps = self.stamps_for_tries(stamps, users.0);
+        let stamps = self.stamps_for_tries(stamps, first_tries);
         let sweep = self.sweep(stamps);
-        let (records, _) = self.records(stamps, seed, requests, users, sweep);
-        self.finish((counter, stamps, seed), records, compare)
+        let (records, _) = self.records(stamps, seed, requests, first_tries, user_calls, sweep);
+        self.finish(counter, stamps, seed, records, compare)
     }
 
     /// Expires the sessions and request ids that are due, and returns the record that must begin the next batch.
@@ -345,7 +345,9 @@ impl<C: Container> Fork<C> {
     /// Builds the batch of `records`, whose actions the state already has.
     pub(crate) fn finish(
         &mut self,
-        (counter, stamps, seed): (u64, Stamps, u64),
+        counter: u64,
+        stamps: Stamps,
+        seed: u64,
         records: Vec<Record<C>>,
         compare: bool,
     ) -> Result<Option<Batch<C>>, Halt> {
@@ -373,7 +375,8 @@ impl<C: Container> Fork<C> {
         stamps: Stamps,
         seed: u64,
         requests: Vec<Request<C>>,
-        (first_tries, user_calls): (&FirstTries, &UserCalls),
+        first_tries: &FirstTries,
+        user_calls: &UserCalls,
         sweep: Option<Record<C>>,
     ) -> (Vec<Record<C>>, Vec<Ran>) {
         assert!(!self.damaged, "a damaged fork is thrown away");
@@ -390,7 +393,7 @@ impl<C: Container> Fork<C> {
                     records.truncate(*first);
                 }
                 decide(&mut records, &open, decisions);
-                if reached.is_empty() { Vec::new() } else { self.describe(seed, (&records, &open[..count]), reached) }
+                if reached.is_empty() { Vec::new() } else { self.describe(seed, &records, &open[..count], reached) }
             };
             ran = random::scope(seed, key, || reach::with_kept_seeds(seeds, run));
         }
@@ -400,12 +403,7 @@ impl<C: Container> Fork<C> {
     }
 
     /// Describes the calls whose records are at the positions `open`.
-    fn describe(
-        &self,
-        seed: u64,
-        (records, open): (&[Record<C>], &[usize]),
-        reached: Vec<(usize, RoomName)>,
-    ) -> Vec<Ran> {
+    fn describe(&self, seed: u64, records: &[Record<C>], open: &[usize], reached: Vec<(usize, RoomName)>) -> Vec<Ran> {
         let describe = |(nth, at): (usize, &usize)| {
             let Record::Call { session, number, verdict, .. } = &records[*at] else {
                 unreachable!("only calls are open")

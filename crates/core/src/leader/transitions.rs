@@ -41,7 +41,7 @@ impl<C: Container> Fork<C> {
         // Reduce a copy of the state first. Copying the whole store would copy all request ids.
         let id = self.store.sessions.get(session).expect("the session is open").id();
         let state = batch
-            .with_context(|context| self.state_after(transitions, context, (id, Some(floor))))
+            .with_context(|context| self.state_after(transitions, context, id, Some(floor)))
             .map_err(|failure| Halt::Reducer { index: self.store.index, failure })?;
         self.store.advance(&batch, |_, _, _| {})?;
         let loaded = transitions.iter().filter(|(_, transition)| transition.loaded().is_some());
@@ -56,7 +56,8 @@ impl<C: Container> Fork<C> {
         &self,
         transitions: &[(RoomName, Transition)],
         context: &BatchContext,
-        (session, first): (&SessionId, Option<CallNumber>),
+        session: &SessionId,
+        first: Option<CallNumber>,
     ) -> Result<Arc<C::State>, Failure> {
         let rooms = self.store.container.rooms().expect("only rooms sleep");
         let actions = Vec::from_iter(transitions.iter().map(|(room, it)| rooms.transition(room, it.clone())));

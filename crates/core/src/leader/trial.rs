@@ -46,7 +46,7 @@ impl<C: Container> Fork<C> {
     pub fn trial_state(&self, loads: &[(RoomName, Transition)]) -> Result<TrialState<C>, Failure> {
         let session = SessionId { node: "trial".into(), incarnation: self.incarnation, number: 0 };
         let context = BatchContext { base: self.store.index, stamps: self.store.stamps, seed: 0 };
-        let insert = || self.state_after(loads, &context, (&session, None));
+        let insert = || self.state_after(loads, &context, &session, None);
         let state = on_copy::run(|| random::scope(0, None, insert))?;
         Ok(TrialState { state, sleeping: loads.iter().map(|(room, _)| room.clone()).collect() })
     }
@@ -67,28 +67,28 @@ impl<C: Container> Fork<C> {
         &mut self,
         (counter, stamps, seed): (u64, Stamps, u64),
         requests: Vec<Request<C>>,
-        users: (&FirstTries, &UserCalls),
+        (first_tries, user_calls): (&FirstTries, &UserCalls),
         (compare, trial): (bool, Option<TrialState<C>>),
         accepts: impl FnOnce(&Self, &[Ran]) -> bool,
     ) -> Result<Tried<C>, Halt> {
-        let stamps = self.stamps_for_tries(stamps, users.0);
+        let stamps = self.stamps_for_tries(stamps, first_tries);
         let sweep = if trial.is_none() { self.sweep(stamps) } else { None };
         let before = self.store.container.rooms().map(|_| self.store.state.clone());
         let sleeping = trial.map(|TrialState { state, sleeping }| {
             self.store.state = state;
             sleeping
         });
-        let (records, ran) = self.records(stamps, seed, requests, users, sweep.clone());
+        let (records, ran) = self.records(stamps, seed, requests, first_tries, user_calls, sweep.clone());
         let after = before.map(|before| std::mem::replace(&mut self.store.state, before));
         if !ran.is_empty() && !accepts(self, &ran) {
             self.damaged = false;
-            return self.finish((counter, stamps, seed), Vec::from_iter(sweep), false).map(Tried::Discarded);
+            return self.finish(counter, stamps, seed, Vec::from_iter(sweep), false).map(Tried::Discarded);
         }
         let Some(sleeping) = sleeping else {
             if let Some(after) = after {
                 self.store.state = after;
             }
-            return self.finish((counter, stamps, seed), records, compare).map(Tried::Batch);
+            return self.finish(counter, stamps, seed, records, compare).map(Tried::Batch);
         };
         let called = records.iter().filter_map(|record| match record {
             Record::Call { verdict: Verdict::Action(action), .. } => {
@@ -102,7 +102,7 @@ impl<C: Container> Fork<C> {
             return Ok(Tried::Needs(needed));
         }
         if self.damaged || records.is_empty() {
-            return self.finish((counter, stamps, seed), records, compare).map(Tried::Batch);
+            return self.finish(counter, stamps, seed, records, compare).map(Tried::Batch);
         }
         // The actions in the rooms that are awake have changed only the copy.
         let batch = self.complete(self.header(counter, stamps, seed, compare), records);
