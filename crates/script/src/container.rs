@@ -23,6 +23,7 @@ use crate::base::finding::Report;
 use crate::base::options::Options;
 use crate::check::Check;
 use crate::migration::{self, Earlier};
+use crate::runtime::batch::BatchPosition;
 use crate::runtime::exports::placed;
 use crate::runtime::host::{Purpose, Streams};
 use crate::runtime::rooms::{key, named};
@@ -594,7 +595,8 @@ impl Container for ScriptContainer {
         let decisions = state.change(|state| match self.live_check() {
             Some(check) => check.decide(&self.engine, state, batch, &calls),
             None => {
-                self.engine.decide(state, batch, (batch.base, 0), &calls, CallTimeLimits::of(&self.options)).decisions
+                let start = BatchPosition { base: batch.base, first: 0 };
+                self.engine.decide(state, batch, start, &calls, CallTimeLimits::of(&self.options)).decisions
             }
         });
         Decided { decisions, damaged: false }

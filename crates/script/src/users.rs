@@ -157,7 +157,7 @@ impl ViewHeap {
         argument::check(name, arguments).map_err(|error| ViewError::failed(error.to_string()))?;
         let text =
             (!arguments.is_empty()).then(|| serde_json::to_string(arguments).expect("JSON can be written to memory"));
-        let result = engine.enter().view((kind, nth), state.tree(), viewer, text.as_deref());
+        let result = engine.enter().view(kind, nth, state.tree(), viewer, text.as_deref());
         // A view that was stopped may have read the user, too.
         if !matches!(result, Ok(Viewed { was_user_read: false, .. })) {
             let _ = viewer.caller();
@@ -197,7 +197,7 @@ impl ViewHeap {
             heap.randomness.set(Streams::One(Random::new(random.next_u64())));
             let room = room.and_then(|room| RoomName::new(room).ok());
             let text =
-                heap.disguise((kind, room.as_ref()), (&String::from_utf8_lossy(&own.to_json()), real.tree()), caller);
+                heap.disguise(kind, room.as_ref(), &String::from_utf8_lossy(&own.to_json()), real.tree(), caller);
             let text = text.map_err(|cut| cut.into_failure("disguise", &self.options))?;
             let json = text.strip_prefix('S').ok_or_else(|| failure(&text))?;
             tree::read(json).map_err(|error| Failure { message: error.to_string(), at: None })

@@ -42,7 +42,7 @@ use crate::base::finding::{Finding, Report};
 use crate::base::json;
 use crate::base::options::Options;
 use crate::check::budget::Allowance;
-use crate::runtime::batch::ScriptDecision;
+use crate::runtime::batch::{BatchPosition, ScriptDecision};
 use crate::runtime::exports::{Cut, Kind};
 use crate::runtime::host::Purpose;
 use crate::runtime::shared_heap::{CallTimeLimits, Engine};
@@ -117,7 +117,7 @@ impl Check {
         let mut place = batch.base;
         while decisions.len() < calls.len() && (decisions.is_empty() || !clock.left_together().is_zero()) {
             let rest = &calls[decisions.len()..];
-            let at = (place, decisions.len());
+            let at = BatchPosition { base: place, first: decisions.len() };
             let is_checked = std::mem::take(&mut is_due) || self.suspects();
             let part = if is_checked { &rest[..rest.len().min(PART)] } else { rest };
             let decided = match is_checked {
@@ -139,7 +139,7 @@ impl Check {
         engine: &Engine,
         state: &mut Tree,
         batch: &BatchContext,
-        (base, first): (Index, usize),
+        start: BatchPosition,
         calls: &[Call<Method>],
         clock: &Clock,
     ) -> Vec<ScriptDecision> {
@@ -148,7 +148,7 @@ impl Check {
         let mut spent = Duration::ZERO;
         while done.len() < calls.len() && (done.is_empty() || !clock.left().is_zero()) {
             let state = last_of(&done, &before);
-            let at = (base.plus(actions_of(&done)), first + done.len());
+            let at = BatchPosition { base: start.base.plus(actions_of(&done)), first: start.first + done.len() };
             let rest = &calls[done.len()..];
             let started = Instant::now();
             let (mut steps, is_cut) = steps(engine, state, batch, at, rest, clock.pace());
@@ -181,10 +181,10 @@ impl Check {
         laps::exclude(|| match engine.script.has_rooms {
             true => {
                 for room in changed_rooms(&done) {
-                    self.check_invariant(engine, Some(room), &before, base, &done);
+                    self.check_invariant(engine, Some(room), &before, start.base, &done);
                 }
             }
-            false => self.check_invariant(engine, None, &before, base, &done),
+            false => self.check_invariant(engine, None, &before, start.base, &done),
         });
         self.deciding.spend(spent + started.elapsed());
         *state = last_of(&done, &before).clone();
@@ -197,7 +197,7 @@ impl Check {
         &self,
         before: &Tree,
         batch: &BatchContext,
-        at: (Index, usize),
+        at: BatchPosition,
         calls: &[Call<Method>],
         done: &[Step],
         is_primed: bool,
@@ -417,7 +417,7 @@ fn steps(
     engine: &Engine,
     before: &Tree,
     batch: &BatchContext,
-    (base, first): (Index, usize),
+    start: BatchPosition,
     calls: &[Call<Method>],
     pace: CallTimeLimits,
 ) -> (Vec<Step>, bool) {
@@ -428,7 +428,7 @@ fn steps(
             break;
         }
         let mut after = last_of(&steps, before).clone();
-        let at = (base.plus(actions_of(&steps)), first + nth);
+        let at = BatchPosition { base: start.base.plus(actions_of(&steps)), first: start.first + nth };
         let mut judged = engine.decide(&mut after, batch, at, std::slice::from_ref(call), pace);
         let Some(decision) = judged.decisions.pop() else { return (steps, true) };
         steps.push(Step { decision, after });

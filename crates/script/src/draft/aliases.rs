@@ -97,7 +97,7 @@ impl Origins {
 
     /// Records that `removed` items at `at` were replaced by `added` items whose sources are `origins`. The list had
     /// `length` items before.
-    pub(super) fn splice(&mut self, length: usize, (at, removed): (usize, usize), (added, origins): (usize, &Origins)) {
+    pub(super) fn splice(&mut self, length: usize, at: usize, removed: usize, added: usize, origins: &Origins) {
         if self.0.is_empty() && origins.0.is_empty() {
             return;
         }

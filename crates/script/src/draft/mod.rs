@@ -41,10 +41,7 @@ use crate::world::watchdog::Watch;
 
 impl Drafts {
     /// Registers with QuickJS the object and list classes through which a script sees its state.
-    pub(crate) fn install(
-        ctx: &Ctx<'_>,
-        (memory, watch): (&Arc<Memory>, &Arc<Watch>),
-    ) -> rquickjs::Result<Arc<Drafts>> {
+    pub(crate) fn install(ctx: &Ctx<'_>, memory: &Arc<Memory>, watch: &Arc<Watch>) -> rquickjs::Result<Arc<Drafts>> {
         let engine = Engine::of(ctx);
         assert!(
             engine.checks_numbers(),

@@ -370,7 +370,7 @@ impl View {
             since.edit(Edit { at, removed, added: items.len() });
         }
         before.get_or_insert_with(|| tree.clone());
-        origins.splice(tree.len(), (at, removed), (items.len(), &Origins::default()));
+        origins.splice(tree.len(), at, removed, items.len(), &Origins::default());
         tree.splice(at, removed, Tree::list(items.iter().map(|_| Tree::Null)));
         for (nth, item) in (at..).zip(items) {
             values.insert(Entry { name: index(engine, nth), value: item.clone(), is_written: true });

@@ -18,7 +18,7 @@ use crate::base::json::quoted;
 use crate::draft::Refused;
 use crate::draft::types::Drafts;
 use crate::runtime::exports::{Hook, Kind, Script, failure, function, placed, thrown, world};
-use crate::runtime::host::Randomness;
+use crate::runtime::host::{HeapParts, PartPosition, Randomness};
 use crate::runtime::reach::{Reacher, Reaching};
 use crate::runtime::rooms::{key, named, read_room};
 use crate::tree::{Builder, Tree};
@@ -35,6 +35,15 @@ pub(crate) struct Outcomes {
     pub(crate) written: usize,
 }
 
+/// The position in a batch at which a sequence of calls starts.
+#[derive(Clone, Copy)]
+pub(crate) struct BatchPosition {
+    /// The index of the state before the first call.
+    pub(crate) base: Index,
+    /// The position of the first call in its batch.
+    pub(crate) first: usize,
+}
+
 /// The context for running one batch of calls or actions inside the JavaScript heap.
 pub(crate) struct Running<'js, 'a> {
     ctx: Ctx<'js>,
@@ -43,8 +52,9 @@ pub(crate) struct Running<'js, 'a> {
     /// The kind of the room in which a function runs.
     kind: &'a Kind,
     randomness: &'a Randomness,
-    /// The flag is set if the leader is to learn of the rooms that calls reach.
-    reaching: (&'a Reaching, bool),
+    reaching: &'a Reaching,
+    /// Whether the leader is to learn of the rooms that calls reach.
+    reports_rooms: bool,
     seal_text: Function<'js>,
     /// The state after the calls and actions so far. While a reducer or `migrate` runs in a room, it is that room's.
     pub(crate) state: Tree,
@@ -65,48 +75,50 @@ impl<'js, 'a> Running<'js, 'a> {
     pub(crate) fn new(
         ctx: &Ctx<'js>,
         script: &'a Script,
-        (randomness, drafts): (&'a Randomness, &'a Arc<Drafts>),
-        reaching: (&'a Reaching, bool),
+        parts: HeapParts<'a>,
+        reports_rooms: bool,
         is_limited: bool,
         batch: &BatchContext,
     ) -> rquickjs::Result<Self> {
         let world = world(ctx)?;
-        let times = (number(batch.stamps.time_ms), milliseconds(batch));
-        function(ctx, "clock")?.call::<_, ()>(times)?;
+        let time_ms = number(batch.stamps.time_ms);
+        let elapsed_ms = milliseconds(batch);
+        function(ctx, "clock")?.call::<_, ()>((time_ms, elapsed_ms))?;
         let kind = &script.kinds[0];
         kind.select(ctx)?;
         Ok(Running {
             ctx: ctx.clone(),
             script,
             kind,
-            randomness,
-            reaching,
-            drafts,
+            randomness: parts.randomness,
+            reaching: parts.reaching,
+            reports_rooms,
+            drafts: parts.drafts,
             is_limited,
             seal_text: world.get("sealText")?,
             state: Tree::Null,
             methods: vec![None; kind.methods.len()],
             reduce: world.get("reduce")?,
-            lent: Lent::new(world.get("methodContext")?, times)?,
+            lent: Lent::new(world.get("methodContext")?, time_ms, elapsed_ms)?,
             plain_this: if world.get("plain")? { Some(world.get("plainThis")?) } else { None },
             origin: None,
             world,
         })
     }
 
-    /// Runs the methods of `calls` in order and appends the results to `outcomes`. `first` is the position of the first
-    /// call in its batch. If `reduces` is set, also applies each action. An error means that the current call was
-    /// aborted, as by a limit; earlier results stay valid.
+    /// Runs the methods of `calls` in order and appends the results to `outcomes`. If `reduces` is set, also applies
+    /// each action. An error means that the current call was aborted, as by a limit; earlier results stay valid.
     pub(crate) fn decide(
         &mut self,
         calls: &'a [Call<Method>],
-        (base, first): (Index, usize),
-        (reduces, length_max): (bool, usize),
+        start: BatchPosition,
+        reduces: bool,
+        length_max: usize,
         is_over: impl Fn() -> bool,
         outcomes: &mut Outcomes,
     ) -> rquickjs::Result<()> {
-        let mut place = base.next();
-        for (nth, call) in (first..).zip(calls) {
+        let mut place = start.base.next();
+        for (nth, call) in (start.first..).zip(calls) {
             let (mut decision, mut written) = self.judge(call, nth, place, length_max)?;
             if let Decision::Action(action) = &decision
                 && reduces
@@ -157,33 +169,35 @@ impl<'js, 'a> Running<'js, 'a> {
         place: Index,
         length_max: usize,
     ) -> rquickjs::Result<(ScriptDecision, usize)> {
-        let (reaching, is_reported) = self.reaching;
         let room = call.method.room();
         self.select(self.script.kind(room))?;
         if let Some(decision) = self.screen(&call.method)? {
             return Ok((decision, 0));
         }
-        reaching.begin(Reacher::Call(is_reported.then_some(nth)), &self.state, room);
-        let own = self.run_method((call, &call.method), (nth, 0), place, length_max)?;
-        let decided = self.run_queued((call, own), nth, place, length_max)?;
-        reaching.end(&self.ctx, self.drafts)?;
+        self.reaching.begin(Reacher::Call(self.reports_rooms.then_some(nth)), &self.state, room);
+        let (own, written) = self.run_method(call, &call.method, PartPosition { nth, part: 0 }, place, length_max)?;
+        let decided = self.run_queued(call, own, written, nth, place, length_max)?;
+        self.reaching.end(&self.ctx, self.drafts)?;
         Ok(decided)
     }
 
     /// Runs the methods that `also` has queued, unless the call's `own` method has refused it, and joins their actions.
+    /// `written` is the length of the text of `own`.
     fn run_queued(
         &mut self,
-        (call, (own, mut written)): (&'a Call<Method>, (ScriptDecision, usize)),
+        call: &'a Call<Method>,
+        own: ScriptDecision,
+        mut written: usize,
         nth: usize,
         place: Index,
         length_max: usize,
     ) -> rquickjs::Result<(ScriptDecision, usize)> {
         let mut parts = Vec::new();
         let mut methods = 0;
-        while let (Decision::Action(_) | Decision::Nothing, Some(method)) = (&own, self.reaching.0.next_call()) {
+        while let (Decision::Action(_) | Decision::Nothing, Some(method)) = (&own, self.reaching.next_call()) {
             methods += 1;
             self.select(self.script.kind(method.room()))?;
-            match self.run_method((call, &method), (nth, methods), place, length_max)? {
+            match self.run_method(call, &method, PartPosition { nth, part: methods }, place, length_max)? {
                 (Decision::Action(action), length) => {
                     parts.push(action);
                     written += length;
@@ -214,8 +228,9 @@ impl<'js, 'a> Running<'js, 'a> {
     /// Runs one of the methods of a call, in the selected kind.
     fn run_method(
         &mut self,
-        (call, called): (&'a Call<Method>, &Method),
-        position: (usize, usize),
+        call: &'a Call<Method>,
+        called: &Method,
+        position: PartPosition,
         place: Index,
         length_max: usize,
     ) -> rquickjs::Result<(ScriptDecision, usize)> {
@@ -229,7 +244,7 @@ impl<'js, 'a> Running<'js, 'a> {
         let origin = self.name_of(call.origin.node())?;
         self.randomness.begin_part(Turn::Method, position);
         let arguments = self.read_arguments(called.arguments())?;
-        let user = match call.method.requester().caller() {
+        let (caller, claims) = match call.method.requester().caller() {
             Some(caller) => {
                 let id = rquickjs::String::from_str(self.ctx.clone(), caller.id())?;
                 (id.into_value(), self.read_action(caller.claims_json())?)
@@ -242,7 +257,7 @@ impl<'js, 'a> Running<'js, 'a> {
         match &self.plain_this {
             Some(this) => args.this(this.clone())?,
             None => {
-                lent.fill(place, origin, user, room)?;
+                lent.fill(place, origin, caller, claims, room)?;
                 // A memoized selector would take the shared object for an unchanged argument, and keep its first caller
                 // or room.
                 let has_effects = self.kind.has_hooks[Hook::Effects as usize];
@@ -368,7 +383,7 @@ impl<'js, 'a> Running<'js, 'a> {
             // The last part undoes itself, so its room can be changed in place.
             let room = part.room().filter(|_| position + 1 < parts.len() && !bugs::is(Bug::FirstPartStays));
             before.extend(room.map(|room| (room, self.state.get(key(room)).cloned())));
-            let done = self.reduce_part(part, (nth, position), place, node);
+            let done = self.reduce_part(part, PartPosition { nth, part: position }, place, node);
             if matches!(done, Ok(Ok(()))) {
                 continue;
             }
@@ -388,14 +403,14 @@ impl<'js, 'a> Running<'js, 'a> {
     fn reduce_part(
         &mut self,
         action: &Action,
-        nth: (usize, usize),
+        position: PartPosition,
         place: Index,
         node: &'a NodeName,
     ) -> rquickjs::Result<Result<(), Failure>> {
         if let Err(failure) = self.script.check_room(action.room()) {
             return Ok(Err(failure));
         }
-        let Some(room) = action.room() else { return self.run_reducer(action, nth, place, node) };
+        let Some(room) = action.room() else { return self.run_reducer(action, position, place, node) };
         self.select(self.script.kind(Some(room)))?;
         let room = key(room);
         if let Some(bytes) = action.transition().and_then(|transition| transition.loaded()) {
@@ -411,7 +426,7 @@ impl<'js, 'a> Running<'js, 'a> {
         let exists = own.is_some();
         let own = own.unwrap_or_else(|| self.kind.initial.clone());
         let rooms = std::mem::replace(&mut self.state, own);
-        let done = self.run_reducer(action, nth, place, node);
+        let done = self.run_reducer(action, position, place, node);
         let own = std::mem::replace(&mut self.state, rooms);
         if exists || matches!(done, Ok(Ok(()))) {
             self.state.put(room, own);
@@ -423,15 +438,15 @@ impl<'js, 'a> Running<'js, 'a> {
     fn run_reducer(
         &mut self,
         action: &Action,
-        nth: (usize, usize),
+        position: PartPosition,
         place: Index,
         node: &'a NodeName,
     ) -> rquickjs::Result<Result<(), Failure>> {
         let origin = self.name_of(node)?;
-        self.randomness.begin_part(Turn::Reducer, nth);
+        self.randomness.begin_part(Turn::Reducer, position);
         let action = self.read_action(action.json())?;
-        let (draft, returned) =
-            self.on_draft(nth, |it, draft| it.reduce.call((draft, action.clone(), number(place.0), origin.clone())))?;
+        let (draft, returned) = self
+            .on_draft(position, |it, draft| it.reduce.call((draft, action.clone(), number(place.0), origin.clone())))?;
         let next = returned.map(|returned| self.drafts.finish(&draft, returned, self.is_limited));
         self.settle("reduce", &draft, next)
     }
@@ -482,7 +497,8 @@ impl<'js, 'a> Running<'js, 'a> {
         let Some(version) = versions[self.kind.nth.unwrap_or(0)] else { return Ok(Ok(())) };
         let Some(migrate) = self.world.get::<_, Option<Function>>("migrate")? else { return Ok(Ok(())) };
         self.randomness.begin(Turn::Reducer, 0);
-        let (draft, returned) = self.on_draft((0, 0), |_, draft| migrate.call((draft, version)))?;
+        let position = PartPosition { nth: 0, part: 0 };
+        let (draft, returned) = self.on_draft(position, |_, draft| migrate.call((draft, version)))?;
         let next = returned.map(|returned| match returned.is_undefined() && !self.drafts.are_changed() {
             // `migrate` forgot to return the state.
             true => Err((Refused::NotJson, returned)),
@@ -495,7 +511,7 @@ impl<'js, 'a> Running<'js, 'a> {
     /// the state through Immer. Returns the draft and the result.
     fn on_draft(
         &mut self,
-        nth: (usize, usize),
+        position: PartPosition,
         call: impl Fn(&Self, Value<'js>) -> rquickjs::Result<Value<'js>>,
     ) -> rquickjs::Result<(Value<'js>, rquickjs::Result<Value<'js>>)> {
         let immer = &self.drafts.immer;
@@ -510,7 +526,7 @@ impl<'js, 'a> Running<'js, 'a> {
         }
         self.drafts.take_back(&self.ctx, &draft, &mut self.state);
         self.drafts.over();
-        self.randomness.begin_part(Turn::Reducer, nth);
+        self.randomness.begin_part(Turn::Reducer, position);
         let draft = self.drafts.draft(&self.ctx, &mut self.state)?;
         immer.start(true);
         let returned = call(self, draft.clone());
@@ -577,12 +593,14 @@ struct Lent<'js> {
     caller: Atom<'js>,
     claims: Atom<'js>,
     room: Atom<'js>,
-    /// The batch's wall-clock time and the cluster's elapsed time, in milliseconds.
-    times: (f64, f64),
+    /// The batch's wall-clock time.
+    time_ms: f64,
+    /// The cluster's elapsed time.
+    elapsed_ms: f64,
 }
 
 impl<'js> Lent<'js> {
-    fn new(object: Object<'js>, times: (f64, f64)) -> rquickjs::Result<Self> {
+    fn new(object: Object<'js>, time_ms: f64, elapsed_ms: f64) -> rquickjs::Result<Self> {
         let name = |name| Atom::from_str(object.ctx().clone(), name);
         let state = name("state")?;
         let index = name("index")?;
@@ -592,14 +610,15 @@ impl<'js> Lent<'js> {
         let caller = name("caller")?;
         let claims = name("claims")?;
         let room = name("room")?;
-        Ok(Lent { object, state, index, time, elapsed, origin, caller, claims, room, times })
+        Ok(Lent { object, state, index, time, elapsed, origin, caller, claims, room, time_ms, elapsed_ms })
     }
 
     fn fill(
         &self,
         place: Index,
         origin: Value<'js>,
-        (caller, claims): (Value<'js>, Value<'js>),
+        caller: Value<'js>,
+        claims: Value<'js>,
         room: Option<&RoomName>,
     ) -> rquickjs::Result<()> {
         match room {
@@ -609,8 +628,8 @@ impl<'js> Lent<'js> {
         self.object.set(self.caller.clone(), caller)?;
         self.object.set(self.claims.clone(), claims)?;
         self.object.set(self.index.clone(), number(place.0))?;
-        self.object.set(self.time.clone(), self.times.0)?;
-        self.object.set(self.elapsed.clone(), self.times.1)?;
+        self.object.set(self.time.clone(), self.time_ms)?;
+        self.object.set(self.elapsed.clone(), self.elapsed_ms)?;
         self.object.set(self.origin.clone(), origin)
     }
 }

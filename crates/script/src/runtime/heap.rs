@@ -14,9 +14,9 @@ use crate::base::error_hints::explain;
 use crate::base::options::{MIGRATION_TIME, Options};
 use crate::base::source_location;
 use crate::draft::types::Drafts;
-use crate::runtime::batch::{Outcomes, Running};
+use crate::runtime::batch::{BatchPosition, Outcomes, Running};
 use crate::runtime::exports::{Cut, Hook, Kind, Script, function, name};
-use crate::runtime::host::{Purpose, Randomness};
+use crate::runtime::host::{HeapParts, Purpose, Randomness};
 use crate::runtime::load::{Files, caught_limit_message, load_script};
 use crate::runtime::reach::{Reacher, Reaching};
 use crate::runtime::view::{self, Viewed};
@@ -139,9 +139,9 @@ impl Heap {
         watch.start(Some(options.load_time));
         let loaded = quickjs.with(|context| {
             context.with(|ctx| {
-                let drafts = Drafts::install(&ctx, (&memory, &watch)).map_err(engine)?;
-                let script =
-                    load_script(&ctx, options, sources, (&randomness, &watch, &drafts, &reaching), (shown, purpose))?;
+                let drafts = Drafts::install(&ctx, &memory, &watch).map_err(engine)?;
+                let parts = HeapParts { randomness: &randomness, watch: &watch, drafts: &drafts, reaching: &reaching };
+                let script = load_script(&ctx, options, sources, parts, shown, purpose)?;
                 Ok((drafts, script))
             })
         });
@@ -168,26 +168,27 @@ impl Heap {
         self.quickjs.context.is_none()
     }
 
-    /// Decides calls in order, each on the state that the previous one left, and stops after `time`. `first` is the
-    /// position of the first call in its batch. If `reduces` is set, also applies each action.
+    /// Decides calls in order, each on the state that the previous one left, and stops after `time`. If `reduces` is set,
+    /// also applies each action.
     pub(crate) fn decide(
         &mut self,
         state: &mut Tree,
         batch: &BatchContext,
-        (base, first): (Index, usize),
+        start: BatchPosition,
         calls: &[Call<Method>],
         reduces: bool,
         time: Duration,
     ) -> Ended {
         self.enter(Some(time));
-        let limits = (reduces, self.options.action_length_max);
+        let length_max = self.options.action_length_max;
         let mut outcomes = Outcomes::default();
         let before = state.clone();
         let watch = self.watch.clone();
         let takes_turns = self.takes_turns();
         let is_over = || watch.is_over() || barrier::has_panicked() || (takes_turns && laps::is_over());
-        let (done, hit, turn) = self
-            .run(state, batch, true, |running| running.decide(calls, (base, first), limits, is_over, &mut outcomes));
+        let (done, hit, turn) = self.run(state, batch, true, |running| {
+            running.decide(calls, start, reduces, length_max, is_over, &mut outcomes)
+        });
         self.counted = self.watch.counted();
         if done.is_err() {
             self.swept();
@@ -254,20 +255,19 @@ impl Heap {
         run: impl for<'js> FnOnce(&mut Running<'js, 'a>) -> rquickjs::Result<T>,
     ) -> (Result<T, Cut>, Option<Hit>, Turn) {
         let Heap { quickjs, watch, randomness, drafts, reaching, purpose, script, .. } = self;
-        let reaching: (&'a Reaching, bool) = (reaching, *purpose == Purpose::Node);
-        let randomness: &'a Randomness = randomness;
-        let drafts: &'a Arc<Drafts> = drafts;
+        let parts: HeapParts<'a> = HeapParts { randomness, watch, drafts, reaching };
+        let reports_rooms = *purpose == Purpose::Node;
         let script: &'a Script = script;
-        let (done, hit) = watched(quickjs, watch, |ctx| {
-            let mut running = Running::new(ctx, script, (randomness, drafts), reaching, is_limited, batch)?;
+        let (done, hit) = watched(quickjs, parts.watch, |ctx| {
+            let mut running = Running::new(ctx, script, parts, reports_rooms, is_limited, batch)?;
             running.state = std::mem::take(state);
             let done = run(&mut running);
             *state = running.state;
             done
         });
-        reaching.0.cancel();
-        let turn = randomness.turn();
-        randomness.begin(Turn::Unknown, 0);
+        parts.reaching.cancel();
+        let turn = parts.randomness.turn();
+        parts.randomness.begin(Turn::Unknown, 0);
         (done, hit, turn)
     }
 
@@ -335,7 +335,8 @@ impl Heap {
     /// Calls the script's `nth` view. `state` is that of all rooms. `arguments` is a JSON array, or `None` if there are none.
     pub(crate) fn view(
         &mut self,
-        (kind, nth): (&Kind, usize),
+        kind: &Kind,
+        nth: usize,
         state: &Tree,
         viewer: &Viewer<'_>,
         arguments: Option<&str>,
@@ -345,7 +346,7 @@ impl Heap {
         let own = self.script.state_of(state, viewer.room()).clone();
         self.randomness.begin(Turn::Invariant, 0);
         reaching.begin(Reacher::View { is_live: matches!(viewer.liveness(), Liveness::Live(_)) }, state, viewer.room());
-        let viewed = self.ask(kind, |ctx| view::run(ctx, (&drafts, &reaching), (nth, &own), viewer, arguments));
+        let viewed = self.ask(kind, |ctx| view::run(ctx, &drafts, &reaching, nth, &own, viewer, arguments));
         // A view that was stopped depends on its rooms, too.
         if let rooms @ [_, ..] = &*reaching.cancel() {
             viewer.record_rooms(rooms.into());
@@ -357,8 +358,10 @@ impl Heap {
     /// the new state as JSON, or `F` plus a failure as JSON. It can read the `real` state of all rooms.
     pub(crate) fn disguise(
         &mut self,
-        (kind, room): (&Kind, Option<&RoomName>),
-        (state, real): (&str, &Tree),
+        kind: &Kind,
+        room: Option<&RoomName>,
+        state: &str,
+        real: &Tree,
         caller: &Caller,
     ) -> Result<String, Cut> {
         self.reaching.begin(Reacher::View { is_live: false }, real, room);

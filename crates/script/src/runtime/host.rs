@@ -27,6 +27,15 @@ pub(crate) enum Streams {
     One(Random),
 }
 
+/// The position in a batch of one of a call's methods, or of one of an action's parts. It selects the random numbers.
+#[derive(Clone, Copy)]
+pub(crate) struct PartPosition {
+    /// The position of the call or action in its batch.
+    pub(crate) nth: usize,
+    /// The position of the method in that call, or of the part in that action.
+    pub(crate) part: usize,
+}
+
 /// Tracks which script function is running, and supplies its deterministic random numbers.
 #[derive(Debug)]
 pub(crate) struct Randomness(Mutex<Drawing>);
@@ -57,15 +66,15 @@ impl Randomness {
 
     /// Records which kind of function runs next, for the `nth` call or action, and resets the random number generator.
     pub(crate) fn begin(&self, turn: Turn, nth: usize) {
-        self.begin_part(turn, (nth, 0));
+        self.begin_part(turn, PartPosition { nth, part: 0 });
     }
 
     /// Like [`begin`](Self::begin), for one of the methods of a call, or one of the parts of an action.
-    pub(crate) fn begin_part(&self, turn: Turn, (nth, part): (usize, usize)) {
+    pub(crate) fn begin_part(&self, turn: Turn, position: PartPosition) {
         let mut drawing = self.drawing();
         drawing.turn = turn;
-        drawing.nth = nth;
-        drawing.part = part;
+        drawing.nth = position.nth;
+        drawing.part = position.part;
         drawing.stream = None;
     }
 
@@ -99,16 +108,24 @@ impl Streams {
     }
 }
 
-/// The parts of a heap that the functions of the `host` object use.
-pub(crate) type Shared<'a> = (&'a Arc<Randomness>, &'a Arc<Watch>, &'a Arc<Drafts>, &'a Arc<Reaching>);
+/// The parts of a heap that a batch shares with the functions of the `host` object.
+#[derive(Clone, Copy)]
+pub(crate) struct HeapParts<'a> {
+    pub(crate) randomness: &'a Arc<Randomness>,
+    pub(crate) watch: &'a Arc<Watch>,
+    pub(crate) drafts: &'a Arc<Drafts>,
+    pub(crate) reaching: &'a Arc<Reaching>,
+}
 
 /// Creates the `host` object, through which this crate's JavaScript calls Rust.
 pub(crate) fn object<'js>(
     ctx: &Ctx<'js>,
     sources: &Arc<Sources>,
-    (randomness, watch, drafts, reaching): Shared<'_>,
-    (purpose, length_max): (Purpose, usize),
+    parts: HeapParts<'_>,
+    purpose: Purpose,
+    length_max: usize,
 ) -> Result<Object<'js>> {
+    let HeapParts { randomness, watch, drafts, reaching } = parts;
     let host = Object::new(ctx.clone())?;
     host.set("absent", error_hints::absent().collect::<Vec<_>>())?;
     host.set("math", math::object(ctx)?)?;
@@ -161,7 +178,7 @@ pub(crate) fn object<'js>(
     let running = randomness.clone();
     let files = sources.clone();
     let prepare = move |ctx: Ctx<'js>, error: Value<'js>, sites: Value<'js>| {
-        let stack = prepare_stack(&ctx, &error, sites, (&watching, running.turn()))?;
+        let stack = prepare_stack(&ctx, &error, sites, &watching, running.turn())?;
         match stack.as_string().and_then(|stack| files.unbundled(&stack.to_string().ok()?)) {
             Some(stack) => rquickjs::String::from_str(ctx, &stack).map(rquickjs::String::into_value),
             None => Ok(stack),
@@ -187,7 +204,7 @@ pub(crate) fn object<'js>(
     let compiling = sources.clone();
     let compile = move |ctx: Ctx<'js>, name: String| {
         let text = read(&ctx, &compiling, &name)?;
-        let compiled = compiling.rewritten.hand_over(&ctx, (&name, &text), |text| compile(&ctx, &name, text));
+        let compiled = compiling.rewritten.hand_over(&ctx, &name, &text, |text| compile(&ctx, &name, text));
         compiled.map_err(|error| {
             if name == compiling.entry() || !looks_like_module(&name, &text) {
                 return error;
@@ -218,7 +235,8 @@ fn prepare_stack<'js>(
     ctx: &Ctx<'js>,
     error: &Value<'js>,
     sites: Value<'js>,
-    (watch, turn): (&Watch, Turn),
+    watch: &Watch,
+    turn: Turn,
 ) -> Result<Value<'js>> {
     let Some(world) = ctx.userdata::<Object>() else { return Ok(Value::new_null(ctx.clone())) };
     // Uses getters instead of function calls: see `trace` in the prelude.

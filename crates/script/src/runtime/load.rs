@@ -21,7 +21,7 @@ use crate::base::source_location;
 use crate::draft::Refused;
 use crate::draft::types::Drafts;
 use crate::runtime::exports::{Kind, Script, function, name, over};
-use crate::runtime::host::{self, Purpose, Shared};
+use crate::runtime::host::{self, HeapParts, Purpose};
 use crate::source::Sources;
 use crate::tree::Tree;
 use crate::world;
@@ -32,18 +32,18 @@ pub(crate) fn load_script(
     ctx: &Ctx<'_>,
     options: &Options,
     sources: &Arc<Sources>,
-    (randomness, watch, drafts, reaching): Shared<'_>,
-    (shown, purpose): (&dyn Fn(&str) -> String, Purpose),
+    parts: HeapParts<'_>,
+    shown: &dyn Fn(&str) -> String,
+    purpose: Purpose,
 ) -> Result<Script, ScriptError> {
+    let HeapParts { watch, drafts, reaching, .. } = parts;
     let threw = |error: CaughtError<'_>| load_error(&error, sources, watch.hit(), options, shown);
-    make_world(ctx, sources, (randomness, watch, drafts, reaching), (purpose, options.action_length_max))
-        .catch(ctx)
-        .map_err(threw)?;
+    make_world(ctx, sources, parts, purpose, options.action_length_max).catch(ctx).map_err(threw)?;
     let entry = sources.entry();
     let text = sources
         .read(entry)
         .map_err(|error| ScriptError::Unreadable { path: shown(entry).into(), message: error.to_string() })?;
-    let (exports, plain) = match form(ctx, entry, &text) {
+    let (exports, is_commonjs) = match form(ctx, entry, &text) {
         Form::Module => (evaluate_module(ctx, sources, &text).catch(ctx).map_err(threw)?, false),
         Form::CommonJs => {
             let exports = function(ctx, "run").and_then(|run| run.call((entry,)));
@@ -55,8 +55,7 @@ pub(crate) fn load_script(
         return Err(ScriptError::Shape { file: shown(entry), message });
     };
     drafts.immer.configure(sources.have_immer_rules(), sources.have_mangled_immer());
-    let exports = (exports, plain, sources.may_have_accessors(), sources.may_have_rooms());
-    let adopted = adopt(ctx, drafts, exports).catch(ctx).map_err(threw)?;
+    let adopted = adopt(ctx, drafts, sources, exports, is_commonjs).catch(ctx).map_err(threw)?;
     let mut script =
         adopted.map_err(|problem| ScriptError::Shape { file: shown(entry), message: explain(&problem) })?;
     sources.set_has_rooms(script.has_rooms);
@@ -83,14 +82,16 @@ pub(crate) fn load_script(
     Ok(script)
 }
 
-/// Validates a script's exports. The tuple holds the exports, whether the script is CommonJS, whether it may create
-/// getters, and whether it may have rooms. Returns the script, or a description of the problem.
+/// Validates a script's exports. Returns the script, or a description of the problem.
 fn adopt<'js>(
     ctx: &Ctx<'js>,
     drafts: &Arc<Drafts>,
-    exports: (Value<'js>, bool, bool, bool),
+    sources: &Sources,
+    exports: Value<'js>,
+    is_commonjs: bool,
 ) -> rquickjs::Result<Result<Script, String>> {
-    let adopted: Object<'js> = function(ctx, "adopt")?.call(exports)?;
+    let arguments = (exports, is_commonjs, sources.may_have_accessors(), sources.may_have_rooms());
+    let adopted: Object<'js> = function(ctx, "adopt")?.call(arguments)?;
     if let Some(problem) = adopted.get("problem")? {
         return Ok(Err(problem));
     }
@@ -177,14 +178,14 @@ fn adopt_kind<'js>(
 fn make_world<'js>(
     ctx: &Ctx<'js>,
     sources: &Arc<Sources>,
-    (randomness, watch, drafts, reaching): Shared<'_>,
-    (purpose, length_max): (Purpose, usize),
+    parts: HeapParts<'_>,
+    purpose: Purpose,
+    length_max: usize,
 ) -> rquickjs::Result<()> {
     let mut named = EvalOptions::default();
     named.filename = Some(source_location::WORLD.into());
     let make: Function<'js> = ctx.eval_with_options(world::TEXT, named)?;
-    let world: Object<'js> =
-        make.call((host::object(ctx, sources, (randomness, watch, drafts, reaching), (purpose, length_max))?,))?;
+    let world: Object<'js> = make.call((host::object(ctx, sources, parts, purpose, length_max)?,))?;
     // This cannot fail: no user data exists yet, so none is borrowed.
     ctx.store_userdata(world).map_err(|_| rquickjs::Error::Unknown)?;
     Ok(())
@@ -218,7 +219,7 @@ fn form(ctx: &Ctx<'_>, name: &str, text: &str) -> Form {
 fn evaluate_module<'js>(ctx: &Ctx<'js>, sources: &Sources, text: &str) -> rquickjs::Result<Option<Value<'js>>> {
     let name = sources.entry();
     let declare = |text: &str| Module::declare(ctx.clone(), name, text);
-    let (module, done) = sources.rewritten.hand_over(ctx, (name, text), declare)?.eval()?;
+    let (module, done) = sources.rewritten.hand_over(ctx, name, text, declare)?.eval()?;
     match done.state() {
         PromiseState::Pending => Ok(None),
         // Returns the rejection as an error.
@@ -339,7 +340,7 @@ impl Files {
         if uses_commonjs(&text) && form(ctx, name, &text) == Form::CommonJs {
             return module_of(ctx, name, &function(ctx, "exported")?.call((name,))?);
         }
-        self.0.rewritten.hand_over(ctx, (name, &text), |text| Module::declare(ctx.clone(), name, text))
+        self.0.rewritten.hand_over(ctx, name, &text, |text| Module::declare(ctx.clone(), name, text))
     }
 }
 

@@ -101,7 +101,8 @@ impl Reaching {
     fn reach<T>(
         &self,
         ctx: &Ctx<'_>,
-        (name, room): (&str, &str),
+        name: &str,
+        room: &str,
         work: impl FnOnce(&Script, &mut Run, RoomName) -> T,
     ) -> rquickjs::Result<T> {
         let reach = || {
@@ -129,12 +130,11 @@ impl Reaching {
     ) -> rquickjs::Result<Value<'js>> {
         let ctx = values.ctx();
         // Lending may run the garbage collector or hit a limit, so it happens outside the lock.
-        let (nth, unlent) = self.reach(ctx, ("read", room), |script, run, room| {
-            match run.lent.iter().position(|lent| *lent == room) {
+        let (nth, unlent) =
+            self.reach(ctx, "read", room, |script, run, room| match run.lent.iter().position(|lent| *lent == room) {
                 Some(nth) => (nth, None),
                 None => (run.lent.len(), Some((script.state_of(&run.rooms, Some(&room)).clone(), run.reacher, room))),
-            }
-        })?;
+            })?;
         let Some((state, reacher, room)) = unlent else { return values.get(nth) };
         let value = match reacher {
             Reacher::View { is_live: true } => drafts.lend_recording(ctx, &state)?,
@@ -149,8 +149,6 @@ impl Reaching {
 
     /// Queues a method. `arguments` is a JSON array.
     pub(crate) fn also(&self, ctx: &Ctx<'_>, room: &str, name: &str, arguments: &str) -> rquickjs::Result<()> {
-        self.reach(ctx, ("also", room), |_, run, room| {
-            run.queue.push_back(Method::of_text(name, arguments, Some(room)))
-        })
+        self.reach(ctx, "also", room, |_, run, room| run.queue.push_back(Method::of_text(name, arguments, Some(room))))
     }
 }

@@ -13,7 +13,7 @@ use crate::base::argument;
 use crate::base::call::{Action, Method};
 use crate::base::error::ScriptError;
 use crate::base::options::{MIGRATION_TIME, Options};
-use crate::runtime::batch::ScriptDecision;
+use crate::runtime::batch::{BatchPosition, ScriptDecision};
 use crate::runtime::exports::{Cut, Kind, Script, failure, over, placed};
 use crate::runtime::heap::{Conversion, Ended, Heap};
 use crate::runtime::host::{Purpose, Streams};
@@ -74,7 +74,7 @@ impl Engine {
         &self,
         state: &mut Tree,
         batch: &BatchContext,
-        (base, first): (Index, usize),
+        start: BatchPosition,
         calls: &[Call<Method>],
         pace: CallTimeLimits,
     ) -> Judged {
@@ -82,7 +82,7 @@ impl Engine {
         let mut counted = Duration::ZERO;
         let mut heap = self.enter();
         let mut decisions: Vec<ScriptDecision> = Vec::with_capacity(calls.len());
-        let mut place = base;
+        let mut place = start.base;
         let mut late = false;
         let mut was_cut = false;
         let mut written = 0;
@@ -104,7 +104,8 @@ impl Engine {
             heap.randomness.set(Streams::Batch(*batch));
             let used = heap.memory.used();
             let time = if alone { pace.alone } else { left };
-            let ended = heap.decide(state, batch, (place, first + done), taken, true, time);
+            let at = BatchPosition { base: place, first: start.first + done };
+            let ended = heap.decide(state, batch, at, taken, true, time);
             counted += heap.counted;
             let (outcomes, cut) = match ended {
                 Ended::Whole(outcomes) => (outcomes, None),
@@ -169,9 +170,9 @@ impl Engine {
         let mut heap = self.enter();
         heap.randomness.set(Streams::One(random));
         // `index` is that of the next action.
-        let base = Index(index.0.saturating_sub(1));
+        let start = BatchPosition { base: Index(index.0.saturating_sub(1)), first: 0 };
         let calls = std::slice::from_ref(call);
-        match heap.decide(&mut state.clone(), batch, (base, 0), calls, false, self.options.method_time) {
+        match heap.decide(&mut state.clone(), batch, start, calls, false, self.options.method_time) {
             Ended::Whole(mut outcomes) => outcomes.decisions.pop().expect("a call that was not cut short is decided"),
             Ended::Short { cut, .. } => Decision::Failed(self.script.kind(call.method.room()).failure_of(
                 cut,

@@ -58,8 +58,10 @@ impl SharedJson for SharedTree {
 /// Calls the script's `nth` view. `arguments` is a JSON array, or `None` if there are none.
 pub(super) fn run<'js>(
     ctx: &Ctx<'js>,
-    (drafts, reaching): (&Arc<Drafts>, &Reaching),
-    (nth, state): (usize, &Tree),
+    drafts: &Arc<Drafts>,
+    reaching: &Reaching,
+    nth: usize,
+    state: &Tree,
     viewer: &Viewer<'_>,
     arguments: Option<&str>,
 ) -> rquickjs::Result<Viewed> {

@@ -77,7 +77,7 @@ impl View {
         let length = inner.tree.len();
         let added = other.tree.len();
         inner.values.append(engine, length, &other.values);
-        inner.origins.splice(length, (length, 0), (added, &other.origins));
+        inner.origins.splice(length, length, 0, added, &other.origins);
         inner.tree.splice(length, 0, std::mem::take(&mut other.tree));
         Ok(())
     }

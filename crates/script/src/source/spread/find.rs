@@ -65,7 +65,8 @@ impl Finder<'_> {
         let mut around = vec![("", SyntaxPosition::Free)];
         loop {
             let node = cursor.node();
-            let place = place(cursor.field_name(), *around.last().expect("one for each level"));
+            let (parent_kind, parent_place) = *around.last().expect("one for each level");
+            let place = place(cursor.field_name(), parent_kind, parent_place);
             match node.kind() {
                 // HTML comments are valid only in some programs, `with` can turn names into properties, and the
                 // engine lacks JSX.
@@ -441,7 +442,7 @@ fn parts(literal: Node<'_>) -> Option<Vec<Node<'_>>> {
 }
 
 /// Returns the syntactic position of a node, given its field name and its parent's kind and position.
-fn place(part: Option<&str>, (kind, place): (&str, SyntaxPosition)) -> SyntaxPosition {
+fn place(part: Option<&str>, kind: &str, place: SyntaxPosition) -> SyntaxPosition {
     match (kind, part) {
         ("new_expression", Some("constructor")) => SyntaxPosition::Class,
         ("member_expression" | "subscript_expression", Some("object")) | ("call_expression", Some("function"))

@@ -39,7 +39,8 @@ impl Texts {
     pub(crate) fn hand_over<T>(
         &self,
         ctx: &Ctx<'_>,
-        (name, text): (&str, &str),
+        name: &str,
+        text: &str,
         take: impl Fn(&str) -> rquickjs::Result<T>,
     ) -> rquickjs::Result<T> {
         let Some(edited) = self.edited(name, text) else { return take(text) };
