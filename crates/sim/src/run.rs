@@ -221,7 +221,7 @@ async fn live(world: &Arc<World>, looked: Looked, has_purges: bool) -> Result<()
         if looked.messages
             && let Some(what) = conflux::observe::message(frame)
         {
-            world.trace.message((number(from), number(to)), frame, &what, fate);
+            world.trace.message(number(from), number(to), frame, &what, fate);
         }
         if world.has_views && matches!(fate, Fate::Delivered | Fate::Arrived) {
             world.known().slots[number(to)].last_contact = Instant::now();
@@ -482,7 +482,8 @@ async fn one_state(world: &Arc<World>) -> Result<(), Wrong> {
         for (limit, _) in metrics.delayed_calls.iter().filter(|(_, count)| *count > 0) {
             world.count(if matches!(*limit, "turn" | "address") { "waited for a turn" } else { "waited for a room" });
         }
-        is_compacted(name(at), (metrics.log.entries, metrics.snapshot_bytes), world.schedule.settings.compaction)?;
+        let (batches_max, bytes_max) = world.schedule.settings.compaction;
+        is_compacted(name(at), metrics.log.entries, metrics.snapshot_bytes, batches_max, bytes_max)?;
     }
     world.log_line(Lane::World, format_args!("the end, at {}", world.known().history.index()));
     Ok(())

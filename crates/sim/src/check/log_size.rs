@@ -8,8 +8,10 @@ const SLACK: usize = 64;
 /// Checks the number of entries in the log of a node whose snapshot has `snapshot_bytes`.
 pub(crate) fn is_compacted(
     node: &str,
-    (entries, snapshot_bytes): (usize, u64),
-    (batches_max, bytes_max): (usize, usize),
+    entries: usize,
+    snapshot_bytes: u64,
+    batches_max: usize,
+    bytes_max: usize,
 ) -> Checked {
     // A snapshot of over four times the limit raises the limits, by a factor of at most eight.
     let scale = (snapshot_bytes as usize / 4 / bytes_max.max(1)).clamp(1, 8);

@@ -24,7 +24,7 @@ pub(crate) struct Shares(BTreeMap<u64, (BatchId, Instant)>);
 
 impl Shares {
     /// Checks a committed call of the batch `id`, which has run at `now` and reported `cost` as its time.
-    pub(crate) fn ran(&mut self, tag: u64, id: BatchId, (now, cost): (Instant, Duration)) -> Checked {
+    pub(crate) fn ran(&mut self, tag: u64, id: BatchId, now: Instant, cost: Duration) -> Checked {
         let Some((page, number)) = page_and_number(tag) else { return Ok(()) };
         // Each leader keeps its own accounts.
         let known = self.0.get(&page).filter(|(last, _)| (last.term, last.incarnation) == (id.term, id.incarnation));

@@ -23,7 +23,8 @@ fn content(container: &Erased, state: &AnyState, room: &RoomName) -> Option<Valu
 pub(crate) fn is_same_room(
     container: &Erased,
     room: &RoomName,
-    (state, whole): (&AnyState, &AnyState),
+    state: &AnyState,
+    whole: &AnyState,
     what: &str,
 ) -> Checked {
     let found = content(container, state, room);
@@ -43,7 +44,8 @@ pub(crate) fn has_same_rooms(
     all: &AllRooms<Observed>,
     whole: &AnyState,
     is_selected: impl Fn(usize) -> bool,
-    (what, must_read): (&str, bool),
+    what: &str,
+    must_read: bool,
 ) -> Checked {
     let container = &*all.container.inner;
     let expected = Vec::from_iter(all_rooms(container, whole).into_iter().flatten());
@@ -60,7 +62,7 @@ pub(crate) fn has_same_rooms(
     }
     expected.iter().enumerate().filter(|(nth, _)| is_selected(*nth)).try_for_each(|(_, room)| {
         match all.state_with(Some(room)) {
-            Ok(found) => is_same_room(container, room, (&found.state, whole), what),
+            Ok(found) => is_same_room(container, room, &found.state, whole, what),
             Err(error) => hold!(Sleep, !must_read, "{what}: {error}"),
         }
     })

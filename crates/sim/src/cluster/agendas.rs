@@ -25,7 +25,8 @@ impl Agendas {
         container: &Erased,
         state: &AnyState,
         room: &Option<RoomName>,
-        (index, elapsed): (u64, Duration),
+        index: u64,
+        elapsed: Duration,
     ) -> Checked {
         let is_removed = container.rooms().zip(room.as_ref()).is_some_and(|(rooms, room)| !rooms.contains(state, room));
         let agenda = match is_removed {

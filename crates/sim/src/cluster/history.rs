@@ -223,7 +223,8 @@ impl History {
     pub(crate) fn fresh_run(
         &self,
         state: &AnyState,
-        (room, name): (Option<&RoomName>, &str),
+        room: Option<&RoomName>,
+        name: &str,
         user: &Caller,
         arguments: &[Value],
     ) -> Result<String, ViewError> {
@@ -314,8 +315,9 @@ impl History {
         let whole = self.whole().clone();
         let inner = &*self.store.container().inner;
         let state = &whole.state;
-        let at = (self.index(), self.store.stamps().elapsed);
-        all_rooms(inner, state).iter().try_for_each(|room| self.agendas.list(inner, state, room, at))
+        let index = self.index();
+        let elapsed = self.store.stamps().elapsed;
+        all_rooms(inner, state).iter().try_for_each(|room| self.agendas.list(inner, state, room, index, elapsed))
     }
 
     /// Applies and checks a newly committed entry. Given a call's id, `order` returns which run of a node the call was
@@ -532,8 +534,8 @@ impl History {
                 is_public(self.words(method.tag), self.rules.allows(&method.value).is_ok())?;
             }
             self.page_order.decided(method.tag)?;
-            if let Some(run) = self.container.decided.cost(method.tag, batch.header.seed) {
-                self.shares.ran(method.tag, id, run)?;
+            if let Some((ran_at, cost)) = self.container.decided.cost(method.tag, batch.header.seed) {
+                self.shares.ran(method.tag, id, ran_at, cost)?;
             }
             let origin = Origin { session: session.clone(), number: *number };
             calls.push(Submission { method, origin, requester });
@@ -594,13 +596,14 @@ impl History {
                 is_same_room(
                     &inner,
                     room,
-                    (&state.state, &self.whole().state),
+                    &state.state,
+                    &self.whole().state,
                     &format!("when it is loaded at {index}"),
                 )?;
             }
             let changed = if is_transition { Vec::new() } else { rooms };
             for room in &changed {
-                self.agendas.list(&inner, &state.state, room, (index.0, change.stamps().elapsed))?;
+                self.agendas.list(&inner, &state.state, room, index.0, change.stamps().elapsed)?;
             }
             self.changed.push(changed);
             let whole = &self.whole.as_deref().unwrap_or(&state).state;

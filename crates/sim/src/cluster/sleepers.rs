@@ -29,7 +29,7 @@ impl World {
         let index = all.index.0;
         let Some(whole) = self.known().history.kept_state(index) else { return Ok(()) };
         let is_selected = |nth: usize| is_complete || (nth as u64 + index).is_multiple_of(READ_EVERY);
-        has_same_rooms(all, &whole.state, is_selected, (&format!("{what} at {index}"), is_complete))
+        has_same_rooms(all, &whole.state, is_selected, &format!("{what} at {index}"), is_complete)
     }
 
     /// Checks some of a node's rooms. Its disk may fail.

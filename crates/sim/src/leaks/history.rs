@@ -75,8 +75,10 @@ impl<'a> History<'a> {
     /// Runs a select on the tables of `state`, and returns its JSON.
     pub(super) fn select(
         &self,
-        (rules, state): (&Users<AnyState, AnyMethod>, &AnyState),
-        select: (Option<&RoomName>, &str),
+        rules: &Users<AnyState, AnyMethod>,
+        state: &AnyState,
+        room: Option<&RoomName>,
+        name: &str,
         caller: &Caller,
         arguments: &[Value],
     ) -> Result<String, ViewError> {
@@ -85,7 +87,7 @@ impl<'a> History<'a> {
             Some(tables) => tables,
             none => none.insert(Scratch::new(self.container).map_err(ViewError::failed)?),
         };
-        tables.select((self.container, rules, state), select, caller, arguments)
+        tables.select((self.container, rules, state), (room, name), caller, arguments)
     }
 
     fn agendas(&self, rooms: &[Option<RoomName>], is_whole: bool) -> Vec<Agenda<AnyMethod>> {

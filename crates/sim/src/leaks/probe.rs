@@ -110,9 +110,7 @@ impl Probe {
     /// `state` nor `history`.
     pub(super) fn answer(&self, rules: &Rules, history: &History<'_>, state: &AnyState, user: &Caller) -> Answer {
         let run = |room: Option<&RoomName>, (reader, name), user, arguments| match reader {
-            Reader::View if rules.has_select(room, name) => {
-                history.select((rules, state), (room, name), user, arguments)
-            }
+            Reader::View if rules.has_select(room, name) => history.select(rules, state, room, name, user, arguments),
             _ => rules
                 .run_live(room, (reader, name), state, user, arguments, Liveness::Once)
                 .value

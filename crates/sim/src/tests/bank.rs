@@ -232,7 +232,7 @@ const FOUND: [(Bug, usize, FaultKind, u64, &[Promise]); 5] = [
 /// The number of seeds that are tried for each bug.
 const SEEDS_MAX: u64 = 60;
 
-fn broken(bug: Option<Bug>, (awake, fault): (usize, FaultKind), seed: u64) -> Option<Promise> {
+fn broken(bug: Option<Bug>, awake: usize, fault: FaultKind, seed: u64) -> Option<Promise> {
     let run = std::thread::spawn(move || {
         plant(bug);
         bank(awake).nodes(3).faults([fault]).run_one(seed, &Kept::default(), Looked::default())
@@ -252,7 +252,7 @@ mod slow {
     #[test]
     fn each_planted_bug_is_found_by_its_checker() {
         let is_missed = |&(bug, awake, fault, from, promises): &(Bug, usize, FaultKind, u64, &[Promise])| {
-            let finds = |seed: &u64| broken(Some(bug), (awake, fault), *seed).is_some_and(|it| promises.contains(&it));
+            let finds = |seed: &u64| broken(Some(bug), awake, fault, *seed).is_some_and(|it| promises.contains(&it));
             let Some(seed) = (from..from + SEEDS_MAX).find(finds) else { return true };
             println!("{bug:?} is found by seed {seed}");
             false
@@ -267,7 +267,7 @@ mod full {
     #[test]
     fn nothing_is_found_without_a_planted_bug() {
         for (awake, fault, seed) in BTreeSet::from(FOUND.map(|(_, awake, fault, seed, _)| (awake, fault, seed))) {
-            assert_eq!(broken(None, (awake, fault), seed), None, "seed {seed} with {fault}");
+            assert_eq!(broken(None, awake, fault, seed), None, "seed {seed} with {fault}");
         }
     }
 

@@ -98,7 +98,7 @@ impl Trace {
     }
 
     /// Traces what happens to a message. A viewer shows it in the lanes of its sender and receiver.
-    pub(crate) fn message(&self, (from, to): (usize, usize), frame: &Bytes, what: &str, fate: Fate) {
+    pub(crate) fn message(&self, from: usize, to: usize, frame: &Bytes, what: &str, fate: Fate) {
         let sender = Lane::Node(from);
         let receiver = Lane::Node(to);
         let becomes = match fate {

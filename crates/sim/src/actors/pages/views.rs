@@ -68,7 +68,7 @@ impl View {
 
     /// Returns the value or the error that the view has on `state`.
     fn expected(&self, state: &AnyState, user: &Caller, history: &History) -> Result<Value, Value> {
-        as_sent(history.fresh_run(state, (self.room.as_ref(), &self.name), user, &self.arguments))
+        as_sent(history.fresh_run(state, self.room.as_ref(), &self.name, user, &self.arguments))
     }
 
     fn describe(&self) -> String {
