@@ -94,18 +94,13 @@ impl std::fmt::Display for Refusal {
 }
 
 impl Refusal {
-    /// Parses the body of an error response.
-    pub(super) fn parse(status: u16, body: &[u8]) -> Result<Refusal, String> {
-        let bad = || format!("got status {status} with a body that is not a conflux error");
-        let mut value: Value = json::read(body).map_err(|_| bad())?;
-        let Some(Value::Object(mut details)) = value.get_mut("error").map(Value::take) else { return Err(bad()) };
-        let mut text = |name| match details.remove(name) {
-            Some(Value::String(text)) => Ok(text),
-            _ => Err(bad()),
-        };
-        let code = text("code")?;
-        let message = text("message")?;
-        Ok(Refusal { status, code, message, details })
+    /// Parses the body of an error response. Returns `None` if it is not a conflux error.
+    pub(super) fn parse(status: u16, body: &[u8]) -> Option<Refusal> {
+        let mut value: Value = json::read(body).ok()?;
+        let Value::Object(mut details) = value.get_mut("error")?.take() else { return None };
+        let Value::String(code) = details.remove("code")? else { return None };
+        let Value::String(message) = details.remove("message")? else { return None };
+        Some(Refusal { status, code, message, details })
     }
 
     /// Whether the error is specific to this node, so that another node may succeed.

@@ -300,7 +300,7 @@ impl Source {
     }
 
     fn event(&self, kind: &str, data: &str, last: Option<Index>) -> Result<JsonEvent, ClientError> {
-        let bad = |error: String| self.bad(format!("an event cannot be read: {error}"));
+        let bad = |error: json::ResponseJsonError| self.bad(format!("an event cannot be read: {error}"));
         match kind {
             "change" => {
                 let ChangeData { index, action, origin, time_ms } = json::read(data.as_bytes()).map_err(bad)?;

@@ -31,6 +31,11 @@ pub(super) enum Need {
     Leader,
 }
 
+/// The error for an address that did not answer a quick request within this time.
+#[derive(Debug, thiserror::Error)]
+#[error("it did not answer within {0:.1?}")]
+struct HangingNode(Duration);
+
 impl Client {
     pub(super) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
         self.in_turn(path, self.read_time, read_good)
@@ -102,8 +107,8 @@ impl Client {
             let is_put_off = to_ask == cut_off;
             if is_put_off {
                 cut_off -= 1;
-            } else if let Err(cause) = self.check_awake(address, left(), to_ask) {
-                tried.push((address.to_string(), cause));
+            } else if let Err(hanging) = self.check_awake(address, left(), to_ask) {
+                tried.push((address.to_string(), hanging.to_string()));
                 continue;
             } else if need == Need::Leader
                 && self.addresses.len() > 1
@@ -144,14 +149,14 @@ impl Client {
     }
 
     /// Checks that an address responds at all, before a slow request is sent to it.
-    fn check_awake(&self, address: &Address, left: Duration, addresses: usize) -> Result<(), String> {
+    fn check_awake(&self, address: &Address, left: Duration, addresses: usize) -> Result<(), HangingNode> {
         let time = self.patience(left, addresses).min(AWAKE_TIME);
         // The request itself would time out just as soon.
         if self.addresses.len() == 1 && left <= AWAKE_TIME {
             return Ok(());
         }
         match self.ask(address, "/healthz", Turn { head: time, whole: time }) {
-            Err(ureq::Error::Timeout(_)) => Err(format!("it did not answer within {time:.1?}")),
+            Err(ureq::Error::Timeout(_)) => Err(HangingNode(time)),
             // The actual request will report any other problem.
             _ => Ok(()),
         }

@@ -84,8 +84,12 @@ pub(super) fn parse<T: DeserializeOwned>(address: &Address, body: &[u8]) -> Resu
 /// Converts an error response into a `ClientError`.
 pub(super) fn refusal(address: &Address, status: StatusCode, body: &[u8]) -> ClientError {
     let address = address.to_string();
-    match Refusal::parse(status.as_u16(), body) {
-        Ok(refusal) => ClientError::Refused { address, refusal: Box::new(refusal) },
-        Err(problem) => ClientError::BadAnswer { address, problem },
+    let status = status.as_u16();
+    match Refusal::parse(status, body) {
+        Some(refusal) => ClientError::Refused { address, refusal: Box::new(refusal) },
+        None => {
+            let problem = format!("got status {status} with a body that is not a conflux error");
+            ClientError::BadAnswer { address, problem }
+        }
     }
 }

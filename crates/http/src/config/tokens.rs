@@ -91,6 +91,25 @@ pub enum TokenError {
     None,
 }
 
+/// The reason why a line of a token file is invalid. It never contains the token.
+#[derive(Debug, thiserror::Error)]
+enum TokenLineError {
+    #[error("the first word is not a role")]
+    UnknownRole,
+    #[error("the token is missing")]
+    Missing,
+    #[error("there is extra text after the token")]
+    ExtraText,
+    #[error("the token has {bytes} bytes, {TOKEN_BYTES_MIN} to {TOKEN_BYTES_MAX} are allowed")]
+    Length { bytes: usize },
+    #[error("the token has characters other than visible ASCII")]
+    NotVisibleAscii,
+    #[error("the token is a duplicate")]
+    Duplicate,
+    #[error("there are more than {TOKENS_MAX} tokens")]
+    TooMany,
+}
+
 impl Tokens {
     /// Reads a token file. Logs a warning if users other than its owner can read it.
     ///
@@ -125,32 +144,31 @@ impl Tokens {
             if text.is_empty() || text.starts_with('#') {
                 continue;
             }
-            tokens.add(text).map_err(|problem| TokenError::Line { line, problem })?;
+            tokens.add(text).map_err(|error| TokenError::Line { line, problem: error.to_string() })?;
         }
         if tokens.tokens.is_empty() { Err(TokenError::None) } else { Ok(tokens) }
     }
 
-    fn add(&mut self, line: &str) -> Result<(), String> {
+    fn add(&mut self, line: &str) -> Result<(), TokenLineError> {
         let mut words = line.split_whitespace();
         // An invalid role may be a token, so do not show it.
         let role = words.next().and_then(|word| Role::ALL.into_iter().find(|role| role.name() == word));
-        let role = role.ok_or("the first word is not a role")?;
-        let token = words.next().ok_or("the token is missing")?;
+        let role = role.ok_or(TokenLineError::UnknownRole)?;
+        let token = words.next().ok_or(TokenLineError::Missing)?;
         if words.next().is_some() {
-            return Err("there is extra text after the token".into());
+            return Err(TokenLineError::ExtraText);
         }
         if !(TOKEN_BYTES_MIN..=TOKEN_BYTES_MAX).contains(&token.len()) {
-            let bytes = token.len();
-            return Err(format!("the token has {bytes} bytes, {TOKEN_BYTES_MIN} to {TOKEN_BYTES_MAX} are allowed"));
+            return Err(TokenLineError::Length { bytes: token.len() });
         }
         if !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err("the token has characters other than visible ASCII".into());
+            return Err(TokenLineError::NotVisibleAscii);
         }
         if self.tokens.iter().any(|(_, known)| **known == *token) {
-            return Err("the token is a duplicate".into());
+            return Err(TokenLineError::Duplicate);
         }
         if self.tokens.len() == TOKENS_MAX {
-            return Err(format!("there are more than {TOKENS_MAX} tokens"));
+            return Err(TokenLineError::TooMany);
         }
         self.tokens.push((role, token.into()));
         Ok(())

@@ -52,6 +52,15 @@ pub(super) struct Frame {
     pub(super) payload: Bytes,
 }
 
+/// The reason why the head of a frame from JavaScript is invalid.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum FrameHeadError {
+    #[error("it sent a frame of the unknown kind {kind}")]
+    UnknownKind { kind: u8 },
+    #[error("it sent a frame of {length} bytes; at most {PAYLOAD_BYTES_MAX} are allowed")]
+    TooLong { length: usize },
+}
+
 impl Frame {
     pub(super) fn write(&self, bytes: &mut BytesMut) {
         bytes.put_u32_le(self.payload.len() as u32);
@@ -61,15 +70,14 @@ impl Frame {
     }
 
     /// Takes the first frame from `bytes`, or returns `None` if it is incomplete.
-    pub(super) fn take(bytes: &mut BytesMut) -> Result<Option<Frame>, String> {
+    pub(super) fn take(bytes: &mut BytesMut) -> Result<Option<Frame>, FrameHeadError> {
         let Some(mut head) = bytes.get(..HEAD_BYTES) else { return Ok(None) };
         let length = head.get_u32_le() as usize;
         let kind = head.get_u8();
         let id = head.get_u32_le();
-        let kind =
-            *KINDS.get(usize::from(kind)).ok_or_else(|| format!("it sent a frame of the unknown kind {kind}"))?;
+        let kind = *KINDS.get(usize::from(kind)).ok_or(FrameHeadError::UnknownKind { kind })?;
         if length > PAYLOAD_BYTES_MAX {
-            return Err(format!("it sent a frame of {length} bytes; at most {PAYLOAD_BYTES_MAX} are allowed"));
+            return Err(FrameHeadError::TooLong { length });
         }
         if bytes.len() < HEAD_BYTES + length {
             return Ok(None);
@@ -100,7 +108,9 @@ mod tests {
         frame.write(&mut bytes);
         assert!((0..bytes.len()).all(|end| Frame::take(&mut bytes[..end].into()) == Ok(None)));
         assert_eq!(Frame::take(&mut bytes), Ok(Some(frame)));
-        assert!(Frame::take(&mut [0, 0, 0, 0, 9, 0, 0, 0, 0][..].into()).unwrap_err().contains("unknown kind"));
-        assert!(Frame::take(&mut [0, 0, 0, 1, 3, 0, 0, 0, 0][..].into()).unwrap_err().contains("at most"));
+        assert!(
+            Frame::take(&mut [0, 0, 0, 0, 9, 0, 0, 0, 0][..].into()).unwrap_err().to_string().contains("unknown kind")
+        );
+        assert!(Frame::take(&mut [0, 0, 0, 1, 3, 0, 0, 0, 0][..].into()).unwrap_err().to_string().contains("at most"));
     }
 }

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::exports::Exports;
-use super::frame::{Frame, Kind};
+use super::frame::{Frame, FrameHeadError, Kind};
 use super::operations::{Operations, failure};
 use super::private_socket::Connection;
 
@@ -33,6 +33,19 @@ const LOADING_PINGS_MAX: u32 = 60;
 
 /// The reason for the end of a connection that JavaScript has closed.
 pub const CLOSED: &str = "it closed its connection";
+
+/// The reason why the connection has failed.
+#[derive(Debug, thiserror::Error)]
+enum FunctionsLinkError {
+    #[error("{CLOSED}")]
+    Closed,
+    #[error("it stopped answering; a function may be in an endless loop")]
+    Silent,
+    #[error(transparent)]
+    Frame(#[from] FrameHeadError),
+    #[error("its exports cannot be read: {0}")]
+    Exports(#[source] serde_json::Error),
+}
 
 type Waiting = (UnboundedSender<Frame>, Option<Arc<Semaphore>>);
 
@@ -153,12 +166,13 @@ pub(super) async fn serve(
             link.send(Kind::Ping, 0, Bytes::new());
         }
     };
-    tokio::select! {
+    let error = tokio::select! {
         biased;
-        Err(why) = read(input, &link, operations, &pings_left, adopt) => why,
-        () = write(writer, frames) => CLOSED.into(),
-        () = watch, if is_supervised => "it stopped answering; a function may be in an endless loop".into(),
-    }
+        Err(error) = read(input, &link, operations, &pings_left, adopt) => error,
+        () = write(writer, frames) => FunctionsLinkError::Closed,
+        () = watch, if is_supervised => FunctionsLinkError::Silent,
+    };
+    error.to_string()
 }
 
 /// Returns only with an error.
@@ -168,21 +182,21 @@ async fn read(
     operations: Arc<Operations>,
     pings_left: &AtomicU32,
     adopt: impl Fn(Arc<Link>, Exports),
-) -> Result<(), String> {
+) -> Result<(), FunctionsLinkError> {
     let mut bytes = BytesMut::new();
     let mut running = JoinSet::new();
     let mut is_ready = false;
     loop {
         bytes.reserve(64 << 10);
         if !input.read_buf(&mut bytes).await.is_ok_and(|count| count > 0) {
-            return Err(CLOSED.into());
+            return Err(FunctionsLinkError::Closed);
         }
         while running.try_join_next().is_some() {}
         while let Some(frame) = Frame::take(&mut bytes)? {
             match frame.kind {
                 Kind::Ready => {
                     let exports = conflux::plain_json::from_slice(&frame.payload);
-                    adopt(link.clone(), exports.map_err(|error| format!("its exports cannot be read: {error}"))?);
+                    adopt(link.clone(), exports.map_err(FunctionsLinkError::Exports)?);
                     is_ready = true;
                 }
                 Kind::Ping => {}

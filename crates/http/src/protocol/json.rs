@@ -16,24 +16,33 @@ const ARGUMENT_NESTING_MAX: usize = 500;
 #[error("nests more than {ARGUMENT_NESTING_MAX} levels deep: pass its inner part as a string")]
 pub struct TooDeep;
 
+/// The reason why a response body cannot be parsed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ResponseJsonError {
+    #[error("it nests deeper than {nesting_max} levels")]
+    TooDeep { nesting_max: usize },
+    #[error(transparent)]
+    Invalid(serde_json::Error),
+}
+
 /// Parses a response body.
 ///
 /// # Errors
 /// Fails if it is not JSON, nests too deeply or is not a `T`.
-pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ResponseJsonError> {
     read_within(bytes, NESTING_MAX)
 }
 
 /// Like [`read`], for a response with call arguments. `around` is the number of levels that enclose each argument.
-pub(crate) fn read_with_arguments<T: DeserializeOwned>(bytes: &[u8], around: usize) -> Result<T, String> {
+pub(crate) fn read_with_arguments<T: DeserializeOwned>(bytes: &[u8], around: usize) -> Result<T, ResponseJsonError> {
     read_within(bytes, ARGUMENT_NESTING_MAX + around)
 }
 
-fn read_within<T: DeserializeOwned>(bytes: &[u8], nesting_max: usize) -> Result<T, String> {
+fn read_within<T: DeserializeOwned>(bytes: &[u8], nesting_max: usize) -> Result<T, ResponseJsonError> {
     if nesting(bytes) > nesting_max {
-        return Err(format!("it nests deeper than {nesting_max} levels"));
+        return Err(ResponseJsonError::TooDeep { nesting_max });
     }
-    whole(Deserializer::from_slice(bytes)).map_err(|error| error.to_string())
+    whole(Deserializer::from_slice(bytes)).map_err(ResponseJsonError::Invalid)
 }
 
 /// Checks the nesting depth of JSON text that holds call arguments, and returns a deserializer without a recursion
@@ -101,7 +110,7 @@ mod tests {
         read::<Value>(format!("\"{}\\\"{{\"", "[".repeat(1_000)).as_bytes()).expect("it is a string");
         for text in [nested(NESTING_MAX + 1), "[".repeat(1_000_000), "{\"a\":".repeat(1_000_000)] {
             let error = read::<Value>(text.as_bytes()).expect_err("it is too deep");
-            assert!(error.contains("nests deeper"), "{error}");
+            assert!(error.to_string().contains("nests deeper"), "{error}");
         }
     }
 

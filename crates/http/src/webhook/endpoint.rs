@@ -1,5 +1,6 @@
 //! A receiver's address, and the open connections to it.
 
+use std::io;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -38,6 +39,30 @@ const IDLE_MAX: usize = 256;
 const HEADERS_MAX: usize = 256;
 
 type Connection = SendRequest<String>;
+
+/// The reason why a request got no response. `receiver` has only the host and the port of the URL.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum PostError {
+    #[error("cannot connect to {receiver}: {source}")]
+    Connect { receiver: String, source: ReceiverConnectError },
+    #[error("the request to {receiver} failed: {source}")]
+    Request { receiver: String, source: hyper::Error },
+}
+
+/// The step at which connecting to a receiver failed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ReceiverConnectError {
+    #[error("no answer within {CONNECT_TIME:?}")]
+    TimedOut,
+    #[error(transparent)]
+    Tcp(io::Error),
+    #[error("the proxy in HTTPS_PROXY failed (NO_PROXY bypasses it): {0}")]
+    Proxy(#[source] Box<dyn std::error::Error + Send + Sync>),
+    #[error("{}", explained(source))]
+    Tls { source: io::Error },
+    #[error(transparent)]
+    Http(hyper::Error),
+}
 
 pub(super) struct Endpoint {
     host: String,
@@ -121,8 +146,8 @@ impl Endpoint {
         headers: &[(&'static str, String)],
         body: String,
         deadline: Instant,
-    ) -> Result<Reply, String> {
-        let failed = |why: hyper::Error| format!("the request to {} failed: {why}", self.shown());
+    ) -> Result<Reply, PostError> {
+        let failed = |source: hyper::Error| PostError::Request { receiver: self.shown(), source };
         let request = |body: String| {
             let mut request = Request::new(body);
             *request.method_mut() = Method::POST;
@@ -147,21 +172,23 @@ impl Endpoint {
             }
         }
         let connection = timeout(CONNECT_TIME, Box::pin(self.connect())).await;
-        let connection = connection.unwrap_or_else(|_| Err(format!("no answer within {CONNECT_TIME:?}")));
-        let connection = connection.map_err(|why| format!("cannot connect to {}: {why}", self.shown()))?;
+        let connection = connection.unwrap_or(Err(ReceiverConnectError::TimedOut));
+        let connection = connection.map_err(|source| PostError::Connect { receiver: self.shown(), source })?;
         self.exchange(connection, request(body), deadline).await.map_err(failed)
     }
 
-    async fn connect(&self) -> Result<Connection, String> {
-        let Some((connector, name)) = &self.tls else { return handshake(tcp(&self.host, self.port).await?).await };
-        let stream: Box<dyn Stream> = match &self.proxy {
-            None => Box::new(tcp(&self.host, self.port).await?),
-            Some(proxy) => {
-                let failed = |why| format!("the proxy in HTTPS_PROXY failed (NO_PROXY bypasses it): {why}");
-                Box::new(tunnel(proxy, &self.shown()).await.map_err(failed)?)
-            }
+    async fn connect(&self) -> Result<Connection, ReceiverConnectError> {
+        let Some((connector, name)) = &self.tls else {
+            let stream = tcp(&self.host, self.port).await.map_err(ReceiverConnectError::Tcp)?;
+            return handshake(stream).await.map_err(ReceiverConnectError::Http);
         };
-        handshake(connector.connect(name.clone(), stream).await.map_err(explained)?).await
+        let stream: Box<dyn Stream> = match &self.proxy {
+            None => Box::new(tcp(&self.host, self.port).await.map_err(ReceiverConnectError::Tcp)?),
+            Some(proxy) => Box::new(tunnel(proxy, &self.shown()).await.map_err(ReceiverConnectError::Proxy)?),
+        };
+        let stream =
+            connector.connect(name.clone(), stream).await.map_err(|source| ReceiverConnectError::Tls { source })?;
+        handshake(stream).await.map_err(ReceiverConnectError::Http)
     }
 
     /// Sends a request and reads the response. The connection is kept only if that was read to its end.
@@ -183,19 +210,19 @@ impl Endpoint {
 }
 
 /// Starts the task that drives a connection. The task ends when the result is dropped.
-async fn handshake(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> Result<Connection, String> {
+async fn handshake(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> hyper::Result<Connection> {
     // A faulty header must not hide the status, or an effect that has happened would be repeated.
     let mut builder = http1::Builder::new();
     builder.ignore_invalid_headers_in_responses(true).max_headers(HEADERS_MAX);
-    let (connection, driver) = builder.handshake(TokioIo::new(stream)).await.map_err(|error| error.to_string())?;
+    let (connection, driver) = builder.handshake(TokioIo::new(stream)).await?;
     // The request in progress reports the driver's error.
     tokio::spawn(driver.with_upgrades());
     Ok(connection)
 }
 
-async fn tcp(host: &str, port: u16) -> Result<TcpStream, String> {
-    let stream = TcpStream::connect((host, port)).await.map_err(|error| error.to_string())?;
-    stream.set_nodelay(true).map_err(|error| error.to_string())?;
+async fn tcp(host: &str, port: u16) -> io::Result<TcpStream> {
+    let stream = TcpStream::connect((host, port)).await?;
+    stream.set_nodelay(true)?;
     Ok(stream)
 }
 
@@ -279,6 +306,7 @@ mod tests {
             .post(&[], "hello".into(), Instant::now() + conflux::EFFECT_ATTEMPT_MAX)
             .await
             .map(|reply| reply.text().0)
+            .map_err(|error| error.to_string())
     }
 
     #[tokio::test]

@@ -3,18 +3,19 @@
 //! One task for each issuer makes all requests. Sign-ins only wake it and watch the cache, so cancelling one has no
 //! effect on the others.
 
-use std::io::Read;
+use std::io::{self, Read};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use conflux::text::NotText;
 use serde_json::Value;
 use tokio::sync::{Notify, watch};
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::{JoinError, JoinHandle, spawn_blocking};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use ureq::http::StatusCode;
 use ureq::{Agent, Proxy};
 
-use super::issuer::{DISCOVERY_PATH, Endpoint, JwtError};
+use super::issuer::{DISCOVERY_PATH, Endpoint, IssuerUrlError, JwtError};
 use super::key::{self, Key};
 use super::token::{TENANT, Token, shown};
 use crate::tls::authorities::{blocking_client_config, explained};
@@ -58,6 +59,62 @@ struct Cache {
     ended: u64,
     /// Why the last finished fetch yielded no keys; `None` if it succeeded.
     error: Option<String>,
+}
+
+/// The reason why a fetch yielded no key set.
+#[derive(Debug, thiserror::Error)]
+enum KeyFetchError {
+    #[error("{0}. If the issuer has no discovery, add the address of its keys as jwks=URL")]
+    Discovery(#[from] KeyDiscoveryError),
+    #[error(transparent)]
+    Document(#[from] DocumentError),
+    #[error("{} has no list `keys`", shown(url))]
+    NoKeys { url: String },
+    #[error(transparent)]
+    Task(#[from] JoinError),
+}
+
+/// The reason why discovery did not yield the address of the keys.
+#[derive(Debug, thiserror::Error)]
+enum KeyDiscoveryError {
+    #[error(transparent)]
+    Document(#[from] DocumentError),
+    #[error("its discovery document has the `issuer` {}; the two must be exactly equal", shown(found))]
+    OtherIssuer { found: Value },
+    #[error("its discovery document has no `jwks_uri`")]
+    NoAddress,
+}
+
+/// A failed request for a JSON document.
+#[derive(Debug, thiserror::Error)]
+#[error("{}: {source}", shown(url))]
+struct DocumentError {
+    /// The URL, without its confidential parts.
+    url: String,
+    source: DocumentProblem,
+}
+
+/// The step at which a request for a JSON document failed.
+#[derive(Debug, thiserror::Error)]
+enum DocumentProblem {
+    #[error(transparent)]
+    Url(IssuerUrlError),
+    #[error("{}", explained(source))]
+    Request { source: Box<ureq::Error> },
+    #[error("the status is {status}{}", redirect_note(*status))]
+    Status { status: StatusCode },
+    #[error(transparent)]
+    Read(io::Error),
+    #[error("the response is larger than {DOCUMENT_BYTES_MAX} bytes")]
+    TooLarge,
+    #[error(transparent)]
+    NotText(NotText),
+    #[error("the response is not JSON: {0}")]
+    NotJson(#[source] serde_json::Error),
+}
+
+fn redirect_note(status: StatusCode) -> &'static str {
+    if status.is_redirection() { ", and redirects are not followed" } else { "" }
 }
 
 impl Discovery {
@@ -158,13 +215,13 @@ async fn refresh(shared: Arc<Shared>) {
             cache.begun += 1;
             false
         });
-        let fetched = spawn_blocking(move || fetcher.fetch()).await.unwrap_or_else(|error| Err(error.to_string()));
+        let fetched = spawn_blocking(move || fetcher.fetch()).await.unwrap_or_else(|error| Err(error.into()));
         let (keys, why) = match fetched {
             Ok((keys, skipped)) => {
                 let why = keys.is_empty().then(|| format!("its key set was read, but {}", key::none_usable(&skipped)));
                 (Some(keys), why)
             }
-            Err(why) => (None, Some(why)),
+            Err(error) => (None, Some(error.to_string())),
         };
         let error = why.map(|why| format!("cannot get the keys of the issuer {}: {why}", shared.issuer));
         let previous = shared.cache.borrow().error.clone();
@@ -187,28 +244,26 @@ async fn refresh(shared: Arc<Shared>) {
 
 impl Shared {
     /// Returns the usable keys, and the reason for skipping each other key. Blocks for up to [`FETCH_TIME`].
-    fn fetch(&self) -> Result<(Vec<Key>, Vec<String>), String> {
+    fn fetch(&self) -> Result<(Vec<Key>, Vec<String>), KeyFetchError> {
         let deadline = std::time::Instant::now() + FETCH_TIME;
-        let remedy = |why| format!("{why}. If the issuer has no discovery, add the address of its keys as jwks=URL");
-        let url = &if self.is_direct { self.url.clone() } else { self.discover(deadline).map_err(remedy)? };
+        let url = &if self.is_direct { self.url.clone() } else { self.discover(deadline)? };
         let set = self.get(url, deadline)?;
-        let set = set["keys"].as_array().ok_or_else(|| format!("{} has no list `keys`", shown(url)))?;
+        let set = set["keys"].as_array().ok_or_else(|| KeyFetchError::NoKeys { url: url.clone() })?;
         Ok(key::from_set(set, false))
     }
 
     /// Returns the address of the keys.
-    fn discover(&self, deadline: std::time::Instant) -> Result<String, String> {
+    fn discover(&self, deadline: std::time::Instant) -> Result<String, KeyDiscoveryError> {
         let document = self.get(&self.url, deadline)?;
         if document["issuer"].as_str() != Some(self.issuer.as_str()) {
-            let found = shown(&document["issuer"]);
-            return Err(format!("its discovery document has the `issuer` {found}; the two must be exactly equal"));
+            return Err(KeyDiscoveryError::OtherIssuer { found: document["issuer"].clone() });
         }
-        Ok(document["jwks_uri"].as_str().ok_or("its discovery document has no `jwks_uri`")?.to_owned())
+        Ok(document["jwks_uri"].as_str().ok_or(KeyDiscoveryError::NoAddress)?.to_owned())
     }
 
-    fn get(&self, url: &str, deadline: std::time::Instant) -> Result<Value, String> {
-        let failed = |why: &str| format!("{}: {why}", shown(&conflux::address::shown(url)));
-        let endpoint = self.allowed(url).map_err(failed)?;
+    fn get(&self, url: &str, deadline: std::time::Instant) -> Result<Value, DocumentError> {
+        let failed = |source: DocumentProblem| DocumentError { url: conflux::address::shown(url), source };
+        let endpoint = self.allowed(url).map_err(|error| failed(DocumentProblem::Url(error)))?;
         let config = Agent::config_builder()
             .http_status_as_error(false)
             .max_redirects(0)
@@ -218,29 +273,32 @@ impl Shared {
             .user_agent(concat!("conflux/", env!("CARGO_PKG_VERSION")))
             .accept("application/json, application/jwk-set+json")
             .build();
-        let response = config.new_agent().get(url).call().map_err(|error| failed(&explained(error)))?;
+        let response = config
+            .new_agent()
+            .get(url)
+            .call()
+            .map_err(|error| failed(DocumentProblem::Request { source: Box::new(error) }))?;
         let status = response.status();
         if status != StatusCode::OK {
-            let note = if status.is_redirection() { ", and redirects are not followed" } else { "" };
-            return Err(failed(&format!("the status is {status}{note}")));
+            return Err(failed(DocumentProblem::Status { status }));
         }
         let mut reader = response.into_body().into_reader().take(DOCUMENT_BYTES_MAX + 1);
         let mut body = Vec::new();
-        reader.read_to_end(&mut body).map_err(|error| failed(&error.to_string()))?;
+        reader.read_to_end(&mut body).map_err(|error| failed(DocumentProblem::Read(error)))?;
         if reader.limit() == 0 {
-            return Err(failed(&format!("the response is larger than {DOCUMENT_BYTES_MAX} bytes")));
+            return Err(failed(DocumentProblem::TooLarge));
         }
-        let json = conflux::text::decode(&body).map_err(|error| failed(&error.to_string()))?;
-        conflux::plain_json::from_str(&json).map_err(|error| failed(&format!("the response is not JSON: {error}")))
+        let json = conflux::text::decode(&body).map_err(|error| failed(DocumentProblem::NotText(error)))?;
+        conflux::plain_json::from_str(&json).map_err(|error| failed(DocumentProblem::NotJson(error)))
     }
 
     /// Checks that a URL may be requested. A remote issuer must not direct plain requests to this machine's ports.
-    fn allowed(&self, url: &str) -> Result<Endpoint, &'static str> {
+    fn allowed(&self, url: &str) -> Result<Endpoint, IssuerUrlError> {
         let endpoint = Endpoint::parse(url)?;
         if endpoint.is_https || (self.is_loopback && endpoint.is_loopback()) {
             Ok(endpoint)
         } else {
-            Err("it must use https, unless both it and the issuer are on this machine")
+            Err(IssuerUrlError::NotHttps)
         }
     }
 }

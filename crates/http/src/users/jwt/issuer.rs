@@ -19,6 +19,47 @@ const NAME_BYTES_MAX: usize = 253;
 #[error("{0}")]
 pub struct JwtError(pub(super) String);
 
+/// The reason why one of the settings after an issuer's `iss` is invalid.
+#[derive(Debug, thiserror::Error)]
+enum IssuerSettingError {
+    #[error("{name:?} is not a setting; they are {}, tid, iss, jwks and claim.NAME", BINDINGS.join(", "))]
+    Unknown { name: String },
+    #[error("{name:?} lacks a value; write each setting as NAME=A or NAME=A,B, without spaces")]
+    NoValue { name: String },
+    #[error("{name} takes no pattern; list the exact values")]
+    Pattern { name: String },
+    #[error("it has {name} twice; write {name}=A,B")]
+    ClaimTwice { name: String },
+    #[error("it has jwks twice; remove one")]
+    JwksTwice,
+    #[error("either all spellings of its `iss` must have {TENANT}, or none")]
+    MixedSpellings,
+}
+
+/// The reason why a text cannot be the `iss` of tokens.
+#[derive(Debug, thiserror::Error)]
+enum IssuerIdError {
+    #[error("it is empty; write the value that tokens have in `iss`")]
+    Empty,
+    #[error("it has a query or a fragment; write the URL that tokens have in `iss`")]
+    QueryOrFragment,
+    #[error("write the URL that tokens have in `iss`, without {DISCOVERY_PATH}")]
+    DiscoveryPath,
+    #[error(transparent)]
+    Url(#[from] IssuerUrlError),
+}
+
+/// The reason why the URL of an issuer or of its keys cannot be requested.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum IssuerUrlError {
+    #[error("it is not a URL such as https://login.example")]
+    Malformed,
+    #[error("it has a user name or a password before @, which is not supported")]
+    Credentials,
+    #[error("it must use https, unless both it and the issuer are on this machine")]
+    NotHttps,
+}
+
 /// The claims that name the application for which a token was issued.
 const BINDINGS: [&str; 5] = ["aud", "azp", "client_id", "cid", "appid"];
 
@@ -62,7 +103,7 @@ impl Issuer {
             Some((name, id)) if !name.contains("://") => (Some(name), id),
             _ => (None, head),
         };
-        let host = host_of(id).map_err(|why| bad(&why))?;
+        let host = host_of(id).map_err(|error| bad(&error.to_string()))?;
         let name = name.map(str::to_owned).or(host).ok_or_else(|| {
             bad("it is not a URL such as https://login.example; if tokens have this `iss`, name it: NAME=ISS")
         })?;
@@ -77,37 +118,39 @@ impl Issuer {
         }
         let mut issuer =
             Issuer { name, id: id.to_owned(), aliases: Vec::new(), rules: Vec::new(), jwks: None, keys: None };
-        settings.split_whitespace().try_for_each(|setting| issuer.set(setting)).map_err(|why| bad(&why))?;
+        settings
+            .split_whitespace()
+            .try_for_each(|setting| issuer.set(setting))
+            .map_err(|error| bad(&error.to_string()))?;
         if issuer.has_tenants() && !issuer.has_rule("tid") {
             return Err(bad("it has many tenants; list yours with tid=A,B, or admit every organization with tid=*"));
         }
         Ok(issuer)
     }
 
-    fn set(&mut self, setting: &str) -> Result<(), String> {
+    fn set(&mut self, setting: &str) -> Result<(), IssuerSettingError> {
         let (name, value) = setting.split_once('=').unwrap_or((setting, ""));
         let values: Vec<String> = value.split(',').map(str::to_owned).collect();
         if values.iter().any(String::is_empty) {
-            return Err(format!("{name:?} lacks a value; write each setting as NAME=A or NAME=A,B, without spaces"));
+            return Err(IssuerSettingError::NoValue { name: name.to_owned() });
         }
         let claim = name.strip_prefix("claim.").or((BINDINGS.contains(&name) || name == "tid").then_some(name));
         match (name, claim) {
-            ("jwks", _) if self.jwks.is_some() => return Err("it has jwks twice; remove one".into()),
+            ("jwks", _) if self.jwks.is_some() => return Err(IssuerSettingError::JwksTwice),
             ("jwks", _) => self.jwks = Some(value.to_owned()),
             ("iss", _) if values.iter().any(|alias| alias.contains(TENANT) != self.has_tenants()) => {
-                return Err(format!("either all spellings of its `iss` must have {TENANT}, or none"));
+                return Err(IssuerSettingError::MixedSpellings);
             }
             ("iss", _) => self.aliases.extend(values),
-            (_, Some(claim)) if self.has_rule(claim) => return Err(format!("it has {name} twice; write {name}=A,B")),
+            (_, Some(claim)) if self.has_rule(claim) => {
+                return Err(IssuerSettingError::ClaimTwice { name: name.to_owned() });
+            }
             ("aud" | "tid", _) if value == "*" => self.rules.push((name.to_owned(), None)),
             (_, Some(_)) if value.contains('*') => {
-                return Err(format!("{name} takes no pattern; list the exact values"));
+                return Err(IssuerSettingError::Pattern { name: name.to_owned() });
             }
             (_, Some(claim)) => self.rules.push((claim.to_owned(), Some(values))),
-            (_, None) => {
-                let known = BINDINGS.join(", ");
-                return Err(format!("{name:?} is not a setting; they are {known}, tid, iss, jwks and claim.NAME"));
-            }
+            (_, None) => return Err(IssuerSettingError::Unknown { name: name.to_owned() }),
         }
         Ok(())
     }
@@ -157,18 +200,18 @@ fn split_settings(text: &str) -> (&str, &str) {
 }
 
 /// Checks an `iss`, and returns its host name if it is a URL.
-fn host_of(id: &str) -> Result<Option<String>, String> {
+fn host_of(id: &str) -> Result<Option<String>, IssuerIdError> {
     if id.is_empty() {
-        return Err("it is empty; write the value that tokens have in `iss`".into());
+        return Err(IssuerIdError::Empty);
     }
     if !id.starts_with("http://") && !id.starts_with("https://") {
         return Ok(None);
     }
     if id.contains(['?', '#']) {
-        return Err("it has a query or a fragment; write the URL that tokens have in `iss`".into());
+        return Err(IssuerIdError::QueryOrFragment);
     }
     if id.ends_with(DISCOVERY_PATH) {
-        return Err(format!("write the URL that tokens have in `iss`, without {DISCOVERY_PATH}"));
+        return Err(IssuerIdError::DiscoveryPath);
     }
     Ok(Some(Endpoint::parse(&id.replace(TENANT, "common"))?.host))
 }
@@ -184,18 +227,17 @@ pub(super) struct Endpoint {
 }
 
 impl Endpoint {
-    pub(super) fn parse(url: &str) -> Result<Endpoint, &'static str> {
-        const NOT_A_URL: &str = "it is not a URL such as https://login.example";
-        let uri = url.parse::<Uri>().map_err(|_| NOT_A_URL)?;
+    pub(super) fn parse(url: &str) -> Result<Endpoint, IssuerUrlError> {
+        let uri = url.parse::<Uri>().map_err(|_| IssuerUrlError::Malformed)?;
         let (Some(scheme @ ("http" | "https")), Some(authority)) = (uri.scheme_str(), uri.authority()) else {
-            return Err(NOT_A_URL);
+            return Err(IssuerUrlError::Malformed);
         };
         if authority.as_str().contains('@') {
-            return Err("it has a user name or a password before @, which is not supported");
+            return Err(IssuerUrlError::Credentials);
         }
         let host = authority.host();
         if host.is_empty() || (authority.as_str() != host && authority.port_u16().is_none()) {
-            return Err(NOT_A_URL);
+            return Err(IssuerUrlError::Malformed);
         }
         Ok(Endpoint { host: host.to_ascii_lowercase(), is_https: scheme == "https" })
     }

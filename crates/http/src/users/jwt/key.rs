@@ -29,6 +29,31 @@ enum Material {
     Secret(Vec<u8>),
 }
 
+/// The reason why a key cannot verify tokens. It never contains key material.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum UnusableKey {
+    #[error("it is a private key, so anyone who reads it can sign")]
+    Private,
+    #[error("its `kty` is not RSA, EC, OKP or oct")]
+    UnknownType,
+    #[error("its `{name}` is missing or not base64")]
+    InvalidField { name: &'static str },
+    #[error("its `alg` is {}, which is not an RSA signature algorithm", shown(algorithm))]
+    NotForRsa { algorithm: String },
+    #[error("its `alg` is {}, but such a key is supported only for {supported}", shown(algorithm))]
+    OtherAlgorithm { algorithm: String, supported: &'static str },
+    #[error("it has {bits} bits, and an RSA key must have 2048 to 8192")]
+    RsaSize { bits: usize },
+    #[error("its curve is {}; use P-256, P-384 or Ed25519", shown(curve))]
+    UnknownCurve { curve: String },
+    #[error("it has {bytes} bytes, and an uncompressed {curve} key has {expected}")]
+    PointSize { curve: String, bytes: usize, expected: usize },
+    #[error(
+        "a shared secret needs at least {SECRET_BYTES_MIN} bytes, got {bytes}; create one with `openssl rand -hex 32`"
+    )]
+    ShortSecret { bytes: usize },
+}
+
 /// The reason that no key verified a token.
 pub(super) struct Mismatch {
     pub(super) why: String,
@@ -102,7 +127,7 @@ pub(super) fn decode_base64(text: &str) -> Option<Vec<u8>> {
 
 impl Key {
     /// Creates an RSA key from its big-endian modulus and exponent.
-    pub(super) fn rsa(n: &[u8], e: &[u8], algorithm: &str) -> Result<Key, String> {
+    pub(super) fn rsa(n: &[u8], e: &[u8], algorithm: &str) -> Result<Key, UnusableKey> {
         let (algorithm, parameters) = match algorithm {
             "RS256" => ("RS256", &signature::RSA_PKCS1_2048_8192_SHA256),
             "RS384" => ("RS384", &signature::RSA_PKCS1_2048_8192_SHA384),
@@ -110,12 +135,12 @@ impl Key {
             "PS256" => ("PS256", &signature::RSA_PSS_2048_8192_SHA256),
             "PS384" => ("PS384", &signature::RSA_PSS_2048_8192_SHA384),
             "PS512" => ("PS512", &signature::RSA_PSS_2048_8192_SHA512),
-            other => return Err(format!("its `alg` is {}, which is not an RSA signature algorithm", shown(other))),
+            other => return Err(UnusableKey::NotForRsa { algorithm: other.to_owned() }),
         };
         let [n, e] = [n, e].map(|number| number.iter().copied().skip_while(|byte| *byte == 0).collect::<Vec<u8>>());
         let bits = n.len() * 8;
         if !(2048..=8192).contains(&bits) {
-            return Err(format!("it has {bits} bits, and an RSA key must have 2048 to 8192"));
+            return Err(UnusableKey::RsaSize { bits });
         }
         Ok(Key {
             id: None,
@@ -126,25 +151,22 @@ impl Key {
     }
 
     /// Creates a key from a point on a curve. Points on the NIST curves are in the uncompressed form of SEC 1.
-    pub(super) fn point(curve: &str, point: Vec<u8>) -> Result<Key, String> {
+    pub(super) fn point(curve: &str, point: Vec<u8>) -> Result<Key, UnusableKey> {
         let (algorithm, verifier, bytes): (&'static str, &'static dyn VerificationAlgorithm, usize) = match curve {
             "P-256" => ("ES256", &signature::ECDSA_P256_SHA256_FIXED, 65),
             "P-384" => ("ES384", &signature::ECDSA_P384_SHA384_FIXED, 97),
             "Ed25519" => ("EdDSA", &signature::ED25519, 32),
-            other => return Err(format!("its curve is {}; use P-256, P-384 or Ed25519", shown(other))),
+            other => return Err(UnusableKey::UnknownCurve { curve: other.to_owned() }),
         };
         if point.len() != bytes {
-            return Err(format!("it has {} bytes, and an uncompressed {curve} key has {bytes}", point.len()));
+            return Err(UnusableKey::PointSize { curve: curve.to_owned(), bytes: point.len(), expected: bytes });
         }
         Ok(Key { id: None, issuer: None, algorithm, material: Material::Point(verifier, point) })
     }
 
-    pub(super) fn secret(secret: Vec<u8>) -> Result<Key, String> {
+    pub(super) fn secret(secret: Vec<u8>) -> Result<Key, UnusableKey> {
         if secret.len() < SECRET_BYTES_MIN {
-            return Err(format!(
-                "a shared secret needs at least {SECRET_BYTES_MIN} bytes, got {}; create one with `openssl rand -hex 32`",
-                secret.len()
-            ));
+            return Err(UnusableKey::ShortSecret { bytes: secret.len() });
         }
         Ok(Key { id: None, issuer: None, algorithm: "HS256", material: Material::Secret(secret) })
     }
@@ -153,13 +175,12 @@ impl Key {
         matches!(self.material, Material::Secret(_))
     }
 
-    fn from_jwk(jwk: &Value) -> Result<Key, String> {
+    fn from_jwk(jwk: &Value) -> Result<Key, UnusableKey> {
         if jwk.get("d").is_some() {
-            return Err("it is a private key, so anyone who reads it can sign".into());
+            return Err(UnusableKey::Private);
         }
-        let bytes = |name: &str| {
-            jwk[name].as_str().and_then(decode_base64).ok_or_else(|| format!("its `{name}` is missing or not base64"))
-        };
+        let bytes =
+            |name: &'static str| jwk[name].as_str().and_then(decode_base64).ok_or(UnusableKey::InvalidField { name });
         let algorithm = jwk["alg"].as_str().map(canonical);
         let curve = jwk["crv"].as_str().unwrap_or_default();
         let key = match jwk["kty"].as_str() {
@@ -168,14 +189,10 @@ impl Key {
             Some("EC") => Key::point(curve, [vec![4], bytes("x")?, bytes("y")?].concat()),
             Some("OKP") => Key::point(curve, bytes("x")?),
             Some("oct") => Key::secret(bytes("k")?),
-            _ => Err("its `kty` is not RSA, EC, OKP or oct".to_owned()),
+            _ => Err(UnusableKey::UnknownType),
         }?;
         if let Some(other) = algorithm.filter(|it| *it != key.algorithm) {
-            return Err(format!(
-                "its `alg` is {}, but such a key is supported only for {}",
-                shown(other),
-                key.algorithm
-            ));
+            return Err(UnusableKey::OtherAlgorithm { algorithm: other.to_owned(), supported: key.algorithm });
         }
         Ok(Key { id: jwk["kid"].as_str().map(str::to_owned), issuer: jwk["issuer"].as_str().map(str::to_owned), ..key })
     }

@@ -1,11 +1,12 @@
 //! Reads an issuer's keys from a file: JWK, PEM, or a shared secret. Errors never include key material.
 
+use std::io;
 use std::path::Path;
 
 use conflux::{secret, text, text_file};
 use serde_json::Value;
 
-use super::key::{self, Key, decode_base64};
+use super::key::{self, Key, UnusableKey, decode_base64};
 
 const FILE_BYTES_MAX: u64 = 256 << 10;
 
@@ -22,29 +23,74 @@ const P256: &[u8] = b"\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x08\x2a\x86\x48\x
 const P384: &[u8] = b"\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x05\x2b\x81\x04\x00\x22";
 const ED25519: &[u8] = b"\x06\x03\x2b\x65\x70";
 
-const DAMAGED: &str = "a PEM section is damaged or cut off; copy the file again";
+/// The reason why an issuer's key file cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum IssuerKeysError {
+    #[error(transparent)]
+    Read(#[from] io::Error),
+    #[error(transparent)]
+    Unusable(#[from] UnusableKey),
 
-pub(super) fn read(path: &Path) -> Result<Vec<Key>, String> {
-    let keys = parse(&text_file::read(path, FILE_BYTES_MAX).map_err(|error| error.to_string())?)?;
+    // A JWK or a JWK set.
+    #[error("it starts with {{ like a JWK, but is not valid JSON: {0}")]
+    InvalidJson(#[source] serde_json::Error),
+    #[error("it holds a private key, which only the issuer needs; remove `d`, `p`, `q`, `dp`, `dq` and `qi`")]
+    PrivateJwk,
+    #[error("{}", key::none_usable(skipped))]
+    NoneUsable { skipped: Vec<String> },
+
+    // PEM.
+    #[error("a PEM section is damaged or cut off; copy the file again")]
+    DamagedPem,
+    #[error(
+        "it holds a private key, which only the issuer needs; extract the public key with `openssl pkey -in FILE \
+         -pubout`"
+    )]
+    PrivatePem,
+    #[error("it holds a certificate; extract the public key with `openssl x509 -in FILE -pubkey -noout`")]
+    Certificate,
+    #[error("it has a PEM section other than -----BEGIN PUBLIC KEY-----; remove or convert that")]
+    OtherPem,
+    #[error("the key is not RSA, P-256, P-384 or Ed25519; for RSA-PSS, use a JWK with `alg`")]
+    UnknownAlgorithm,
+
+    // Other text, which must not be taken for a shared secret.
+    #[error(
+        "it holds a key in base64, not a shared secret; put a public key between the lines -----BEGIN PUBLIC KEY----- \
+         and -----END PUBLIC KEY-----"
+    )]
+    Base64Key,
+    #[error("it holds a token, or PEM or JSON in base64, not a shared secret; decode a key with `base64 -d FILE`")]
+    Base64Text,
+    #[error("it holds a URL, not a key; save the keys from that URL in the file, or omit the file to use discovery")]
+    Url,
+    #[error(
+        "it holds a public key in an unsupported form; convert it to PEM, a JWK, or a JWK set ({{\"keys\": [...]}})"
+    )]
+    UnsupportedForm,
+    #[error("it has several lines, but is neither PEM nor a JWK; write a shared secret on one line")]
+    SeveralLines,
+}
+
+pub(super) fn read(path: &Path) -> Result<Vec<Key>, IssuerKeysError> {
+    let keys = parse(&text_file::read(path, FILE_BYTES_MAX)?)?;
     // This read warns if other users can read the file, which is harmless for a public key. A pipe has only one read.
     if keys.iter().any(Key::is_secret) && path.is_file() {
-        secret::read_text(path, FILE_BYTES_MAX).map_err(|error| error.to_string())?;
+        secret::read_text(path, FILE_BYTES_MAX)?;
     }
     Ok(keys)
 }
 
-pub(super) fn parse(text: &str) -> Result<Vec<Key>, String> {
+pub(super) fn parse(text: &str) -> Result<Vec<Key>, IssuerKeysError> {
     let text = text::trimmed(text);
     if text.starts_with('{') {
         from_json(text)
     } else if text.contains("PRIVATE KEY") {
-        Err("it holds a private key, which only the issuer needs; extract the public key with `openssl pkey -in FILE \
-             -pubout`"
-            .into())
+        Err(IssuerKeysError::PrivatePem)
     } else if text.contains(BEGIN) {
         text.split(BEGIN).skip(1).map(from_pem).collect()
-    } else if let Some(why) = not_a_secret(text) {
-        Err(why.into())
+    } else if let Some(error) = not_a_secret(text) {
+        Err(error)
     } else {
         if is_decorated(text) {
             tracing::warn!(
@@ -63,18 +109,15 @@ fn is_decorated(text: &str) -> bool {
         || ['"', '\''].iter().any(|quote| text.starts_with(*quote) && text.ends_with(*quote))
 }
 
-fn from_json(text: &str) -> Result<Vec<Key>, String> {
-    let json: Value = conflux::plain_json::from_str(text)
-        .map_err(|error| format!("it starts with {{ like a JWK, but is not valid JSON: {error}"))?;
+fn from_json(text: &str) -> Result<Vec<Key>, IssuerKeysError> {
+    let json: Value = conflux::plain_json::from_str(text).map_err(IssuerKeysError::InvalidJson)?;
     let set = json["keys"].as_array().map_or(std::slice::from_ref(&json), Vec::as_slice);
     if set.iter().any(|jwk| jwk.get("d").is_some()) {
-        return Err(
-            "it holds a private key, which only the issuer needs; remove `d`, `p`, `q`, `dp`, `dq` and `qi`".into()
-        );
+        return Err(IssuerKeysError::PrivateJwk);
     }
     let (keys, skipped) = key::from_set(set, true);
     if keys.is_empty() {
-        return Err(key::none_usable(&skipped));
+        return Err(IssuerKeysError::NoneUsable { skipped });
     }
     for why in skipped {
         tracing::warn!("the issuer's key file has a key that is not used ({why})");
@@ -83,42 +126,41 @@ fn from_json(text: &str) -> Result<Vec<Key>, String> {
 }
 
 /// Parses the text that follows one [`BEGIN`].
-fn from_pem(section: &str) -> Result<Key, String> {
-    let (label, rest) = section.split_once("-----").ok_or(DAMAGED)?;
-    let (content, _) = rest.split_once("-----END ").ok_or(DAMAGED)?;
+fn from_pem(section: &str) -> Result<Key, IssuerKeysError> {
+    let (label, rest) = section.split_once("-----").ok_or(IssuerKeysError::DamagedPem)?;
+    let (content, _) = rest.split_once("-----END ").ok_or(IssuerKeysError::DamagedPem)?;
     // A variable that was printed verbatim may contain line breaks as two-character escapes.
-    let der = decode_base64(&content.replace("\\r", "").replace("\\n", "")).ok_or(DAMAGED);
+    let der = decode_base64(&content.replace("\\r", "").replace("\\n", "")).ok_or(IssuerKeysError::DamagedPem);
     match label {
         "PUBLIC KEY" => from_key_info(&der?),
         "RSA PUBLIC KEY" => from_pkcs1(&der?),
-        "CERTIFICATE" => {
-            Err("it holds a certificate; extract the public key with `openssl x509 -in FILE -pubkey -noout`".into())
-        }
-        _ => Err("it has a PEM section other than -----BEGIN PUBLIC KEY-----; remove or convert that".into()),
+        "CERTIFICATE" => Err(IssuerKeysError::Certificate),
+        _ => Err(IssuerKeysError::OtherPem),
     }
 }
 
 /// Parses a `SubjectPublicKeyInfo` (RFC 5280).
-fn from_key_info(der: &[u8]) -> Result<Key, String> {
-    let (info, _) = element(der, SEQUENCE).ok_or(DAMAGED)?;
-    let (algorithm, rest) = element(info, SEQUENCE).ok_or(DAMAGED)?;
+fn from_key_info(der: &[u8]) -> Result<Key, IssuerKeysError> {
+    let (info, _) = element(der, SEQUENCE).ok_or(IssuerKeysError::DamagedPem)?;
+    let (algorithm, rest) = element(info, SEQUENCE).ok_or(IssuerKeysError::DamagedPem)?;
     // A bit string starts with the number of unused bits.
-    let key = element(rest, BIT_STRING).and_then(|(bits, _)| bits.strip_prefix(b"\0")).ok_or(DAMAGED)?;
+    let key =
+        element(rest, BIT_STRING).and_then(|(bits, _)| bits.strip_prefix(b"\0")).ok_or(IssuerKeysError::DamagedPem)?;
     match algorithm {
         RSA => from_pkcs1(key),
-        P256 => Key::point("P-256", key.to_vec()),
-        P384 => Key::point("P-384", key.to_vec()),
-        ED25519 => Key::point("Ed25519", key.to_vec()),
-        _ => Err("the key is not RSA, P-256, P-384 or Ed25519; for RSA-PSS, use a JWK with `alg`".into()),
+        P256 => Ok(Key::point("P-256", key.to_vec())?),
+        P384 => Ok(Key::point("P-384", key.to_vec())?),
+        ED25519 => Ok(Key::point("Ed25519", key.to_vec())?),
+        _ => Err(IssuerKeysError::UnknownAlgorithm),
     }
 }
 
 /// Parses an `RSAPublicKey` (RFC 8017).
-fn from_pkcs1(der: &[u8]) -> Result<Key, String> {
-    let (numbers, _) = element(der, SEQUENCE).ok_or(DAMAGED)?;
-    let (n, rest) = element(numbers, INTEGER).ok_or(DAMAGED)?;
-    let (e, _) = element(rest, INTEGER).ok_or(DAMAGED)?;
-    Key::rsa(n, e, "RS256")
+fn from_pkcs1(der: &[u8]) -> Result<Key, IssuerKeysError> {
+    let (numbers, _) = element(der, SEQUENCE).ok_or(IssuerKeysError::DamagedPem)?;
+    let (n, rest) = element(numbers, INTEGER).ok_or(IssuerKeysError::DamagedPem)?;
+    let (e, _) = element(rest, INTEGER).ok_or(IssuerKeysError::DamagedPem)?;
+    Ok(Key::rsa(n, e, "RS256")?)
 }
 
 /// Returns the contents of the first DER element if it has this tag, and the bytes after it.
@@ -131,9 +173,9 @@ fn element(der: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
     rest.split_at_checked(length)
 }
 
-/// Returns an error message if `text` looks like a public value, such as a URL or a public key. If that were used as
+/// Returns an error if `text` looks like a public value, such as a URL or a public key. If that were used as
 /// the shared secret, anyone could sign tokens.
-fn not_a_secret(text: &str) -> Option<&'static str> {
+fn not_a_secret(text: &str) -> Option<IssuerKeysError> {
     let starts = |prefixes: &[&str]| prefixes.iter().any(|prefix| text.starts_with(prefix));
     let is_der = |bytes: Vec<u8>| {
         element(&bytes, SEQUENCE).is_some_and(|(inner, rest)| {
@@ -141,18 +183,17 @@ fn not_a_secret(text: &str) -> Option<&'static str> {
         })
     };
     Some(if decode_base64(text.trim_matches(['"', '\''])).is_some_and(is_der) {
-        "it holds a key in base64, not a shared secret; put a public key between the lines -----BEGIN PUBLIC KEY----- \
-         and -----END PUBLIC KEY-----"
+        IssuerKeysError::Base64Key
     } else if starts(&["LS0tLS1CRUdJTi", "eyJ", "ewog"]) {
-        "it holds a token, or PEM or JSON in base64, not a shared secret; decode a key with `base64 -d FILE`"
+        IssuerKeysError::Base64Text
     } else if starts(&["http://", "https://"]) {
-        "it holds a URL, not a key; save the keys from that URL in the file, or omit the file to use discovery"
+        IssuerKeysError::Url
     } else if starts(&["ssh-", "ecdsa-sha2-"])
         || ["PUBLIC KEY", "kty\"", "<RSAKeyValue"].iter().any(|it| text.contains(it))
     {
-        "it holds a public key in an unsupported form; convert it to PEM, a JWK, or a JWK set ({\"keys\": [...]})"
+        IssuerKeysError::UnsupportedForm
     } else if text.contains(['\n', '\r']) {
-        "it has several lines, but is neither PEM nor a JWK; write a shared secret on one line"
+        IssuerKeysError::SeveralLines
     } else {
         return None;
     })

@@ -109,7 +109,7 @@ impl Jwt {
     }
 
     /// Returns the issuer that a token names. One that is listed by itself takes precedence over a tenant of another.
-    fn issuer_of(&self, token: &Token<'_>) -> Result<&(Issuer, Keys), String> {
+    fn issuer_of(&self, token: &Token<'_>) -> Result<&(Issuer, Keys), SignInError> {
         let is_named = |issuer: &Issuer| issuer.spellings().any(|id| token.is_from(id));
         let named = self.issuers.iter().filter(|(issuer, _)| is_named(issuer));
         named.min_by_key(|(issuer, _)| issuer.has_tenants()).ok_or_else(|| {
@@ -121,26 +121,30 @@ impl Jwt {
                 ),
                 None => String::new(),
             };
-            format!("the token's `iss` is {}; expected exactly {expected}{hint}", shown(&token.issuer))
+            refused(format!("the token's `iss` is {}; expected exactly {expected}{hint}", shown(&token.issuer)))
         })
     }
 
     async fn verify(&self, text: &str) -> Result<SignedIn, SignInError> {
-        let token = Token::parse(text).map_err(SignInError::Refused)?;
-        let (issuer, keys) = self.issuer_of(&token).map_err(SignInError::Refused)?;
+        let token = Token::parse(text).map_err(refused)?;
+        let (issuer, keys) = self.issuer_of(&token)?;
         match keys {
             Keys::File(keys) => key::verify(keys, &token, issuer.has_tenants())
                 .map_err(|mismatch| SignInError::Refused(mismatch.why))?,
             Keys::Discovered(discovery) => discovery.verify(&token).await?,
         }
-        let claims = token.claims(&issuer.rules, SystemTime::now()).map_err(SignInError::Refused)?;
+        let claims = token.claims(&issuer.rules, SystemTime::now()).map_err(refused)?;
         // A subject is unique only within its tenant.
         let tenant = issuer.has_tenants().then(|| format!("{}:", token.tenant.unwrap_or_default()));
         let caller = Caller::new(&format!("{}:{}{}", issuer.name, tenant.unwrap_or_default(), claims.subject))
             .and_then(|caller| caller.with_claims(&claims.all))
-            .map_err(|error| SignInError::Refused(error.to_string()))?;
+            .map_err(refused)?;
         Ok(SignedIn::new(caller).until(claims.expires))
     }
+}
+
+fn refused(reason: impl ToString) -> SignInError {
+    SignInError::Refused(reason.to_string())
 }
 
 fn check_distinct(one: &Issuer, other: &Issuer) -> Result<(), JwtError> {

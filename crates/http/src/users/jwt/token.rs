@@ -42,6 +42,41 @@ pub(super) struct Claims {
     pub(super) all: Map<String, Value>,
 }
 
+/// The reason why a text is not a signed token.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum MalformedToken {
+    #[error("the token starts with \"Bearer \"; the page must pass the token alone")]
+    BearerPrefix,
+    #[error(
+        "the token is not a signed JWT, which has three parts separated by dots; configure the issuer to issue JWTs \
+         instead of opaque or encrypted tokens"
+    )]
+    NotAJwt,
+    #[error("the token's header is malformed, or has no `alg`")]
+    Header,
+    #[error("the token is not signed")]
+    Unsigned,
+    #[error("the token's header requires extensions (`crit`), and none is supported")]
+    Extensions,
+    #[error("the token's payload is malformed, or has no `iss`")]
+    Payload,
+    #[error("the token's signature is malformed")]
+    Signature,
+}
+
+/// The reason why the claims of a signed token are not accepted.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ClaimError {
+    #[error("the token's payload is invalid: {0}")]
+    Payload(#[source] serde_json::Error),
+    #[error("the token's `{name}` is {found}; expected {expected}")]
+    Unexpected { name: String, found: String, expected: String },
+    #[error("the token expired {seconds:.0} s ago, by this node's clock")]
+    Expired { seconds: f64 },
+    #[error("the token is not valid for another {seconds:.0} s (`nbf`); check this node's clock")]
+    NotYetValid { seconds: f64 },
+}
+
 /// A token's header. `jwk`, `jku`, `x5c` and `x5u` are deliberately not read: a token must not choose its own key.
 #[derive(Deserialize)]
 struct Header {
@@ -59,30 +94,24 @@ struct Origin {
 }
 
 impl<'a> Token<'a> {
-    pub(super) fn parse(text: &'a str) -> Result<Token<'a>, String> {
+    pub(super) fn parse(text: &'a str) -> Result<Token<'a>, MalformedToken> {
         if text.starts_with("Bearer ") {
-            return Err("the token starts with \"Bearer \"; the page must pass the token alone".into());
+            return Err(MalformedToken::BearerPrefix);
         }
         let parts: Vec<&str> = text.splitn(4, '.').collect();
         let [header, payload, signature] = parts[..] else {
-            return Err(
-                "the token is not a signed JWT, which has three parts separated by dots; configure the issuer \
-                        to issue JWTs instead of opaque or encrypted tokens"
-                    .into(),
-            );
+            return Err(MalformedToken::NotAJwt);
         };
         let signed = &text[..header.len() + 1 + payload.len()];
-        let (Header { alg, kid, crit }, _) =
-            object::<Header>(header).ok_or("the token's header is malformed, or has no `alg`")?;
+        let (Header { alg, kid, crit }, _) = object::<Header>(header).ok_or(MalformedToken::Header)?;
         if alg.eq_ignore_ascii_case("none") || signature.is_empty() {
-            return Err("the token is not signed".into());
+            return Err(MalformedToken::Unsigned);
         }
         if crit.is_some() {
-            return Err("the token's header requires extensions (`crit`), and none is supported".into());
+            return Err(MalformedToken::Extensions);
         }
-        let (Origin { iss, tid }, payload) =
-            object::<Origin>(payload).ok_or("the token's payload is malformed, or has no `iss`")?;
-        let signature = BASE64_URL_SAFE_NO_PAD.decode(signature).map_err(|_| "the token's signature is malformed")?;
+        let (Origin { iss, tid }, payload) = object::<Origin>(payload).ok_or(MalformedToken::Payload)?;
+        let signature = BASE64_URL_SAFE_NO_PAD.decode(signature).map_err(|_| MalformedToken::Signature)?;
         let is_plain =
             |tid: &&str| !tid.is_empty() && tid.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
         let tenant = tid.as_str().filter(is_plain).map(str::to_owned);
@@ -98,17 +127,17 @@ impl<'a> Token<'a> {
     }
 
     /// Checks the claims. The caller must have checked the signature.
-    pub(super) fn claims(&self, rules: &[Rule], now: SystemTime) -> Result<Claims, String> {
-        let all: Map<String, Value> = conflux::plain_json::from_str(&self.payload)
-            .map_err(|error| format!("the token's payload is invalid: {error}"))?;
+    pub(super) fn claims(&self, rules: &[Rule], now: SystemTime) -> Result<Claims, ClaimError> {
+        let all: Map<String, Value> = conflux::plain_json::from_str(&self.payload).map_err(ClaimError::Payload)?;
         let wrong = |name: &str, expected: &str| {
             let found = all.get(name).map_or_else(|| "missing".to_owned(), shown);
-            format!("the token's `{name}` is {found}; expected {expected}")
+            ClaimError::Unexpected { name: name.to_owned(), found, expected: expected.to_owned() }
         };
         for (name, values) in rules.iter().filter_map(|(name, values)| Some((name, values.as_ref()?))) {
             if !all.get(name).is_some_and(|claim| values.iter().any(|value| has_value(claim, value))) {
                 let hint = if name == "aud" { audience_hint(&all, values) } else { String::new() };
-                return Err(wrong(name, &Vec::from_iter(values.iter().map(shown)).join(" or ")) + &hint);
+                let expected = Vec::from_iter(values.iter().map(shown)).join(" or ") + &hint;
+                return Err(wrong(name, &expected));
             }
         }
         let seconds =
@@ -116,11 +145,11 @@ impl<'a> Token<'a> {
         let now = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs_f64();
         let expires = seconds("exp")?;
         if expires <= now {
-            return Err(format!("the token expired {:.0} s ago, by this node's clock", now - expires));
+            return Err(ClaimError::Expired { seconds: now - expires });
         }
         let early = if all.contains_key("nbf") { seconds("nbf")? - now } else { 0.0 };
         if early > LEEWAY_SECONDS {
-            return Err(format!("the token is not valid for another {early:.0} s (`nbf`); check this node's clock"));
+            return Err(ClaimError::NotYetValid { seconds: early });
         }
         let subject = all.get("sub").and_then(Value::as_str).filter(|subject| !subject.is_empty());
         let subject = subject.ok_or_else(|| wrong("sub", "a string that is not empty"))?.to_owned();
