@@ -24,12 +24,23 @@ const OF_SECRETS: [&str; 10] = [
 /// `--data=~/a`.
 const HOME: [&str; 6] = ["~", "$HOME", "${HOME}", "%USERPROFILE%", "$env:USERPROFILE", "%HOMEPATH%"];
 
+/// The reason why an option's value is not a usable path. `prefix` is its first component.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum PathOptionError {
+    #[error("{}", secret::NOT_A_NAME)]
+    Secret,
+    #[error("{prefix} is the home directory, and HOME is not set: write the full path")]
+    NoHome { prefix: String },
+    #[error("{prefix} is not expanded here: write the full path")]
+    NotExpanded { prefix: String },
+}
+
 /// Resolves an option's path relative to `base`, expanding the home directory. `option` is the option's hyphenated
 /// name. Fails on an unexpanded variable, or on a secret passed in place of a file name.
-pub(crate) fn path_from(base: &Path, path: &Path, option: &str) -> Result<PathBuf, String> {
+pub(crate) fn path_from(base: &Path, path: &Path, option: &str) -> Result<PathBuf, PathOptionError> {
     let plain = base.join(path);
     if OF_SECRETS.contains(&option) && !plain.exists() && secret::is_in_place_of_name(path) {
-        return Err(secret::NOT_A_NAME.to_owned());
+        return Err(PathOptionError::Secret);
     }
     let mut parts = path.components();
     let Some(Component::Normal(first)) = parts.next() else { return Ok(plain) };
@@ -41,12 +52,12 @@ pub(crate) fn path_from(base: &Path, path: &Path, option: &str) -> Result<PathBu
     if HOME.contains(&&*first) {
         return match std::env::home_dir() {
             Some(home) => Ok(home.join(parts.as_path())),
-            None => Err(format!("{first} is the home directory, and HOME is not set: write the full path")),
+            None => Err(PathOptionError::NoHome { prefix: first.into_owned() }),
         };
     }
     let is_user = first.starts_with('~') && parts.next().is_some();
     if is_user || is_variable(&first) {
-        return Err(format!("{first} is not expanded here: write the full path"));
+        return Err(PathOptionError::NotExpanded { prefix: first.into_owned() });
     }
     Ok(plain)
 }
@@ -106,7 +117,10 @@ mod tests {
         assert_eq!(read("/a"), Ok("/a".into()));
         assert_eq!(read("~monday.backup"), Ok("etc/~monday.backup".into()));
         for path in ["$DATA/a", "%DATA%", "~bob/a", "${X}/a"] {
-            assert!(read(path).expect_err("it is no path").ends_with("here: write the full path"), "{path}");
+            assert!(
+                read(path).expect_err("it is no path").to_string().ends_with("here: write the full path"),
+                "{path}"
+            );
         }
     }
 

@@ -96,7 +96,7 @@ impl Command {
             "heal" => Command::Heal,
             "delay" => {
                 let ms = words.take_number("the delay in milliseconds")?;
-                Command::Delay { ms: check_delay(ms).map_err(|problem| words.error(problem))? }
+                Command::Delay { ms: check_delay(ms).map_err(|error| words.error(error.to_string()))? }
             }
             "log" if words.rest.is_empty() => Command::Log { count: LOG_COUNT },
             "log" => Command::Log { count: words.take_number("how many actions")? },
@@ -115,9 +115,16 @@ impl Command {
     }
 }
 
-pub(crate) fn check_delay(ms: u64) -> Result<u64, String> {
+/// The error for a delay of messages above [`DELAY_MS_MAX`].
+#[derive(Debug, thiserror::Error)]
+#[error("the delay must be 0 to {DELAY_MS_MAX} milliseconds, got {ms}")]
+pub(crate) struct DelayTooLong {
+    ms: u64,
+}
+
+pub(crate) fn check_delay(ms: u64) -> Result<u64, DelayTooLong> {
     if ms > DELAY_MS_MAX {
-        return Err(format!("the delay must be 0 to {DELAY_MS_MAX} milliseconds, got {ms}"));
+        return Err(DelayTooLong { ms });
     }
     Ok(ms)
 }

@@ -171,7 +171,7 @@ fn parse_view(line: &str, rest: &str) -> Result<Command, CommandError> {
 /// Returns the user at the start of `text`, and the rest, which starts with the name of a method or view (`what`).
 fn split_user_call<'a>(text: &'a str, what: &str, usage: &'static str) -> Result<(Caller, &'a str), CommandError> {
     let wrong = |problem: String| CommandError::Usage { problem, usage };
-    let (caller, call) = split_user(text).map_err(wrong)?;
+    let (caller, call) = split_user(text).map_err(|error| wrong(error.to_string()))?;
     match call.chars().next() {
         None | Some('#') => Err(wrong(format!("a {what} must follow the user {:?}", shortened(caller.id(), 40)))),
         Some('@') => Err(wrong("the node must come first in the line".into())),
@@ -255,17 +255,28 @@ impl Request {
     }
 }
 
-pub(crate) fn arguments(texts: &[String]) -> Result<Vec<Value>, String> {
+/// The reason why an argument on the command line is not a JSON value. `position` counts from 1.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ShellArgumentError {
+    #[error(
+        "argument {position} has the number {}: JSON readers lose its last digits, so write it in double quotes inside \
+         the shell's own quotes",
+        shortened(number, 60)
+    )]
+    LongNumber { position: usize, number: String },
+    #[error("argument {position} {source}")]
+    TooDeep { position: usize, source: TooDeep },
+    #[error("argument {position}, {shown}, is not JSON: {}{hint}", reason(source))]
+    NotJson { position: usize, shown: String, hint: String, source: serde_json::Error },
+}
+
+pub(crate) fn arguments(texts: &[String]) -> Result<Vec<Value>, ShellArgumentError> {
     let read = |(nth, text): (usize, &String)| {
+        let position = nth + 1;
         if let Some(number) = too_long(text) {
-            let number = shortened(number, 60);
-            return Err(format!(
-                "argument {} has the number {number}: JSON readers lose its last digits, so write it in double quotes \
-                 inside the shell's own quotes",
-                nth + 1
-            ));
+            return Err(ShellArgumentError::LongNumber { position, number: number.to_owned() });
         }
-        let reader = json::arguments(text, 0).map_err(|error| format!("argument {} {error}", nth + 1))?;
+        let reader = json::arguments(text, 0).map_err(|source| ShellArgumentError::TooDeep { position, source })?;
         json::whole(reader).map_err(|error| {
             let hint = hint(text.trim_start_matches(WHITE_SPACE));
             let hint = match hint {
@@ -274,7 +285,7 @@ pub(crate) fn arguments(texts: &[String]) -> Result<Vec<Value>, String> {
                 None => String::new(),
             };
             let shown = if text.is_empty() { "which is empty".to_owned() } else { shortened(text, 40) };
-            format!("argument {}, {shown}, is not JSON: {}{hint}", nth + 1, reason(&error))
+            ShellArgumentError::NotJson { position, shown, hint, source: error }
         })
     };
     texts.iter().enumerate().map(read).collect()
@@ -492,8 +503,8 @@ mod tests {
     #[test]
     fn each_command_line_argument_is_one_value() {
         let read = |texts: &[&str]| arguments(&texts.iter().map(|&text| text.to_owned()).collect::<Vec<_>>());
-        assert_eq!(read(&["\"foo\"", " {\"a\": 1} ", "-5"]), Ok(vec![json!("foo"), json!({"a": 1}), json!(-5)]));
-        let error = |texts: &[&str]| read(texts).expect_err("one is no JSON");
+        assert_eq!(read(&["\"foo\"", " {\"a\": 1} ", "-5"]).unwrap(), [json!("foo"), json!({"a": 1}), json!(-5)]);
+        let error = |texts: &[&str]| read(texts).expect_err("one is no JSON").to_string();
         assert_eq!(
             error(&["1", "foo"]),
             "argument 2, foo, is not JSON: no JSON value begins like that; strings are written in double quotes, as in \"foo\" inside the \
@@ -574,7 +585,7 @@ mod tests {
         assert!(error(&format!("append {}", "[".repeat(100_000))).contains("more than 500 levels deep"));
         let deep = format!("{}{}", "[".repeat(500), "]".repeat(500));
         assert!(Line::parse(&format!("append {deep}")).is_ok() && arguments(&[deep]).is_ok());
-        let error = arguments(&["[".repeat(100_000)]).expect_err("it is too deep");
+        let error = arguments(&["[".repeat(100_000)]).expect_err("it is too deep").to_string();
         assert_eq!(error, "argument 1 nests more than 500 levels deep: pass its inner part as a string");
     }
 

@@ -22,7 +22,7 @@ use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 use tower_service::Service;
 
-use crate::input::meta_command::check_delay;
+use crate::input::meta_command::{DelayTooLong, check_delay};
 use crate::local_cluster::names::name_of;
 use crate::ui::exit::Refusal;
 use crate::ui::output::tell;
@@ -191,7 +191,7 @@ async fn control(State(shared): State<Shared>, request: Request) -> Response {
     };
     let control = match parse_control(&body) {
         Ok(control) => control,
-        Err(message) => return refuse(StatusCode::UNPROCESSABLE_ENTITY, "bad_body", &message),
+        Err(error) => return refuse(StatusCode::UNPROCESSABLE_ENTITY, "bad_body", &error.to_string()),
     };
     let (done, result) = oneshot::channel();
     // If the session has ended, `done` is dropped with the request.
@@ -208,11 +208,19 @@ fn has_json_type(request: &Request) -> bool {
     kind.split(';').next().unwrap_or_default().trim().eq_ignore_ascii_case("application/json")
 }
 
-fn parse_control(body: &[u8]) -> Result<Control, String> {
-    match conflux::plain_json::from_slice::<Control>(body) {
-        Ok(Control::Delay { ms }) => check_delay(ms).map(|ms| Control::Delay { ms }),
-        Ok(control) => Ok(control),
-        Err(error) => Err(format!("the body is invalid: {error}; expected {CONTROL_FORMS}")),
+/// The reason why a request's body is not a valid control.
+#[derive(Debug, thiserror::Error)]
+enum ControlBodyError {
+    #[error("the body is invalid: {0}; expected {CONTROL_FORMS}")]
+    Json(#[from] serde_json::Error),
+    #[error(transparent)]
+    Delay(#[from] DelayTooLong),
+}
+
+fn parse_control(body: &[u8]) -> Result<Control, ControlBodyError> {
+    match conflux::plain_json::from_slice::<Control>(body)? {
+        Control::Delay { ms } => Ok(Control::Delay { ms: check_delay(ms)? }),
+        control => Ok(control),
     }
 }
 

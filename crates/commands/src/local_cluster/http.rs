@@ -224,7 +224,7 @@ async fn bind_each(
     let mut listeners = Vec::new();
     let Some(wanted) = wanted else { return Ok((addresses, listeners)) };
     let refused = |why: String| cannot_serve(option, wanted, &why);
-    let first = resolve(wanted, is_local).await.map_err(refused)?;
+    let first = resolve(wanted, is_local).await.map_err(|error| refused(error.to_string()))?;
     for nth in 0..size {
         let port = if first.port() == 0 { 0 } else { usize::from(first.port()) + nth };
         let port = u16::try_from(port).map_err(|_| refused(format!("{size} nodes need ports beyond 65535")))?;
@@ -236,11 +236,22 @@ async fn bind_each(
     Ok((addresses, listeners))
 }
 
-async fn resolve(wanted: &str, is_local: bool) -> Result<SocketAddr, String> {
-    let found = lookup_host(wanted).await.map_err(|error| format!("{error}; write HOST:PORT"))?;
-    let first = found.min().ok_or("the host has no address")?;
+/// The reason why `dev` cannot listen at the address of an option.
+#[derive(Debug, thiserror::Error)]
+enum ListenAddressError {
+    #[error("{0}; write HOST:PORT")]
+    Lookup(#[source] io::Error),
+    #[error("the host has no address")]
+    NotFound,
+    #[error("`dev` has no tokens, so it only listens on 127.0.0.1")]
+    NotLoopback,
+}
+
+async fn resolve(wanted: &str, is_local: bool) -> Result<SocketAddr, ListenAddressError> {
+    let found = lookup_host(wanted).await.map_err(ListenAddressError::Lookup)?;
+    let first = found.min().ok_or(ListenAddressError::NotFound)?;
     if is_local && !first.ip().to_canonical().is_loopback() {
-        return Err("`dev` has no tokens, so it only listens on 127.0.0.1".into());
+        return Err(ListenAddressError::NotLoopback);
     }
     Ok(first)
 }
@@ -251,7 +262,7 @@ fn cannot_serve(option: &str, wanted: &str, why: &str) -> Refusal {
 
 async fn bind_devtools(wanted: &str) -> Result<(TcpListener, SocketAddr), Refusal> {
     let refused = |why: String| cannot_serve("--devtools", wanted, &why);
-    let address = resolve(wanted, true).await.map_err(refused)?;
+    let address = resolve(wanted, true).await.map_err(|error| refused(error.to_string()))?;
     listen(address).await.map_err(|error| refused(format!("{error}; choose another port, or 0 for any free one")))
 }
 

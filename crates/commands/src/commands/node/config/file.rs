@@ -170,6 +170,26 @@ impl TryFrom<String> for Limit {
     }
 }
 
+/// A mistake in the text of a configuration file. `what` is the TOML parser's message, reworded for users.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ConfigTextError {
+    #[error("{what}")]
+    InvalidFile { what: String },
+    #[error("line {line}: {what}")]
+    InvalidLine { line: usize, what: String },
+    #[error("line {line}: {quote} is a typographic quote: write plain ones, as in id = \"a\"")]
+    TypographicQuote { line: usize, quote: String },
+    #[error("line {line}: there is an invisible character ({}): write a plain space", code(*character))]
+    InvisibleCharacter { line: usize, character: char },
+    #[error(
+        "line {line}: {name} is below [peers], so it would be read as a node's name: move the line above [peers] (a node \
+         with that name is written \"{name}\" = ...)"
+    )]
+    OptionBelowPeers { line: usize, name: String },
+    #[error("line {line}: the address of {name:?} must be a quoted string, got {got}")]
+    AddressNotAString { line: usize, name: String, got: &'static str },
+}
+
 impl File {
     pub(super) fn read(path: &Path) -> Result<File, Refusal> {
         let text = reader::text_of(path, FILE_BYTES_MAX)?;
@@ -205,23 +225,21 @@ impl File {
         Ok(file)
     }
 
-    pub(super) fn parse(text: &str) -> Result<File, String> {
+    pub(super) fn parse(text: &str) -> Result<File, ConfigTextError> {
         let line_of = |at: usize| text.bytes().take(at).filter(|byte| *byte == b'\n').count() + 1;
         let file: File = toml::from_str(text).map_err(|error| {
             let what = plain(error.message());
-            let Some(line) = error.span().map(|span| line_of(span.start)) else { return what };
+            let Some(line) = error.span().map(|span| line_of(span.start)) else {
+                return ConfigTextError::InvalidFile { what };
+            };
             let written = text.lines().nth(line - 1).unwrap_or_default();
             // Ignore characters inside strings, unless a string is unterminated: its closing quote may be the mistake.
             let is_closed = written.matches('"').count().is_multiple_of(2);
             let bare: String = written.split('"').step_by(if is_closed { 2 } else { 1 }).collect();
             match (bare.matches(TYPOGRAPHIC_QUOTES).next(), invisible(&bare)) {
-                (Some(quote), _) => {
-                    format!("line {line}: {quote} is a typographic quote: write plain ones, as in id = \"a\"")
-                }
-                (None, Some((_, character))) => {
-                    format!("line {line}: there is an invisible character ({}): write a plain space", code(character))
-                }
-                (None, None) => format!("line {line}: {}", unquoted(written, &what).unwrap_or(what)),
+                (Some(quote), _) => ConfigTextError::TypographicQuote { line, quote: quote.to_owned() },
+                (None, Some((_, character))) => ConfigTextError::InvisibleCharacter { line, character },
+                (None, None) => ConfigTextError::InvalidLine { line, what: unquoted(written, &what).unwrap_or(what) },
             }
         })?;
         for (name, address) in &file.peers {
@@ -231,18 +249,11 @@ impl File {
             let name = name.as_ref();
             let is_meant = || is_option(name) && (takes_address(name) || !is_address(address));
             if begins_line && text[at..].starts_with(name) && is_meant() {
-                return Err(format!(
-                    "line {}: {name} is below [peers], so it would be read as a node's name: move the line above \
-                     [peers] (a node with that name is written \"{name}\" = ...)",
-                    line_of(at)
-                ));
+                return Err(ConfigTextError::OptionBelowPeers { line: line_of(at), name: name.to_owned() });
             }
             if !address.is_str() {
                 let got = address.type_str();
-                return Err(format!(
-                    "line {}: the address of {name:?} must be a quoted string, got {got}",
-                    line_of(at)
-                ));
+                return Err(ConfigTextError::AddressNotAString { line: line_of(at), name: name.to_owned(), got });
             }
         }
         Ok(file)

@@ -97,7 +97,7 @@ pub(crate) fn configured_http() -> Option<String> {
 
 /// Fuzzing hook: returns the settings from a file's text alone, formatted as a string.
 pub(crate) fn of_text(text: &str) -> Result<String, String> {
-    let file = File::parse(text)?;
+    let file = File::parse(text).map_err(|error| error.to_string())?;
     let settings = merge(None, NodeArguments::default(), None, file).map_err(|refusal| refusal.to_string())?;
     Ok(format!("{settings:?}"))
 }

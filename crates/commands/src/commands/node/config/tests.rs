@@ -15,7 +15,7 @@ fn flags(list: &[&str]) -> NodeArguments {
 }
 
 fn merged(list: &[&str], file: &str) -> Result<Settings, String> {
-    let file = File::parse(file)?;
+    let file = File::parse(file).map_err(|error| error.to_string())?;
     merge(None, flags(list), None, file).map_err(|refusal| refusal.to_string())
 }
 

@@ -14,6 +14,27 @@ const DELIMITERS: [char; 4] = ['\t', ';', ',', '|'];
 
 const HEADER_HINT: &str = "the first row must name the columns: remove titles, notes and totals";
 
+/// The reason why a line of CSV does not yield a row. Columns are numbered from 1.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CsvError {
+    #[error("the row is longer than {LINE_BYTES_MAX} bytes; look for a quote that is not closed")]
+    RowTooLong,
+    #[error("its lines end with a carriage return alone; save the file as CSV UTF-8")]
+    LoneCarriageReturn,
+    #[error("the row has several values, but the first row has one; {HEADER_HINT}")]
+    SingleColumnHeader,
+    #[error("text follows the closing quote in column {column}; write a quote within quotes as \"\"")]
+    TextAfterQuote { column: usize },
+    #[error("two columns have the name {:?}; rename one", shortened(name, 60))]
+    DuplicateName { name: String },
+    #[error("the row repeats the names of the columns; remove it")]
+    RepeatedHeader,
+    #[error("column {column} has a value but no name; quote a value that contains the delimiter, and {HEADER_HINT}")]
+    UnnamedColumn { column: usize },
+    #[error("the row ends before the column {:?}; {HEADER_HINT}", shortened(name, 60))]
+    MissingColumn { name: String },
+}
+
 #[derive(Clone, Copy, Default, PartialEq)]
 enum Position {
     #[default]
@@ -71,7 +92,7 @@ impl Csv {
     }
 
     /// Reads a line with its line ending. Returns the row that it completes, unless that is empty.
-    pub(super) fn read(&mut self, line: &str) -> Result<Option<Row>, String> {
+    pub(super) fn read(&mut self, line: &str) -> Result<Option<Row>, CsvError> {
         let text = line.trim_end_matches(['\r', '\n']);
         let is_first = self.header.is_none() && !self.is_within_row();
         if let Some(named) = text.strip_prefix("sep=").and_then(|rest| rest.parse().ok()).filter(|_| is_first) {
@@ -80,7 +101,7 @@ impl Csv {
         }
         self.row_bytes += line.len();
         if self.row_bytes > LINE_BYTES_MAX {
-            return Err(format!("the row is longer than {LINE_BYTES_MAX} bytes; look for a quote that is not closed"));
+            return Err(CsvError::RowTooLong);
         }
         if self.header.is_none() && self.delimiter.is_none() {
             // The line begins within quotes if the first name has a line break.
@@ -103,7 +124,7 @@ impl Csv {
         self.position = Position::BeforeValue;
     }
 
-    fn push(&mut self, character: char) -> Result<(), String> {
+    fn push(&mut self, character: char) -> Result<(), CsvError> {
         use Position::{AfterQuote, BeforeValue, Plain, Quoted};
         match (self.position, character) {
             (Quoted, '"') => self.position = AfterQuote,
@@ -113,16 +134,13 @@ impl Csv {
                 self.position = Quoted;
             }
             _ if Some(character) == self.delimiter => self.end_cell(),
-            (_, '\r') => return Err("its lines end with a carriage return alone; save the file as CSV UTF-8".into()),
+            (_, '\r') => return Err(CsvError::LoneCarriageReturn),
             _ if self.delimiter.is_none() && DELIMITERS.contains(&character) => {
-                return Err(format!("the row has several values, but the first row has one; {HEADER_HINT}"));
+                return Err(CsvError::SingleColumnHeader);
             }
             (AfterQuote, ' ') => {}
             (AfterQuote, _) => {
-                let column = self.cells.len() + 1;
-                return Err(format!(
-                    "text follows the closing quote in column {column}; write a quote within quotes as \"\""
-                ));
+                return Err(CsvError::TextAfterQuote { column: self.cells.len() + 1 });
             }
             (BeforeValue, '"') => {
                 self.cell = Cell { text: String::new(), is_quoted: true };
@@ -137,29 +155,26 @@ impl Csv {
         Ok(())
     }
 
-    fn row(&mut self, cells: Vec<Cell>) -> Result<Option<Row>, String> {
+    fn row(&mut self, cells: Vec<Cell>) -> Result<Option<Row>, CsvError> {
         let Some(header) = &self.header else {
             let mut sorted = Vec::from_iter(cells.iter().map(|name| name.text.trim()).filter(|name| !name.is_empty()));
             sorted.sort();
             if let Some(pair) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {
-                return Err(format!("two columns have the name {:?}; rename one", shortened(pair[0], 60)));
+                return Err(CsvError::DuplicateName { name: pair[0].to_owned() });
             }
             self.header = Some(cells);
             return Ok(None);
         };
         let columns = Vec::from_iter(header.iter().map(|name| name.text.trim()));
         if columns.len() > 1 && cells.iter().map(|cell| cell.text.trim()).eq(columns.iter().copied()) {
-            return Err("the row repeats the names of the columns; remove it".into());
+            return Err(CsvError::RepeatedHeader);
         }
         let is_named = |nth: usize| columns.get(nth).is_some_and(|name| !name.is_empty());
         if let Some(nth) = (0..cells.len()).find(|nth| !is_named(*nth) && !cells[*nth].text.trim().is_empty()) {
-            return Err(format!(
-                "column {} has a value but no name; quote a value that contains the delimiter, and {HEADER_HINT}",
-                nth + 1
-            ));
+            return Err(CsvError::UnnamedColumn { column: nth + 1 });
         }
         if let Some(name) = columns.iter().skip(cells.len()).find(|name| !name.is_empty()) {
-            return Err(format!("the row ends before the column {:?}; {HEADER_HINT}", shortened(name, 60)));
+            return Err(CsvError::MissingColumn { name: (*name).to_owned() });
         }
         let mut row = Row::default();
         for (heading, cell) in header.iter().zip(cells).filter(|(heading, _)| !heading.text.trim().is_empty()) {
@@ -185,7 +200,9 @@ mod tests {
     fn rows(text: &str) -> Result<Value, String> {
         let mut csv = Csv::default();
         let rows = text.split_inclusive('\n').filter_map(|line| csv.read(line).transpose());
-        rows.map(|row| Ok(row?.fields)).collect::<Result<Vec<_>, _>>().map(Value::from)
+        rows.map(|row| Ok(row.map_err(|error| error.to_string())?.fields))
+            .collect::<Result<Vec<_>, _>>()
+            .map(Value::from)
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! The calls are sent in rounds. A resumed import repeats the last round under the same request ids.
 
 mod csv;
+mod error;
 mod journal;
 mod lane;
 mod plan;
@@ -21,6 +22,7 @@ use conflux_http::client::{Client, random_request_id};
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
+use self::error::ImportProblem;
 use self::journal::{Identity, Journal, Step};
 use self::lane::{Lane, Nodes};
 use self::plan::{LANES, Plan, Spool};
@@ -159,16 +161,14 @@ impl ImportOptions {
         let mut progress = Progress::new(bytes, "lines checked", false);
         let read = read_calls(input, &self.template, has_rooms, |call, bytes| {
             progress.advance(1, bytes);
-            let length = spool.push(call.as_ref()).map_err(|error| of_spool(error).to_string())?;
+            let length = spool.push(call.as_ref()).map_err(|error| ImportProblem::Spool(of_spool(error)))?;
             match call {
-                Some(Call { room: None, .. }) if has_rooms => Err("it has no `room`; add one, or pass --room".into()),
-                Some(Call { room: Some(_), .. }) if !has_rooms => {
-                    Err("it has a room, but the container has no rooms".into())
-                }
+                Some(Call { room: None, .. }) if has_rooms => Err(ImportProblem::NoRoom),
+                Some(Call { room: Some(_), .. }) if !has_rooms => Err(ImportProblem::UnexpectedRoom),
                 Some(Call { method, .. }) if !methods.is_empty() && !methods.contains(&method) => {
-                    Err(CallError::unknown_method(&method, methods.to_vec()).to_string())
+                    Err(ImportProblem::UnknownMethod(CallError::unknown_method(&method, methods.to_vec())))
                 }
-                _ if length > bytes_max => Err(format!("the call has {length} bytes; at most {bytes_max} are allowed")),
+                _ if length > bytes_max => Err(ImportProblem::TooLarge { bytes: length, bytes_max }),
                 _ => Ok(()),
             }
         });

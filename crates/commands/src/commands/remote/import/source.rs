@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::csv::{Csv, Row, Spaces};
+use super::error::{ImportError, ImportJsonError, ImportProblem};
 use crate::input::reader::Lines;
 use crate::ui::text::shortened;
 
@@ -48,7 +49,8 @@ pub(crate) fn lines_of_calls(bytes: &[u8], method: Option<String>) -> Result<Vec
     read_calls(bytes, &template, true, |call, _| {
         lines.extend(call.map(|call| call.line));
         Ok(())
-    })?;
+    })
+    .map_err(|error| error.to_string())?;
     Ok(lines)
 }
 
@@ -59,8 +61,8 @@ pub(super) fn read_calls(
     input: impl BufRead,
     template: &Template,
     has_rooms: bool,
-    mut take: impl FnMut(Option<Call>, u64) -> Result<(), String>,
-) -> Result<Option<String>, String> {
+    mut take: impl FnMut(Option<Call>, u64) -> Result<(), ImportProblem>,
+) -> Result<Option<String>, ImportError> {
     let mut lines = Lines::new(input).or_windows_1252();
     let mut format = None;
     let mut guessed_line = None;
@@ -68,7 +70,8 @@ pub(super) fn read_calls(
     let mut bytes = 0;
     let is_within_row = |format: &Option<Format>| matches!(format, Some(Format::Csv(csv)) if csv.is_within_row());
     while let Some(line) = lines.next() {
-        let text = line.text.map_err(|error| format!("line {}: {error}", line.number))?;
+        let text =
+            line.text.map_err(|error| ImportError { line: line.number, source: ImportProblem::Unreadable(error) })?;
         if lines.is_windows_1252() {
             guessed_line.get_or_insert_with(|| text.trim().to_owned());
         }
@@ -81,27 +84,28 @@ pub(super) fn read_calls(
         }
         let is_json = text.trim_start().trim_start_matches('[').trim().chars().next().is_none_or(|first| first == '{');
         let row = match format.get_or_insert_with(|| if is_json { Format::Json } else { Format::Csv(Csv::default()) }) {
-            Format::Json if guessed_line.is_some() => Err("the line is not UTF-8, which JSON must be".into()),
+            Format::Json if guessed_line.is_some() => Err(ImportProblem::JsonNotUtf8),
             Format::Json => template.row_of_json(&text),
-            Format::Csv(csv) if !csv.is_within_row() && text.starts_with("{\"") => {
-                Err("it is JSON, but the first line is not; remove what precedes the JSON lines".into())
-            }
+            Format::Csv(csv) if !csv.is_within_row() && text.starts_with("{\"") => Err(ImportProblem::JsonAfterCsv),
             Format::Csv(csv) => match csv.read(&text) {
                 Ok(None) => continue,
-                row => row,
+                row => row.map_err(ImportProblem::Csv),
             },
         };
         let call = row.and_then(|row| row.map(|row| template.call(start, row, has_rooms)).transpose());
-        call.and_then(|call| take(call, std::mem::take(&mut bytes))).map_err(|why| format!("line {start}: {why}"))?;
+        call.and_then(|call| take(call, std::mem::take(&mut bytes)))
+            .map_err(|source| ImportError { line: start, source })?;
     }
-    if is_within_row(&format) { Err(format!("line {start}: a quote is never closed")) } else { Ok(guessed_line) }
+    if is_within_row(&format) {
+        return Err(ImportError { line: start, source: ImportProblem::UnclosedQuote });
+    }
+    Ok(guessed_line)
 }
 
-fn parse(text: &str) -> Result<Value, String> {
-    let value =
-        conflux::plain_json::from_str(text.trim_end()).map_err(|error| error.to_string().replacen("line 1 ", "", 1))?;
+fn parse(text: &str) -> Result<Value, ImportJsonError> {
+    let value = conflux::plain_json::from_str(text.trim_end()).map_err(|source| ImportJsonError::Syntax { source })?;
     match too_long(text) {
-        Some(number) => Err(format!("JSON readers lose the last digits of {}: quote it", shortened(number, 60))),
+        Some(number) => Err(ImportJsonError::LongNumber { number: number.to_owned() }),
         None => Ok(value),
     }
 }
@@ -118,51 +122,49 @@ fn names(fields: &Map<String, Value>) -> String {
     shortened(&format!("{:?}", Vec::from_iter(fields.keys())), 200)
 }
 
-fn take_text(fields: &mut Map<String, Value>, name: &str) -> Result<Option<String>, String> {
-    match fields.remove(name) {
+fn take_text(fields: &mut Map<String, Value>, field: &'static str) -> Result<Option<String>, ImportProblem> {
+    match fields.remove(field) {
         None | Some(Value::Null) => Ok(None),
         Some(Value::String(text)) => Ok(Some(text).filter(|text| !text.trim().is_empty())),
-        Some(other) => Err(format!("`{name}` must be a string, not {}", shortened(&other.to_string(), 60))),
+        Some(value) => Err(ImportProblem::NotAString { field, value }),
     }
 }
 
 impl Template {
     /// Returns `None` for a barrier.
-    fn row_of_json(&self, text: &str) -> Result<Option<Row>, String> {
+    fn row_of_json(&self, text: &str) -> Result<Option<Row>, ImportProblem> {
         if text.trim_start().starts_with('[') {
-            return Err("each line must be one JSON object; `jq -c '.[]'` converts an array".into());
+            return Err(ImportProblem::Array);
         }
-        let hint = |why| format!("{why}; each line must be one JSON object");
-        let Value::Object(mut fields) = parse(text).map_err(hint)? else {
-            return Err(hint("it is not an object".into()));
+        let Value::Object(mut fields) = parse(text).map_err(ImportProblem::NotJson)? else {
+            return Err(ImportProblem::NotAnObject);
         };
         if fields.len() == 1 && fields.get("barrier") == Some(&Value::Bool(true)) {
             return Ok(None);
         }
         if self.method.is_some() && fields.contains_key("method") && fields.contains_key("args") {
-            return Err("it names its own method and arguments; leave out --method and --room".into());
+            return Err(ImportProblem::OwnMethod);
         }
         // The output of an import can be imported again.
         if self.method.is_none() && fields.contains_key("args") {
             if fields.remove("outcome").is_some_and(|outcome| outcome == "unknown") {
-                return Err("this call may have taken effect: check that, and remove the line or its `outcome`".into());
+                return Err(ImportProblem::UnknownOutcome);
             }
             fields.retain(|name, _| !["line", "message"].contains(&name.as_str()));
         }
         if self.method.is_none() {
             let is_known = |name: &String| ["room", "method", "args"].contains(&name.as_str());
             if self.room.is_none() && !fields.keys().all(is_known) {
-                let names = names(&fields);
-                return Err(format!("it has the fields {names}; write room, method and args, or pass --method"));
+                return Err(ImportProblem::UnknownFields { names: names(&fields) });
             }
         }
         Ok(Some(Row { fields, ..Row::default() }))
     }
 
-    fn call(&self, line: u64, mut row: Row, has_rooms: bool) -> Result<Call, String> {
+    fn call(&self, line: u64, mut row: Row, has_rooms: bool) -> Result<Call, ImportProblem> {
         let room = match &self.room {
             Some(_) if self.method.is_none() && row.fields.contains_key("room") => {
-                return Err("it names its own room; leave out --room".into());
+                return Err(ImportProblem::OwnRoom);
             }
             Some(template) => Some(fill(template, &row)?),
             // The field is then data, such as a classroom in a timetable.
@@ -174,7 +176,7 @@ impl Template {
         };
         let mut fields = row.fields;
         if let Some(room) = &room {
-            RoomName::new(room).map_err(|error| error.to_string())?;
+            RoomName::new(room).map_err(ImportProblem::InvalidRoom)?;
         }
         let (method, args) = match &self.method {
             Some(method) => (Some(method.clone()), None),
@@ -183,57 +185,48 @@ impl Template {
         // CSV has no lists, and neither has SQL.
         let args = match args {
             Some(Value::String(json)) if json.trim().is_empty() => Some(Value::Array(Vec::new())),
-            Some(Value::String(json)) => Some(parse(&json).map_err(|why| format!("`args` is not JSON: {why}"))?),
+            Some(Value::String(json)) => Some(parse(&json).map_err(ImportProblem::ArgumentsNotJson)?),
             args => args,
         };
-        let method =
-            method.ok_or_else(|| format!("it has no `method` beside {}; add one, or pass --method", names(&fields)))?;
+        let method = method.ok_or_else(|| ImportProblem::NoMethod { names: names(&fields) })?;
         let args = match args {
             None | Some(Value::Null) if fields.is_empty() => Vec::new(),
             None | Some(Value::Null) => vec![fields.into()],
             Some(Value::Array(args)) if fields.is_empty() => args,
-            Some(Value::Array(_)) => return Err(format!("it has both `args` and {}; use one of them", names(&fields))),
-            Some(_) => return Err("`args` must be an array, with one item for each argument".into()),
+            Some(Value::Array(_)) => return Err(ImportProblem::ArgumentsAndFields { names: names(&fields) }),
+            Some(_) => return Err(ImportProblem::ArgumentsNotAnArray),
         };
         if args.iter().any(|argument| depth(argument) > DEPTH_MAX) {
-            return Err(format!("an argument is nested more than {DEPTH_MAX} levels deep"));
+            return Err(ImportProblem::TooDeep { depth_max: DEPTH_MAX });
         }
         Ok(Call { line, room, method, args })
     }
 }
 
 /// Returns what a field's text adds to the name of a room. Names that differ only in spaces belong to different rooms.
-fn part_of_room<'a>(row: &Row, field: &str, text: &'a str) -> Result<&'a str, String> {
+fn part_of_room<'a>(row: &Row, field: &str, text: &'a str) -> Result<&'a str, ImportProblem> {
     match row.spaces.get(field) {
         None => Ok(text),
         Some(Spaces::Layout) => Ok(text.trim()),
-        Some(Spaces::Unclear) => Err(format!(
-            "{:?} in the column {field:?} begins or ends with a space, which would name another room than {:?}; remove the \
-             space, or quote the value to keep it",
-            shortened(text, 60),
-            shortened(text.trim(), 60)
-        )),
+        Some(Spaces::Unclear) => Err(ImportProblem::UnclearSpaces { field: field.to_owned(), text: text.to_owned() }),
     }
 }
 
 /// Replaces each `{FIELD}` by the field's value.
-fn fill(template: &str, row: &Row) -> Result<String, String> {
+fn fill(template: &str, row: &Row) -> Result<String, ImportProblem> {
     let fields = &row.fields;
     let mut room = String::new();
     let mut rest = template;
     while let Some((before, after)) = rest.split_once('{') {
-        let (name, after) = after.split_once('}').ok_or("--room has a { without its }")?;
+        let (name, after) = after.split_once('}').ok_or(ImportProblem::UnclosedBrace)?;
         room.push_str(before);
         match fields.get(name) {
             Some(Value::String(text)) if !text.trim().is_empty() => room.push_str(part_of_room(row, name, text)?),
             Some(Value::Number(number)) => room.push_str(&number.to_string()),
             Some(other) => {
-                return Err(format!(
-                    "--room needs a value for {name:?}, but it is {}",
-                    shortened(&other.to_string(), 60)
-                ));
+                return Err(ImportProblem::UnusableRoomField { field: name.to_owned(), value: other.clone() });
             }
-            None => return Err(format!("--room needs the field {name:?}, but the fields are {}", names(fields))),
+            None => return Err(ImportProblem::MissingRoomField { field: name.to_owned(), names: names(fields) }),
         }
         rest = after;
     }
@@ -253,7 +246,8 @@ mod tests {
         read_calls(text.as_ref(), &template, true, |call, _| {
             calls.push(call);
             Ok(())
-        })?;
+        })
+        .map_err(|error| error.to_string())?;
         Ok(json!(calls))
     }
 
@@ -302,7 +296,7 @@ mod tests {
             Ok(())
         });
         assert_eq!(json!(calls), json!([{"line": 2, "method": "add", "args": [{"price": "5 €", "room": "B12"}]}]));
-        assert_eq!(guessed_line, Ok(Some("5 €,B12".into())));
+        assert_eq!(guessed_line.unwrap().as_deref(), Some("5 €,B12"));
     }
 
     #[test]
