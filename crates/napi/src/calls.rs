@@ -104,7 +104,7 @@ fn describe(
         perform = perform.request_id(id);
     }
     if let Some(user) = user {
-        perform = perform.caller(user.caller()?);
+        perform = perform.caller(user.caller().map_err(|error| error.to_string())?);
     }
     Ok(perform)
 }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use conflux::{Caller, Node, RoomName, ViewError};
+use conflux::{Caller, CallerError, Node, RoomName, ViewError};
 use conflux_http::users::{Certificate, Jwt, SignInError, SignedIn, UserLimits, UserOptions};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -23,8 +23,8 @@ pub(crate) struct User {
 }
 
 impl User {
-    pub(crate) fn caller(&self) -> Result<Caller, String> {
-        Caller::new(&self.caller).and_then(|caller| caller.with_claims(&self.claims)).map_err(|error| error.to_string())
+    pub(crate) fn caller(&self) -> Result<Caller, CallerError> {
+        Caller::new(&self.caller).and_then(|caller| caller.with_claims(&self.claims))
     }
 }
 
@@ -38,7 +38,7 @@ pub(crate) async fn view(
 ) -> String {
     let result = match user.caller() {
         Ok(caller) => Ok(node.query(room, name, &caller, arguments).await),
-        Err(message) => Err(message),
+        Err(error) => Err(error.to_string()),
     };
     let answer = match result {
         Ok(Ok(value)) => json!({"value": value}),
