@@ -131,9 +131,10 @@ impl S3Bucket {
         variable: &dyn Fn(&str) -> Option<String>,
         stall_time: Duration,
     ) -> Result<S3Bucket, String> {
+        let settings = Settings::new(location, variable).map_err(|error| error.to_string())?;
         Ok(S3Bucket {
             location: location.trim_end_matches('/').to_owned(),
-            connection: Connection::new(Settings::new(location, variable)?, stall_time),
+            connection: Connection::new(settings, stall_time),
             has_versions: AtomicBool::new(false),
             last_deletion: LastRemoval::default(),
             last_erasure: LastRemoval::default(),

@@ -2,6 +2,29 @@
 
 use rusty_s3::{Bucket, Credentials, UrlStyle};
 
+/// An invalid location or variable. No variant holds a value that may contain a secret.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SettingsError {
+    /// The location does not have the form `s3://BUCKET/PREFIX`.
+    #[error(
+        "a location is a directory or s3://BUCKET/PREFIX, with only letters, digits and . _ - / after s3://. \
+         For a provider other than AWS, set AWS_ENDPOINT_URL"
+    )]
+    Location,
+    /// The key or its secret is not set.
+    #[error(
+        "{location} needs the variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; profiles and instance roles are \
+         not read"
+    )]
+    NoCredentials { location: String },
+    /// The region cannot be part of a host name.
+    #[error("AWS_REGION is {region:?}: write a name such as eu-central-1")]
+    Region { region: String },
+    /// The endpoint is not a plain address.
+    #[error("AWS_ENDPOINT_URL must be the provider's address, such as https://s3.example.com")]
+    Endpoint,
+}
+
 pub(super) struct Settings {
     pub(super) bucket: Bucket,
     /// The start of all keys. It is empty, or ends with a slash.
@@ -10,16 +33,14 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    pub(super) fn new(location: &str, variable: &dyn Fn(&str) -> Option<String>) -> Result<Settings, String> {
-        let form = "a location is a directory or s3://BUCKET/PREFIX, with only letters, digits and . _ - / after s3://. \
-            For a provider other than AWS, set AWS_ENDPOINT_URL";
-        let path = location.strip_prefix("s3://").ok_or(form)?.trim_end_matches('/');
+    pub(super) fn new(location: &str, variable: &dyn Fn(&str) -> Option<String>) -> Result<Settings, SettingsError> {
+        let path = location.strip_prefix("s3://").ok_or(SettingsError::Location)?.trim_end_matches('/');
         let is_plain = |part: &str| {
             !matches!(part, "" | "." | "..")
                 && part.bytes().all(|it| it.is_ascii_alphanumeric() || b"._-".contains(&it))
         };
         if !path.split('/').all(is_plain) {
-            return Err(form.into());
+            return Err(SettingsError::Location);
         }
         let (name, prefix) =
             path.split_once('/').map_or((path, String::new()), |(name, rest)| (name, format!("{rest}/")));
@@ -28,10 +49,7 @@ impl Settings {
             names.iter().find_map(|name| Some(variable(name)?.trim().to_owned()).filter(|value| !value.is_empty()))
         };
         let Some((key, secret)) = first(&["AWS_ACCESS_KEY_ID"]).zip(first(&["AWS_SECRET_ACCESS_KEY"])) else {
-            return Err(format!(
-                "{location} needs the variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; profiles and instance roles are \
-                 not read"
-            ));
+            return Err(SettingsError::NoCredentials { location: location.to_owned() });
         };
         let credentials = match first(&["AWS_SESSION_TOKEN"]) {
             Some(token) => Credentials::new_with_token(key, secret, token),
@@ -39,7 +57,7 @@ impl Settings {
         };
         let region = first(&["AWS_REGION", "AWS_DEFAULT_REGION"]).unwrap_or_else(|| "us-east-1".into());
         if !is_plain(&region) {
-            return Err(format!("AWS_REGION is {region:?}: write a name such as eu-central-1"));
+            return Err(SettingsError::Region { region });
         }
         let (endpoint, style) = match first(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]) {
             Some(endpoint) => (endpoint, UrlStyle::Path),
@@ -49,7 +67,7 @@ impl Settings {
         };
         let url = endpoint.parse().ok().filter(|_| !endpoint.contains(['@', '?', '#']));
         let bucket = url.and_then(|url| Bucket::new(url, style, name.to_owned(), region).ok());
-        let bucket = bucket.ok_or("AWS_ENDPOINT_URL must be the provider's address, such as https://s3.example.com")?;
+        let bucket = bucket.ok_or(SettingsError::Endpoint)?;
         Ok(Settings { bucket, prefix, credentials })
     }
 }
@@ -61,7 +79,8 @@ mod tests {
     fn address(location: &str, variables: &[(&str, &str)]) -> Result<String, String> {
         let all = [variables, &[("AWS_ACCESS_KEY_ID", "id"), ("AWS_SECRET_ACCESS_KEY", "secret")]].concat();
         let variable = |name: &str| all.iter().find(|it| it.0 == name).map(|it| it.1.to_owned());
-        Settings::new(location, &variable).map(|it| format!("{}{}", it.bucket.base_url(), it.prefix))
+        let settings = Settings::new(location, &variable).map_err(|error| error.to_string())?;
+        Ok(format!("{}{}", settings.bucket.base_url(), settings.prefix))
     }
 
     #[test]
