@@ -32,6 +32,7 @@ use bytes::Bytes;
 
 use crate::base::histogram::Distribution;
 
+pub(crate) use self::cold::ColdError;
 #[doc(hidden)]
 pub use self::cold::ColdStore;
 pub use self::file::FileDisk;

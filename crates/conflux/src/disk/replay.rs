@@ -25,6 +25,20 @@ use conflux_core::bugs::{self, Bug};
 use super::record::{self, HEADER_BYTES, Header, Read, Record, RecordKind, Salt};
 use super::{Change, Contents, DiskError, EntryId, LogEntry};
 
+/// The reason why a record cannot continue the log, although its checksum is right.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LogRecordError {
+    /// No index could follow the record's.
+    #[error("a record has the invalid index 2^64 - 1")]
+    InvalidIndex,
+    /// The content of an entry cannot be decoded.
+    #[error("an entry has no kind")]
+    NoKind,
+    /// Entries are missing before this one.
+    #[error("gap in the log: found entry {found}, expected index {expected}")]
+    Gap { found: EntryId, expected: u64 },
+}
+
 /// Everything that the log files store except the entries, such as the vote and the commit index. Each file starts with
 /// a copy, so that earlier files can be removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -108,10 +122,10 @@ impl Replayed {
         Contents { identity, vote, committed, purged, entries, ..Contents::default() }
     }
 
-    pub(super) fn take_record(&mut self, record: &Record<'_>) -> Result<(), String> {
+    pub(super) fn take_record(&mut self, record: &Record<'_>) -> Result<(), LogRecordError> {
         let id = EntryId { term: record.term, index: record.index };
         if record.index == u64::MAX {
-            return Err("a record has the invalid index 2^64 - 1".into());
+            return Err(LogRecordError::InvalidIndex);
         }
         let change = match record.kind {
             RecordKind::Commit => return Ok(()),
@@ -122,9 +136,9 @@ impl Replayed {
                 return Ok(());
             }
             RecordKind::Entry => {
-                let entry = record.entry().ok_or("an entry has no kind")?;
+                let entry = record.entry().ok_or(LogRecordError::NoKind)?;
                 if record.index > self.summary.next {
-                    return Err(format!("gap in the log: found entry {id}, expected index {}", self.summary.next));
+                    return Err(LogRecordError::Gap { found: id, expected: self.summary.next });
                 }
                 Change::Append(vec![entry])
             }

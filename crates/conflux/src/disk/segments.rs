@@ -497,9 +497,9 @@ impl<'a> Scan<'a> {
                 let mut group_highest = None;
                 for record in &group.records {
                     let offset = record.bytes.as_ptr() as usize - source.bytes.as_ptr() as usize;
-                    replayed
-                        .take_record(record)
-                        .map_err(|what| DiskError::damaged(&source.path, offset as u64, Some(record.index), what))?;
+                    replayed.take_record(record).map_err(|error| {
+                        DiskError::damaged(&source.path, offset as u64, Some(record.index), error.to_string())
+                    })?;
                     if record.kind == RecordKind::Entry {
                         group_highest = group_highest.max(Some(record.index));
                         written += 1;

@@ -1,5 +1,6 @@
 //! Taking backups, snapshots and incidents (captures of snapshot, log and status for replay) of a running node.
 
+use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -54,6 +55,23 @@ pub enum CompactError {
     Stopped(String),
 }
 
+/// The reason why a node that stops leaves no incident file.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LeaveIncidentError {
+    /// The snapshot and the log cannot be captured.
+    #[error(transparent)]
+    Record(RecordError),
+    /// The file cannot be written.
+    #[error(transparent)]
+    Write(DiskError),
+    /// The thread that writes the file has panicked, or the runtime is shutting down.
+    #[error(transparent)]
+    Interrupted(io::Error),
+    /// The capture has panicked.
+    #[error("the recording panicked")]
+    Panicked,
+}
+
 impl Core {
     /// Takes a backup that includes everything committed before this call. With `skips_damaged`, it lacks the sleeping
     /// rooms that cannot be read.
@@ -98,14 +116,14 @@ impl Core {
 
     /// Dumps the snapshot and log to an incident file beside the node's data, when the node stops. Returns the file's
     /// path.
-    pub(crate) async fn leave_incident(&self, why: &str) -> Result<PathBuf, String> {
-        let incident = self.record_within(LEFT_BYTES_MAX, Some(why)).await.map_err(|error| error.to_string())?;
+    pub(crate) async fn leave_incident(&self, why: &str) -> Result<PathBuf, LeaveIncidentError> {
+        let incident = self.record_within(LEFT_BYTES_MAX, Some(why)).await.map_err(LeaveIncidentError::Record)?;
         let journal = self.node.keeper.journal().clone();
         let kept = off_task(self.node.keeper.journal(), move || {
             let incidents = journal.incidents().ok_or(DiskError::Closed)?;
             incidents.keep(incident.taken_ms, &incident.pieces())
         });
-        kept.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+        kept.await.map_err(LeaveIncidentError::Interrupted)?.map_err(LeaveIncidentError::Write)
     }
 
     /// Captures the node's snapshot, log and status, unless they exceed `bytes_max`. `why` is the reason for a stop

@@ -5,6 +5,7 @@
 //! is idempotent, so a node repeats it after a restart, and a node that was away does it when it has caught up.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -17,6 +18,8 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::base::process;
+use crate::disk::DiskError;
+use crate::disk::history::ForgetHistoryError;
 use crate::node::handle::Handle;
 use crate::node::keep::Uploader;
 use crate::node::keep::report::BucketPurge;
@@ -24,7 +27,8 @@ use crate::node::leader_requests::{LeaderReply, LeaderRequests, LeaderService, M
 use crate::node::mailbox::Mailbox;
 use crate::node::mailbox::marks::Mark;
 use crate::node::read::Reader;
-use crate::raft::{View, off_task};
+use crate::raft::{EraseRowsError, View, off_task};
+use crate::stop::Stop;
 use crate::wire::{Arrival, Kind, kind};
 
 /// The lowest [`forget_after`](crate::NodeBuilder::forget_after).
@@ -65,6 +69,29 @@ pub struct MemberPurge {
     pub pending: Option<String>,
     /// The paths in its data directory that a purge does not touch, such as incidents.
     pub left: Vec<String>,
+}
+
+/// The step of a purge that has failed on this node.
+#[derive(Debug, thiserror::Error)]
+enum ForgetError {
+    /// The log cannot be compacted, because the node has stopped.
+    #[error(transparent)]
+    Log(Stop),
+    /// The sleeping rooms cannot be rewritten.
+    #[error(transparent)]
+    Rooms(EraseRowsError),
+    /// The other files in the data directory cannot be erased.
+    #[error(transparent)]
+    Disk(DiskError),
+    /// The segments of `--history` cannot be removed.
+    #[error(transparent)]
+    History(ForgetHistoryError),
+    /// The file of the tables cannot be rewritten.
+    #[error("{why}")]
+    Tables { why: String },
+    /// The thread of a step has panicked, or the runtime is shutting down.
+    #[error(transparent)]
+    Interrupted(io::Error),
 }
 
 /// A node's answer to [`kind::PURGED`], as JSON.
@@ -240,7 +267,7 @@ impl Purges {
                 let forgotten = self.forget(before_ms).await;
                 let progress = match forgotten {
                     Ok(left) => Progress { before_ms, left, ..Progress::default() },
-                    Err(why) => Progress { problem: Some(why), ..self.progress() },
+                    Err(why) => Progress { problem: Some(why.to_string()), ..self.progress() },
                 };
                 let has_failed = progress.problem.is_some();
                 *self.progress.lock().unwrap_or_else(PoisonError::into_inner) = progress;
@@ -277,7 +304,7 @@ impl Purges {
     }
 
     /// Removes everything from before `before_ms` from this node. Returns the paths that were left.
-    async fn forget(&self, before_ms: u64) -> Result<Vec<String>, String> {
+    async fn forget(&self, before_ms: u64) -> Result<Vec<String>, ForgetError> {
         let Handle { replica, engine, published, keeper, options, activity, tables, .. } = &*self.node;
         replica.forget_recent(before_ms);
         // Subscribers and followers that are slightly behind would otherwise need a whole state.
@@ -285,23 +312,27 @@ impl Purges {
         replica.forget_recent(before_ms);
         activity.forget_before(before_ms);
         if published.snapshot_purged_before() < before_ms {
-            engine.snapshot_now().await.map_err(|stop| stop.to_string())?;
+            engine.snapshot_now().await.map_err(ForgetError::Log)?;
         }
         // A damaged file must not keep the others from being erased.
         let rows_erased = engine.erase_rows(before_ms).await;
         let is_old = |batch: &[u8]| replica.time_of_batch(batch).is_some_and(|time_ms| time_ms <= before_ms);
-        engine.purge_through(&is_old).await.map_err(|stop| stop.to_string())?;
+        engine.purge_through(&is_old).await.map_err(ForgetError::Log)?;
         let journal = keeper.journal().clone();
         let erased = off_task(keeper.journal(), move || journal.erase()).await;
-        let mut left = erased.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+        let mut left = erased.map_err(ForgetError::Interrupted)?.map_err(ForgetError::Disk)?;
         if let Some((directory, _)) = &options.kept_history {
             let replica = replica.clone();
-            process::off_task(move || replica.forget_history(before_ms)).await.map_err(|error| error.to_string())??;
+            let removed = process::off_task(move || replica.forget_history(before_ms)).await;
+            removed
+                .map_err(|error| ForgetError::Interrupted(io::Error::other(error)))?
+                .map_err(ForgetError::History)?;
             left.retain(|path| std::path::absolute(path).ok() != std::path::absolute(directory).ok());
         }
-        rows_erased
-            .and(tables.purge(before_ms).await)
-            .map(|()| left.iter().map(|path| path.display().to_string()).collect())
+        let tables_purged = tables.purge(before_ms).await;
+        rows_erased.map_err(ForgetError::Rooms)?;
+        tables_purged.map_err(|why| ForgetError::Tables { why: why.to_string() })?;
+        Ok(left.iter().map(|path| path.display().to_string()).collect())
     }
 }
 

@@ -9,6 +9,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::base::{process, watch};
 use crate::node::core::Core;
+use crate::node::export::LeaveIncidentError;
 use crate::raft::{View, off_task};
 use crate::stop::Stop;
 
@@ -25,7 +26,7 @@ impl Core {
             // Closing waits for this task instead of aborting it.
             process::spawn(async move {
                 let recorded = AssertUnwindSafe(core.leave_incident(&stop.to_string())).catch_unwind().await;
-                let file = recorded.unwrap_or_else(|_| Err("the recording panicked".into())).inspect_err(|why| {
+                let file = recorded.unwrap_or(Err(LeaveIncidentError::Panicked)).inspect_err(|why| {
                     tracing::error!("the incident of {} could not be recorded: {why}", core.node.me());
                 });
                 core.node.report_stopped(stop.explained(file.ok().as_deref()));

@@ -45,6 +45,7 @@ pub(crate) use self::runtime::NodeRuntime;
 pub use self::runtime::seed_thread;
 pub(crate) use self::serve::decode_read_index;
 pub(crate) use self::snapshot_rows::UNFLUSHED_BYTES_MAX;
+pub(crate) use self::snapshots::EraseRowsError;
 pub(crate) use self::types::{EntryResult, Proposal};
 pub use self::view::Role;
 pub(crate) use self::view::{View, Watcher};

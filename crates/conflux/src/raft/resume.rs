@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use super::engine::Engine;
 use super::log::entry_id;
 use super::network::{Link, RpcError, unreachable};
+use super::seen::MissingData;
 use super::types::{AppendResponse, LogId};
 use crate::disk::EntryId;
 use crate::member::{Member, is_quorum};
@@ -94,7 +95,7 @@ impl Engine {
         self.log.extent()
     }
 
-    pub(crate) fn compare_data(&self, member: &Member, resume: &Resume) -> Result<(), String> {
+    pub(crate) fn compare_data(&self, member: &Member, resume: &Resume) -> Result<(), MissingData> {
         self.peers.seen.compare(member, resume)
     }
 

@@ -15,6 +15,24 @@ use crate::message::{Extent, Resume};
 /// Limits the number of tracked members, because their names come from the network.
 const MEMBERS_MAX: usize = 1024;
 
+/// The evidence that a member has restarted with an older copy of its data.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum MissingData {
+    /// Its disk does not know of an earlier start.
+    #[error("its data predate its start number {number}")]
+    Start { number: u64 },
+    /// Its disk lacks a vote.
+    #[error("it had voted in term {voted}, but its data only record term {recorded}")]
+    Vote { voted: u64, recorded: u64 },
+    /// Its log lacks entries.
+    #[error("it had acknowledged {}, but its log ends with {}", describe_entry(*acknowledged), describe_entry(*last))]
+    Entries { acknowledged: Option<EntryId>, last: Option<EntryId> },
+}
+
+fn describe_entry(id: Option<EntryId>) -> String {
+    id.map_or_else(|| "nothing".to_owned(), |id| format!("entry {id}"))
+}
+
 #[derive(Default)]
 pub(super) struct Seen {
     members: Mutex<LiteMap<Member, Data>>,
@@ -64,7 +82,7 @@ impl Seen {
     }
 
     /// Compares a restarted member's data with what it had before. The error describes what is missing.
-    pub(super) fn compare(&self, member: &Member, resume: &Resume) -> Result<(), String> {
+    pub(super) fn compare(&self, member: &Member, resume: &Resume) -> Result<(), MissingData> {
         let Extent { term, last, .. } = resume.extent;
         let start = (resume.start, resume.opening);
         let mut members = self.lock();
@@ -73,14 +91,13 @@ impl Seen {
         }
         let data = members.entry(member.clone()).or_default();
         if start.0 < data.start.0 || (start.0 == data.start.0 && start.1 != data.start.1) {
-            return Err(format!("its data predate its start number {}", data.start.0));
+            return Err(MissingData::Start { number: data.start.0 });
         }
         if term < data.term {
-            return Err(format!("it had voted in term {}, but its data only record term {term}", data.term));
+            return Err(MissingData::Vote { voted: data.term, recorded: term });
         }
         if (term, last) < (data.term, data.last) {
-            let entry = |id: Option<EntryId>| id.map_or_else(|| "nothing".to_owned(), |id| format!("entry {id}"));
-            return Err(format!("it had acknowledged {}, but its log ends with {}", entry(data.last), entry(last)));
+            return Err(MissingData::Entries { acknowledged: data.last, last });
         }
         data.start = start;
         Ok(())

@@ -1,5 +1,6 @@
 //! Snapshot creation and log compaction.
 
+use std::io;
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -16,11 +17,28 @@ use super::rpc::Refusal;
 use super::snapshot_rows::{SnapshotRows, drop_flushed_rows, patch_rows};
 use super::types::LogId;
 use crate::base::watch;
-use crate::disk::EntryId;
+use crate::disk::{ColdError, EntryId};
 use crate::stop::Stop;
 
 /// How long to wait for a snapshot before triggering it again.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
+
+/// An error from [`Engine::erase_rows`].
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum EraseRowsError {
+    /// The snapshot cannot be read or rewritten.
+    #[error(transparent)]
+    Snapshot(Stop),
+    /// The snapshot's rows cannot be flushed. `notice` is the cold store's status warning.
+    #[error("{notice}")]
+    NotFlushed { notice: String },
+    /// The cold store cannot be rewritten.
+    #[error(transparent)]
+    Cold(ColdError),
+    /// The thread has panicked, or the runtime is shutting down.
+    #[error(transparent)]
+    Interrupted(io::Error),
+}
 
 impl Engine {
     /// Returns the reason why snapshots cannot be written, if any.
@@ -154,20 +172,23 @@ impl Engine {
     }
 
     /// Removes the remains of earlier sleeping rooms from the snapshot and the cold store.
-    pub(crate) async fn erase_rows(&self, before_ms: u64) -> Result<(), String> {
+    pub(crate) async fn erase_rows(&self, before_ms: u64) -> Result<(), EraseRowsError> {
         let journal = self.log.journal.clone();
         let replica = self.replica.clone();
         let erased = off_task(&self.log.journal, move || {
             let Some(cold) = journal.cold() else { return Ok(()) };
             let rows = journal.snapshot().map(|kept| SnapshotRows::of(&*journal, &kept.bytes)).transpose();
-            let Some(rows) = rows.map_err(|stop| stop.to_string())?.flatten() else { return Ok(()) };
+            let Some(rows) = rows.map_err(EraseRowsError::Snapshot)?.flatten() else { return Ok(()) };
             if !rows.flush(false) {
-                return Err(cold.failure.get().or(cold.damage.get()).unwrap_or_default());
+                let notice = cold.failure.get().or(cold.damage.get()).unwrap_or_default();
+                return Err(EraseRowsError::NotFlushed { notice });
             }
-            drop_flushed_rows(&*journal, 0).map_err(|stop| stop.to_string())?;
-            cold.erase(before_ms).map(|()| replica.rebase(cold.view()))
+            drop_flushed_rows(&*journal, 0).map_err(EraseRowsError::Snapshot)?;
+            cold.erase(before_ms).map_err(EraseRowsError::Cold)?;
+            replica.rebase(cold.view());
+            Ok(())
         });
-        erased.await.map_err(|error| error.to_string())?
+        erased.await.map_err(EraseRowsError::Interrupted)?
     }
 
     /// Repairs the cold store with rows from other nodes. See [`patch_rows`].

@@ -8,6 +8,7 @@ use conflux_core::sleep::{Sleeping, Stream};
 use conflux_core::{Container, Digest, Halt, Index, PayloadError, RoomError, Store, Upgrade};
 
 use crate::base::offload::Offload;
+use crate::disk::history::ForgetHistoryError;
 use crate::disk::history::segment::HistoryPoint;
 use crate::message::{Checkpoint, Source};
 use crate::replica::recorder::place_of;
@@ -51,7 +52,7 @@ pub(crate) trait AnyReplica: Send + Sync {
     fn forget_recent(&self, before_ms: u64);
 
     /// Removes the history on disk from before `before_ms`. Blocks.
-    fn forget_history(&self, before_ms: u64) -> Result<(), String>;
+    fn forget_history(&self, before_ms: u64) -> Result<(), ForgetHistoryError>;
 
     /// Finishes writing the history on disk, if there is one. Blocks.
     fn close_history(&self);

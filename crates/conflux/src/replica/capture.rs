@@ -6,9 +6,9 @@ use conflux_core::room_access::changed_rooms;
 use conflux_core::{Container, Index, Owed};
 
 use crate::replica::local::Local;
-use crate::tables::{Capture, Origin};
+use crate::tables::{Capture, TablesOrigin};
 
-impl<C: Container> Origin for Local<C> {
+impl<C: Container> TablesOrigin for Local<C> {
     fn has_tables(&self) -> bool {
         self.published.running().has_tables
     }

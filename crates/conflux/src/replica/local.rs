@@ -23,6 +23,7 @@ use crate::base::offload::Offload;
 use crate::base::process;
 use crate::calls::call_queue::CallQueue;
 use crate::calls::trace;
+use crate::disk::history::ForgetHistoryError;
 use crate::message::{Checkpoint, Source};
 use crate::raft::{EntryResult, Ignored, IgnoredActions, Install, Proposal, Replica, Saved};
 use crate::replica::any::{AnyReplica, Frozen, SampleDigest};
@@ -658,7 +659,7 @@ impl<C: Container> AnyReplica for Local<C> {
         drop((history, store, left));
     }
 
-    fn forget_history(&self, before_ms: u64) -> Result<(), String> {
+    fn forget_history(&self, before_ms: u64) -> Result<(), ForgetHistoryError> {
         let Some(recorder) = &self.recorder else { return Ok(()) };
         // No batch is applied meanwhile.
         let store = self.store();

@@ -37,6 +37,17 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// A failed operation on the file of sleeping rooms.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ColdError {
+    /// The file must be repaired.
+    #[error("{} is damaged: {source}", .file.display())]
+    Damaged { file: PathBuf, source: Fault },
+    /// The file may be intact, so a later attempt may succeed.
+    #[error("{}: {source}", .file.display())]
+    Failed { file: PathBuf, source: Fault },
+}
+
 /// The file of a node's sleeping rooms. Its methods block.
 pub struct ColdStore {
     files: Arc<dyn Files>,
@@ -137,33 +148,38 @@ impl ColdStore {
         if self.is_closed.load(Ordering::Acquire) { Err(Fault::Other("the disk is closed".into())) } else { Ok(()) }
     }
 
-    /// Records a fault, and returns its message.
-    fn report(&self, fault: &Fault) -> String {
-        let file = &self.path;
-        let Fault::Damage(what) = fault else { return format!("{}: {fault}", file.display()) };
-        let message = format!("{} is damaged: {what}", file.display());
-        if self.damage.set_while(true, || message.clone()).is_some() {
-            tracing::error!("{message}");
+    /// Adds the file's path to a fault, and records it if it is damage.
+    fn report(&self, source: Fault) -> ColdError {
+        let file = self.path.clone();
+        if !matches!(source, Fault::Damage(_)) {
+            return ColdError::Failed { file, source };
         }
-        message
+        let error = ColdError::Damaged { file, source };
+        if self.damage.set_while(true, || error.to_string()).is_some() {
+            tracing::error!("{error}");
+        }
+        error
     }
 
     /// Brings the file to the index of a durable snapshot, whose rows are the next bytes of `rows`. `is_base` is whether the
     /// node's state starts from that snapshot, so that a later file is of no use.
-    pub(crate) fn flush(&self, head: &RowsHead, rows: &mut dyn Read, is_base: bool) -> Result<(), String> {
+    pub(crate) fn flush(&self, head: &RowsHead, rows: &mut dyn Read, is_base: bool) -> Result<(), ColdError> {
         let mut changes =
             entries(rows, head.length).map(|entry| entry.map_err(|error| Fault::Other(error.to_string())));
-        let flushed = self.try_flush(head, &mut changes, is_base);
-        let message = flushed.as_ref().err().map(|fault| self.report(fault));
-        let notice = message.as_ref().filter(|_| matches!(flushed, Err(Fault::Other(_))));
-        let notice =
-            notice.map(|why| format!("sleeping rooms stay in memory until the next snapshot: cannot write {why}"));
+        let flushed = self.try_flush(head, &mut changes, is_base).map_err(|fault| self.report(fault));
+        // Damage has a notice of its own.
+        let notice = match &flushed {
+            Err(error @ ColdError::Failed { .. }) => {
+                Some(format!("sleeping rooms stay in memory until the next snapshot: cannot write {error}"))
+            }
+            Ok(()) | Err(ColdError::Damaged { .. }) => None,
+        };
         if self.failure.set(notice.clone())
             && let Some(notice) = notice
         {
             tracing::warn!("{notice}");
         }
-        message.map_or(Ok(()), Err)
+        flushed
     }
 
     fn try_flush(&self, head: &RowsHead, changes: Changes<'_>, is_base: bool) -> Result<(), Fault> {
@@ -254,7 +270,7 @@ impl ColdStore {
     }
 
     /// Rewrites the file without the remains of earlier rows, unless that was done for this purge.
-    pub(crate) fn erase(&self, before_ms: u64) -> Result<(), String> {
+    pub(crate) fn erase(&self, before_ms: u64) -> Result<(), ColdError> {
         let mut writing = lock(&self.writing);
         let rewritten = self.current(&mut writing).and_then(|tables| match tables {
             Some(tables) if tables.summary.purged_before < before_ms => {
@@ -267,7 +283,7 @@ impl ColdStore {
             None if self.damage.get().is_some() => Err(Fault::Other("it must be repaired first".into())),
             _ => Ok(()),
         });
-        rewritten.map_err(|fault| self.report(&fault))
+        rewritten.map_err(|fault| self.report(fault))
     }
 }
 
@@ -298,7 +314,7 @@ impl View {
                 return RoomError(store.damage.get().unwrap_or_else(|| format!("the file was replaced: {fault}")));
             }
             store.has_failed.store(true, Ordering::Release);
-            RoomError(store.report(&fault))
+            RoomError(store.report(fault).to_string())
         })
     }
 }

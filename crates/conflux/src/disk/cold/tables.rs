@@ -59,7 +59,7 @@ const NAMES_BYTES: usize = 60_000;
 
 /// The reason why an operation on the file failed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Fault {
+pub(crate) enum Fault {
     /// The file does not hold what was written.
     #[error("{0}")]
     Damage(String),

@@ -36,7 +36,7 @@ fn new_files(seed: u64) -> SimulatedFiles {
     files
 }
 
-fn flush(cold: &ColdStore, (head, bytes): &Rows) -> Result<(), String> {
+fn flush(cold: &ColdStore, (head, bytes): &Rows) -> Result<(), super::ColdError> {
     cold.flush(head, &mut &**bytes, true)
 }
 

@@ -64,6 +64,14 @@ pub(crate) struct Segment {
     bytes: u64,
 }
 
+/// A purge could not remove the segments from before its time.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot remove the history in {}: {source}", .directory.display())]
+pub(crate) struct ForgetHistoryError {
+    directory: PathBuf,
+    source: io::Error,
+}
+
 /// The part that the writer shares with the node.
 struct Shared {
     directory: PathBuf,
@@ -199,14 +207,14 @@ impl HistoryFiles {
     }
 
     /// Removes the segments that have started before `before_ms`, once everything that was queued is written. Blocks.
-    pub(crate) fn forget_before(&self, lineage: Lineage, before_ms: u64) -> Result<(), String> {
+    pub(crate) fn forget_before(&self, lineage: Lineage, before_ms: u64) -> Result<(), ForgetHistoryError> {
         let (done, forgotten) = mpsc::channel();
         let _ = self.jobs.send(Job::Forget(lineage, before_ms, done));
         if let Some(writer) = lock(&self.writer).as_ref() {
             writer.thread().unpark();
         }
         let forgotten = forgotten.recv().map_err(io::Error::other).flatten();
-        forgotten.map_err(|error| format!("cannot remove the history in {}: {error}", self.shared.directory.display()))
+        forgotten.map_err(|source| ForgetHistoryError { directory: self.shared.directory.clone(), source })
     }
 
     /// Writes everything that was queued, and releases the directory. Blocks.

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conflux_core::NodeName;
+use conflux_core::codec::CodecError;
 use tokio::time::{Instant, timeout};
 
 use crate::identity::Identity;
@@ -23,7 +24,33 @@ use crate::node::discovery::Discovery;
 use crate::node::discovery::peers::{FREE_MAX, Founders};
 use crate::node::upgrade::request::Offer;
 use crate::stop::Stop;
-use crate::wire::{Arrival, Head, kind};
+use crate::wire::{Arrival, Head, RequestError, kind};
+
+/// The reason why this node does not join a cluster that runs different code.
+#[derive(Debug, thiserror::Error)]
+enum ApplicationError {
+    /// The request for the leader's code has failed.
+    #[error(transparent)]
+    Request(RequestError),
+    /// The leader's answer cannot be decoded.
+    #[error(transparent)]
+    Decode(CodecError),
+    /// The leader has not answered in time.
+    #[error("{leader} runs different code from this node, and does not report which")]
+    NoAnswer { leader: NodeName },
+    /// This node cannot obtain the leader's code.
+    #[error(
+        "refused: {leader} runs {theirs} of the container, {me} was started with {mine}, and the cluster's data do not \
+         contain its script; start both with the same source"
+    )]
+    NoScript { leader: NodeName, theirs: Source, me: NodeName, mine: Source },
+    /// The leader runs another application.
+    #[error(
+        "refused: {leader} runs {theirs} of the container, {me} was started with {mine}, and they have no method in \
+         common; start both with the same source"
+    )]
+    Unrelated { leader: NodeName, theirs: Source, me: NodeName, mine: Source },
+}
 
 impl Discovery {
     fn hello(&self) -> Bytes {
@@ -274,35 +301,31 @@ impl Discovery {
                 discovered.leader = Some(leader);
                 discovered.leader_source = Some(source);
             }
-            Err(refusal) => self.meeting.refuse(&leader, refusal),
+            Err(refusal) => self.meeting.refuse(&leader, refusal.to_string()),
         }
     }
 
     /// Checks whether this node may join a cluster that runs different code, which the node would then run too. Code
     /// with no method in common counts as a different application.
-    async fn is_same_application(&self, cluster: u64, leader: &NodeName) -> Result<(), String> {
+    async fn is_same_application(&self, cluster: u64, leader: &NodeName) -> Result<(), ApplicationError> {
         let head = Head { kind: kind::EDITION, group: 0, cluster };
         let answer = self.node.wire.request(leader, head, Bytes::new());
         let patience = self.node.options.timing.election_timeout_max;
         let theirs = match timeout(patience, answer).await {
-            Ok(Ok(body)) => Offer::decode(&body).map_err(|error| error.to_string())?,
-            Ok(Err(error)) => return Err(error.to_string()),
-            Err(_) => return Err(format!("{leader} runs different code from this node, and does not report which")),
+            Ok(Ok(body)) => Offer::decode(&body).map_err(ApplicationError::Decode)?,
+            Ok(Err(error)) => return Err(ApplicationError::Request(error)),
+            Err(_) => return Err(ApplicationError::NoAnswer { leader: leader.clone() }),
         };
         let mine = &self.node.program;
         if mine.methods.iter().any(|method| theirs.methods.contains(method)) {
             return Ok(());
         }
-        let why = match theirs.methods.is_empty() {
-            true => "the cluster's data do not contain its script",
-            false => "they have no method in common",
-        };
-        Err(format!(
-            "refused: {leader} runs {} of the container, {} was started with {}, and {why}; start both with the same source",
-            theirs.source,
-            self.node.me().name,
-            mine.source
-        ))
+        let leader = leader.clone();
+        let me = self.node.me().name.clone();
+        if theirs.methods.is_empty() {
+            return Err(ApplicationError::NoScript { leader, theirs: theirs.source, me, mine: mine.source });
+        }
+        Err(ApplicationError::Unrelated { leader, theirs: theirs.source, me, mine: mine.source })
     }
 
     async fn try_join(&self) {
@@ -555,13 +578,13 @@ impl Discovery {
         if self.node.engine.leading().is_none() {
             return reply.refuse("this node is not the leader");
         }
-        match self
-            .same_source(&arrival.from, join.source)
-            .and_then(|()| self.membership.admit(Member { name: arrival.from, incarnation: join.incarnation }))
-        {
+        if let Err(refusal) = self.same_source(&arrival.from, join.source) {
+            return reply.refuse(&refusal);
+        }
+        match self.membership.admit(Member { name: arrival.from, incarnation: join.incarnation }) {
             Ok(true) => reply.send(Welcome::In(cluster).encode()),
             Ok(false) => reply.send(Welcome::Removed.encode()),
-            Err(refusal) => reply.refuse(&refusal),
+            Err(refusal) => reply.refuse(&refusal.to_string()),
         }
     }
 

@@ -15,7 +15,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use conflux_core::{Digest, Halt, Incarnation, Index, NodeName};
+use conflux_core::codec::CodecError;
+use conflux_core::{Digest, Halt, Incarnation, Index, NodeName, PayloadError};
 use tokio::time::{Instant, timeout};
 
 use crate::base::offload::Offload;
@@ -29,7 +30,7 @@ use crate::node::membership::Membership;
 use crate::raft::View;
 use crate::replica::any::SampleDigest;
 use crate::stop::Stop;
-use crate::wire::{Arrival, kind};
+use crate::wire::{Arrival, RequestError, kind};
 
 /// Maximum number of times in a row that a diverged state is replaced without a matching comparison in between. After
 /// that, the node stops.
@@ -37,6 +38,35 @@ const REPAIRS_MAX: u32 = 3;
 
 /// Timeout for requesting the digest of a past state.
 const ANSWER_TIME: Duration = Duration::from_secs(5);
+
+/// The reason why the first differing action cannot be found.
+#[derive(Debug, thiserror::Error)]
+enum BisectError {
+    /// Reducing the same actions again gives another state.
+    #[error("when rebuilt, the state matches the other nodes' state: it does not depend on its actions alone")]
+    NotReproducible,
+    /// The states already differ at the earliest index that can be compared.
+    #[error("it happened before {0}, and earlier states are no longer retained")]
+    TooEarly(Index),
+    /// The history has dropped the action meanwhile.
+    #[error("the action at {0} is no longer retained")]
+    ActionDropped(Index),
+    /// The history has dropped the state meanwhile.
+    #[error("the state at {0} is no longer retained")]
+    StateDropped(Index),
+    /// This node cannot compute the digest of its state.
+    #[error(transparent)]
+    Digest(PayloadError),
+    /// The other node has not answered in time.
+    #[error("{0} does not answer")]
+    NoAnswer(NodeName),
+    /// The request for the other node's digest has failed.
+    #[error(transparent)]
+    Request(RequestError),
+    /// The other node's answer cannot be decoded.
+    #[error(transparent)]
+    Decode(CodecError),
+}
 
 /// How long a member's report stays valid that it converted its state to changed container types. The member repeats
 /// the report twice a second.
@@ -322,16 +352,19 @@ impl Divergence {
 
     /// Bisects the history for the first action after which this node's state differs from that of the node `there`.
     /// Returns the action's index and JSON, or why none was found.
-    async fn first_divergence(&self, agreed: Index, index: Index, there: &NodeName) -> Result<(Index, String), String> {
+    async fn first_divergence(
+        &self,
+        agreed: Index,
+        index: Index,
+        there: &NodeName,
+    ) -> Result<(Index, String), BisectError> {
         let mut same = agreed.max(self.node.replica.history_begins());
         let mut differs = index;
         if !self.differs(differs, there).await? {
-            return Err("when rebuilt, the state matches the other nodes' state: it does not depend on its actions \
-                alone"
-                .into());
+            return Err(BisectError::NotReproducible);
         }
         if same >= differs || self.differs(same, there).await? {
-            return Err(format!("it happened before {same}, and earlier states are no longer retained"));
+            return Err(BisectError::TooEarly(same));
         }
         while differs.0 - same.0 > 1 {
             let middle = Index(same.0 + (differs.0 - same.0) / 2);
@@ -341,18 +374,17 @@ impl Divergence {
             }
         }
         let action = self.node.replica.action_at(differs, &self.comparing);
-        action.map(|action| (differs, action)).ok_or_else(|| format!("the action at {differs} is no longer retained"))
+        action.map(|action| (differs, action)).ok_or(BisectError::ActionDropped(differs))
     }
 
     /// Returns whether this node and the node `there` have different states at `index`.
-    async fn differs(&self, index: Index, there: &NodeName) -> Result<bool, String> {
+    async fn differs(&self, index: Index, there: &NodeName) -> Result<bool, BisectError> {
         let here = self.node.replica.digest_at(index, &self.comparing);
-        let here = here.ok_or_else(|| format!("the state at {index} is no longer retained"))?;
-        let here = here.map_err(|error| error.to_string())?;
+        let here = here.ok_or(BisectError::StateDropped(index))?.map_err(BisectError::Digest)?;
         let body = Bytes::copy_from_slice(&index.0.to_le_bytes());
         let answer = timeout(ANSWER_TIME, self.node.request(there, kind::DIGEST_AT, body)).await;
-        let answer = answer.map_err(|_| format!("{there} does not answer"))?.map_err(|error| error.to_string())?;
-        Ok(Digest::decode(&answer).map_err(|error| error.to_string())? != here)
+        let answer = answer.map_err(|_| BisectError::NoAnswer(there.clone()))?.map_err(BisectError::Request)?;
+        Ok(Digest::decode(&answer).map_err(BisectError::Decode)? != here)
     }
 
     /// Answers a member's request for the digest of a past state.

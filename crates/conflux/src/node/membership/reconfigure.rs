@@ -48,6 +48,17 @@ impl LeaderService for Membership {
     }
 }
 
+/// The reason why the leader does not queue a request to join.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum AdmitError {
+    /// A member with that name has answered recently.
+    #[error("another node named {name} is running, incarnation {incarnation}")]
+    NameInUse { name: NodeName, incarnation: Incarnation },
+    /// Too many requests are queued.
+    #[error("{} nodes are already waiting to join", WAITING_MAX)]
+    QueueFull,
+}
+
 impl Membership {
     /// Returns the members, including nodes that were added as voters but have not joined yet.
     pub(crate) fn members(&self) -> Vec<MemberStatus> {
@@ -363,17 +374,17 @@ impl Membership {
     }
 
     /// Queues a node's request to join. Returns `false` if the node was permanently removed.
-    pub(crate) fn admit(&self, member: Member) -> Result<bool, String> {
+    pub(crate) fn admit(&self, member: Member) -> Result<bool, AdmitError> {
         if self.node.published.roster().is_removed(&member.name, member.incarnation) {
             return Ok(false);
         }
         let view = self.node.engine.view();
         if let Some(other) = self.running_namesake(&view, &member) {
-            return Err(format!("another node named {} is running, incarnation {}", member.name, other.incarnation));
+            return Err(AdmitError::NameInUse { name: member.name.clone(), incarnation: other.incarnation });
         }
         let mut waiting = self.joining.waiting();
         if waiting.len() >= WAITING_MAX && !waiting.contains_key(&member.name) {
-            return Err(format!("{WAITING_MAX} nodes are already waiting to join"));
+            return Err(AdmitError::QueueFull);
         }
         waiting.insert(member.name.clone(), member);
         drop(waiting);

@@ -109,7 +109,7 @@ impl Membership {
             Ok(()) => Resumed::Complete(self.node.engine.extent()),
             Err(why) => {
                 tracing::warn!("{member} started with an older copy of its data: {why}. It gives up its vote");
-                Resumed::Older(why)
+                Resumed::Older(why.to_string())
             }
         };
         reply.send(answer.encode());

@@ -5,6 +5,7 @@
 
 mod level;
 pub(crate) mod objection;
+mod obstacle;
 pub(crate) mod request;
 mod rollback_window;
 mod rolling;
@@ -35,6 +36,7 @@ use crate::node::mailbox::{Mailbox, ReadyUpgrade, UpgradeAnswer};
 use crate::node::membership::Membership;
 use crate::node::read::{ReadError, Reader};
 use crate::node::upgrade::objection::Examiner;
+use crate::node::upgrade::obstacle::UpgradeObstacle;
 use crate::node::upgrade::request::{DeployNews, Offer, UpgradeWanted};
 use crate::node::upgrade::running_trials::RunningTrials;
 use crate::raft::View;
@@ -263,7 +265,7 @@ impl Upgrades {
             ));
         }
         if let Err(why) = self.check_without(&wanted.without) {
-            return LeaderReply::Refused(why);
+            return LeaderReply::Refused(why.to_string());
         }
         // A Rust program with two versions was written to convert the state.
         let is_careful = cause == Cause::Deploy && self.node.program.follows;
@@ -279,14 +281,14 @@ impl Upgrades {
             let _voters_stay = self.membership.lock_voters().await;
             let offers = self.offers(&wanted.without).await;
             match (self.can_all_follow(wanted.to, &offers), cause) {
-                (Err(why), Cause::Command) => return LeaderReply::Refused(why),
-                (Err(why), Cause::Deploy) => return LeaderReply::NotLeading(why),
+                (Err(why), Cause::Command) => return LeaderReply::Refused(why.to_string()),
+                (Err(why), Cause::Deploy) => return LeaderReply::NotLeading(why.to_string()),
                 (Ok(()), Cause::Deploy) if !self.missing(&offers).is_empty() => return not_done(),
                 (Ok(()), _) => {}
             }
             let raises_level = cause == Cause::Command && wanted.without.is_empty() && behind(&offers).is_empty();
             if let Err(why) = self.check_features(&features, raises_level, &offers) {
-                return LeaderReply::Refused(why);
+                return LeaderReply::Refused(why.to_string());
             }
             let (answer, answered) = oneshot::channel();
             let others = offers.iter().filter_map(|(_, offer)| Some(offer.as_ref()?.source.code));
@@ -319,7 +321,7 @@ impl Upgrades {
         let offers = self.offers(without).await;
         let raises_level = without.is_empty() && behind(&offers).is_empty();
         let checked = self.check_without(without).and_then(|()| self.can_all_follow(to, &offers));
-        checked.and_then(|()| self.check_features(features, raises_level, &offers)).err()
+        checked.and_then(|()| self.check_features(features, raises_level, &offers)).err().map(|why| why.to_string())
     }
 
     /// Makes the leader's check of `features` on this node, because a leader of an earlier release does not know all of them.
@@ -328,44 +330,39 @@ impl Upgrades {
             return Ok(());
         }
         let offers = self.offers(without).await;
-        self.check_features(features, without.is_empty() && behind(&offers).is_empty(), &offers)
+        let raises_level = without.is_empty() && behind(&offers).is_empty();
+        self.check_features(features, raises_level, &offers).map_err(|why| why.to_string())
     }
 
     /// Checks that an upgrade introduces no `features` while nodes that lack them may serve, now or after a rollback.
-    fn check_features(&self, features: &[&str], raises_level: bool, offers: &Offers) -> Result<(), String> {
-        for (nth, feature) in ASKED_FEATURES.iter().enumerate().filter(|(_, feature)| features.contains(feature)) {
+    fn check_features(&self, features: &[&str], raises_level: bool, offers: &Offers) -> Result<(), UpgradeObstacle> {
+        for (nth, feature) in ASKED_FEATURES.into_iter().enumerate().filter(|(_, feature)| features.contains(feature)) {
             let lacking = offers.iter().filter(|(_, offer)| offer.as_ref().is_some_and(|offer| offer.features <= nth));
-            let lacking = Vec::from_iter(lacking.map(|(member, _)| &*member.name)).join(", ");
-            if !lacking.is_empty() {
-                return Err(format!(
-                    "the new code has {feature}, which earlier releases of conflux may be unable to run: start {lacking} with this release"
-                ));
+            let members = Vec::from_iter(lacking.map(|(member, _)| member.name.clone()));
+            if !members.is_empty() {
+                return Err(UpgradeObstacle::LacksFeature { feature, members });
             }
         }
         // Changed SQL concerns only the members that serve now, and needs no format level.
         let features = &Vec::from_iter(features.iter().copied().filter(|feature| *feature != NEWER_SQL));
-        let behind = behind(offers).join(", ");
+        let behind = behind(offers);
         let level = self.node.published.news_now().level;
         let has_users = raises_level || level.map_or(behind.is_empty(), |level| level >= USERS_LEVEL);
         let lacks_parts = needs_parts_level(features) && level.is_some_and(|level| level < PARTS_LEVEL);
         if features.is_empty() || (has_users && !lacks_parts) {
             return Ok(());
         }
-        let first = if behind.is_empty() { String::new() } else { format!("start {behind} with this release, and ") };
-        Err(format!(
-            "the new code uses {}, which earlier releases of conflux cannot run, and the cluster still admits them: \
-             {first}raise the format level with `conflux upgrade --format-level`",
-            features.join(" and ")
-        ))
+        Err(UpgradeObstacle::LevelTooLow {
+            features: features.iter().copied().map(String::from).collect(),
+            behind: behind.into_iter().map(String::from).collect(),
+        })
     }
 
-    fn check_without(&self, without: &[NodeName]) -> Result<(), String> {
+    fn check_without(&self, without: &[NodeName]) -> Result<(), UpgradeObstacle> {
         let View { voters, learners, .. } = self.node.engine.view();
-        let members: Vec<&str> = voters.iter().chain(&learners).map(|member| &*member.name).collect();
-        match without.iter().find(|name| !members.contains(&&***name)) {
-            Some(name) => {
-                Err(format!("--without names {name:?}, which is not a member; the members are {}", members.join(", ")))
-            }
+        let members: Vec<NodeName> = voters.iter().chain(&learners).map(|member| member.name.clone()).collect();
+        match without.iter().find(|name| !members.contains(name)) {
+            Some(name) => Err(UpgradeObstacle::NotAMember { name: name.clone(), members }),
             None => Ok(()),
         }
     }
@@ -410,50 +407,34 @@ impl Upgrades {
     }
 
     /// Checks that every member's program can run the code `to`. A member that cannot would stop.
-    fn can_all_follow(&self, to: Source, offers: &Offers) -> Result<(), String> {
+    fn can_all_follow(&self, to: Source, offers: &Offers) -> Result<(), UpgradeObstacle> {
         let view = self.node.engine.view();
         let mut silent = Vec::new();
         for (member, started) in offers {
             match started {
                 Some(started) if started.follows || started.source == to => {}
                 Some(started) if self.node.program.follows => {
-                    return Err(format!(
-                        "{} can only run its own code ({}): start it with `conflux node`",
-                        member.name, started.source
-                    ));
+                    return Err(UpgradeObstacle::CannotFollow { member: member.name.clone(), code: started.source });
                 }
                 Some(started) => {
-                    return Err(format!(
-                        "{} was started with {}: start it with the new program",
-                        member.name, started.source
-                    ));
+                    return Err(UpgradeObstacle::OtherProgram { member: member.name.clone(), code: started.source });
                 }
                 // An absent learner does not block the upgrade. If it cannot run the edition, it reports that when it
                 // returns.
                 None if !view.voters.contains(member) && !self.node.is_responsive(member) => {}
-                None => silent.push(&*member.name),
+                None => silent.push(member.name.clone()),
             }
         }
         let others = offers.iter().filter(|(member, offer)| offer.is_some() && view.voters.contains(member)).count();
         let able = others + usize::from(view.voters.contains(self.node.me()));
         let voters = view.voters.len();
-        if silent.is_empty() && 2 * able <= voters {
-            return Err(format!(
-                "only {able} of {voters} voters are known to be able to run the new edition, so the cluster could \
-                 stop: --without has to leave a majority"
-            ));
+        if !silent.is_empty() {
+            return Err(UpgradeObstacle::NoAnswer { members: silent });
         }
-        if silent.is_empty() {
-            return Ok(());
+        if 2 * able <= voters {
+            return Err(UpgradeObstacle::NoMajority { able, voters });
         }
-        let names = |between| silent.join(between);
-        Err(format!(
-            "{}: no answer. A node that is down, or runs a release of conflux without upgrade support, could not \
-             continue after the upgrade. Start it with this release, or upgrade without it (--without {}): then it \
-             needs this release when it comes back",
-            names(", "),
-            names(",")
-        ))
+        Ok(())
     }
 
     /// Answers another node's query about the code that this node was started with and can run.
