@@ -112,7 +112,7 @@ pub fn program() -> ExitCode {
             Err(Refusal::new("`deploy` is part of the npm package: run `npx conflux deploy` in a project that has it"))
         }
         ProgramCommand::Remote(RemoteCommand::State { from: Some(location), time, room, read, .. }) => {
-            kept::state(&ScriptFactory::named(None)?, (&location, &read), time, room.as_ref())
+            kept::state(&ScriptFactory::named(None)?, &location, &read, time, room.as_ref())
         }
         ProgramCommand::Remote(command) => commands::remote::run(&name, command),
         ProgramCommand::Init(options) => commands::init::run(&options),
@@ -164,7 +164,7 @@ pub fn main<C: Container>(container: C) -> ExitCode {
         OwnCommand::Upgrade(how) => commands::remote::upgrade::run_own(&name, &how),
         OwnCommand::Verify(options) => verify::verify(&name, &unchecked(factory), &options),
         OwnCommand::Remote(RemoteCommand::State { from: Some(location), time, room, read, .. }) => {
-            kept::state(&unchecked(factory), (&location, &read), time, room.as_ref())
+            kept::state(&unchecked(factory), &location, &read, time, room.as_ref())
         }
         OwnCommand::Remote(command) => commands::remote::run(&name, command),
         #[cfg(feature = "sim")]

@@ -112,7 +112,7 @@ impl JsContainer {
             let container = self.clone();
             let own = name.to_owned();
             users = users.reader(reader, name, move |state, viewer, arguments| {
-                container.view((reader, &own), state, viewer, arguments).map(ViewValue::Text)
+                container.view(reader, &own, state, viewer, arguments).map(ViewValue::Text)
             });
         }
         selects().fold(users, |users, (name, select)| users.with_sql(name, select.clone()))
@@ -122,7 +122,8 @@ impl JsContainer {
     /// one letter for the kind, and JSON. The other rooms that it has read follow, each on a line of its own.
     fn view(
         &self,
-        (reader, name): (Reader, &str),
+        reader: Reader,
+        name: &str,
         state: &JsState,
         viewer: &Viewer<'_>,
         arguments: &[Value],

@@ -200,7 +200,7 @@ impl Realm {
         lock(&wanted).insert(node, failed.clone());
         RUNTIME.spawn(async move {
             let (opened, tcp) = loop {
-                match contain_async("opening", options::open((&queue, node), &description, failed.clone()))
+                match contain_async("opening", options::open(&queue, node, &description, failed.clone()))
                     .await
                     .unwrap_or_else(|why| Err(NotOpened::Wrong(why)))
                 {
@@ -322,7 +322,7 @@ impl Realm {
     pub fn recover(&self, node: u32, ticket: u32, request: String) {
         let queue = self.queue.clone();
         RUNTIME.spawn_blocking(move || {
-            let answer = contain("recovering", || recovery::run((&queue, node), &request)).flatten();
+            let answer = contain("recovering", || recovery::run(&queue, node, &request)).flatten();
             post_answer(&queue, ticket, answer.as_ref());
         });
     }

@@ -241,13 +241,15 @@ impl From<String> for NotOpened {
 
 /// Opens a node from its options in JSON. Also returns its channel, if that has a port.
 pub(crate) async fn open(
-    (queue, node): (&Arc<Queue>, u32),
+    queue: &Arc<Queue>,
+    node: u32,
     description: &str,
     failed: Arc<Failed>,
 ) -> Result<(Node<JsContainer>, Option<TcpChannel>), NotOpened> {
     let parsed: Description = serde_json::from_str(description).map_err(|error| error.to_string())?;
-    let container = JsContainer::new(Program::new((queue, node), parsed.program, failed.clone())?);
-    let own = (container.version(), container.code());
+    let container = JsContainer::new(Program::new(queue, node, parsed.program, failed.clone())?);
+    let version = container.version();
+    let code = container.code();
     let server = container.program().server.clone();
     let mut builder = Node::builder(container, parsed.id).audit(parsed.audit).learner(parsed.learner);
     if let Some(size) = parsed.cluster_size {
@@ -306,16 +308,16 @@ pub(crate) async fn open(
     drop(node.provisional_state());
     // A sole voter upgrades immediately, so wait to let its first calls run on the new code.
     let deadline = Instant::now() + UPGRADE_WAIT;
-    while is_about_to_upgrade(&node, own) && failed.get().is_none() && Instant::now() < deadline {
+    while is_about_to_upgrade(&node, version, code) && failed.get().is_none() && Instant::now() < deadline {
         sleep(Duration::from_millis(10)).await;
     }
     Ok((node, tcp))
 }
 
-fn is_about_to_upgrade(node: &Node<JsContainer>, own: (u32, Digest)) -> bool {
+fn is_about_to_upgrade(node: &Node<JsContainer>, version: u32, code: Digest) -> bool {
     let status = node.status();
     let is_refused = status.notice.is_some_and(|notice| notice.contains("all voters were started with"));
-    let runs_earlier = node.editions().last().is_some_and(|edition| (edition.version, edition.code) != own);
+    let runs_earlier = node.editions().last().is_some_and(|edition| (edition.version, edition.code) != (version, code));
     // The list is empty for a moment after opening.
     let is_alone = status.voters.iter().all(|voter| *voter == status.id);
     runs_earlier && is_alone && status.stopped.is_none() && !is_refused

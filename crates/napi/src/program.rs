@@ -100,7 +100,8 @@ pub(crate) struct Program {
 
 impl Program {
     pub(crate) fn new(
-        (queue, node): (&Arc<Queue>, u32),
+        queue: &Arc<Queue>,
+        node: u32,
         options: ProgramOptions,
         failed: Arc<Failed>,
     ) -> Result<Arc<Program>, String> {

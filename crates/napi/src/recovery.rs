@@ -101,10 +101,10 @@ impl Kept {
 
 /// Creates a new cluster's data from a backup or from one node's disk, and returns a report as JSON. Blocks, and needs
 /// the JavaScript thread to keep running jobs.
-pub(crate) fn run(place: (&Arc<Queue>, u32), request: &str) -> Result<String, String> {
+pub(crate) fn run(queue: &Arc<Queue>, node: u32, request: &str) -> Result<String, String> {
     let Request { program, id, disk, machine, backup, moved, changed, ignore_actions, dry_run, kept } =
         serde_json::from_str(request).map_err(|error| error.to_string())?;
-    let container = JsContainer::new(Program::new(place, program, Arc::default())?);
+    let container = JsContainer::new(Program::new(queue, node, program, Arc::default())?);
     if let Some(kept) = kept {
         return kept.run(container, &id, &file_disk(&disk, false, machine));
     }

@@ -235,10 +235,10 @@ impl OpenNode {
                 Ok("null".into())
             }
             Question::Listen { host, port, tokens, cors, www, private } => {
-                self.listen((&host, port), tokens.as_deref(), cors, (www, private)).await
+                self.listen(&host, port, tokens.as_deref(), cors, www, private).await
             }
             Question::ListenForUsers { host, port, options, has_fetch, www, private } => {
-                self.listen_for_users((&host, port), (*options, has_fetch), (www, private)).await
+                self.listen_for_users(&host, port, *options, has_fetch, www, private).await
             }
             Question::View { room, name, args, user } => {
                 let room = room.as_deref().map(RoomName::new).transpose().map_err(|error| error.to_string())?;
@@ -306,10 +306,12 @@ impl OpenNode {
     /// Serves the node over HTTP and returns the bound address.
     async fn listen(
         &self,
-        (host, port): (&str, u16),
+        host: &str,
+        port: u16,
         tokens: Option<&str>,
         cors: Vec<String>,
-        (www, private): (Option<String>, Vec<PathBuf>),
+        www: Option<String>,
+        private: Vec<PathBuf>,
     ) -> Result<String, String> {
         let access = match tokens {
             None => Access::Loopback,
@@ -333,9 +335,12 @@ impl OpenNode {
     /// Starts the server for end users' browsers, and returns the bound address.
     async fn listen_for_users(
         &self,
-        (host, port): (&str, u16),
-        (options, has_fetch): (PortOptions, bool),
-        (www, private): (Option<String>, Vec<PathBuf>),
+        host: &str,
+        port: u16,
+        options: PortOptions,
+        has_fetch: bool,
+        www: Option<String>,
+        private: Vec<PathBuf>,
     ) -> Result<String, String> {
         let certificate = options.certificate()?;
         let mut options = options.load(self.node.container().program())?;

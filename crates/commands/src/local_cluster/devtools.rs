@@ -109,7 +109,7 @@ pub(crate) struct Devtools {
 
 impl Devtools {
     /// Starts the server for `size` nodes that run `file`. All nodes are down until [`Devtools::set_node`] is called.
-    pub(crate) fn serve((listener, address): (TcpListener, SocketAddr), file: String, size: usize) -> Devtools {
+    pub(crate) fn serve(listener: TcpListener, address: SocketAddr, file: String, size: usize) -> Devtools {
         let nodes = (0..size).map(|nth| NodeOverview { name: name_of(nth).to_string(), up: false, wiped: false });
         let overview = Overview { file, nodes: nodes.collect(), groups: None, delay_ms: 0 };
         let (controls, requests) = mpsc::channel(1);

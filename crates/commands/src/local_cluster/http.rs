@@ -124,7 +124,7 @@ impl DevHttp {
         let limits = Limits { grace: GRACE, ..Limits::default() };
         let options = Options { cors: cors.into(), limits, ..Options::default() };
         let servers = addresses.iter().zip(listeners).map(|((name, address), listener)| {
-            (name.clone(), HttpServer::serve((listener, *address, options.clone()), www.as_deref(), private.clone()))
+            (name.clone(), HttpServer::serve(listener, *address, options.clone(), www.as_deref(), private.clone()))
         });
         Ok(DevHttp {
             servers: servers.collect(),
@@ -138,7 +138,7 @@ impl DevHttp {
             users,
             www,
             private,
-            devtools: devtools.map(|bound| Devtools::serve(bound, factory.name(), size)),
+            devtools: devtools.map(|(listener, address)| Devtools::serve(listener, address, factory.name(), size)),
             has_explicit_devtools,
             server,
             server_processes: BTreeMap::new(),
@@ -178,7 +178,7 @@ impl DevHttp {
         if let Some((name, address)) = self.addresses.iter().find(|(name, _)| **name == *node.id()) {
             if !self.servers.contains_key(name) {
                 let listener = bind_again(name, *address).await?;
-                let server = HttpServer::serve((listener, *address, self.options.clone()), www, self.private.clone());
+                let server = HttpServer::serve(listener, *address, self.options.clone(), www, self.private.clone());
                 self.servers.insert(name.clone(), server);
             }
             self.servers[name].opening.opened(node.clone());

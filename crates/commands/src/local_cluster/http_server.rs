@@ -22,7 +22,9 @@ pub(crate) struct HttpServer {
 impl HttpServer {
     /// Starts the server. It also serves the static files in `www`, except those in `private`.
     pub(crate) fn serve(
-        (listener, address, options): (TcpListener, SocketAddr, Options),
+        listener: TcpListener,
+        address: SocketAddr,
+        options: Options,
         www: Option<&Path>,
         private: Vec<PathBuf>,
     ) -> HttpServer {

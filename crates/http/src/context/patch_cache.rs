@@ -80,11 +80,11 @@ impl FollowEvent {
     }
 
     /// Advances to the next state and records its patch, if any. Returns the previous state.
-    fn advance(&mut self, (history, index, state): Read, patch: Option<Bytes>) -> Arc<dyn JsonState> {
+    fn advance(&mut self, reading: StateReading, patch: Option<Bytes>) -> Arc<dyn JsonState> {
         self.number += 1;
-        self.history = history;
-        self.index = index;
-        let old = std::mem::replace(&mut self.state, state);
+        self.history = reading.history;
+        self.index = reading.index;
+        let old = std::mem::replace(&mut self.state, reading.state);
         match patch {
             Some(patch) => {
                 self.patches_bytes += patch.len();
@@ -103,15 +103,20 @@ impl FollowEvent {
     }
 }
 
-type Read = (History, Index, Arc<dyn JsonState>);
+/// A state, with its history and its action index.
+struct StateReading {
+    history: History,
+    index: Index,
+    state: Arc<dyn JsonState>,
+}
 
-/// Reads a consistent triple: the cluster id and generation, the action index, and the state at that index.
-fn read(node: &dyn JsonNode) -> Read {
+/// Reads the state, and repeats that if the history has changed meanwhile.
+fn read(node: &dyn JsonNode) -> StateReading {
     loop {
         let history = History::of(&node.status());
         let (index, state) = node.comparable_state();
         if History::of(&node.status()) == history {
-            return (history, index, state);
+            return StateReading { history, index, state };
         }
     }
 }
@@ -126,7 +131,7 @@ impl Followed {
         // Subscribe first, so that no commit after the read is missed.
         let news = node.subscribe(None);
         let reader = node.clone();
-        let (history, index, state) = blocking(move || read(&*reader)).await.ok()?;
+        let StateReading { history, index, state } = blocking(move || read(&*reader)).await.ok()?;
         let series = History { cluster: rand::rng().random(), generation: 0 };
         let published = FollowEvent { number: 0, history, index, state, patches: VecDeque::new(), patches_bytes: 0 };
         let (sender, state) = watch::channel(published);
@@ -191,13 +196,13 @@ async fn keep(
         let reader = node.clone();
         let done = blocking(move || {
             let read = read(&*reader);
-            let patch = read.2.patch_from(&*before);
+            let patch = read.state.patch_from(&*before);
             (read, patch)
         });
         let Ok((read, patch)) = done.await else { return };
         let number = published.borrow().number + 1;
         let event = patch.map(|patch| {
-            let (history, index, ..) = &read;
+            let StateReading { history, index, .. } = &read;
             let mut text = format!(
                 "id: {}-{number}\nevent: patch\ndata: {{\"history\":\"{history}\",\"index\":{index},\"patch\":",
                 followed.series
@@ -253,8 +258,9 @@ mod tests {
             FollowEvent { number: 0, history, index: Index(0), state, patches: VecDeque::new(), patches_bytes: 0 };
         let count = |published: &FollowEvent, after| published.after(after).map(|patches| patches.len());
         assert_eq!([count(&published, 0), count(&published, 1)], [Some(0), None]);
+        let reading = || StateReading { history, index: Index(0), state: Arc::new(Value::Null) };
         let mut advance = |patch: Option<&'static [u8]>| {
-            published.advance((history, Index(0), Arc::new(Value::Null)), patch.map(Bytes::from_static));
+            published.advance(reading(), patch.map(Bytes::from_static));
             [0, 1, published.number - 1, published.number, published.number + 1].map(|after| count(&published, after))
         };
         assert_eq!(advance(Some(b"x")), [Some(1), Some(0), Some(1), Some(0), None]);
@@ -268,7 +274,7 @@ mod tests {
         assert_eq!((published.patches.len(), published.patches_bytes), (PATCHES_MAX, PATCHES_MAX));
         let large = Bytes::from(vec![0; PATCHES_BYTES_MAX / 2]);
         for _ in 0..3 {
-            published.advance((history, Index(0), Arc::new(Value::Null)), Some(large.clone()));
+            published.advance(reading(), Some(large.clone()));
         }
         assert_eq!((published.patches.len(), published.patches_bytes), (2, PATCHES_BYTES_MAX));
     }

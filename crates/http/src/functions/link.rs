@@ -145,7 +145,8 @@ impl Link {
 /// Exchanges frames until the connection fails, and returns the reason.
 pub(super) async fn serve(
     connection: Connection,
-    (node, operations): (Arc<dyn JsonNode>, Arc<Operations>),
+    node: Arc<dyn JsonNode>,
+    operations: Arc<Operations>,
     is_supervised: bool,
     adopt: impl Fn(Arc<Link>, Exports),
 ) -> String {

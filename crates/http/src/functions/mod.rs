@@ -91,7 +91,7 @@ impl Functions {
             on_ready(&exports);
             self.current.send_replace(Current { link: Some(link), exports: Some(Arc::new(exports)), has_loaded: true });
         };
-        link::serve(connection, (node.clone(), self.operations.clone()), is_supervised, adopt).await
+        link::serve(connection, node.clone(), self.operations.clone(), is_supervised, adopt).await
     }
 
     /// Records that the functions do not run. Requests for other paths than `/api/` then no longer wait for their first

@@ -239,11 +239,11 @@ async fn connection(
             stream = Box::pin(tokio::time::timeout(limits.head_time, acceptor.accept(stream))) => stream,
         };
         return match stream.unwrap_or_else(|late| Err(late.into())) {
-            Ok(stream) => requests(Box::new(stream), (peer, Some(Encrypted)), router, limits, ending).await,
+            Ok(stream) => requests(Box::new(stream), peer, Some(Encrypted), router, limits, ending).await,
             Err(error) => tracing::debug!("{peer}: {error}"),
         };
     }
-    requests(Box::new(stream), (peer, None), router, limits, ending).await;
+    requests(Box::new(stream), peer, None, router, limits, ending).await;
 }
 
 /// A connection with or without TLS. The server is compiled once for both.
@@ -253,7 +253,8 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 async fn requests(
     stream: Box<dyn Stream>,
-    (peer, encrypted): (SocketAddr, Option<Encrypted>),
+    peer: SocketAddr,
+    encrypted: Option<Encrypted>,
     router: Router,
     limits: Limits,
     mut ending: Ending,

@@ -108,7 +108,7 @@ impl Edits {
         session.cluster.print_findings();
         let now = session.cluster.latest().map(|node| node.state().1).unwrap_or_default();
         let (index, notes) = taken.map_or((index, Vec::new()), |taken| (taken.index, taken.notes));
-        Ok(describe(&name, index, (&methods, &session.cluster.methods()), &paths_that_differ(&state, &now), &notes))
+        Ok(describe(&name, index, &methods, &session.cluster.methods(), &paths_that_differ(&state, &now), &notes))
     }
 }
 
@@ -116,12 +116,14 @@ impl Edits {
 fn describe(
     name: &str,
     index: Index,
-    (before, now): (&[String], &[String]),
+    old_methods: &[String],
+    new_methods: &[String],
     differences: &[Difference],
     notes: &[String],
 ) -> String {
     let mut text = format!("{name} was edited and reloaded; continuing with the state at index {index}");
-    for (what, of, others) in [("new methods", now, before), ("removed methods", before, now)] {
+    for (what, of, others) in [("new methods", new_methods, old_methods), ("removed methods", old_methods, new_methods)]
+    {
         let names: Vec<&str> = of.iter().filter(|name| !others.contains(name)).map(String::as_str).collect();
         if !names.is_empty() {
             text += &format!("\n  {what}: {}", names.join(", "));

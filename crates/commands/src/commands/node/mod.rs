@@ -161,12 +161,9 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: Settings) -> Result<Ex
     let _log = LogMode::begin();
     // Serve HTTP before opening too, so that health and readiness probes get an answer.
     let www = settings.www.as_deref();
-    let http = http.map(|http| {
-        HttpServer::serve(
-            http,
-            www,
-            [settings.private_files(), effects.server_files(), unpublished(www, &factory)].concat(),
-        )
+    let http = http.map(|(listener, address, options)| {
+        let private = [settings.private_files(), effects.server_files(), unpublished(www, &factory)].concat();
+        HttpServer::serve(listener, address, options, www, private)
     });
     let Some(node) = open(&factory, &settings, &loaded, &channel, http.as_ref(), &mut signals).await? else {
         end(&settings.id, close::<F::Container>(&settings.id, None, &channel, http, None), &mut signals).await;

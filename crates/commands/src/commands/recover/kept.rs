@@ -97,7 +97,8 @@ pub(super) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Resu
 /// Implements `state --from`.
 pub(crate) fn state<F: Factory>(
     factory: &F,
-    (location, options): (&str, &ReadOptions),
+    location: &str,
+    options: &ReadOptions,
     time_ms: Option<u64>,
     room: Option<&RoomName>,
 ) -> Result<Exit, Refusal> {

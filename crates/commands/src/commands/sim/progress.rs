@@ -23,8 +23,10 @@ pub(super) struct Far(Arc<Shared>);
 struct Shared {
     bar: ProgressBar,
     words: Mutex<String>,
-    /// The text before and after the seed's number in the command that reruns a seed.
-    again: (String, String),
+    /// The text before the seed's number in the command that reruns a seed.
+    before_seed: String,
+    /// The text after that number.
+    after_seed: String,
     ended: AtomicBool,
     /// Set on interrupt, to stop the simulation.
     stopped: Arc<AtomicBool>,
@@ -36,16 +38,16 @@ impl Far {
     pub(super) fn of_one(seed: u64, is_traced: bool) -> Far {
         let traced = if is_traced { "; its trace ends there" } else { "" };
         let words = format!("seed {seed} did not finish{traced}");
-        let far = Far::new(ProgressBar::hidden(), words, (String::new(), String::new()));
+        let far = Far::new(ProgressBar::hidden(), words, String::new(), String::new());
         far.listen();
         far
     }
 
-    pub(super) fn of_many(before: String, behind: String) -> Far {
+    pub(super) fn of_many(before_seed: String, after_seed: String) -> Far {
         let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr());
         let style = ProgressStyle::with_template("{bar:40} {pos} of {len} seeds  {elapsed}  {msg}");
         let bar = bar.with_style(style.expect("the template is well-formed"));
-        let far = Far::new(bar, "no seed has finished yet".into(), (before, behind));
+        let far = Far::new(bar, "no seed has finished yet".into(), before_seed, after_seed);
         far.listen();
         if std::io::stderr().is_terminal() {
             far.0.bar.enable_steady_tick(DRAW_EVERY);
@@ -55,11 +57,12 @@ impl Far {
         far
     }
 
-    fn new(bar: ProgressBar, words: String, again: (String, String)) -> Far {
+    fn new(bar: ProgressBar, words: String, before_seed: String, after_seed: String) -> Far {
         Far(Arc::new(Shared {
             bar,
             words: Mutex::new(words),
-            again,
+            before_seed,
+            after_seed,
             ended: AtomicBool::new(false),
             stopped: Arc::default(),
             exit: OnceLock::new(),
@@ -67,7 +70,7 @@ impl Far {
     }
 
     pub(super) fn report(&self, progress: &Progress) {
-        let Shared { bar, again: (before, behind), .. } = &*self.0;
+        let Shared { bar, before_seed, after_seed, .. } = &*self.0;
         *self.0.words.lock().unwrap_or_else(PoisonError::into_inner) = progress.to_string();
         match progress {
             Progress::Seeds { held, of } => {
@@ -76,7 +79,8 @@ impl Far {
             }
             // Report immediately, because shrinking may take longer than the user wants to wait.
             Progress::Broken { seed, wrong } => bar.suspend(|| {
-                tell!("seed {seed} breaks {wrong}\nshrinking it; to run the original:\n  {before} {seed}{behind}");
+                let command = format!("{before_seed} {seed}{after_seed}");
+                tell!("seed {seed} breaks {wrong}\nshrinking it; to run the original:\n  {command}");
             }),
             Progress::Shrinking { .. } => bar.set_message(progress.to_string()),
         }

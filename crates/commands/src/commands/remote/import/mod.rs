@@ -89,7 +89,7 @@ impl ImportOptions {
         let nodes = Nodes { addresses, token: self.at.token()?, patience: self.timeout, cluster: OnceCell::new() };
         let mut clock = Lane::new(&nodes, random_request_id());
         let welcome = clock.welcome().await?;
-        let plan = self.check((input, bytes), &client, &methods, &welcome)?;
+        let plan = self.check(input, bytes, &client, &methods, &welcome)?;
 
         let cluster = nodes.cluster.get().cloned().unwrap_or_default();
         let mut identity = Identity { import: random_request_id(), calls: plan.digest.to_string(), cluster };
@@ -144,7 +144,8 @@ impl ImportOptions {
     /// Reads the whole input, so that a mistake in a late line is found before any call is made.
     fn check(
         &self,
-        (input, bytes): (impl BufRead, Option<u64>),
+        input: impl BufRead,
+        bytes: Option<u64>,
         client: &Client,
         methods: &[String],
         welcome: &Value,
