@@ -72,7 +72,7 @@ pub enum BackupError {
 }
 
 /// Encodes everything before the store, which has `length` bytes.
-fn header((cluster, generation, index): (u64, u64, Index), length: u64) -> Vec<u8> {
+fn header(cluster: u64, generation: u64, index: Index, length: u64) -> Vec<u8> {
     let mut bytes = BACKUP.to_vec();
     bytes.put_u8(VERSION);
     for number in [cluster, generation, index.0] {
@@ -110,7 +110,7 @@ impl Backup {
     /// Encodes the backup for storage.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = header((self.cluster, self.generation, self.index), self.store.len() as u64);
+        let mut bytes = header(self.cluster, self.generation, self.index, self.store.len() as u64);
         bytes.reserve(self.store.len() + DIGEST_BYTES);
         bytes.put(&self.store);
         let digest = Digest::of_bytes(&bytes);
@@ -189,9 +189,9 @@ impl std::fmt::Debug for BackupReader {
 }
 
 impl BackupReader {
-    pub(crate) fn new((cluster, generation, index): (u64, u64, Index), store: Stream) -> BackupReader {
+    pub(crate) fn new(cluster: u64, generation: u64, index: Index, store: Stream) -> BackupReader {
         let store_length = store.length;
-        let body = Stream::of(header((cluster, generation, index), store_length)).then(store);
+        let body = Stream::of(header(cluster, generation, index, store_length)).then(store);
         let length = body.length + DIGEST_BYTES as u64;
         let body = body.reader.take(body.length);
         BackupReader {
@@ -218,7 +218,7 @@ impl BackupReader {
 
 impl From<Backup> for BackupReader {
     fn from(Backup { cluster, generation, index, store }: Backup) -> BackupReader {
-        BackupReader::new((cluster, generation, index), Stream::of(store))
+        BackupReader::new(cluster, generation, index, Stream::of(store))
     }
 }
 

@@ -243,7 +243,8 @@ impl Disk for FileDisk {
         let journal = FileJournal {
             cold: ColdStore::new(
                 directory.files.clone(),
-                (directory.file(cold::NAME), directory.temporary(cold::NAME)),
+                directory.file(cold::NAME),
+                directory.temporary(cold::NAME),
                 place.disk,
                 if self.blocks() { cold::Tuning::REAL } else { cold::Tuning::SIMULATED },
             ),

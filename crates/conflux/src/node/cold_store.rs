@@ -132,7 +132,7 @@ pub(super) fn answer_rows(node: &Arc<Handle>, arrival: Arrival) {
 
 /// Adds the rows of a gap to `patch`, from whichever of the `members` has them. On failure, returns whether
 /// every member has answered that it cannot read them either.
-async fn fill(node: &Handle, members: &[NodeName], (gap, since): (&Gap, Index), patch: &mut Patch) -> Result<(), bool> {
+async fn fill(node: &Handle, members: &[NodeName], gap: &Gap, since: Index, patch: &mut Patch) -> Result<(), bool> {
     let mut from = gap.start();
     let mut bytes = 0;
     let mut refusals = 0;
@@ -185,7 +185,7 @@ async fn patch_file(node: &Handle, cold: &ColdStore, gaps: &mut Option<Vec<Gap>>
     let mut open = Patch::default();
     let mut is_lost = true;
     for gap in patch.gaps.clone() {
-        if let Err(is_certain) = fill(node, &members, (&gap, since), &mut patch).await {
+        if let Err(is_certain) = fill(node, &members, &gap, since, &mut patch).await {
             is_lost &= is_certain;
             open.gaps.push(gap);
         }

@@ -70,7 +70,7 @@ impl Core {
         self.uploader.as_ref().ok_or_else(no_backup)?.order_base(&self.requests, request).await
     }
 
-    pub(super) fn new(node: Handle, founding: (Founders, Random), shapes: Shapes) -> Core {
+    pub(super) fn new(node: Handle, founders: Founders, random: Random, shapes: Shapes) -> Core {
         let node = Arc::new(node);
         let health = Arc::new(Health::new(node.clone()));
         let reader = Arc::new(Reader::new(node.clone(), health.clone()));
@@ -87,7 +87,8 @@ impl Core {
             requests.clone(),
             membership.clone(),
         ));
-        let discovery = Arc::new(Discovery::new(node.clone(), health.clone(), membership.clone(), founding, shapes));
+        let discovery =
+            Arc::new(Discovery::new(node.clone(), health.clone(), membership.clone(), founders, random, shapes));
         let effects = Arc::new(EffectRunner::new(node.clone()));
         let attendance = Arc::new(Attendance::new(node.clone()));
         let uploader = Uploader::new(node.clone(), reader.clone(), mailbox.clone()).map(Arc::new);

@@ -94,7 +94,7 @@ impl Core {
             store.save().map_err(|error| Halt::Digest { index, error }.to_string())
         });
         let store = saved.await.map_err(|error| error.to_string()).flatten().map_err(TakeError::Save)?;
-        Ok(BackupReader::new((cluster, generation, index), store))
+        Ok(BackupReader::new(cluster, generation, index, store))
     }
 
     /// Takes a snapshot of everything applied so far, and trims the log.
@@ -199,8 +199,10 @@ impl Core {
 /// `contents` is what it read from its disk, and `store` is how far it got.
 pub(super) async fn leave_incident_of_start<C: Container>(
     stop: &Stop,
-    (me, cluster): (Member, u64),
-    (contents, journal): (Contents, Arc<dyn Journal>),
+    me: Member,
+    cluster: u64,
+    contents: Contents,
+    journal: Arc<dyn Journal>,
     store: Store<C>,
     taken_ms: u64,
 ) {

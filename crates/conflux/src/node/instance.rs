@@ -78,7 +78,7 @@ impl<C: Container> Instance<C> {
         if let Some((directory, limit)) = options.kept_history.clone() {
             let cluster = cluster.clone();
             let clock = options.wall_clock.clone();
-            let opened = process::off_task(move || Recorder::open((&directory, limit), cluster, clock)).await;
+            let opened = process::off_task(move || Recorder::open(&directory, limit, cluster, clock)).await;
             recorder = Some(opened.map_err(|error| Stop::Engine(error.to_string()))??);
         }
         let unsent = options.keep.as_ref().map(|backup| Arc::new(Unsent::new(backup.queue_bytes_max())));
@@ -90,7 +90,8 @@ impl<C: Container> Instance<C> {
         let snapshot = contents.snapshot.clone();
         let committed = contents.committed;
         let purged = contents.purged;
-        let for_incident = (Contents { committed, purged, entries, snapshot, ..Contents::default() }, journal.clone());
+        let incident_contents = Contents { committed, purged, entries, snapshot, ..Contents::default() };
+        let incident_journal = journal.clone();
         let engine = Engine::open(
             (me.clone(), resumes),
             &options.timing,
@@ -106,14 +107,14 @@ impl<C: Container> Instance<C> {
         if let Some(stop) = engine.as_ref().err().filter(|stop| stop.is_at_entry()) {
             let store = local.store().clone();
             let now = options.wall_clock.now_ms();
-            leave_incident_of_start(stop, (me, identity.cluster), for_incident, store, now).await;
+            leave_incident_of_start(stop, me, identity.cluster, incident_contents, incident_journal, store, now).await;
         }
         let engine = engine?;
         #[cfg(feature = "bugs")]
         if bugs::is(Bug::DoubleApplyAfterRestart) {
             local.apply_again();
         }
-        let founding = (founders, Random::new(random.next_u64()));
+        let discovery_random = Random::new(random.next_u64());
         let start = Random::new(identity.incarnation.0 ^ identity.starts.rotate_left(32)).next_u64();
         let replica = Arc::downgrade(&local);
         let has_signal = move |room: Option<&_>, name: &str| {
@@ -140,7 +141,7 @@ impl<C: Container> Instance<C> {
             stopped: watch::channel(None).0,
             halting: AtomicBool::new(false),
         };
-        let core = Arc::new(Core::new(node, founding, shapes));
+        let core = Arc::new(Core::new(node, founders, discovery_random, shapes));
         // The node must still have the source that it joined with, or its batches as leader would stop all other nodes.
         // A snapshot takes precedence, because the cluster may have upgraded since.
         if !has_snapshot {

@@ -32,7 +32,7 @@ const FULL_FACTOR: usize = 8;
 
 impl Compaction {
     /// Returns whether a log is too large to wait for the repair of a diverged state.
-    pub(super) fn is_full_for_repair(self, (entries, bytes): (usize, usize)) -> bool {
+    pub(super) fn is_full_for_repair(self, entries: usize, bytes: usize) -> bool {
         entries / FULL_FACTOR > self.batches_max || bytes / FULL_FACTOR > self.bytes_max
     }
 
@@ -183,7 +183,10 @@ mod tests {
             assert_eq!([full_mib, full_mib + 1].map(is_full), [false, true], "{bytes_max}, {snapshot_mib}");
         }
         let small = Compaction { batches_max: 10, bytes_max: 1_000 };
-        assert_eq!([(80, 8_000), (88, 0), (0, 8_008)].map(|size| small.is_full_for_repair(size)), [false, true, true]);
+        assert_eq!(
+            [(80, 8_000), (88, 0), (0, 8_008)].map(|(entries, bytes)| small.is_full_for_repair(entries, bytes)),
+            [false, true, true]
+        );
     }
 
     #[test]

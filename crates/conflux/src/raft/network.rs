@@ -162,7 +162,8 @@ impl Link {
         &self,
         kind: Kind,
         message: M,
-        (least, allowance): (Duration, Duration),
+        least: Duration,
+        allowance: Duration,
     ) -> impl Future<Output = Result<A, RpcError>> + Send + use<A, M> {
         let is_large = !allowance.is_zero();
         let answer = self.ask(kind, message, if is_large { FOREVER } else { least });
@@ -290,7 +291,7 @@ impl Link {
             let least = option.hard_ttl();
             let allowance = self.peers.flow.allowance(&self.target, length);
             let sent = Instant::now();
-            let answer = self.ask_for_long::<Option<SnapshotResponse>, _>(kind::SNAPSHOT, piece, (least, allowance));
+            let answer = self.ask_for_long::<Option<SnapshotResponse>, _>(kind::SNAPSHOT, piece, least, allowance);
             let answer = tokio::select! {
                 biased;
                 closed = &mut cancel => return Err(closed.into()),
@@ -387,7 +388,7 @@ impl RaftNetworkV2<Types> for Link {
             let begun = Instant::now();
             let seen = link.peers.seen.clone();
             let term = request.vote.leader_id.term;
-            let answer = link.ask_for_long::<AppendResponse, _>(kind::APPEND, request, (least, allowance));
+            let answer = link.ask_for_long::<AppendResponse, _>(kind::APPEND, request, least, allowance);
             let answer = link.unless_older(term, prev, answer);
             answer.map(move |mut answer| {
                 match &answer {

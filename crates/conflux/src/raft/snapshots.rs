@@ -111,7 +111,8 @@ impl Engine {
             // A leader that is behind this state cannot replace it, and may need this node's log to commit.
             let can_be_repaired = leader_commit >= self.applied_id();
             // The limits are not scaled, because the disk's snapshot has all sleeping rooms while it is installed.
-            (can_be_repaired && self.compaction.is_full_for_repair(self.log.size())).then_some("its state is repaired")
+            let (entries, bytes) = self.log.size();
+            (can_be_repaired && self.compaction.is_full_for_repair(entries, bytes)).then_some("its state is repaired")
         } else {
             let is_full = self.log.is_building.load(Ordering::Relaxed)
                 && self.compaction.is_full_for_snapshot(self.log.size().1, self.snapshot_bytes());

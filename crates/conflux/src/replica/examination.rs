@@ -61,17 +61,17 @@ pub(crate) fn examine<C: Container>(
             }
             found.sleeping_tried += running.rooms().map_or(0, |rooms| rooms.count(&state)) as u64;
         }
-        let states = (&*state, own.as_ref().unwrap_or(converted));
-        found.version_mismatch = found.version_mismatch.or_else(|| fit::version_mismatch(store, new, states));
-        found.missing_fields = found.missing_fields.or_else(|| fit::missing_fields(store, new, states.1));
-        found.changes.add(running, new, states.0, states.1);
-        found.lost_work.add(store, new, states);
-        found.broken = found.broken.or_else(|| holds(new, states.1).err());
-        found.wake_failure =
-            found.wake_failure.or_else(|| Some(check_agendas(new, states.1, elapsed).err()?.to_string()));
+        let before = &*state;
+        let after = own.as_ref().unwrap_or(converted);
+        found.version_mismatch = found.version_mismatch.or_else(|| fit::version_mismatch(store, new, before, after));
+        found.missing_fields = found.missing_fields.or_else(|| fit::missing_fields(store, new, after));
+        found.changes.add(running, new, before, after);
+        found.lost_work.add(store, new, before, after);
+        found.broken = found.broken.or_else(|| holds(new, after).err());
+        found.wake_failure = found.wake_failure.or_else(|| Some(check_agendas(new, after, elapsed).err()?.to_string()));
         if found.views.warnings.is_empty() && views_time <= VIEWS_TIME + begun.elapsed() / 5 {
             let views_begun = Instant::now();
-            view_fit::compare((running, states.0), (new, states.1), &mut found.views);
+            view_fit::compare(running, before, new, after, &mut found.views);
             views_time += if nth > 0 { views_begun.elapsed() } else { Duration::ZERO };
         }
         if nth > 0 && begun.elapsed() > time_max {

@@ -116,7 +116,7 @@ pub(crate) struct LostWork {
 
 impl LostWork {
     /// Adds the losses of a state that the `new` container turns into `converted`.
-    pub(crate) fn add<C: Container>(&mut self, store: &Store<C>, new: &C, (state, converted): (&C::State, &C::State)) {
+    pub(crate) fn add<C: Container>(&mut self, store: &Store<C>, new: &C, state: &C::State, converted: &C::State) {
         let elapsed = store.stamps().elapsed;
         // Rooms that are sorted into kinds may get other names.
         let has_names = !sorts_rooms(&**store.container(), new);
@@ -200,7 +200,8 @@ pub(crate) fn added_features<C: Container>(running: &C, new: &C) -> Vec<&'static
 pub(crate) fn version_mismatch<C: Container>(
     store: &Store<C>,
     new: &C,
-    (state, converted): (&C::State, &C::State),
+    state: &C::State,
+    converted: &C::State,
 ) -> Option<String> {
     let running = store.container();
     let version = new.version();

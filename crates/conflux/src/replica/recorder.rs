@@ -61,7 +61,8 @@ pub(crate) fn place_after<C: Container>(changes: &Changes<C>) -> HistoryPoint {
 impl Recorder {
     /// Opens the directory. Blocks.
     pub(crate) fn open(
-        (directory, limit): (&Path, HistoryLimit),
+        directory: &Path,
+        limit: HistoryLimit,
         cluster: ClusterId,
         clock: WallClock,
     ) -> Result<Recorder, DiskError> {

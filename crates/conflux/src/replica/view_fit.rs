@@ -61,8 +61,10 @@ impl ViewFindings {
 
 /// Compares the views of `running` with those of `new`, which see the `converted` state.
 pub(crate) fn compare<C: Container>(
-    (running, state): (&C, &C::State),
-    (new, converted): (&C, &C::State),
+    running: &C,
+    state: &C::State,
+    new: &C,
+    converted: &C::State,
     found: &mut ViewFindings,
 ) {
     let before = Side::<C>(running.users(), state);

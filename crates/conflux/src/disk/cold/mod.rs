@@ -74,7 +74,8 @@ pub struct ColdStore {
 impl ColdStore {
     pub(super) fn new(
         files: Arc<dyn Files>,
-        (path, temporary): (PathBuf, PathBuf),
+        path: PathBuf,
+        temporary: PathBuf,
         disk: u128,
         tuning: Tuning,
     ) -> Arc<ColdStore> {

@@ -26,7 +26,7 @@ fn open(files: &SimulatedFiles) -> Arc<ColdStore> {
 }
 
 fn open_with(files: &SimulatedFiles, tuning: Tuning) -> Arc<ColdStore> {
-    ColdStore::new(files.for_process(), (FILE.into(), "/data/rooms.tmp".into()), 7, tuning)
+    ColdStore::new(files.for_process(), FILE.into(), "/data/rooms.tmp".into(), 7, tuning)
 }
 
 fn new_files(seed: u64) -> SimulatedFiles {

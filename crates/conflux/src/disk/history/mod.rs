@@ -369,7 +369,7 @@ impl Writer {
             // Creating it this way sets the permissions of a node's data.
             RealFiles.open(&temporary, Open::Create)?;
             let mut output = BufWriter::new(File::create(&temporary)?);
-            write_start(&mut output, (&head, edition), |output| save(output).map_err(io::Error::other))?;
+            write_start(&mut output, &head, edition, |output| save(output).map_err(io::Error::other))?;
             let bytes = output.stream_position()?;
             output.get_ref().sync_data()?;
             RealFiles.rename(&temporary, &file).map(|()| (output, bytes))

@@ -124,7 +124,8 @@ pub(super) fn write_frame(output: &mut impl Write, content: &[u8]) -> io::Result
 /// Writes everything but the batches. `save` writes the state.
 pub(super) fn write_start(
     output: &mut impl Write,
-    (head, edition): (&Head, &[u8]),
+    head: &Head,
+    edition: &[u8],
     save: impl FnOnce(&mut dyn Write) -> io::Result<()>,
 ) -> io::Result<()> {
     struct Framed<'a, W>(&'a mut W);

@@ -29,7 +29,8 @@ impl Discovery {
         node: Arc<Handle>,
         health: Arc<Health>,
         membership: Arc<Membership>,
-        (founders, random): (Founders, Random),
+        founders: Founders,
+        random: Random,
         shapes: Shapes,
     ) -> Discovery {
         let meeting = Meeting::new(founders, random, health.discovery_notice.clone());

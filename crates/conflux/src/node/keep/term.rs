@@ -198,7 +198,7 @@ impl<'a> Term<'a> {
         });
         let saved = saved.await.map_err(|error| UploadError::interrupted(UploadStep::SaveState, error))?;
         let saved = saved.map_err(UploadError::SaveState)?;
-        let input = BackupReader::new((series.cluster, series.generation, place.index), saved);
+        let input = BackupReader::new(series.cluster, series.generation, place.index, saved);
         let base = Base { series, place, purged_before, parts: input.length.div_ceil(backup.part_bytes as u64) };
         if bugs::is(Bug::BaseCompleteEarly) {
             self.put(UploadStep::CompleteBase, base.name(), vec![follows_gap.into()]).await?;
