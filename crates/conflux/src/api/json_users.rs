@@ -16,7 +16,7 @@ use serde_json::Value;
 
 use crate::api::json::{JsonOutcome, JsonUsers, JsonViews, OnChanges, PageOrder, Principal, StateVersion};
 use crate::api::json_node::to_json_outcome;
-use crate::api::json_views::Views;
+use crate::api::json_views::StateViews;
 use crate::api::node::Node;
 use crate::base::activity::Activity;
 use crate::base::process;
@@ -94,7 +94,7 @@ impl<C: Container> JsonUsers for Node<C> {
         };
         on_changes(changed.as_deref(), &|page| store.sessions().last_of_page(page));
         drop(store);
-        Box::new(Views::new(all, version, self.core().usage.clone(), None))
+        Box::new(StateViews::new(all, version, self.core().usage.clone(), None))
     }
 
     fn tables(&self) -> &Arc<Tables> {
@@ -104,7 +104,7 @@ impl<C: Container> JsonUsers for Node<C> {
     fn views_of_tables(&self, reading: Reading) -> Box<dyn JsonViews> {
         let (state, version) = reading.state();
         let all = state.downcast_ref::<AllRooms<C>>().expect("the tables belong to this node").clone();
-        Box::new(Views::new(all, version, self.core().usage.clone(), Some(reading)))
+        Box::new(StateViews::new(all, version, self.core().usage.clone(), Some(reading)))
     }
 
     fn views_for(&self, room: Option<&RoomName>, name: &str) -> BoxFuture<'static, Box<dyn JsonViews>> {

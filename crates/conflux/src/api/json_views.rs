@@ -22,7 +22,8 @@ use crate::replica::rooms::rooms_sleep;
 use crate::replica::viewing::Viewing;
 use crate::tables::{Reading, SelectRequest};
 
-pub(super) struct Views<C: Container> {
+/// Runs the views and selects of one state.
+pub(super) struct StateViews<C: Container> {
     rooms: Viewing<C>,
     users: Users<C::State, C::Method>,
     version: StateVersion,
@@ -33,10 +34,10 @@ pub(super) struct Views<C: Container> {
     source: u64,
 }
 
-impl<C: Container> Views<C> {
+impl<C: Container> StateViews<C> {
     pub(super) fn new(all: AllRooms<C>, version: StateVersion, usage: Arc<Usage>, tables: Option<Reading>) -> Self {
         let tables = tables.map(RefCell::new);
-        Views { users: all.container.users(), rooms: Viewing::new(all), version, usage, tables, source: 0 }
+        StateViews { users: all.container.users(), rooms: Viewing::new(all), version, usage, tables, source: 0 }
     }
 
     /// Runs a select: its function, and then its SQL.
@@ -70,7 +71,7 @@ impl<C: Container> Views<C> {
     }
 }
 
-impl<C: Container> JsonViews for Views<C> {
+impl<C: Container> JsonViews for StateViews<C> {
     fn version(&self) -> StateVersion {
         self.version
     }

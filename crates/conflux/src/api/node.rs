@@ -68,7 +68,7 @@ use crate::timeline::Timeline;
 /// # Ok(()) }
 /// ```
 pub struct Node<C: Container> {
-    handle: Arc<Handle<C>>,
+    handle: Arc<NodeOwner<C>>,
     /// The room to which [`JsonNode::in_room`](crate::JsonNode::in_room) has restricted the JSON interface.
     pub(super) room: Option<RoomName>,
     /// The user for whom the JSON interface performs: see [`JsonNode::as_caller`](crate::JsonNode::as_caller).
@@ -84,13 +84,13 @@ impl<C: Container> Clone for Node<C> {
 }
 
 /// Closes the node when the last clone is dropped. The node's own tasks hold the core, not this handle.
-struct Handle<C: Container> {
+struct NodeOwner<C: Container> {
     instance: Instance<C>,
     handles: ThreadHandles<C>,
     runtime: tokio::runtime::Handle,
 }
 
-impl<C: Container> Drop for Handle<C> {
+impl<C: Container> Drop for NodeOwner<C> {
     fn drop(&mut self) {
         let core = self.instance.core.clone();
         core.stop_listening();
@@ -132,7 +132,7 @@ pub(super) fn parsed_view(json: &str) -> Result<Value, ViewError> {
 impl<C: Container> Node<C> {
     pub(crate) fn of(instance: Instance<C>) -> Node<C> {
         let handles = ThreadHandles::new(&instance);
-        let handle = Arc::new(Handle { instance, handles, runtime: tokio::runtime::Handle::current() });
+        let handle = Arc::new(NodeOwner { instance, handles, runtime: tokio::runtime::Handle::current() });
         let node = Node { handle, room: None, caller: None, source: CallSource::Node };
         node.examine_deploys();
         node

@@ -23,10 +23,11 @@ use crate::calls::outcome::{CallAnswer, Done, Forgotten, Numbers, PerformError, 
 /// Dropping it after that does not cancel the call.
 #[must_use = "a perform does nothing until it is awaited or started"]
 pub struct Perform<C: Container> {
-    state: State<C>,
+    state: PerformState<C>,
 }
 
-enum State<C: Container> {
+/// The progress of a [`Perform`], which does nothing until it is polled or started.
+enum PerformState<C: Container> {
     Waiting(CallRequest<C>),
     Started(PerformHandle<C>),
     Over,
@@ -45,7 +46,7 @@ struct CallRequest<C: Container> {
 impl<C: Container> Perform<C> {
     pub(crate) fn new(node: ThreadHandle<C>, method: C::Method) -> Self {
         Perform {
-            state: State::Waiting(CallRequest {
+            state: PerformState::Waiting(CallRequest {
                 node,
                 method,
                 timeout: None,
@@ -58,7 +59,7 @@ impl<C: Container> Perform<C> {
 
     fn request(&mut self) -> &mut CallRequest<C> {
         match &mut self.state {
-            State::Waiting(request) => request,
+            PerformState::Waiting(request) => request,
             _ => panic!("a perform that was polled is already queued: set its options before polling it"),
         }
     }
@@ -116,9 +117,9 @@ impl<C: Container> Perform<C> {
     /// Queues the call now. It runs whether or not the handle is awaited.
     pub fn start(self) -> PerformHandle<C> {
         match self.state {
-            State::Waiting(request) => begin(request, None),
-            State::Started(started) => started,
-            State::Over => panic!("a completed perform cannot be started"),
+            PerformState::Waiting(request) => begin(request, None),
+            PerformState::Started(started) => started,
+            PerformState::Over => panic!("a completed perform cannot be started"),
         }
     }
 
@@ -128,7 +129,7 @@ impl<C: Container> Perform<C> {
     /// # Errors
     /// Fails if the call ends without a decision from the leader.
     pub async fn proposed(self) -> Result<(Prediction<C>, PerformHandle<C>), PerformError<C::Rejection>> {
-        let State::Waiting(request) = self.state else { panic!("a perform that was polled is already queued") };
+        let PerformState::Waiting(request) = self.state else { panic!("a perform that was polled is already queued") };
         let (sender, predicted) = oneshot::channel();
         let mut started = begin(request, Some(sender));
         tokio::select! {
@@ -204,14 +205,16 @@ impl<C: Container> Future for Perform<C> {
     type Output = Performed<C>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Performed<C>> {
-        if let State::Waiting(_) = self.state {
-            let State::Waiting(request) = std::mem::replace(&mut self.state, State::Over) else { unreachable!() };
-            self.state = State::Started(begin(request, None));
+        if let PerformState::Waiting(_) = self.state {
+            let PerformState::Waiting(request) = std::mem::replace(&mut self.state, PerformState::Over) else {
+                unreachable!()
+            };
+            self.state = PerformState::Started(begin(request, None));
         }
-        let State::Started(started) = &mut self.state else { panic!("a perform was polled after completion") };
+        let PerformState::Started(started) = &mut self.state else { panic!("a perform was polled after completion") };
         let answer = Pin::new(started).poll(context);
         if answer.is_ready() {
-            self.state = State::Over;
+            self.state = PerformState::Over;
         }
         answer
     }

@@ -250,7 +250,7 @@ impl Regression {
         };
         diverged(&begin)?;
         let mut steps: Vec<Expected> = Vec::new();
-        let mut step = |step: Step<'_, C>| -> Result<(), RegressionError> {
+        let mut step = |step: ReplayedAction<'_, C>| -> Result<(), RegressionError> {
             let change = JsonChange::of(step.action);
             let index = change.index;
             let action = change.action;
@@ -511,7 +511,7 @@ enum ExpectationError {
 }
 
 /// An action, and the state that it leads to.
-struct Step<'a, C: Container> {
+struct ReplayedAction<'a, C: Container> {
     action: &'a Committed<C>,
     reduced: Result<&'a C::State, &'a Failure>,
 }
@@ -523,7 +523,7 @@ fn walk<C: Container, B>(
     mut store: Store<C>,
     code: Code,
     in_scope: impl Fn(EntryId) -> bool,
-    mut see: impl FnMut(Step<'_, C>) -> ControlFlow<B>,
+    mut see: impl FnMut(ReplayedAction<'_, C>) -> ControlFlow<B>,
 ) -> Result<Option<B>, ReplayError> {
     for (id, bytes) in incident.batches().take_while(|(id, _)| in_scope(*id)) {
         let batch = Batch::decode(bytes).map_err(|error| ReplayError::Batch { id, error: error.to_string() })?;
@@ -532,7 +532,7 @@ fn walk<C: Container, B>(
         let mut state = (**store.state()).clone();
         for action in &actions {
             let reduced = action.reduce(store.container(), &mut state);
-            let flow = see(Step { action, reduced: reduced.as_ref().map(|()| &state) });
+            let flow = see(ReplayedAction { action, reduced: reduced.as_ref().map(|()| &state) });
             if let ControlFlow::Break(end) = flow {
                 return Ok(Some(end));
             }

@@ -27,7 +27,7 @@ const DRY_RUN_TIME: Duration = Duration::from_secs(5);
 /// The container code (the *edition*) to upgrade to, and the options for [`Node::upgrade`].
 #[derive(Clone, Debug)]
 pub struct NewEdition {
-    what: What,
+    what: EditionChoice,
     tested_on: Option<Digest>,
     since: Option<Index>,
     by: String,
@@ -35,35 +35,36 @@ pub struct NewEdition {
     without: Vec<NodeName>,
 }
 
+/// The code that a [`NewEdition`] stands for.
 #[derive(Clone, Debug)]
-enum What {
+enum EditionChoice {
     Code(Arc<[u8]>),
     Former,
     StartedWith,
 }
 
 impl NewEdition {
-    fn of(what: What) -> NewEdition {
+    fn of(what: EditionChoice) -> NewEdition {
         NewEdition { what, tested_on: None, since: None, by: String::new(), note: String::new(), without: Vec::new() }
     }
 
     /// Selects the given code, in the form that [`Container::edition`] returns.
     #[must_use]
     pub fn new(code: Arc<[u8]>) -> NewEdition {
-        NewEdition::of(What::Code(code))
+        NewEdition::of(EditionChoice::Code(code))
     }
 
     /// Selects the code that the cluster ran before its last upgrade, for a rollback.
     #[must_use]
     pub fn former() -> NewEdition {
-        NewEdition::of(What::Former)
+        NewEdition::of(EditionChoice::Former)
     }
 
     /// Selects the code that the called node was started with. Use it if restarting the nodes with new code did not
     /// upgrade the cluster automatically.
     #[must_use]
     pub fn started_with() -> NewEdition {
-        NewEdition::of(What::StartedWith)
+        NewEdition::of(EditionChoice::StartedWith)
     }
 
     /// Refuses the upgrade unless the code that the cluster runs still has the digest `code`.
@@ -206,7 +207,7 @@ impl<C: Container> Node<C> {
     pub async fn upgrade(&self, edition: NewEdition) -> Result<Edition, UpgradeError> {
         self.catch_up().await?;
         let running = self.core().node.published.running();
-        if let (What::Former, [.., before, left, present]) = (&edition.what, &running.editions[..])
+        if let (EditionChoice::Former, [.., before, left, present]) = (&edition.what, &running.editions[..])
             && edition.tested_on == Some(left.code)
             && (before.version, before.code) == (present.version, present.code)
         {
@@ -292,18 +293,18 @@ impl<C: Container> Node<C> {
 
     fn code_of(&self, edition: &NewEdition) -> Result<Arc<[u8]>, UpgradeError> {
         let (code, none) = match &edition.what {
-            What::Code(code) if code.len() > EDITION_BYTES_MAX => {
+            EditionChoice::Code(code) if code.len() > EDITION_BYTES_MAX => {
                 let why = format!("the code has {} bytes, and at most {EDITION_BYTES_MAX} are allowed", code.len());
                 return Err(UpgradeError::Refused(why));
             }
-            What::Code(code) => return Ok(code.clone()),
-            What::Former => {
+            EditionChoice::Code(code) => return Ok(code.clone()),
+            EditionChoice::Former => {
                 (self.core().node.published.running().former.clone(), "there is no edition before the current one")
             }
-            What::StartedWith if self.core().upgrades.has_earlier_files() => {
+            EditionChoice::StartedWith if self.core().upgrades.has_earlier_files() => {
                 (None, "this node was started with files that the cluster ran earlier: name the file to upgrade to")
             }
-            What::StartedWith => {
+            EditionChoice::StartedWith => {
                 (self.core().node.program.edition.clone(), "this node can only run its own code: start the new program")
             }
         };

@@ -65,8 +65,9 @@ pub(crate) struct CallNotes {
     pub(crate) lines: Vec<String>,
 }
 
+/// The events and notes that a node still remembers.
 #[derive(Default)]
-struct Recent {
+struct RecentActivity {
     last_number: u64,
     events: [VecDeque<ServerEvent>; 4],
     server: Option<ServerStatus>,
@@ -80,7 +81,7 @@ struct Recent {
 /// The recent events of one node.
 pub struct Activity {
     clock: WallClock,
-    recent: Mutex<Recent>,
+    recent: Mutex<RecentActivity>,
     /// The status warning while the server functions are down.
     pub(crate) notice: Notice,
 }
@@ -90,7 +91,7 @@ impl Activity {
         Activity { clock, recent: Mutex::default(), notice: Notice::default() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Recent> {
+    fn lock(&self) -> MutexGuard<'_, RecentActivity> {
         self.recent.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -99,7 +100,7 @@ impl Activity {
         text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
         let time_ms = self.clock.now_ms();
         let duration_us = took.map(|took| took.as_micros() as u64);
-        let Recent { last_number, events, .. } = &mut *self.lock();
+        let RecentActivity { last_number, events, .. } = &mut *self.lock();
         *last_number += 1;
         let events = &mut events[kind as usize];
         events.drain(..(events.len() + 1).saturating_sub(EVENTS_MAX));
@@ -147,7 +148,7 @@ impl Activity {
 
     /// Keeps the notes of the call at `position` in a batch that this node has decided.
     pub(crate) fn add_notes(&self, batch: BatchId, position: usize, added: CallNotes) {
-        let Recent { notes, notes_weight, .. } = &mut *self.lock();
+        let RecentActivity { notes, notes_weight, .. } = &mut *self.lock();
         *notes_weight += 1 + added.lines.len();
         notes.push_back(((batch.term, batch.counter, position), added));
         while let Some((_, oldest)) = notes.pop_front_if(|_| *notes_weight > NOTES_MAX) {

@@ -11,15 +11,16 @@ use crate::base::lookup::{Lookup, trim};
 pub(crate) struct FairQueue<K> {
     waiting: BTreeMap<(Duration, u64), K>,
     /// The waiting keys, and those that may be ahead of `clock`.
-    shares: Lookup<K, Share>,
+    shares: Lookup<K, KeyUsage>,
     clock: Duration,
     arrivals: u64,
     /// The size of `shares` at which the entries that no longer matter are removed.
     sweep_at: usize,
 }
 
+/// The time that one key has used, and its place in the queue.
 #[derive(Default)]
-struct Share {
+struct KeyUsage {
     used: Duration,
     /// Set while the key waits.
     arrival: Option<u64>,
@@ -54,7 +55,7 @@ impl<K: Hash + Eq + Clone> FairQueue<K> {
         let share = self.shares.entry(key.clone()).or_default();
         if share.arrival.is_none() {
             self.arrivals += 1;
-            *share = Share { used: share.used.max(self.clock), arrival: Some(self.arrivals) };
+            *share = KeyUsage { used: share.used.max(self.clock), arrival: Some(self.arrivals) };
             self.waiting.insert((share.used, self.arrivals), key.clone());
         }
     }

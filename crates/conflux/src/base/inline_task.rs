@@ -36,17 +36,19 @@ impl Drop for Here {
 
 /// Wraps a future so that its waker polls it directly, bypassing the scheduler. The runtime polls this wrapper to start
 /// the future and to collect its result.
-pub(crate) struct InlineTask<T>(Arc<Shared<T>>);
+pub(crate) struct InlineTask<T>(Arc<InlineTaskCell<T>>);
 
-struct Shared<T> {
-    stage: Mutex<Stage<T>>,
+/// The part of an inline task that its wakers share.
+struct InlineTaskCell<T> {
+    stage: Mutex<InlineTaskStage<T>>,
     /// Whether the task was woken since it was last polled.
     woken: AtomicBool,
     /// The simulated process that owns the task. If that is paused or dead, waking must not run the task.
     process: Option<Process>,
 }
 
-enum Stage<T> {
+/// An inline task's future, or its result.
+enum InlineTaskStage<T> {
     /// The future, and the waker of the task that awaits its result.
     Running(Pin<Box<dyn Future<Output = T> + Send>>, Waker),
     Over(Option<T>),
@@ -55,8 +57,8 @@ enum Stage<T> {
 impl<T: Send + 'static> InlineTask<T> {
     pub(crate) fn new(future: impl Future<Output = T> + Send + 'static) -> InlineTask<T> {
         // The waking task may have used up its cooperative scheduling budget.
-        let stage = Stage::Running(Box::pin(unconstrained(future)), Waker::noop().clone());
-        InlineTask(Arc::new(Shared {
+        let stage = InlineTaskStage::Running(Box::pin(unconstrained(future)), Waker::noop().clone());
+        InlineTask(Arc::new(InlineTaskCell {
             stage: Mutex::new(stage),
             woken: AtomicBool::new(false),
             process: process::current(),
@@ -64,7 +66,7 @@ impl<T: Send + 'static> InlineTask<T> {
     }
 }
 
-impl<T: Send + 'static> Wake for Shared<T> {
+impl<T: Send + 'static> Wake for InlineTaskCell<T> {
     fn wake(self: Arc<Self>) {
         if process::current() == self.process {
             return self.resume();
@@ -72,14 +74,14 @@ impl<T: Send + 'static> Wake for Shared<T> {
         // This is a simulation, so there is one thread. If the task is being polled, the poller rechecks `woken`.
         self.woken.store(true, Ordering::SeqCst);
         if let Ok(stage) = self.stage.try_lock()
-            && let Stage::Running(_, waiting) = &*stage
+            && let InlineTaskStage::Running(_, waiting) = &*stage
         {
             waiting.wake_by_ref();
         }
     }
 }
 
-impl<T: Send + 'static> Shared<T> {
+impl<T: Send + 'static> InlineTaskCell<T> {
     fn resume(self: Arc<Self>) {
         self.woken.store(true, Ordering::SeqCst);
         // If the task is already being polled, that poller rechecks `woken` when it is done.
@@ -90,7 +92,7 @@ impl<T: Send + 'static> Shared<T> {
                 Err(TryLockError::WouldBlock) => return,
             };
             self.woken.store(false, Ordering::SeqCst);
-            let Stage::Running(future, waiting) = &mut *stage else { return };
+            let InlineTaskStage::Running(future, waiting) = &mut *stage else { return };
             let waker = Waker::from(self.clone());
             let polled = {
                 let _here = Here(HERE.replace(true));
@@ -98,7 +100,7 @@ impl<T: Send + 'static> Shared<T> {
             };
             if let Poll::Ready(done) = polled {
                 let waiting = waiting.clone();
-                *stage = Stage::Over(Some(done));
+                *stage = InlineTaskStage::Over(Some(done));
                 drop(stage);
                 return waiting.wake();
             }
@@ -112,13 +114,13 @@ impl<T: Send + 'static> Future for InlineTask<T> {
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
         let shared = &self.0;
         match &mut *shared.stage.lock().unwrap_or_else(PoisonError::into_inner) {
-            Stage::Over(done) => return Poll::Ready(done.take().expect("polled after it was ready")),
-            Stage::Running(_, waiting) => waiting.clone_from(context.waker()),
+            InlineTaskStage::Over(done) => return Poll::Ready(done.take().expect("polled after it was ready")),
+            InlineTaskStage::Running(_, waiting) => waiting.clone_from(context.waker()),
         }
         shared.clone().resume();
         match &mut *shared.stage.lock().unwrap_or_else(PoisonError::into_inner) {
-            Stage::Over(done) => Poll::Ready(done.take().expect("it has just come to its end")),
-            Stage::Running(..) => Poll::Pending,
+            InlineTaskStage::Over(done) => Poll::Ready(done.take().expect("it has just come to its end")),
+            InlineTaskStage::Running(..) => Poll::Pending,
         }
     }
 }
@@ -126,8 +128,10 @@ impl<T: Send + 'static> Future for InlineTask<T> {
 impl<T> Drop for InlineTask<T> {
     fn drop(&mut self) {
         // The task is cancelled. Drop the future now, because its wakers may outlive it.
-        let ended =
-            std::mem::replace(&mut *self.0.stage.lock().unwrap_or_else(PoisonError::into_inner), Stage::Over(None));
+        let ended = std::mem::replace(
+            &mut *self.0.stage.lock().unwrap_or_else(PoisonError::into_inner),
+            InlineTaskStage::Over(None),
+        );
         drop(ended);
     }
 }

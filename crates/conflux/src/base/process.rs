@@ -82,7 +82,7 @@ async fn do_off_task(work: Box<dyn FnOnce() + Send>) -> Result<(), JoinError> {
 /// ```
 #[derive(Clone)]
 pub struct Process {
-    shared: Arc<Mutex<Shared>>,
+    shared: Arc<Mutex<ProcessState>>,
 }
 
 impl PartialEq for Process {
@@ -91,8 +91,9 @@ impl PartialEq for Process {
     }
 }
 
-struct Shared {
-    life: Life,
+/// The state that the clones of a [`Process`] share.
+struct ProcessState {
+    life: ProcessStatus,
     /// Handles to abort the tasks. Those of finished tasks are pruned periodically.
     tasks: Vec<AbortHandle>,
     tasks_pruned: usize,
@@ -101,7 +102,8 @@ struct Shared {
     last_act: Option<Box<dyn FnOnce() + Send>>,
 }
 
-enum Life {
+/// Whether the tasks of a process may run.
+enum ProcessStatus {
     Running,
     /// Holds the wakers of the tasks to wake on resume.
     Paused(Vec<Waker>),
@@ -112,8 +114,8 @@ impl Process {
     /// Creates a process with no tasks. `last_act` is called when the process is killed, before anything else can run.
     /// Use it to release the process's resources, such as its disk and its attachment to a channel.
     pub fn new(last_act: impl FnOnce() + Send + 'static) -> Self {
-        let shared = Shared {
-            life: Life::Running,
+        let shared = ProcessState {
+            life: ProcessStatus::Running,
             tasks: Vec::new(),
             tasks_pruned: 0,
             polls_left: None,
@@ -131,7 +133,7 @@ impl Process {
         #[expect(clippy::disallowed_methods, reason = "within it, it is a task of this process")]
         let task = tokio::spawn(Within { process: self.clone(), work: Box::pin(future) });
         let mut shared = self.lock();
-        if matches!(shared.life, Life::Dead) {
+        if matches!(shared.life, ProcessStatus::Dead) {
             task.abort();
         } else {
             shared.adopt(task.abort_handle());
@@ -143,7 +145,7 @@ impl Process {
     pub fn kill(&self) {
         let (tasks, last_act) = {
             let mut shared = self.lock();
-            shared.life = Life::Dead;
+            shared.life = ProcessStatus::Dead;
             (std::mem::take(&mut shared.tasks), shared.last_act.take())
         };
         if let Some(last_act) = last_act {
@@ -167,17 +169,17 @@ impl Process {
     /// Suspends all tasks, like SIGSTOP. Time continues to pass.
     pub fn pause(&self) {
         let mut shared = self.lock();
-        if matches!(shared.life, Life::Running) {
-            shared.life = Life::Paused(Vec::new());
+        if matches!(shared.life, ProcessStatus::Running) {
+            shared.life = ProcessStatus::Paused(Vec::new());
         }
     }
 
     /// Resumes the tasks of a paused process.
     pub fn resume(&self) {
         let mut shared = self.lock();
-        if let Life::Paused(wakers) = &mut shared.life {
+        if let ProcessStatus::Paused(wakers) = &mut shared.life {
             let wakers = std::mem::take(wakers);
-            shared.life = Life::Running;
+            shared.life = ProcessStatus::Running;
             drop(shared);
             wakers.into_iter().for_each(Waker::wake);
         }
@@ -186,18 +188,18 @@ impl Process {
     /// Returns whether the process was killed.
     #[must_use]
     pub fn is_dead(&self) -> bool {
-        matches!(self.lock().life, Life::Dead)
+        matches!(self.lock().life, ProcessStatus::Dead)
     }
 
     /// Whether a task may be polled now. If the process is paused, registers the task to be woken on resume.
     fn may_run(&self, context: &Context<'_>) -> bool {
         match &mut self.lock().life {
-            Life::Running => true,
-            Life::Paused(wakers) => {
+            ProcessStatus::Running => true,
+            ProcessStatus::Paused(wakers) => {
                 wakers.push(context.waker().clone());
                 false
             }
-            Life::Dead => false,
+            ProcessStatus::Dead => false,
         }
     }
 
@@ -215,12 +217,12 @@ impl Process {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Shared> {
+    fn lock(&self) -> MutexGuard<'_, ProcessState> {
         self.shared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Shared {
+impl ProcessState {
     fn adopt(&mut self, task: AbortHandle) {
         if self.tasks.len() >= 2 * self.tasks_pruned + 64 {
             self.tasks.retain(|task| !task.is_finished());

@@ -29,12 +29,13 @@ pub(crate) trait Responder<M>: Send {
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<()>;
 }
 
-struct One<A, F> {
+/// A function that answers requests, with the memory for its future.
+struct ReusableResponder<A, F> {
     answer: A,
     slot: Pin<Box<Option<F>>>,
 }
 
-impl<M, A: Fn(M) -> F + Send, F: Future<Output = ()> + Send> Responder<M> for One<A, F> {
+impl<M, A: Fn(M) -> F + Send, F: Future<Output = ()> + Send> Responder<M> for ReusableResponder<A, F> {
     fn begin(&mut self, message: M) {
         self.slot.set(Some((self.answer)(message)));
     }
@@ -52,16 +53,16 @@ pub(crate) fn responding<M, F>(answer: impl Fn(M) -> F + Send + 'static) -> Box<
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    Box::new(One { answer, slot: Box::pin(None) })
+    Box::new(ReusableResponder { answer, slot: Box::pin(None) })
 }
 
 /// The future of one request being handled. Resolves to the responder, for reuse, and the request's size in bytes.
-struct Open<M> {
+struct ResponseInProgress<M> {
     responder: Option<Box<dyn Responder<M>>>,
     bytes: usize,
 }
 
-impl<M> Future for Open<M> {
+impl<M> Future for ResponseInProgress<M> {
     type Output = (Box<dyn Responder<M>>, usize);
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
@@ -74,7 +75,7 @@ impl<M> Future for Open<M> {
 pub(crate) struct ResponderPool<M, N> {
     /// Creates a new responder.
     another: N,
-    open: FuturesUnordered<Open<M>>,
+    open: FuturesUnordered<ResponseInProgress<M>>,
     bytes: usize,
     spare: Vec<Box<dyn Responder<M>>>,
 }
@@ -93,7 +94,7 @@ impl<M, N: Fn() -> Box<dyn Responder<M>>> ResponderPool<M, N> {
     pub(crate) fn begin(&mut self, bytes: usize, message: M) {
         let mut responder = self.spare.pop().unwrap_or_else(&self.another);
         responder.begin(message);
-        let mut open = Open { responder: Some(responder), bytes };
+        let mut open = ResponseInProgress { responder: Some(responder), bytes };
         match (&mut open).now_or_never() {
             Some((responder, _)) => self.keep(responder),
             None => {

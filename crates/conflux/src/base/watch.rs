@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 use std::task::{Context, Poll, Waker};
 
 pub(crate) fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
-    let shared = Arc::new(Shared {
+    let shared = Arc::new(WatchedValue {
         value: RwLock::new(value),
         version: AtomicU64::new(0),
         senders: AtomicUsize::new(1),
@@ -18,7 +18,8 @@ pub(crate) fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
     (Sender { shared }, receiver)
 }
 
-struct Shared<T> {
+/// The value and its waiters, which all senders and receivers share.
+struct WatchedValue<T> {
     value: RwLock<T>,
     /// The number of changes. Written under the value's lock.
     version: AtomicU64,
@@ -58,7 +59,7 @@ impl Waiters {
     }
 }
 
-impl<T> Shared<T> {
+impl<T> WatchedValue<T> {
     fn waiters(&self) -> MutexGuard<'_, Waiters> {
         self.waiters.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -87,7 +88,7 @@ impl<T> std::ops::Deref for Ref<'_, T> {
 }
 
 pub(crate) struct Sender<T> {
-    shared: Arc<Shared<T>>,
+    shared: Arc<WatchedValue<T>>,
 }
 
 impl<T> Clone for Sender<T> {
@@ -145,7 +146,7 @@ impl<T> Sender<T> {
 pub(crate) struct Gone;
 
 pub(crate) struct Receiver<T> {
-    shared: Arc<Shared<T>>,
+    shared: Arc<WatchedValue<T>>,
     id: u64,
     seen: u64,
 }
@@ -166,7 +167,7 @@ impl<T> Drop for Receiver<T> {
 }
 
 impl<T> Receiver<T> {
-    fn new(shared: Arc<Shared<T>>) -> Self {
+    fn new(shared: Arc<WatchedValue<T>>) -> Self {
         shared.receivers.fetch_add(1, Ordering::AcqRel);
         let seen = shared.version.load(Ordering::Acquire);
         let id = {

@@ -105,13 +105,14 @@ pub(super) struct Weather {
     /// Bandwidth limits in bytes per second, keyed by (from, to).
     pub(super) narrow: BTreeMap<(Name, Name), u64>,
     /// The state of each link, keyed by (from, to). The link's first message through `send` creates the entry.
-    links: BTreeMap<(Name, Name), Link>,
+    links: BTreeMap<(Name, Name), SimulatedLink>,
     /// The delayed messages, ordered by due time, then by send order.
-    flights: BTreeMap<(Instant, u64), Flight>,
+    flights: BTreeMap<(Instant, u64), DelayedMessage>,
     flights_begun: u64,
 }
 
-struct Link {
+/// The state of one direction between two nodes.
+struct SimulatedLink {
     random: Random,
     /// The due time of the latest message put in flight. No later message is due before it.
     last_due: Option<Instant>,
@@ -122,8 +123,9 @@ struct Link {
     counts: FaultCounts,
 }
 
+/// A message on its way through the simulated network.
 #[derive(Clone)]
-pub(super) struct Flight {
+pub(super) struct DelayedMessage {
     pub(super) from: Name,
     pub(super) to: Name,
     /// The id that the recipient got when it attached to the channel. If it has detached and attached again since, it
@@ -142,7 +144,7 @@ pub(super) struct Sent {
 }
 
 /// Decrements the in-flight count of a delayed message's link, and returns the link's fault counts.
-fn landed<'a>(links: &'a mut BTreeMap<(Name, Name), Link>, flight: &Flight) -> &'a mut FaultCounts {
+fn landed<'a>(links: &'a mut BTreeMap<(Name, Name), SimulatedLink>, flight: &DelayedMessage) -> &'a mut FaultCounts {
     let link = links.get_mut(&(flight.from.clone(), flight.to.clone()));
     let link = link.expect("a flight's link was made when it was sent");
     link.flying -= 1;
@@ -192,7 +194,7 @@ impl Weather {
     }
 
     pub(super) fn reset(&mut self, one: &Name, other: &Name) {
-        let between = |flight: &Flight| {
+        let between = |flight: &DelayedMessage| {
             (&flight.from == one && &flight.to == other) || (&flight.from == other && &flight.to == one)
         };
         let links = &mut self.links;
@@ -233,7 +235,7 @@ impl Weather {
     }
 
     /// Applies the faults to a message as it is sent.
-    pub(super) fn send(&mut self, mut flight: Flight, now: Instant) -> Sent {
+    pub(super) fn send(&mut self, mut flight: DelayedMessage, now: Instant) -> Sent {
         if flight.from == flight.to {
             return Sent { frame: flight.frame, at_once: 1, under_way: 0 };
         }
@@ -242,7 +244,7 @@ impl Weather {
         let narrow = self.narrow.get(&between).copied();
         let blocked = self.blocks(&flight.from, &flight.to);
         let seed = self.seed;
-        let link = self.links.entry(between).or_insert_with(|| Link {
+        let link = self.links.entry(between).or_insert_with(|| SimulatedLink {
             random: link_random(seed, &flight.from, &flight.to),
             last_due: None,
             free_at: None,
@@ -294,7 +296,7 @@ impl Weather {
     }
 
     /// Takes the next message that is due, dropping those that a partition or a cut now blocks.
-    pub(super) fn land(&mut self, now: Instant) -> Option<Flight> {
+    pub(super) fn land(&mut self, now: Instant) -> Option<DelayedMessage> {
         loop {
             let next = self.flights.first_entry().filter(|next| next.key().0 <= now)?;
             let flight = next.remove();

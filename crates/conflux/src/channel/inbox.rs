@@ -64,7 +64,7 @@ impl Budget {
 /// A node's bounded queue of incoming messages: the receiving half of an [`Attachment`](super::Attachment).
 #[derive(Debug)]
 pub struct Inbox {
-    queue: Arc<Queue>,
+    queue: Arc<SharedInbox>,
 }
 
 /// The sending half of an [`Inbox`], kept by the channel. The inbox ends when all clones are dropped or one is closed.
@@ -81,7 +81,8 @@ impl Inbox {
 
     /// Like `new`, with an optional byte budget shared with other inboxes.
     pub(crate) fn within(limits: InboxLimits, budget: Option<Arc<Budget>>) -> (Deliver, Inbox) {
-        let queue = Arc::new(Queue { limits, budget, inline_handler: OnceLock::new(), waiting: Mutex::default() });
+        let queue =
+            Arc::new(SharedInbox { limits, budget, inline_handler: OnceLock::new(), waiting: Mutex::default() });
         (Deliver { end: Arc::new(DeliverEnd { queue: queue.clone() }) }, Inbox { queue })
     }
 
@@ -161,7 +162,7 @@ impl Deliver {
 /// Closes the queue when the last [`Deliver`] is dropped.
 #[derive(Debug)]
 struct DeliverEnd {
-    queue: Arc<Queue>,
+    queue: Arc<SharedInbox>,
 }
 
 impl Drop for DeliverEnd {
@@ -173,7 +174,8 @@ impl Drop for DeliverEnd {
 /// Handles a message on the delivering task, or returns it to be queued.
 type InlineHandler = Box<dyn Fn(Message) -> Option<Message> + Send + Sync>;
 
-struct Queue {
+/// The part of an inbox that its sending and receiving halves share.
+struct SharedInbox {
     limits: InboxLimits,
     budget: Option<Arc<Budget>>,
     inline_handler: OnceLock<InlineHandler>,
@@ -190,7 +192,7 @@ struct InboxQueue {
     reader: Option<Waker>,
 }
 
-impl Queue {
+impl SharedInbox {
     fn push(&self, message: Message) -> bool {
         let message = match self.inline_handler.get() {
             None => message,
@@ -240,7 +242,7 @@ impl Queue {
     }
 }
 
-impl fmt::Debug for Queue {
+impl fmt::Debug for SharedInbox {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let waiting = lock(&self.waiting);
         f.debug_struct("Queue")

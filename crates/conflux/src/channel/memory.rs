@@ -12,7 +12,7 @@ use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
-use super::faults::{FaultCounts, Faults, Flight, Sent, Weather};
+use super::faults::{DelayedMessage, FaultCounts, Faults, Sent, Weather};
 use super::inbox::{Deliver, Inbox, InboxLimits};
 use super::{Attachment, Channel, ChannelError, Message, Name, Port, check_name};
 use crate::channel::ChannelMetrics;
@@ -43,7 +43,7 @@ use crate::channel::ChannelMetrics;
 /// ```
 #[derive(Clone)]
 pub struct MemoryChannel {
-    hub: Arc<Hub>,
+    hub: Arc<MemoryHub>,
 }
 
 impl MemoryChannel {
@@ -54,7 +54,7 @@ impl MemoryChannel {
 
     /// Creates a hub whose random faults are derived from `seed`.
     pub fn seeded(seed: u64) -> Self {
-        let state = State {
+        let state = MemoryHubState {
             nodes: LiteMap::new(),
             attached: 0,
             calm: true,
@@ -63,7 +63,7 @@ impl MemoryChannel {
             weather: Weather::new(seed),
             tap: None,
         };
-        MemoryChannel { hub: Arc::new(Hub { state: RwLock::new(state), bell: Arc::new(Notify::new()) }) }
+        MemoryChannel { hub: Arc::new(MemoryHub { state: RwLock::new(state), bell: Arc::new(Notify::new()) }) }
     }
 
     /// Partitions the nodes, replacing any earlier partition.
@@ -197,7 +197,7 @@ impl Channel for MemoryChannel {
 struct MemoryPort {
     name: Name,
     attachment: u64,
-    hub: Arc<Hub>,
+    hub: Arc<MemoryHub>,
     closed: Arc<AtomicBool>,
 }
 
@@ -278,14 +278,16 @@ impl Drop for MemoryPort {
     }
 }
 
-struct Hub {
-    state: RwLock<State>,
+/// The part of a [`MemoryChannel`] that its clones and ports share.
+struct MemoryHub {
+    state: RwLock<MemoryHubState>,
     /// Wakes the task that delivers delayed messages when the next due time changes or the hub is dropped.
     bell: Arc<Notify>,
 }
 
-struct State {
-    nodes: LiteMap<Name, Node>,
+/// The attached nodes, and the faults between them.
+struct MemoryHubState {
+    nodes: LiteMap<Name, AttachedNode>,
     /// How many times a node has attached. Used to give each attachment a unique id.
     attached: u64,
     /// Whether sends can skip fault injection: no fault is active, no message is delayed, and no `tap` callback is set.
@@ -322,14 +324,15 @@ impl Fate {
     }
 }
 
-struct Node {
+/// A node that is attached to the channel.
+struct AttachedNode {
     attachment: u64,
     deliver: Deliver,
     /// Whether sends from the node's port are ignored. Set under the hub's write lock; read under its read lock.
     closed: Arc<AtomicBool>,
 }
 
-impl Hub {
+impl MemoryHub {
     fn attach(self: &Arc<Self>, name: Name) -> Result<Attachment, ChannelError> {
         check_name(&name)?;
         let mut state = self.write();
@@ -343,7 +346,7 @@ impl Hub {
         state.attached += 1;
         let attachment = state.attached;
         let closed = Arc::new(AtomicBool::new(false));
-        state.nodes.insert(name.clone(), Node { attachment, deliver, closed: closed.clone() });
+        state.nodes.insert(name.clone(), AttachedNode { attachment, deliver, closed: closed.clone() });
         drop(state);
         let port = MemoryPort { name, attachment, hub: self.clone(), closed };
         Ok(Attachment { port: Arc::new(port), inbox })
@@ -365,7 +368,7 @@ impl Hub {
 
     /// Runs `send` under the write lock, and wakes the task that delivers delayed messages if the next due time
     /// changed.
-    fn with_faults(&self, send: impl FnOnce(&mut State)) {
+    fn with_faults(&self, send: impl FnOnce(&mut MemoryHubState)) {
         let mut state = self.write();
         let before = state.weather.next_due();
         send(&mut state);
@@ -379,7 +382,7 @@ impl Hub {
     /// Delivers the messages that are due, and returns the next due time.
     fn land(&self, now: Instant) -> Option<Instant> {
         let mut state = self.write();
-        while let Some(Flight { from, to, attachment, frame }) = state.weather.land(now) {
+        while let Some(DelayedMessage { from, to, attachment, frame }) = state.weather.land(now) {
             let node = state.nodes.get(&to).filter(|node| node.attachment == attachment);
             state.notify_tap(&from, &to, &frame, if node.is_some() { Fate::Arrived } else { Fate::Missed });
             if let Some(node) = node {
@@ -390,27 +393,27 @@ impl Hub {
         state.weather.next_due()
     }
 
-    fn read(&self) -> RwLockReadGuard<'_, State> {
+    fn read(&self) -> RwLockReadGuard<'_, MemoryHubState> {
         self.state.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn write(&self) -> RwLockWriteGuard<'_, State> {
+    fn write(&self) -> RwLockWriteGuard<'_, MemoryHubState> {
         self.state.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Drop for Hub {
+impl Drop for MemoryHub {
     fn drop(&mut self) {
         self.bell.notify_one();
     }
 }
 
-impl State {
+impl MemoryHubState {
     fn send(&mut self, from: &Name, to: &Name, frame: Bytes) {
         let Some(node) = self.nodes.get(to) else {
             return self.notify_tap(from, to, &frame, Fate::Lost);
         };
-        let flight = Flight { from: from.clone(), to: to.clone(), attachment: node.attachment, frame };
+        let flight = DelayedMessage { from: from.clone(), to: to.clone(), attachment: node.attachment, frame };
         let Sent { frame, at_once, under_way } = self.weather.send(flight, Instant::now());
         self.notify_tap(
             from,
@@ -439,7 +442,7 @@ impl State {
 }
 
 /// Delivers delayed messages until the hub is dropped. One task serves all messages.
-async fn pump(hub: Weak<Hub>, bell: Arc<Notify>) {
+async fn pump(hub: Weak<MemoryHub>, bell: Arc<Notify>) {
     loop {
         let Some(next_due) = hub.upgrade().map(|hub| hub.land(Instant::now())) else {
             return;

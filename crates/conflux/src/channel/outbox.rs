@@ -32,7 +32,7 @@ pub(super) struct Outbox<N> {
 struct OutboxQueue<N> {
     notes: VecDeque<N>,
     /// One queue for each recipient that has frames waiting, in round-robin order.
-    lanes: VecDeque<Lane>,
+    lanes: VecDeque<RecipientQueue>,
     /// The queued broadcast frames, each with a sequence number that orders it among the frames for single recipients.
     for_all: VecDeque<(u64, Bytes)>,
     /// The number of queued frames, and their total length (at most `bytes_max`).
@@ -45,12 +45,13 @@ struct OutboxQueue<N> {
 }
 
 /// The queued frames for one recipient, each with a sequence number that orders it among all queued frames.
-struct Lane {
+struct RecipientQueue {
     to: Name,
     frames: VecDeque<(u64, Bytes)>,
 }
 
-pub(super) enum Next<N> {
+/// An item that was taken from the outbox to be written.
+pub(super) enum OutboxItem<N> {
     Note(N),
     /// A frame for one node, or a broadcast if the name is `None`.
     Frame(Option<Name>, Bytes),
@@ -58,7 +59,7 @@ pub(super) enum Next<N> {
 
 /// Counts the frames that were taken from the outbox and are being written. They count as sent once `landed` is called,
 /// and as lost if this is dropped first.
-pub(super) struct Flight<'a, N> {
+pub(super) struct FramesInFlight<'a, N> {
     outbox: &'a Outbox<N>,
     frames: u64,
 }
@@ -119,10 +120,10 @@ impl<N> Outbox<N> {
 
     /// Passes all queued control messages to `send`, followed by up to about `BATCH_BYTES` of frames. Call `landed` on
     /// the result once they are written, or the frames count as lost.
-    pub(super) fn take(&self, mut send: impl FnMut(Next<N>)) -> Flight<'_, N> {
+    pub(super) fn take(&self, mut send: impl FnMut(OutboxItem<N>)) -> FramesInFlight<'_, N> {
         let mut waiting = lock(&self.waiting);
         for note in waiting.notes.drain(..) {
-            send(Next::Note(note));
+            send(OutboxItem::Note(note));
         }
         let mut frames = 0;
         let mut bytes = 0;
@@ -131,9 +132,9 @@ impl<N> Outbox<N> {
         {
             frames += 1;
             bytes += frame.len();
-            send(Next::Frame(to, frame));
+            send(OutboxItem::Frame(to, frame));
         }
-        Flight { outbox: self, frames }
+        FramesInFlight { outbox: self, frames }
     }
 
     /// Drops everything that is queued, and counts the frames as lost.
@@ -180,7 +181,7 @@ impl<N> OutboxQueue<N> {
         let Some(to) = to else { return self.for_all.push_back(placed) };
         match self.lanes.iter_mut().find(|lane| lane.to == *to) {
             Some(lane) => lane.frames.push_back(placed),
-            None => self.lanes.push_back(Lane { to: to.clone(), frames: [placed].into() }),
+            None => self.lanes.push_back(RecipientQueue { to: to.clone(), frames: [placed].into() }),
         }
     }
 
@@ -206,13 +207,13 @@ impl<N> OutboxQueue<N> {
     }
 }
 
-impl<N> Flight<'_, N> {
+impl<N> FramesInFlight<'_, N> {
     pub(super) fn landed(mut self) {
         lock(&self.outbox.waiting).sent += std::mem::take(&mut self.frames);
     }
 }
 
-impl<N> Drop for Flight<'_, N> {
+impl<N> Drop for FramesInFlight<'_, N> {
     fn drop(&mut self) {
         lock(&self.outbox.waiting).lost += self.frames;
     }
@@ -253,8 +254,8 @@ mod tests {
         let mut notes = Vec::new();
         let mut frames = Vec::new();
         let flight = outbox.take(|next| match next {
-            Next::Note(note) => notes.push(note),
-            Next::Frame(to, frame) => frames.push((to, frame.len())),
+            OutboxItem::Note(note) => notes.push(note),
+            OutboxItem::Frame(to, frame) => frames.push((to, frame.len())),
         });
         flight.landed();
         (notes, frames)

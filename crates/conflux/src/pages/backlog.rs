@@ -12,7 +12,7 @@ pub(super) type PageId = u64;
 
 /// The reason why a page waits. A room's answers have turns of their own, so they do not wait behind all of its views.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) enum Reason {
+pub(super) enum BacklogReason {
     Answer,
     View,
     Query,
@@ -20,13 +20,14 @@ pub(super) enum Reason {
     Signal,
 }
 
-pub(super) type Lane = (Option<RoomName>, Reason);
+/// The pages that wait in one room for one reason take their turn together.
+pub(super) type BacklogLane = (Option<RoomName>, BacklogReason);
 
 #[derive(Default)]
 pub(super) struct Backlog {
-    turns: FairQueue<Lane>,
+    turns: FairQueue<BacklogLane>,
     /// No queue is empty.
-    pages: Lookup<Lane, VecDeque<PageId>>,
+    pages: Lookup<BacklogLane, VecDeque<PageId>>,
 }
 
 impl Backlog {
@@ -35,13 +36,13 @@ impl Backlog {
     }
 
     pub(super) fn has_room(&self, room: &Option<RoomName>) -> bool {
-        [Reason::Answer, Reason::View, Reason::Query, Reason::Signal]
+        [BacklogReason::Answer, BacklogReason::View, BacklogReason::Query, BacklogReason::Signal]
             .into_iter()
             .any(|reason| self.pages.contains_key(&(room.clone(), reason)))
     }
 
     /// Adds a page to a lane, unless that is among the lanes that it has `joined`.
-    pub(super) fn join(&mut self, lane: Lane, page: PageId, joined: &mut Vec<Lane>) {
+    pub(super) fn join(&mut self, lane: BacklogLane, page: PageId, joined: &mut Vec<BacklogLane>) {
         let Err(place) = joined.binary_search(&lane) else { return };
         joined.reserve_exact(1);
         joined.insert(place, lane.clone());
@@ -53,12 +54,12 @@ impl Backlog {
     }
 
     /// Iterates over all pages, lane by lane.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&Lane, PageId)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&BacklogLane, PageId)> {
         self.turns.iter().flat_map(|lane| self.pages[lane].iter().map(move |page| (lane, *page)))
     }
 
     /// Removes the first `count` pages of a lane, whose updates `took` this long.
-    pub(super) fn end_turn(&mut self, lane: &Lane, count: usize, took: Duration) {
+    pub(super) fn end_turn(&mut self, lane: &BacklogLane, count: usize, took: Duration) {
         let pages = self.pages.get_mut(lane).expect("the lane had a turn");
         pages.drain(..count);
         self.turns.charge(lane, took);

@@ -8,25 +8,26 @@ use futures_core::future::BoxFuture;
 use crate::api::json::Principal;
 use crate::pages::backlog::PageId;
 use crate::pages::sent_signals::Signal;
-use crate::pages::tab::{Link, OpenQuery, Tab};
+use crate::pages::tab::{OpenQuery, PageLink, Tab};
 use crate::pages::update::{ViewKey, Watch};
 
 /// The JSON of the answer to a page's call in `room`.
-pub(super) struct Answer {
+pub(super) struct PageAnswer {
     pub(super) id: PageId,
     pub(super) room: Option<RoomName>,
     pub(super) text: String,
 }
 
-pub(super) enum Command {
+/// A request to the task that computes updates.
+pub(super) enum HubCommand {
     Open {
         id: PageId,
-        link: Arc<Link>,
+        link: Arc<PageLink>,
         principal: Principal,
     },
     Query {
         id: PageId,
-        link: Arc<Link>,
+        link: Arc<PageLink>,
         query: Box<OpenQuery>,
     },
     Close {
@@ -51,9 +52,9 @@ pub(super) enum Command {
         id: PageId,
         signal: Signal,
     },
-    Answer(Answer),
+    Answer(PageAnswer),
     /// Awaits the answer to a call.
-    Await(BoxFuture<'static, Answer>),
+    Await(BoxFuture<'static, PageAnswer>),
     /// A page that was skipped has sent its previous update.
     Ready {
         id: PageId,
@@ -69,22 +70,22 @@ pub(super) enum Command {
     },
 }
 
-impl Command {
+impl HubCommand {
     /// Returns the page that the command is for.
     pub(super) fn page(&self) -> Option<PageId> {
         match self {
-            Command::Open { id, .. }
-            | Command::Query { id, .. }
-            | Command::Close { id }
-            | Command::Renew { id, .. }
-            | Command::OpenView { id, .. }
-            | Command::CloseView { id, .. }
-            | Command::Signal { id, .. }
-            | Command::Answer(Answer { id, .. })
-            | Command::Ready { id }
-            | Command::Adopt { id, .. }
-            | Command::Release { id } => Some(*id),
-            Command::Await(_) => None,
+            HubCommand::Open { id, .. }
+            | HubCommand::Query { id, .. }
+            | HubCommand::Close { id }
+            | HubCommand::Renew { id, .. }
+            | HubCommand::OpenView { id, .. }
+            | HubCommand::CloseView { id, .. }
+            | HubCommand::Signal { id, .. }
+            | HubCommand::Answer(PageAnswer { id, .. })
+            | HubCommand::Ready { id }
+            | HubCommand::Adopt { id, .. }
+            | HubCommand::Release { id } => Some(*id),
+            HubCommand::Await(_) => None,
         }
     }
 }

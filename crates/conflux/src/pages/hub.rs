@@ -27,13 +27,13 @@ use crate::base::lookup::{Lookup, trim};
 use crate::base::offload::Offload;
 use crate::base::process;
 use crate::base::usage::WorkStopwatch;
-use crate::pages::backlog::{Backlog, Lane, PageId, Reason};
-use crate::pages::command::{Answer, Command};
+use crate::pages::backlog::{Backlog, BacklogLane, BacklogReason, PageId};
+use crate::pages::command::{HubCommand, PageAnswer};
 use crate::pages::lending::Lending;
 use crate::pages::selects::Selects;
 use crate::pages::sent_signals::SentSignals;
 use crate::pages::tab::{Pool, Query, Tab, Tabs};
-use crate::pages::update::{self, Caches, OpenView, Round, Watch};
+use crate::pages::update::{self, Caches, OpenView, ViewRound, Watch};
 use crate::signals::SIGNAL_PAUSE;
 use crate::tables::{Payer, Reading};
 
@@ -76,7 +76,7 @@ const ANSWERS_MAX: usize = 64 * PageCall::WINDOW as usize;
 
 /// A page to serve in a round.
 struct PlannedPage {
-    lane: Lane,
+    lane: BacklogLane,
     id: PageId,
     /// The number of the page's last applied call, if that may be new to the page.
     last: Option<u64>,
@@ -84,8 +84,8 @@ struct PlannedPage {
 
 pub(super) struct Hub {
     node: Arc<dyn JsonNode>,
-    commands: UnboundedReceiver<Command>,
-    answers: FuturesUnordered<BoxFuture<'static, Answer>>,
+    commands: UnboundedReceiver<HubCommand>,
+    answers: FuturesUnordered<BoxFuture<'static, PageAnswer>>,
     /// The pages whose sleeping rooms are being read, and the permits for those reads.
     reads: FuturesUnordered<BoxFuture<'static, PageId>>,
     readers: Arc<Semaphore>,
@@ -117,7 +117,7 @@ pub(super) struct Hub {
 }
 
 impl Hub {
-    pub(super) fn start(node: Arc<dyn JsonNode>, selects: Option<Box<Selects>>) -> UnboundedSender<Command> {
+    pub(super) fn start(node: Arc<dyn JsonNode>, selects: Option<Box<Selects>>) -> UnboundedSender<HubCommand> {
         let (sender, commands) = unbounded_channel();
         let mut hub = Hub {
             node,
@@ -197,7 +197,7 @@ impl Hub {
                     }
                 }
                 Some(_) = OptionFuture::from(self.selects.as_mut().map(|it| it.progress.changed())) => {}
-                Some(answer) = self.answers.next() => self.receive(Command::Answer(answer)),
+                Some(answer) = self.answers.next() => self.receive(HubCommand::Answer(answer)),
                 Some(id) = self.reads.next() => self.resume(id),
                 () = sleep_until(again.unwrap_or_else(Instant::now)), if again.is_some() => {}
                 () = std::future::ready(()), if !self.backlog.is_empty() => {}
@@ -235,11 +235,11 @@ impl Hub {
             self.handle_command(command);
         }
         for id in self.selects.as_mut().map(|selects| selects.offer_unwanted(&self.tabs)).unwrap_or_default() {
-            self.handle_command(Command::Release { id });
+            self.handle_command(HubCommand::Release { id });
         }
         // Unconstrained, so that an answer is not held back by the runtime's budget and sent in an update of its own.
         while let Some(Some(answer)) = tokio::task::unconstrained(self.answers.next()).now_or_never() {
-            self.receive(Command::Answer(answer));
+            self.receive(HubCommand::Answer(answer));
         }
         while !self.reads.is_empty()
             && let Some(Some(id)) = self.reads.next().now_or_never()
@@ -277,22 +277,22 @@ impl Hub {
     fn enqueue(&mut self, id: PageId) {
         let Some(tab) = self.tabs.get_mut(&id).filter(|tab| !tab.is_postponed) else { return };
         if let Some(query) = &tab.query {
-            return self.backlog.join((query.query.room.clone(), Reason::Query), id, &mut tab.lanes);
+            return self.backlog.join((query.query.room.clone(), BacklogReason::Query), id, &mut tab.lanes);
         }
         if !tab.answers.is_empty() {
-            return self.backlog.join((tab.answers_room.clone(), Reason::Answer), id, &mut tab.lanes);
+            return self.backlog.join((tab.answers_room.clone(), BacklogReason::Answer), id, &mut tab.lanes);
         }
         for view in tab.views.values().filter(|view| view.is_stale) {
-            let reason = if view.watch == Watch::Signals { Reason::Signal } else { Reason::View };
+            let reason = if view.watch == Watch::Signals { BacklogReason::Signal } else { BacklogReason::View };
             self.backlog.join((view.cause.as_ref().or(view.room()).cloned(), reason), id, &mut tab.lanes);
         }
         if let Some(signal) = tab.signals.as_ref().and_then(|signals| signals.waiting.first()) {
-            self.backlog.join((signal.room.clone(), Reason::Signal), id, &mut tab.lanes);
+            self.backlog.join((signal.room.clone(), BacklogReason::Signal), id, &mut tab.lanes);
         }
     }
 
     /// Handles a command now, unless it is for the second task or must wait for the tables.
-    fn receive(&mut self, command: Command) {
+    fn receive(&mut self, command: HubCommand) {
         let command = match (&mut self.lending, &mut self.selects) {
             (Some(lending), _) => lending.forward(command),
             (_, Some(selects)) => selects.hold(command),
@@ -303,16 +303,16 @@ impl Hub {
         }
     }
 
-    fn handle_command(&mut self, command: Command) {
+    fn handle_command(&mut self, command: HubCommand) {
         match command {
-            Command::Open { id, link, principal } => drop(self.tabs.insert(id, Box::new(Tab::new(link, principal)))),
-            Command::Query { id, link, query } => {
+            HubCommand::Open { id, link, principal } => drop(self.tabs.insert(id, Box::new(Tab::new(link, principal)))),
+            HubCommand::Query { id, link, query } => {
                 let principal = Principal::User(query.query.caller.clone());
                 self.tabs.insert(id, Box::new(Tab { query: Some(query), ..Tab::new(link, principal) }));
                 self.enqueue(id);
             }
-            Command::Close { id } => self.close(id),
-            Command::Renew { id, caller } => {
+            HubCommand::Close { id } => self.close(id),
+            HubCommand::Renew { id, caller } => {
                 let Some(tab) = self.tabs.get_mut(&id) else { return };
                 tab.principal = Principal::User(caller);
                 for view in tab.views.values_mut() {
@@ -320,11 +320,11 @@ impl Hub {
                 }
                 self.enqueue(id);
             }
-            Command::OpenView { id, view, key, watch } => {
+            HubCommand::OpenView { id, view, key, watch } => {
                 let Some(tab) = self.tabs.get_mut(&id) else { return };
                 let open = OpenView::new(key, watch);
                 if !tab.is_postponed {
-                    self.backlog.join((open.room().cloned(), Reason::View), id, &mut tab.lanes);
+                    self.backlog.join((open.room().cloned(), BacklogReason::View), id, &mut tab.lanes);
                 }
                 if let Some(users) = self.node.users().filter(|_| watch == Watch::Signals) {
                     users.signals().watch(open.room().cloned(), true);
@@ -334,8 +334,8 @@ impl Hub {
                 }
                 tab.views.insert(view, Box::new(open));
             }
-            Command::CloseView { id, view } => self.close_view(id, view),
-            Command::Signal { id, signal } => {
+            HubCommand::CloseView { id, view } => self.close_view(id, view),
+            HubCommand::Signal { id, signal } => {
                 let (Some(tab), Some(users)) = (self.tabs.get_mut(&id), self.node.users()) else { return };
                 let Some(caller) = tab.principal.user() else { return };
                 let new = || Box::new(SentSignals::new(users.signals().clone(), caller, tab.link.source));
@@ -344,12 +344,12 @@ impl Hub {
                 let is_first = signals.waiting.is_empty();
                 let is_crowded = users.signals().count(&room);
                 match signals.push(signal, &*tab.link.account) {
-                    Some(text) => self.handle_command(Command::Answer(Answer { id, room, text })),
+                    Some(text) => self.handle_command(HubCommand::Answer(PageAnswer { id, room, text })),
                     None if is_crowded => self.signalling.extend(is_first.then_some(id)),
                     None => self.enqueue(id),
                 }
             }
-            Command::Answer(Answer { id, room, text }) => {
+            HubCommand::Answer(PageAnswer { id, room, text }) => {
                 let Some(tab) = self.tabs.get_mut(&id) else { return };
                 if bugs::is(Bug::AnswerBeforeView) && !tab.link.lock().is_busy {
                     return tab.link.deliver(update::message("", &[text], None, None));
@@ -364,9 +364,9 @@ impl Hub {
                 }
                 self.enqueue(id);
             }
-            Command::Await(answer) => self.answers.push(answer),
-            Command::Ready { id } => self.enqueue(id),
-            Command::Adopt { id, mut tab } => {
+            HubCommand::Await(answer) => self.answers.push(answer),
+            HubCommand::Ready { id } => self.enqueue(id),
+            HubCommand::Adopt { id, mut tab } => {
                 tab.followed.take_if(|_| self.selects.is_none());
                 for (number, view) in &mut tab.views {
                     view.invalidate();
@@ -378,7 +378,7 @@ impl Hub {
                 self.tabs.insert(id, tab);
                 self.enqueue(id);
             }
-            Command::Release { id } => {
+            HubCommand::Release { id } => {
                 let waiting = self.selects.as_mut().map(|selects| selects.take_commands(Some(id)));
                 for command in waiting.into_iter().flatten() {
                     self.handle_command(command);
@@ -499,7 +499,7 @@ impl Hub {
                 }
                 view.invalidate();
                 if !tab.is_postponed {
-                    self.backlog.join((Some(room.clone()), Reason::View), id, &mut tab.lanes);
+                    self.backlog.join((Some(room.clone()), BacklogReason::View), id, &mut tab.lanes);
                 }
             }
             if views.len() > LINKS_KEPT_MAX {
@@ -514,7 +514,7 @@ impl Hub {
             let Some(tab) = self.tabs.get_mut(id) else { continue };
             tab.views.entry(*view).and_modify(|view| view.is_stale = true);
             if !tab.is_postponed {
-                self.backlog.join((room.clone(), Reason::Signal), *id, &mut tab.lanes);
+                self.backlog.join((room.clone(), BacklogReason::Signal), *id, &mut tab.lanes);
             }
         }
     }
@@ -529,7 +529,7 @@ impl Hub {
         let mut plans =
             Vec::from_iter(waiting.map(|(lane, id)| PlannedPage { lane: lane.clone(), id, last: last(id) }));
         if !self.subscriptions.is_empty() {
-            plans.sort_by_key(|PlannedPage { lane: (_, reason), .. }| *reason == Reason::Signal);
+            plans.sort_by_key(|PlannedPage { lane: (_, reason), .. }| *reason == BacklogReason::Signal);
         }
         plans
     }
@@ -558,7 +558,7 @@ impl Hub {
             }),
         };
         self.version = Some(state.version());
-        let mut round = Round::new(state, users, std::mem::take(&mut self.caches), self.selects.is_some());
+        let mut round = ViewRound::new(state, users, std::mem::take(&mut self.caches), self.selects.is_some());
         let begun = WorkStopwatch::start();
         let mut now = begun;
         let mut is_over = false;
@@ -594,7 +594,7 @@ impl Hub {
     }
 
     /// Gives a page its turn, unless it must wait or needs none. Returns the time afterwards.
-    fn serve_page(&mut self, planned: &PlannedPage, round: &mut Round<'_>, begun: WorkStopwatch) -> WorkStopwatch {
+    fn serve_page(&mut self, planned: &PlannedPage, round: &mut ViewRound<'_>, begun: WorkStopwatch) -> WorkStopwatch {
         let PlannedPage { lane, id, last } = planned;
         let Some(tab) = self.tabs.get_mut(id) else { return begun };
         if let Ok(place) = tab.lanes.binary_search(lane) {
@@ -662,7 +662,7 @@ impl Hub {
     /// Returns the pool that pays for a page's turn. Returns `None` if the page must wait for its account, for the end of
     /// a pause, or until its sleeping rooms are read. Those are read on other threads, so that this task then finds them in
     /// the file's cache.
-    fn admit(&mut self, id: PageId, round: &Round<'_>) -> Option<Pool> {
+    fn admit(&mut self, id: PageId, round: &ViewRound<'_>) -> Option<Pool> {
         let tab = self.tabs.get_mut(&id)?;
         if let Some(end) = self.selects.as_ref().and_then(|it| it.pauses.end_of(|| tab.payer(), Instant::now())) {
             tab.is_postponed = true;
@@ -700,7 +700,7 @@ impl Hub {
         id: PageId,
         last: Option<u64>,
         pool: Pool,
-        round: &mut Round<'_>,
+        round: &mut ViewRound<'_>,
         begun: WorkStopwatch,
     ) -> WorkStopwatch {
         let Some(tab) = self.tabs.get_mut(&id) else { return begun };

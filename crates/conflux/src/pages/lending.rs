@@ -9,44 +9,45 @@ use std::sync::Arc;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 
 use crate::pages::backlog::PageId;
-use crate::pages::command::Command;
-use crate::pages::tab::{Link, Tab};
+use crate::pages::command::HubCommand;
+use crate::pages::tab::{PageLink, Tab};
 
 /// A message from the second task.
-pub(super) enum Returned {
+pub(super) enum ReturnedPage {
     /// The page has no selects, or the tables are behind.
     Unwanted(PageId),
-    /// The answer to [`Command::Release`]. A query is returned without that.
+    /// The answer to [`HubCommand::Release`]. A query is returned without that.
     Tab(PageId, Option<Box<Tab>>),
 }
 
-struct Lent {
-    link: Arc<Link>,
+/// A page that the second task serves.
+struct LentPage {
+    link: Arc<PageLink>,
     /// The commands since the page was asked back.
-    held: Option<Vec<Command>>,
+    held: Option<Vec<HubCommand>>,
 }
 
 pub(super) struct Lending {
-    borrower: UnboundedSender<Command>,
-    pub(super) returned: UnboundedReceiver<Returned>,
-    pages: BTreeMap<PageId, Lent>,
+    borrower: UnboundedSender<HubCommand>,
+    pub(super) returned: UnboundedReceiver<ReturnedPage>,
+    pages: BTreeMap<PageId, LentPage>,
 }
 
 impl Lending {
-    pub(super) fn new(borrower: UnboundedSender<Command>, returned: UnboundedReceiver<Returned>) -> Lending {
+    pub(super) fn new(borrower: UnboundedSender<HubCommand>, returned: UnboundedReceiver<ReturnedPage>) -> Lending {
         Lending { borrower, returned, pages: BTreeMap::new() }
     }
 
     pub(super) fn lend(&mut self, id: PageId, tab: Box<Tab>) {
         if tab.query.is_none() {
-            self.pages.insert(id, Lent { link: tab.link.clone(), held: None });
+            self.pages.insert(id, LentPage { link: tab.link.clone(), held: None });
         }
         // If that task has ended, `returned` is closed, and this one ends all pages.
-        let _ = self.borrower.send(Command::Adopt { id, tab });
+        let _ = self.borrower.send(HubCommand::Adopt { id, tab });
     }
 
     /// Takes a command if its page is lent, and otherwise returns it.
-    pub(super) fn forward(&mut self, command: Command) -> Option<Command> {
+    pub(super) fn forward(&mut self, command: HubCommand) -> Option<HubCommand> {
         let Some((id, lent)) = command.page().and_then(|id| Some((id, self.pages.get_mut(&id)?))) else {
             return Some(command);
         };
@@ -54,7 +55,7 @@ impl Lending {
             held.push(command);
             return None;
         }
-        if matches!(command, Command::Close { .. }) {
+        if matches!(command, HubCommand::Close { .. }) {
             self.pages.remove(&id);
         }
         let _ = self.borrower.send(command);
@@ -62,18 +63,18 @@ impl Lending {
     }
 
     /// Returns the commands that the first task must now handle.
-    pub(super) fn receive(&mut self, returned: Returned) -> Vec<Command> {
+    pub(super) fn receive(&mut self, returned: ReturnedPage) -> Vec<HubCommand> {
         match returned {
-            Returned::Unwanted(id) => {
+            ReturnedPage::Unwanted(id) => {
                 if let Some(lent) = self.pages.get_mut(&id).filter(|lent| lent.held.is_none()) {
                     lent.held = Some(Vec::new());
-                    let _ = self.borrower.send(Command::Release { id });
+                    let _ = self.borrower.send(HubCommand::Release { id });
                 }
                 Vec::new()
             }
-            Returned::Tab(id, tab) => {
+            ReturnedPage::Tab(id, tab) => {
                 let held = self.pages.remove(&id).and_then(|lent| lent.held).unwrap_or_default();
-                tab.map(|tab| Command::Adopt { id, tab }).into_iter().chain(held).collect()
+                tab.map(|tab| HubCommand::Adopt { id, tab }).into_iter().chain(held).collect()
             }
         }
     }

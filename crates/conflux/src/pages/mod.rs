@@ -37,9 +37,9 @@ use tokio::time::Instant;
 use crate::api::json::{JsonNode, PageOrder};
 use crate::calls::cluster_time::ClusterTime;
 use crate::pages::answer::{Audience, answer, invalid_call};
-use crate::pages::command::{Answer, Command};
+use crate::pages::command::{HubCommand, PageAnswer};
 use crate::pages::hub::Hub;
-use crate::pages::tab::{Link, OpenQuery};
+use crate::pages::tab::{OpenQuery, PageLink};
 use crate::pages::update::ViewKey;
 
 pub use crate::api::json::Principal;
@@ -58,7 +58,7 @@ pub const VIEW_ARGUMENT_BYTES_MAX: usize = 256 << 10;
 pub struct Pages {
     node: Arc<dyn JsonNode>,
     /// The queue of the task that computes updates. The task ends when no page is left, or when it cannot serve.
-    hub: Mutex<Option<tokio::sync::mpsc::WeakUnboundedSender<Command>>>,
+    hub: Mutex<Option<tokio::sync::mpsc::WeakUnboundedSender<HubCommand>>>,
     last_id: AtomicU64,
 }
 
@@ -92,8 +92,8 @@ pub struct Call {
 pub struct Page {
     id: u64,
     node: Arc<dyn JsonNode>,
-    hub: UnboundedSender<Command>,
-    link: Arc<Link>,
+    hub: UnboundedSender<HubCommand>,
+    link: Arc<PageLink>,
     principal: Principal,
     /// The size of the arguments of each open view.
     views: BTreeMap<u32, usize>,
@@ -132,10 +132,11 @@ impl Pages {
             return Err("this cluster admits no users now");
         }
         let id = self.last_id.fetch_add(1, Ordering::Relaxed);
-        let link = Arc::new(Link::new(key, source, sent, account));
+        let link = Arc::new(PageLink::new(key, source, sent, account));
         let has_rooms = users.has_rooms();
         let hub = self.hub();
-        hub.send(Command::Open { id, link: link.clone(), principal: principal.clone() }).map_err(|_| hub::NO_LEADER)?;
+        hub.send(HubCommand::Open { id, link: link.clone(), principal: principal.clone() })
+            .map_err(|_| hub::NO_LEADER)?;
         let node = self.node.clone();
         let views = BTreeMap::new();
         Ok(Page { id, node, hub, link, principal, views, argument_bytes: 0, has_rooms, has_update_out: false })
@@ -166,11 +167,11 @@ impl Pages {
         account: Arc<dyn Account>,
     ) -> Result<Result<ViewValue, ViewError>, String> {
         let id = self.last_id.fetch_add(1, Ordering::Relaxed);
-        let link = Arc::new(Link::new(0, account.source(), 0, account));
+        let link = Arc::new(PageLink::new(0, account.source(), 0, account));
         let (sender, result) = oneshot::channel();
         let hub = self.hub();
         // A task that has ended drops the sender.
-        let _ = hub.send(Command::Query {
+        let _ = hub.send(HubCommand::Query {
             id,
             link: link.clone(),
             query: Box::new(OpenQuery { query, result: sender, reads: Vec::new() }),
@@ -179,7 +180,7 @@ impl Pages {
     }
 
     /// Returns the queue of the task that computes updates, and starts that task if necessary.
-    fn hub(&self) -> UnboundedSender<Command> {
+    fn hub(&self) -> UnboundedSender<HubCommand> {
         let mut known = self.hub.lock().unwrap_or_else(PoisonError::into_inner);
         let running = known.as_ref().and_then(|hub| hub.upgrade()).filter(|hub| !hub.is_closed());
         let hub = running.unwrap_or_else(|| Hub::start(self.node.clone(), None));
@@ -189,7 +190,7 @@ impl Pages {
 }
 
 impl Page {
-    fn send(&self, command: Command) {
+    fn send(&self, command: HubCommand) {
         // A task that has ended has also ended its pages.
         let _ = self.hub.send(command);
     }
@@ -208,7 +209,7 @@ impl Page {
             return false;
         }
         self.principal = Principal::User(caller.clone());
-        self.send(Command::Renew { id: self.id, caller });
+        self.send(HubCommand::Renew { id: self.id, caller });
         true
     }
 
@@ -243,7 +244,7 @@ impl Page {
         let bytes = key.as_ref().map_or(0, ViewKey::bytes);
         self.views.insert(view, bytes);
         self.argument_bytes += bytes;
-        self.send(Command::OpenView { id: self.id, view, key, watch });
+        self.send(HubCommand::OpenView { id: self.id, view, key, watch });
         true
     }
 
@@ -251,7 +252,7 @@ impl Page {
     pub fn close_view(&mut self, view: u32) {
         if let Some(bytes) = self.views.remove(&view) {
             self.argument_bytes -= bytes;
-            self.send(Command::CloseView { id: self.id, view });
+            self.send(HubCommand::CloseView { id: self.id, view });
         }
     }
 
@@ -259,7 +260,7 @@ impl Page {
     /// page has too many calls, or the call is invalid.
     pub fn call(&mut self, Call { number, oldest, since, again, room, method, args }: Call) -> bool {
         let refuse = |text: String| {
-            self.send(Command::Answer(Answer { id: self.id, room: None, text }));
+            self.send(HubCommand::Answer(PageAnswer { id: self.id, room: None, text }));
             false
         };
         {
@@ -290,8 +291,8 @@ impl Page {
                 let link = self.link.clone();
                 let queued = Instant::now();
                 let text = outcome.map(move |outcome| link.answer(number, outcome, queued.elapsed(), audience));
-                let answer = text.map(move |text| Answer { id, room, text });
-                self.send(Command::Await(answer.boxed()));
+                let answer = text.map(move |text| PageAnswer { id, room, text });
+                self.send(HubCommand::Await(answer.boxed()));
                 true
             }
             Err(error) => {
@@ -308,11 +309,11 @@ impl Page {
         let bytes = signal.args.iter().map(|it| it.to_string().len()).sum::<usize>();
         let max = sent_signals::ARGUMENT_BYTES_MAX;
         if bytes <= max {
-            return self.send(Command::Signal { id: self.id, signal });
+            return self.send(HubCommand::Signal { id: self.id, signal });
         }
         let message = format!("the arguments of a signal have {bytes} bytes; at most {max} are allowed");
         let text = signal.over_limit(message, &*self.link.account);
-        self.send(Command::Answer(Answer { id: self.id, room: None, text }));
+        self.send(HubCommand::Answer(PageAnswer { id: self.id, room: None, text }));
     }
 
     fn audience(&self, has_room: bool) -> Audience {
@@ -352,7 +353,7 @@ impl Page {
                 self.link.account.hold_update(0);
                 shared.is_busy = false;
                 if std::mem::take(&mut shared.was_skipped) {
-                    self.send(Command::Ready { id: self.id });
+                    self.send(HubCommand::Ready { id: self.id });
                 }
             }
             if let Some(why) = shared.end {
@@ -371,6 +372,6 @@ impl Page {
 
 impl Drop for Page {
     fn drop(&mut self) {
-        self.send(Command::Close { id: self.id });
+        self.send(HubCommand::Close { id: self.id });
     }
 }

@@ -15,11 +15,11 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::base::watch;
 use crate::pages::backlog::PageId;
-use crate::pages::command::Command;
-use crate::pages::lending::Returned;
+use crate::pages::command::HubCommand;
+use crate::pages::lending::ReturnedPage;
 use crate::pages::pauses::Pauses;
 use crate::pages::tab::{Tab, Tabs};
-use crate::tables::{Progress, Reading, Tables, Versions, value_key};
+use crate::tables::{Reading, Tables, Versions, WriterProgress, value_key};
 
 /// The task looks this often for pages that it should return.
 const TICK: Duration = Duration::from_millis(250);
@@ -33,7 +33,7 @@ const PAGE_TIME_MIN: Duration = Duration::from_micros(20);
 
 /// A page with selects over all rooms.
 #[derive(Default)]
-struct Follower {
+struct AllRoomsPage {
     /// The tables that those selects read.
     tables: u64,
     /// The selects that are not marked as stale have the rows of this pass.
@@ -44,14 +44,14 @@ struct Follower {
 
 pub(super) struct Selects {
     tables: Arc<Tables>,
-    pub(super) progress: watch::Receiver<Progress>,
+    pub(super) progress: watch::Receiver<WriterProgress>,
     pub(super) pauses: Pauses,
-    lender: UnboundedSender<Returned>,
+    lender: UnboundedSender<ReturnedPage>,
     /// The commands that wait for a pass of the writer, each with its request.
-    waiting: VecDeque<(u64, Command)>,
+    waiting: VecDeque<(u64, HubCommand)>,
     /// The tables as of the last round.
     versions: Arc<Versions>,
-    followers: BTreeMap<PageId, Follower>,
+    followers: BTreeMap<PageId, AllRoomsPage>,
     by_key: BTreeSet<(u32, PageId)>,
     /// The page at which the turns continue, if a cycle is running, and the pass at which the last cycle began.
     cursor: Option<PageId>,
@@ -61,7 +61,7 @@ pub(super) struct Selects {
 }
 
 impl Selects {
-    pub(super) fn new(tables: Arc<Tables>, lender: UnboundedSender<Returned>) -> Selects {
+    pub(super) fn new(tables: Arc<Tables>, lender: UnboundedSender<ReturnedPage>) -> Selects {
         let progress = tables.progress();
         let now = Instant::now();
         Selects {
@@ -81,11 +81,11 @@ impl Selects {
     }
 
     /// Holds a command until the tables have the state that it may depend on. Returns one that need not wait.
-    pub(super) fn hold(&mut self, command: Command) -> Option<Command> {
+    pub(super) fn hold(&mut self, command: HubCommand) -> Option<HubCommand> {
         let request = match command {
-            Command::Ready { .. } | Command::Release { .. } => return Some(command),
-            Command::Answer(_) if bugs::is(Bug::AnswerBeforeTables) => 0,
-            Command::Adopt { .. } | Command::Answer(_) | Command::OpenView { .. } => self.tables.request(),
+            HubCommand::Ready { .. } | HubCommand::Release { .. } => return Some(command),
+            HubCommand::Answer(_) if bugs::is(Bug::AnswerBeforeTables) => 0,
+            HubCommand::Adopt { .. } | HubCommand::Answer(_) | HubCommand::OpenView { .. } => self.tables.request(),
             _ => 0,
         };
         self.waiting.push_back((request, command));
@@ -93,14 +93,14 @@ impl Selects {
     }
 
     /// Returns the next command that has waited long enough.
-    pub(super) fn next_command(&mut self) -> Option<Command> {
+    pub(super) fn next_command(&mut self) -> Option<HubCommand> {
         let served = self.progress.borrow().served;
         self.waiting.pop_front_if(|(request, _)| *request <= served).map(|(_, command)| command)
     }
 
     /// Removes the waiting commands of one page, or of all.
-    pub(super) fn take_commands(&mut self, page: Option<PageId>) -> Vec<Command> {
-        let is_wanted = |(_, command): &(u64, Command)| page.is_none() || command.page() == page;
+    pub(super) fn take_commands(&mut self, page: Option<PageId>) -> Vec<HubCommand> {
+        let is_wanted = |(_, command): &(u64, HubCommand)| page.is_none() || command.page() == page;
         if !self.waiting.iter().any(is_wanted) {
             return Vec::new();
         }
@@ -111,7 +111,7 @@ impl Selects {
 
     /// Sends a page to the first task. Returns the page if that task has ended.
     pub(super) fn give_back(&self, id: PageId, tab: Option<Box<Tab>>) -> Option<Box<Tab>> {
-        if let Returned::Tab(_, tab) = self.lender.send(Returned::Tab(id, tab)).err()?.0 { tab } else { None }
+        if let ReturnedPage::Tab(_, tab) = self.lender.send(ReturnedPage::Tab(id, tab)).err()?.0 { tab } else { None }
     }
 
     /// Offers the pages that the other task should serve. Returns the queries among them, which must be given back.
@@ -123,7 +123,7 @@ impl Selects {
         self.tick_at = now + TICK;
         let are_useless = self.tables.are_behind() || !self.tables.are_declared();
         let arriving = self.waiting.iter().filter(|_| are_useless).filter_map(|(_, command)| match command {
-            Command::Adopt { id, tab } => Some((id, &**tab)),
+            HubCommand::Adopt { id, tab } => Some((id, &**tab)),
             _ => None,
         });
         // A page that has not had its turn may know a newer schema than the last round.
@@ -139,7 +139,7 @@ impl Selects {
         for (id, tab) in BTreeMap::from_iter(unwanted).into_iter().chain(arriving) {
             match tab.query {
                 Some(_) => queries.push(*id),
-                None => drop(self.lender.send(Returned::Unwanted(*id))),
+                None => drop(self.lender.send(ReturnedPage::Unwanted(*id))),
             }
         }
         queries
@@ -207,7 +207,7 @@ impl Selects {
     /// Marks a page's outdated selects over all rooms as stale, and records which changes concern the page.
     pub(super) fn refresh(&mut self, id: PageId, tab: &mut Tab) {
         let earlier = self.followers.remove(&id).unwrap_or_default();
-        let mut follower = Follower::default();
+        let mut follower = AllRoomsPage::default();
         for view in tab.views.values_mut() {
             let tables = view.name().map_or(0, |name| self.versions.tables_of_all_rooms(view.room(), name));
             if tables != 0 {
@@ -226,7 +226,7 @@ impl Selects {
         }
         self.by_key.extend(follower.keys.difference(&earlier.keys).map(|key| (*key, id)));
         if follower.tables != 0 {
-            self.followers.insert(id, Follower { serial: self.versions.serial, ..follower });
+            self.followers.insert(id, AllRoomsPage { serial: self.versions.serial, ..follower });
         }
     }
 

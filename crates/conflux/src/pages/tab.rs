@@ -16,7 +16,7 @@ use crate::base::lookup::SerialLookup;
 use crate::base::offload::wake_after_work;
 use crate::pages::account::Account;
 use crate::pages::answer::{Audience, CONFLICT, answer_of};
-use crate::pages::backlog::{Lane, PageId};
+use crate::pages::backlog::{BacklogLane, PageId};
 use crate::pages::quickness::Quickness;
 use crate::pages::sent_signals::SentSignals;
 use crate::pages::update::OpenViews;
@@ -49,16 +49,17 @@ pub(super) enum Pool {
 }
 
 /// The part of a page that its connection and the task that computes updates share.
-pub(super) struct Link {
+pub(super) struct PageLink {
     pub(super) key: u128,
     /// See [`Hello::source`](super::Hello::source).
     pub(super) source: u64,
     pub(super) account: Arc<dyn Account>,
-    shared: Mutex<Shared>,
+    shared: Mutex<PageLinkState>,
 }
 
+/// The part of a [`PageLink`] that changes.
 #[derive(Default)]
-pub(super) struct Shared {
+pub(super) struct PageLinkState {
     /// The numbers of the calls that this node has queued and not answered.
     pub(super) open_calls: BTreeSet<u64>,
     /// The highest number among the page's calls. It is raised before the call is queued.
@@ -72,16 +73,16 @@ pub(super) struct Shared {
     pub(super) waker: Option<Waker>,
 }
 
-impl Link {
-    pub(super) fn new(key: u128, source: u64, highest: u64, account: Arc<dyn Account>) -> Link {
-        Link { key, source, account, shared: Mutex::new(Shared { highest, ..Shared::default() }) }
+impl PageLink {
+    pub(super) fn new(key: u128, source: u64, highest: u64, account: Arc<dyn Account>) -> PageLink {
+        PageLink { key, source, account, shared: Mutex::new(PageLinkState { highest, ..PageLinkState::default() }) }
     }
 
-    pub(super) fn lock(&self) -> MutexGuard<'_, Shared> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, PageLinkState> {
         self.shared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn notify(&self, change: impl FnOnce(&mut Shared)) {
+    fn notify(&self, change: impl FnOnce(&mut PageLinkState)) {
         let mut shared = self.lock();
         change(&mut shared);
         let waker = shared.waker.take();
@@ -121,7 +122,7 @@ pub(super) type Tabs = SerialLookup<PageId, Box<Tab>>;
 
 /// The part of a page that belongs to the task that computes updates.
 pub(super) struct Tab {
-    pub(super) link: Arc<Link>,
+    pub(super) link: Arc<PageLink>,
     pub(super) principal: Principal,
     pub(super) views: OpenViews,
     /// Answers to calls, held back until they can be sent with views that show the calls' effects.
@@ -140,7 +141,7 @@ pub(super) struct Tab {
     /// Set if the tab stands for a query, and ends with it.
     pub(super) query: Option<Box<OpenQuery>>,
     /// The lanes of the backlog in which the page waits, sorted. The first that has its turn updates all views.
-    pub(super) lanes: Vec<Lane>,
+    pub(super) lanes: Vec<BacklogLane>,
     /// When the views that ran out of time run again, and the pause that ends then.
     pub(super) retry: Option<(Instant, Duration)>,
     /// Created with the page's first signal.
@@ -150,7 +151,7 @@ pub(super) struct Tab {
 }
 
 impl Tab {
-    pub(super) fn new(link: Arc<Link>, principal: Principal) -> Tab {
+    pub(super) fn new(link: Arc<PageLink>, principal: Principal) -> Tab {
         Tab {
             link,
             principal,

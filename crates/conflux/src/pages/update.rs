@@ -70,7 +70,7 @@ pub enum Watch {
 
 /// A view's result.
 struct Rendered {
-    content: Content,
+    content: ViewContent,
     /// Whether the result is the same for all users.
     is_shared: bool,
     trace: Option<Trace>,
@@ -84,7 +84,8 @@ struct VoidReads(Box<[RoomName]>);
 /// A view's number, and the other rooms that its previous run had read.
 pub(super) type Relink = (u32, Box<[RoomName]>);
 
-enum Content {
+/// The result of a view, as a page gets it.
+enum ViewContent {
     /// The value of a user's view.
     Value(ViewValue),
     /// The JSON of the error.
@@ -94,16 +95,16 @@ enum Content {
 }
 
 impl Rendered {
-    fn own(content: Content) -> Arc<Rendered> {
+    fn own(content: ViewContent) -> Arc<Rendered> {
         Arc::new(Rendered::of(content, false))
     }
 
-    fn of(content: Content, is_shared: bool) -> Rendered {
+    fn of(content: ViewContent, is_shared: bool) -> Rendered {
         Rendered { content, is_shared, trace: None, reads: Box::default() }
     }
 
     fn value(&self) -> Option<&ViewValue> {
-        if let Content::Value(value) = &self.content { Some(value) } else { None }
+        if let ViewContent::Value(value) = &self.content { Some(value) } else { None }
     }
 
     fn is_failed(&self) -> bool {
@@ -116,28 +117,28 @@ impl Rendered {
 
     /// Returns whether the result is an error whose JSON begins with `start`.
     fn is_error(&self, start: &str) -> bool {
-        matches!(&self.content, Content::Error(error) if error.starts_with(start))
+        matches!(&self.content, ViewContent::Error(error) if error.starts_with(start))
     }
 
     fn bytes(&self) -> usize {
         match &self.content {
-            Content::Value(value) => value.bytes(),
-            Content::Error(text) => text.len(),
-            Content::State(_) => 0,
+            ViewContent::Value(value) => value.bytes(),
+            ViewContent::Error(text) => text.len(),
+            ViewContent::State(_) => 0,
         }
     }
 
     /// Estimates the memory of a cached result. A state's size is not known, so it counts as a large view.
     fn cost(&self) -> usize {
-        if matches!(self.content, Content::State(_)) { VIEW_BYTES_MAX } else { self.bytes() + 256 }
+        if matches!(self.content, ViewContent::State(_)) { VIEW_BYTES_MAX } else { self.bytes() + 256 }
     }
 }
 
 /// The name (`value`, `patch` or `error`) and the JSON of the field that updates a view's previous result, or `None` if
 /// it is unchanged.
-type Change<'a> = Option<(&'static str, Cow<'a, str>)>;
+type ViewChange<'a> = Option<(&'static str, Cow<'a, str>)>;
 
-type CachedChange = (Option<Arc<Rendered>>, Change<'static>);
+type CachedChange = (Option<Arc<Rendered>>, ViewChange<'static>);
 
 /// A page's views by their numbers. They are boxed, because the tree reserves space for eleven.
 pub(super) type OpenViews = BTreeMap<u32, Box<OpenView>>;
@@ -216,7 +217,7 @@ impl OpenView {
 
 /// The results of one room's views that do not depend on the user.
 #[derive(Default)]
-struct Cache {
+struct RoomViewCache {
     /// The results that are the same for all users, and those for all operators.
     shared: [BTreeMap<ViewKey, Arc<Rendered>>; 2],
     /// The values of each signal.
@@ -232,14 +233,14 @@ struct Cache {
 
 /// The caches of the rooms whose pages are being served.
 #[derive(Default)]
-pub(super) struct Caches(BTreeMap<Option<RoomName>, Cache>);
+pub(super) struct Caches(BTreeMap<Option<RoomName>, RoomViewCache>);
 
 impl Caches {
     /// Drops the results for the `changed` rooms, or all results for `None`.
     pub(super) fn forget(&mut self, changed: Option<&[RoomName]>) {
         match changed {
             Some([]) => {}
-            Some(changed) => self.0.retain(|room, Cache { reads, .. }| {
+            Some(changed) => self.0.retain(|room, RoomViewCache { reads, .. }| {
                 let is_changed = |it: &RoomName| Some(it) == room.as_ref() || reads.contains(it);
                 room.is_some() && !changed.iter().any(is_changed)
             }),
@@ -255,7 +256,7 @@ impl Caches {
         }
     }
 
-    fn of(&mut self, room: Option<&RoomName>) -> &mut Cache {
+    fn of(&mut self, room: Option<&RoomName>) -> &mut RoomViewCache {
         self.0.entry(room.cloned()).or_default()
     }
 }
@@ -278,7 +279,7 @@ impl PageTime {
 }
 
 /// Computes the views of many pages on one state, and reuses results that do not depend on the user.
-pub(super) struct Round<'a> {
+pub(super) struct ViewRound<'a> {
     pub(super) state: Box<dyn JsonViews>,
     pub(super) has_selects: bool,
     page_time_max: Duration,
@@ -298,20 +299,20 @@ pub(super) struct Round<'a> {
     pub(super) shared_time: Duration,
 }
 
-fn failed(reason: Option<Reason>, revealed: Option<&Failure>) -> Content {
-    Content::Error(explained(json!({"code": "failed"}), reason, revealed).to_string())
+fn failed(reason: Option<Reason>, revealed: Option<&Failure>) -> ViewContent {
+    ViewContent::Error(explained(json!({"code": "failed"}), reason, revealed).to_string())
 }
 
-impl<'a> Round<'a> {
+impl<'a> ViewRound<'a> {
     pub(super) fn new(
         state: Box<dyn JsonViews>,
         users: &'a dyn JsonUsers,
         caches: Caches,
         has_tables: bool,
-    ) -> Round<'a> {
+    ) -> ViewRound<'a> {
         let items = String::with_capacity(SHORT_VALUE);
         let time = Duration::ZERO;
-        Round {
+        ViewRound {
             has_selects: state.has_selects(),
             page_time_max: if has_tables { SELECTS_TIME_MAX } else { PAGE_TIME_MAX },
             state,
@@ -421,7 +422,7 @@ impl<'a> Round<'a> {
             let change = if now.is_shared {
                 let key = (before.as_ref().map_or(0, |it| Arc::as_ptr(it).addr()), Arc::as_ptr(&now).addr());
                 let owned = || change(before.as_deref(), &now).map(|(field, json)| (field, json.into_owned().into()));
-                let Cache { changes, bytes, .. } = self.caches.of(view.room());
+                let RoomViewCache { changes, bytes, .. } = self.caches.of(view.room());
                 let entry = || {
                     *bytes += now.cost() + before.as_deref().map_or(0, Rendered::cost);
                     (before.clone(), owned())
@@ -470,7 +471,7 @@ impl<'a> Round<'a> {
 
     fn signal_values(&mut self, key: &ViewKey) -> Arc<Rendered> {
         let (room, name, ..) = &*key.0;
-        let values = || Arc::new(Rendered::of(Content::Value(self.users.signals().values(room, name)), true));
+        let values = || Arc::new(Rendered::of(ViewContent::Value(self.users.signals().values(room, name)), true));
         self.caches.of(room.as_ref()).signals.entry(name.clone()).or_insert_with(values).clone()
     }
 
@@ -539,30 +540,33 @@ impl<'a> Round<'a> {
                 Rendered { content: render(*reader, name, value, account), is_shared, trace, reads: rooms.into() }
             }
             (Principal::Operator, _) if name == "state" && *reader == Reader::View => {
-                Rendered::of(Content::State(self.state.state(room.as_ref())), true)
+                Rendered::of(ViewContent::State(self.state.state(room.as_ref())), true)
             }
             _ => Rendered::of(failed(None, None), false),
         })
     }
 }
 
-fn render(reader: Reader, name: &str, value: Result<ViewValue, ViewError>, account: &dyn Account) -> Content {
+fn render(reader: Reader, name: &str, value: Result<ViewValue, ViewError>, account: &dyn Account) -> ViewContent {
     if let Err(ViewError::Failed(failure)) = &value {
         account.log("user_view", &format!("the {reader} {name:?} failed: {failure}"));
     }
-    value.map_or_else(|error| Content::Error(refusal(error, account.reveals_errors()).to_string()), Content::Value)
+    value.map_or_else(
+        |error| ViewContent::Error(refusal(error, account.reveals_errors()).to_string()),
+        ViewContent::Value,
+    )
 }
 
-fn change<'a>(before: Option<&Rendered>, now: &'a Rendered) -> Change<'a> {
+fn change<'a>(before: Option<&Rendered>, now: &'a Rendered) -> ViewChange<'a> {
     let text = |json: Vec<u8>| Cow::Owned(String::from_utf8_lossy(&json).into_owned());
     let patch = match (before.map(|before| &before.content), &now.content) {
-        (Some(Content::Value(ViewValue::Text(old))), Content::Value(ViewValue::Text(new)))
-        | (Some(Content::Error(old)), Content::Error(new))
+        (Some(ViewContent::Value(ViewValue::Text(old))), ViewContent::Value(ViewValue::Text(new)))
+        | (Some(ViewContent::Error(old)), ViewContent::Error(new))
             if old == new =>
         {
             return None;
         }
-        (Some(Content::Value(old)), Content::Value(new))
+        (Some(ViewContent::Value(old)), ViewContent::Value(new))
             if matches!(new, ViewValue::Shared(_)) || new.bytes() > SHORT_VALUE =>
         {
             match new.patch_from(old) {
@@ -571,14 +575,14 @@ fn change<'a>(before: Option<&Rendered>, now: &'a Rendered) -> Change<'a> {
                 patch => patch.filter(|patch| patch.len() <= new.bytes() + 1024),
             }
         }
-        (Some(Content::State(old)), Content::State(new)) => new.patch_from(&**old),
+        (Some(ViewContent::State(old)), ViewContent::State(new)) => new.patch_from(&**old),
         _ => None,
     };
     match (patch, &now.content) {
         (Some(patch), _) => Some(("patch", text(patch))),
-        (None, Content::Value(value)) => Some(("value", value.json())),
-        (None, Content::Error(error)) => Some(("error", error.into())),
-        (None, Content::State(state)) => {
+        (None, ViewContent::Value(value)) => Some(("value", value.json())),
+        (None, ViewContent::Error(error)) => Some(("error", error.into())),
+        (None, ViewContent::State(state)) => {
             let mut json = Vec::new();
             state.write(&mut json);
             Some(("value", text(json)))

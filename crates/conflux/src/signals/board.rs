@@ -11,10 +11,10 @@ use conflux_core::{NodeName, RoomName};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::signals::message::{Change, SignalMessage};
+use crate::signals::message::{SignalChange, SignalMessage};
 use crate::signals::pace::SignalRate;
-use crate::signals::peer::{Peer, Unsent};
-use crate::signals::values::{Key, Room, SenderId, Values};
+use crate::signals::peer::{SignalPeer, UnsentChange};
+use crate::signals::values::{Room, SenderId, SignalKey, Values};
 
 /// The maximum size of the values of this node's senders: in total, from one network address, and of one signal in one room.
 const NODE_BYTES_MAX: usize = 64 << 20;
@@ -36,7 +36,7 @@ pub struct Board {
     start: u64,
     last_sender: AtomicU64,
     pub(super) has_signal: HasSignal,
-    state: Mutex<State>,
+    state: Mutex<BoardState>,
     /// Notified when [`flush`](Self::flush) has work.
     pub(crate) changed: Notify,
     /// Notified when a value for another node should not wait for the end of a pause.
@@ -51,9 +51,10 @@ struct Held {
     source: u64,
 }
 
+/// The values of all signals, and the exchange of them with other nodes.
 #[derive(Default)]
-struct State {
-    values: BTreeMap<Key, Held>,
+struct BoardState {
+    values: BTreeMap<SignalKey, Held>,
     /// The number and the cost of the values of this node's senders.
     own_count: usize,
     own_bytes: usize,
@@ -66,7 +67,7 @@ struct State {
     /// Set by a change that another node should get at once.
     is_urgent: bool,
     listeners: Vec<Weak<Listener>>,
-    peers: BTreeMap<NodeName, Peer>,
+    peers: BTreeMap<NodeName, SignalPeer>,
     swept_at: Option<Instant>,
 }
 
@@ -93,17 +94,19 @@ fn cost(item: &str) -> usize {
     item.len() + OVERHEAD_BYTES
 }
 
-impl State {
-    fn in_room<'a>(&'a self, room: &'a Room) -> impl Iterator<Item = (&'a Key, &'a Held)> {
-        self.values.range(Key::first(room, "")..).take_while(move |(key, _)| key.room == *room)
+impl BoardState {
+    fn in_room<'a>(&'a self, room: &'a Room) -> impl Iterator<Item = (&'a SignalKey, &'a Held)> {
+        self.values.range(SignalKey::first(room, "")..).take_while(move |(key, _)| key.room == *room)
     }
 
-    fn of_signal<'a>(&'a self, room: &'a Room, name: &'a str) -> impl Iterator<Item = (&'a Key, &'a Held)> {
-        self.values.range(Key::first(room, name)..).take_while(move |(key, _)| key.room == *room && key.name == name)
+    fn of_signal<'a>(&'a self, room: &'a Room, name: &'a str) -> impl Iterator<Item = (&'a SignalKey, &'a Held)> {
+        self.values
+            .range(SignalKey::first(room, name)..)
+            .take_while(move |(key, _)| key.room == *room && key.name == name)
     }
 
     /// Sets or removes a value. `own` identifies this node's run.
-    fn put(&mut self, key: Key, held: Option<Held>, own: u64) {
+    fn put(&mut self, key: SignalKey, held: Option<Held>, own: u64) {
         let size = |held: Option<&Held>| held.map_or((0, 0), |held| (1, cost(&held.item)));
         let added = size(held.as_ref());
         if let Some(held) = held.as_ref().filter(|held| held.source != 0) {
@@ -130,7 +133,7 @@ impl State {
             self.own_count = self.own_count + added.0 - removed.0;
             self.own_bytes = self.own_bytes + added.1 - removed.1;
             for peer in self.peers.values_mut().filter(|peer| peer.watches(&key.room)) {
-                peer.push(Unsent::Value(key.clone()));
+                peer.push(UnsentChange::Value(key.clone()));
                 self.is_urgent |= !is_crowded;
             }
         }
@@ -168,25 +171,27 @@ impl State {
     }
 
     /// Returns the next message for a peer, if one is needed.
-    fn message_for(&self, peer: &mut Peer, own: u64, now: Instant) -> Option<SignalMessage> {
+    fn message_for(&self, peer: &mut SignalPeer, own: u64, now: Instant) -> Option<SignalMessage> {
         let mut message = peer.begin(own, self.watched.keys(), self.own_count, now);
         let mut bytes = 0;
         while let Some(unsent) = peer.pop(bytes) {
             let change = match unsent {
-                Unsent::Subscription(room) if self.watched.contains_key(&room) => Change::Watch(room),
-                Unsent::Subscription(room) => Change::Unwatch(room),
-                Unsent::Values(room) | Unsent::Value(Key { room, .. }) if !peer.watches(&room) => continue,
-                Unsent::Values(room) => {
+                UnsentChange::Subscription(room) if self.watched.contains_key(&room) => SignalChange::Watch(room),
+                UnsentChange::Subscription(room) => SignalChange::Unwatch(room),
+                UnsentChange::Values(room) | UnsentChange::Value(SignalKey { room, .. }) if !peer.watches(&room) => {
+                    continue;
+                }
+                UnsentChange::Values(room) => {
                     let keys = self.in_room(&room).filter(|(key, _)| key.sender.start == own);
                     for (key, _) in keys {
-                        peer.push(Unsent::Value(key.clone()));
+                        peer.push(UnsentChange::Value(key.clone()));
                     }
-                    Change::Clear(room)
+                    SignalChange::Clear(room)
                 }
-                Unsent::Value(key) => {
+                UnsentChange::Value(key) => {
                     let held = self.values.get(&key);
                     let (life, item) = held.map(|held| (held.expires - now, held.item.clone())).unwrap_or_default();
-                    Change::Value { room: key.room, name: key.name, sender: key.sender.number, life, item }
+                    SignalChange::Value { room: key.room, name: key.name, sender: key.sender.number, life, item }
                 }
             };
             bytes += change.bytes();
@@ -207,7 +212,7 @@ impl Board {
         Board { start, last_sender: AtomicU64::new(0), has_signal, state: Mutex::default(), changed, hurry }
     }
 
-    fn change<R>(&self, change: impl FnOnce(&mut State) -> R) -> R {
+    fn change<R>(&self, change: impl FnOnce(&mut BoardState) -> R) -> R {
         let mut state = lock(&self.state);
         let result = change(&mut state);
         let is_urgent = std::mem::take(&mut state.is_urgent);
@@ -232,7 +237,7 @@ impl Board {
     }
 
     /// Sets the value of one of this node's senders. Returns `false`, and withdraws the value, if it does not fit.
-    pub(super) fn set(&self, key: Key, item: Arc<str>, source: u64, expires: Instant) -> bool {
+    pub(super) fn set(&self, key: SignalKey, item: Arc<str>, source: u64, expires: Instant) -> bool {
         self.change(|state| {
             let before = state.values.get(&key).map_or(0, |held| cost(&held.item));
             let fits = cost(&item) <= before || {
@@ -250,7 +255,7 @@ impl Board {
     }
 
     /// Withdraws a value, at once or after at most `delay`.
-    pub(super) fn withdraw(&self, key: Key, delay: Duration) {
+    pub(super) fn withdraw(&self, key: SignalKey, delay: Duration) {
         self.change(|state| {
             let held = state.values.get(&key).filter(|_| !delay.is_zero());
             let held =
@@ -259,7 +264,7 @@ impl Board {
         });
     }
 
-    pub(super) fn contains(&self, key: &Key) -> bool {
+    pub(super) fn contains(&self, key: &SignalKey) -> bool {
         lock(&self.state).values.contains_key(key)
     }
 
@@ -285,7 +290,7 @@ impl Board {
                 (Entry::Vacant(count), _) => drop(count.insert(1)),
             }
             for peer in state.peers.values_mut() {
-                peer.push(Unsent::Subscription(room.clone()));
+                peer.push(UnsentChange::Subscription(room.clone()));
             }
         });
     }
@@ -310,19 +315,19 @@ impl Board {
         let own = self.start;
         let start = message.start;
         self.change(|state| {
-            let mut peer = state.peers.remove(from).unwrap_or_else(|| Peer::new(now));
+            let mut peer = state.peers.remove(from).unwrap_or_else(|| SignalPeer::new(now));
             let is_new = start != own && peer.accept(&message, own, now);
             for change in message.changes.into_iter().filter(|_| is_new) {
                 match change {
-                    Change::Watch(room) => peer.set_watched(room, true),
-                    Change::Unwatch(room) => peer.set_watched(room, false),
-                    Change::Clear(room) => state.clear(&room, |its| its == start, own),
-                    Change::Value { room, name, sender, life, item } if state.watched.contains_key(&room) => {
+                    SignalChange::Watch(room) => peer.set_watched(room, true),
+                    SignalChange::Unwatch(room) => peer.set_watched(room, false),
+                    SignalChange::Clear(room) => state.clear(&room, |its| its == start, own),
+                    SignalChange::Value { room, name, sender, life, item } if state.watched.contains_key(&room) => {
                         state.pace.count(&room, now);
                         let held = (!item.is_empty()).then(|| Held { item, expires: now + life, source: 0 });
-                        state.put(Key { room, name, sender: SenderId { start, number: sender } }, held, own);
+                        state.put(SignalKey { room, name, sender: SenderId { start, number: sender } }, held, own);
                     }
-                    Change::Value { .. } => {}
+                    SignalChange::Value { .. } => {}
                 }
             }
             state.peers.insert(from.clone(), peer);
@@ -351,12 +356,13 @@ impl Board {
             state.sweep(members, self.start, now);
         }
         for name in members {
-            let mut peer = state.peers.remove(name).unwrap_or_else(|| Peer::new(now));
+            let mut peer = state.peers.remove(name).unwrap_or_else(|| SignalPeer::new(now));
             messages.extend(state.message_for(&mut peer, self.start, now).map(|message| (name, message)));
             state.peers.insert(name.clone(), peer);
         }
         state.is_urgent = false;
-        let is_waiting = state.is_active() || !state.values.is_empty() || state.peers.values().any(Peer::is_waiting);
+        let is_waiting =
+            state.is_active() || !state.values.is_empty() || state.peers.values().any(SignalPeer::is_waiting);
         let again = state.swept_at.filter(|_| is_waiting).map(|at| at + SWEEP_PAUSE);
         drop(state);
         for (name, message) in messages {

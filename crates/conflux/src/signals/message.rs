@@ -24,11 +24,12 @@ pub(crate) struct SignalMessage {
     pub(super) wants_rooms: bool,
     /// Whether the rooms that the sender watched before this message no longer count.
     pub(super) resets_rooms: bool,
-    pub(super) changes: Vec<Change>,
+    pub(super) changes: Vec<SignalChange>,
 }
 
+/// One item of a [`SignalMessage`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Change {
+pub(super) enum SignalChange {
     /// The sender has a subscriber in this room, and needs all of its values.
     Watch(Room),
     Unwatch(Room),
@@ -44,11 +45,14 @@ pub(super) enum Change {
     },
 }
 
-impl Change {
+impl SignalChange {
     /// Returns about the encoded size.
     pub(super) fn bytes(&self) -> usize {
-        let (Change::Watch(room) | Change::Unwatch(room) | Change::Clear(room) | Change::Value { room, .. }) = self;
-        let value = if let Change::Value { name, item, .. } = self { name.len() + item.len() + 8 } else { 0 };
+        let (SignalChange::Watch(room)
+        | SignalChange::Unwatch(room)
+        | SignalChange::Clear(room)
+        | SignalChange::Value { room, .. }) = self;
+        let value = if let SignalChange::Value { name, item, .. } = self { name.len() + item.len() + 8 } else { 0 };
         2 + room.as_deref().map_or(0, str::len) + value
     }
 }
@@ -63,14 +67,14 @@ impl Message for SignalMessage {
         bytes.put_varint(self.changes.len() as u64);
         for change in &self.changes {
             let (tag, room) = match change {
-                Change::Watch(room) => (0, room),
-                Change::Unwatch(room) => (1, room),
-                Change::Clear(room) => (2, room),
-                Change::Value { room, .. } => (3, room),
+                SignalChange::Watch(room) => (0, room),
+                SignalChange::Unwatch(room) => (1, room),
+                SignalChange::Clear(room) => (2, room),
+                SignalChange::Value { room, .. } => (3, room),
             };
             bytes.put_u8(tag);
             bytes.put_bytes(room.as_deref().unwrap_or_default().as_bytes());
-            if let Change::Value { name, sender, life, item, .. } = change {
+            if let SignalChange::Value { name, sender, life, item, .. } = change {
                 bytes.put_bytes(name.as_bytes());
                 bytes.put_varint(*sender);
                 bytes.put_varint(life.as_millis() as u64);
@@ -92,15 +96,15 @@ impl Message for SignalMessage {
     }
 }
 
-fn read_change(reader: &mut Reader<'_>) -> Result<Change, CodecError> {
+fn read_change(reader: &mut Reader<'_>) -> Result<SignalChange, CodecError> {
     let tag = reader.u8("a change of signals")?;
     let room = Some(reader.text("a room", 256)?).filter(|name| !name.is_empty()).map(RoomName::new);
     let room = room.transpose().map_err(|error| CodecError::invalid("a room", error))?;
     Ok(match tag {
-        0 => Change::Watch(room),
-        1 => Change::Unwatch(room),
-        2 => Change::Clear(room),
-        3 => Change::Value {
+        0 => SignalChange::Watch(room),
+        1 => SignalChange::Unwatch(room),
+        2 => SignalChange::Clear(room),
+        3 => SignalChange::Value {
             room,
             name: reader.text("a signal's name", 256)?.into(),
             sender: reader.varint("a signal's sender")?,

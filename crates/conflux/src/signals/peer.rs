@@ -11,8 +11,8 @@ use std::time::Duration;
 use conflux_core::bugs::{self, Bug};
 use tokio::time::Instant;
 
-use crate::signals::message::{Change, SignalMessage};
-use crate::signals::values::{Key, Room};
+use crate::signals::message::{SignalChange, SignalMessage};
+use crate::signals::values::{Room, SignalKey};
 
 /// No further changes are sent while this many bytes are unconfirmed.
 const WINDOW_BYTES: usize = 32 << 10;
@@ -31,16 +31,16 @@ const RUNS_MAX: usize = 4;
 
 /// The subject of a change. Its content is read when it is sent.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Unsent {
+pub(super) enum UnsentChange {
     /// Whether this node watches the room.
     Subscription(Room),
     /// All of this node's values in the room.
     Values(Room),
-    Value(Key),
+    Value(SignalKey),
 }
 
 /// The messages from one run of the peer.
-struct Run {
+struct PeerRun {
     start: u64,
     number: u64,
     /// `None` once the run was silent for too long.
@@ -48,12 +48,13 @@ struct Run {
     watched: BTreeSet<Room>,
 }
 
-pub(super) struct Peer {
+/// The exchange of signals with one other node.
+pub(super) struct SignalPeer {
     /// The run that sent the latest message is last.
-    runs: VecDeque<Run>,
+    runs: VecDeque<PeerRun>,
     /// The changes to send, in order and as a set.
-    queue: VecDeque<Unsent>,
-    queued: BTreeSet<Unsent>,
+    queue: VecDeque<UnsentChange>,
+    queued: BTreeSet<UnsentChange>,
     number: u64,
     /// The number and size of each unconfirmed message with changes.
     unconfirmed: VecDeque<(u64, usize)>,
@@ -64,12 +65,12 @@ pub(super) struct Peer {
     wants_rooms: bool,
     owes_answer: bool,
     /// Only for [`Bug::SignalsReordered`].
-    repeated: Vec<Change>,
+    repeated: Vec<SignalChange>,
 }
 
-impl Peer {
-    pub(super) fn new(now: Instant) -> Peer {
-        Peer {
+impl SignalPeer {
+    pub(super) fn new(now: Instant) -> SignalPeer {
+        SignalPeer {
             runs: VecDeque::new(),
             queue: VecDeque::new(),
             queued: BTreeSet::new(),
@@ -92,20 +93,20 @@ impl Peer {
         let watched = &mut self.runs.back_mut().expect("a message was accepted").watched;
         if is_watched {
             watched.insert(room.clone());
-            self.push(Unsent::Values(room));
+            self.push(UnsentChange::Values(room));
         } else {
             watched.remove(&room);
         }
     }
 
-    pub(super) fn push(&mut self, unsent: Unsent) {
+    pub(super) fn push(&mut self, unsent: UnsentChange) {
         if self.queued.insert(unsent.clone()) {
             self.queue.push_back(unsent);
         }
     }
 
     /// Takes the next change, unless the window is full with the `bytes` of the message that is being built.
-    pub(super) fn pop(&mut self, bytes: usize) -> Option<Unsent> {
+    pub(super) fn pop(&mut self, bytes: usize) -> Option<UnsentChange> {
         let is_open = self.unconfirmed_bytes() + bytes < WINDOW_BYTES;
         self.queue.pop_front_if(|_| is_open).inspect(|unsent| _ = self.queued.remove(unsent))
     }
@@ -120,7 +121,7 @@ impl Peer {
         if at.is_some_and(|at| self.runs[at].number >= message.number) {
             return false;
         }
-        let new = || Run { start: message.start, number: 0, heard: Some(now), watched: BTreeSet::new() };
+        let new = || PeerRun { start: message.start, number: 0, heard: Some(now), watched: BTreeSet::new() };
         let mut run = at.and_then(|at| self.runs.remove(at)).unwrap_or_else(new);
         let has_gap = run.heard.is_none() || message.number != run.number + 1;
         run.number = message.number;
@@ -172,7 +173,7 @@ impl Peer {
             self.needs_reset = false;
             self.reset_at = now + RESET_PAUSE;
             for room in rooms {
-                self.push(Unsent::Subscription(room.clone()));
+                self.push(UnsentChange::Subscription(room.clone()));
             }
         }
         SignalMessage {
@@ -193,7 +194,7 @@ impl Peer {
             return false;
         }
         if bugs::is(Bug::SignalsReordered) && message.number.is_multiple_of(8) {
-            let values = message.changes.iter().filter(|change| matches!(change, Change::Value { .. }));
+            let values = message.changes.iter().filter(|change| matches!(change, SignalChange::Value { .. }));
             let earlier = std::mem::replace(&mut self.repeated, values.cloned().collect());
             message.changes.extend(earlier);
         }

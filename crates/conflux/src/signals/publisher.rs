@@ -13,7 +13,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use crate::signals::board::Board;
-use crate::signals::values::{Key, PUBLISHED_BYTES_MAX, SIGNAL_LIFE_MAX, SenderId};
+use crate::signals::values::{PUBLISHED_BYTES_MAX, SIGNAL_LIFE_MAX, SenderId, SignalKey};
 
 /// How long a signal's value lasts by default, unless its sender replaces it.
 pub const SIGNAL_LIFE: Duration = Duration::from_secs(10);
@@ -40,7 +40,7 @@ pub struct Publisher {
     /// The hash of the network address that pays for the values, or 0.
     source: u64,
     /// The keys that may have a value, and their number at which those without one are removed.
-    keys: Mutex<(BTreeSet<Key>, usize)>,
+    keys: Mutex<(BTreeSet<SignalKey>, usize)>,
 }
 
 // `EffectCall` was released with these traits. The board's locks ignore poisoning.
@@ -100,7 +100,7 @@ impl Publisher {
         json: &str,
         life: Duration,
     ) -> Result<(), SignalError> {
-        let key = Key { room: room.cloned(), name: name.into(), sender: self.id };
+        let key = SignalKey { room: room.cloned(), name: name.into(), sender: self.id };
         let (keys, sweep_at) = &mut *self.keys.lock().unwrap_or_else(PoisonError::into_inner);
         let bytes_max = if self.is_page { USER_BYTES_MAX } else { PUBLISHED_BYTES_MAX };
         if json == "null" || json.len() > bytes_max {

@@ -6,7 +6,7 @@ use conflux_core::{NodeName, Random, RoomName};
 use serde_json::Value;
 use tokio::time::advance;
 
-use super::message::Change;
+use super::message::SignalChange;
 use super::values::Room;
 use super::*;
 use crate::message::Message;
@@ -122,7 +122,7 @@ async fn values_cross_only_to_subscribers_and_end_with_their_node() {
     let page = Publisher::new(net.boards[0].clone(), Some("anna"));
     page.send(room(0).as_ref(), "n", "7", SIGNAL_LIFE_MAX).unwrap();
     net.flush().await;
-    let has_value = |message: &SignalMessage| message.changes.iter().any(|it| matches!(it, Change::Value { .. }));
+    let has_value = |message: &SignalMessage| message.changes.iter().any(|it| matches!(it, SignalChange::Value { .. }));
     assert_eq!(Vec::from_iter(net.in_flight.iter().filter(|it| has_value(&it.2)).map(|it| it.1)), [1]);
     net.run(Duration::from_secs(10)).await;
     assert_eq!(net.seen(1, &room(0)), [("anna".into(), 7)].into());

@@ -36,16 +36,16 @@ impl fmt::Display for SenderId {
 
 /// Only the latest value of each key counts.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Key {
+pub(super) struct SignalKey {
     pub(super) room: Room,
     pub(super) name: SmolStr,
     pub(super) sender: SenderId,
 }
 
-impl Key {
+impl SignalKey {
     /// Returns the lowest key of a signal. With an empty name, it is the lowest of the room.
-    pub(super) fn first(room: &Room, name: &str) -> Key {
-        Key { room: room.clone(), name: name.into(), sender: SenderId::default() }
+    pub(super) fn first(room: &Room, name: &str) -> SignalKey {
+        SignalKey { room: room.clone(), name: name.into(), sender: SenderId::default() }
     }
 }
 

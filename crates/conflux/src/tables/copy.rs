@@ -14,9 +14,9 @@ use tokio::time::Instant;
 use crate::base::process;
 use crate::tables::moment::{Capture, Versions};
 use crate::tables::overruns::{Overruns, Payer};
-use crate::tables::results::{Fault, FaultKind};
-use crate::tables::run::{Run, SelectRequest};
-use crate::tables::runner::{Outcome, Runner, Took};
+use crate::tables::results::{TableFault, TableFaultKind};
+use crate::tables::run::{SelectRequest, SelectRun};
+use crate::tables::runner::{SelectOutcome, SelectRunner, Took};
 use crate::tables::schema::{SELECT_TIME, TableSet, positions};
 use crate::tables::sqlite::Database;
 
@@ -71,7 +71,7 @@ struct Results {
 }
 
 impl Results {
-    fn key_of(run: &Run) -> RunKey {
+    fn key_of(run: &SelectRun) -> RunKey {
         (Arc::as_ptr(&run.statement).addr(), format!("{:?}{}", run.only_room, Value::from(&*run.parameters)))
     }
 
@@ -95,13 +95,13 @@ pub(super) struct Copy {
     /// The latest passes, up to that of `versions`.
     deltas: VecDeque<Delta>,
     results: Results,
-    runner: Runner,
+    runner: SelectRunner,
     overruns: Overruns,
 }
 
 impl Copy {
     /// Brings the rows to the state `now`. After an error, [`close`](Self::close) must be called.
-    pub(super) fn advance(&mut self, path: Option<&Path>, cluster: u64, mut now: Capture) -> Result<Pass, Fault> {
+    pub(super) fn advance(&mut self, path: Option<&Path>, cluster: u64, mut now: Capture) -> Result<Pass, TableFault> {
         let lineage = (cluster, now.generation);
         if self.database.as_ref().is_some_and(|database| database.lineage() != lineage) {
             self.close(path, true);
@@ -121,7 +121,7 @@ impl Copy {
         let has_code = earlier.as_ref().is_some_and(|it| now.source.has_code_of(&*it.source));
         let schema = match has_code {
             true => self.versions.schema.clone(),
-            false => Arc::new(Database::with_schema(now.source.declarations()).map_err(Fault::other)?.1),
+            false => Arc::new(Database::with_schema(now.source.declarations()).map_err(TableFault::other)?.1),
         };
         now.changed.take_if(|_| !has_code);
         let written = database.advance(earlier.as_ref(), &now, &schema)?;
@@ -176,10 +176,10 @@ impl Copy {
         request: SelectRequest<'_>,
         source: u64,
         path: Option<&Path>,
-    ) -> Result<Selected, Fault> {
+    ) -> Result<Selected, TableFault> {
         let schema = self.versions.schema.clone();
-        let (select, run) = Run::of(&schema, request).map_err(Fault::other)?;
-        self.check_built(run.statement.tables).map_err(Fault::other)?;
+        let (select, run) = SelectRun::of(&schema, request).map_err(TableFault::other)?;
+        self.check_built(run.statement.tables).map_err(TableFault::other)?;
         // Only the changes of its own room make a page forget a shared result.
         let is_shared = !select.sees_all_rooms && run.statement.parameters.iter().all(|name| name != "caller");
         let key = Results::key_of(&run);
@@ -189,11 +189,11 @@ impl Copy {
 
         let payer = Payer::of(request.caller, source);
         let begun = Instant::now();
-        self.overruns.admit(&run.statement, &payer, begun).map_err(Fault::other)?;
+        self.overruns.admit(&run.statement, &payer, begun).map_err(TableFault::other)?;
         let (result, abandoned) = self.run(&run, path);
         select.runs.fetch_add(1, Ordering::Relaxed);
         select.micros.fetch_add(begun.elapsed().as_micros() as u64, Ordering::Relaxed);
-        if result.as_ref().is_err_and(|fault| fault.kind == FaultKind::Overrun) {
+        if result.as_ref().is_err_and(|fault| fault.kind == TableFaultKind::Overrun) {
             let took = abandoned.unwrap_or_else(|| Arc::new(begun.elapsed().into()));
             self.overruns.add(&run.statement, payer, begun, took);
         }
@@ -204,7 +204,7 @@ impl Copy {
     }
 
     /// Returns the JSON of a run's rows. If the run was abandoned, it also returns the cell for the run's duration.
-    fn run(&mut self, run: &Run, path: Option<&Path>) -> (Result<String, Fault>, Option<Took>) {
+    fn run(&mut self, run: &SelectRun, path: Option<&Path>) -> (Result<String, TableFault>, Option<Took>) {
         let Some(database) = self.database.take() else { return (Err(BEHIND.to_owned().into()), None) };
         // Waking another thread takes about as long as a simple select. Tables in memory have no second connection.
         let Some(path) = path.filter(|_| run.statement.has_long_steps && process::has_threads()) else {
@@ -214,17 +214,17 @@ impl Copy {
         let index = database.index();
         let run = run.clone();
         match self.runner.run(database, move |database| database.select(&run)) {
-            Outcome::Ended(database, result) => {
+            SelectOutcome::Ended(database, result) => {
                 self.database = Some(database);
                 (result, None)
             }
-            Outcome::Abandoned(took) => {
+            SelectOutcome::Abandoned(took) => {
                 match Database::open(Some(path), lineage) {
                     Ok(reopened) if reopened.index() == index => self.database = Some(Box::new(reopened)),
                     // The next pass finds out what has happened to the file.
                     _ => self.close(None, false),
                 }
-                (Err(Fault::overrun(SELECT_TIME)), Some(took))
+                (Err(TableFault::overrun(SELECT_TIME)), Some(took))
             }
         }
     }

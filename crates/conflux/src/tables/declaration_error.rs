@@ -1,6 +1,6 @@
 //! The error from checking the tables and selects of a container.
 
-use crate::tables::results::Fault;
+use crate::tables::results::TableFault;
 use crate::tables::schema::{TABLES_MAX, TableMistake};
 
 /// The reason why a container's declarations give no schema.
@@ -23,8 +23,8 @@ pub(super) enum DeclarationError {
     NoStatement { subject: String },
     /// The statement that `subject` names does not compile, or breaks a rule for selects.
     #[error("{subject}: {source}")]
-    Statement { subject: String, source: Fault },
+    Statement { subject: String, source: TableFault },
     /// The empty tables cannot be created.
     #[error(transparent)]
-    Database(#[from] Fault),
+    Database(#[from] TableFault),
 }

@@ -27,13 +27,13 @@ mod sqlite;
 pub use conflux_core::tables::*;
 
 pub(crate) use copy::Pass;
-pub(crate) use moment::{Capture, Origin, Versions, value_key};
+pub(crate) use moment::{Capture, TablesOrigin, Versions, value_key};
 pub(crate) use overruns::Payer;
 pub use results::{SqlError, SqlRows};
 pub(crate) use run::SelectRequest;
 pub(crate) use scratch::changes_sql;
 pub use scratch::{Scratch, check};
-pub(crate) use shared::{FollowedPage, Progress};
+pub(crate) use shared::{FollowedPage, WriterProgress};
 pub use shared::{Reading, SqlLane, Tables};
 #[cfg(feature = "tables")]
 pub use sqlite::fuzz_search;

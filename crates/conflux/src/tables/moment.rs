@@ -6,13 +6,13 @@ use std::sync::Arc;
 use conflux_core::{Index, RoomName};
 
 use crate::tables::schema::{Schema, TableSet, positions};
-use crate::tables::source::{Room, Source};
+use crate::tables::source::{Room, RowSource};
 
 /// A pass remembers at most this many of the values in changed rows.
 pub(super) const VALUES_MAX: usize = 8192;
 
 /// The replica, as the writer needs it.
-pub(crate) trait Origin: Send + Sync {
+pub(crate) trait TablesOrigin: Send + Sync {
     /// Returns whether the running code declares a table or a select.
     fn has_tables(&self) -> bool;
 
@@ -25,7 +25,7 @@ pub(crate) trait Origin: Send + Sync {
 
 /// One committed state.
 pub(crate) struct Capture {
-    pub(crate) source: Box<dyn Source>,
+    pub(crate) source: Box<dyn RowSource>,
     /// The index, and how often the state was replaced as a whole.
     pub(crate) version: (Index, u64),
     pub(crate) generation: u64,
@@ -42,7 +42,7 @@ pub(crate) fn value_key(text: &str) -> u32 {
 
 /// The changes of rows in one pass.
 #[derive(Default)]
-pub(super) struct Written {
+pub(super) struct WrittenRows {
     pub(super) tables: TableSet,
     /// The [`value_key`] of each old and new text in a changed row.
     pub(super) values: BTreeSet<u32>,

@@ -35,13 +35,14 @@ pub enum SqlError {
 /// A failure of SQLite, or of reading the rooms.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
-pub(super) struct Fault {
+pub(super) struct TableFault {
     pub(super) message: String,
-    pub(super) kind: FaultKind,
+    pub(super) kind: TableFaultKind,
 }
 
+/// The class of a [`TableFault`], which decides how the node reacts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FaultKind {
+pub(super) enum TableFaultKind {
     /// The file is damaged, and must be rebuilt.
     Damage,
     /// A statement has exceeded its time limit.
@@ -51,29 +52,29 @@ pub(super) enum FaultKind {
     Other,
 }
 
-impl Fault {
-    pub(super) fn damage(message: String) -> Fault {
-        Fault { message, kind: FaultKind::Damage }
+impl TableFault {
+    pub(super) fn damage(message: String) -> TableFault {
+        TableFault { message, kind: TableFaultKind::Damage }
     }
 
     /// Wraps an error that is neither damage, nor an overrun, nor one of SQLite.
-    pub(super) fn other(error: impl Error) -> Fault {
-        Fault { message: error.to_string(), kind: FaultKind::Other }
+    pub(super) fn other(error: impl Error) -> TableFault {
+        TableFault { message: error.to_string(), kind: TableFaultKind::Other }
     }
 
-    pub(super) fn overrun(limit: Duration) -> Fault {
-        Fault { message: format!("the SQL ran longer than {limit:?} {STOPPED}"), kind: FaultKind::Overrun }
+    pub(super) fn overrun(limit: Duration) -> TableFault {
+        TableFault { message: format!("the SQL ran longer than {limit:?} {STOPPED}"), kind: TableFaultKind::Overrun }
     }
 }
 
-impl From<Fault> for String {
-    fn from(fault: Fault) -> String {
+impl From<TableFault> for String {
+    fn from(fault: TableFault) -> String {
         fault.message
     }
 }
 
-impl From<String> for Fault {
-    fn from(message: String) -> Fault {
-        Fault { message, kind: FaultKind::Other }
+impl From<String> for TableFault {
+    fn from(message: String) -> TableFault {
+        TableFault { message, kind: TableFaultKind::Other }
     }
 }

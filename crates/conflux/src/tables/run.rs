@@ -35,7 +35,7 @@ pub(super) enum SelectRequestError {
 
 /// Everything but the rows that decides the result of a select.
 #[derive(Clone)]
-pub(super) struct Run {
+pub(super) struct SelectRun {
     pub(super) statement: Arc<Statement>,
     pub(super) parameters: Vec<Value>,
     /// The value of the column `room` in all rows that the statement may see, unless it sees all rooms.
@@ -43,18 +43,18 @@ pub(super) struct Run {
     pub(super) integers: Integers,
 }
 
-impl Run {
+impl SelectRun {
     /// Returns the select that a request names, and its run.
     pub(super) fn of<'a>(
         schema: &'a Schema,
         request: SelectRequest<'_>,
-    ) -> Result<(&'a Prepared, Run), SelectRequestError> {
+    ) -> Result<(&'a Prepared, SelectRun), SelectRequestError> {
         let SelectRequest { room, name, caller, params } = request;
         let select = schema.select(room, name).ok_or(SelectRequestError::UnknownSelect)?;
         let params = conflux_core::plain_json::from_str(params).map_err(SelectRequestError::Json)?;
         let statement = statement_of(select, &params)?.clone();
         let parameters = bind(&statement, room, caller, &params)?;
         let only_room = (!select.sees_all_rooms).then(|| room.map(ToString::to_string).unwrap_or_default());
-        Ok((select, Run { statement, parameters, only_room, integers: schema.integers() }))
+        Ok((select, SelectRun { statement, parameters, only_room, integers: schema.integers() }))
     }
 }

@@ -11,7 +11,7 @@ use conflux_core::panics;
 use tokio::time::Instant;
 
 use crate::base::stopwatch::StallStopwatch;
-use crate::tables::results::Fault;
+use crate::tables::results::TableFault;
 use crate::tables::schema::{SELECT_TIME, is_late};
 use crate::tables::sqlite::Database;
 
@@ -24,29 +24,32 @@ const GRACE: Duration = Duration::from_millis(20);
 /// The time that a run has taken. It is set when the run ends.
 pub(super) type Took = Arc<OnceLock<Duration>>;
 
-pub(super) enum Outcome {
-    Ended(Box<Database>, Result<String, Fault>),
+/// The end of a run: its result together with the connection, or neither.
+pub(super) enum SelectOutcome {
+    Ended(Box<Database>, Result<String, TableFault>),
     Abandoned(Took),
 }
 
-type Job = Box<dyn FnOnce() + Send>;
+/// The work that the thread of a runner does for one select.
+type SelectJob = Box<dyn FnOnce() + Send>;
 
+/// Owns the thread that runs the selects which may have long steps.
 #[derive(Default)]
-pub(super) struct Runner {
+pub(super) struct SelectRunner {
     /// The queue of the idle thread, if there is one. The thread ends when the queue is dropped.
-    jobs: Option<Sender<Job>>,
+    jobs: Option<Sender<SelectJob>>,
 }
 
-impl Runner {
+impl SelectRunner {
     /// Runs `work`, and blocks for at most a little longer than the time limit of a select.
     pub(super) fn run(
         &mut self,
         database: Box<Database>,
-        work: impl FnOnce(&Database) -> Result<String, Fault> + Send + 'static,
-    ) -> Outcome {
+        work: impl FnOnce(&Database) -> Result<String, TableFault> + Send + 'static,
+    ) -> SelectOutcome {
         let jobs = match self.jobs.take().map_or_else(start_thread, Ok) {
             Ok(jobs) => jobs,
-            Err(error) => return Outcome::Ended(database, Err(format!("cannot start a thread: {error}").into())),
+            Err(error) => return SelectOutcome::Ended(database, Err(format!("cannot start a thread: {error}").into())),
         };
         let interrupt = database.interrupter();
         let (answer, answers) = mpsc::sync_channel(1);
@@ -73,15 +76,15 @@ impl Runner {
                 answered => break answered,
             }
         };
-        let Ok((database, result)) = answered else { return Outcome::Abandoned(took) };
+        let Ok((database, result)) = answered else { return SelectOutcome::Abandoned(took) };
         self.jobs = Some(jobs);
-        Outcome::Ended(database, result)
+        SelectOutcome::Ended(database, result)
     }
 }
 
 #[expect(clippy::disallowed_methods, reason = "a simulation runs its selects without a runner")]
-fn start_thread() -> std::io::Result<Sender<Job>> {
-    let (jobs, queue) = mpsc::channel::<Job>();
+fn start_thread() -> std::io::Result<Sender<SelectJob>> {
+    let (jobs, queue) = mpsc::channel::<SelectJob>();
     std::thread::Builder::new().name("conflux-selects".into()).spawn(|| queue.into_iter().for_each(|job| job()))?;
     Ok(jobs)
 }
@@ -94,13 +97,13 @@ mod tests {
     fn a_run_that_ignores_its_interrupt_is_abandoned() {
         let open = || Box::new(Database::open(None, (0, 0)).unwrap());
         let (release, released) = mpsc::channel();
-        let mut runner = Runner::default();
-        let Outcome::Abandoned(took) = runner.run(open(), move |_| Ok(released.recv().unwrap())) else {
+        let mut runner = SelectRunner::default();
+        let SelectOutcome::Abandoned(took) = runner.run(open(), move |_| Ok(released.recv().unwrap())) else {
             panic!("the run cannot have ended")
         };
 
         // A stall of the machine may make the runner abandon a quick run, too.
-        let has_ended = |outcome| matches!(outcome, Outcome::Ended(_, Ok(json)) if json == "next");
+        let has_ended = |outcome| matches!(outcome, SelectOutcome::Ended(_, Ok(json)) if json == "next");
         assert!((0..100).any(|_| has_ended(runner.run(open(), |_| Ok("next".into())))));
 
         assert_eq!(took.get(), None);

@@ -4,8 +4,8 @@ use conflux_core::runtime::{Liveness, Reader};
 use conflux_core::{Caller, Container, Digest, Payload, RoomName, Users, ViewError};
 use serde_json::Value;
 
-use crate::tables::results::Fault;
-use crate::tables::run::{Run, SelectRequest};
+use crate::tables::results::TableFault;
+use crate::tables::run::{SelectRequest, SelectRun};
 use crate::tables::schema::{Schema, positions};
 use crate::tables::shared::OPERATOR_TIME;
 use crate::tables::source::{Declarations, rooms_in, rows_in};
@@ -60,7 +60,12 @@ impl Scratch {
         Scratch { isolates_rooms: true, ..self }
     }
 
-    fn fill<C: Container>(&mut self, container: &C, state: &C::State, only: Option<&RoomName>) -> Result<(), Fault> {
+    fn fill<C: Container>(
+        &mut self,
+        container: &C,
+        state: &C::State,
+        only: Option<&RoomName>,
+    ) -> Result<(), TableFault> {
         let contents = state.digest().ok().map(|digest| (digest, only.cloned()));
         if contents.is_some() && contents == self.contents {
             return Ok(());
@@ -70,7 +75,7 @@ impl Scratch {
         for room in rooms_in(container, state).into_iter().filter(|room| only.is_none() || room.as_ref() == only) {
             let own = Vec::from_iter(positions(self.schema.tables_of(room.as_ref())));
             let tables = Vec::from_iter(own.iter().map(|nth| &self.schema.tables[*nth]));
-            let found = rows_in(container, None, state, &[room], &tables).map_err(Fault::other)?;
+            let found = rows_in(container, None, state, &[room], &tables).map_err(TableFault::other)?;
             all.extend(found.into_iter().map(|(room, nth, rows)| (room, own[nth], rows)));
         }
         self.database.fill(&self.schema, all)?;
@@ -101,7 +106,7 @@ impl Scratch {
     ) -> Result<String, ViewError> {
         let params = users.run_live(room, (Reader::Select, name), state, caller, arguments, Liveness::Once).value?;
         let request = SelectRequest { room, name, caller, params: &params.json() };
-        let (_, run) = Run::of(&self.schema, request).map_err(|error| ViewError::failed(error.to_string()))?;
+        let (_, run) = SelectRun::of(&self.schema, request).map_err(|error| ViewError::failed(error.to_string()))?;
         let only = room.filter(|_| self.isolates_rooms && run.only_room.is_some());
         self.fill(container, state, only).map_err(ViewError::failed)?;
         self.database.select(&run).map_err(|fault| ViewError::failed(fault.message))

@@ -16,8 +16,8 @@ use tokio::time::{Instant, timeout};
 use crate::base::{process, watch};
 use crate::tables::condition::Condition;
 use crate::tables::copy::{Copy, Pass, Selected};
-use crate::tables::moment::{Origin, Versions};
-use crate::tables::results::{Fault, FaultKind, SqlError, SqlRows};
+use crate::tables::moment::{TablesOrigin, Versions};
+use crate::tables::results::{SqlError, SqlRows, TableFault, TableFaultKind};
 use crate::tables::run::SelectRequest;
 use crate::tables::schema::{Schema, TableSet};
 use crate::tables::sqlite::{Database, missing_file};
@@ -56,7 +56,7 @@ const NO_TABLES: &str = "the container declares no tables: see docs/guide/tables
 
 /// How far the writer has come.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Progress {
+pub(crate) struct WriterProgress {
     /// The highest [request](Tables::request) that a pass has served.
     pub(crate) served: u64,
     /// See [`Versions`].
@@ -65,7 +65,7 @@ pub(crate) struct Progress {
 
 /// The tables of one node.
 pub struct Tables {
-    origin: Arc<dyn Origin>,
+    origin: Arc<dyn TablesOrigin>,
     cluster: Arc<AtomicU64>,
     /// The file. Without one, the tables are in memory.
     path: Option<PathBuf>,
@@ -74,7 +74,7 @@ pub struct Tables {
     settled: Mutex<Option<Arc<Inspected>>>,
     /// The permits of each [`SqlLane`].
     readers: [Arc<Semaphore>; 2],
-    progress: watch::Sender<Progress>,
+    progress: watch::Sender<WriterProgress>,
     requested: AtomicU64,
     wake: Notify,
     /// The start of the running pass, or of the first in a series of failed ones.
@@ -97,7 +97,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Tables {
-    pub(crate) fn new(origin: Arc<dyn Origin>, cluster: Arc<AtomicU64>, path: Option<PathBuf>) -> Tables {
+    pub(crate) fn new(origin: Arc<dyn TablesOrigin>, cluster: Arc<AtomicU64>, path: Option<PathBuf>) -> Tables {
         Tables {
             origin,
             cluster,
@@ -106,7 +106,7 @@ impl Tables {
             copy: Arc::default(),
             settled: Mutex::default(),
             readers: SqlLane::ALL.map(|lane| Arc::new(Semaphore::new(lane.readers_max() as usize))),
-            progress: watch::channel(Progress::default()).0,
+            progress: watch::channel(WriterProgress::default()).0,
             requested: AtomicU64::new(0),
             wake: Notify::new(),
             busy_since: Mutex::default(),
@@ -155,7 +155,7 @@ impl Tables {
         self.repairs.load(Ordering::Relaxed)
     }
 
-    /// Asks for a pass that starts after now. It is over once [`Progress::served`] has reached the result.
+    /// Asks for a pass that starts after now. It is over once [`WriterProgress::served`] has reached the result.
     pub(crate) fn request(&self) -> u64 {
         let request = self.requested.fetch_add(1, Ordering::SeqCst) + 1;
         self.wake.notify_one();
@@ -172,7 +172,7 @@ impl Tables {
         self.wake.notified().await;
     }
 
-    pub(crate) fn progress(&self) -> watch::Receiver<Progress> {
+    pub(crate) fn progress(&self) -> watch::Receiver<WriterProgress> {
         self.progress.subscribe()
     }
 
@@ -227,17 +227,17 @@ impl Tables {
                     *condition = Condition::Good;
                 }
                 drop(condition);
-                self.progress.send(Progress { served, serial: copy.versions.serial });
+                self.progress.send(WriterProgress { served, serial: copy.versions.serial });
                 pass
             }
             // Damage in a file that was just built is a failure, so that the next attempt waits.
-            Err(Fault { message, kind: FaultKind::Damage }) if *lock(&self.condition) == Condition::Good => {
+            Err(TableFault { message, kind: TableFaultKind::Damage }) if *lock(&self.condition) == Condition::Good => {
                 self.begin_repair(copy, message);
                 Pass::Waiting
             }
-            Err(Fault { message, kind }) => {
+            Err(TableFault { message, kind }) => {
                 self.set_condition(Condition::Failing(message));
-                copy.close(path, kind == FaultKind::Damage);
+                copy.close(path, kind == TableFaultKind::Damage);
                 Pass::Failed
             }
         }
@@ -304,7 +304,7 @@ impl Tables {
     /// Waits for a pass that starts after now, or until the node closes.
     async fn next_pass(&self) -> Option<()> {
         let request = self.request();
-        let is_over = |progress: &Progress| progress.served >= request || self.is_closing.load(Ordering::SeqCst);
+        let is_over = |progress: &WriterProgress| progress.served >= request || self.is_closing.load(Ordering::SeqCst);
         self.progress().find(|progress| is_over(progress).then_some(())).await.ok()
     }
 
@@ -335,7 +335,7 @@ impl Tables {
     async fn inspect<R: Send + 'static>(
         self: &Arc<Self>,
         lane: SqlLane,
-        work: impl FnOnce(&mut Database, &Inspected) -> Result<R, Fault> + Send + 'static,
+        work: impl FnOnce(&mut Database, &Inspected) -> Result<R, TableFault> + Send + 'static,
     ) -> Result<R, SqlError> {
         if !self.are_declared() {
             return Err(SqlError::Invalid(NO_TABLES.into()));
@@ -378,8 +378,8 @@ impl Tables {
     }
 
     /// Starts a rebuild if a fault is damage. Returns the message for the reader.
-    fn noted(&self, Fault { message, kind }: Fault) -> String {
-        if kind != FaultKind::Damage {
+    fn noted(&self, TableFault { message, kind }: TableFault) -> String {
+        if kind != TableFaultKind::Damage {
             return message;
         }
         *lock(&self.damage) = Some(message.clone());
@@ -552,7 +552,10 @@ impl Reading {
     }
 
     /// Runs an operator's work. If there is a file, the turn ends as soon as the work has its own connection.
-    fn inspect<R>(self, work: impl FnOnce(&mut Database, &Inspected) -> Result<R, Fault>) -> Result<R, Fault> {
+    fn inspect<R>(
+        self,
+        work: impl FnOnce(&mut Database, &Inspected) -> Result<R, TableFault>,
+    ) -> Result<R, TableFault> {
         let Reading { tables, mut copy } = self;
         let inspected = Inspected::of(&copy).expect("only tables with a state can be read");
         let Some(path) = &tables.path else {

@@ -17,7 +17,7 @@ pub(super) fn room_text(room: &Room) -> &str {
 }
 
 /// The replacements for one room, in the table at a position among the requested ones.
-pub(super) type Found = (Room, usize, Vec<Replacement>);
+pub(super) type FoundRows = (Room, usize, Vec<Replacement>);
 
 /// The declarations of a container. Each table has a text that changes when an upgrade converts its rooms.
 pub(crate) struct Declarations {
@@ -55,10 +55,11 @@ pub(crate) enum FindRowsError {
     Sleeping(#[from] RoomError),
 }
 
-pub(crate) trait Source: Any + Send + Sync {
+/// A committed state whose container type is erased.
+pub(crate) trait RowSource: Any + Send + Sync {
     fn declarations(&self) -> Declarations;
 
-    fn has_code_of(&self, other: &dyn Source) -> bool;
+    fn has_code_of(&self, other: &dyn RowSource) -> bool;
 
     fn awake(&self) -> Vec<Room>;
 
@@ -69,20 +70,20 @@ pub(crate) trait Source: Any + Send + Sync {
     /// Returns how the rows of `rooms` differ from those in `earlier`. A room may be awake, asleep or gone. Blocks.
     fn rows(
         &self,
-        earlier: Option<&dyn Source>,
+        earlier: Option<&dyn RowSource>,
         rooms: &[Room],
         tables: &[&Table],
-    ) -> Result<Vec<Found>, FindRowsError>;
+    ) -> Result<Vec<FoundRows>, FindRowsError>;
 }
 
-/// Like [`Source::rows`], for rooms that exist in `state`.
+/// Like [`RowSource::rows`], for rooms that exist in `state`.
 pub(super) fn rows_in<C: Container>(
     container: &C,
     earlier: Option<&C::State>,
     state: &C::State,
     rooms: &[Room],
     tables: &[&Table],
-) -> Result<Vec<Found>, Failure> {
+) -> Result<Vec<FoundRows>, Failure> {
     if rooms.is_empty() {
         return Ok(Vec::new());
     }
@@ -97,7 +98,7 @@ pub(super) fn rooms_in<C: Container>(container: &C, state: &C::State) -> Vec<Roo
     container.rooms().map_or(vec![None], |rooms| rooms.names(state).into_iter().map(Some).collect())
 }
 
-impl<C: Container> Source for AllRooms<C> {
+impl<C: Container> RowSource for AllRooms<C> {
     fn declarations(&self) -> Declarations {
         let container = &*self.container;
         let mut declarations = Declarations::of(&*self.container);
@@ -115,7 +116,7 @@ impl<C: Container> Source for AllRooms<C> {
         declarations
     }
 
-    fn has_code_of(&self, other: &dyn Source) -> bool {
+    fn has_code_of(&self, other: &dyn RowSource) -> bool {
         (other as &dyn Any).downcast_ref::<Self>().is_some_and(|other| Arc::ptr_eq(&self.container, &other.container))
     }
 
@@ -133,12 +134,13 @@ impl<C: Container> Source for AllRooms<C> {
 
     fn rows(
         &self,
-        earlier: Option<&dyn Source>,
+        earlier: Option<&dyn RowSource>,
         rooms: &[Room],
         tables: &[&Table],
-    ) -> Result<Vec<Found>, FindRowsError> {
+    ) -> Result<Vec<FoundRows>, FindRowsError> {
         let earlier = earlier.and_then(|it| (it as &dyn Any).downcast_ref::<Self>()).map(|it| &*it.state);
-        let (awake, others): (Vec<Room>, Vec<Room>) = rooms.iter().cloned().partition(|it| Source::is_awake(self, it));
+        let (awake, others): (Vec<Room>, Vec<Room>) =
+            rooms.iter().cloned().partition(|it| RowSource::is_awake(self, it));
         let mut found = rows_in(&*self.container, earlier, &self.state, &awake, tables)?;
         let mut asleep = Vec::new();
         for room in others.into_iter().flatten() {

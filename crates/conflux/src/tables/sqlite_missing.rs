@@ -9,11 +9,11 @@ use conflux_core::Index;
 use serde_json::{Map, Value};
 
 use crate::tables::declaration_error::DeclarationError;
-use crate::tables::moment::{Capture, Written};
-use crate::tables::results::Fault;
-use crate::tables::run::Run;
+use crate::tables::moment::{Capture, WrittenRows};
+use crate::tables::results::TableFault;
+use crate::tables::run::SelectRun;
 use crate::tables::schema::{Schema, TableSet};
-use crate::tables::source::{Declarations, Found};
+use crate::tables::source::{Declarations, FoundRows};
 
 const MISSING: &str = "the container has tables or selects: enable the Cargo feature `tables` of `conflux`";
 
@@ -35,7 +35,7 @@ macro_rules! never {
 }
 
 impl Database {
-    pub(super) fn open(_: Option<&Path>, _: (u64, u64)) -> Result<Database, Fault> {
+    pub(super) fn open(_: Option<&Path>, _: (u64, u64)) -> Result<Database, TableFault> {
         Err(MISSING.to_owned().into())
     }
 
@@ -43,7 +43,7 @@ impl Database {
         Err(DeclarationError::Database(MISSING.to_owned().into()))
     }
 
-    pub(super) fn snapshot(_: &Path) -> Result<Database, Fault> {
+    pub(super) fn snapshot(_: &Path) -> Result<Database, TableFault> {
         Err(MISSING.to_owned().into())
     }
 
@@ -51,15 +51,15 @@ impl Database {
         fn lineage() -> (u64, u64);
         fn interrupter() -> fn();
         fn index() -> Index;
-        fn advance(Option<&Capture>, &Capture, &Schema) -> Result<Written, Fault>;
-        fn fill(&Schema, Vec<Found>) -> Result<(), Fault>;
+        fn advance(Option<&Capture>, &Capture, &Schema) -> Result<WrittenRows, TableFault>;
+        fn fill(&Schema, Vec<FoundRows>) -> Result<(), TableFault>;
         fn building(&Schema) -> TableSet;
         fn build_progress() -> Option<String>;
         fn stop_at(Arc<AtomicBool>) -> ();
-        fn select(&Run) -> Result<String, Fault>;
-        fn sql(&Schema, TableSet, &str, &Map<String, Value>, Duration) -> Result<(Vec<String>, Vec<Vec<Value>>), Fault>;
-        fn export(&Schema, TableSet, Index) -> Result<Vec<u8>, Fault>;
-        fn verify(&Schema) -> Result<(), Fault>;
-        fn purge(&Schema, u64) -> Result<(), Fault>;
+        fn select(&SelectRun) -> Result<String, TableFault>;
+        fn sql(&Schema, TableSet, &str, &Map<String, Value>, Duration) -> Result<(Vec<String>, Vec<Vec<Value>>), TableFault>;
+        fn export(&Schema, TableSet, Index) -> Result<Vec<u8>, TableFault>;
+        fn verify(&Schema) -> Result<(), TableFault>;
+        fn purge(&Schema, u64) -> Result<(), TableFault>;
     }
 }

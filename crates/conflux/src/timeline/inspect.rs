@@ -25,7 +25,7 @@ const CACHED_MAX: usize = 2;
 const NEEDS_ROOM: &str = "some rooms sleep, so this state is incomplete: name a room";
 
 /// The JSON of a state.
-struct Written {
+struct StateDocument {
     /// The state, with its index filled in.
     at: Moment,
     index: Index,
@@ -41,7 +41,7 @@ trait AnyPast: Send {
     fn reach(&self) -> Reach;
     /// Returns the index of the committed state, and the value of [`Past::epoch`].
     fn version(&self) -> (Index, u64);
-    fn write(&mut self, at: &Moment) -> Result<Written, TimelineError>;
+    fn write(&mut self, at: &Moment) -> Result<StateDocument, TimelineError>;
     fn log(&mut self, query: &LogQuery) -> Result<LogPage, TimelineError>;
     fn watch(&mut self, query: &WatchQuery) -> Result<Watched, TimelineError>;
     fn view(&mut self, query: &ViewQuery) -> Result<Viewed, TimelineError>;
@@ -58,11 +58,11 @@ impl<C: Container> AnyPast for Past<C> {
         (self.local.published.index(), self.epoch())
     }
 
-    fn write(&mut self, at: &Moment) -> Result<Written, TimelineError> {
+    fn write(&mut self, at: &Moment) -> Result<StateDocument, TimelineError> {
         let epoch = self.epoch();
         let Resolved { point, room, failed } = on_copy::run(|| self.resolve(at))?;
         let document = Document::new(self.text(&point, room.as_ref())?);
-        Ok(Written {
+        Ok(StateDocument {
             at: Moment { index: Some(point.index), ..at.clone() },
             index: point.index,
             epoch,
@@ -105,7 +105,7 @@ impl<C: Container> AnyPast for Past<C> {
 pub struct Timeline {
     past: Box<dyn AnyPast>,
     /// The cached states, with the last used one last.
-    written: Vec<Written>,
+    written: Vec<StateDocument>,
 }
 
 impl fmt::Debug for Timeline {
@@ -120,7 +120,7 @@ impl Timeline {
         Timeline { past: Box::new(Past::new(core, local)), written: Vec::new() }
     }
 
-    fn written(&mut self, at: &Moment) -> Result<&mut Written, TimelineError> {
+    fn written(&mut self, at: &Moment) -> Result<&mut StateDocument, TimelineError> {
         let (last, epoch) = self.past.version();
         let wanted = Moment { index: at.index.or(Some(last)), ..at.clone() };
         let written = match self.written.iter().position(|it| it.at == wanted && it.epoch == epoch) {
@@ -147,7 +147,7 @@ impl Timeline {
 
     /// Returns a whole state. If rooms may have slept at its index, it must name a room.
     pub fn state(&mut self, at: &Moment) -> Result<PastState, TimelineError> {
-        let Written { index, document, is_partial, .. } = self.written(at)?;
+        let StateDocument { index, document, is_partial, .. } = self.written(at)?;
         if *is_partial {
             return Err(invalid(NEEDS_ROOM));
         }
@@ -157,7 +157,7 @@ impl Timeline {
     /// Returns one value of a state with an outline of its children, for browsing a large state.
     pub fn tree(&mut self, query: &TreeQuery) -> Result<Tree, TimelineError> {
         let limit = check_limit(query.limit, 1000)?;
-        let Written { index, document, failed, .. } = self.written(&query.at)?;
+        let StateDocument { index, document, failed, .. } = self.written(&query.at)?;
         let found = document.find(&query.path);
         let all = found.clone().map(|value| document.children(value)).unwrap_or_default();
         let children = all.values.iter().enumerate().skip(query.offset).take(limit);
@@ -179,7 +179,7 @@ impl Timeline {
         if query.text.is_empty() {
             return Err(invalid("text is empty: pass the text to search for"));
         }
-        let Written { index, document, .. } = self.written(&query.at)?;
+        let StateDocument { index, document, .. } = self.written(&query.at)?;
         let (matches, more) = document.search(&query.text);
         Ok(Matches { index: *index, matches, more, history: self.reach() })
     }
@@ -190,7 +190,7 @@ impl Timeline {
             self.written(&query.from).map(|it| (it.index, it.document.text.clone(), it.is_partial))?;
         // If both name the committed state, they mean the same one.
         let index = query.to.index.or(query.from.index.is_none().then_some(from));
-        let Written { index: to, document, failed, is_partial: is_cut, .. } =
+        let StateDocument { index: to, document, failed, is_partial: is_cut, .. } =
             self.written(&Moment { index, ..query.to.clone() })?;
         // Over several actions, a room that went to sleep would appear as removed.
         if (is_partial || *is_cut) && from.0.abs_diff(to.0) > 1 {

@@ -44,7 +44,7 @@ fn text_of<C: Container>(container: &C, state: &C::State, room: Option<&RoomName
 }
 
 /// The result of a call and, if it has an action, the state after it and the rooms of its parts.
-type Decided<S> = (CallResult, Option<(S, Vec<RoomName>)>);
+type DecisionOnCopy<S> = (CallResult, Option<(S, Vec<RoomName>)>);
 
 /// Runs a method on a copy of `state`, as the leader would. Also returns the other rooms that it has reached.
 pub(super) fn decide<C: Container>(
@@ -53,7 +53,7 @@ pub(super) fn decide<C: Container>(
     context: &BatchContext,
     Call { method, origin }: Call<C::Method>,
     requester: Requester,
-) -> (Decided<C::State>, Vec<RoomName>) {
+) -> (DecisionOnCopy<C::State>, Vec<RoomName>) {
     if let Some(Err(failure)) = requester.caller().map(|_| container.users().allows(&method)) {
         return ((CallResult::failed(&failure), None), Vec::new());
     }

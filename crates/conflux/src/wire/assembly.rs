@@ -24,7 +24,7 @@ pub(super) struct Assembly {
 
 /// The result of adding a chunk.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Progress {
+pub(super) enum ChunkOutcome {
     /// The chunk was the last one. Holds the whole message as one frame.
     Whole(Frame),
     /// The chunk was stored or was a duplicate, and more chunks are needed.
@@ -49,9 +49,9 @@ impl Assembly {
     }
 
     /// Adds a chunk of a multi-chunk message. The frame must have been decoded with the `Limits` passed to `new`.
-    pub(super) fn add(&mut self, from: &Name, frame: Frame) -> Result<Progress, FrameError> {
+    pub(super) fn add(&mut self, from: &Name, frame: Frame) -> Result<ChunkOutcome, FrameError> {
         if self.closed {
-            return Ok(Progress::Gap);
+            return Ok(ChunkOutcome::Gap);
         }
         let known = self.partials.iter().position(|partial| partial.is_of(from, &frame));
         let at = match known {
@@ -63,32 +63,32 @@ impl Assembly {
             }
             Some(at) => at,
             None if frame.index == 0 => self.begin(from, &frame),
-            None => return Ok(Progress::Gap),
+            None => return Ok(ChunkOutcome::Gap),
         };
         let partial = &self.partials[at];
         if frame.index < partial.next {
-            return Ok(Progress::Partial);
+            return Ok(ChunkOutcome::Partial);
         }
         if frame.index > partial.next {
             self.abandon(at);
-            return Ok(Progress::Gap);
+            return Ok(ChunkOutcome::Gap);
         }
         if !partial.continues_with(&frame) {
             self.abandon(at);
             return Err(FrameError::Mismatch { id: frame.id, index: frame.index });
         }
         let Some(at) = self.make_space(at, frame.payload.len()) else {
-            return Ok(Progress::Gap);
+            return Ok(ChunkOutcome::Gap);
         };
         let partial = &mut self.partials[at];
         partial.body.extend_from_slice(&frame.payload);
         partial.next += 1;
         if partial.next < partial.first.count {
-            return Ok(Progress::Partial);
+            return Ok(ChunkOutcome::Partial);
         }
         let whole = self.remove(at);
         let payload = whole.body.into();
-        Ok(Progress::Whole(Frame { index: 0, count: 1, body_checksum: 0, payload, ..frame }))
+        Ok(ChunkOutcome::Whole(Frame { index: 0, count: 1, body_checksum: 0, payload, ..frame }))
     }
 
     pub(super) fn len(&self) -> usize {
@@ -223,15 +223,15 @@ mod tests {
         chunk(id, 0, 2, 60, &[0; 50])
     }
 
-    fn add(assembly: &mut Assembly, from: &str, frame: Frame) -> Progress {
+    fn add(assembly: &mut Assembly, from: &str, frame: Frame) -> ChunkOutcome {
         let progress = assembly.add(&from.into(), frame).unwrap();
         assert!(assembly.bytes_held <= LIMITS.partial_bytes_max);
         assert_eq!(assembly.bytes_held, assembly.partials.iter().map(|partial| partial.body.capacity()).sum::<usize>());
         progress
     }
 
-    fn assert_whole(progress: Progress) {
-        let Progress::Whole(frame) = progress else { panic!("not whole but {progress:?}") };
+    fn assert_whole(progress: ChunkOutcome) {
+        let ChunkOutcome::Whole(frame) = progress else { panic!("not whole but {progress:?}") };
         assert_eq!(frame.payload, &b"abcdefghij"[..]);
         assert_eq!((frame.index, frame.count, frame.total), (0, 1, 10));
     }
@@ -241,7 +241,7 @@ mod tests {
         let mut assembly = Assembly::new(LIMITS);
         for index in 0..2 {
             for (from, id) in [("a", 1), ("a", 2), ("b", 1)] {
-                assert_eq!(add(&mut assembly, from, letters(id, index)), Progress::Partial);
+                assert_eq!(add(&mut assembly, from, letters(id, index)), ChunkOutcome::Partial);
             }
         }
         for (from, id) in [("b", 1), ("a", 1), ("a", 2)] {
@@ -253,17 +253,17 @@ mod tests {
     #[test]
     fn a_gap_drops_the_message_and_a_duplicate_does_not() {
         let mut assembly = Assembly::new(LIMITS);
-        assert_eq!(add(&mut assembly, "a", letters(1, 1)), Progress::Gap);
+        assert_eq!(add(&mut assembly, "a", letters(1, 1)), ChunkOutcome::Gap);
         add(&mut assembly, "a", letters(1, 0));
-        assert_eq!(add(&mut assembly, "a", letters(1, 2)), Progress::Gap);
-        assert_eq!(add(&mut assembly, "a", letters(1, 1)), Progress::Gap, "it is gone");
+        assert_eq!(add(&mut assembly, "a", letters(1, 2)), ChunkOutcome::Gap);
+        assert_eq!(add(&mut assembly, "a", letters(1, 1)), ChunkOutcome::Gap, "it is gone");
         assert_eq!((assembly.len(), assembly.abandoned()), (0, 1));
 
         for index in [0, 0, 1, 1] {
-            assert_eq!(add(&mut assembly, "a", letters(1, index)), Progress::Partial);
+            assert_eq!(add(&mut assembly, "a", letters(1, index)), ChunkOutcome::Partial);
         }
         assert_whole(add(&mut assembly, "a", letters(1, 2)));
-        assert_eq!(add(&mut assembly, "a", letters(1, 2)), Progress::Gap);
+        assert_eq!(add(&mut assembly, "a", letters(1, 2)), ChunkOutcome::Gap);
     }
 
     #[test]
@@ -305,9 +305,9 @@ mod tests {
         for id in 1..=3 {
             add(&mut assembly, "a", letters(id, 0));
         }
-        assert_eq!(add(&mut assembly, "a", letters(1, 1)), Progress::Gap);
-        assert_eq!(add(&mut assembly, "a", letters(2, 1)), Progress::Partial);
-        assert_eq!(add(&mut assembly, "b", letters(1, 1)), Progress::Partial);
+        assert_eq!(add(&mut assembly, "a", letters(1, 1)), ChunkOutcome::Gap);
+        assert_eq!(add(&mut assembly, "a", letters(2, 1)), ChunkOutcome::Partial);
+        assert_eq!(add(&mut assembly, "b", letters(1, 1)), ChunkOutcome::Partial);
     }
 
     #[test]
@@ -317,8 +317,8 @@ mod tests {
             add(&mut assembly, from, letters(id, 0));
         }
         assert_eq!(assembly.len(), 3);
-        assert_eq!(add(&mut assembly, "a", letters(1, 1)), Progress::Gap);
-        assert_eq!(add(&mut assembly, "b", letters(1, 1)), Progress::Partial);
+        assert_eq!(add(&mut assembly, "a", letters(1, 1)), ChunkOutcome::Gap);
+        assert_eq!(add(&mut assembly, "b", letters(1, 1)), ChunkOutcome::Partial);
     }
 
     #[test]
@@ -331,7 +331,7 @@ mod tests {
         add(&mut assembly, "b", chunk(1, 1, 3, 10, b"efgh"));
         add(&mut assembly, "b", fifty(2));
         assert_eq!(assembly.len(), 3, "a's first made room");
-        assert_eq!(add(&mut assembly, "a", chunk(1, 1, 2, 60, &[0; 10])), Progress::Gap);
+        assert_eq!(add(&mut assembly, "a", chunk(1, 1, 2, 60, &[0; 10])), ChunkOutcome::Gap);
         assert_whole(add(&mut assembly, "b", letters(1, 2)));
     }
 
@@ -340,7 +340,7 @@ mod tests {
         let mut assembly = Assembly::new(LIMITS);
         add(&mut assembly, "a", letters(1, 0));
         assembly.close();
-        assert_eq!(add(&mut assembly, "a", letters(1, 0)), Progress::Gap);
+        assert_eq!(add(&mut assembly, "a", letters(1, 0)), ChunkOutcome::Gap);
         assert_eq!((assembly.len(), assembly.bytes_held()), (0, 0));
     }
 }

@@ -51,14 +51,14 @@ pub use limits::{Limits, LimitsError};
 pub use request::{Pending, REFUSAL_BYTES_MAX, RequestError};
 pub use stats::Stats;
 
-use assembly::{Assembly, Progress};
+use assembly::{Assembly, ChunkOutcome};
 use request::Requests;
 
 /// Sends and receives one node's messages over a channel, adding checksums, chunking, and the matching of responses to
 /// requests. Clones share the same state.
 #[derive(Clone)]
 pub struct Wire {
-    shared: Arc<Shared>,
+    shared: Arc<WireState>,
 }
 
 /// A complete incoming request or one-way message, which the node must handle.
@@ -86,7 +86,8 @@ pub struct Reply {
     id: u64,
 }
 
-struct Shared {
+/// The part of a [`Wire`] that its clones share.
+struct WireState {
     port: Arc<dyn Port>,
     limits: Limits,
     next_id: AtomicU64,
@@ -124,7 +125,7 @@ impl Wire {
         if let Err(error) = limits.check() {
             panic!("{error}");
         }
-        let shared = Shared {
+        let shared = WireState {
             port,
             limits,
             next_id: AtomicU64::new(first_id),
@@ -298,7 +299,7 @@ impl fmt::Debug for Reply {
     }
 }
 
-impl Shared {
+impl WireState {
     fn take_id(&self) -> u64 {
         self.next_id.fetch_add(1, Ordering::Relaxed)
     }
@@ -345,9 +346,9 @@ impl Shared {
             return Ok(None);
         }
         match lock(&self.assembly).add(from, frame)? {
-            Progress::Whole(whole) => Ok(Some(whole)),
-            Progress::Partial => Ok(None),
-            Progress::Gap => {
+            ChunkOutcome::Whole(whole) => Ok(Some(whole)),
+            ChunkOutcome::Partial => Ok(None),
+            ChunkOutcome::Gap => {
                 lock(&self.counted).gaps += 1;
                 Ok(None)
             }

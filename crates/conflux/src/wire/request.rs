@@ -49,7 +49,7 @@ pub enum RequestError {
 #[must_use = "dropping it forgets the request; use `Wire::post` where no answer is needed"]
 pub struct Pending {
     id: u64,
-    answer: Answer,
+    answer: ResponseReceiver,
     /// Weak, so that a lingering `Pending` does not keep the table of requests alive.
     requests: Weak<Requests>,
 }
@@ -62,7 +62,7 @@ impl Pending {
         Pending { id: 0, answer, requests: Weak::new() }
     }
 
-    pub(super) fn waiting(id: u64, answer: Answer, requests: Weak<Requests>) -> Pending {
+    pub(super) fn waiting(id: u64, answer: ResponseReceiver, requests: Weak<Requests>) -> Pending {
         Pending { id, answer, requests }
     }
 }
@@ -95,13 +95,15 @@ impl RequestError {
 /// The table of pending requests.
 pub(super) struct Requests {
     limit: usize,
-    table: Mutex<Table>,
+    table: Mutex<RequestTable>,
 }
 
-type Answer = oneshot::Receiver<Result<Bytes, RequestError>>;
+/// Receives the response to one request.
+type ResponseReceiver = oneshot::Receiver<Result<Bytes, RequestError>>;
 
+/// The requests that wait for a response, by their ids.
 #[derive(Default)]
-struct Table {
+struct RequestTable {
     closed: bool,
     waiting: BTreeMap<u64, OpenRequest>,
 }
@@ -117,7 +119,7 @@ impl Requests {
         Requests { limit, table: Mutex::default() }
     }
 
-    pub(super) fn begin(&self, id: u64, to: Name) -> Result<Answer, RequestError> {
+    pub(super) fn begin(&self, id: u64, to: Name) -> Result<ResponseReceiver, RequestError> {
         let mut table = lock(&self.table);
         if table.closed {
             return Err(RequestError::Closed);

@@ -48,7 +48,7 @@ pub use super::shared::{ClusterKey, KeyError, SharedError, SharedStatus};
 
 use super::server_tls::ServerTls;
 use super::shared::envelope::{ENVELOPE_BYTES_MAX, Signer};
-use super::shared::{self, Link, LinkError, LinkSender, Medium, SILENCE_MAX, Stations};
+use super::shared::{self, LinkError, LinkSender, Medium, MediumLink, SILENCE_MAX, Stations};
 use super::stream::{Stream, connect};
 use super::{Attachment, Channel, ChannelError, Name};
 use crate::base::address::shown;
@@ -121,13 +121,13 @@ impl fmt::Debug for RedisOptions {
 /// same channel. See the [module](self).
 #[derive(Clone)]
 pub struct RedisChannel {
-    server: Arc<Server>,
+    server: Arc<RedisMedium>,
     signer: Signer,
     stations: Arc<Stations>,
 }
 
 /// A Redis server and a channel on it.
-struct Server {
+struct RedisMedium {
     /// `HOST:PORT`.
     address: String,
     tls: Option<ServerTls>,
@@ -190,13 +190,13 @@ impl RedisChannel {
             false => None,
         };
         let address = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
-        let server = Server { address, tls, login, channel: channel.into(), place };
+        let server = RedisMedium { address, tls, login, channel: channel.into(), place };
         Ok(RedisChannel { server: Arc::new(server), signer, stations: Arc::default() })
     }
 
     /// Returns the server and the channel for display, without the password.
     pub fn address(&self) -> String {
-        let Server { address, tls, login, channel, .. } = &*self.server;
+        let RedisMedium { address, tls, login, channel, .. } = &*self.server;
         let scheme = if tls.is_some() { "rediss" } else { "redis" };
         let database = Some(login.db()).filter(|database| *database != 0).map(|database| database.to_string());
         format!("{scheme}://{address}/{}?channel={channel}", database.unwrap_or_default())
@@ -234,7 +234,7 @@ impl fmt::Debug for RedisChannel {
     }
 }
 
-impl Server {
+impl RedisMedium {
     /// The Redis channel for messages to one node. A configured channel name cannot contain a line break.
     fn channel_of(&self, name: &Name) -> String {
         format!("{}\n{name}", self.place)
@@ -260,7 +260,7 @@ impl Server {
         }
     }
 
-    async fn subscribe(&self, name: &Name) -> Result<Link, LinkError> {
+    async fn subscribe(&self, name: &Name) -> Result<MediumLink, LinkError> {
         let config = AsyncConnectionConfig::new().set_response_timeout(Some(ANSWER_TIME));
         let opening = MultiplexedConnection::new_with_config(&self.login, self.dial().await?, config);
         let (mut publish, driver) = self.answered(opening).await?;
@@ -283,8 +283,8 @@ impl Server {
             let received = receive(&mut stream, &address).await;
             Some((received.map_err(LinkError::from), (stream, sink, address)))
         });
-        Ok(Link {
-            sender: Box::new(Sender { publish, _task: task, own, all, is_replica, address }),
+        Ok(MediumLink {
+            sender: Box::new(RedisPublisher { publish, _task: task, own, all, is_replica, address }),
             receiver: receiver.boxed(),
             caution,
         })
@@ -298,13 +298,14 @@ async fn is_replica(publish: &mut MultiplexedConnection) -> bool {
     reply.is_ok_and(|reply| reply.get("role") == Some(&Value::BulkString(b"replica".to_vec())))
 }
 
-impl Medium for Server {
-    fn connect<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Link, LinkError>> {
+impl Medium for RedisMedium {
+    fn connect<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<MediumLink, LinkError>> {
         Box::pin(self.subscribe(name))
     }
 }
 
-struct Sender {
+/// The sending half of a node's link to Redis.
+struct RedisPublisher {
     publish: MultiplexedConnection,
     /// Drives the connection until the sender is dropped.
     _task: JoinSet<()>,
@@ -316,7 +317,7 @@ struct Sender {
     address: String,
 }
 
-impl LinkSender for Sender {
+impl LinkSender for RedisPublisher {
     fn send(&mut self, batch: Vec<(Option<Name>, Bytes)>) -> BoxFuture<'_, Result<(), LinkError>> {
         let mut pipe = ::redis::pipe();
         for (to, bytes) in batch {

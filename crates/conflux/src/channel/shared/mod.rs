@@ -25,7 +25,7 @@ pub use key::{ClusterKey, KeyError};
 use super::{Attachment, ChannelError, Deliver, Inbox, InboxLimits, Message, Name, Port, Trouble, check_name};
 use crate::channel::ChannelMetrics;
 use crate::channel::lock::lock;
-use crate::channel::outbox::{FrameLimit, Next, Outbox};
+use crate::channel::outbox::{FrameLimit, Outbox, OutboxItem};
 use envelope::{Envelope, EnvelopeError, Kind, Life, Signer};
 use trust::{EnvelopeAction, Trust};
 
@@ -70,10 +70,11 @@ pub(super) type LinkError = Box<dyn std::error::Error + Send + Sync>;
 /// A transport on which all nodes can hear each other: a relay group or a Redis channel.
 pub(super) trait Medium: Send + Sync + 'static {
     /// Connects on behalf of the named node. The error message tells the user what to do.
-    fn connect<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Link, LinkError>>;
+    fn connect<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<MediumLink, LinkError>>;
 }
 
-pub(super) struct Link {
+/// One node's open connection to a [`Medium`].
+pub(super) struct MediumLink {
     pub(super) sender: Box<dyn LinkSender>,
     /// Incoming envelopes, which may be for other nodes or from this node. An error means that the connection has
     /// ended, which includes silence for [`SILENCE_MAX`].
@@ -133,11 +134,12 @@ struct Station {
     /// The sequence number of the latest envelope sent.
     number: AtomicU64,
     closing: watch::Sender<bool>,
-    state: Mutex<State>,
+    state: Mutex<StationState>,
 }
 
+/// The status of a station's connection, and its counters.
 #[derive(Default)]
-struct State {
+struct StationState {
     connected: bool,
     connections: u64,
     trouble: Option<String>,
@@ -149,7 +151,7 @@ struct State {
     unreported: u64,
 }
 
-impl State {
+impl StationState {
     /// Counts a refused incoming message. If a warning is due, returns the number of refusals not logged since the last
     /// one. Warnings are limited by time, not by content, because a forger can vary the content.
     fn refuse(&mut self, why: &str, now: Instant) -> Option<u64> {
@@ -230,7 +232,7 @@ async fn enter(
     medium: Arc<dyn Medium>,
     signer: Signer,
     name: Name,
-) -> Result<(Arc<Station>, Link, Inbox), ChannelError> {
+) -> Result<(Arc<Station>, MediumLink, Inbox), ChannelError> {
     check_name(&name)?;
     let (deliver, inbox) = Inbox::new(InboxLimits::default());
     let life = rand::random();
@@ -283,7 +285,7 @@ impl Station {
     }
 
     /// Connects, and checks that no other node has the name.
-    async fn open(&self) -> Result<Link, ChannelError> {
+    async fn open(&self) -> Result<MediumLink, ChannelError> {
         let mut link = match timeout(CONNECT_TIME, self.medium.connect(&self.name)).await {
             Ok(connected) => connected.map_err(unreachable)?,
             Err(_) => {
@@ -315,14 +317,14 @@ impl Station {
     }
 
     async fn send(&self, sender: &mut dyn LinkSender, note: Note) -> Result<(), ChannelError> {
-        let sealed = self.seal(Next::Note(note));
+        let sealed = self.seal(OutboxItem::Note(note));
         sender.send(vec![sealed]).await.map_err(unreachable)
     }
 
-    fn seal(&self, next: Next<Note>) -> (Option<Name>, Bytes) {
+    fn seal(&self, next: OutboxItem<Note>) -> (Option<Name>, Bytes) {
         let (kind, to, about, frame) = match next {
-            Next::Note(Note { kind, to, about }) => (kind, to, about, Bytes::new()),
-            Next::Frame(to, frame) => (Kind::Frame, to, 0, frame),
+            OutboxItem::Note(Note { kind, to, about }) => (kind, to, about, Bytes::new()),
+            OutboxItem::Frame(to, frame) => (Kind::Frame, to, 0, frame),
         };
         let number = self.number.fetch_add(1, Ordering::Relaxed) + 1;
         let from = self.name.clone();
@@ -367,7 +369,7 @@ fn unreachable(error: LinkError) -> ChannelError {
     ChannelError::Unreachable { reason: error.to_string() }
 }
 
-async fn keep(station: Arc<Station>, first: Link) {
+async fn keep(station: Arc<Station>, first: MediumLink) {
     let mut opened = Ok(first);
     let mut pause = PAUSE_MIN;
     loop {
@@ -420,8 +422,8 @@ async fn keep(station: Arc<Station>, first: Link) {
 }
 
 /// Sends and receives until the link ends. Returns the reason why it ended.
-async fn converse(station: &Station, link: Link) -> String {
-    let Link { sender, receiver, .. } = link;
+async fn converse(station: &Station, link: MediumLink) -> String {
+    let MediumLink { sender, receiver, .. } = link;
     let ended = tokio::select! {
         biased;
         ended = listen(station, receiver) => ended,

@@ -37,8 +37,8 @@ impl Air {
 }
 
 impl Medium for Air {
-    fn connect<'a>(&'a self, _: &'a Name) -> BoxFuture<'a, Result<Link, LinkError>> {
-        let link = Link {
+    fn connect<'a>(&'a self, _: &'a Name) -> BoxFuture<'a, Result<MediumLink, LinkError>> {
+        let link = MediumLink {
             sender: Box::new(Transmitter(self.0.clone())),
             receiver: stream::unfold(self.0.subscribe(), |mut receiver| async move {
                 Some((receiver.recv().await.map_err(LinkError::from), receiver))
@@ -123,7 +123,7 @@ async fn a_replayed_claim_blocks_no_node() {
 
 #[test]
 fn many_forgeries_do_not_flood_the_log() {
-    let mut state = State::default();
+    let mut state = StationState::default();
     let begun = Instant::now();
     let reported: Vec<_> = (0..2_000)
         .filter_map(|n| state.refuse(&format!("{n} is not signed"), begun + Duration::from_millis(n * 10)))

@@ -39,13 +39,14 @@ pub(super) enum EnvelopeAction {
 pub(super) struct Trust {
     name: Name,
     life: Life,
-    nodes: LiteMap<Name, Known>,
+    nodes: LiteMap<Name, PeerTrust>,
     /// Generates challenge nonces.
     draw: fn() -> u128,
 }
 
+/// The progress of one peer in proving that its messages are not replays.
 #[derive(Default)]
-struct Known {
+struct PeerTrust {
     /// The random ID with which the peer last answered a challenge, and the latest sequence number seen under that ID.
     proven: Option<(Life, u64)>,
     /// The nonce of the pending challenge, and when it was last sent.
@@ -99,7 +100,7 @@ impl Trust {
         }
     }
 
-    fn known(&mut self, name: &Name) -> &mut Known {
+    fn known(&mut self, name: &Name) -> &mut PeerTrust {
         if self.nodes.len() >= NODES_MAX && !self.nodes.contains_key(name) {
             // Evict an unproven node if there is one. An evicted node is challenged again when it next sends.
             let stale = self.nodes.iter().find(|(_, known)| known.proven.is_none()).or(self.nodes.iter().next());
@@ -110,7 +111,7 @@ impl Trust {
     }
 }
 
-impl Known {
+impl PeerTrust {
     fn challenge(&mut self, from: Name, draw: fn() -> u128, now: Instant) -> EnvelopeAction {
         let challenge = match self.challenge {
             Some((_, when)) if now - when < CHALLENGE_PAUSE => return EnvelopeAction::Nothing,

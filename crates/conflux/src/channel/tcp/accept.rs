@@ -14,7 +14,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
 
 use super::endpoint::{Alive, Endpoint, whole_address};
-use super::handshake::{HANDSHAKE_TIME, OpenError, read_opening, refuse, write_opening};
+use super::handshake::{HANDSHAKE_TIME, OpeningError, read_opening, refuse, write_opening};
 use super::layout::{LayoutError, Opening, Record, Records, Refusal, RefusalKind, Welcome};
 use super::peer::{Claim, Claimant, Peer};
 use super::tls::explain;
@@ -70,8 +70,8 @@ async fn serve(endpoint: Arc<Endpoint>, stream: TcpStream, from: SocketAddr, ope
             let end = receive(&endpoint, &peer, claim, stream).await;
             let why = match end {
                 Ok(why) => why.to_owned(),
-                Err(OpenError::Io(error)) => explain(&error),
-                Err(OpenError::Layout(error)) => {
+                Err(OpeningError::Io(error)) => explain(&error),
+                Err(OpeningError::Layout(error)) => {
                     tracing::warn!(node = &*endpoint.name, peer = &*peer.name, "invalid data from {from}: {error}");
                     return;
                 }
@@ -110,9 +110,10 @@ impl Unwanted {
     }
 }
 
-type Opened = (Box<dyn Stream>, Arc<Peer>, Claim);
+/// An incoming connection after its handshake, with its peer and its right to deliver that peer's frames.
+type AcceptedConnection = (Box<dyn Stream>, Arc<Peer>, Claim);
 
-async fn open(endpoint: &Arc<Endpoint>, stream: TcpStream, from: SocketAddr) -> Result<Opened, Unwanted> {
+async fn open(endpoint: &Arc<Endpoint>, stream: TcpStream, from: SocketAddr) -> Result<AcceptedConnection, Unwanted> {
     stream.set_nodelay(true).map_err(|error| Unwanted::Stranger(error.to_string()))?;
     let tls = endpoint.tls.current();
     let (mut stream, certificates): (Box<dyn Stream>, _) = match &tls {
@@ -124,8 +125,8 @@ async fn open(endpoint: &Arc<Endpoint>, stream: TcpStream, from: SocketAddr) -> 
     };
     let opening = match read_opening(&mut *stream).await {
         Ok(opening) => opening,
-        Err(OpenError::Io(error)) => return Err(Unwanted::Stranger(explain(&error))),
-        Err(OpenError::Layout(error)) => {
+        Err(OpeningError::Io(error)) => return Err(Unwanted::Stranger(explain(&error))),
+        Err(OpeningError::Layout(error)) => {
             let kind = match &error {
                 LayoutError::Version { .. } => RefusalKind::Version,
                 _ => RefusalKind::Malformed,
@@ -199,7 +200,7 @@ async fn receive(
     peer: &Peer,
     mut claim: Claim,
     stream: Box<dyn Stream>,
-) -> Result<&'static str, OpenError> {
+) -> Result<&'static str, OpeningError> {
     let (mut read, mut write) = tokio::io::split(stream);
     let every = endpoint.options.keep_alive;
     let silence_max = endpoint.options.silence_max;

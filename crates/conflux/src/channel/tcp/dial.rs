@@ -10,11 +10,11 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, sleep_until, timeout, timeout_at};
 
 use super::endpoint::{Alive, Endpoint};
-use super::handshake::{HANDSHAKE_TIME, OpenError, read_opening, refuse, write_opening};
+use super::handshake::{HANDSHAKE_TIME, OpeningError, read_opening, refuse, write_opening};
 use super::layout::{Hello, LayoutError, Opening, Record, Records, Refusal, RefusalKind};
 use super::peer::Peer;
 use super::tls::explain;
-use crate::channel::outbox::Next;
+use crate::channel::outbox::OutboxItem;
 use crate::channel::stream::Stream;
 
 /// The timeout for resolving a host name, and for connecting to one address.
@@ -70,28 +70,29 @@ pub(super) async fn keep(endpoint: Arc<Endpoint>, peer: Arc<Peer>, _alive: Alive
     }
 }
 
-struct Trouble {
+/// The reason why an attempt to reach a peer has failed.
+struct DialFailure {
     why: String,
     /// Whether one side refused the other. If not, the peer may simply not be running.
     refused: bool,
 }
 
-impl Trouble {
-    fn unreachable(why: String) -> Trouble {
-        Trouble { why, refused: false }
+impl DialFailure {
+    fn unreachable(why: String) -> DialFailure {
+        DialFailure { why, refused: false }
     }
 
-    fn refused(why: String) -> Trouble {
-        Trouble { why, refused: true }
+    fn refused(why: String) -> DialFailure {
+        DialFailure { why, refused: true }
     }
 
     /// Combines the failures of two attempts.
-    fn and(self, later: Trouble) -> Trouble {
-        Trouble { why: format!("{}, and {}", self.why, later.why), refused: self.refused || later.refused }
+    fn and(self, later: DialFailure) -> DialFailure {
+        DialFailure { why: format!("{}, and {}", self.why, later.why), refused: self.refused || later.refused }
     }
 
     fn log(self, endpoint: &Endpoint, peer: &Peer) {
-        let Trouble { why, refused } = self;
+        let DialFailure { why, refused } = self;
         if !peer.note(&why) {
             return;
         }
@@ -106,11 +107,11 @@ impl Trouble {
 }
 
 /// Tries the peer's addresses in order until a handshake succeeds. `number` is the number of the latest attempt.
-async fn open(endpoint: &Endpoint, peer: &Peer, number: &mut u64) -> Result<(Box<dyn Stream>, String), Trouble> {
+async fn open(endpoint: &Endpoint, peer: &Peer, number: &mut u64) -> Result<(Box<dyn Stream>, String), DialFailure> {
     let addresses = peer.addresses(endpoint.tls.current().is_some());
     // An unresponsive address must not keep this node from finding a peer that has moved.
     let patience = if addresses.len() > 1 { CONNECT_TIME / 3 } else { CONNECT_TIME };
-    let mut failed: Option<Trouble> = None;
+    let mut failed: Option<DialFailure> = None;
     for address in addresses {
         *number += 1;
         let trouble = match open_at(endpoint, peer, *number, &address, patience).await {
@@ -131,11 +132,11 @@ async fn open_at(
     number: u64,
     address: &str,
     patience: Duration,
-) -> Result<Box<dyn Stream>, Trouble> {
-    let stream = connect(address, patience).await.map_err(|error| Trouble::unreachable(error.to_string()))?;
+) -> Result<Box<dyn Stream>, DialFailure> {
+    let stream = connect(address, patience).await.map_err(|error| DialFailure::unreachable(error.to_string()))?;
     match timeout(HANDSHAKE_TIME, greet(endpoint, peer, number, stream, address)).await {
         Ok(opened) => opened,
-        Err(_) => Err(Trouble::unreachable(format!("{address} accepted the connection, but sent nothing"))),
+        Err(_) => Err(DialFailure::unreachable(format!("{address} accepted the connection, but sent nothing"))),
     }
 }
 
@@ -188,14 +189,14 @@ async fn greet(
     number: u64,
     stream: TcpStream,
     address: &str,
-) -> Result<Box<dyn Stream>, Trouble> {
+) -> Result<Box<dyn Stream>, DialFailure> {
     let mut stream: Box<dyn Stream> = match endpoint.tls.current() {
         None => Box::new(stream),
         Some(tls) => {
             let (mut stream, shown) = tls.connect(stream).await.map_err(|error| classify_error(&error, address))?;
             if let Err(refusal) = tls.check_name(&shown, &peer.name) {
                 refuse(&mut *stream, refusal.clone()).await;
-                return Err(Trouble::refused(format!("{address}: {refusal}")));
+                return Err(DialFailure::refused(format!("{address}: {refusal}")));
             }
             stream
         }
@@ -211,13 +212,13 @@ async fn greet(
     // Read even if the write failed: the other side may have sent its reason for closing.
     let answer = match read_opening(&mut *stream).await {
         Ok(answer) => answer,
-        Err(OpenError::Io(error)) => return Err(classify_error(&error, address)),
-        Err(OpenError::Layout(error)) => {
+        Err(OpeningError::Io(error)) => return Err(classify_error(&error, address)),
+        Err(OpeningError::Layout(error)) => {
             if !matches!(error, LayoutError::Magic { .. } | LayoutError::Tls) {
                 let refusal = Refusal { kind: RefusalKind::Malformed, reason: error.to_string() };
                 refuse(&mut *stream, refusal).await;
             }
-            return Err(Trouble::refused(format!("{address}: {error}")));
+            return Err(DialFailure::refused(format!("{address}: {error}")));
         }
     };
     match answer {
@@ -229,22 +230,22 @@ async fn greet(
             let reason = format!("{:?} was dialled at {address}, but {:?} answered", peer.name, welcome.name);
             let refusal = Refusal { kind: RefusalKind::WrongName, reason };
             refuse(&mut *stream, refusal.clone()).await;
-            Err(Trouble::refused(refusal.reason))
+            Err(DialFailure::refused(refusal.reason))
         }
-        Opening::Refusal(refusal) => Err(Trouble::refused(format!("{address} refuses this node: {refusal}"))),
-        Opening::Hello(_) => Err(Trouble::refused(format!(
+        Opening::Refusal(refusal) => Err(DialFailure::refused(format!("{address} refuses this node: {refusal}"))),
+        Opening::Hello(_) => Err(DialFailure::refused(format!(
             "{address} answered with a hello instead of a welcome: it is not a conflux node"
         ))),
     }
 }
 
 /// Classifies an I/O error during the handshake.
-fn classify_error(error: &io::Error, address: &str) -> Trouble {
+fn classify_error(error: &io::Error, address: &str) -> DialFailure {
     match error.kind() {
         // A TLS error.
-        io::ErrorKind::InvalidData => Trouble::refused(format!("{address}: {}", explain(error))),
-        io::ErrorKind::UnexpectedEof => Trouble::unreachable(format!("{address} closed the connection")),
-        _ => Trouble::unreachable(format!("{address}: {error}")),
+        io::ErrorKind::InvalidData => DialFailure::refused(format!("{address}: {}", explain(error))),
+        io::ErrorKind::UnexpectedEof => DialFailure::unreachable(format!("{address} closed the connection")),
+        _ => DialFailure::unreachable(format!("{address}: {error}")),
     }
 }
 
@@ -259,13 +260,13 @@ async fn converse(endpoint: &Arc<Endpoint>, peer: &Peer, stream: Box<dyn Stream>
     };
     match ended {
         Ok(()) => "it was closed".into(),
-        Err(OpenError::Io(error)) => explain(&error),
-        Err(OpenError::Layout(error)) => error.to_string(),
+        Err(OpeningError::Io(error)) => explain(&error),
+        Err(OpeningError::Layout(error)) => error.to_string(),
     }
 }
 
 /// Writes the frames queued for `peer` to the connection, and sends periodic keep-alives.
-async fn talk(endpoint: &Endpoint, peer: &Peer, mut write: WriteHalf<Box<dyn Stream>>) -> Result<(), OpenError> {
+async fn talk(endpoint: &Endpoint, peer: &Peer, mut write: WriteHalf<Box<dyn Stream>>) -> Result<(), OpeningError> {
     let every = endpoint.options.keep_alive;
     let mut beat = interval_at(Instant::now() + every, every);
     beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -277,8 +278,8 @@ async fn talk(endpoint: &Endpoint, peer: &Peer, mut write: WriteHalf<Box<dyn Str
             () = peer.outbox.ready() => {}
         }
         let flight = peer.outbox.take(|next| match next {
-            Next::Note(nonce) => batch.put(Record::Answer(nonce).encode()),
-            Next::Frame(to, frame) => {
+            OutboxItem::Note(nonce) => batch.put(Record::Answer(nonce).encode()),
+            OutboxItem::Frame(to, frame) => {
                 debug_assert!(to.is_none(), "a peer has an outbox of its own");
                 batch.put_slice(&Record::frame_header(frame.len()));
                 batch.put_slice(&frame);
@@ -296,7 +297,11 @@ async fn talk(endpoint: &Endpoint, peer: &Peer, mut write: WriteHalf<Box<dyn Str
 }
 
 /// Reads the peer's control messages, and fails if the peer is silent for too long.
-async fn listen(endpoint: &Arc<Endpoint>, peer: &Peer, mut read: ReadHalf<Box<dyn Stream>>) -> Result<(), OpenError> {
+async fn listen(
+    endpoint: &Arc<Endpoint>,
+    peer: &Peer,
+    mut read: ReadHalf<Box<dyn Stream>>,
+) -> Result<(), OpeningError> {
     let mut records = Records::new();
     loop {
         let deadline = Instant::now() + endpoint.options.silence_max;

@@ -11,15 +11,16 @@ use crate::channel::stream::Stream;
 /// The timeout for a handshake, including TLS.
 pub(super) const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
 
+/// The reason why a message of the handshake cannot be read.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum OpenError {
+pub(super) enum OpeningError {
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error(transparent)]
     Layout(#[from] LayoutError),
 }
 
-pub(super) async fn read_opening(stream: &mut dyn Stream) -> Result<Opening, OpenError> {
+pub(super) async fn read_opening(stream: &mut dyn Stream) -> Result<Opening, OpeningError> {
     let mut header = [0; OPENING_HEADER_BYTES];
     // Read the magic separately: data in another protocol, such as a TLS alert, may be shorter than a header.
     let (magic, rest) = header.split_first_chunk_mut().expect("a header begins with the magic");

@@ -72,19 +72,21 @@ use tls_slot::TlsSlot;
 /// A channel over TCP. It serves one node at a time, and clones share the same channel. See the [module](self).
 #[derive(Clone)]
 pub struct TcpChannel {
-    shared: Arc<Shared>,
+    shared: Arc<TcpChannelInner>,
 }
 
-struct Shared {
+/// The part of a [`TcpChannel`] that its clones share.
+struct TcpChannelInner {
     options: Arc<TcpOptions>,
     tls: Arc<TlsSlot>,
     local: SocketAddr,
-    state: Mutex<State>,
+    state: Mutex<TcpChannelState>,
     /// Serializes attaching a node and closing the channel.
     turn: tokio::sync::Mutex<()>,
 }
 
-struct State {
+/// The part of a [`TcpChannel`] that changes.
+struct TcpChannelState {
     /// `None` once the channel is closed.
     listener: Option<Arc<TcpListener>>,
     /// The configured peers, including changes made after `bind`.
@@ -113,13 +115,13 @@ impl TcpChannel {
         let bad = |error| TcpError::Listen { address: listen.clone(), error };
         let listener = TcpListener::bind(&*addresses).await.map_err(bad)?;
         let local = listener.local_addr().map_err(bad)?;
-        let state = State {
+        let state = TcpChannelState {
             listener: Some(Arc::new(listener)),
             peers: options.peers.clone(),
             attached: Weak::new(),
             ended: None,
         };
-        let shared = Shared {
+        let shared = TcpChannelInner {
             options: Arc::new(options),
             tls: Arc::new(tls),
             local,
@@ -252,7 +254,7 @@ impl TcpChannel {
     }
 }
 
-impl Shared {
+impl TcpChannelInner {
     /// The address at which the node tells others to dial it.
     fn advertised(&self) -> String {
         match &self.options.advertise {

@@ -47,15 +47,16 @@ pub(super) struct Peer {
     /// A newer connection from the same process replaces it. A connection from another process does so only if the
     /// earlier process no longer answers. A connection delivers frames while holding this lock, after checking that it
     /// is still the current one, so a frame from an older connection never follows one from a newer connection.
-    lane: Mutex<Option<Current>>,
+    lane: Mutex<Option<IncomingConnection>>,
     /// Notified when the peer should be dialled immediately: it has connected, or its address has changed.
     pub(super) wake: Notify,
-    state: Mutex<State>,
+    state: Mutex<PeerState>,
     /// Set to `true` to end the peer's connections.
     stop: watch::Sender<bool>,
 }
 
-struct State {
+/// The addresses of a peer, and the status of the connection to it.
+struct PeerState {
     /// The configured or learned address.
     address: String,
     learned: bool,
@@ -71,7 +72,7 @@ struct State {
 
 impl Peer {
     pub(super) fn new(name: Name, address: String, learned: bool, limits: QueueLimits) -> Peer {
-        let state = State {
+        let state = PeerState {
             address,
             learned,
             advertised: None,
@@ -216,7 +217,7 @@ impl Peer {
 const ANSWER_TIME: Duration = Duration::from_secs(2);
 
 /// The one incoming connection whose frames are currently accepted as a peer's.
-struct Current {
+struct IncomingConnection {
     claimant: Claimant,
     ask: mpsc::Sender<oneshot::Sender<()>>,
     /// Dropping this sender tells the connection's task that another connection has replaced it.
@@ -253,7 +254,7 @@ impl Claim {
         loop {
             let (earlier, asker, at) = {
                 let mut lane = lock(&peer.lane);
-                let Some(Current { claimant: earlier, ask, .. }) = &*lane else {
+                let Some(IncomingConnection { claimant: earlier, ask, .. }) = &*lane else {
                     return Ok(Claim::over(peer, &mut lane, claimant));
                 };
                 if earlier.life == claimant.life {
@@ -291,11 +292,11 @@ impl Claim {
         }
     }
 
-    fn over(peer: &Arc<Peer>, lane: &mut Option<Current>, claimant: Claimant) -> Claim {
+    fn over(peer: &Arc<Peer>, lane: &mut Option<IncomingConnection>, claimant: Claimant) -> Claim {
         let (ask, asks) = mpsc::channel(1);
         let (end, superseded) = oneshot::channel();
         let connection = claimant.connection;
-        *lane = Some(Current { claimant, ask, _end: end });
+        *lane = Some(IncomingConnection { claimant, ask, _end: end });
         Claim { peer: peer.clone(), connection, asks, superseded }
     }
 

@@ -29,7 +29,7 @@ use crate::channel::stream::Stream;
 
 /// Whether a node validates its own certificate as its peers will.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Check {
+pub(super) enum OwnCertificateCheck {
     /// Validate it, so that a bad certificate is reported locally instead of through refusals.
     AsOthers,
     /// Skip validation, to test how peers handle a bad certificate.
@@ -41,15 +41,15 @@ pub(super) enum Check {
 pub(super) type Certificates = Vec<CertificateDer<'static>>;
 
 /// The loaded TLS configuration for accepting and dialling.
-pub(super) struct Tls {
+pub(super) struct MutualTls {
     acceptor: TlsAcceptor,
     connector: TlsConnector,
     file: PathBuf,
     own: CertificateDer<'static>,
 }
 
-impl Tls {
-    pub(super) fn load(files: &TlsFiles, check: Check) -> Result<Tls, TlsError> {
+impl MutualTls {
+    pub(super) fn load(files: &TlsFiles, check: OwnCertificateCheck) -> Result<MutualTls, TlsError> {
         let certs = certificates(&files.cert, "certificate")?;
         let pem = |what, file: &Path, error: String| TlsError::Pem { file: file.into(), what, error };
         let key = secret::read(&files.key, CERTIFICATES_BYTES_MAX).map_err(|error| TlsError::Read {
@@ -71,7 +71,7 @@ impl Tls {
             .expect("there is an authority, and no revocation list");
         let of_nodes = Arc::new(SignedByAuthority { roots, provider: provider.clone() });
         let own = certs.first().expect("an empty list was refused").clone();
-        if check == Check::AsOthers {
+        if check == OwnCertificateCheck::AsOthers {
             let now = UnixTime::now();
             let accepted = from_nodes.verify_client_cert(&own, &certs[1..], now).map(|_| ());
             accepted.and_then(|()| of_nodes.verify(&own, &certs[1..], now)).map_err(|error| TlsError::NotAccepted {
@@ -106,7 +106,7 @@ impl Tls {
             .map_err(bad_pair)?;
         dialling.resumption = Resumption::disabled();
         dialling.enable_sni = false;
-        Ok(Tls {
+        Ok(MutualTls {
             acceptor: Arc::new(serving).into(),
             connector: Arc::new(dialling).into(),
             file: files.cert.clone(),

@@ -9,17 +9,17 @@ use super::layout::Refusal;
 use crate::channel::Name;
 use crate::channel::stream::Stream;
 
-pub(super) enum Check {
+pub(super) enum OwnCertificateCheck {
     AsOthers,
 }
 
 pub(super) type Certificates = ();
 
 /// Uninhabited: `load` always fails.
-pub(super) enum Tls {}
+pub(super) enum MutualTls {}
 
-impl Tls {
-    pub(super) fn load(_: &TlsFiles, _: Check) -> Result<Tls, TlsError> {
+impl MutualTls {
+    pub(super) fn load(_: &TlsFiles, _: OwnCertificateCheck) -> Result<MutualTls, TlsError> {
         Err(TlsError::WithoutTls)
     }
 

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use super::certificates::{TlsError, TlsFiles};
-use super::tls::{Check, Tls};
+use super::tls::{MutualTls, OwnCertificateCheck};
 use crate::channel::lock::lock;
 
 impl TlsFiles {
@@ -13,29 +13,29 @@ impl TlsFiles {
     /// # Errors
     /// Returns the problem, with the name of the file.
     pub fn check(&self, node: &str) -> Result<(), TlsError> {
-        Tls::load(self, Check::AsOthers)?.check_own_name(node)
+        MutualTls::load(self, OwnCertificateCheck::AsOthers)?.check_own_name(node)
     }
 }
 
 pub(super) struct TlsSlot {
     files: Option<TlsFiles>,
-    current: Mutex<Option<Arc<Tls>>>,
+    current: Mutex<Option<Arc<MutualTls>>>,
 }
 
 impl TlsSlot {
     pub(super) fn load(files: Option<TlsFiles>) -> Result<TlsSlot, TlsError> {
-        let tls = files.as_ref().map(|files| Tls::load(files, Check::AsOthers)).transpose()?;
+        let tls = files.as_ref().map(|files| MutualTls::load(files, OwnCertificateCheck::AsOthers)).transpose()?;
         Ok(TlsSlot { files, current: Mutex::new(tls.map(Arc::new)) })
     }
 
-    pub(super) fn current(&self) -> Option<Arc<Tls>> {
+    pub(super) fn current(&self) -> Option<Arc<MutualTls>> {
         lock(&self.current).clone()
     }
 
     /// Reloads the files. On error, the previous certificates stay in use.
     pub(super) fn reload(&self, node: Option<&str>) -> Result<(), TlsError> {
         let files = self.files.as_ref().ok_or(TlsError::NotConfigured)?;
-        let tls = Tls::load(files, Check::AsOthers)?;
+        let tls = MutualTls::load(files, OwnCertificateCheck::AsOthers)?;
         if let Some(node) = node {
             tls.check_own_name(node)?;
         }
@@ -43,7 +43,7 @@ impl TlsSlot {
         Ok(())
     }
 
-    pub(super) fn replace(&self, tls: Tls) {
+    pub(super) fn replace(&self, tls: MutualTls) {
         *lock(&self.current) = Some(Arc::new(tls));
     }
 }

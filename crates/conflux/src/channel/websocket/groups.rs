@@ -14,7 +14,7 @@ use crate::channel::{Deliver, Inbox, InboxLimits, Message, Name};
 
 /// All groups. A group exists while it has at least one node.
 pub(super) struct Groups {
-    inner: Mutex<Inner>,
+    inner: Mutex<GuestList>,
     /// The maximum number of nodes in all groups together.
     connections_max: usize,
     /// The maximum number of nodes in one group.
@@ -22,13 +22,14 @@ pub(super) struct Groups {
     waiting: Arc<Budget>,
 }
 
+/// The nodes of each group, by the number of their entry.
 #[derive(Default)]
-struct Inner {
+struct GuestList {
     groups: BTreeMap<String, BTreeMap<u64, Guest>>,
     entered: u64,
 }
 
-impl Inner {
+impl GuestList {
     fn guests(&self) -> usize {
         self.groups.values().map(BTreeMap::len).sum()
     }

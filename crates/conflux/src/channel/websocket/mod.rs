@@ -49,7 +49,7 @@ pub use relay::{Relay, RelayError, RelayOptions};
 
 use super::server_tls::ServerTls;
 use super::shared::envelope::{ENVELOPE_BYTES_MAX, Signer};
-use super::shared::{self, Link, LinkError, LinkSender, Medium, SILENCE_MAX, Stations};
+use super::shared::{self, LinkError, LinkSender, Medium, MediumLink, SILENCE_MAX, Stations};
 use super::stream::{Stream, connect};
 use super::{Attachment, Channel, ChannelError, Name};
 use crate::base::address::shown;
@@ -106,13 +106,13 @@ impl WebsocketOptions {
 /// channel. See the [module](self).
 #[derive(Clone)]
 pub struct WebsocketChannel {
-    group: Arc<Group>,
+    group: Arc<RelayMedium>,
     signer: Signer,
     stations: Arc<Stations>,
 }
 
 /// How to connect to one group of a relay. The nodes in a group receive each other's messages.
-struct Group {
+struct RelayMedium {
     uri: Uri,
     /// `HOST:PORT`.
     address: String,
@@ -151,7 +151,7 @@ impl WebsocketChannel {
         } else {
             None
         };
-        let group = Group { address: format!("{host}:{port}"), token: options.token, tls, uri };
+        let group = RelayMedium { address: format!("{host}:{port}"), token: options.token, tls, uri };
         Ok(WebsocketChannel { group: Arc::new(group), signer, stations: Arc::default() })
     }
 
@@ -193,7 +193,7 @@ fn limits() -> WebSocketConfig {
 
 type Socket = WebSocketStream<Box<dyn Stream>>;
 
-impl Group {
+impl RelayMedium {
     async fn dial(&self, name: &Name) -> Result<Socket, RelayLinkError> {
         let address = &self.address;
         let stream = connect(address).await?;
@@ -223,22 +223,23 @@ impl Group {
     }
 }
 
-impl Medium for Group {
-    fn connect<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Link, LinkError>> {
+impl Medium for RelayMedium {
+    fn connect<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<MediumLink, LinkError>> {
         Box::pin(async move {
             let (sink, stream) = self.dial(name).await?.split();
             let receiver = stream::unfold(stream, |mut stream| async move {
                 let received = receive(&mut stream).await;
                 Some((received.map_err(LinkError::from), stream))
             });
-            Ok(Link { sender: Box::new(Sender(sink)), receiver: receiver.boxed(), caution: None })
+            Ok(MediumLink { sender: Box::new(RelaySender(sink)), receiver: receiver.boxed(), caution: None })
         })
     }
 }
 
-struct Sender(SplitSink<Socket, Message>);
+/// The sending half of a node's link to a relay.
+struct RelaySender(SplitSink<Socket, Message>);
 
-impl LinkSender for Sender {
+impl LinkSender for RelaySender {
     fn send(&mut self, batch: Vec<(Option<Name>, Bytes)>) -> BoxFuture<'_, Result<(), LinkError>> {
         Box::pin(async move {
             for (_, bytes) in batch {

@@ -206,7 +206,8 @@ pub struct Relay {
     task: JoinHandle<()>,
 }
 
-struct Server {
+/// The part of a relay that the tasks of its connections share.
+struct RelayServer {
     options: RelayOptions,
     groups: Arc<Groups>,
 }
@@ -232,7 +233,7 @@ impl Relay {
         let local = listener.local_addr().map_err(bad)?;
         let groups = Arc::new(Groups::new(options.connections_max, options.guests_max, options.waiting_bytes_max));
         #[expect(clippy::disallowed_methods, reason = "a relay is a process of its own")]
-        let task = tokio::spawn(serve(listener, Arc::new(Server { options, groups })));
+        let task = tokio::spawn(serve(listener, Arc::new(RelayServer { options, groups })));
         Ok(Relay { local, task })
     }
 
@@ -255,7 +256,7 @@ impl Drop for Relay {
     }
 }
 
-async fn serve(listener: TcpListener, server: Arc<Server>) {
+async fn serve(listener: TcpListener, server: Arc<RelayServer>) {
     let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
     let mut tasks = JoinSet::new();
     loop {
@@ -285,7 +286,7 @@ async fn serve(listener: TcpListener, server: Arc<Server>) {
                 Err(_) => tracing::debug!("{from} did not finish the handshake"),
                 Ok(Err(error)) => tracing::info!("{from} was rejected: {error}"),
                 Ok(Ok(None)) => tracing::debug!("answered a plain HTTP request from {from}"),
-                Ok(Ok(Some((socket, Entry { group, name, seat, inbox })))) => {
+                Ok(Ok(Some((socket, AdmittedNode { group, name, seat, inbox })))) => {
                     tracing::info!(room = group, node = &*name, guests = server.groups.guests(), "{from} connected");
                     let end = attend(socket, seat, inbox).await;
                     let reason = end.err().map(|error| error.to_string()).unwrap_or_default();
@@ -297,7 +298,7 @@ async fn serve(listener: TcpListener, server: Arc<Server>) {
 }
 
 /// A node that the relay has admitted to a group, with the queue of messages to forward to it.
-struct Entry {
+struct AdmittedNode {
     group: String,
     name: Name,
     seat: Seat,
@@ -306,8 +307,8 @@ struct Entry {
 
 /// Checks the group, token and node name in a websocket upgrade request, and stores the admitted node in `entry`.
 struct UpgradeCheck<'a> {
-    server: &'a Server,
-    entry: &'a mut Option<Entry>,
+    server: &'a RelayServer,
+    entry: &'a mut Option<AdmittedNode>,
 }
 
 impl Callback for UpgradeCheck<'_> {
@@ -326,8 +327,8 @@ impl Callback for UpgradeCheck<'_> {
     }
 }
 
-impl Server {
-    fn admit(&self, path: &str, headers: &HeaderMap) -> Result<Entry, (StatusCode, &'static str)> {
+impl RelayServer {
+    fn admit(&self, path: &str, headers: &HeaderMap) -> Result<AdmittedNode, (StatusCode, &'static str)> {
         // Browsers send `Origin`, and nodes do not. A web page could otherwise reach a local relay that has no tokens.
         if headers.contains_key("Origin") {
             return Err((StatusCode::FORBIDDEN, "connections from browser pages are not allowed"));
@@ -353,11 +354,11 @@ impl Server {
         }
         let entered = self.groups.enter(group, name.clone());
         let (seat, inbox) = entered.map_err(|full| (StatusCode::SERVICE_UNAVAILABLE, full))?;
-        Ok(Entry { group: group.into(), name, seat, inbox })
+        Ok(AdmittedNode { group: group.into(), name, seat, inbox })
     }
 
     /// Admits a node, or answers a plain HTTP request from a load balancer or a browser.
-    async fn answer(&self, mut stream: TcpStream) -> Result<Option<(Socket, Entry)>, tungstenite::Error> {
+    async fn answer(&self, mut stream: TcpStream) -> Result<Option<(Socket, AdmittedNode)>, tungstenite::Error> {
         stream.set_nodelay(true)?;
         let head = read_head(&mut stream).await?;
         if let Some(answer) = plain_answer(&head) {

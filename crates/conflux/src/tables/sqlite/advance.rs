@@ -10,10 +10,10 @@ use conflux_core::tables::Replacement;
 use conflux_core::{Index, RoomName};
 use tokio::time::Instant;
 
-use crate::tables::moment::{Capture, Written};
-use crate::tables::results::Fault;
+use crate::tables::moment::{Capture, WrittenRows};
+use crate::tables::results::TableFault;
 use crate::tables::schema::{Schema, TableSet, positions};
-use crate::tables::source::{FindRowsError, Found, Room, Source, room_text};
+use crate::tables::source::{FindRowsError, FoundRows, Room, RowSource, room_text};
 use crate::tables::sqlite::database::Database;
 use crate::tables::sqlite::rows::RowWriter;
 
@@ -37,9 +37,9 @@ impl Database {
         earlier: Option<&Capture>,
         now: &Capture,
         schema: &Schema,
-    ) -> Result<Written, Fault> {
+    ) -> Result<WrittenRows, TableFault> {
         let source = &*now.source;
-        let mut written = Written::default();
+        let mut written = WrittenRows::default();
         let begun = Instant::now();
         let before = self.meta.clone();
         let changes_before = self.connection.total_changes();
@@ -69,7 +69,7 @@ impl Database {
             .map(|(room, _)| (room.clone(), self.reached(schema, room)));
         for group in Vec::from_iter(rooms).chunk_by(|one, other| one.1 == other.1).flat_map(|it| it.chunks(STEP.0)) {
             let rooms = Vec::from_iter(group.iter().map(|(room, _)| room.clone()));
-            let rows = rows_of(source, earlier, &rooms, schema, group[0].1).map_err(Fault::other)?;
+            let rows = rows_of(source, earlier, &rooms, schema, group[0].1).map_err(TableFault::other)?;
             self.write(schema, rows, &mut written)?;
         }
         self.build_problem = None;
@@ -89,23 +89,23 @@ impl Database {
     }
 
     /// Replaces all rows.
-    pub(in crate::tables) fn fill(&mut self, schema: &Schema, rows: Vec<Found>) -> Result<(), Fault> {
+    pub(in crate::tables) fn fill(&mut self, schema: &Schema, rows: Vec<FoundRows>) -> Result<(), TableFault> {
         for (nth, table) in schema.tables.iter().enumerate() {
             let rooms = self.rooms(&format!("_{}", table.name), "", END.as_str(), usize::MAX)?;
             let ended = rooms.into_iter().map(|room| (room, nth, vec![Replacement::default()]));
-            self.write(schema, ended.collect(), &mut Written::default())?;
+            self.write(schema, ended.collect(), &mut WrittenRows::default())?;
         }
-        self.write(schema, rows, &mut Written::default())
+        self.write(schema, rows, &mut WrittenRows::default())
     }
 
     /// Returns the rooms that may have changed after the index `since`, when the actions are not known. If the changes of
     /// sleeping rooms are not known either, all tables are built again.
     fn candidates(
         &mut self,
-        source: &dyn Source,
+        source: &dyn RowSource,
         since: Index,
         has_sleepers: bool,
-    ) -> Result<BTreeMap<Room, bool>, Fault> {
+    ) -> Result<BTreeMap<Room, bool>, TableFault> {
         let were_awake = self.rooms("__awake", "", END.as_str(), usize::MAX)?;
         let were_awake = were_awake.into_iter().filter(|_| !bugs::is(Bug::TableForgetsEndedRooms));
         let asleep =
@@ -120,7 +120,7 @@ impl Database {
     }
 
     /// Returns the first `most` rooms of a table from the name `from` on, and before `end`.
-    fn rooms(&self, table: &str, from: &str, end: &str, most: usize) -> Result<Vec<Room>, Fault> {
+    fn rooms(&self, table: &str, from: &str, end: &str, most: usize) -> Result<Vec<Room>, TableFault> {
         let sql = format!(r#"select distinct room from "{table}" where room >= ? and room < ? order by room"#);
         let mut statement = self.connection.prepare_cached(&sql)?;
         let rooms = statement.query_map([from, end], |row| Ok(room_of(&row.get::<_, String>(0)?)))?;
@@ -137,7 +137,7 @@ impl Database {
     }
 
     /// Applies replacements whose positions are those of the schema.
-    fn write(&self, schema: &Schema, found: Vec<Found>, written: &mut Written) -> Result<(), Fault> {
+    fn write(&self, schema: &Schema, found: Vec<FoundRows>, written: &mut WrittenRows) -> Result<(), TableFault> {
         let mut writers = BTreeMap::new();
         for (room, nth, replacements) in found {
             for replacement in replacements {
@@ -151,7 +151,12 @@ impl Database {
 
     /// Compares the next rooms, in the order of their names, with the rows of the tables that are being built. Returns
     /// whether it has made progress.
-    fn build_step(&mut self, source: &dyn Source, schema: &Schema, written: &mut Written) -> Result<bool, Fault> {
+    fn build_step(
+        &mut self,
+        source: &dyn RowSource,
+        schema: &Schema,
+        written: &mut WrittenRows,
+    ) -> Result<bool, TableFault> {
         let place = |nth: usize| {
             let table = &schema.tables[nth];
             Some((table.kind.as_deref(), self.meta.tables.get(&table.name)?.build.clone()?))
@@ -196,12 +201,12 @@ impl Database {
 
 /// Returns the replacements for `rooms`, with the positions of their tables in the schema.
 fn rows_of(
-    source: &dyn Source,
-    earlier: Option<&dyn Source>,
+    source: &dyn RowSource,
+    earlier: Option<&dyn RowSource>,
     rooms: &[Room],
     schema: &Schema,
     tables: TableSet,
-) -> Result<Vec<Found>, FindRowsError> {
+) -> Result<Vec<FoundRows>, FindRowsError> {
     if tables == 0 {
         return Ok(Vec::new());
     }

@@ -8,16 +8,16 @@ use conflux_core::{Select, Table};
 
 use crate::tables::declaration_error::DeclarationError;
 use crate::tables::parameters::ParameterError;
-use crate::tables::results::Fault;
+use crate::tables::results::TableFault;
 use crate::tables::schema::{
     Prepared, SELECT_TIME, Schema, Statement, TABLES_MAX, TableSet, check_table, positions, set_of,
 };
 use crate::tables::source::Declarations;
-use crate::tables::sqlite::confine::{Access, all_rows, confined, has_with_clause};
+use crate::tables::sqlite::confine::{RoomRowsAccess, all_rows, confined, has_with_clause};
 use crate::tables::sqlite::database::Database;
 use crate::tables::sqlite::dates;
 use crate::tables::sqlite::decoy::{Decoy, stand_in};
-use crate::tables::sqlite::program::{Opened, Program};
+use crate::tables::sqlite::program::{OpenedTable, SqlProgram};
 use crate::tables::sqlite::search::{LISTING_PLAN, QUERY_FUNCTIONS, SEARCHING_PLAN};
 
 /// The functions whose results differ between runs or between nodes, whatever their arguments are.
@@ -77,7 +77,7 @@ impl Database {
     }
 
     /// Compiles a statement, and fails unless it only reads.
-    pub(super) fn compile(&self, sql: &str) -> Result<Compiled<'_>, Fault> {
+    pub(super) fn compile(&self, sql: &str) -> Result<Compiled<'_>, TableFault> {
         let (statement, functions) = self.guard.restricted(|| self.connection.prepare(sql));
         let is_refusal = |error: &rusqlite::Error| {
             ["not authorized", "cannot modify"].iter().any(|start| error.to_string().starts_with(start))
@@ -92,16 +92,16 @@ impl Database {
     }
 
     /// Returns the declared tables that a program reads, directly or through their search tables.
-    pub(super) fn tables_read_by(&self, program: &Program, schema: &Schema) -> Result<TableSet, Fault> {
+    pub(super) fn tables_read_by(&self, program: &SqlProgram, schema: &Schema) -> Result<TableSet, TableFault> {
         let opened = program.opened();
-        let has_virtual = opened.iter().any(|it| matches!(it, Opened::Virtual { .. }));
+        let has_virtual = opened.iter().any(|it| matches!(it, OpenedTable::Virtual { .. }));
         let mut trees = self.connection.prepare("select rootpage from sqlite_schema where tbl_name = '_' || ?")?;
         let mut tables = 0;
         for (nth, Table { name, searched, .. }) in schema.tables.iter().enumerate() {
-            let own = trees.query_map([name], |row| Ok(Opened::Stored { schema: 0, root_page: row.get(0)? }))?;
+            let own = trees.query_map([name], |row| Ok(OpenedTable::Stored { schema: 0, root_page: row.get(0)? }))?;
             let mut own = own.collect::<Result<BTreeSet<_>, _>>()?;
             if has_virtual && !searched.is_empty() {
-                own.extend(Program::of(&self.connection, &format!(r#"select 1 from "{name}_text""#))?.opened());
+                own.extend(SqlProgram::of(&self.connection, &format!(r#"select 1 from "{name}_text""#))?.opened());
             }
             tables |= TableSet::from(!own.is_disjoint(&opened)) << nth;
         }
@@ -143,7 +143,7 @@ impl Database {
         decoy: &Decoy,
         select: &Select,
         written: &str,
-    ) -> Result<Statement, Fault> {
+    ) -> Result<Statement, TableFault> {
         // The SQL is compiled as it was written first, so that an error names a line that the author recognizes.
         let Compiled { statement, functions } = self.compile(written)?;
         let mut names = BTreeSet::new();
@@ -156,18 +156,19 @@ impl Database {
         }
 
         let visible = if select.sees_all_rooms { 0 } else { self.tables_not_redefined(written, schema) };
-        let sql = confined(written, schema, visible, all_rows, Access::Indexed);
-        let parameters = self.compile(&sql)?.parameters().map_err(Fault::other)?;
+        let sql = confined(written, schema, visible, all_rows, RoomRowsAccess::Indexed);
+        let parameters = self.compile(&sql)?.parameters().map_err(TableFault::other)?;
         // The decoy gets the same rewrite, so a mistake in the rewrite can refuse a statement, but cannot let one escape.
-        let is_confined = || decoy.admits(&confined(written, schema, visible, stand_in, Access::Indexed));
+        let is_confined = || decoy.admits(&confined(written, schema, visible, stand_in, RoomRowsAccess::Indexed));
         if !select.sees_all_rooms && !bugs::is(Bug::SelectSkipsDecoy) && !is_confined() {
             let advice = "read only the declared tables, by their plain names, or declare `rooms: 'all'`";
             return Err(format!("the SQL would see other rooms: {advice}").into());
         }
 
-        let program = Program::of(&self.connection, &sql)?;
+        let program = SqlProgram::of(&self.connection, &sql)?;
         for literal in program.literals().iter().filter(|literal| dates::FUNCTIONS.contains(&literal.function)) {
-            dates::check_argument(literal.function, literal.position, literal.text.as_bytes()).map_err(Fault::other)?;
+            dates::check_argument(literal.function, literal.position, literal.text.as_bytes())
+                .map_err(TableFault::other)?;
         }
         let plan = self.plan_of(&sql)?;
         let has_query = QUERY_FUNCTIONS.iter().any(|name| functions.contains(*name));
@@ -177,7 +178,7 @@ impl Database {
         }
 
         Ok(Statement {
-            sql_on_copy: (visible != 0).then(|| confined(written, schema, visible, all_rows, Access::Copied)),
+            sql_on_copy: (visible != 0).then(|| confined(written, schema, visible, all_rows, RoomRowsAccess::Copied)),
             sql,
             parameters,
             tables: self.tables_read_by(&program, schema)?,
@@ -194,7 +195,7 @@ impl Database {
             return all;
         }
         let is_redefined = |nth: usize| {
-            let compiled = self.connection.prepare(&confined(sql, schema, 1 << nth, all_rows, Access::Indexed));
+            let compiled = self.connection.prepare(&confined(sql, schema, 1 << nth, all_rows, RoomRowsAccess::Indexed));
             compiled.is_err_and(|error| error.to_string().starts_with("duplicate WITH table name"))
         };
         set_of(positions(all).filter(|nth| !is_redefined(*nth)))
@@ -233,16 +234,16 @@ fn scanned_table<'a>(step: &'a str, select: &Select) -> Option<&'a str> {
 }
 
 /// Adds the line of the SQL to an error from compiling it.
-fn with_line(error: rusqlite::Error, sql: &str) -> Fault {
+fn with_line(error: rusqlite::Error, sql: &str) -> TableFault {
     let offset = match &error {
         rusqlite::Error::SqlInputError { offset, .. } => usize::try_from(*offset).ok(),
         rusqlite::Error::MultipleStatement => return "the SQL has several statements: give only one".to_owned().into(),
         _ => None,
     };
-    let fault = Fault::from(error);
+    let fault = TableFault::from(error);
     let offset = offset.or_else(|| sql.find(fault.message.split_once(": ")?.1));
     let Some(before) = offset.and_then(|offset| sql.get(..offset)) else { return fault };
     let nth = before.matches('\n').count();
     let line = sql.lines().nth(nth).unwrap_or_default().trim();
-    Fault { message: format!("{}, in line {} of the SQL: {line}", fault.message, nth + 1), ..fault }
+    TableFault { message: format!("{}, in line {} of the SQL: {line}", fault.message, nth + 1), ..fault }
 }

@@ -4,7 +4,7 @@ use crate::tables::schema::{Schema, TableSet, positions};
 
 /// How a rewritten statement reads the rows of its room.
 #[derive(Clone, Copy)]
-pub(super) enum Access {
+pub(super) enum RoomRowsAccess {
     /// Through the indexes of the tables. SQLite may then test a condition on a row before it tests the row's room.
     Indexed,
     /// From a copy of the room's rows. No expression of the statement then meets a row of another room.
@@ -17,14 +17,14 @@ pub(super) fn confined(
     schema: &Schema,
     tables: TableSet,
     source: fn(&str) -> String,
-    access: Access,
+    access: RoomRowsAccess,
 ) -> String {
     if tables == 0 {
         return sql.into();
     }
     let hint = match access {
-        Access::Indexed => "not materialized",
-        Access::Copied => "materialized",
+        RoomRowsAccess::Indexed => "not materialized",
+        RoomRowsAccess::Copied => "materialized",
     };
     let definitions = positions(tables).map(|nth| {
         let name = &schema.tables[nth].name;

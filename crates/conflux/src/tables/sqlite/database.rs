@@ -13,9 +13,9 @@ use rusqlite::{Connection, ErrorCode, OpenFlags, ffi};
 use serde::{Deserialize, Serialize};
 
 use crate::base::platform;
-use crate::tables::results::{Fault, FaultKind};
+use crate::tables::results::{TableFault, TableFaultKind};
 use crate::tables::schema::{Schema, TableSet};
-use crate::tables::sqlite::guard::Guard;
+use crate::tables::sqlite::guard::StatementGuard;
 use crate::tables::sqlite::scope::SharedScope;
 use crate::tables::sqlite::{dates, functions, math, search};
 
@@ -35,19 +35,21 @@ fn is_failed_read(error: &ffi::Error) -> bool {
     )
 }
 
-impl From<rusqlite::Error> for Fault {
-    fn from(error: rusqlite::Error) -> Fault {
+impl From<rusqlite::Error> for TableFault {
+    fn from(error: rusqlite::Error) -> TableFault {
         let kind = match error.sqlite_error_code() {
-            Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase) => FaultKind::Damage,
+            Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase) => TableFaultKind::Damage,
             // The writer inserts only rows that it has not found, so a conflict means that an index is wrong.
-            Some(ErrorCode::ConstraintViolation) => FaultKind::Damage,
-            Some(ErrorCode::SystemIoFailure) if error.sqlite_error().is_some_and(is_failed_read) => FaultKind::Damage,
-            Some(ErrorCode::OperationInterrupted) => FaultKind::Overrun,
-            _ => FaultKind::Sql,
+            Some(ErrorCode::ConstraintViolation) => TableFaultKind::Damage,
+            Some(ErrorCode::SystemIoFailure) if error.sqlite_error().is_some_and(is_failed_read) => {
+                TableFaultKind::Damage
+            }
+            Some(ErrorCode::OperationInterrupted) => TableFaultKind::Overrun,
+            _ => TableFaultKind::Sql,
         };
         match error {
-            rusqlite::Error::SqlInputError { msg, .. } => Fault { message: msg, kind },
-            error => Fault { message: error.to_string(), kind },
+            rusqlite::Error::SqlInputError { msg, .. } => TableFault { message: msg, kind },
+            error => TableFault { message: error.to_string(), kind },
         }
     }
 }
@@ -97,7 +99,7 @@ pub(in crate::tables) struct Database {
     pub(super) scope: SharedScope,
     /// Why the last step of a build has failed.
     pub(super) build_problem: Option<String>,
-    pub(super) guard: Guard,
+    pub(super) guard: StatementGuard,
 }
 
 /// Returns the files of a database. The journal is first, so that a deletion never leaves it beside another file.
@@ -125,7 +127,7 @@ pub(in crate::tables) fn missing_file(path: &Path) -> Option<String> {
 
 impl Database {
     /// Opens the file at `path`, or a database in memory. A file of another cluster or generation is replaced.
-    pub(in crate::tables) fn open(path: Option<&Path>, lineage: (u64, u64)) -> Result<Database, Fault> {
+    pub(in crate::tables) fn open(path: Option<&Path>, lineage: (u64, u64)) -> Result<Database, TableFault> {
         let is_new = path.is_none_or(|path| !path.exists());
         if let Some(path) = path.filter(|_| is_new) {
             delete(path);
@@ -163,11 +165,11 @@ impl Database {
             }
             return Database::open(Some(path), lineage);
         }
-        database.meta = meta.ok_or_else(|| Fault::damage("the record of its contents cannot be read".into()))?;
+        database.meta = meta.ok_or_else(|| TableFault::damage("the record of its contents cannot be read".into()))?;
         Ok(database)
     }
 
-    pub(super) fn connect(path: Option<&Path>) -> Result<Database, Fault> {
+    pub(super) fn connect(path: Option<&Path>) -> Result<Database, TableFault> {
         let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
         let mut connection =
             path.map_or_else(Connection::open_in_memory, |path| Connection::open_with_flags(path, flags))?;
@@ -182,15 +184,15 @@ impl Database {
         math::register(&connection)?;
         dates::register(&connection, &scope)?;
         search::register(&connection, scope.clone())?;
-        let guard = Guard::install(&mut connection)?;
+        let guard = StatementGuard::install(&mut connection)?;
         Ok(Database { connection, meta: Meta::default(), scope, build_problem: None, guard })
     }
 
     /// Opens a further connection that keeps seeing the current rows.
-    pub(in crate::tables) fn snapshot(path: &Path) -> Result<Database, Fault> {
+    pub(in crate::tables) fn snapshot(path: &Path) -> Result<Database, TableFault> {
         // SQLite would create a journal that the writer does not use.
         if let Some(missing) = missing_file(path) {
-            return Err(Fault::damage(missing));
+            return Err(TableFault::damage(missing));
         }
         let reader = Database::connect(Some(path))?;
         reader.connection.execute_batch("begin")?;
@@ -210,7 +212,7 @@ impl Database {
     }
 
     /// Writes `meta`, and ends the transaction.
-    pub(super) fn commit(&self) -> Result<(), Fault> {
+    pub(super) fn commit(&self) -> Result<(), TableFault> {
         let json = serde_json::to_string(&self.meta.with_sum()).expect("JSON can be written to memory");
         self.connection.prepare_cached("update __meta set json = ?")?.execute([json])?;
         Ok(self.connection.execute_batch("commit")?)

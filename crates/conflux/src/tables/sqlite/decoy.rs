@@ -9,10 +9,10 @@ use std::collections::BTreeSet;
 
 use conflux_core::Table;
 
-use crate::tables::results::Fault;
+use crate::tables::results::TableFault;
 use crate::tables::sqlite::database::Database;
 use crate::tables::sqlite::layout::definitions;
-use crate::tables::sqlite::program::{Opened, Program};
+use crate::tables::sqlite::program::{OpenedTable, SqlProgram};
 use crate::tables::sqlite::search::create_table_sql;
 
 /// The built-in tables that read nothing but their arguments.
@@ -26,11 +26,11 @@ pub(super) fn stand_in(table: &str) -> String {
 pub(super) struct Decoy {
     database: Database,
     /// Every database also has SQLite's own tables, such as `sqlite_schema` and `dbstat`. A statement may open only these.
-    allowed: BTreeSet<Opened>,
+    allowed: BTreeSet<OpenedTable>,
 }
 
 impl Decoy {
-    pub(super) fn new(tables: &[Table]) -> Result<Decoy, Fault> {
+    pub(super) fn new(tables: &[Table]) -> Result<Decoy, TableFault> {
         let database = Database::connect(None)?;
         let mut layout = String::from("attach ':memory:' as decoy;");
         let mut sources = Vec::from(TABLE_FUNCTIONS.map(|name| format!("{name}('[]')")));
@@ -60,7 +60,7 @@ impl Decoy {
         self.opened_by(sql).is_ok_and(|opened| opened.is_subset(&self.allowed))
     }
 
-    fn opened_by(&self, sql: &str) -> rusqlite::Result<BTreeSet<Opened>> {
-        Ok(Program::of(&self.database.connection, sql)?.opened())
+    fn opened_by(&self, sql: &str) -> rusqlite::Result<BTreeSet<OpenedTable>> {
+        Ok(SqlProgram::of(&self.database.connection, sql)?.opened())
     }
 }

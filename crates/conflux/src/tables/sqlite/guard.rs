@@ -19,7 +19,7 @@ const STEPS_PER_CHECK: i32 = 1000;
 const CHECKS_PER_MS: u128 = 200;
 
 /// The time limit of the running statements.
-struct Limit {
+struct StatementTimeLimit {
     stopwatch: StallStopwatch,
     time: Duration,
     checks_left: u128,
@@ -27,20 +27,22 @@ struct Limit {
     long_run: Option<LongRun>,
 }
 
+/// The restrictions that apply at the moment.
 #[derive(Default)]
-struct Rules {
+struct GuardRules {
     /// Set while only reading is allowed: the names of the functions that were compiled, in lower case.
     functions: Option<BTreeSet<String>>,
-    limit: Option<Limit>,
+    limit: Option<StatementTimeLimit>,
     is_closing: Arc<AtomicBool>,
 }
 
+/// The state that SQLite's callbacks share with the connection's owner.
 #[derive(Clone, Default)]
-pub(super) struct Guard(Arc<Mutex<Rules>>);
+pub(super) struct StatementGuard(Arc<Mutex<GuardRules>>);
 
-impl Guard {
-    pub(super) fn install(connection: &mut Connection) -> rusqlite::Result<Guard> {
-        let guard = Guard::default();
+impl StatementGuard {
+    pub(super) fn install(connection: &mut Connection) -> rusqlite::Result<StatementGuard> {
+        let guard = StatementGuard::default();
         let compiling = guard.clone();
         let running = guard.clone();
         connection.authorizer(Some(move |context: AuthContext<'_>| compiling.authorize(&context.action)))?;
@@ -48,7 +50,7 @@ impl Guard {
         Ok(guard)
     }
 
-    fn rules(&self) -> MutexGuard<'_, Rules> {
+    fn rules(&self) -> MutexGuard<'_, GuardRules> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -71,7 +73,7 @@ impl Guard {
     }
 
     fn is_over(&self) -> bool {
-        let Rules { limit: Some(limit), is_closing, .. } = &mut *self.rules() else { return false };
+        let GuardRules { limit: Some(limit), is_closing, .. } = &mut *self.rules() else { return false };
         if limit.time > SELECT_TIME && limit.stopwatch.elapsed() > SELECT_TIME {
             limit.long_run.get_or_insert_with(LongRun::start).give_way();
         }
@@ -94,7 +96,8 @@ impl Guard {
     pub(super) fn within<R>(&self, time: Duration, work: impl FnOnce() -> R) -> (R, bool) {
         let checks_left = time.as_millis() * CHECKS_PER_MS;
         let stopwatch = StallStopwatch::start();
-        self.rules().limit = Some(Limit { stopwatch, time, checks_left, has_interrupted: false, long_run: None });
+        self.rules().limit =
+            Some(StatementTimeLimit { stopwatch, time, checks_left, has_interrupted: false, long_run: None });
         let result = work();
         (result, self.rules().limit.take().is_some_and(|limit| limit.has_interrupted))
     }
@@ -112,7 +115,7 @@ mod tests {
     #[test]
     #[expect(clippy::disallowed_methods, reason = "the sleep stands for a stalled machine")]
     fn a_stall_uses_up_a_time_limit_only_if_it_is_five_times_as_long() {
-        let guard = Guard::default();
+        let guard = StatementGuard::default();
         let limit = Duration::from_millis(20);
         let is_over_after = |stall| {
             guard
@@ -129,7 +132,7 @@ mod tests {
 
     #[test]
     fn work_uses_up_a_time_limit() {
-        let guard = Guard::default();
+        let guard = StatementGuard::default();
         let limit = Duration::from_millis(20);
         guard.within(limit, || {
             let stopwatch = StallStopwatch::start();

@@ -6,7 +6,7 @@
 use conflux_core::Table;
 use conflux_core::tables::Column;
 
-use crate::tables::results::Fault;
+use crate::tables::results::TableFault;
 use crate::tables::schema::Schema;
 use crate::tables::sqlite::database::{Database, Stored};
 use crate::tables::sqlite::search;
@@ -35,7 +35,7 @@ pub(super) fn definitions(table: &Table) -> String {
 impl Database {
     /// Changes the file to the tables of `schema`. A new table is empty, and must be built. `has_sleepers` is whether an
     /// upgrade may have converted rooms without an action.
-    pub(super) fn lay_out(&mut self, schema: &Schema, has_sleepers: bool) -> Result<(), Fault> {
+    pub(super) fn lay_out(&mut self, schema: &Schema, has_sleepers: bool) -> Result<(), TableFault> {
         let rows_of = |table: &Table| format!("{:?} {:?} {}", table.kind, table.path, definitions(table));
         let is_kept =
             |name: &str, stored: &Stored| schema.tables.iter().any(|it| it.name == name && rows_of(it) == stored.rows);
@@ -50,8 +50,10 @@ impl Database {
             self.connection.execute_batch(&format!(r#"drop view "{name}"; drop table "_{name}""#))?;
         }
         for (table, stamp) in schema.tables.iter().zip(&schema.stamps) {
-            let named =
-                |fault: Fault| Fault { message: format!("the table {:?}: {}", table.name, fault.message), ..fault };
+            let named = |fault: TableFault| TableFault {
+                message: format!("the table {:?}: {}", table.name, fault.message),
+                ..fault
+            };
             let mut stored = match self.meta.tables.remove(&table.name) {
                 Some(stored) if stored.stamp == *stamp || !has_sleepers => stored,
                 Some(stored) => Stored { build: Some(Default::default()), ..stored },
@@ -68,7 +70,7 @@ impl Database {
         Ok(())
     }
 
-    fn create(&self, table: &Table) -> Result<(), Fault> {
+    fn create(&self, table: &Table) -> Result<(), TableFault> {
         let name = &table.name;
         let columns = all_columns(table);
         let keys = listed(names(&table.keys), "");
@@ -80,7 +82,7 @@ impl Database {
         ))?)
     }
 
-    fn set_indexes(&self, table: &Table) -> Result<(), Fault> {
+    fn set_indexes(&self, table: &Table) -> Result<(), TableFault> {
         let name = &table.name;
         let name_of = |columns: &[String]| format!("_{}({})", table.name, columns.join(", "));
         let sql = "select name from sqlite_schema where type = 'index' and tbl_name = ? and sql is not null";
@@ -107,7 +109,7 @@ impl Database {
     }
 
     /// Makes the search table fit the declaration. `present` are the columns that it has now.
-    fn set_search(&self, table: &Table, present: &[String]) -> Result<(), Fault> {
+    fn set_search(&self, table: &Table, present: &[String]) -> Result<(), TableFault> {
         if present == table.searched {
             return Ok(());
         }
@@ -122,7 +124,7 @@ impl Database {
         Ok(())
     }
 
-    fn drop_search(&self, table: &str) -> Result<(), Fault> {
+    fn drop_search(&self, table: &str) -> Result<(), TableFault> {
         self.connection.execute_batch(&format!(r#"drop table "{table}_text""#))?;
         Ok(search::drop_index(&self.connection, table)?)
     }

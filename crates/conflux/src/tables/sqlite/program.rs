@@ -17,7 +17,7 @@ const QUICK_AGGREGATES: [&str; 6] = ["avg", "count", "max", "min", "sum", "total
 
 /// A table that a program opens.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Opened {
+pub(super) enum OpenedTable {
     /// A table, or one of its indexes.
     Stored {
         schema: i64,
@@ -51,10 +51,11 @@ impl Instruction {
     }
 }
 
-pub(super) struct Program(Vec<Instruction>);
+/// The instructions of one statement.
+pub(super) struct SqlProgram(Vec<Instruction>);
 
-impl Program {
-    pub(super) fn of(connection: &Connection, sql: &str) -> Result<Program> {
+impl SqlProgram {
+    pub(super) fn of(connection: &Connection, sql: &str) -> Result<SqlProgram> {
         let mut explanation = connection.prepare(&format!("explain {sql}"))?;
         let mut rows = explanation.raw_query();
         let mut instructions = Vec::new();
@@ -67,13 +68,13 @@ impl Program {
                 p4: text_of(row.get_ref("p4")?),
             });
         }
-        Ok(Program(instructions))
+        Ok(SqlProgram(instructions))
     }
 
-    pub(super) fn opened(&self) -> BTreeSet<Opened> {
+    pub(super) fn opened(&self) -> BTreeSet<OpenedTable> {
         let opened = self.0.iter().filter_map(|instruction| match &*instruction.opcode {
-            "OpenRead" | "ReopenIdx" => Some(Opened::Stored { schema: instruction.p3, root_page: instruction.p2 }),
-            "VOpen" => Some(Opened::Virtual { address: instruction.p4.clone() }),
+            "OpenRead" | "ReopenIdx" => Some(OpenedTable::Stored { schema: instruction.p3, root_page: instruction.p2 }),
+            "VOpen" => Some(OpenedTable::Virtual { address: instruction.p4.clone() }),
             _ => None,
         });
         opened.collect()

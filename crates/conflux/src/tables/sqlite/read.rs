@@ -8,11 +8,11 @@ use rusqlite::params_from_iter;
 use serde_json::{Map, Value};
 
 use crate::tables::parameters::check_lists;
-use crate::tables::results::{Fault, FaultKind};
-use crate::tables::run::Run;
+use crate::tables::results::{TableFault, TableFaultKind};
+use crate::tables::run::SelectRun;
 use crate::tables::schema::{Integers, SELECT_TIME, Schema, TableSet, positions};
 use crate::tables::sqlite::database::Database;
-use crate::tables::sqlite::program::Program;
+use crate::tables::sqlite::program::SqlProgram;
 use crate::tables::sqlite::scope::Scope;
 use crate::tables::sqlite::values;
 
@@ -32,29 +32,35 @@ enum ResultTooLarge {
 
 impl Database {
     /// Interrupts the statements of `work` after `time`, or when the node closes.
-    pub(super) fn within<R>(&self, time: Duration, work: impl FnOnce() -> Result<R, Fault>) -> Result<R, Fault> {
+    pub(super) fn within<R>(
+        &self,
+        time: Duration,
+        work: impl FnOnce() -> Result<R, TableFault>,
+    ) -> Result<R, TableFault> {
         let (result, has_interrupted) = self.guard.within(time, work);
         // An SQL function that runs a statement of its own reports an interruption as a plain error.
         result.map_err(|fault| match fault.kind {
-            FaultKind::Overrun => Fault::overrun(time),
-            _ if has_interrupted => Fault::overrun(time),
+            TableFaultKind::Overrun => TableFault::overrun(time),
+            _ if has_interrupted => TableFault::overrun(time),
             _ => fault,
         })
     }
 
     /// Runs a statement of a select, and returns the JSON of its rows.
-    pub(in crate::tables) fn select(&self, run: &Run) -> Result<String, Fault> {
+    pub(in crate::tables) fn select(&self, run: &SelectRun) -> Result<String, TableFault> {
         self.scope.begin(run.only_room.clone().map_or(Scope::AllRooms, Scope::Room));
         let work = || match (self.rows_as_json(&run.statement.sql, run), &run.statement.sql_on_copy) {
             // The cause may be a row of another room, which must not influence the result.
-            (Err(Fault { kind: FaultKind::Sql, .. }), Some(sql_on_copy)) => self.rows_as_json(sql_on_copy, run),
+            (Err(TableFault { kind: TableFaultKind::Sql, .. }), Some(sql_on_copy)) => {
+                self.rows_as_json(sql_on_copy, run)
+            }
             (result, _) => result,
         };
         // A table such as `pragma_page_count` compiles its pragma only when it is read.
         self.guard.restricted(|| self.within(SELECT_TIME, work)).0
     }
 
-    fn rows_as_json(&self, sql: &str, run: &Run) -> Result<String, Fault> {
+    fn rows_as_json(&self, sql: &str, run: &SelectRun) -> Result<String, TableFault> {
         let mut statement = self.connection.prepare_cached(sql)?;
         let keys = Vec::from_iter(statement.column_names().map(|name| format!("{}:", Value::from(name))));
         let mut json = vec![b'['];
@@ -85,25 +91,25 @@ impl Database {
         sql: &str,
         given: &Map<String, Value>,
         time: Duration,
-    ) -> Result<(Vec<String>, Vec<Vec<Value>>), Fault> {
+    ) -> Result<(Vec<String>, Vec<Vec<Value>>), TableFault> {
         let mut compiled = self.compile(sql)?;
         // A statement that starts with `explain` has no program of its own, and reads no rows.
         if building != 0
-            && let Ok(program) = Program::of(&self.connection, sql)
+            && let Ok(program) = SqlProgram::of(&self.connection, sql)
             && let Some(nth) = positions(self.tables_read_by(&program, schema)? & building).next()
         {
             let name = &schema.tables[nth].name;
             return Err(format!("{BEHIND}: the table {name} is being built, as `conflux status` shows").into());
         }
 
-        let names = compiled.parameters().map_err(Fault::other)?;
+        let names = compiled.parameters().map_err(TableFault::other)?;
         if let Some(name) = given.keys().find(|name| !names.contains(name)) {
             return Err(format!("the SQL has no parameter :{name}").into());
         }
         let value =
             |name: &String| given.get(name).cloned().ok_or_else(|| format!("the parameter :{name} has no value"));
         let parameters = names.iter().map(value).collect::<Result<Vec<_>, _>>()?;
-        check_lists(sql, &names, &parameters).map_err(Fault::other)?;
+        check_lists(sql, &names, &parameters).map_err(TableFault::other)?;
 
         let columns = compiled.statement.column_names().map(str::to_owned).collect();
         let mut rows = Vec::new();
@@ -132,7 +138,7 @@ fn each_row(
     parameters: &[Value],
     integers: Integers,
     mut visit: impl FnMut(&mut Cells<'_>) -> Result<(), ResultTooLarge>,
-) -> Result<(), Fault> {
+) -> Result<(), TableFault> {
     let types = Vec::from_iter(statement.columns().map(|column| column.decl_type().map(str::to_owned)));
     let mut rows = statement.query(params_from_iter(parameters.iter().map(values::parameter)))?;
     while let Some(row) = rows.next()? {
@@ -140,7 +146,7 @@ fn each_row(
             let value = row.get_ref_unwrap(nth);
             (values::result(value, declared.as_deref(), integers), value.as_bytes().map_or(0, <[u8]>::len))
         });
-        visit(&mut cells).map_err(Fault::other)?;
+        visit(&mut cells).map_err(TableFault::other)?;
     }
     Ok(())
 }

@@ -8,8 +8,8 @@ use conflux_core::tables::Replacement;
 use rusqlite::types::Value as SqlValue;
 use rusqlite::{Connection, params_from_iter};
 
-use crate::tables::moment::{VALUES_MAX, Written, value_key};
-use crate::tables::results::Fault;
+use crate::tables::moment::{VALUES_MAX, WrittenRows, value_key};
+use crate::tables::results::TableFault;
 use crate::tables::sqlite::layout::{all_columns, listed, names};
 use crate::tables::sqlite::search::IndexWriter;
 use crate::tables::sqlite::values;
@@ -52,8 +52,8 @@ impl<'a> RowWriter<'a> {
         &self,
         room: &str,
         Replacement { prefix, rows }: Replacement,
-        written: &mut Written,
-    ) -> Result<(), Fault> {
+        written: &mut WrittenRows,
+    ) -> Result<(), TableFault> {
         let Table { name, keys, fields, .. } = self.table;
         let room_name = room;
         let room = SqlValue::Text(room.into());
@@ -110,7 +110,7 @@ impl<'a> RowWriter<'a> {
         Ok(())
     }
 
-    fn note(&self, written: &mut Written, room: &SqlValue, keys: &[String], fields: &[SqlValue]) {
+    fn note(&self, written: &mut WrittenRows, room: &SqlValue, keys: &[String], fields: &[SqlValue]) {
         written.tables |= 1 << self.nth;
         if written.values.len() < VALUES_MAX {
             let texts = fields

@@ -14,15 +14,16 @@ pub(in crate::tables) enum Scope {
     Operator,
 }
 
+/// The scope and the number of the statement that runs.
 #[derive(Default)]
-struct Running {
+struct RunningStatement {
     scope: Scope,
     statement: u64,
 }
 
 /// The scope of the statement that runs on one connection.
 #[derive(Clone, Default)]
-pub(super) struct SharedScope(Arc<Mutex<Running>>);
+pub(super) struct SharedScope(Arc<Mutex<RunningStatement>>);
 
 impl SharedScope {
     /// Must be called before each statement of a select or an operator.
@@ -41,7 +42,7 @@ impl SharedScope {
         self.running().statement
     }
 
-    fn running(&self) -> MutexGuard<'_, Running> {
+    fn running(&self) -> MutexGuard<'_, RunningStatement> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

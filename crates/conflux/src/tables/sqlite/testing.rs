@@ -4,8 +4,8 @@ use conflux_core::tables::Replacement;
 use conflux_core::{Caller, ColumnType, Select, Table};
 use serde_json::{Value, json};
 
-use crate::tables::moment::Written;
-use crate::tables::run::{Run, SelectRequest};
+use crate::tables::moment::WrittenRows;
+use crate::tables::run::{SelectRequest, SelectRun};
 use crate::tables::schema::Schema;
 use crate::tables::source::Declarations;
 use crate::tables::sqlite::Database;
@@ -42,7 +42,7 @@ impl Fixture {
         let prefix = vec![id.to_string()];
         let rows = Vec::from_iter(fields.map(|fields| (prefix.clone(), fields)));
         let writer = RowWriter::new(&self.database.connection, &self.schema.tables[nth], nth);
-        writer.replace(room, Replacement { prefix, rows }, &mut Written::default()).unwrap();
+        writer.replace(room, Replacement { prefix, rows }, &mut WrittenRows::default()).unwrap();
     }
 
     pub(super) fn set_note(&self, room: &str, id: u64, title: &str, body: &str) {
@@ -54,7 +54,7 @@ impl Fixture {
         let room = "own".parse().unwrap();
         let caller = Caller::new("anna").unwrap();
         let request = SelectRequest { room: Some(&room), name: "it", caller: &caller, params: &params.to_string() };
-        let (_, run) = Run::of(&self.schema, request).map_err(|error| error.to_string())?;
+        let (_, run) = SelectRun::of(&self.schema, request).map_err(|error| error.to_string())?;
         Ok(self.database.select(&run)?)
     }
 

@@ -6,7 +6,7 @@ use conflux_core::Index;
 use conflux_core::bugs::{self, Bug};
 use conflux_core::reason::BEHIND;
 
-use crate::tables::results::Fault;
+use crate::tables::results::TableFault;
 use crate::tables::schema::{Schema, TableSet};
 use crate::tables::sqlite::database::Database;
 use crate::tables::sqlite::layout::all_columns;
@@ -23,7 +23,7 @@ impl Database {
         schema: &Schema,
         building: TableSet,
         index: Index,
-    ) -> Result<Vec<u8>, Fault> {
+    ) -> Result<Vec<u8>, TableFault> {
         if building != 0 {
             return Err(format!("{BEHIND}: some are being built, as `conflux status` shows").into());
         }
@@ -49,8 +49,8 @@ impl Database {
     }
 
     /// Reads everything. SQLite's own check does not notice a changed value, so each row has a checksum.
-    pub(in crate::tables) fn verify(&self, schema: &Schema) -> Result<(), Fault> {
-        let damage = |message: String| Err(Fault::damage(message));
+    pub(in crate::tables) fn verify(&self, schema: &Schema) -> Result<(), TableFault> {
+        let damage = |message: String| Err(TableFault::damage(message));
         self.within(UNLIMITED, || {
             let verdict: String = self.connection.query_row("pragma integrity_check(1)", [], |row| row.get(0))?;
             if verdict != "ok" {
@@ -71,7 +71,7 @@ impl Database {
         })
     }
 
-    fn empty_journal(&self) -> Result<(), Fault> {
+    fn empty_journal(&self) -> Result<(), TableFault> {
         const BUSY: &str =
             "a statement of an operator, a slow select, or the check for damage still reads earlier rows of the tables";
         self.connection.busy_timeout(Duration::from_millis(200))?;
@@ -80,7 +80,7 @@ impl Database {
     }
 
     /// Removes the remains of earlier rows: from the indexes of words, from unused pages, and from the journal.
-    pub(in crate::tables) fn purge(&mut self, schema: &Schema, before_ms: u64) -> Result<(), Fault> {
+    pub(in crate::tables) fn purge(&mut self, schema: &Schema, before_ms: u64) -> Result<(), TableFault> {
         if self.meta.purged_before >= before_ms {
             return Ok(());
         }

@@ -10,7 +10,7 @@ use rcgen::{
 
 use tempfile::TempDir;
 
-use super::tls::{Check, Tls};
+use super::tls::{MutualTls, OwnCertificateCheck};
 use super::*;
 
 fn write(directory: &TempDir, name: &str, content: &str) -> PathBuf {
@@ -78,7 +78,7 @@ async fn dialling(to: &TcpChannel, good: TlsFiles, shown: &TlsFiles) -> (TcpChan
     let channel = bind(loopback().tls(good)).await;
     // Attach with the good files, because attaching would reject a certificate for another name.
     let node = attach(&channel, "b").await;
-    channel.shared.tls.replace(Tls::load(shown, Check::Nothing).expect("the files are whole"));
+    channel.shared.tls.replace(MutualTls::load(shown, OwnCertificateCheck::Nothing).expect("the files are whole"));
     channel.set_peer("a", to.local_address().to_string()).expect("it is good");
     (channel, node)
 }
@@ -125,7 +125,10 @@ async fn an_expired_certificate_is_refused_on_both_sides() {
     trouble(&channel_b, "a", "the other side says that this node's certificate has expired").await;
 
     let (channel_c, _c) = listening(authority.files("a")).await;
-    channel_c.shared.tls.replace(Tls::load(&expired("a"), Check::Nothing).expect("the files are whole"));
+    channel_c
+        .shared
+        .tls
+        .replace(MutualTls::load(&expired("a"), OwnCertificateCheck::Nothing).expect("the files are whole"));
     let to_c = loopback().tls(authority.files("b")).peer("a", channel_c.local_address().to_string());
     let channel_d = bind(to_c).await;
     let _d = attach(&channel_d, "b").await;
@@ -148,7 +151,10 @@ async fn a_certificate_name_mismatch_is_reported_on_both_sides() {
 
     // The dialling node detects it.
     let (channel_c, _c) = listening(authority.files("a")).await;
-    channel_c.shared.tls.replace(Tls::load(&authority.files("Other"), Check::Nothing).expect("they are whole"));
+    channel_c
+        .shared
+        .tls
+        .replace(MutualTls::load(&authority.files("Other"), OwnCertificateCheck::Nothing).expect("they are whole"));
     let to_c = loopback().tls(authority.files("b")).peer("a", channel_c.local_address().to_string());
     let channel_d = bind(to_c).await;
     let _d = attach(&channel_d, "b").await;

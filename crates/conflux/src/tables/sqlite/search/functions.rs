@@ -11,8 +11,8 @@ use crate::tables::sqlite::scope::SharedScope;
 use crate::tables::sqlite::search::found::{Match, Tickets};
 use crate::tables::sqlite::search::index::indexed_text;
 use crate::tables::sqlite::search::marks::{Brackets, Marked};
-use crate::tables::sqlite::search::request::{Request, Requests};
-use crate::tables::sqlite::search::table::{self, Shared};
+use crate::tables::sqlite::search::request::{SearchRequest, SearchRequests};
+use crate::tables::sqlite::search::table::{self, SearchState};
 use crate::tables::sqlite::values::text_of;
 
 /// The functions that make the argument of a search table.
@@ -34,9 +34,9 @@ const SNIPPET_TOKENS_MAX: i64 = 64;
 
 /// Adds the module of search tables and its functions to a connection.
 pub(in crate::tables::sqlite) fn register(connection: &Connection, scope: SharedScope) -> Result<()> {
-    let requests = Requests::new(scope.clone());
+    let requests = SearchRequests::new(scope.clone());
     let tickets = Tickets::new(scope);
-    table::register(connection, Shared { tickets: tickets.clone(), requests: requests.clone() })?;
+    table::register(connection, SearchState { tickets: tickets.clone(), requests: requests.clone() })?;
     connection.create_scalar_function("words_of", 2, PURE, |context| {
         Ok(indexed_text(&text_of(context.get_raw(0)), &text_of(context.get_raw(1))))
     })?;
@@ -57,12 +57,12 @@ pub(in crate::tables::sqlite) fn register(connection: &Connection, scope: Shared
 }
 
 /// Returns a text and the rooms that `read_rooms` finds in the second argument.
-fn request(context: &Context<'_>, read_rooms: ReadRooms) -> Result<Request> {
+fn request(context: &Context<'_>, read_rooms: ReadRooms) -> Result<SearchRequest> {
     let rooms = match context.get_raw(1) {
         ValueRef::Null => BTreeSet::new(),
         rooms => read_rooms(text_of(rooms))?,
     };
-    Ok(Request { text: text_of(context.get_raw(0)), rooms })
+    Ok(SearchRequest { text: text_of(context.get_raw(0)), rooms })
 }
 
 fn rooms_in(list: String) -> Result<BTreeSet<String>> {

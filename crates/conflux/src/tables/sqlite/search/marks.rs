@@ -13,7 +13,7 @@ pub(super) struct Brackets {
 }
 
 /// An occurrence of a word.
-struct Occurrence {
+struct WordOccurrence {
     /// The position of the word in the query.
     word: usize,
     tokens: Range<usize>,
@@ -33,7 +33,7 @@ pub(super) struct Marked {
     text: String,
     tokens: Vec<Token>,
     /// Sorted by their starts.
-    occurrences: Vec<Occurrence>,
+    occurrences: Vec<WordOccurrence>,
 }
 
 impl Marked {
@@ -49,7 +49,7 @@ impl Marked {
                     _ => tokens[first + length - 1].range.end,
                 };
                 let bytes = token.range.start..end;
-                occurrences.push(Occurrence { word: position, tokens: first..first + length, bytes });
+                occurrences.push(WordOccurrence { word: position, tokens: first..first + length, bytes });
             }
         }
         Marked { text, tokens, occurrences }

@@ -13,13 +13,14 @@ const NESTING_MAX: usize = 32;
 
 /// The arguments of `words` or `words_in`.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Request {
+pub(super) struct SearchRequest {
     pub(super) text: String,
     pub(super) rooms: BTreeSet<String>,
 }
 
+/// The way in which a search combines the rows of its operands.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Operator {
+pub(super) enum SearchOperator {
     Or,
     And,
     /// The rows of the first operand that no other operand has.
@@ -27,17 +28,18 @@ pub(super) enum Operator {
 }
 
 /// The operators from the weakest to the strongest, as in FTS5.
-const OPERATORS: [(Operator, &str); 3] = [(Operator::Or, "OR"), (Operator::And, "AND"), (Operator::Not, "NOT")];
+const OPERATORS: [(SearchOperator, &str); 3] =
+    [(SearchOperator::Or, "OR"), (SearchOperator::And, "AND"), (SearchOperator::Not, "NOT")];
 
 pub(super) enum Search {
-    Words(Request),
+    Words(SearchRequest),
     /// There is at least one operand.
-    Joined(Operator, Vec<Search>),
+    Joined(SearchOperator, Vec<Search>),
 }
 
 /// The hashes of the texts that `words` and `words_in` have returned in one statement.
 #[derive(Default)]
-struct Returned {
+struct ReturnedTexts {
     statement: u64,
     hashes: BTreeSet<[u8; 32]>,
 }
@@ -45,17 +47,17 @@ struct Returned {
 /// Turns requests into text and back. It reads only the requests that it has written in the running statement, so a user's
 /// text cannot pose as one and name other rooms.
 #[derive(Clone)]
-pub(super) struct Requests {
+pub(super) struct SearchRequests {
     scope: SharedScope,
-    returned: Arc<Mutex<Returned>>,
+    returned: Arc<Mutex<ReturnedTexts>>,
 }
 
-impl Requests {
-    pub(super) fn new(scope: SharedScope) -> Requests {
-        Requests { scope, returned: Arc::default() }
+impl SearchRequests {
+    pub(super) fn new(scope: SharedScope) -> SearchRequests {
+        SearchRequests { scope, returned: Arc::default() }
     }
 
-    pub(super) fn write(&self, request: &Request) -> String {
+    pub(super) fn write(&self, request: &SearchRequest) -> String {
         let json = serde_json::to_string(request).expect("JSON can be written to memory");
         self.returned().hashes.insert(Sha256::digest(&json).into());
         json
@@ -69,11 +71,11 @@ impl Requests {
         parser.rest.trim().is_empty().then_some(search)
     }
 
-    fn returned(&self) -> MutexGuard<'_, Returned> {
+    fn returned(&self) -> MutexGuard<'_, ReturnedTexts> {
         let statement = self.scope.statement();
         let mut returned = self.returned.lock().unwrap_or_else(PoisonError::into_inner);
         if returned.statement != statement {
-            *returned = Returned { statement, hashes: BTreeSet::new() };
+            *returned = ReturnedTexts { statement, hashes: BTreeSet::new() };
         }
         returned
     }
@@ -94,7 +96,7 @@ impl Parser<'_> {
     }
 
     /// Reads an expression that has only the given operators outside its parentheses.
-    fn joined(&mut self, operators: &[(Operator, &str)]) -> Option<Search> {
+    fn joined(&mut self, operators: &[(SearchOperator, &str)]) -> Option<Search> {
         let Some(((operator, symbol), stronger)) = operators.split_first() else { return self.operand() };
         let mut operands = vec![self.joined(stronger)?];
         while self.accept(symbol) {
@@ -116,7 +118,7 @@ impl Parser<'_> {
         self.accept(")").then_some(search)
     }
 
-    fn request(&mut self) -> Option<Request> {
+    fn request(&mut self) -> Option<SearchRequest> {
         let text = self.rest.trim_start();
         let mut values = serde_json::Deserializer::from_str(text).into_iter();
         let request = values.next()?.ok()?;
@@ -128,9 +130,9 @@ impl Parser<'_> {
 
 /// Joins the parts of a text between its `#` by a request, and parses the result.
 pub(super) fn fuzz_requests(text: &str) {
-    let requests = Requests::new(SharedScope::default());
+    let requests = SearchRequests::new(SharedScope::default());
     assert!(requests.read(text).is_none(), "no request has been written");
-    let request = requests.write(&Request { text: text.into(), rooms: BTreeSet::new() });
+    let request = requests.write(&SearchRequest { text: text.into(), rooms: BTreeSet::new() });
     assert!(matches!(requests.read(&request), Some(Search::Words(read)) if read.text == text));
     requests.read(&text.splitn(64, '#').collect::<Vec<_>>().join(&request));
 }

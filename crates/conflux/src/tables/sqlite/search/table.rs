@@ -27,7 +27,7 @@ use crate::tables::sqlite::scope::Scope;
 use crate::tables::sqlite::search::found::{Match, Tickets};
 use crate::tables::sqlite::search::index::{Frequency, IndexReader};
 use crate::tables::sqlite::search::query::{Word, words_of};
-use crate::tables::sqlite::search::request::{Operator, Request, Requests, Search};
+use crate::tables::sqlite::search::request::{Search, SearchOperator, SearchRequest, SearchRequests};
 use crate::tables::sqlite::values::{ROOM_DEFINITION, definition};
 
 /// The ends of the lines of `explain query plan` for a search table with a query, and for one without.
@@ -36,12 +36,12 @@ pub(in crate::tables::sqlite) const LISTING_PLAN: &str = "listing";
 
 /// The state that the search tables of a connection share with its search functions.
 #[derive(Clone)]
-pub(super) struct Shared {
+pub(super) struct SearchState {
     pub(super) tickets: Tickets,
-    pub(super) requests: Requests,
+    pub(super) requests: SearchRequests,
 }
 
-pub(super) fn register(connection: &Connection, shared: Shared) -> Result<()> {
+pub(super) fn register(connection: &Connection, shared: SearchState) -> Result<()> {
     const MODULE: Module<SearchTable> = Module::read_only_module();
     connection.create_module("search", &MODULE, Some(shared))
 }
@@ -56,13 +56,13 @@ pub(in crate::tables::sqlite) fn create_table_sql(schema: &str, table: &Table) -
 }
 
 /// The rows that a search has found, by their rooms and numbers.
-type Found = BTreeMap<(Arc<str>, i64), Vec<Frequency>>;
+type SearchHits = BTreeMap<(Arc<str>, i64), Vec<Frequency>>;
 
 #[repr(C)]
 struct SearchTable {
     base: ffi::sqlite3_vtab,
     index: Arc<IndexReader>,
-    shared: Shared,
+    shared: SearchState,
     /// The position of the hidden column `NAME_text`. The columns `rank` and `_room` follow it.
     match_column: c_int,
 }
@@ -72,13 +72,13 @@ unsafe impl Send for SearchTable {}
 
 // SAFETY: The struct has the C layout, and starts with `sqlite3_vtab`.
 unsafe impl VTab for SearchTable {
-    type Aux = Shared;
-    type Cursor<'a> = Cursor<'a>;
+    type Aux = SearchState;
+    type Cursor<'a> = SearchCursor<'a>;
 
     /// `arguments` are those that [`create_table_sql`] has written.
     fn connect(
         database: &mut VTabConnection,
-        shared: Option<&Shared>,
+        shared: Option<&SearchState>,
         _module: &str,
         _schema: &str,
         name: &str,
@@ -133,8 +133,8 @@ unsafe impl VTab for SearchTable {
         Ok(true)
     }
 
-    fn open(&self) -> Result<Cursor<'_>> {
-        Ok(Cursor {
+    fn open(&self) -> Result<SearchCursor<'_>> {
+        Ok(SearchCursor {
             base: ffi::sqlite3_vtab_cursor::default(),
             table: self,
             matches: Vec::new(),
@@ -159,12 +159,12 @@ impl SearchTable {
     }
 
     /// Returns all rows in scope.
-    fn list(&self) -> Result<Found> {
+    fn list(&self) -> Result<SearchHits> {
         let rooms = match self.only_room() {
             Some(room) => vec![room],
             None => self.index.rooms()?,
         };
-        let mut found = Found::new();
+        let mut found = SearchHits::new();
         for room in rooms.into_iter().map(Arc::<str>::from) {
             found.extend(self.index.rows_of(&room)?.into_iter().map(|row| ((room.clone(), row), Vec::new())));
         }
@@ -173,7 +173,7 @@ impl SearchTable {
 
     fn read_search(&self, argument: ValueRef<'_>) -> Result<Search> {
         let search = match argument {
-            ValueRef::Null => Some(Search::Words(Request { text: String::new(), rooms: BTreeSet::new() })),
+            ValueRef::Null => Some(Search::Words(SearchRequest { text: String::new(), rooms: BTreeSet::new() })),
             argument => argument.as_str().ok().and_then(|text| self.shared.requests.read(text)),
         };
         let advice = "a search must get the results of words(), with nothing but AND, OR, NOT and parentheses between them, \
@@ -182,20 +182,20 @@ impl SearchTable {
     }
 
     /// Returns the rows in scope that satisfy a search, and adds the words to mark in them to `marked`.
-    fn search(&self, search: &Search, marked: &mut Vec<Word>) -> Result<Found> {
+    fn search(&self, search: &Search, marked: &mut Vec<Word>) -> Result<SearchHits> {
         let (operator, operands) = match search {
             Search::Words(request) => return self.find(request, marked),
             Search::Joined(operator, operands) => (*operator, operands),
         };
         let mut found = self.search(&operands[0], marked)?;
         for operand in &operands[1..] {
-            if operator == Operator::Not {
+            if operator == SearchOperator::Not {
                 let excluded = self.search(operand, &mut Vec::new())?;
                 found.retain(|row, _| !excluded.contains_key(row));
                 continue;
             }
             let mut further = self.search(operand, marked)?;
-            if operator == Operator::And {
+            if operator == SearchOperator::And {
                 found.retain(|row, _| further.contains_key(row));
                 further.retain(|row, _| found.contains_key(row));
             }
@@ -206,10 +206,10 @@ impl SearchTable {
         Ok(found)
     }
 
-    fn find(&self, request: &Request, marked: &mut Vec<Word>) -> Result<Found> {
+    fn find(&self, request: &SearchRequest, marked: &mut Vec<Word>) -> Result<SearchHits> {
         let words = words_of(&request.text);
         let only_room = self.only_room();
-        let mut found = Found::new();
+        let mut found = SearchHits::new();
         for room in request.rooms.iter().filter(|room| only_room.as_ref().is_none_or(|own| own == *room)) {
             let room = Arc::<str>::from(room.as_str());
             let rows = self.index.find(&room, &words)?;
@@ -226,7 +226,7 @@ impl SearchTable {
         let found = if searches.is_empty() {
             self.list()?
         } else {
-            self.search(&Search::Joined(Operator::And, searches), &mut words)?
+            self.search(&Search::Joined(SearchOperator::And, searches), &mut words)?
         };
         let words = Arc::<[Word]>::from(words);
         let matches = found.into_iter().map(|((room, row), frequencies)| Match {
@@ -240,8 +240,9 @@ impl SearchTable {
     }
 }
 
+/// SQLite's position among the rows that one search has found.
 #[repr(C)]
-struct Cursor<'a> {
+struct SearchCursor<'a> {
     base: ffi::sqlite3_vtab_cursor,
     table: &'a SearchTable,
     matches: Vec<Match>,
@@ -252,7 +253,7 @@ struct Cursor<'a> {
     rows_of_room: OnceCell<Vec<i64>>,
 }
 
-impl Cursor<'_> {
+impl SearchCursor<'_> {
     /// Applies a condition on `rank`. As in FTS5, a text such as `bm25(10, 1)` sets the weights.
     fn restrict_rank(&mut self, value: ValueRef<'_>) -> Result<()> {
         let wanted = match value {
@@ -282,7 +283,7 @@ fn weights_in(text: &str) -> Result<Vec<f64>> {
 }
 
 // SAFETY: The struct has the C layout, and starts with `sqlite3_vtab_cursor`.
-unsafe impl VTabCursor for Cursor<'_> {
+unsafe impl VTabCursor for SearchCursor<'_> {
     fn filter(&mut self, request_count: c_int, _plan: Option<&CStr>, arguments: &Filters<'_>) -> Result<()> {
         let mut arguments = arguments.iter();
         self.matches = self.table.matches(arguments.by_ref().take(request_count as usize))?;
