@@ -473,22 +473,22 @@ impl Tables {
     }
 
     /// Removes the remains of earlier rows from the file, for the purge of everything before `before_ms`.
-    pub(crate) async fn purge(self: &Arc<Self>, before_ms: u64) -> Result<(), String> {
+    pub(crate) async fn purge(self: &Arc<Self>, before_ms: u64) -> Result<(), SqlError> {
         if !self.are_declared() {
             self.remove().await;
             return Ok(());
         }
-        let Reading { tables, mut copy } = self.read_current(OPERATOR_TIME).await.map_err(|error| error.to_string())?;
-        copy.check_built(TableSet::MAX).map_err(|error| error.to_string())?;
+        let Reading { tables, mut copy } = self.read_current(OPERATOR_TIME).await?;
+        copy.check_built(TableSet::MAX).map_err(|error| SqlError::Unavailable(error.to_string()))?;
         *lock(&self.settled) = None;
         lock(&self.busy_since).get_or_insert_with(Instant::now);
         let purged = process::off_task(move || {
             let schema = copy.versions.schema.clone();
             let purged = copy.database.as_mut().map_or(Ok(()), |database| database.purge(&schema, before_ms));
             *lock(&tables.busy_since) = None;
-            purged.map_err(|fault| tables.noted(fault))
+            purged.map_err(|fault| SqlError::Unavailable(tables.noted(fault)))
         });
-        purged.await.map_err(|error| error.to_string())?
+        purged.await.map_err(|error| SqlError::Unavailable(error.to_string()))?
     }
 }
 
