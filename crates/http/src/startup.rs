@@ -46,10 +46,11 @@ use crate::www::NoSuchPath;
 /// ```
 #[derive(Clone)]
 pub struct Opening {
-    shared: Arc<Shared>,
+    shared: Arc<OpeningState>,
 }
 
-struct Shared {
+/// The state that the routes of an opening node share.
+struct OpeningState {
     options: Options,
     /// Why the node is not ready.
     reason: Mutex<String>,
@@ -72,7 +73,7 @@ impl Opening {
         let reason = Mutex::new("the node is being opened".to_owned());
         let subscribers = Arc::new(Semaphore::new(options.limits.subscribers_max));
         let node = watch::Sender::new(None);
-        Opening { shared: Arc::new(Shared { options: options.clone(), reason, node, subscribers }) }
+        Opening { shared: Arc::new(OpeningState { options: options.clone(), reason, node, subscribers }) }
     }
 
     /// Returns the routes, which work before and after the node opens. Mount or serve them like those of [`router`].
@@ -109,7 +110,7 @@ impl Opening {
     }
 }
 
-impl Shared {
+impl OpeningState {
     fn not_yet(self: &Arc<Self>, request: Request) -> Response<Body> {
         let asks = request.method() == Method::GET || request.method() == Method::HEAD;
         if asks && request.uri().path() == "/healthz" {
@@ -131,7 +132,7 @@ impl Shared {
                 shared: self.clone(),
                 ending,
                 begun: false,
-                stage: Stage::Waiting(Box::new(request), permit),
+                stage: EarlyStreamStage::Waiting(Box::new(request), permit),
             };
             return stream(waiting.chunks());
         }
@@ -155,14 +156,15 @@ impl Shared {
 
 /// A subscriber that connected before the node was open.
 struct EarlySubscriber {
-    shared: Arc<Shared>,
+    shared: Arc<OpeningState>,
     ending: Ending,
     /// Whether the "not ready" comment has been sent.
     begun: bool,
-    stage: Stage,
+    stage: EarlyStreamStage,
 }
 
-enum Stage {
+/// The stage of an event stream that was requested before the node was open.
+enum EarlyStreamStage {
     Waiting(Box<Request>, OwnedSemaphorePermit),
     /// The node is open, and its event stream is forwarded to the subscriber.
     Following(BodyDataStream),
@@ -181,7 +183,7 @@ impl EarlySubscriber {
         if !std::mem::replace(&mut self.begun, true) {
             return Some(Bytes::from_static(NOT_READY.as_bytes()));
         }
-        if let Stage::Waiting(..) = self.stage {
+        if let EarlyStreamStage::Waiting(..) = self.stage {
             let mut node = self.shared.node.subscribe();
             let keep_alive = self.shared.options.limits.keep_alive;
             tokio::select! {
@@ -192,18 +194,18 @@ impl EarlySubscriber {
                 () = tokio::time::sleep(keep_alive) => return Some(Bytes::from_static(KEEP_ALIVE)),
             }
         }
-        self.stage = match std::mem::replace(&mut self.stage, Stage::Over) {
-            Stage::Waiting(request, permit) => {
+        self.stage = match std::mem::replace(&mut self.stage, EarlyStreamStage::Over) {
+            EarlyStreamStage::Waiting(request, permit) => {
                 drop(permit);
                 let mut routes = self.shared.node.borrow().clone()?;
                 let Ok(response) = routes.call(*request).await;
                 // If the node refuses, end the stream. The client reconnects and gets the error.
                 let is_good = response.status() == StatusCode::OK;
-                is_good.then(|| Stage::Following(response.into_body().into_data_stream()))?
+                is_good.then(|| EarlyStreamStage::Following(response.into_body().into_data_stream()))?
             }
             stage => stage,
         };
-        let Stage::Following(following) = &mut self.stage else { return None };
+        let EarlyStreamStage::Following(following) = &mut self.stage else { return None };
         following.next().await?.ok()
     }
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use conflux::Index;
 
-use super::cluster_clock::Watch;
+use super::cluster_clock::SleepProofStopwatch;
 use super::error::{ClientError, is_outcome};
 use super::outcome::Performed;
 
@@ -15,16 +15,17 @@ use super::outcome::Performed;
 /// until a node reports the outcome.
 pub(super) struct CallState {
     request_id: String,
-    known: Known,
+    known: KnownOutcome,
     deadline: Instant,
     /// Time since the first attempt that may have arrived.
-    since: Watch,
+    since: SleepProofStopwatch,
     /// How long retries stay safe, counted from the first attempt that may have arrived. Applies only to a request
     /// without a `first_try` time.
     under_way_max: Duration,
 }
 
-enum Known {
+/// The outcome of a call, as far as its attempts have shown it.
+enum KnownOutcome {
     /// No attempt can have taken effect, so the next one counts as the first.
     Nothing,
     /// The call may have taken effect. Holds the reason why the outcome is unknown.
@@ -35,7 +36,13 @@ enum Known {
 
 impl CallState {
     pub(super) fn new(request_id: String, deadline: Instant, under_way_max: Duration) -> CallState {
-        CallState { request_id, known: Known::Nothing, deadline, since: Watch::start(), under_way_max }
+        CallState {
+            request_id,
+            known: KnownOutcome::Nothing,
+            deadline,
+            since: SleepProofStopwatch::start(),
+            under_way_max,
+        }
     }
 
     pub(super) fn deadline(&self) -> Instant {
@@ -43,7 +50,7 @@ impl CallState {
     }
 
     pub(super) fn may_have_arrived(&self) -> bool {
-        !matches!(self.known, Known::Nothing)
+        !matches!(self.known, KnownOutcome::Nothing)
     }
 
     /// Returns the time left for an attempt. `is_judged` means that the request has a `first_try` time, with which
@@ -52,7 +59,7 @@ impl CallState {
         let left = self.deadline.saturating_duration_since(Instant::now());
         match self.known {
             _ if is_judged => left,
-            Known::Nothing => left.min(self.under_way_max),
+            KnownOutcome::Nothing => left.min(self.under_way_max),
             _ => left.min(self.under_way_max.saturating_sub(self.since.elapsed())),
         }
     }
@@ -60,14 +67,14 @@ impl CallState {
     /// Records the start of an attempt. Restarts the retry window, unless an earlier attempt may have arrived.
     pub(super) fn begin(&mut self) {
         if !self.may_have_arrived() {
-            self.since = Watch::start();
+            self.since = SleepProofStopwatch::start();
         }
     }
 
     /// Records that an attempt may have arrived but got no response.
     pub(super) fn lose(&mut self, why: String) {
-        if !matches!(self.known, Known::Committed(_)) {
-            self.known = Known::Sent(why);
+        if !matches!(self.known, KnownOutcome::Committed(_)) {
+            self.known = KnownOutcome::Sent(why);
         }
     }
 
@@ -86,12 +93,12 @@ impl CallState {
             outcome => return ControlFlow::Break(outcome),
         };
         match error {
-            ClientError::NotVisible { index, .. } => self.known = Known::Committed(index),
+            ClientError::NotVisible { index, .. } => self.known = KnownOutcome::Committed(index),
             ClientError::Unknown { why, .. } => self.lose(why),
             ClientError::BadAnswer { .. } if is_spoiled => self.lose(error.to_string()),
             // Another attempt could apply the call twice.
             error if error.code() == Some("forgotten") && self.may_have_arrived() => {
-                if let Known::Sent(why) = &mut self.known {
+                if let KnownOutcome::Sent(why) = &mut self.known {
                     why.push_str(", and by now the nodes may have forgotten the call");
                 }
                 return ControlFlow::Break(Err(self.end()));
@@ -105,9 +112,11 @@ impl CallState {
     pub(super) fn end(&self) -> ClientError {
         let request_id = self.request_id.clone();
         match &self.known {
-            Known::Committed(index) => ClientError::NotVisible { request_id, index: *index },
-            Known::Sent(why) => ClientError::Unknown { request_id, why: why.clone() },
-            Known::Nothing => ClientError::Unknown { request_id, why: "no node reported the call's outcome".into() },
+            KnownOutcome::Committed(index) => ClientError::NotVisible { request_id, index: *index },
+            KnownOutcome::Sent(why) => ClientError::Unknown { request_id, why: why.clone() },
+            KnownOutcome::Nothing => {
+                ClientError::Unknown { request_id, why: "no node reported the call's outcome".into() }
+            }
         }
     }
 }

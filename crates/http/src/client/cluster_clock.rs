@@ -10,14 +10,14 @@ const FRESH: Duration = Duration::from_secs(120);
 
 /// A stopwatch that takes the larger of two clocks: the monotonic clock misses sleep, and the wall clock can be set.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Watch {
+pub(super) struct SleepProofStopwatch {
     steady: Instant,
     wall: SystemTime,
 }
 
-impl Watch {
-    pub(super) fn start() -> Watch {
-        Watch { steady: Instant::now(), wall: SystemTime::now() }
+impl SleepProofStopwatch {
+    pub(super) fn start() -> SleepProofStopwatch {
+        SleepProofStopwatch { steady: Instant::now(), wall: SystemTime::now() }
     }
 
     pub(super) fn elapsed(&self) -> Duration {
@@ -37,7 +37,7 @@ pub(super) struct FirstTry {
 
 /// The cached cluster time. All clones of a client share it, because they have the same addresses.
 #[derive(Clone, Debug, Default)]
-pub(super) struct CachedTime(Arc<Mutex<Option<(FirstTry, Watch)>>>);
+pub(super) struct CachedTime(Arc<Mutex<Option<(FirstTry, SleepProofStopwatch)>>>);
 
 impl CachedTime {
     pub(crate) fn fresh(&self) -> Option<FirstTry> {
@@ -45,7 +45,7 @@ impl CachedTime {
         cached.as_ref().filter(|(_, watch)| watch.elapsed() < FRESH).map(|(first_try, _)| first_try.clone())
     }
 
-    pub(crate) fn set(&self, cached: Option<(FirstTry, Watch)>) {
+    pub(crate) fn set(&self, cached: Option<(FirstTry, SleepProofStopwatch)>) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = cached;
     }
 

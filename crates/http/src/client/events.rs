@@ -11,7 +11,7 @@ use ureq::http::StatusCode;
 
 use super::backoff::Backoff;
 use super::failover::should_try_next;
-use super::response::{ANSWER_BYTES_MAX, Answer, ERROR_BYTES_MAX, Miss, miss, refusal};
+use super::response::{ANSWER_BYTES_MAX, CompleteResponse, ERROR_BYTES_MAX, Miss, miss, refusal};
 use super::{Client, ClientError};
 use crate::protocol::json;
 
@@ -34,7 +34,7 @@ pub struct Events {
     last_id: String,
     /// The action index that is part of `last_id`.
     last: Option<Index>,
-    source: Option<Source>,
+    source: Option<EventConnection>,
     /// The position of the address to try next.
     turn: usize,
     /// The current period in which no node serves the subscription, if any.
@@ -79,7 +79,7 @@ impl std::fmt::Debug for Events {
 }
 
 /// An open event stream from one node.
-struct Source {
+struct EventConnection {
     address: String,
     lines: BufReader<BodyReader<'static>>,
     /// Whether an event id has arrived. Until then, the node may only be reporting that it is not ready.
@@ -91,7 +91,7 @@ struct Source {
 }
 
 /// The result of one read from a connection.
-enum Frame {
+enum ConnectionRead {
     Event(JsonEvent),
     /// The node is not ready.
     Waits,
@@ -128,13 +128,13 @@ impl Events {
                     let lines = BufReader::new(response.into_body().into_with_config().limit(u64::MAX).reader());
                     let address = address.to_string();
                     let is_room = self.client.room.is_some();
-                    self.source = Some(Source { address, lines, has_event_id: false, waits: false, is_room });
+                    self.source = Some(EventConnection { address, lines, has_event_id: false, waits: false, is_room });
                     return Ok(());
                 }
                 Ok(response) => {
                     let (head, body) = response.into_parts();
                     let body = body.into_with_config().limit(ERROR_BYTES_MAX).read_to_vec().unwrap_or_default();
-                    let answer = Answer { status: head.status, body: body.into() };
+                    let answer = CompleteResponse { status: head.status, body: body.into() };
                     let error = refusal(&address, answer.status, &answer.body);
                     // A gateway responded because it cannot reach its node.
                     let of_a_gateway =
@@ -185,15 +185,15 @@ impl Events {
                 self.silence = None;
             }
             match frame {
-                Frame::Event(event) => return Ok(event),
-                Frame::Waits => {
+                ConnectionRead::Event(event) => return Ok(event),
+                ConnectionRead::Waits => {
                     self.explain();
                     // Another node may be ready.
                     if self.client.addresses.len() > 1 {
                         self.source = None;
                     }
                 }
-                Frame::End => {
+                ConnectionRead::End => {
                     // The node was reachable until now, so restart the timer. Keep the backoff: the node may close
                     // every connection at once.
                     if source.waits
@@ -246,13 +246,13 @@ struct ResetData {
     state: Value,
 }
 
-impl Source {
+impl EventConnection {
     fn bad(&self, problem: impl Into<String>) -> ClientError {
         ClientError::BadAnswer { address: self.address.clone(), problem: problem.into() }
     }
 
     /// Reads up to the next event.
-    fn frame(&mut self, last_id: &mut String, last: &mut Option<Index>) -> Result<Frame, ClientError> {
+    fn frame(&mut self, last_id: &mut String, last: &mut Option<Index>) -> Result<ConnectionRead, ClientError> {
         let mut kind = String::new();
         let mut data = String::new();
         let mut id: Option<String> = None;
@@ -264,7 +264,7 @@ impl Source {
                     return Err(self.bad(format!("an event is longer than {ANSWER_BYTES_MAX} bytes")));
                 }
                 // Discard an incomplete event.
-                return Ok(Frame::End);
+                return Ok(ConnectionRead::End);
             }
             line.pop();
             let line = String::from_utf8(line).map_err(|_| self.bad("an event is not valid UTF-8"))?;
@@ -277,13 +277,13 @@ impl Source {
                         self.has_event_id = true;
                     }
                     if let Some(event) = event {
-                        return Ok(Frame::Event(event));
+                        return Ok(ConnectionRead::Event(event));
                     }
                     kind.clear();
                 }
                 Some(("", " not ready")) => {
                     self.waits = true;
-                    return Ok(Frame::Waits);
+                    return Ok(ConnectionRead::Waits);
                 }
                 Some(("event", text)) => kind = text.trim_start().to_owned(),
                 Some(("data", text)) => data.push_str(text.strip_prefix(' ').unwrap_or(text)),

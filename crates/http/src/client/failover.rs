@@ -11,8 +11,8 @@ use ureq::http::{Response, StatusCode};
 
 use super::address::Address;
 use super::error::{ClientError, is_outcome};
-use super::request::Turn;
-use super::response::{Answer, Miss, answer_of, read_file, read_good, refusal};
+use super::request::RequestTimeouts;
+use super::response::{CompleteResponse, Miss, answer_of, read_file, read_good, refusal};
 use super::{Client, WORK_TIME};
 
 /// The minimum share of the timeout for one of several addresses, if that much time remains.
@@ -50,7 +50,7 @@ impl Client {
         &self,
         path: &str,
         time: Duration,
-        read: impl Fn(&Address, &Answer) -> Result<T, ClientError>,
+        read: impl Fn(&Address, &CompleteResponse) -> Result<T, ClientError>,
     ) -> Result<T, ClientError> {
         let of_leader = ["/backup", "/outcome/", "/state?linearizable=true"];
         let need = if of_leader.iter().any(|with| path.starts_with(with)) { Need::Leader } else { Need::Node };
@@ -62,16 +62,16 @@ impl Client {
     /// confirms the change, the error is [`ClientError::Lost`].
     pub(super) fn change<T>(
         &self,
-        ask: impl Fn(&Address, Turn) -> Result<Response<Body>, ureq::Error>,
+        ask: impl Fn(&Address, RequestTimeouts) -> Result<Response<Body>, ureq::Error>,
         time: Duration,
-        read: impl Fn(&Address, &Answer) -> Result<T, ClientError>,
+        read: impl Fn(&Address, &CompleteResponse) -> Result<T, ClientError>,
     ) -> Result<T, ClientError> {
         let lost = Cell::new(None);
         let note = |address: &Address, why: String| {
             lost.set(Some(ClientError::Lost { address: address.to_string(), why: why.clone() }));
             Ok(why)
         };
-        let read = |address: &Address, answer: &Answer| {
+        let read = |address: &Address, answer: &CompleteResponse| {
             read(address, answer).inspect_err(|error| {
                 if error.code() == Some("closed") {
                     drop(note(address, "the node closed while it worked on the request".into()));
@@ -90,9 +90,9 @@ impl Client {
     pub(super) fn in_turn_until<T>(
         &self,
         need: Need,
-        ask: impl Fn(&Address, Turn) -> Result<Response<Body>, ureq::Error>,
+        ask: impl Fn(&Address, RequestTimeouts) -> Result<Response<Body>, ureq::Error>,
         time: Duration,
-        read: impl Fn(&Address, &Answer) -> Result<T, ClientError>,
+        read: impl Fn(&Address, &CompleteResponse) -> Result<T, ClientError>,
         lost: impl Fn(&Address, String) -> Result<String, ClientError>,
     ) -> Result<T, ClientError> {
         let mut tried = Vec::new();
@@ -119,7 +119,7 @@ impl Client {
                 continue;
             }
             let whole = left();
-            let turn = Turn { head: share(whole, to_ask), whole };
+            let turn = RequestTimeouts { head: share(whole, to_ask), whole };
             match answer_of(ask(address, turn)) {
                 Ok(answer) => match read(address, &answer) {
                     Err(error)
@@ -155,7 +155,7 @@ impl Client {
         if self.addresses.len() == 1 && left <= AWAKE_TIME {
             return Ok(());
         }
-        match self.ask(address, "/healthz", Turn { head: time, whole: time }) {
+        match self.ask(address, "/healthz", RequestTimeouts { head: time, whole: time }) {
             Err(ureq::Error::Timeout(_)) => Err(HangingNode(time)),
             // The actual request will report any other problem.
             _ => Ok(()),
@@ -164,7 +164,7 @@ impl Client {
 
     /// Whether the node reports that it has no leader or no quorum.
     fn is_cut_off(&self, address: &Address, time: Duration) -> bool {
-        let answer = answer_of(self.ask(address, "/readyz", Turn { head: time, whole: time }));
+        let answer = answer_of(self.ask(address, "/readyz", RequestTimeouts { head: time, whole: time }));
         answer.is_ok_and(|answer| {
             let refused = refusal(address, answer.status, &answer.body);
             answer.status == StatusCode::SERVICE_UNAVAILABLE && refused.code() == Some("not_ready")

@@ -9,9 +9,9 @@ use serde::Deserialize;
 
 use super::address::Address;
 use super::backoff::Backoff;
-use super::cluster_clock::{FirstTry, Watch};
+use super::cluster_clock::{FirstTry, SleepProofStopwatch};
 use super::failover::should_try_next;
-use super::request::Turn;
+use super::request::RequestTimeouts;
 use super::response::{Miss, answer_of, read_good};
 use super::{Client, ClientError};
 
@@ -34,10 +34,10 @@ impl Client {
             let mut lost = false;
             let mut hidden = None;
             for (turn, address) in self.addresses.iter().enumerate() {
-                let begun = Watch::start();
+                let begun = SleepProofStopwatch::start();
                 let left = deadline.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
                 let time = self.patience(left, self.addresses.len() - turn);
-                let answer = match answer_of(self.ask(address, "/time", Turn { head: time, whole: time })) {
+                let answer = match answer_of(self.ask(address, "/time", RequestTimeouts { head: time, whole: time })) {
                     Ok(answer) => answer,
                     Err(miss) => {
                         lost |= matches!(miss, Miss::Lost(_));

@@ -8,7 +8,7 @@ use ureq::http::StatusCode;
 
 use super::address::{Address, escaped};
 use super::failover::{Need, may_be_asked_again};
-use super::response::{Answer, read_good, refusal};
+use super::response::{CompleteResponse, read_good, refusal};
 use super::{Client, ClientError};
 use crate::protocol::json::read_with_arguments;
 
@@ -54,7 +54,9 @@ impl Client {
             parameters.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", escaped(&value?)))).collect();
         let path =
             if pairs.is_empty() { "/inspect/log".to_owned() } else { format!("/inspect/log?{}", pairs.join("&")) };
-        let read = |address: &Address, answer: &Answer| read_log(address, answer).map(|it| (it, address.to_string()));
+        let read = |address: &Address, answer: &CompleteResponse| {
+            read_log(address, answer).map(|it| (it, address.to_string()))
+        };
         self.in_turn(&path, self.read_time, read).map_err(ClientError::explain_release)
     }
 
@@ -108,7 +110,7 @@ impl Client {
 }
 
 /// Like `read_good`, but allows for arguments, which may nest deeper than any state.
-fn read_log(address: &Address, answer: &Answer) -> Result<LogPage, ClientError> {
+fn read_log(address: &Address, answer: &CompleteResponse) -> Result<LogPage, ClientError> {
     if answer.status != StatusCode::OK {
         return Err(refusal(address, answer.status, &answer.body));
     }

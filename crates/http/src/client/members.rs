@@ -6,8 +6,8 @@ use ureq::http::StatusCode;
 
 use super::address::Address;
 use super::failover::Need;
-use super::request::Turn;
-use super::response::{Answer, read_good};
+use super::request::RequestTimeouts;
+use super::response::{CompleteResponse, read_good};
 use super::{Client, ClientError, READ_TIME};
 use crate::protocol::status::MemberReport;
 
@@ -47,7 +47,7 @@ impl Client {
     pub fn change_member(&self, change: MemberChange, name: &str) -> Result<Option<Vec<MemberReport>>, ClientError> {
         let body = json!({"change": change, "name": name});
         let ask = |address: &Address, turn| self.post(address, "/members", &body, turn);
-        let read = |address: &Address, answer: &Answer| match answer.status {
+        let read = |address: &Address, answer: &CompleteResponse| match answer.status {
             StatusCode::ACCEPTED => Ok(None),
             _ => read_good(address, answer).map(|Members { members }| Some(members)),
         };
@@ -66,9 +66,11 @@ impl Client {
         }
         let body = json!({"to": to});
         // There is no retry after a hanging request, so each address may use the whole timeout.
-        let turn = Turn { head: READ_TIME, whole: READ_TIME };
+        let turn = RequestTimeouts { head: READ_TIME, whole: READ_TIME };
         let ask = |address: &Address, _| self.post(address, "/transfer", &body, turn);
-        let read = |address: &Address, answer: &Answer| read_good(address, answer).map(|Transferred { leader }| leader);
+        let read = |address: &Address, answer: &CompleteResponse| {
+            read_good(address, answer).map(|Transferred { leader }| leader)
+        };
         let lost = |address: &Address, why| Err(ClientError::Lost { address: address.to_string(), why });
         self.in_turn_until(Need::Leader, ask, READ_TIME, read, lost)
     }

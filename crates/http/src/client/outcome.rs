@@ -6,7 +6,7 @@ use serde_json::Value;
 use ureq::http::StatusCode;
 
 use super::address::{Address, escaped};
-use super::response::{Answer, parse, read_good};
+use super::response::{CompleteResponse, parse, read_good};
 use super::{Client, ClientError};
 
 /// The result of a committed call.
@@ -31,7 +31,7 @@ impl Client {
     }
 
     /// Parses the outcome of a call from a response.
-    pub(super) fn performed(&self, address: &Address, answer: &Answer) -> Result<Performed, ClientError> {
+    pub(super) fn performed(&self, address: &Address, answer: &CompleteResponse) -> Result<Performed, ClientError> {
         #[derive(Deserialize)]
         struct NotVisible {
             request_id: String,

@@ -17,7 +17,7 @@ use super::error::{ClientError, Refusal, is_outcome};
 use super::failover::{SHARE_MIN, share, should_try_next};
 use super::first_try::explain_unsupported;
 use super::outcome::Performed;
-use super::request::Turn;
+use super::request::RequestTimeouts;
 use super::response::{Miss, answer_of};
 
 /// The default timeout of a call. It matches the node's default.
@@ -41,7 +41,7 @@ pub struct PerformOptions {
 
 /// Which submission of a call this is. A caller may submit the same call several times through `perform_again`.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Run {
+enum SubmissionOrder {
     /// The call is submitted only once.
     Only,
     /// The first submission; the caller may submit the call again.
@@ -54,23 +54,23 @@ enum Run {
 const FRESH_TIMES_MAX: u32 = 3;
 
 /// The timeouts of one attempt.
-struct Try {
+struct AttemptTimeouts {
     /// The timeout sent to the node.
     node_timeout: Duration,
-    turn: Turn,
+    turn: RequestTimeouts,
 }
 
-impl Try {
+impl AttemptTimeouts {
     /// Divides the remaining time among the addresses. With several, none gets all of it, because it may hang. The
     /// node's timeout is shorter than the client's, so that it can still report the outcome.
-    fn new(left: Duration, addresses: usize) -> Try {
+    fn new(left: Duration, addresses: usize) -> AttemptTimeouts {
         let left = left.min(NODE_TIMEOUT_MAX);
         let whole = left + MARGIN;
         match addresses {
-            1 => Try { node_timeout: left, turn: Turn { head: whole, whole } },
+            1 => AttemptTimeouts { node_timeout: left, turn: RequestTimeouts { head: whole, whole } },
             several => {
                 let head = share(left, several);
-                Try { node_timeout: head * 4 / 5, turn: Turn { head, whole } }
+                AttemptTimeouts { node_timeout: head * 4 / 5, turn: RequestTimeouts { head, whole } }
             }
         }
     }
@@ -124,7 +124,7 @@ impl Client {
         let body = self.body_of(method, args, &request_id);
         let mut call_state = self.call_state(request_id, options);
         let begun = self.first_try(call_state.deadline())?;
-        self.perform_from(begun, Run::Only, body, &mut call_state).1
+        self.perform_from(begun, SubmissionOrder::Only, body, &mut call_state).1
     }
 
     /// Like `perform`, for a caller that may repeat the call more than five minutes later or from another process.
@@ -174,18 +174,20 @@ impl Client {
         let mut call_state = self.call_state(request_id.clone(), options);
         if let Some(time) = first_try {
             let begun = FirstTry { time: Ok(time.clone()), turn: 0 };
-            return self.perform_from(begun, Run::Later, body, &mut call_state).1.map_err(|error| match error {
-                ClientError::Unknown { .. } | ClientError::NotVisible { .. } => error,
-                error if is_outcome(&error) => error,
-                error => {
-                    let why = format!("an earlier try may have arrived, and this one failed: {error}");
-                    ClientError::Unknown { request_id: request_id.clone(), why }
-                }
-            });
+            return self.perform_from(begun, SubmissionOrder::Later, body, &mut call_state).1.map_err(
+                |error| match error {
+                    ClientError::Unknown { .. } | ClientError::NotVisible { .. } => error,
+                    error if is_outcome(&error) => error,
+                    error => {
+                        let why = format!("an earlier try may have arrived, and this one failed: {error}");
+                        ClientError::Unknown { request_id: request_id.clone(), why }
+                    }
+                },
+            );
         }
         self.cached_time.forget_refusal();
         let begun = self.first_try(call_state.deadline())?;
-        let (begun, done) = self.perform_from(begun, Run::First, body, &mut call_state);
+        let (begun, done) = self.perform_from(begun, SubmissionOrder::First, body, &mut call_state);
         let took_no_effect = done.as_ref().is_err_and(|error| !call_state.may_have_arrived() && !is_outcome(error));
         *first_try = if took_no_effect { None } else { begun.time.ok() };
         done
@@ -216,7 +218,7 @@ impl Client {
     fn perform_from(
         &self,
         mut begun: FirstTry,
-        run: Run,
+        run: SubmissionOrder,
         mut body: Value,
         call_state: &mut CallState,
     ) -> (FirstTry, Result<Performed, ClientError>) {
@@ -229,7 +231,7 @@ impl Client {
             let mut waited = false;
             let is_judged = match &begun.time {
                 Ok(_) => true,
-                Err(_) if run == Run::Only => false,
+                Err(_) if run == SubmissionOrder::Only => false,
                 // Without the cluster time, a later attempt could apply the call twice.
                 Err(error) => return (begun.clone(), Err(error.clone())),
             };
@@ -239,7 +241,7 @@ impl Client {
                 if refused.is_some() && !call_state.may_have_arrived() && self.is_too_late(left) {
                     break;
                 }
-                let Try { node_timeout, turn } = Try::new(left, self.addresses.len());
+                let AttemptTimeouts { node_timeout, turn } = AttemptTimeouts::new(left, self.addresses.len());
                 body["timeout_ms"] = u64::try_from(node_timeout.as_millis()).unwrap_or(u64::MAX).max(1).into();
                 if let Ok(time) = &begun.time {
                     body["first_try"] = time.as_str().into();
@@ -266,7 +268,7 @@ impl Client {
                 if let Some(error) = error {
                     match error.code() {
                         _ if call_state.may_have_arrived() => {}
-                        Some("forgotten") if run != Run::Later => {
+                        Some("forgotten") if run != SubmissionOrder::Later => {
                             refused = Some(error);
                             break;
                         }
@@ -274,7 +276,7 @@ impl Client {
                             return (begun, Err(error.explain_release()));
                         }
                         // The node that returned the time was replaced by an older release that lacks this field.
-                        Some("bad_body") if is_judged && run != Run::Later => {
+                        Some("bad_body") if is_judged && run != SubmissionOrder::Later => {
                             self.cached_time.forget();
                             begun.time = Err(explain_unsupported(address, error));
                             body.as_object_mut().expect("it was made as one").remove("first_try");
@@ -341,12 +343,12 @@ mod tests {
     #[test]
     fn several_addresses_share_the_timeout() {
         let seconds = Duration::from_secs;
-        let one = Try::new(seconds(9), 1);
+        let one = AttemptTimeouts::new(seconds(9), 1);
         assert_eq!((one.node_timeout, one.turn.head), (seconds(9), seconds(9) + MARGIN));
-        let one_of_three = Try::new(seconds(9), 3);
+        let one_of_three = AttemptTimeouts::new(seconds(9), 3);
         assert_eq!((one_of_three.node_timeout, one_of_three.turn.head), (Duration::from_millis(2400), seconds(3)));
         // At least the minimum share, but never more than the remaining time.
-        assert_eq!(Try::new(seconds(2), 9).turn.head, seconds(1));
-        assert_eq!(Try::new(Duration::from_millis(300), 9).turn.head, Duration::from_millis(300));
+        assert_eq!(AttemptTimeouts::new(seconds(2), 9).turn.head, seconds(1));
+        assert_eq!(AttemptTimeouts::new(Duration::from_millis(300), 9).turn.head, Duration::from_millis(300));
     }
 }

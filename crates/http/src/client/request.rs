@@ -11,7 +11,7 @@ use super::address::Address;
 
 /// The timeouts for one address.
 #[derive(Clone, Copy)]
-pub(super) struct Turn {
+pub(super) struct RequestTimeouts {
     /// Until the response headers arrive.
     pub(super) head: Duration,
     /// Until the response is complete.
@@ -19,7 +19,12 @@ pub(super) struct Turn {
 }
 
 impl Client {
-    pub(super) fn ask(&self, address: &Address, path: &str, turn: Turn) -> Result<Response<Body>, ureq::Error> {
+    pub(super) fn ask(
+        &self,
+        address: &Address,
+        path: &str,
+        turn: RequestTimeouts,
+    ) -> Result<Response<Body>, ureq::Error> {
         self.prepared(self.agent.get(address.join(path)), turn).call()
     }
 
@@ -28,13 +33,13 @@ impl Client {
         address: &Address,
         path: &str,
         body: &Value,
-        turn: Turn,
+        turn: RequestTimeouts,
     ) -> Result<Response<Body>, ureq::Error> {
         let request = self.prepared(self.agent.post(address.join(path)), turn).content_type("application/json");
         request.send(&serde_json::to_vec(body).expect("a JSON value is written to memory")[..])
     }
 
-    fn prepared<B>(&self, request: RequestBuilder<B>, turn: Turn) -> RequestBuilder<B> {
+    fn prepared<B>(&self, request: RequestBuilder<B>, turn: RequestTimeouts) -> RequestBuilder<B> {
         let request = request.config().timeout_global(Some(turn.whole)).timeout_recv_response(Some(turn.head));
         self.with_token(request.build())
     }

@@ -14,7 +14,7 @@ pub(super) const ANSWER_BYTES_MAX: u64 = 1 << 30;
 pub(super) const ERROR_BYTES_MAX: u64 = 16 << 20;
 
 /// A complete HTTP response.
-pub(super) struct Answer {
+pub(super) struct CompleteResponse {
     pub(super) status: StatusCode,
     pub(super) body: Bytes,
 }
@@ -28,12 +28,12 @@ pub(super) enum Miss {
 }
 
 /// Reads the whole response.
-pub(super) fn answer_of(response: Result<Response<Body>, ureq::Error>) -> Result<Answer, Miss> {
+pub(super) fn answer_of(response: Result<Response<Body>, ureq::Error>) -> Result<CompleteResponse, Miss> {
     let response = response.map_err(miss)?;
     let (head, body) = response.into_parts();
     let bytes_max = if head.status == StatusCode::OK { ANSWER_BYTES_MAX } else { ERROR_BYTES_MAX };
     let body = body.into_with_config().limit(bytes_max).read_to_vec().map_err(|error| Miss::Lost(error.to_string()))?;
-    Ok(Answer { status: head.status, body: body.into() })
+    Ok(CompleteResponse { status: head.status, body: body.into() })
 }
 
 pub(super) fn miss(error: ureq::Error) -> Miss {
@@ -60,14 +60,14 @@ pub(super) fn miss(error: ureq::Error) -> Miss {
     }
 }
 
-pub(super) fn read_good<T: DeserializeOwned>(address: &Address, answer: &Answer) -> Result<T, ClientError> {
+pub(super) fn read_good<T: DeserializeOwned>(address: &Address, answer: &CompleteResponse) -> Result<T, ClientError> {
     if answer.status == StatusCode::OK {
         return parse(address, &answer.body);
     }
     Err(refusal(address, answer.status, &answer.body))
 }
 
-pub(super) fn read_file(address: &Address, answer: &Answer) -> Result<Bytes, ClientError> {
+pub(super) fn read_file(address: &Address, answer: &CompleteResponse) -> Result<Bytes, ClientError> {
     match answer.status {
         StatusCode::OK => Ok(answer.body.clone()),
         status => Err(refusal(address, status, &answer.body)),

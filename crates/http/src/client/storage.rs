@@ -13,7 +13,7 @@ use ureq::http::{Response, StatusCode};
 
 use super::address::Address;
 use super::failover::{Need, may_be_asked_again};
-use super::request::Turn;
+use super::request::RequestTimeouts;
 use super::response::{read_file, read_good};
 use super::{Client, ClientError, WORK_TIME};
 use crate::protocol::status::SnapshotReport;
@@ -55,7 +55,7 @@ impl Client {
         let body =
             json!({"take_over": request == BaseRequest::TakeOver, "if_damaged": request == BaseRequest::IfDamaged});
         // A repetition at the next address would upload a second base, so each address may use the whole timeout.
-        let turn = Turn { head: WORK_TIME, whole: WORK_TIME };
+        let turn = RequestTimeouts { head: WORK_TIME, whole: WORK_TIME };
         let ask = |address: &Address, _| self.post(address, "/base", &body, turn);
         let lost = |address: &Address, why| Err(ClientError::Lost { address: address.to_string(), why });
         self.in_turn_until(Need::Leader, ask, WORK_TIME, read_good::<Value>, lost).map(drop)
@@ -93,7 +93,7 @@ impl Client {
         let unwritten = Cell::new(None);
         let has_begun = Cell::new(false);
         let download = |address: &Address, turn| {
-            let response = self.ask(address, path, Turn { whole: DOWNLOAD_TIME, ..turn })?;
+            let response = self.ask(address, path, RequestTimeouts { whole: DOWNLOAD_TIME, ..turn })?;
             if response.status() != StatusCode::OK {
                 return Ok(response);
             }

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::context::blocking::blocking;
 use crate::context::state_cache::States;
-use crate::protocol::event_id::History;
+use crate::protocol::event_id::HistoryId;
 use crate::protocol::response::Refused;
 
 /// Limits on the patches kept for lagging clients, by count and by bytes.
@@ -55,7 +55,7 @@ impl Follows {
 pub(crate) struct Followed {
     /// A random id that prefixes the `/follow` event ids. State numbers are valid only for this instance, so a client
     /// that resumes with another prefix gets the full state.
-    pub(crate) series: History,
+    pub(crate) series: HistoryId,
     pub(crate) state: watch::Receiver<FollowEvent>,
     /// The serialized full state that patches apply to, kept while it is being sent to any client.
     whole: Mutex<Weak<Whole>>,
@@ -64,7 +64,7 @@ pub(crate) struct Followed {
 pub(crate) struct FollowEvent {
     /// The sequence number of `state`: how many states were read before it. Event ids use it, not the action index.
     pub(crate) number: u64,
-    history: History,
+    history: HistoryId,
     index: Index,
     state: Arc<dyn JsonState>,
     /// Consecutive patches. The last one produces `state`.
@@ -105,7 +105,7 @@ impl FollowEvent {
 
 /// A state, with its history and its action index.
 struct StateReading {
-    history: History,
+    history: HistoryId,
     index: Index,
     state: Arc<dyn JsonState>,
 }
@@ -113,9 +113,9 @@ struct StateReading {
 /// Reads the state, and repeats that if the history has changed meanwhile.
 fn read(node: &dyn JsonNode) -> StateReading {
     loop {
-        let history = History::of(&node.status());
+        let history = HistoryId::of(&node.status());
         let (index, state) = node.comparable_state();
-        if History::of(&node.status()) == history {
+        if HistoryId::of(&node.status()) == history {
             return StateReading { history, index, state };
         }
     }
@@ -132,7 +132,7 @@ impl Followed {
         let news = node.subscribe(None);
         let reader = node.clone();
         let StateReading { history, index, state } = blocking(move || read(&*reader)).await.ok()?;
-        let series = History { cluster: rand::rng().random(), generation: 0 };
+        let series = HistoryId { cluster: rand::rng().random(), generation: 0 };
         let published = FollowEvent { number: 0, history, index, state, patches: VecDeque::new(), patches_bytes: 0 };
         let (sender, state) = watch::channel(published);
         let followed = Arc::new(Followed { series, state, whole: Mutex::default() });
@@ -175,7 +175,7 @@ async fn keep(
             event = news.next() => event.is_none(),
             // A new history can start without an action.
             Some(status) = statuses.next() => {
-                if History::of(&status) == published.borrow().history {
+                if HistoryId::of(&status) == published.borrow().history {
                     continue;
                 }
                 false
@@ -222,15 +222,15 @@ async fn keep(
 /// A serialized full state.
 pub(crate) struct Whole {
     pub(crate) number: u64,
-    pub(crate) history: History,
+    pub(crate) history: HistoryId,
     /// The JSON object `{"index", "state"}`.
     text: Bytes,
 }
 
 /// Keeps the `Whole` alive, and so shareable, while its text is being sent.
-struct Shared(Arc<Whole>);
+struct SharedWholeText(Arc<Whole>);
 
-impl AsRef<[u8]> for Shared {
+impl AsRef<[u8]> for SharedWholeText {
     fn as_ref(&self) -> &[u8] {
         &self.0.text
     }
@@ -240,7 +240,7 @@ impl Whole {
     /// Returns the JSON without its opening brace, so that the caller can prepend fields. The buffer stays shared while
     /// it is being sent to any client.
     pub(crate) fn members(self: Arc<Whole>) -> Bytes {
-        Bytes::from_owner(Shared(self)).slice(1..)
+        Bytes::from_owner(SharedWholeText(self)).slice(1..)
     }
 }
 
@@ -252,7 +252,7 @@ mod tests {
 
     #[test]
     fn the_number_of_cached_patches_is_bounded() {
-        let history = History { cluster: 1, generation: 0 };
+        let history = HistoryId { cluster: 1, generation: 0 };
         let state = Arc::new(Value::Null);
         let mut published =
             FollowEvent { number: 0, history, index: Index(0), state, patches: VecDeque::new(), patches_bytes: 0 };

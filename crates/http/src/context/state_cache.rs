@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use crate::config::options::Limits;
 use crate::context::blocking::blocking;
 use crate::context::scope::Scope;
-use crate::protocol::event_id::History;
+use crate::protocol::event_id::HistoryId;
 use crate::protocol::response::Refused;
 
 /// The bytes of serialized state that one semaphore permit stands for. There are too few permits to count single bytes.
@@ -41,7 +41,7 @@ pub(crate) struct States {
 /// Tells whether a cached state is still valid: while this value is unchanged, each index identifies exactly one state.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Era {
-    history: History,
+    history: HistoryId,
     /// How often the node's state diverged and was replaced by the majority's, which can happen at the same index.
     parted: u64,
     is_mending: bool,
@@ -49,14 +49,14 @@ struct Era {
 
 impl Era {
     fn of(status: &Status) -> Era {
-        Era { history: History::of(status), parted: status.parted, is_mending: status.is_mending }
+        Era { history: HistoryId::of(status), parted: status.parted, is_mending: status.is_mending }
     }
 }
 
 /// A state serialized as `{"index", "state"}`. It counts against the limit of bytes in transit until it is dropped.
 pub(crate) struct Shown {
     pub(crate) index: Index,
-    pub(crate) history: History,
+    pub(crate) history: HistoryId,
     era: Era,
     json: CachedState,
 }
@@ -85,9 +85,10 @@ impl Drop for Reserved {
     }
 }
 
-struct Shared(Arc<Shown>);
+/// Keeps a serialized state alive, and so shareable, while its text is being sent.
+struct SharedStateText(Arc<Shown>);
 
-impl AsRef<[u8]> for Shared {
+impl AsRef<[u8]> for SharedStateText {
     fn as_ref(&self) -> &[u8] {
         &self.0.json.bytes
     }
@@ -95,7 +96,7 @@ impl AsRef<[u8]> for Shared {
 
 impl Shown {
     pub(crate) fn bytes(self: Arc<Shown>) -> Bytes {
-        Bytes::from_owner(Shared(self))
+        Bytes::from_owner(SharedStateText(self))
     }
 }
 

@@ -19,17 +19,17 @@ use crate::protocol::response::{self, Refused};
 const IDLE_TIME: Duration = Duration::from_secs(60);
 
 /// The JSON body of a query's response.
-type Answer = Result<Vec<u8>, TimelineError>;
+type TimelineJson = Result<Vec<u8>, TimelineError>;
 
 /// The shared timeline, and the time of its last use.
-type Slot = Mutex<Option<(Timeline, Instant)>>;
+type TimelineSlot = Mutex<Option<(Timeline, Instant)>>;
 
 /// Provides the timelines of one router.
 pub(crate) struct Timelines {
     node: Arc<dyn JsonNode>,
     /// The router's permit for work that occupies the container.
     heavy: Arc<Semaphore>,
-    slot: Arc<Slot>,
+    slot: Arc<TimelineSlot>,
 }
 
 impl Timelines {
@@ -40,7 +40,7 @@ impl Timelines {
     /// Answers a query that needs no state. It does not wait for other queries.
     pub(crate) async fn with_fresh(
         &self,
-        query: impl FnOnce(&mut Timeline) -> Answer + Send + 'static,
+        query: impl FnOnce(&mut Timeline) -> TimelineJson + Send + 'static,
     ) -> Result<Response<Body>, Refused> {
         let mut timeline = self.create()?;
         let (answer, took) = run(move || timed(query, &mut timeline)).await?;
@@ -51,7 +51,7 @@ impl Timelines {
     pub(crate) async fn with_shared(
         &self,
         states: &States,
-        query: impl FnOnce(&mut Timeline) -> Answer + Send + 'static,
+        query: impl FnOnce(&mut Timeline) -> TimelineJson + Send + 'static,
     ) -> Result<Response<Body>, Refused> {
         let mut slot = self.slot.clone().lock_owned().await;
         let permit = self.heavy.clone().acquire_owned().await.expect("it is never closed");
@@ -86,7 +86,7 @@ impl Timelines {
     }
 }
 
-async fn drop_when_idle(slot: Weak<Slot>) {
+async fn drop_when_idle(slot: Weak<TimelineSlot>) {
     let mut deadline = Instant::now() + IDLE_TIME;
     loop {
         sleep_until(deadline).await;
@@ -116,7 +116,7 @@ fn failed(message: &str) -> Refused {
     TimelineError::Failed(message.into()).into()
 }
 
-fn timed(query: impl FnOnce(&mut Timeline) -> Answer, timeline: &mut Timeline) -> (Answer, Duration) {
+fn timed(query: impl FnOnce(&mut Timeline) -> TimelineJson, timeline: &mut Timeline) -> (TimelineJson, Duration) {
     let start = Instant::now();
     (query(timeline), start.elapsed())
 }

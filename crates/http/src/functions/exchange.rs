@@ -20,8 +20,8 @@ use serde_json::json;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
-use super::frame::Kind;
-use super::link::{Channel, Link, Registration, WINDOW_BYTES};
+use super::frame::FunctionsFrameKind;
+use super::link::{Channel, FunctionsLink, Registration, WINDOW_BYTES};
 use crate::protocol::response::Refused;
 
 /// The maximum number of requests and attempts at a time.
@@ -37,7 +37,7 @@ const ANSWER_TIME: Duration = Duration::from_secs(60);
 const OF_CONNECTION: [&str; 4] = ["connection", "keep-alive", "transfer-encoding", "upgrade"];
 
 /// The facts about a request that its sender cannot choose.
-pub(crate) struct Origin<'a> {
+pub(crate) struct RequestOrigin<'a> {
     pub(crate) caller: Option<&'a Caller>,
     pub(crate) address: IpAddr,
     pub(crate) is_https: bool,
@@ -72,9 +72,9 @@ fn bad_request(message: &str) -> Refused {
 }
 
 pub(super) async fn run(
-    link: Arc<Link>,
+    link: Arc<FunctionsLink>,
     request: Request,
-    origin: Origin<'_>,
+    origin: RequestOrigin<'_>,
     bytes_max: u64,
 ) -> Result<Response, Refused> {
     let (parts, body) = request.into_parts();
@@ -87,7 +87,7 @@ pub(super) async fn run(
     // A `Request` of these methods cannot have a body.
     let has_body = !body.is_end_stream() && !matches!(parts.method.as_str(), "GET" | "HEAD");
     let credit = has_body.then(|| Arc::new(Semaphore::new(WINDOW_BYTES)));
-    let mut channel = link.open(Kind::Head, describe(&parts, &origin, has_body)?, credit);
+    let mut channel = link.open(FunctionsFrameKind::Head, describe(&parts, &origin, has_body)?, credit);
     // The task continues after the response, so that the connection can serve the next request.
     let mut upload = has_body.then(|| {
         let registration = channel.registration.clone();
@@ -115,7 +115,7 @@ pub(super) async fn run(
 }
 
 /// Returns the JSON of a request's head.
-fn describe(parts: &request::Parts, origin: &Origin<'_>, has_body: bool) -> Result<String, Refused> {
+fn describe(parts: &request::Parts, origin: &RequestOrigin<'_>, has_body: bool) -> Result<String, Refused> {
     // JavaScript would resolve these, and see another path than the one whose limits were applied.
     let is_dots =
         |segment: &str| segment.len() <= 6 && matches!(&*segment.to_ascii_lowercase().replace("%2e", "."), "." | "..");
@@ -153,14 +153,14 @@ async fn send_body(registration: &Registration, body: Body, bytes_max: u64) -> R
                 let granted = timeout(ANSWER_TIME, credit.acquire_many(piece.len() as u32)).await;
                 let Ok(granted) = granted.map_err(|_| too_slow())? else { break };
                 granted.forget();
-                registration.send(Kind::Data, piece);
+                registration.send(FunctionsFrameKind::Data, piece);
             }
         }
         Ok(())
     };
     // A body that is cut off must not look complete.
     let sent = send.await;
-    registration.send(if sent.is_ok() { Kind::End } else { Kind::Cancel }, Bytes::new());
+    registration.send(if sent.is_ok() { FunctionsFrameKind::End } else { FunctionsFrameKind::Cancel }, Bytes::new());
     sent
 }
 
@@ -174,16 +174,18 @@ fn respond(head: ResponseHead, mut channel: Channel, is_head: bool) -> Option<Re
     let parts = stream::poll_fn(move |context| {
         let channel = &mut channel;
         Poll::Ready(match ready!(channel.frames.poll_recv(context)) {
-            Some(frame) if frame.kind == Kind::Data => {
+            Some(frame) if frame.kind == FunctionsFrameKind::Data => {
                 missing = missing.map(|missing| missing.saturating_sub(frame.payload.len()));
                 channel.is_complete = missing == Some(0);
                 taken += frame.payload.len();
                 if taken >= WINDOW_BYTES / 2 {
-                    channel.registration.send(Kind::Credit, (std::mem::take(&mut taken) as u32).to_le_bytes().to_vec());
+                    channel
+                        .registration
+                        .send(FunctionsFrameKind::Credit, (std::mem::take(&mut taken) as u32).to_le_bytes().to_vec());
                 }
                 Some(Ok(frame.payload))
             }
-            Some(frame) if frame.kind == Kind::End => {
+            Some(frame) if frame.kind == FunctionsFrameKind::End => {
                 channel.is_complete = true;
                 None
             }

@@ -13,7 +13,7 @@ const PAYLOAD_BYTES_MAX: usize = 8 << 20;
 
 /// The kind of a frame. `server-link.js` has the same numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum FunctionsFrameKind {
     /// From JavaScript: the JSON of its exports.
     Ready,
     /// JavaScript returns it.
@@ -33,21 +33,22 @@ pub(super) enum Kind {
     Operation,
 }
 
-const KINDS: [Kind; 9] = [
-    Kind::Ready,
-    Kind::Ping,
-    Kind::Head,
-    Kind::Data,
-    Kind::End,
-    Kind::Cancel,
-    Kind::Credit,
-    Kind::Effect,
-    Kind::Operation,
+const KINDS: [FunctionsFrameKind; 9] = [
+    FunctionsFrameKind::Ready,
+    FunctionsFrameKind::Ping,
+    FunctionsFrameKind::Head,
+    FunctionsFrameKind::Data,
+    FunctionsFrameKind::End,
+    FunctionsFrameKind::Cancel,
+    FunctionsFrameKind::Credit,
+    FunctionsFrameKind::Effect,
+    FunctionsFrameKind::Operation,
 ];
 
+/// One message between a node and its server functions. `id` names the request, attempt or operation.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Frame {
-    pub(super) kind: Kind,
+pub(super) struct FunctionsFrame {
+    pub(super) kind: FunctionsFrameKind,
     pub(super) id: u32,
     pub(super) payload: Bytes,
 }
@@ -61,7 +62,7 @@ pub(super) enum FrameHeadError {
     TooLong { length: usize },
 }
 
-impl Frame {
+impl FunctionsFrame {
     pub(super) fn write(&self, bytes: &mut BytesMut) {
         bytes.put_u32_le(self.payload.len() as u32);
         bytes.put_u8(self.kind as u8);
@@ -70,7 +71,7 @@ impl Frame {
     }
 
     /// Takes the first frame from `bytes`, or returns `None` if it is incomplete.
-    pub(super) fn take(bytes: &mut BytesMut) -> Result<Option<Frame>, FrameHeadError> {
+    pub(super) fn take(bytes: &mut BytesMut) -> Result<Option<FunctionsFrame>, FrameHeadError> {
         let Some(mut head) = bytes.get(..HEAD_BYTES) else { return Ok(None) };
         let length = head.get_u32_le() as usize;
         let kind = head.get_u8();
@@ -83,7 +84,7 @@ impl Frame {
             return Ok(None);
         }
         bytes.advance(HEAD_BYTES);
-        Ok(Some(Frame { kind, id, payload: bytes.split_to(length).freeze() }))
+        Ok(Some(FunctionsFrame { kind, id, payload: bytes.split_to(length).freeze() }))
     }
 }
 
@@ -91,7 +92,7 @@ impl Frame {
 pub fn fuzz_frames(bytes: &[u8]) {
     let mut input = BytesMut::from(bytes);
     let mut output = BytesMut::new();
-    while let Ok(Some(frame)) = Frame::take(&mut input) {
+    while let Ok(Some(frame)) = FunctionsFrame::take(&mut input) {
         frame.write(&mut output);
     }
     assert_eq!(output, bytes[..bytes.len() - input.len()]);
@@ -103,14 +104,22 @@ mod tests {
 
     #[test]
     fn a_frame_is_taken_only_when_complete_and_valid() {
-        let frame = Frame { kind: Kind::Operation, id: 7, payload: "abc".into() };
+        let frame = FunctionsFrame { kind: FunctionsFrameKind::Operation, id: 7, payload: "abc".into() };
         let mut bytes = BytesMut::new();
         frame.write(&mut bytes);
-        assert!((0..bytes.len()).all(|end| Frame::take(&mut bytes[..end].into()) == Ok(None)));
-        assert_eq!(Frame::take(&mut bytes), Ok(Some(frame)));
+        assert!((0..bytes.len()).all(|end| FunctionsFrame::take(&mut bytes[..end].into()) == Ok(None)));
+        assert_eq!(FunctionsFrame::take(&mut bytes), Ok(Some(frame)));
         assert!(
-            Frame::take(&mut [0, 0, 0, 0, 9, 0, 0, 0, 0][..].into()).unwrap_err().to_string().contains("unknown kind")
+            FunctionsFrame::take(&mut [0, 0, 0, 0, 9, 0, 0, 0, 0][..].into())
+                .unwrap_err()
+                .to_string()
+                .contains("unknown kind")
         );
-        assert!(Frame::take(&mut [0, 0, 0, 1, 3, 0, 0, 0, 0][..].into()).unwrap_err().to_string().contains("at most"));
+        assert!(
+            FunctionsFrame::take(&mut [0, 0, 0, 1, 3, 0, 0, 0, 0][..].into())
+                .unwrap_err()
+                .to_string()
+                .contains("at most")
+        );
     }
 }

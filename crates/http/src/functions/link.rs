@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::exports::Exports;
-use super::frame::{Frame, FrameHeadError, Kind};
+use super::frame::{FrameHeadError, FunctionsFrame, FunctionsFrameKind};
 use super::operations::{Operations, failure};
 use super::private_socket::Connection;
 
@@ -47,11 +47,12 @@ enum FunctionsLinkError {
     Exports(#[source] serde_json::Error),
 }
 
-type Waiting = (UnboundedSender<Frame>, Option<Arc<Semaphore>>);
+type Waiting = (UnboundedSender<FunctionsFrame>, Option<Arc<Semaphore>>);
 
-pub(super) struct Link {
+/// The sending side of a connection to the server functions, and the receivers that wait for its frames.
+pub(super) struct FunctionsLink {
     pub(super) node: Arc<dyn JsonNode>,
-    output: UnboundedSender<Frame>,
+    output: UnboundedSender<FunctionsFrame>,
     last_id: AtomicU32,
     /// The receiver of each id's frames, and the credit of its request's body. `None` once the connection has failed.
     waiting: Mutex<Option<HashMap<u32, Waiting>>>,
@@ -59,14 +60,14 @@ pub(super) struct Link {
 
 /// The id of one request or attempt. Frames for it are delivered until this is dropped.
 pub(super) struct Registration {
-    link: Arc<Link>,
+    link: Arc<FunctionsLink>,
     id: u32,
     /// The number of bytes of the request's body that JavaScript accepts. It is closed if JavaScript wants no more.
     pub(super) credit: Option<Arc<Semaphore>>,
 }
 
 impl Registration {
-    pub(super) fn send(&self, kind: Kind, payload: impl Into<Bytes>) {
+    pub(super) fn send(&self, kind: FunctionsFrameKind, payload: impl Into<Bytes>) {
         self.link.send(kind, self.id, payload);
     }
 }
@@ -83,7 +84,7 @@ impl Drop for Registration {
 pub(super) struct Channel {
     /// A request's body shares it, because that may outlast the response.
     pub(super) registration: Arc<Registration>,
-    pub(super) frames: UnboundedReceiver<Frame>,
+    pub(super) frames: UnboundedReceiver<FunctionsFrame>,
     pub(super) is_complete: bool,
 }
 
@@ -91,19 +92,19 @@ impl Drop for Channel {
     fn drop(&mut self) {
         if !self.is_complete {
             self.registration.credit.as_deref().map(Semaphore::close);
-            self.registration.send(Kind::Cancel, Bytes::new());
+            self.registration.send(FunctionsFrameKind::Cancel, Bytes::new());
         }
     }
 }
 
-impl Link {
+impl FunctionsLink {
     fn waiting(&self) -> MutexGuard<'_, Option<HashMap<u32, Waiting>>> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn send(&self, kind: Kind, id: u32, payload: impl Into<Bytes>) {
+    pub(super) fn send(&self, kind: FunctionsFrameKind, id: u32, payload: impl Into<Bytes>) {
         // A failed connection also ends the channels.
-        let _ = self.output.send(Frame { kind, id, payload: payload.into() });
+        let _ = self.output.send(FunctionsFrame { kind, id, payload: payload.into() });
     }
 
     /// Returns the number of open channels.
@@ -112,7 +113,12 @@ impl Link {
     }
 
     /// Opens a channel with its first frame. The grants for its body are added to `credit`.
-    pub(super) fn open(self: Arc<Self>, kind: Kind, payload: String, credit: Option<Arc<Semaphore>>) -> Channel {
+    pub(super) fn open(
+        self: Arc<Self>,
+        kind: FunctionsFrameKind,
+        payload: String,
+        credit: Option<Arc<Semaphore>>,
+    ) -> Channel {
         let id = self.last_id.fetch_add(1, Ordering::Relaxed);
         let (sender, frames) = unbounded_channel();
         if let Some(waiting) = self.waiting().as_mut() {
@@ -124,16 +130,16 @@ impl Link {
 
     /// Returns the JSON of an attempt's result, or `None` if the connection fails.
     pub(super) async fn run_effect(self: Arc<Self>, description: String) -> Option<String> {
-        let mut channel = self.open(Kind::Effect, description, None);
+        let mut channel = self.open(FunctionsFrameKind::Effect, description, None);
         let frame = channel.frames.recv().await?;
         channel.is_complete = true;
         String::from_utf8(frame.payload.into()).ok()
     }
 
-    fn deliver(&self, frame: Frame) {
+    fn deliver(&self, frame: FunctionsFrame) {
         match (self.waiting().as_ref().and_then(|waiting| waiting.get(&frame.id)), frame.payload.first_chunk()) {
-            (Some((_, Some(credit))), Some([0, 0, 0, 0])) if frame.kind == Kind::Credit => credit.close(),
-            (Some((_, Some(credit))), Some(bytes)) if frame.kind == Kind::Credit => {
+            (Some((_, Some(credit))), Some([0, 0, 0, 0])) if frame.kind == FunctionsFrameKind::Credit => credit.close(),
+            (Some((_, Some(credit))), Some(bytes)) if frame.kind == FunctionsFrameKind::Credit => {
                 credit.add_permits((u32::from_le_bytes(*bytes) as usize).min(WINDOW_BYTES));
             }
             (Some((frames, _)), _) => drop(frames.send(frame)),
@@ -148,9 +154,9 @@ pub(super) async fn serve(
     node: Arc<dyn JsonNode>,
     operations: Arc<Operations>,
     is_supervised: bool,
-    adopt: impl Fn(Arc<Link>, Exports),
+    adopt: impl Fn(Arc<FunctionsLink>, Exports),
 ) -> String {
-    struct End(Arc<Link>);
+    struct End(Arc<FunctionsLink>);
     impl Drop for End {
         fn drop(&mut self) {
             self.0.waiting().take();
@@ -158,13 +164,14 @@ pub(super) async fn serve(
     }
     let (input, writer) = tokio::io::split(connection.0);
     let (output, frames) = unbounded_channel();
-    let link = Arc::new(Link { node, output, last_id: AtomicU32::new(1), waiting: Mutex::new(Some(HashMap::new())) });
+    let link =
+        Arc::new(FunctionsLink { node, output, last_id: AtomicU32::new(1), waiting: Mutex::new(Some(HashMap::new())) });
     let _end = End(link.clone());
     let pings_left = AtomicU32::new(LOADING_PINGS_MAX);
     let watch = async {
         while pings_left.fetch_sub(1, Ordering::Relaxed) > 0 {
             sleep(PING_PAUSE).await;
-            link.send(Kind::Ping, 0, Bytes::new());
+            link.send(FunctionsFrameKind::Ping, 0, Bytes::new());
         }
     };
     let error = tokio::select! {
@@ -179,10 +186,10 @@ pub(super) async fn serve(
 /// Returns only with an error.
 async fn read(
     mut input: impl AsyncRead + Unpin,
-    link: &Arc<Link>,
+    link: &Arc<FunctionsLink>,
     operations: Arc<Operations>,
     pings_left: &AtomicU32,
-    adopt: impl Fn(Arc<Link>, Exports),
+    adopt: impl Fn(Arc<FunctionsLink>, Exports),
 ) -> Result<(), FunctionsLinkError> {
     let mut bytes = BytesMut::new();
     let mut running = JoinSet::new();
@@ -193,23 +200,23 @@ async fn read(
             return Err(FunctionsLinkError::Closed);
         }
         while running.try_join_next().is_some() {}
-        while let Some(frame) = Frame::take(&mut bytes)? {
+        while let Some(frame) = FunctionsFrame::take(&mut bytes)? {
             match frame.kind {
-                Kind::Ready => {
+                FunctionsFrameKind::Ready => {
                     let exports = conflux::plain_json::from_slice(&frame.payload);
                     adopt(link.clone(), exports.map_err(FunctionsLinkError::Exports)?);
                     is_ready = true;
                 }
-                Kind::Ping => {}
-                Kind::Operation if running.len() >= OPERATIONS_MAX => {
+                FunctionsFrameKind::Ping => {}
+                FunctionsFrameKind::Operation if running.len() >= OPERATIONS_MAX => {
                     let message =
                         format!("{OPERATIONS_MAX} operations are in progress: await some before starting more");
-                    link.send(Kind::Operation, frame.id, failure("never_proposed", &message));
+                    link.send(FunctionsFrameKind::Operation, frame.id, failure("never_proposed", &message));
                 }
-                Kind::Operation => {
+                FunctionsFrameKind::Operation => {
                     let answer = operations.run(&link.node, &frame.payload);
                     let link = link.clone();
-                    running.spawn(async move { link.send(Kind::Operation, frame.id, answer.await) });
+                    running.spawn(async move { link.send(FunctionsFrameKind::Operation, frame.id, answer.await) });
                 }
                 _ => link.deliver(frame),
             }
@@ -221,7 +228,7 @@ async fn read(
 }
 
 /// Writes frames until the connection fails. Those that are waiting share one write.
-async fn write(mut output: impl AsyncWrite + Unpin, mut frames: UnboundedReceiver<Frame>) {
+async fn write(mut output: impl AsyncWrite + Unpin, mut frames: UnboundedReceiver<FunctionsFrame>) {
     let mut waiting = Vec::new();
     let mut bytes = BytesMut::new();
     while frames.recv_many(&mut waiting, 256).await > 0 {

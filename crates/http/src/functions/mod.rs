@@ -23,10 +23,10 @@ use serde_json::Value;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use self::link::Link;
+use self::link::FunctionsLink;
 use crate::protocol::response::Refused;
 
-pub(crate) use exchange::Origin;
+pub(crate) use exchange::RequestOrigin;
 pub use exports::Exports;
 pub use frame::fuzz_frames;
 pub use link::CLOSED;
@@ -47,7 +47,7 @@ pub(crate) enum Route {
 
 #[derive(Clone, Default)]
 struct Current {
-    link: Option<Arc<Link>>,
+    link: Option<Arc<FunctionsLink>>,
     /// Those of the latest connection. `None` until the first start has ended.
     exports: Option<Arc<Exports>>,
     has_loaded: bool,
@@ -78,7 +78,7 @@ impl Functions {
             }
         }
         let _unlink = Unlink(self);
-        let adopt = |link: Arc<Link>, mut exports: Exports| {
+        let adopt = |link: Arc<FunctionsLink>, mut exports: Exports| {
             // A file that cannot be loaded reports its error at the paths that it served before.
             if let Some(before) = self.current.borrow().exports.as_ref().filter(|_| exports.is_broken) {
                 exports.routes.extend(before.routes.clone());
@@ -151,7 +151,7 @@ impl Functions {
     }
 
     /// Passes a request to `fetch`.
-    pub(crate) async fn fetch(&self, node: &dyn JsonNode, request: Request, origin: Origin<'_>) -> Response {
+    pub(crate) async fn fetch(&self, node: &dyn JsonNode, request: Request, origin: RequestOrigin<'_>) -> Response {
         // The query may hold a secret.
         let begun = Instant::now();
         let line = format!("{} {}", request.method(), request.uri().path());

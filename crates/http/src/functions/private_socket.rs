@@ -7,7 +7,7 @@ use subtle::ConstantTimeEq;
 use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
 
-use crate::server::Stream;
+use crate::server::Transport;
 
 /// The time in which a process that has connected must send the secret.
 const SECRET_TIME: Duration = Duration::from_secs(30);
@@ -19,7 +19,7 @@ pub struct PrivateSocket {
 }
 
 /// The connection to the server functions.
-pub struct Connection(pub(super) Box<dyn Stream>);
+pub struct Connection(pub(super) Box<dyn Transport>);
 
 impl PrivateSocket {
     /// Starts to listen.
@@ -60,7 +60,7 @@ mod platform {
 
     use tokio::net::UnixListener;
 
-    use crate::server::Stream;
+    use crate::server::Transport;
 
     pub(super) struct Listener(UnixListener, Directory);
 
@@ -93,7 +93,7 @@ mod platform {
             self.1.0.join("socket").display().to_string()
         }
 
-        pub(super) async fn accept(&mut self) -> io::Result<Box<dyn Stream>> {
+        pub(super) async fn accept(&mut self) -> io::Result<Box<dyn Transport>> {
             Ok(Box::new(self.0.accept().await?.0))
         }
     }
@@ -105,7 +105,7 @@ mod platform {
 
     use tokio::net::windows::named_pipe::{NamedPipeServer, ServerOptions};
 
-    use crate::server::Stream;
+    use crate::server::Transport;
 
     pub(super) struct Listener(Option<NamedPipeServer>, String);
 
@@ -119,7 +119,7 @@ mod platform {
             self.1.clone()
         }
 
-        pub(super) async fn accept(&mut self) -> io::Result<Box<dyn Stream>> {
+        pub(super) async fn accept(&mut self) -> io::Result<Box<dyn Transport>> {
             let pipe = self.0.take().expect("a private socket accepts once");
             pipe.connect().await?;
             Ok(Box::new(pipe))

@@ -21,7 +21,8 @@ use crate::context::query::{flag, number, parameters};
 use crate::context::scope::Scope;
 use crate::protocol::response::Refused;
 
-type Reply = Result<Response<Body>, Refused>;
+/// The result of a handler for the history.
+type HistoryResponse = Result<Response<Body>, Refused>;
 
 /// The fields of a [`Moment`], for error messages.
 const MOMENT: &str = "a state is named by an object with index, room and what_if, all optional";
@@ -31,13 +32,13 @@ fn to_json(answer: impl Serialize) -> Result<Vec<u8>, TimelineError> {
 }
 
 /// `GET /inspect/history`: returns how far back the history reaches.
-pub(crate) async fn reach(State(app): State<Arc<AppState>>, uri: Uri) -> Reply {
+pub(crate) async fn reach(State(app): State<Arc<AppState>>, uri: Uri) -> HistoryResponse {
     let [] = parameters(&uri, [])?;
     app.timelines.with_fresh(|timeline| to_json(timeline.reach())).await
 }
 
 /// `GET /inspect/log`: returns decided calls.
-pub(crate) async fn log(State(app): State<Arc<AppState>>, uri: Uri, headers: HeaderMap) -> Reply {
+pub(crate) async fn log(State(app): State<Arc<AppState>>, uri: Uri, headers: HeaderMap) -> HistoryResponse {
     let names = ["method", "caller", "room", "rejected", "search", "after", "before", "index", "oldest", "limit"];
     let [method, caller, room, rejected, search, after, before, index, oldest, limit] = parameters(&uri, names)?;
     Scope::new(&app.node, room.as_deref())?;
@@ -58,7 +59,7 @@ pub(crate) async fn log(State(app): State<Arc<AppState>>, uri: Uri, headers: Hea
 }
 
 /// `GET /state?index=N`: returns a past state.
-pub(crate) async fn past_state(app: &AppState, at: Moment) -> Reply {
+pub(crate) async fn past_state(app: &AppState, at: Moment) -> HistoryResponse {
     let write = move |timeline: &mut Timeline| -> Result<Vec<u8>, TimelineError> {
         let past = timeline.state(&at)?;
         // The state is JSON text already, and may be large.
@@ -70,7 +71,7 @@ pub(crate) async fn past_state(app: &AppState, at: Moment) -> Reply {
 }
 
 /// `GET /inspect/diff`: compares the states at two indexes.
-pub(crate) async fn diff_indexes(State(app): State<Arc<AppState>>, uri: Uri) -> Reply {
+pub(crate) async fn diff_indexes(State(app): State<Arc<AppState>>, uri: Uri) -> HistoryResponse {
     let [from, to, room] = parameters(&uri, ["from", "to", "room"])?;
     Scope::new(&app.node, room.as_deref())?;
     let (Some(from), Some(to)) = (number::<u64>("from", from)?, number::<u64>("to", to)?) else {
@@ -98,7 +99,7 @@ async fn inspect<Q: DeserializeOwned + Send + 'static, A: Serialize + 'static>(
     form: &str,
     moments: fn(&Q) -> Vec<&Moment>,
     answer: fn(&mut Timeline, &Q) -> Result<A, TimelineError>,
-) -> Reply {
+) -> HistoryResponse {
     let role = role_of(&app.options.access, request.headers());
     let query: Q = body::read(request, &app.options.limits, form).await?;
     moments(&query).into_iter().try_for_each(|at| check_edits(at, role))?;
@@ -106,44 +107,44 @@ async fn inspect<Q: DeserializeOwned + Send + 'static, A: Serialize + 'static>(
 }
 
 /// `POST /inspect/tree`.
-pub(crate) async fn tree(State(app): State<Arc<AppState>>, request: Request) -> Reply {
+pub(crate) async fn tree(State(app): State<Arc<AppState>>, request: Request) -> HistoryResponse {
     let form = format!("at (a state), path (an array of strings), offset, limit; {MOMENT}");
     inspect(&app, request, &form, |it: &TreeQuery| vec![&it.at], Timeline::tree).await
 }
 
 /// `POST /inspect/search`.
-pub(crate) async fn search(State(app): State<Arc<AppState>>, request: Request) -> Reply {
+pub(crate) async fn search(State(app): State<Arc<AppState>>, request: Request) -> HistoryResponse {
     let form = format!("at (a state), text (a string); {MOMENT}");
     inspect(&app, request, &form, |it: &SearchQuery| vec![&it.at], Timeline::search).await
 }
 
 /// `POST /inspect/diff`.
-pub(crate) async fn diff(State(app): State<Arc<AppState>>, request: Request) -> Reply {
+pub(crate) async fn diff(State(app): State<Arc<AppState>>, request: Request) -> HistoryResponse {
     let form = format!("from (a state), to (a state); {MOMENT}");
     inspect(&app, request, &form, |it: &DiffQuery| vec![&it.from, &it.to], Timeline::diff).await
 }
 
 /// `POST /inspect/watch`.
-pub(crate) async fn watch(State(app): State<Arc<AppState>>, request: Request) -> Reply {
+pub(crate) async fn watch(State(app): State<Arc<AppState>>, request: Request) -> HistoryResponse {
     let form = "room (a string), path (an array of strings), from (an index), to (an index)";
     inspect(&app, request, form, |_| Vec::new(), Timeline::watch).await
 }
 
 /// `POST /inspect/view`.
-pub(crate) async fn view(State(app): State<Arc<AppState>>, request: Request) -> Reply {
+pub(crate) async fn view(State(app): State<Arc<AppState>>, request: Request) -> HistoryResponse {
     let form =
         format!("at (a state), view (a string), args (an array), caller (a string), claims (an object); {MOMENT}");
     inspect(&app, request, &form, |it: &ViewQuery| vec![&it.at], Timeline::view).await
 }
 
 /// `POST /inspect/agendas`.
-pub(crate) async fn agendas(State(app): State<Arc<AppState>>, request: Request) -> Reply {
+pub(crate) async fn agendas(State(app): State<Arc<AppState>>, request: Request) -> HistoryResponse {
     let form = format!("at (a state), prefix (a string), after (a string), limit; {MOMENT}");
     inspect(&app, request, &form, |it: &AgendaQuery| vec![&it.at], Timeline::agendas).await
 }
 
 /// `POST /inspect/dry-run`: runs a method without committing its action.
-pub(crate) async fn dry_run(State(app): State<Arc<AppState>>, request: Request) -> Reply {
+pub(crate) async fn dry_run(State(app): State<Arc<AppState>>, request: Request) -> HistoryResponse {
     let form =
         format!("at (a state), method (a string), args (an array), caller (a string), claims (an object); {MOMENT}");
     let role = role_of(&app.options.access, request.headers());

@@ -25,7 +25,7 @@ use crate::server::Ending;
 use crate::server::resources::{Counted, connections_allowed};
 use crate::socket::debt::{Debt, TIME_SHARES};
 use crate::socket::handshake::{foreign_origin, limited};
-use crate::socket::messages::{End, Greeting};
+use crate::socket::messages::{Greeting, SocketEnd};
 use crate::socket::session::{self, Visitor, page_key};
 
 /// The maximum number of open views on one socket. Each would add a copy of the state to an update.
@@ -74,7 +74,7 @@ pub(crate) async fn socket(
         Refused::new(StatusCode::BAD_REQUEST, "not_websocket", message)
     })?;
     let upgrade = limited(upgrade, app.options.limits.body_bytes_max);
-    let operator = Operator::admit(app, sockets, headers.contains_key(header::AUTHORIZATION));
+    let operator = OperatorSocket::admit(app, sockets, headers.contains_key(header::AUTHORIZATION));
     let ending = ending.map(|it| it.0).unwrap_or_default();
     Ok(upgrade.on_upgrade(move |socket| session::serve(socket, operator, ending)))
 }
@@ -100,7 +100,8 @@ impl Account for Subscriber {
     }
 }
 
-struct Operator {
+/// The state of one socket on the operators' port.
+struct OperatorSocket {
     app: Arc<AppState>,
     sockets: Arc<Sockets>,
     /// Whether the request for the socket had the header `Authorization`.
@@ -113,26 +114,26 @@ struct Operator {
     _counted: Counted,
 }
 
-fn busy(message: &str) -> End {
+fn busy(message: &str) -> SocketEnd {
     refusals::record("busy", message);
-    End::Error("busy", message.into())
+    SocketEnd::Error("busy", message.into())
 }
 
-fn unauthorized(why: &str) -> End {
+fn unauthorized(why: &str) -> SocketEnd {
     refusals::record("unauthorized", why);
-    End::Error("unauthorized", why.into())
+    SocketEnd::Error("unauthorized", why.into())
 }
 
-fn unsupported(why: &str) -> End {
-    End::Error("unsupported", format!("{why}; use /perform and /follow instead"))
+fn unsupported(why: &str) -> SocketEnd {
+    SocketEnd::Error("unsupported", format!("{why}; use /perform and /follow instead"))
 }
 
-impl Operator {
-    fn admit(app: Arc<AppState>, sockets: Arc<Sockets>, has_header: bool) -> Result<Operator, End> {
+impl OperatorSocket {
+    fn admit(app: Arc<AppState>, sockets: Arc<Sockets>, has_header: bool) -> Result<OperatorSocket, SocketEnd> {
         // Count the socket now: the connection's own permit ends with the response.
         let place = sockets.strangers.clone().try_acquire_owned().ok().zip(Counted::within(connections_allowed()));
         let (stranger, counted) = place.ok_or_else(|| busy("too many sockets are open; try again in a moment"))?;
-        Ok(Operator {
+        Ok(OperatorSocket {
             app,
             sockets,
             has_header,
@@ -144,7 +145,7 @@ impl Operator {
     }
 
     /// Checks a token, and adopts its role.
-    fn authorize(&mut self, token: Option<&str>) -> Result<(), End> {
+    fn authorize(&mut self, token: Option<&str>) -> Result<(), SocketEnd> {
         self.may_perform = match (&self.app.options.access, token) {
             (Access::Loopback, _) => true,
             // An application may allow every `GET`, and guard only `POST /perform`. It would not see a socket's calls.
@@ -166,7 +167,7 @@ impl Operator {
     }
 }
 
-impl Visitor for Operator {
+impl Visitor for OperatorSocket {
     const REFUSALS: (&'static str, &'static str) = ("bad_message", "too_slow");
     const TOKEN_BYTES_MAX: usize = TOKEN_BYTES_MAX;
 
@@ -178,10 +179,12 @@ impl Visitor for Operator {
         (VIEWS_MAX, self.app.options.limits.body_bytes_max)
     }
 
-    async fn sign_in(&mut self, greeting: Greeting) -> Result<Page, End> {
+    async fn sign_in(&mut self, greeting: Greeting) -> Result<Page, SocketEnd> {
         let Greeting { page, token, guest, sent, .. } = greeting;
         if guest.is_some() {
-            return Err(End::bad_message("this is the operators' port; guests connect to the users' port (--users)"));
+            return Err(SocketEnd::bad_message(
+                "this is the operators' port; guests connect to the users' port (--users)",
+            ));
         }
         self.authorize(token.as_deref())?;
         drop(self.stranger.take());
@@ -195,7 +198,7 @@ impl Visitor for Operator {
         let account = Arc::new(Subscriber { app, sockets, unsent: Mutex::default(), _permit: permit });
         self.key = page_key(None, &page);
         let hello = Hello { key: self.key, principal: Principal::Operator, sent, source: 0, account };
-        let page = self.sockets.pages.open(hello).await.map_err(End::unavailable)?;
+        let page = self.sockets.pages.open(hello).await.map_err(SocketEnd::unavailable)?;
         // The node has caught up now, so it knows the level.
         if self.app.node.metrics().format_level.is_some_and(|level| level < USERS_LEVEL) {
             return Err(unsupported("the socket needs format level 3 (`conflux upgrade --format-level`)"));
@@ -203,7 +206,7 @@ impl Visitor for Operator {
         Ok(page)
     }
 
-    async fn renew(&mut self, _: &mut Page, token: String) -> Result<(), End> {
+    async fn renew(&mut self, _: &mut Page, token: String) -> Result<(), SocketEnd> {
         self.authorize(Some(&token))
     }
 
@@ -213,8 +216,8 @@ impl Visitor for Operator {
         welcome["elapsed"] = json!(self.app.node.elapsed().map(|elapsed| elapsed.as_millis() as u64));
     }
 
-    fn check_room(&self, room: &RoomName) -> Result<(), End> {
-        crate::context::scope::in_room(&*self.app.node, room).map(drop).map_err(End::bad_message)
+    fn check_room(&self, room: &RoomName) -> Result<(), SocketEnd> {
+        crate::context::scope::in_room(&*self.app.node, room).map(drop).map_err(SocketEnd::bad_message)
     }
 
     fn call(&mut self, page: &mut Page, call: Call) -> Option<String> {

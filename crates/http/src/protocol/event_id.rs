@@ -9,26 +9,26 @@ use conflux::{Index, Status};
 /// The cluster id distinguishes clusters. The generation distinguishes a cluster that was recovered from another's data
 /// or restored from a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct History {
+pub(crate) struct HistoryId {
     pub(crate) cluster: u64,
     pub(crate) generation: u64,
 }
 
-impl History {
+impl HistoryId {
     /// Returns the node's cluster id and generation. The cluster id is 0 until the node has joined a cluster.
-    pub(crate) fn of(status: &Status) -> History {
-        History { cluster: status.cluster.unwrap_or(0), generation: status.generation }
+    pub(crate) fn of(status: &Status) -> HistoryId {
+        HistoryId { cluster: status.cluster.unwrap_or(0), generation: status.generation }
     }
 
-    fn parse(text: &str) -> Option<History> {
+    fn parse(text: &str) -> Option<HistoryId> {
         let (cluster, generation) = text.split_once('.')?;
         let digits = cluster.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
         let cluster = digits.then(|| u64::from_str_radix(cluster, 16).ok()).flatten()?;
-        Some(History { cluster, generation: number(generation)? })
+        Some(HistoryId { cluster, generation: number(generation)? })
     }
 }
 
-impl fmt::Display for History {
+impl fmt::Display for HistoryId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:x}.{}", self.cluster, self.generation)
     }
@@ -44,7 +44,7 @@ impl fmt::Display for History {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EventId {
     /// `None` for a bare index, which refers to the current history.
-    pub(crate) history: Option<History>,
+    pub(crate) history: Option<HistoryId>,
     pub(crate) index: Index,
 }
 
@@ -74,7 +74,7 @@ impl EventId {
     /// Returns the id of the action at `index` in the node's current history.
     #[must_use]
     pub fn new(status: &Status, index: Index) -> EventId {
-        EventId { history: Some(History::of(status)), index }
+        EventId { history: Some(HistoryId::of(status)), index }
     }
 
     /// Returns the index to pass to [`Node::subscribe_from`](conflux::Node::subscribe_from).
@@ -83,12 +83,12 @@ impl EventId {
     /// full state.
     #[must_use]
     pub fn place_in(&self, status: &Status) -> Option<Index> {
-        self.history.is_none_or(|history| history == History::of(status)).then_some(self.index)
+        self.history.is_none_or(|history| history == HistoryId::of(status)).then_some(self.index)
     }
 
     pub(crate) fn parse(text: &str) -> Option<EventId> {
         let (history, index) = match text.split_once('-') {
-            Some((history, index)) => (Some(History::parse(history)?), index),
+            Some((history, index)) => (Some(HistoryId::parse(history)?), index),
             None => (None, text),
         };
         Some(EventId { history, index: Index(number(index)?) })

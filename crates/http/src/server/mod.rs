@@ -37,7 +37,7 @@ use crate::protocol::refusals;
 use crate::protocol::response::Refused;
 use crate::server::header_timeout::HeadTimer;
 use crate::server::lingering::Lingering;
-use crate::server::peers::Peers;
+use crate::server::peers::PeerConnections;
 use crate::server::resources::{Counted, connections_allowed, public_connections_allowed};
 use crate::server::write_timeout::Stalling;
 #[cfg(feature = "tls")]
@@ -132,7 +132,7 @@ pub(crate) async fn serve_port(
     let mut connections = JoinSet::new();
     let mut shutdown = pin!(shutdown);
     let allowed = if public.is_some() { public_connections_allowed() } else { connections_allowed() };
-    let mut peers = Peers::default();
+    let mut peers = PeerConnections::default();
     let too_many = format!(
         "{} connections are open, which is the limit; try again in a moment",
         allowed.min(limits.connections_max)
@@ -247,12 +247,12 @@ async fn connection(
 }
 
 /// A connection with or without TLS. The server is compiled once for both.
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(crate) trait Transport: AsyncRead + AsyncWrite + Send + Unpin {}
 
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Transport for S {}
 
 async fn requests(
-    stream: Box<dyn Stream>,
+    stream: Box<dyn Transport>,
     peer: SocketAddr,
     encrypted: Option<Encrypted>,
     router: Router,

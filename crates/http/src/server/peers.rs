@@ -18,12 +18,12 @@ pub(crate) fn network_of(address: IpAddr) -> IpAddr {
 
 /// Counts the open connections of each IP address. Each connection holds a clone of its address's `Arc`.
 #[derive(Default)]
-pub(super) struct Peers {
+pub(super) struct PeerConnections {
     tokens: HashMap<IpAddr, Weak<()>>,
     sweep_at: usize,
 }
 
-impl Peers {
+impl PeerConnections {
     /// Returns a guard to hold while the connection is open, or `None` if the port is crowded and the address already
     /// has `CROWDED_MAX` connections.
     pub(super) fn admit(&mut self, address: IpAddr, is_crowded: bool) -> Option<Arc<()>> {
@@ -48,7 +48,7 @@ mod tests {
     #[test]
     fn a_crowded_port_refuses_only_the_address_that_fills_it() {
         let [one, neighbor, other] = ["2001:db8::1", "2001:db8::2", "2001:db8:1::1"].map(|it| it.parse().unwrap());
-        let mut peers = Peers::default();
+        let mut peers = PeerConnections::default();
         let held: Vec<_> = (0..1000).map(|_| peers.admit(one, false).unwrap()).collect();
         assert!(peers.admit(neighbor, true).is_none() && peers.admit(other, true).is_some());
         drop(held);

@@ -152,7 +152,7 @@ impl<T: FromStr<Err: fmt::Display>> Visitor<'_> for Parser<T> {
 
 /// The reason that a socket ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum End {
+pub(crate) enum SocketEnd {
     /// The browser has disconnected.
     Gone,
     /// The browser has sent a Close frame.
@@ -163,22 +163,22 @@ pub(crate) enum End {
     Error(&'static str, String),
 }
 
-impl End {
-    pub(crate) fn bad_message(message: impl Into<String>) -> End {
-        End::Error("bad_message", message.into())
+impl SocketEnd {
+    pub(crate) fn bad_message(message: impl Into<String>) -> SocketEnd {
+        SocketEnd::Error("bad_message", message.into())
     }
 
-    pub(crate) fn unavailable(message: &str) -> End {
-        End::Error("unavailable", message.into())
+    pub(crate) fn unavailable(message: &str) -> SocketEnd {
+        SocketEnd::Error("unavailable", message.into())
     }
 }
 
-fn required<T>(value: Option<T>, name: &str) -> Result<T, End> {
-    value.ok_or_else(|| End::bad_message(format!("missing field `{name}`")))
+fn required<T>(value: Option<T>, name: &str) -> Result<T, SocketEnd> {
+    value.ok_or_else(|| SocketEnd::bad_message(format!("missing field `{name}`")))
 }
 
 /// Parses a message and checks its values. The parser limits the nesting to 128 levels.
-pub(crate) fn parse(text: &str) -> Result<FromPage, End> {
+pub(crate) fn parse(text: &str) -> Result<FromPage, SocketEnd> {
     let Fields {
         kind,
         page,
@@ -204,7 +204,7 @@ pub(crate) fn parse(text: &str) -> Result<FromPage, End> {
         again,
         method,
     } = conflux::plain_json::from_str(text)
-        .map_err(|error| End::bad_message(error.to_string().chars().take(200).collect::<String>()))?;
+        .map_err(|error| SocketEnd::bad_message(error.to_string().chars().take(200).collect::<String>()))?;
     let message = match kind {
         Kind::Hello => {
             FromPage::Hello(Greeting { page: required(page, "page")?, token, guest, former_guest, sent, features })
@@ -265,7 +265,7 @@ pub(crate) fn parse(text: &str) -> Result<FromPage, End> {
         }
         _ => return Ok(message),
     };
-    Err(End::bad_message(wrong))
+    Err(SocketEnd::bad_message(wrong))
 }
 
 /// Fuzzing hook: parses a WebSocket message from a browser, and returns whether it is valid.

@@ -10,27 +10,27 @@ use futures_util::future::poll_immediate;
 use serde_json::json;
 use tokio::time::{Instant, timeout};
 
-use crate::socket::messages::End;
+use crate::socket::messages::SocketEnd;
 use crate::socket::pace::FlowControl;
-use crate::socket::parts::{self, PART_BYTES, Parts};
+use crate::socket::parts::{self, PART_BYTES, UpdateParts};
 
 /// A browser that takes longer than this to read one message is disconnected.
 pub(super) const WRITE_TIME: Duration = Duration::from_secs(20);
 
 /// The state of the messages to a page.
-pub(super) struct Output {
+pub(super) struct SocketOutput {
     /// `None` for a page without the feature `flow`, which gets whole updates as fast as they can be written.
     pub(super) pace: Option<FlowControl>,
     may_deflate: bool,
     /// The rest of a large update.
-    pub(super) parts: Option<Box<Parts>>,
+    pub(super) parts: Option<Box<UpdateParts>>,
     /// The release of which the page knows.
     release: Option<u64>,
 }
 
-impl Output {
-    pub(super) fn new(has_flow: bool, may_deflate: bool, release: Option<u64>) -> Output {
-        Output { pace: has_flow.then(FlowControl::new), may_deflate, parts: None, release }
+impl SocketOutput {
+    pub(super) fn new(has_flow: bool, may_deflate: bool, release: Option<u64>) -> SocketOutput {
+        SocketOutput { pace: has_flow.then(FlowControl::new), may_deflate, parts: None, release }
     }
 
     pub(super) async fn update(
@@ -40,14 +40,14 @@ impl Output {
         node: &dyn JsonNode,
         release: Option<u64>,
         text: String,
-    ) -> Result<(), End> {
+    ) -> Result<(), SocketEnd> {
         // The page must learn of a deploy before it gets values that it may not understand.
         if self.pace.is_some() && self.release != release {
             Box::pin(self.ping(socket, node, release)).await?;
         }
         if let Some(pace) = self.pace.as_mut().filter(|_| text.len() > PART_BYTES) {
             pace.begin_parts();
-            let (parts, took) = Box::pin(Parts::of(text, self.may_deflate)).await.ok_or(End::Gone)?;
+            let (parts, took) = Box::pin(UpdateParts::of(text, self.may_deflate)).await.ok_or(SocketEnd::Gone)?;
             page.charge(took);
             self.parts = Some(Box::new(parts));
             return Ok(());
@@ -57,7 +57,7 @@ impl Output {
         if needs_ping { Box::pin(self.ping(socket, node, release)).await } else { Ok(()) }
     }
 
-    pub(super) async fn part(&mut self, socket: &mut WebSocket, node: &dyn JsonNode) -> Result<(), End> {
+    pub(super) async fn part(&mut self, socket: &mut WebSocket, node: &dyn JsonNode) -> Result<(), SocketEnd> {
         let (Some(parts), Some(pace)) = (&mut self.parts, &mut self.pace) else { return Ok(()) };
         let (part, is_last) = parts.take();
         send(socket, part).await?;
@@ -74,7 +74,7 @@ impl Output {
         socket: &mut WebSocket,
         node: &dyn JsonNode,
         release: Option<u64>,
-    ) -> Result<(), End> {
+    ) -> Result<(), SocketEnd> {
         let text = {
             let mut ping = json!({"type": "ping", "time": time(node)});
             if std::mem::replace(&mut self.release, release) != release {
@@ -97,11 +97,11 @@ pub(super) fn time(node: &dyn JsonNode) -> Option<String> {
     node.time().map(|time| time.to_string())
 }
 
-pub(super) async fn send(socket: &mut WebSocket, message: impl Into<Message>) -> Result<(), End> {
+pub(super) async fn send(socket: &mut WebSocket, message: impl Into<Message>) -> Result<(), SocketEnd> {
     let mut sending = pin!(socket.send(message.into()));
     // Most messages fit into the operating system's buffer, and need no timer.
     if let Some(sent) = poll_immediate(&mut sending).await {
-        return sent.map_err(|_| End::Gone);
+        return sent.map_err(|_| SocketEnd::Gone);
     }
-    Box::pin(timeout(WRITE_TIME, sending)).await.map_err(|_| End::Stalled)?.map_err(|_| End::Gone)
+    Box::pin(timeout(WRITE_TIME, sending)).await.map_err(|_| SocketEnd::Stalled)?.map_err(|_| SocketEnd::Gone)
 }

@@ -22,16 +22,16 @@ const INLINE_BYTES_MAX: usize = 64 << 10;
 pub(super) const END: &str = r#"{"type":"end"}"#;
 
 /// The rest of an update.
-pub(super) enum Parts {
+pub(super) enum UpdateParts {
     Deflated(Bytes),
     Text { text: String, sent: usize },
 }
 
-impl Parts {
+impl UpdateParts {
     /// Also returns the time for compressing. Returns `None` if the runtime is shutting down.
-    pub(super) async fn of(text: String, may_deflate: bool) -> Option<(Parts, Duration)> {
+    pub(super) async fn of(text: String, may_deflate: bool) -> Option<(UpdateParts, Duration)> {
         match text.len() {
-            _ if !may_deflate => Some((Parts::Text { text, sent: 0 }, Duration::ZERO)),
+            _ if !may_deflate => Some((UpdateParts::Text { text, sent: 0 }, Duration::ZERO)),
             ..=INLINE_BYTES_MAX => deflated(&text),
             _ => {
                 static THREADS: Semaphore = Semaphore::const_new(4);
@@ -44,8 +44,10 @@ impl Parts {
     /// Returns the next part, and whether it is the last.
     pub(super) fn take(&mut self) -> (Message, bool) {
         match self {
-            Parts::Deflated(rest) => (Message::Binary(rest.split_to(rest.len().min(PART_BYTES))), rest.is_empty()),
-            Parts::Text { text, sent } => {
+            UpdateParts::Deflated(rest) => {
+                (Message::Binary(rest.split_to(rest.len().min(PART_BYTES))), rest.is_empty())
+            }
+            UpdateParts::Text { text, sent } => {
                 let end = text.floor_char_boundary(*sent + PART_BYTES);
                 let part = &text[std::mem::replace(sent, end)..end];
                 (json!({"type": "part", "text": part}).to_string().into(), end == text.len())
@@ -54,9 +56,9 @@ impl Parts {
     }
 }
 
-fn deflated(text: &str) -> Option<(Parts, Duration)> {
+fn deflated(text: &str) -> Option<(UpdateParts, Duration)> {
     let begun = Instant::now();
     let mut encoder = ZlibEncoder::new(Vec::new(), Compression::new(2));
     encoder.write_all(text.as_bytes()).ok()?;
-    Some((Parts::Deflated(encoder.finish().ok()?.into()), begun.elapsed()))
+    Some((UpdateParts::Deflated(encoder.finish().ok()?.into()), begun.elapsed()))
 }

@@ -16,8 +16,8 @@ use tokio_tungstenite::tungstenite;
 use crate::protocol::refusals;
 use crate::server::Ending;
 use crate::socket::input::{Input, Received};
-use crate::socket::messages::{self, End, FromPage, Greeting, View};
-use crate::socket::output::{Output, WRITE_TIME, release_text, send, time};
+use crate::socket::messages::{self, FromPage, Greeting, SocketEnd, View};
+use crate::socket::output::{SocketOutput, WRITE_TIME, release_text, send, time};
 use crate::socket::pace::FlowControl;
 
 /// The timeout for each step of signing in, such as receiving `hello` or verifying the token.
@@ -45,10 +45,10 @@ pub(crate) trait Visitor: Send {
     fn limits(&self) -> (usize, usize);
 
     /// Handles the message `hello`.
-    fn sign_in(&mut self, greeting: Greeting) -> impl Future<Output = Result<Page, End>> + Send;
+    fn sign_in(&mut self, greeting: Greeting) -> impl Future<Output = Result<Page, SocketEnd>> + Send;
 
     /// Handles the message `token`.
-    fn renew(&mut self, page: &mut Page, token: String) -> impl Future<Output = Result<(), End>> + Send;
+    fn renew(&mut self, page: &mut Page, token: String) -> impl Future<Output = Result<(), SocketEnd>> + Send;
 
     /// Returns when the sign-in ends, if it does.
     fn expires(&self) -> Option<Instant> {
@@ -69,7 +69,7 @@ pub(crate) trait Visitor: Send {
     }
 
     /// Checks the room of a view that is about to be opened.
-    fn check_room(&self, _room: &RoomName) -> Result<(), End> {
+    fn check_room(&self, _room: &RoomName) -> Result<(), SocketEnd> {
         Ok(())
     }
 
@@ -78,21 +78,21 @@ pub(crate) trait Visitor: Send {
 }
 
 /// Serves a socket until it ends. `visitor` is an error if the socket was not admitted.
-pub(crate) async fn serve<V: Visitor>(mut socket: WebSocket, mut visitor: Result<V, End>, mut ending: Ending) {
+pub(crate) async fn serve<V: Visitor>(mut socket: WebSocket, mut visitor: Result<V, SocketEnd>, mut ending: Ending) {
     let end = match &mut visitor {
         Ok(visitor) => tokio::select! {
             biased;
-            () = ending.begins() => End::unavailable("this node is closing"),
+            () = ending.begins() => SocketEnd::unavailable("this node is closing"),
             Err(end) = converse(&mut socket, visitor) => end,
         },
         Err(end) => end.clone(),
     };
     match end {
-        End::Gone => {}
+        SocketEnd::Gone => {}
         // The library has queued the answer to the Close frame.
-        End::Closed => drop(Box::pin(timeout(CLOSE_TIME, socket.flush())).await),
-        End::Stalled => refusals::record(V::REFUSALS.1, &format!("a page read nothing for {WRITE_TIME:?}")),
-        End::Error(code, message) => {
+        SocketEnd::Closed => drop(Box::pin(timeout(CLOSE_TIME, socket.flush())).await),
+        SocketEnd::Stalled => refusals::record(V::REFUSALS.1, &format!("a page read nothing for {WRITE_TIME:?}")),
+        SocketEnd::Error(code, message) => {
             if code == "bad_message" {
                 refusals::record(V::REFUSALS.0, &message);
             }
@@ -122,7 +122,7 @@ async fn send_final_error(socket: &mut WebSocket, code: &str, message: String, i
 }
 
 /// Signs the visitor in, and exchanges messages. It returns only with an error.
-async fn converse<V: Visitor>(socket: &mut WebSocket, visitor: &mut V) -> Result<(), End> {
+async fn converse<V: Visitor>(socket: &mut WebSocket, visitor: &mut V) -> Result<(), SocketEnd> {
     // Boxed, so that the large state of signing in is freed afterwards.
     let (mut page, mut output) = Box::pin(begin(socket, visitor)).await?;
     let mut last_contact = Instant::now();
@@ -143,22 +143,22 @@ async fn converse<V: Visitor>(socket: &mut WebSocket, visitor: &mut V) -> Result
         let wants_part = output.parts.is_some() && output.pace.as_ref().is_none_or(FlowControl::admits_part);
         let step = tokio::select! {
             biased;
-            update = page.next_if(wants_update) => Step::Update(update.map_err(End::unavailable)?),
+            update = page.next_if(wants_update) => SocketWork::Update(update.map_err(SocketEnd::unavailable)?),
             () = &mut timer => {
                 let now = Instant::now();
                 if visitor.expires().is_some_and(|expires| expires <= now) {
-                    return Err(End::Error("expired", "the token has expired".into()));
+                    return Err(SocketEnd::Error("expired", "the token has expired".into()));
                 }
                 if now.saturating_duration_since(last_contact) > SILENCE_MAX
                     || output.pace.as_ref().is_some_and(FlowControl::is_abandoned)
                 {
-                    return Err(End::Error("timeout", "the page did not answer".into()));
+                    return Err(SocketEnd::Error("timeout", "the page did not answer".into()));
                 }
                 if let Some((_, message)) = held.take_if(|(until, _)| *until <= now) {
                     handle(*message, &mut page, visitor)?
                 } else {
                     ping_at = now + PING_PAUSE;
-                    Step::Ping
+                    SocketWork::Ping
                 }
             }
             received = poll_fn(|context| poll_input(&mut input, context, socket)), if may_read => {
@@ -181,21 +181,21 @@ async fn converse<V: Visitor>(socket: &mut WebSocket, visitor: &mut V) -> Result
                 last_contact = Instant::now();
                 handle(message, &mut page, visitor)?
             }
-            () = std::future::ready(()), if wants_part => Step::Part,
+            () = std::future::ready(()), if wants_part => SocketWork::Part,
         };
         match step {
-            Step::Update(text) => output.update(socket, &page, visitor.node(), visitor.release(), text).await?,
-            Step::Part => Box::pin(output.part(socket, visitor.node())).await?,
-            Step::Ping => output.ping(socket, visitor.node(), visitor.release()).await?,
-            Step::Nothing => {}
-            Step::Refusal(text) => {
+            SocketWork::Update(text) => output.update(socket, &page, visitor.node(), visitor.release(), text).await?,
+            SocketWork::Part => Box::pin(output.part(socket, visitor.node())).await?,
+            SocketWork::Ping => output.ping(socket, visitor.node(), visitor.release()).await?,
+            SocketWork::Nothing => {}
+            SocketWork::Refusal(text) => {
                 // The page counts it as an update.
                 if let Some(pace) = output.pace.as_mut() {
                     pace.add_update(0);
                 }
                 send(socket, text).await?;
             }
-            Step::Renew(token) => {
+            SocketWork::Renew(token) => {
                 Box::pin(visitor.renew(&mut page, token)).await?;
                 let text = welcome(&page, visitor);
                 send(socket, text).await?;
@@ -205,7 +205,7 @@ async fn converse<V: Visitor>(socket: &mut WebSocket, visitor: &mut V) -> Result
 }
 
 /// The asynchronous work that remains after an event.
-enum Step {
+enum SocketWork {
     Nothing,
     Refusal(String),
     Renew(String),
@@ -214,7 +214,7 @@ enum Step {
     Ping,
 }
 
-async fn begin<V: Visitor>(socket: &mut WebSocket, visitor: &mut V) -> Result<(Page, Output), End> {
+async fn begin<V: Visitor>(socket: &mut WebSocket, visitor: &mut V) -> Result<(Page, SocketOutput), SocketEnd> {
     let pause = visitor.charge(None, 1);
     if let Some(until) = pause {
         sleep_until(until).await;
@@ -227,7 +227,7 @@ async fn begin<V: Visitor>(socket: &mut WebSocket, visitor: &mut V) -> Result<(P
                     sleep_until(until).await;
                 }
             }
-            first => break first.map_err(|_| End::Error("timeout", "the page sent no `hello`".into()))?,
+            first => break first.map_err(|_| SocketEnd::Error("timeout", "the page sent no `hello`".into()))?,
         }
     };
     let bytes_max = HELLO_BYTES_MAX + V::TOKEN_BYTES_MAX;
@@ -235,16 +235,18 @@ async fn begin<V: Visitor>(socket: &mut WebSocket, visitor: &mut V) -> Result<(P
         && text.len() > bytes_max
     {
         let bytes = text.len();
-        return Err(End::bad_message(format!("the first message has {bytes} bytes; at most {bytes_max} are allowed")));
+        return Err(SocketEnd::bad_message(format!(
+            "the first message has {bytes} bytes; at most {bytes_max} are allowed"
+        )));
     }
     let (FromPage::Hello(mut greeting), _) = read(first)? else {
-        return Err(End::bad_message("the first message must be `hello`"));
+        return Err(SocketEnd::bad_message("the first message must be `hello`"));
     };
     let [has_flow, may_deflate] = ["flow", "deflate"].map(|name| greeting.features.iter().any(|it| it == name));
     // A stranger must not hold a long list while a token is verified.
     greeting.features = Vec::new();
     let page = visitor.sign_in(greeting).await?;
-    let mut output = Output::new(has_flow, may_deflate, visitor.release());
+    let mut output = SocketOutput::new(has_flow, may_deflate, visitor.release());
     let text = welcome(&page, visitor);
     send(socket, text).await?;
     if has_flow {
@@ -254,13 +256,17 @@ async fn begin<V: Visitor>(socket: &mut WebSocket, visitor: &mut V) -> Result<(P
     Ok((page, output))
 }
 
-fn handle<V: Visitor>(message: FromPage, page: &mut Page, visitor: &mut V) -> Result<Step, End> {
+fn handle<V: Visitor>(message: FromPage, page: &mut Page, visitor: &mut V) -> Result<SocketWork, SocketEnd> {
     match message {
-        FromPage::Call(call, _) => return Ok(visitor.call(page, call).map_or(Step::Nothing, Step::Refusal)),
-        FromPage::Signal(_) if page.caller().is_none() => return Err(End::bad_message("only users can send signals")),
+        FromPage::Call(call, _) => {
+            return Ok(visitor.call(page, call).map_or(SocketWork::Nothing, SocketWork::Refusal));
+        }
+        FromPage::Signal(_) if page.caller().is_none() => {
+            return Err(SocketEnd::bad_message("only users can send signals"));
+        }
         FromPage::Signal(signal) => page.signal(signal),
-        FromPage::Token(token) => return Ok(Step::Renew(token)),
-        FromPage::Hello(_) => return Err(End::bad_message("`hello` may come only once")),
+        FromPage::Token(token) => return Ok(SocketWork::Renew(token)),
+        FromPage::Hello(_) => return Err(SocketEnd::bad_message("`hello` may come only once")),
         FromPage::Views { close, open } => {
             let (views_max, _) = visitor.limits();
             for id in close {
@@ -271,19 +277,19 @@ fn handle<V: Visitor>(message: FromPage, page: &mut Page, visitor: &mut V) -> Re
                 let View { id, room, name, args, .. } = view;
                 let room = room.map(|room| room.0);
                 if page.view_count() >= views_max {
-                    return Err(End::bad_message(format!("a page may have at most {views_max} open views")));
+                    return Err(SocketEnd::bad_message(format!("a page may have at most {views_max} open views")));
                 }
                 if let Some(room) = &room {
                     visitor.check_room(room)?;
                 }
                 if !page.watch_view(id, room, name, args, watch) {
-                    return Err(End::bad_message(format!("the view {id} is open already")));
+                    return Err(SocketEnd::bad_message(format!("the view {id} is open already")));
                 }
             }
         }
         FromPage::Pong | FromPage::Control => {}
     }
-    Ok(Step::Nothing)
+    Ok(SocketWork::Nothing)
 }
 
 fn welcome<V: Visitor>(page: &Page, visitor: &V) -> String {
@@ -304,17 +310,17 @@ fn welcome<V: Visitor>(page: &Page, visitor: &V) -> String {
 }
 
 /// Returns a received message, and how many messages it counts as for rate limiting.
-fn read(received: Received) -> Result<(FromPage, u32), End> {
+fn read(received: Received) -> Result<(FromPage, u32), SocketEnd> {
     match received {
         Some(Ok(Message::Text(text))) => Ok((messages::parse(&text)?, 1 + (text.len() / BYTES_PER_MESSAGE) as u32)),
-        Some(Ok(Message::Binary(_))) => Err(End::bad_message("messages must be text")),
+        Some(Ok(Message::Binary(_))) => Err(SocketEnd::bad_message("messages must be text")),
         Some(Ok(Message::Ping(_) | Message::Pong(_))) => Ok((FromPage::Control, 1)),
-        Some(Ok(Message::Close(_))) => Err(End::Closed),
-        None => Err(End::Gone),
+        Some(Ok(Message::Close(_))) => Err(SocketEnd::Closed),
+        None => Err(SocketEnd::Gone),
         Some(Err(error)) => Err(match error.into_inner().downcast::<tungstenite::Error>().map(|error| *error) {
-            Ok(tungstenite::Error::Capacity(error)) => End::bad_message(error.to_string()),
-            Ok(tungstenite::Error::Utf8(_)) => End::bad_message("messages must be UTF-8"),
-            _ => End::Gone,
+            Ok(tungstenite::Error::Capacity(error)) => SocketEnd::bad_message(error.to_string()),
+            Ok(tungstenite::Error::Utf8(_)) => SocketEnd::bad_message("messages must be UTF-8"),
+            _ => SocketEnd::Gone,
         }),
     }
 }

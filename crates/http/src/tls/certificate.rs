@@ -18,9 +18,10 @@ const RELOAD_PAUSE: Duration = Duration::from_secs(1);
 /// A running server reads both files every second, and uses a new pair for new connections. It keeps the last pair while
 /// the files are unusable, as they are halfway through a renewal.
 #[derive(Clone, Debug)]
-pub struct Certificate(Arc<Files>);
+pub struct Certificate(Arc<CertificateFiles>);
 
-struct Files {
+/// The files of a certificate and its key, and the acceptor that was last loaded from them.
+struct CertificateFiles {
     chain: PathBuf,
     key: PathBuf,
     acceptor: Mutex<TlsAcceptor>,
@@ -42,7 +43,7 @@ impl Certificate {
         let chain = chain.into();
         let key = key.into();
         let seen = Mutex::new(digests(&chain, &key));
-        Ok(Certificate(Arc::new(Files { acceptor: Mutex::new(load(&chain, &key)?), chain, key, seen })))
+        Ok(Certificate(Arc::new(CertificateFiles { acceptor: Mutex::new(load(&chain, &key)?), chain, key, seen })))
     }
 
     pub(crate) fn acceptor(&self) -> TlsAcceptor {
@@ -59,7 +60,7 @@ impl Certificate {
     }
 }
 
-impl Files {
+impl CertificateFiles {
     fn reload(&self) {
         let now = digests(&self.chain, &self.key);
         if std::mem::replace(&mut *self.seen.lock().unwrap_or_else(PoisonError::into_inner), now) == now {
@@ -75,7 +76,7 @@ impl Files {
     }
 }
 
-impl fmt::Debug for Files {
+impl fmt::Debug for CertificateFiles {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.chain.fmt(f)
     }

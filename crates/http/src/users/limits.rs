@@ -60,16 +60,16 @@ impl Budget {
 }
 
 /// The budgets by user or by address.
-struct Table<K> {
+struct BudgetTable<K> {
     sockets_max: usize,
     per_message: Duration,
     /// The budgets, and the map size at which unused ones are next removed.
     budgets: Mutex<(HashMap<K, Arc<Budget>>, usize)>,
 }
 
-impl<K: Eq + Hash> Table<K> {
+impl<K: Eq + Hash> BudgetTable<K> {
     fn new(sockets_max: usize, rate: u32) -> Self {
-        Table { sockets_max, per_message: Duration::from_secs(1) / rate.max(1), budgets: Mutex::default() }
+        BudgetTable { sockets_max, per_message: Duration::from_secs(1) / rate.max(1), budgets: Mutex::default() }
     }
 
     /// Returns the budget that a new socket of this user or address is charged to, or `None` if it has too many
@@ -104,8 +104,8 @@ impl<K: Eq + Hash> Table<K> {
 
 pub(super) struct Quotas {
     sockets: Arc<Semaphore>,
-    users: Table<String>,
-    addresses: Table<IpAddr>,
+    users: BudgetTable<String>,
+    addresses: BudgetTable<IpAddr>,
 }
 
 /// An admitted socket's references to its rate limiters. It counts against the socket limits until it is dropped.
@@ -126,8 +126,8 @@ impl Quotas {
     pub(super) fn new(limits: &UserLimits) -> Quotas {
         Quotas {
             sockets: Arc::new(Semaphore::new(limits.sockets_max.min(Semaphore::MAX_PERMITS))),
-            users: Table::new(limits.user_sockets_max, limits.user_rate),
-            addresses: Table::new(limits.address_sockets_max, limits.address_rate),
+            users: BudgetTable::new(limits.user_sockets_max, limits.user_rate),
+            addresses: BudgetTable::new(limits.address_sockets_max, limits.address_rate),
         }
     }
 
@@ -175,7 +175,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_debt_outlives_its_sockets() {
-        let table = Table::new(1, 10);
+        let table = BudgetTable::new(1, 10);
         let first = table.admit(0).unwrap();
         assert!(table.admit(0).is_none(), "one socket is the limit");
         assert!(first.charge(20).is_none(), "a burst passes");

@@ -48,7 +48,7 @@ use crate::socket::handshake::{foreign_origin, limited};
 use crate::socket::session;
 use crate::users::limits::Quotas;
 use crate::users::release::Release;
-use crate::users::socket::{Port, User, busy};
+use crate::users::socket::{Port, SocketUser, busy};
 use crate::www::NoSuchPath;
 use crate::www::asset::Asset;
 use crate::www::site::Site;
@@ -203,7 +203,7 @@ async fn upgrade(
     let ending = ending.map(|it| it.0).unwrap_or_default();
     let bytes_max = port.options.limits.message_bytes_max;
     // Count the socket now: the connection's own permit ends with this response.
-    let user = port.quotas.admit_address(address).map(|admitted| User::new(port.clone(), admitted));
+    let user = port.quotas.admit_address(address).map(|admitted| SocketUser::new(port.clone(), admitted));
     let user =
         user.map_err(|limit| busy(limit, &format!(" (at {address}; if that is a proxy, add it to --trusted-proxy)")));
     limited(upgrade, bytes_max).on_upgrade(move |socket| session::serve(socket, user, ending))

@@ -16,11 +16,12 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) struct Release {
     node: Arc<dyn JsonNode>,
     site: Option<Arc<Site>>,
-    known: Mutex<Known>,
+    known: Mutex<CachedRelease>,
 }
 
+/// The results that are reused between requests for the release.
 #[derive(Default)]
-struct Known {
+struct CachedRelease {
     /// 0 without a page.
     build: u32,
     checked_at: Option<Instant>,
@@ -33,7 +34,7 @@ impl Release {
         Arc::new(Release { node, site, known: Mutex::default() })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Known> {
+    fn lock(&self) -> MutexGuard<'_, CachedRelease> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

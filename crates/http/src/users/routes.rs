@@ -13,7 +13,7 @@ use axum::response::{IntoResponse, Response};
 use conflux::Caller;
 use hyper::body::{Frame, SizeHint};
 
-use crate::functions::{Functions, Origin};
+use crate::functions::{Functions, RequestOrigin};
 use crate::protocol::refusals;
 use crate::protocol::response::Refused;
 use crate::server::Encrypted;
@@ -121,6 +121,6 @@ pub(super) async fn fetch(port: &Port, functions: &Functions, request: Request) 
     let forwarded = request.headers().get("x-forwarded-proto").filter(|_| port.options.trusted_proxies.contains(peer));
     let is_https = forwarded
         .map_or(request.extensions().get::<Encrypted>().is_some(), |scheme| scheme.as_bytes().starts_with(b"https"));
-    let origin = Origin { caller: caller.as_ref(), address, is_https, budget: budget.clone() };
+    let origin = RequestOrigin { caller: caller.as_ref(), address, is_https, budget: budget.clone() };
     Ok(holding(functions.fetch(&*port.node, request, origin).await, budget))
 }

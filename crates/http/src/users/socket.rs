@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::functions::Payers;
 use crate::protocol::refusals;
-use crate::socket::messages::{End, FromPage, Greeting};
+use crate::socket::messages::{FromPage, Greeting, SocketEnd};
 use crate::socket::session::{SIGN_IN_TIME, Visitor, page_key};
 use crate::users::limits::{Admitted, Budget, Quotas, source_of};
 use crate::users::options::{SignInError, SignedIn, UserOptions};
@@ -180,7 +180,7 @@ impl Account for Budgets {
 }
 
 /// The user at an admitted socket.
-pub(super) struct User {
+pub(super) struct SocketUser {
     port: Arc<Port>,
     budgets: Arc<Budgets>,
     expires: Option<Instant>,
@@ -190,27 +190,31 @@ pub(super) struct User {
     former_guest: Option<Caller>,
 }
 
-impl User {
-    pub(super) fn new(port: Arc<Port>, admitted: Admitted) -> User {
+impl SocketUser {
+    pub(super) fn new(port: Arc<Port>, admitted: Admitted) -> SocketUser {
         let budgets =
             Arc::new(Budgets { admitted, reveals_errors: port.options.reveals_errors, user: OnceLock::new() });
-        User { port, budgets, expires: None, calls: 0, former_guest: None }
+        SocketUser { port, budgets, expires: None, calls: 0, former_guest: None }
     }
 
-    fn unauthorized(&self, why: &str) -> End {
+    fn unauthorized(&self, why: &str) -> SocketEnd {
         refusals::record("user_sign_in", why);
         let why = if self.budgets.reveals_errors { why } else { "the node's log has the reason" };
-        End::Error("unauthorized", format!("the user could not be signed in; {why}"))
+        SocketEnd::Error("unauthorized", format!("the user could not be signed in; {why}"))
     }
 
     /// Verifies a token, and adopts its expiry time.
-    async fn authenticate(&mut self, token: String) -> Result<Caller, End> {
+    async fn authenticate(&mut self, token: String) -> Result<Caller, SocketEnd> {
         let verified = self.port.verify(token, &self.budgets.admitted.address).await;
         let (caller, left) = verified.map_err(|error| match error {
             SignInError::Refused(why) => self.unauthorized(&why),
             SignInError::Unavailable(why) => {
                 refusals::record("user_unavailable", &why);
-                End::unavailable(if self.budgets.reveals_errors { &why } else { "the token cannot be verified now" })
+                SocketEnd::unavailable(if self.budgets.reveals_errors {
+                    &why
+                } else {
+                    "the token cannot be verified now"
+                })
             }
         })?;
         self.expires = left.map(|left| Instant::now() + left);
@@ -218,7 +222,7 @@ impl User {
     }
 }
 
-impl Visitor for User {
+impl Visitor for SocketUser {
     const REFUSALS: (&'static str, &'static str) = ("user_message", "user_slow");
     /// Leaves space for the largest claims in any encoding. `users.js` sends no longer token.
     const TOKEN_BYTES_MAX: usize = 64 << 10;
@@ -231,14 +235,14 @@ impl Visitor for User {
         (self.port.options.limits.views_max, self.port.options.limits.message_bytes_max)
     }
 
-    async fn sign_in(&mut self, greeting: Greeting) -> Result<Page, End> {
+    async fn sign_in(&mut self, greeting: Greeting) -> Result<Page, SocketEnd> {
         let Greeting { page, token, guest, former_guest, sent, .. } = greeting;
         self.former_guest = former_guest.as_deref().map(guest_of);
         let caller = match (token, guest) {
             (Some(token), None) => self.authenticate(token).await?,
             (None, Some(secret)) if self.port.options.guests => guest_of(&secret),
             (None, Some(_)) => return Err(self.unauthorized("guests are not admitted (--guests)")),
-            _ => return Err(End::bad_message("`hello` must have either `token` or `guest`")),
+            _ => return Err(SocketEnd::bad_message("`hello` must have either `token` or `guest`")),
         };
         let user =
             self.port.quotas.admit_user(caller.id()).ok_or_else(|| busy("this user has too many sockets", ""))?;
@@ -247,12 +251,16 @@ impl Visitor for User {
         let source = self.budgets.admitted.source;
         let hello = Hello { key, principal: Principal::User(caller), sent, source, account: self.budgets.clone() };
         self.port.release.clone().refresh().await;
-        self.port.pages.open(hello).await.map_err(End::unavailable)
+        self.port.pages.open(hello).await.map_err(SocketEnd::unavailable)
     }
 
-    async fn renew(&mut self, page: &mut Page, token: String) -> Result<(), End> {
+    async fn renew(&mut self, page: &mut Page, token: String) -> Result<(), SocketEnd> {
         let caller = self.authenticate(token).await?;
-        if page.renew(caller) { Ok(()) } else { Err(End::Error("other_user", "the token is for another user".into())) }
+        if page.renew(caller) {
+            Ok(())
+        } else {
+            Err(SocketEnd::Error("other_user", "the token is for another user".into()))
+        }
     }
 
     fn release(&self) -> Option<u64> {
@@ -302,9 +310,9 @@ impl Visitor for User {
 }
 
 /// Refuses a socket. Only the log gets the `hint`.
-pub(super) fn busy(limit: &str, hint: &str) -> End {
+pub(super) fn busy(limit: &str, hint: &str) -> SocketEnd {
     refusals::record("user_sockets", &[limit, hint].concat());
-    End::Error("busy", limit.into())
+    SocketEnd::Error("busy", limit.into())
 }
 
 pub(super) fn guest_of(secret: &str) -> Caller {

@@ -20,12 +20,12 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 
-use crate::server::Stream;
+use crate::server::Transport;
 use crate::tls::authorities::{TRUSTED, explained};
 use crate::tls::crypto::provider;
 use crate::webhook::error::WebhookError;
 use crate::webhook::excerpt::Confidential;
-use crate::webhook::reply::Reply;
+use crate::webhook::reply::WebhookReply;
 
 const CONNECT_TIME: Duration = Duration::from_secs(10);
 
@@ -38,7 +38,8 @@ const IDLE_MAX: usize = 256;
 /// The maximum number of headers in a response.
 const HEADERS_MAX: usize = 256;
 
-type Connection = SendRequest<String>;
+/// An open HTTP/1 connection to a receiver or a proxy.
+type ReceiverConnection = SendRequest<String>;
 
 /// The reason why a request got no response. `receiver` has only the host and the port of the URL.
 #[derive(Debug, thiserror::Error)]
@@ -64,7 +65,8 @@ pub(super) enum ReceiverConnectError {
     Http(hyper::Error),
 }
 
-pub(super) struct Endpoint {
+/// A receiver's parsed URL, and the idle connections to it.
+pub(super) struct WebhookEndpoint {
     host: String,
     port: u16,
     tls: Option<(TlsConnector, ServerName<'static>)>,
@@ -76,11 +78,11 @@ pub(super) struct Endpoint {
     headers: HeaderMap,
     confidential: Confidential,
     /// The idle connections, with the time of their last use. The most recent one is last.
-    idle: Mutex<Vec<(Connection, Instant)>>,
+    idle: Mutex<Vec<(ReceiverConnection, Instant)>>,
 }
 
-impl Endpoint {
-    pub(super) fn parse(url: &str) -> Result<Endpoint, WebhookError> {
+impl WebhookEndpoint {
+    pub(super) fn parse(url: &str) -> Result<WebhookEndpoint, WebhookError> {
         let wrong = |why: &str| WebhookError(format!("the webhook's URL {why}; write it as https://example.com/hook"));
         let uri: Uri = url.parse().map_err(|_| wrong("is malformed"))?;
         let (is_secure, authority) = match (uri.scheme_str(), uri.authority()) {
@@ -118,23 +120,23 @@ impl Endpoint {
         let tls = is_secure.then(|| (connector(&TRUSTED), name));
         let is_local = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
         let proxy = if is_secure && !is_local { proxy_for(&uri) } else { None };
-        Ok(Endpoint { host, port, tls, proxy, target, headers, confidential, idle: Mutex::default() })
+        Ok(WebhookEndpoint { host, port, tls, proxy, target, headers, confidential, idle: Mutex::default() })
     }
 
     /// Returns the host and the port: the only parts of the URL that may be shown.
     pub(super) fn shown(&self) -> String {
-        let Endpoint { host, port, .. } = self;
+        let WebhookEndpoint { host, port, .. } = self;
         if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
     }
 
     /// Returns the status and the start of the body of a response, without the confidential parts of the URL.
-    pub(super) fn describe(&self, reply: &Reply) -> String {
+    pub(super) fn describe(&self, reply: &WebhookReply) -> String {
         let (text, is_whole) = reply.text();
         let excerpt = self.confidential.excerpt(&text, is_whole).map(|excerpt| format!(": {excerpt}"));
         format!("the receiver answered {}{}", reply.status(), excerpt.unwrap_or_default())
     }
 
-    fn idle(&self) -> MutexGuard<'_, Vec<(Connection, Instant)>> {
+    fn idle(&self) -> MutexGuard<'_, Vec<(ReceiverConnection, Instant)>> {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -146,7 +148,7 @@ impl Endpoint {
         headers: &[(&'static str, String)],
         body: String,
         deadline: Instant,
-    ) -> Result<Reply, PostError> {
+    ) -> Result<WebhookReply, PostError> {
         let failed = |source: hyper::Error| PostError::Request { receiver: self.shown(), source };
         let request = |body: String| {
             let mut request = Request::new(body);
@@ -177,12 +179,12 @@ impl Endpoint {
         self.exchange(connection, request(body), deadline).await.map_err(failed)
     }
 
-    async fn connect(&self) -> Result<Connection, ReceiverConnectError> {
+    async fn connect(&self) -> Result<ReceiverConnection, ReceiverConnectError> {
         let Some((connector, name)) = &self.tls else {
             let stream = tcp(&self.host, self.port).await.map_err(ReceiverConnectError::Tcp)?;
             return handshake(stream).await.map_err(ReceiverConnectError::Http);
         };
-        let stream: Box<dyn Stream> = match &self.proxy {
+        let stream: Box<dyn Transport> = match &self.proxy {
             None => Box::new(tcp(&self.host, self.port).await.map_err(ReceiverConnectError::Tcp)?),
             Some(proxy) => Box::new(tunnel(proxy, &self.shown()).await.map_err(ReceiverConnectError::Proxy)?),
         };
@@ -194,13 +196,13 @@ impl Endpoint {
     /// Sends a request and reads the response. The connection is kept only if that was read to its end.
     async fn exchange(
         &self,
-        mut connection: Connection,
+        mut connection: ReceiverConnection,
         request: Request<String>,
         deadline: Instant,
-    ) -> hyper::Result<Reply> {
+    ) -> hyper::Result<WebhookReply> {
         connection.ready().await?;
         let response = connection.send_request(request).await?;
-        let reply = Reply::read(response.map(Body::new), deadline).await;
+        let reply = WebhookReply::read(response.map(Body::new), deadline).await;
         let mut idle = self.idle();
         if reply.is_complete() && idle.len() < IDLE_MAX {
             idle.push((connection, Instant::now()));
@@ -210,7 +212,7 @@ impl Endpoint {
 }
 
 /// Starts the task that drives a connection. The task ends when the result is dropped.
-async fn handshake(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> hyper::Result<Connection> {
+async fn handshake(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> hyper::Result<ReceiverConnection> {
     // A faulty header must not hide the status, or an effect that has happened would be repeated.
     let mut builder = http1::Builder::new();
     builder.ignore_invalid_headers_in_responses(true).max_headers(HEADERS_MAX);
@@ -298,7 +300,7 @@ mod tests {
     }
 
     async fn post(url: &str, trusted: Option<CertificateDer<'static>>) -> Result<String, String> {
-        let mut endpoint = Endpoint::parse(url).unwrap();
+        let mut endpoint = WebhookEndpoint::parse(url).unwrap();
         if let Some(certificate) = trusted {
             endpoint.tls.as_mut().unwrap().0 = connector(&[certificate]);
         }

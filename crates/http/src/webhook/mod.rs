@@ -26,7 +26,7 @@ use futures_core::future::BoxFuture;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::webhook::endpoint::Endpoint;
+use crate::webhook::endpoint::WebhookEndpoint;
 use crate::webhook::reply::Flaw;
 
 pub use error::WebhookError;
@@ -44,10 +44,11 @@ const WARNING_PAUSE: Duration = Duration::from_secs(600);
 /// Its errors show only the host and the port of the URL, even if a
 /// response repeats more.
 #[derive(Clone)]
-pub struct Webhook(Arc<Shared>);
+pub struct Webhook(Arc<WebhookSender>);
 
-struct Shared {
-    endpoint: Endpoint,
+/// The state that the clones of a [`Webhook`] share.
+struct WebhookSender {
+    endpoint: WebhookEndpoint,
     secret: WebhookSecret,
     /// When each reason for a null result was last logged.
     warned: Mutex<BTreeMap<Flaw, Instant>>,
@@ -60,7 +61,11 @@ impl Webhook {
     /// # Errors
     /// Fails unless `url` is a valid `http` or `https` URL.
     pub fn new(url: &str, secret: WebhookSecret) -> Result<Webhook, WebhookError> {
-        Ok(Webhook(Arc::new(Shared { endpoint: Endpoint::parse(url)?, secret, warned: Mutex::default() })))
+        Ok(Webhook(Arc::new(WebhookSender {
+            endpoint: WebhookEndpoint::parse(url)?,
+            secret,
+            warned: Mutex::default(),
+        })))
     }
 
     /// Posts `{"type", "id", "room", "data"}`, with [`EffectCall::key`] as the header `webhook-id`. The node limits the
@@ -85,7 +90,7 @@ impl fmt::Debug for Webhook {
     }
 }
 
-impl Shared {
+impl WebhookSender {
     async fn send(&self, call: EffectCall) -> Result<Value, EffectError> {
         let kind = json!(call.kind());
         let id = json!(call.id());

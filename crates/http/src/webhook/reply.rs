@@ -44,16 +44,16 @@ pub(super) enum Flaw {
 }
 
 /// A response. Its status holds, whatever happened to its body.
-pub(super) struct Reply {
+pub(super) struct WebhookReply {
     head: Parts,
     body: Vec<u8>,
     /// Why `body` is only the start of the body, if it is.
     flaw: Option<Flaw>,
 }
 
-impl Reply {
+impl WebhookReply {
     /// Reads as much of the body as arrives before `deadline`.
-    pub(super) async fn read(response: Response<Body>, mut deadline: Instant) -> Reply {
+    pub(super) async fn read(response: Response<Body>, mut deadline: Instant) -> WebhookReply {
         let (head, body) = response.into_parts();
         if !head.status.is_success() {
             deadline = deadline.min(Instant::now() + FAILURE_BODY_TIME);
@@ -71,7 +71,7 @@ impl Reply {
                 break Some(Flaw::TooLong);
             }
         };
-        Reply { head, body, flaw }
+        WebhookReply { head, body, flaw }
     }
 
     pub(super) fn status(&self) -> u16 {
@@ -153,9 +153,9 @@ mod tests {
         all(GzEncoder::new(text.as_bytes(), Compression::fast()))
     }
 
-    async fn reply(encoding: &str, body: impl Into<Body>) -> Reply {
+    async fn reply(encoding: &str, body: impl Into<Body>) -> WebhookReply {
         let response = Response::builder().header(header::CONTENT_ENCODING, encoding).body(body.into()).unwrap();
-        Reply::read(response, Instant::now() + Duration::from_secs(30)).await
+        WebhookReply::read(response, Instant::now() + Duration::from_secs(30)).await
     }
 
     #[tokio::test]

@@ -31,11 +31,12 @@ pub(crate) struct Asset {
     /// The digest of the contents. A file's time says nothing, because builds fix it and nodes differ in it.
     pub(super) digest: Digest,
     pub(super) length: u64,
-    content: Content,
+    content: AssetContent,
     gzip: Option<Bytes>,
 }
 
-enum Content {
+/// The place from which a static file's bytes are served.
+enum AssetContent {
     Memory(Bytes),
     Disk(Arc<Path>),
 }
@@ -52,7 +53,7 @@ impl Asset {
             (is_compressible(&content_type) && bytes.len() >= COMPRESSED_BYTES_MIN).then(|| gzip(&bytes)).flatten();
         let digest = Digest::of_bytes(&bytes);
         let length = bytes.len() as u64;
-        Asset { content_type, is_hashed: is_hashed(name), digest, length, content: Content::Memory(bytes), gzip }
+        Asset { content_type, is_hashed: is_hashed(name), digest, length, content: AssetContent::Memory(bytes), gzip }
     }
 
     /// Reads the file at `path`, which is served as `name`.
@@ -73,13 +74,13 @@ impl Asset {
             length += (&file).take(MEDIA_BYTES_MAX).read_to_end(&mut bytes)? as u64;
         }
         let digest = Digest::of_bytes(&digests);
-        let content = Content::Disk(path.into());
+        let content = AssetContent::Disk(path.into());
         Ok(Asset { content_type: content_type(name), is_hashed: is_hashed(name), digest, length, content, gzip: None })
     }
 
     /// Returns the contents, unless they stay on the disk.
     pub(super) fn bytes(&self) -> Option<&Bytes> {
-        if let Content::Memory(bytes) = &self.content { Some(bytes) } else { None }
+        if let AssetContent::Memory(bytes) = &self.content { Some(bytes) } else { None }
     }
 
     /// Returns whether dropping the asset would free its contents: they are in memory, and no response holds them.
@@ -139,8 +140,8 @@ impl Asset {
 
     fn body(&self, range: Range<u64>) -> Body {
         let path = match &self.content {
-            Content::Memory(bytes) => return bytes.slice(range.start as usize..range.end as usize).into(),
-            Content::Disk(path) => path.clone(),
+            AssetContent::Memory(bytes) => return bytes.slice(range.start as usize..range.end as usize).into(),
+            AssetContent::Disk(path) => path.clone(),
         };
         // The file stays open, so that a download continues with the same contents after a deploy.
         Body::from_stream(stream::try_unfold((None, range), move |(file, rest): (Option<File>, Range<u64>)| {

@@ -17,7 +17,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::www::asset::{Asset, IN_MEMORY_BYTES_MAX};
-use crate::www::local::Local;
+use crate::www::local::LocalFiles;
 use crate::www::names::is_shared;
 
 /// A copy is served for this long after it was taken from a node's directory.
@@ -35,7 +35,7 @@ type Listing = BTreeMap<String, (u64, u64)>;
 
 /// The last listing of another node.
 #[derive(Default)]
-struct Peer {
+struct PeerListing {
     listing: Listing,
     /// The earliest time for the next listing.
     due_at: Option<Instant>,
@@ -45,16 +45,16 @@ struct Peer {
 
 pub(super) struct Borrowed {
     node: Arc<dyn JsonNode>,
-    local: Arc<Local>,
+    local: Arc<LocalFiles>,
     /// Each copy, with the time at which it expires.
     copies: Mutex<HashMap<String, (Arc<Asset>, Instant)>>,
     /// A peer is locked during a request to it, so that a crowd of browsers causes one copy.
-    peers: Mutex<BTreeMap<NodeName, Arc<tokio::sync::Mutex<Peer>>>>,
+    peers: Mutex<BTreeMap<NodeName, Arc<tokio::sync::Mutex<PeerListing>>>>,
 }
 
 impl Borrowed {
     /// Offers this node's files to the others. Inside a runtime, it also starts to copy theirs.
-    pub(super) fn start(node: Arc<dyn JsonNode>, local: Arc<Local>) -> Arc<Borrowed> {
+    pub(super) fn start(node: Arc<dyn JsonNode>, local: Arc<LocalFiles>) -> Arc<Borrowed> {
         let borrowed = Arc::new(Borrowed { node, local, copies: Mutex::default(), peers: Mutex::default() });
         let weak = Arc::downgrade(&borrowed);
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
@@ -101,7 +101,7 @@ impl Borrowed {
         self.copies().get(name).map(|(asset, _)| asset.clone())
     }
 
-    fn peers(&self) -> BTreeMap<NodeName, Arc<tokio::sync::Mutex<Peer>>> {
+    fn peers(&self) -> BTreeMap<NodeName, Arc<tokio::sync::Mutex<PeerListing>>> {
         let members = self.node.members().into_iter().filter(|member| *member.name != *self.node.id());
         let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
         *peers = members.map(|it| (it.name.clone(), peers.get(&it.name).cloned().unwrap_or_default())).collect();
@@ -112,7 +112,7 @@ impl Borrowed {
         timeout(time, self.node.users()?.ask_for_files(member, request.to_string().into())).await.ok()?
     }
 
-    async fn list(&self, member: &NodeName, peer: &mut Peer) {
+    async fn list(&self, member: &NodeName, peer: &mut PeerListing) {
         if let Some(due_at) = peer.due_at {
             sleep_until(due_at).await;
         }
@@ -128,7 +128,7 @@ impl Borrowed {
     }
 
     /// Copies a file of a peer's listing, unless there is a copy.
-    async fn take(&self, member: &NodeName, peer: &mut Peer, name: &str) -> Option<Arc<Asset>> {
+    async fn take(&self, member: &NodeName, peer: &mut PeerListing, name: &str) -> Option<Arc<Asset>> {
         if let Some(copy) = self.copy(name) {
             return Some(copy);
         }

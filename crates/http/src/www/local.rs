@@ -19,17 +19,18 @@ const SETTLED: Duration = Duration::from_secs(2);
 type Stamp = (u64, u64, Option<SystemTime>, bool);
 
 /// Concurrent requests for one file wait for the first to read it.
-type Slot = Arc<OnceLock<Option<Arc<Asset>>>>;
+type AssetSlot = Arc<OnceLock<Option<Arc<Asset>>>>;
 
-pub(super) struct Local {
+/// The static files in this node's own folder, with a cache.
+pub(super) struct LocalFiles {
     pub(super) folder: Folder,
     /// By real path, and by name in lower case: some file systems accept any case.
-    cache: Mutex<HashMap<(PathBuf, String), (Stamp, Slot)>>,
+    cache: Mutex<HashMap<(PathBuf, String), (Stamp, AssetSlot)>>,
 }
 
-impl Local {
-    pub(super) fn new(folder: Folder) -> Local {
-        Local { folder, cache: Mutex::default() }
+impl LocalFiles {
+    pub(super) fn new(folder: Folder) -> LocalFiles {
+        LocalFiles { folder, cache: Mutex::default() }
     }
 
     /// Returns a public file. This blocks.
@@ -41,7 +42,7 @@ impl Local {
         let slot = {
             let mut cache = lock();
             if cache.get(&key).is_none_or(|(known, _)| *known != stamp) {
-                let cost = |(_, slot): &(Stamp, Slot)| Some(slot.get()?.as_ref()?.cost());
+                let cost = |(_, slot): &(Stamp, AssetSlot)| Some(slot.get()?.as_ref()?.cost());
                 let mut bytes: usize = cache.values().filter_map(cost).sum();
                 cache.retain(|_, entry| {
                     let is_idle = entry.1.get().is_some_and(|asset| asset.as_ref().is_none_or(|it| it.is_idle()));
@@ -49,7 +50,7 @@ impl Local {
                     bytes = bytes.saturating_sub(cost(entry).filter(|_| is_dropped).unwrap_or(0));
                     !is_dropped
                 });
-                cache.insert(key.clone(), (stamp, Slot::default()));
+                cache.insert(key.clone(), (stamp, AssetSlot::default()));
             }
             cache[&key].1.clone()
         };

@@ -15,7 +15,7 @@ use crate::protocol::assets::OPENAPI;
 use crate::www::asset::Asset;
 use crate::www::borrowed::Borrowed;
 use crate::www::folder::{Folder, is_visible};
-use crate::www::local::Local;
+use crate::www::local::LocalFiles;
 use crate::www::names::is_shared;
 
 const INDEX: &str = "index.html";
@@ -24,7 +24,7 @@ const INDEX: &str = "index.html";
 const READERS_MAX: usize = 16;
 
 pub(crate) struct Site {
-    local: Arc<Local>,
+    local: Arc<LocalFiles>,
     readers: Arc<Semaphore>,
     /// `None` except on the users' port.
     borrowed: Option<Arc<Borrowed>>,
@@ -33,7 +33,7 @@ pub(crate) struct Site {
 impl Site {
     /// With a `node`, the site shares its hashed files with those of the other nodes.
     pub(crate) fn new(directory: PathBuf, private: Vec<PathBuf>, node: Option<Arc<dyn JsonNode>>) -> Site {
-        let local = Arc::new(Local::new(Folder { directory, private }));
+        let local = Arc::new(LocalFiles::new(Folder { directory, private }));
         Site {
             borrowed: node.map(|node| Borrowed::start(node, local.clone())),
             local,

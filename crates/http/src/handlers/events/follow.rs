@@ -36,12 +36,12 @@ pub(crate) async fn follow(
     }
     let [] = parameters(&uri, [])?;
     app.node.check_state().map_err(rooms_sleep)?;
-    let begun = Follower::begin(app.clone(), last_event_id(&headers)?);
-    feed(app, ending, stream::once(begun).filter_map(ready).flat_map(Follower::chunks))
+    let begun = FollowClient::begin(app.clone(), last_event_id(&headers)?);
+    feed(app, ending, stream::once(begun).filter_map(ready).flat_map(FollowClient::chunks))
 }
 
 /// One `/follow` client.
-struct Follower {
+struct FollowClient {
     app: Arc<AppState>,
     followed: Arc<Followed>,
     state: watch::Receiver<FollowEvent>,
@@ -51,12 +51,12 @@ struct Follower {
     ready: VecDeque<Bytes>,
 }
 
-impl Follower {
-    async fn begin(app: Arc<AppState>, last: Option<EventId>) -> Option<Follower> {
+impl FollowClient {
+    async fn begin(app: Arc<AppState>, last: Option<EventId>) -> Option<FollowClient> {
         let followed = app.follows.get(&app.node).await?;
         let seen = last.filter(|id| id.history == Some(followed.series)).map(|id| id.index.0);
         let ready = [format!("retry: {RETRY_MS}\n\n").into()].into();
-        Some(Follower { app, state: followed.state.clone(), followed, seen, ready })
+        Some(FollowClient { app, state: followed.state.clone(), followed, seen, ready })
     }
 
     fn chunks(self) -> impl Stream<Item = Bytes> {

@@ -22,7 +22,7 @@ use crate::context::query::parameters;
 use crate::context::scope::Scope;
 use crate::context::state_cache::Shown;
 use crate::handlers::events::sse::{RETRY_MS, feed};
-use crate::protocol::event_id::History;
+use crate::protocol::event_id::HistoryId;
 use crate::protocol::response::Refused;
 use crate::server::Ending;
 
@@ -53,9 +53,9 @@ pub(crate) async fn subscribe(
 /// A position that the node has already reached is accepted immediately. Otherwise the node may be lagging, or the
 /// position may not be in this history. A linearizable read distinguishes the two.
 async fn begin(app: Arc<AppState>, scope: Scope, start: EventId) -> Option<Following> {
-    let fits = |history: History| start.history.is_none_or(|seen| seen == history);
+    let fits = |history: HistoryId| start.history.is_none_or(|seen| seen == history);
     let status = app.node.status();
-    let mut history = History::of(&status);
+    let mut history = HistoryId::of(&status);
     let mut can_resume = fits(history) && start.index <= status.index;
     if status.cluster.is_none() || !can_resume {
         let index = loop {
@@ -65,7 +65,7 @@ async fn begin(app: Arc<AppState>, scope: Scope, start: EventId) -> Option<Follo
                 Err(ReadError::Deadline(..)) => tokio::time::sleep(PAUSE).await,
             }
         };
-        history = History::of(&app.node.status());
+        history = HistoryId::of(&app.node.status());
         can_resume = fits(history) && start.index <= index;
     }
     let first = format!("retry: {RETRY_MS}\n");
@@ -124,7 +124,7 @@ fn event_id(name: &str, text: &str) -> Result<EventId, Refused> {
     })
 }
 
-fn write_event(text: &mut String, history: History, kind: &str, index: Index, data: &Value) {
+fn write_event(text: &mut String, history: HistoryId, kind: &str, index: Index, data: &Value) {
     use std::fmt::Write;
     // Compact JSON contains no newlines, so one `data` line is enough.
     write!(text, "id: {history}-{index}\nevent: {kind}\ndata: {data}\n\n").expect("a string takes everything");
@@ -137,7 +137,7 @@ struct Following {
     /// Chunks queued for sending.
     ready: VecDeque<Bytes>,
     /// The cluster id and generation that prefix the event ids.
-    history: History,
+    history: HistoryId,
     /// The index of the last full state sent. Actions up to it are skipped.
     state_index: Index,
     events: BoxStream<'static, JsonNews>,
@@ -218,7 +218,7 @@ mod tests {
         let id = |index| Some(EventId { history: None, index: Index(index) });
         assert_eq!(EventId::parse("17"), id(17));
         assert_eq!(EventId::parse("18446744073709551615"), id(u64::MAX));
-        let history = History { cluster: 0x3f9a, generation: 5 };
+        let history = HistoryId { cluster: 0x3f9a, generation: 5 };
         let full = EventId { history: Some(history), index: Index(17) };
         assert_eq!(EventId::parse("3f9a.5-17"), Some(full));
         assert_eq!(EventId::parse(&format!("{history}-17")), Some(full));

@@ -15,8 +15,8 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use ureq::http::StatusCode;
 use ureq::{Agent, Proxy};
 
-use super::issuer::{DISCOVERY_PATH, Endpoint, IssuerUrlError, JwtError};
-use super::key::{self, Key};
+use super::issuer::{DISCOVERY_PATH, IssuerHost, IssuerUrlError, JwtError};
+use super::key::{self, VerificationKey};
 use super::token::{TENANT, Token, shown};
 use crate::tls::authorities::{blocking_client_config, explained};
 use crate::users::options::SignInError;
@@ -35,12 +35,13 @@ const DOCUMENT_BYTES_MAX: u64 = 256 << 10;
 /// The published keys of one issuer. Its task starts with the first sign-in, and ends when this is dropped.
 #[derive(Debug)]
 pub(super) struct Discovery {
-    shared: Arc<Shared>,
+    shared: Arc<KeyFetcher>,
     task: Mutex<Option<JoinHandle<()>>>,
 }
 
+/// The part of a [`Discovery`] that sign-ins share with its task.
 #[derive(Debug)]
-struct Shared {
+struct KeyFetcher {
     issuer: String,
     /// The address of the keys, or else that of the discovery document.
     url: String,
@@ -52,7 +53,7 @@ struct Shared {
 
 #[derive(Clone, Debug, Default)]
 struct Cache {
-    keys: Arc<[Key]>,
+    keys: Arc<[VerificationKey]>,
     /// The number of the last fetch that began, from 1.
     begun: u64,
     /// The number of the last fetch that ended.
@@ -121,7 +122,7 @@ impl Discovery {
     pub(super) fn new(issuer: &str, jwks: Option<&str>) -> Result<Discovery, JwtError> {
         let discovery = || format!("{}{DISCOVERY_PATH}", issuer.replace(TENANT, "common").trim_end_matches('/'));
         let url = jwks.map_or_else(discovery, str::to_owned);
-        let endpoint = Endpoint::parse(&url).map_err(|why| match jwks {
+        let endpoint = IssuerHost::parse(&url).map_err(|why| match jwks {
             Some(_) => JwtError(format!("the jwks of the issuer {issuer} is invalid: {why}")),
             None => {
                 JwtError(format!("the issuer {issuer} is not a URL, so it needs jwks=URL or a key file (--issuer-key)"))
@@ -134,7 +135,7 @@ impl Discovery {
             )));
         }
         let cache = watch::Sender::new(Cache::default());
-        let shared = Shared {
+        let shared = KeyFetcher {
             issuer: issuer.to_owned(),
             url,
             is_direct: jwks.is_some(),
@@ -204,7 +205,7 @@ impl Drop for Discovery {
     }
 }
 
-async fn refresh(shared: Arc<Shared>) {
+async fn refresh(shared: Arc<KeyFetcher>) {
     let mut pause = RETRY_PAUSE;
     loop {
         let _ = timeout(pause, shared.wanted.notified()).await;
@@ -242,9 +243,9 @@ async fn refresh(shared: Arc<Shared>) {
     }
 }
 
-impl Shared {
+impl KeyFetcher {
     /// Returns the usable keys, and the reason for skipping each other key. Blocks for up to [`FETCH_TIME`].
-    fn fetch(&self) -> Result<(Vec<Key>, Vec<String>), KeyFetchError> {
+    fn fetch(&self) -> Result<(Vec<VerificationKey>, Vec<String>), KeyFetchError> {
         let deadline = std::time::Instant::now() + FETCH_TIME;
         let url = &if self.is_direct { self.url.clone() } else { self.discover(deadline)? };
         let set = self.get(url, deadline)?;
@@ -293,8 +294,8 @@ impl Shared {
     }
 
     /// Checks that a URL may be requested. A remote issuer must not direct plain requests to this machine's ports.
-    fn allowed(&self, url: &str) -> Result<Endpoint, IssuerUrlError> {
-        let endpoint = Endpoint::parse(url)?;
+    fn allowed(&self, url: &str) -> Result<IssuerHost, IssuerUrlError> {
+        let endpoint = IssuerHost::parse(url)?;
         if endpoint.is_https || (self.is_loopback && endpoint.is_loopback()) {
             Ok(endpoint)
         } else {

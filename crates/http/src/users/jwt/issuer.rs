@@ -6,7 +6,7 @@ use std::path::Path;
 use conflux::{address, secret, text};
 use ureq::http::Uri;
 
-use super::key::Key;
+use super::key::VerificationKey;
 use super::key_file;
 use super::token::{Rule, TENANT};
 
@@ -75,7 +75,7 @@ pub struct Issuer {
     /// The value of the setting `jwks`.
     pub(super) jwks: Option<String>,
     /// The keys of the key file, if there is one.
-    pub(super) keys: Option<Vec<Key>>,
+    pub(super) keys: Option<Vec<VerificationKey>>,
 }
 
 impl Issuer {
@@ -213,21 +213,21 @@ fn host_of(id: &str) -> Result<Option<String>, IssuerIdError> {
     if id.ends_with(DISCOVERY_PATH) {
         return Err(IssuerIdError::DiscoveryPath);
     }
-    Ok(Some(Endpoint::parse(&id.replace(TENANT, "common"))?.host))
+    Ok(Some(IssuerHost::parse(&id.replace(TENANT, "common"))?.host))
 }
 
 /// The path of the discovery document, below the issuer's URL.
 pub(super) const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";
 
 /// The scheme and host of a URL, as the HTTP client reads them.
-pub(super) struct Endpoint {
+pub(super) struct IssuerHost {
     /// In lower case. An IPv6 address has brackets.
     host: String,
     pub(super) is_https: bool,
 }
 
-impl Endpoint {
-    pub(super) fn parse(url: &str) -> Result<Endpoint, IssuerUrlError> {
+impl IssuerHost {
+    pub(super) fn parse(url: &str) -> Result<IssuerHost, IssuerUrlError> {
         let uri = url.parse::<Uri>().map_err(|_| IssuerUrlError::Malformed)?;
         let (Some(scheme @ ("http" | "https")), Some(authority)) = (uri.scheme_str(), uri.authority()) else {
             return Err(IssuerUrlError::Malformed);
@@ -239,7 +239,7 @@ impl Endpoint {
         if host.is_empty() || (authority.as_str() != host && authority.port_u16().is_none()) {
             return Err(IssuerUrlError::Malformed);
         }
-        Ok(Endpoint { host: host.to_ascii_lowercase(), is_https: scheme == "https" })
+        Ok(IssuerHost { host: host.to_ascii_lowercase(), is_https: scheme == "https" })
     }
 
     pub(super) fn is_loopback(&self) -> bool {

@@ -12,8 +12,9 @@ use super::token::{Token, shown};
 /// RFC 7518, section 3.2, requires a secret at least as long as the hash.
 const SECRET_BYTES_MIN: usize = 32;
 
+/// A key that verifies the signatures of one algorithm.
 #[derive(Clone)]
-pub(super) struct Key {
+pub(super) struct VerificationKey {
     /// The key's id (`kid`). A key without one is tried for every token.
     id: Option<String>,
     /// The only `iss` for which the key signs. Entra publishes the keys of all tenants together, and marks them so.
@@ -62,10 +63,11 @@ pub(super) struct Mismatch {
 }
 
 /// Checks the token's signature. Its header only selects among the keys.
-pub(super) fn verify(keys: &[Key], token: &Token<'_>, has_tenants: bool) -> Result<(), Mismatch> {
-    let may_match = |key: &&Key| key.id.is_none() || token.key_id.is_none() || key.id == token.key_id;
-    let is_for_tenant = |key: &&Key| !has_tenants || key.issuer.as_ref().is_none_or(|issuer| token.is_from(issuer));
-    let candidates: Vec<&Key> = keys.iter().filter(is_for_tenant).filter(may_match).collect();
+pub(super) fn verify(keys: &[VerificationKey], token: &Token<'_>, has_tenants: bool) -> Result<(), Mismatch> {
+    let may_match = |key: &&VerificationKey| key.id.is_none() || token.key_id.is_none() || key.id == token.key_id;
+    let is_for_tenant =
+        |key: &&VerificationKey| !has_tenants || key.issuer.as_ref().is_none_or(|issuer| token.is_from(issuer));
+    let candidates: Vec<&VerificationKey> = keys.iter().filter(is_for_tenant).filter(may_match).collect();
     let algorithm = canonical(&token.algorithm);
     if candidates.iter().any(|key| key.algorithm == algorithm && key.verifies(token)) {
         return Ok(());
@@ -92,7 +94,7 @@ fn canonical(algorithm: &str) -> &str {
 }
 
 /// Returns the usable keys of a JWK set, and the reason for skipping each other key. Keys for encryption are omitted.
-pub(super) fn from_set(set: &[Value], are_secrets_allowed: bool) -> (Vec<Key>, Vec<String>) {
+pub(super) fn from_set(set: &[Value], are_secrets_allowed: bool) -> (Vec<VerificationKey>, Vec<String>) {
     let mut keys = Vec::new();
     let mut skipped = Vec::new();
     for (number, jwk) in (1_usize..).zip(set) {
@@ -100,7 +102,7 @@ pub(super) fn from_set(set: &[Value], are_secrets_allowed: bool) -> (Vec<Key>, V
         if jwk["use"].as_str().is_some_and(|it| it != "sig") || jwk["key_ops"].as_array().is_some_and(lacks_verify) {
             continue;
         }
-        match Key::from_jwk(jwk) {
+        match VerificationKey::from_jwk(jwk) {
             Ok(key) if key.is_secret() && !are_secrets_allowed => {
                 skipped.push(format!("key {number}: it is a shared secret, so anyone who reads it can sign"));
             }
@@ -125,9 +127,9 @@ pub(super) fn decode_base64(text: &str) -> Option<Vec<u8>> {
     BASE64_URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok()
 }
 
-impl Key {
+impl VerificationKey {
     /// Creates an RSA key from its big-endian modulus and exponent.
-    pub(super) fn rsa(n: &[u8], e: &[u8], algorithm: &str) -> Result<Key, UnusableKey> {
+    pub(super) fn rsa(n: &[u8], e: &[u8], algorithm: &str) -> Result<VerificationKey, UnusableKey> {
         let (algorithm, parameters) = match algorithm {
             "RS256" => ("RS256", &signature::RSA_PKCS1_2048_8192_SHA256),
             "RS384" => ("RS384", &signature::RSA_PKCS1_2048_8192_SHA384),
@@ -142,7 +144,7 @@ impl Key {
         if !(2048..=8192).contains(&bits) {
             return Err(UnusableKey::RsaSize { bits });
         }
-        Ok(Key {
+        Ok(VerificationKey {
             id: None,
             issuer: None,
             algorithm,
@@ -151,7 +153,7 @@ impl Key {
     }
 
     /// Creates a key from a point on a curve. Points on the NIST curves are in the uncompressed form of SEC 1.
-    pub(super) fn point(curve: &str, point: Vec<u8>) -> Result<Key, UnusableKey> {
+    pub(super) fn point(curve: &str, point: Vec<u8>) -> Result<VerificationKey, UnusableKey> {
         let (algorithm, verifier, bytes): (&'static str, &'static dyn VerificationAlgorithm, usize) = match curve {
             "P-256" => ("ES256", &signature::ECDSA_P256_SHA256_FIXED, 65),
             "P-384" => ("ES384", &signature::ECDSA_P384_SHA384_FIXED, 97),
@@ -161,21 +163,21 @@ impl Key {
         if point.len() != bytes {
             return Err(UnusableKey::PointSize { curve: curve.to_owned(), bytes: point.len(), expected: bytes });
         }
-        Ok(Key { id: None, issuer: None, algorithm, material: Material::Point(verifier, point) })
+        Ok(VerificationKey { id: None, issuer: None, algorithm, material: Material::Point(verifier, point) })
     }
 
-    pub(super) fn secret(secret: Vec<u8>) -> Result<Key, UnusableKey> {
+    pub(super) fn secret(secret: Vec<u8>) -> Result<VerificationKey, UnusableKey> {
         if secret.len() < SECRET_BYTES_MIN {
             return Err(UnusableKey::ShortSecret { bytes: secret.len() });
         }
-        Ok(Key { id: None, issuer: None, algorithm: "HS256", material: Material::Secret(secret) })
+        Ok(VerificationKey { id: None, issuer: None, algorithm: "HS256", material: Material::Secret(secret) })
     }
 
     pub(super) fn is_secret(&self) -> bool {
         matches!(self.material, Material::Secret(_))
     }
 
-    fn from_jwk(jwk: &Value) -> Result<Key, UnusableKey> {
+    fn from_jwk(jwk: &Value) -> Result<VerificationKey, UnusableKey> {
         if jwk.get("d").is_some() {
             return Err(UnusableKey::Private);
         }
@@ -185,16 +187,20 @@ impl Key {
         let curve = jwk["crv"].as_str().unwrap_or_default();
         let key = match jwk["kty"].as_str() {
             // RS256 is the default of OpenID Connect.
-            Some("RSA") => Key::rsa(&bytes("n")?, &bytes("e")?, algorithm.unwrap_or("RS256")),
-            Some("EC") => Key::point(curve, [vec![4], bytes("x")?, bytes("y")?].concat()),
-            Some("OKP") => Key::point(curve, bytes("x")?),
-            Some("oct") => Key::secret(bytes("k")?),
+            Some("RSA") => VerificationKey::rsa(&bytes("n")?, &bytes("e")?, algorithm.unwrap_or("RS256")),
+            Some("EC") => VerificationKey::point(curve, [vec![4], bytes("x")?, bytes("y")?].concat()),
+            Some("OKP") => VerificationKey::point(curve, bytes("x")?),
+            Some("oct") => VerificationKey::secret(bytes("k")?),
             _ => Err(UnusableKey::UnknownType),
         }?;
         if let Some(other) = algorithm.filter(|it| *it != key.algorithm) {
             return Err(UnusableKey::OtherAlgorithm { algorithm: other.to_owned(), supported: key.algorithm });
         }
-        Ok(Key { id: jwk["kid"].as_str().map(str::to_owned), issuer: jwk["issuer"].as_str().map(str::to_owned), ..key })
+        Ok(VerificationKey {
+            id: jwk["kid"].as_str().map(str::to_owned),
+            issuer: jwk["issuer"].as_str().map(str::to_owned),
+            ..key
+        })
     }
 
     fn verifies(&self, token: &Token<'_>) -> bool {
@@ -210,7 +216,7 @@ impl Key {
 }
 
 /// Omits the material, which may be a secret.
-impl fmt::Debug for Key {
+impl fmt::Debug for VerificationKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Key").field("id", &self.id).field("algorithm", &self.algorithm).finish_non_exhaustive()
     }

@@ -6,7 +6,7 @@ use std::path::Path;
 use conflux::{secret, text, text_file};
 use serde_json::Value;
 
-use super::key::{self, Key, UnusableKey, decode_base64};
+use super::key::{self, UnusableKey, VerificationKey, decode_base64};
 
 const FILE_BYTES_MAX: u64 = 256 << 10;
 
@@ -72,16 +72,16 @@ pub(super) enum IssuerKeysError {
     SeveralLines,
 }
 
-pub(super) fn read(path: &Path) -> Result<Vec<Key>, IssuerKeysError> {
+pub(super) fn read(path: &Path) -> Result<Vec<VerificationKey>, IssuerKeysError> {
     let keys = parse(&text_file::read(path, FILE_BYTES_MAX)?)?;
     // This read warns if other users can read the file, which is harmless for a public key. A pipe has only one read.
-    if keys.iter().any(Key::is_secret) && path.is_file() {
+    if keys.iter().any(VerificationKey::is_secret) && path.is_file() {
         secret::read_text(path, FILE_BYTES_MAX)?;
     }
     Ok(keys)
 }
 
-pub(super) fn parse(text: &str) -> Result<Vec<Key>, IssuerKeysError> {
+pub(super) fn parse(text: &str) -> Result<Vec<VerificationKey>, IssuerKeysError> {
     let text = text::trimmed(text);
     if text.starts_with('{') {
         from_json(text)
@@ -98,7 +98,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<Key>, IssuerKeysError> {
                  user can sign in, leave only the secret in the file"
             );
         }
-        Ok(vec![Key::secret(text.as_bytes().to_vec())?])
+        Ok(vec![VerificationKey::secret(text.as_bytes().to_vec())?])
     }
 }
 
@@ -109,7 +109,7 @@ fn is_decorated(text: &str) -> bool {
         || ['"', '\''].iter().any(|quote| text.starts_with(*quote) && text.ends_with(*quote))
 }
 
-fn from_json(text: &str) -> Result<Vec<Key>, IssuerKeysError> {
+fn from_json(text: &str) -> Result<Vec<VerificationKey>, IssuerKeysError> {
     let json: Value = conflux::plain_json::from_str(text).map_err(IssuerKeysError::InvalidJson)?;
     let set = json["keys"].as_array().map_or(std::slice::from_ref(&json), Vec::as_slice);
     if set.iter().any(|jwk| jwk.get("d").is_some()) {
@@ -126,7 +126,7 @@ fn from_json(text: &str) -> Result<Vec<Key>, IssuerKeysError> {
 }
 
 /// Parses the text that follows one [`BEGIN`].
-fn from_pem(section: &str) -> Result<Key, IssuerKeysError> {
+fn from_pem(section: &str) -> Result<VerificationKey, IssuerKeysError> {
     let (label, rest) = section.split_once("-----").ok_or(IssuerKeysError::DamagedPem)?;
     let (content, _) = rest.split_once("-----END ").ok_or(IssuerKeysError::DamagedPem)?;
     // A variable that was printed verbatim may contain line breaks as two-character escapes.
@@ -140,7 +140,7 @@ fn from_pem(section: &str) -> Result<Key, IssuerKeysError> {
 }
 
 /// Parses a `SubjectPublicKeyInfo` (RFC 5280).
-fn from_key_info(der: &[u8]) -> Result<Key, IssuerKeysError> {
+fn from_key_info(der: &[u8]) -> Result<VerificationKey, IssuerKeysError> {
     let (info, _) = element(der, SEQUENCE).ok_or(IssuerKeysError::DamagedPem)?;
     let (algorithm, rest) = element(info, SEQUENCE).ok_or(IssuerKeysError::DamagedPem)?;
     // A bit string starts with the number of unused bits.
@@ -148,19 +148,19 @@ fn from_key_info(der: &[u8]) -> Result<Key, IssuerKeysError> {
         element(rest, BIT_STRING).and_then(|(bits, _)| bits.strip_prefix(b"\0")).ok_or(IssuerKeysError::DamagedPem)?;
     match algorithm {
         RSA => from_pkcs1(key),
-        P256 => Ok(Key::point("P-256", key.to_vec())?),
-        P384 => Ok(Key::point("P-384", key.to_vec())?),
-        ED25519 => Ok(Key::point("Ed25519", key.to_vec())?),
+        P256 => Ok(VerificationKey::point("P-256", key.to_vec())?),
+        P384 => Ok(VerificationKey::point("P-384", key.to_vec())?),
+        ED25519 => Ok(VerificationKey::point("Ed25519", key.to_vec())?),
         _ => Err(IssuerKeysError::UnknownAlgorithm),
     }
 }
 
 /// Parses an `RSAPublicKey` (RFC 8017).
-fn from_pkcs1(der: &[u8]) -> Result<Key, IssuerKeysError> {
+fn from_pkcs1(der: &[u8]) -> Result<VerificationKey, IssuerKeysError> {
     let (numbers, _) = element(der, SEQUENCE).ok_or(IssuerKeysError::DamagedPem)?;
     let (n, rest) = element(numbers, INTEGER).ok_or(IssuerKeysError::DamagedPem)?;
     let (e, _) = element(rest, INTEGER).ok_or(IssuerKeysError::DamagedPem)?;
-    Ok(Key::rsa(n, e, "RS256")?)
+    Ok(VerificationKey::rsa(n, e, "RS256")?)
 }
 
 /// Returns the contents of the first DER element if it has this tag, and the bytes after it.

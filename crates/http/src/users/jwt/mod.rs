@@ -14,7 +14,7 @@ use conflux::Caller;
 use futures_core::future::BoxFuture;
 
 use self::discovery::Discovery;
-use self::key::Key;
+use self::key::VerificationKey;
 use self::token::{TENANT, Token, shown};
 use crate::users::options::{Authenticate, SignInError, SignedIn};
 
@@ -41,12 +41,13 @@ pub use issuer::{Issuer, JwtError};
 /// ```
 #[derive(Clone, Debug)]
 pub struct Jwt {
-    issuers: Vec<(Issuer, Keys)>,
+    issuers: Vec<(Issuer, IssuerKeys)>,
 }
 
+/// The source of an issuer's keys.
 #[derive(Clone, Debug)]
-enum Keys {
-    File(Vec<Key>),
+enum IssuerKeys {
+    File(Vec<VerificationKey>),
     Discovered(Arc<Discovery>),
 }
 
@@ -78,7 +79,7 @@ impl Jwt {
                 audiences[0]
             )));
         }
-        let mut trusted: Vec<(Issuer, Keys)> = Vec::new();
+        let mut trusted: Vec<(Issuer, IssuerKeys)> = Vec::new();
         for mut issuer in issuers {
             for (other, _) in &trusted {
                 check_distinct(other, &issuer)?;
@@ -109,7 +110,7 @@ impl Jwt {
     }
 
     /// Returns the issuer that a token names. One that is listed by itself takes precedence over a tenant of another.
-    fn issuer_of(&self, token: &Token<'_>) -> Result<&(Issuer, Keys), SignInError> {
+    fn issuer_of(&self, token: &Token<'_>) -> Result<&(Issuer, IssuerKeys), SignInError> {
         let is_named = |issuer: &Issuer| issuer.spellings().any(|id| token.is_from(id));
         let named = self.issuers.iter().filter(|(issuer, _)| is_named(issuer));
         named.min_by_key(|(issuer, _)| issuer.has_tenants()).ok_or_else(|| {
@@ -129,9 +130,9 @@ impl Jwt {
         let token = Token::parse(text).map_err(refused)?;
         let (issuer, keys) = self.issuer_of(&token)?;
         match keys {
-            Keys::File(keys) => key::verify(keys, &token, issuer.has_tenants())
+            IssuerKeys::File(keys) => key::verify(keys, &token, issuer.has_tenants())
                 .map_err(|mismatch| SignInError::Refused(mismatch.why))?,
-            Keys::Discovered(discovery) => discovery.verify(&token).await?,
+            IssuerKeys::Discovered(discovery) => discovery.verify(&token).await?,
         }
         let claims = token.claims(&issuer.rules, SystemTime::now()).map_err(refused)?;
         // A subject is unique only within its tenant.
@@ -189,12 +190,12 @@ fn bind(issuer: &mut Issuer, audiences: &[&str]) -> Result<(), JwtError> {
     Ok(())
 }
 
-fn keys_of(issuer: &mut Issuer) -> Result<Keys, JwtError> {
+fn keys_of(issuer: &mut Issuer) -> Result<IssuerKeys, JwtError> {
     let problem = match (issuer.keys.take(), issuer.jwks.as_deref()) {
-        (Some(keys), None | Some("file")) => return Ok(Keys::File(keys)),
+        (Some(keys), None | Some("file")) => return Ok(IssuerKeys::File(keys)),
         (Some(_), Some(_)) => "has both a key file and jwks=URL; remove one",
         (None, Some("file")) => "has jwks=file, but no key file is given (--issuer-key)",
-        (None, jwks) => return Ok(Keys::Discovered(Arc::new(Discovery::new(&issuer.id, jwks)?))),
+        (None, jwks) => return Ok(IssuerKeys::Discovered(Arc::new(Discovery::new(&issuer.id, jwks)?))),
     };
     Err(JwtError(format!("the issuer {} {problem}", issuer.id)))
 }
