@@ -33,7 +33,7 @@ use crate::incident::args::ReplayOptions;
         perform append '\"foo\"'     perform at a running node\n  conflux log                        its recent \
         calls"
 )]
-pub(crate) struct Program {
+pub(crate) struct ProgramArguments {
     #[command(subcommand)]
     pub(crate) command: ProgramCommand,
 }
@@ -413,7 +413,7 @@ mod tests {
 
     #[test]
     fn the_command_definitions_are_consistent() {
-        Program::command().debug_assert();
+        ProgramArguments::command().debug_assert();
         OwnProgram::command().debug_assert();
     }
 }

@@ -32,13 +32,13 @@ use clap::error::ErrorKind;
 use conflux_core::Container;
 use conflux_core::snapshot::carries_code;
 
-use crate::app::{OwnCommand, OwnProgram, Program, ProgramCommand, TlsCommand};
+use crate::app::{OwnCommand, OwnProgram, ProgramArguments, ProgramCommand, TlsCommand};
 #[cfg(feature = "bench")]
 use crate::commands::bench::Counter;
 #[cfg(feature = "bench")]
 use crate::commands::bench::args::BenchOptions;
 use crate::commands::dev::hot_reload::Edits;
-use crate::commands::node::Settings;
+use crate::commands::node::NodeSettings;
 use crate::commands::recover::{kept, verify};
 use crate::commands::remote::RemoteCommand;
 use crate::container::factory::{Factory, SharedFactory};
@@ -46,7 +46,7 @@ use crate::container::invariant::Guarding;
 #[cfg(feature = "scripts")]
 use crate::container::script::ScriptFactory;
 use crate::incident::args::ReplayOptions;
-use crate::incident::replay::Found;
+use crate::incident::replay::IncidentFile;
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::tell;
 use crate::ui::quote::quoted_path;
@@ -68,14 +68,14 @@ pub fn read_import(bytes: &[u8], method: Option<String>) -> Result<Vec<u64>, Str
 #[must_use]
 pub fn program() -> ExitCode {
     let name = "conflux".to_owned();
-    run(&name, |program: Program| match program.command {
+    run(&name, |program: ProgramArguments| match program.command {
         ProgramCommand::Dev { app, no_check, watch, options } => {
             let factory = ScriptFactory::for_dev(&app, !no_check)?;
             let edits = watch.then(|| Edits::watch(&app, !no_check, &factory));
             block_on(None, commands::dev::run(factory, options, edits))
         }
         ProgramCommand::Node { app, arguments } => {
-            let settings = Settings::of(app, *arguments)?;
+            let settings = NodeSettings::of(app, *arguments)?;
             let app = settings.app.as_deref().ok_or_else(|| {
                 Refusal::new("no container given: use conflux node APP.js, or set app = \"APP.js\" in conflux.toml")
             })?;
@@ -153,7 +153,7 @@ pub fn main<C: Container>(container: C) -> ExitCode {
     run(&name, |program: OwnProgram| match program.command {
         OwnCommand::Dev { options } => block_on(None, commands::dev::run(Guarding::new(factory), options, None)),
         OwnCommand::Node { arguments } => {
-            block_on(None, commands::node::run(unchecked(factory), Settings::of(None, *arguments)?))
+            block_on(None, commands::node::run(unchecked(factory), NodeSettings::of(None, *arguments)?))
         }
         OwnCommand::Recover { arguments } => commands::recover::recover(&unchecked(factory), &arguments),
         OwnCommand::Restore { options } => commands::recover::restore(&unchecked(factory), &options),
@@ -217,7 +217,12 @@ fn with_full_stack(work: impl FnOnce() -> Result<Exit, Refusal> + Send) -> Resul
 }
 
 /// Replays an incident or writes a test from it. `check` is the command that runs a test, without the file name.
-fn replayed<F: Factory>(factory: F, incident: Found, options: ReplayOptions, check: &str) -> Result<Exit, Refusal> {
+fn replayed<F: Factory>(
+    factory: F,
+    incident: IncidentFile,
+    options: ReplayOptions,
+    check: &str,
+) -> Result<Exit, Refusal> {
     match &options.test {
         Some(directory) => incident::regression::write(&factory, &incident, &options, directory, check),
         None => block_on(None, incident::replay::run(factory, incident, options)),

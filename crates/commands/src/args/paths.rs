@@ -104,7 +104,7 @@ pub(crate) fn parsed_from<P: Parser>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::app::{Program, ProgramCommand, TlsCommand};
+    use crate::app::{ProgramArguments, ProgramCommand, TlsCommand};
 
     #[test]
     fn home_directory_prefixes_are_expanded() {
@@ -127,7 +127,7 @@ mod tests {
     #[test]
     fn all_commands_read_paths_alike() {
         let home = std::env::home_dir().expect("whoever tests has one");
-        let read = |line: &[&str]| parsed_from::<Program>(line).expect("it is a command").command;
+        let read = |line: &[&str]| parsed_from::<ProgramArguments>(line).expect("it is a command").command;
         let ProgramCommand::Init(options) = read(&["conflux", "init", "$HOME/x"]) else { panic!("it is init") };
         assert_eq!(options.directory, home.join("x"));
         #[cfg(feature = "tls-init")]
@@ -141,6 +141,6 @@ mod tests {
         }
         let ProgramCommand::Dev { app, .. } = read(&["conflux", "dev", "~/x"]) else { panic!("it is dev") };
         assert_eq!(app, home.join("x"));
-        assert!(parsed_from::<Program>(["conflux", "backup", "$NOWHERE/x"]).is_err());
+        assert!(parsed_from::<ProgramArguments>(["conflux", "backup", "$NOWHERE/x"]).is_err());
     }
 }

@@ -68,7 +68,7 @@ mod tests {
     use clap::Parser;
 
     use super::*;
-    use crate::app::Program;
+    use crate::app::ProgramArguments;
 
     #[test]
     fn usage_errors_name_the_argument_and_help_in_one_line() {
@@ -101,8 +101,9 @@ mod tests {
             ),
         ] {
             let arguments: Vec<String> = line.split(' ').map(str::to_owned).collect();
-            let error = Program::try_parse_from(["conflux"].into_iter().chain(line.split(' ')));
-            let message = format_error::<Program>(&error.expect_err("the arguments are wrong"), "conflux", &arguments);
+            let error = ProgramArguments::try_parse_from(["conflux"].into_iter().chain(line.split(' ')));
+            let message =
+                format_error::<ProgramArguments>(&error.expect_err("the arguments are wrong"), "conflux", &arguments);
             assert!(parts.iter().all(|part| message.contains(part)), "{message}");
             assert_eq!(message.lines().count(), 1);
         }

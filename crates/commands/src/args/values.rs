@@ -56,12 +56,13 @@ fn bad_address(option: &str, given: &str, error: &AddressError) -> Refusal {
     }
 }
 
+/// The names and addresses of other nodes, as an option lists them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Peers(pub(crate) Vec<(String, String)>);
+pub(crate) struct PeerAddresses(pub(crate) Vec<(String, String)>);
 
 /// Parses `b=127.0.0.1:7002,c=127.0.0.1:7003`. Semicolons and spaces also separate peers. A name may contain spaces,
 /// but an address may not.
-pub(crate) fn peers(text: &str) -> Result<Peers, String> {
+pub(crate) fn peers(text: &str) -> Result<PeerAddresses, String> {
     let is_separator = |c: char| matches!(c, ',' | ';') || c.is_whitespace();
     let form = || "peers are written as b=127.0.0.1:7002,c=127.0.0.1:7003".to_owned();
     let mut peers = Vec::new();
@@ -77,7 +78,7 @@ pub(crate) fn peers(text: &str) -> Result<Peers, String> {
         peers.push((name.to_owned(), address.to_owned()));
         rest = next.trim_start_matches(is_separator);
     }
-    if peers.is_empty() { Err(form()) } else { Ok(Peers(peers)) }
+    if peers.is_empty() { Err(form()) } else { Ok(PeerAddresses(peers)) }
 }
 
 pub(crate) fn nodes(text: &str) -> Result<usize, String> {
@@ -131,7 +132,7 @@ mod tests {
 
     #[test]
     fn peer_lists_accept_common_separators() {
-        let expected = Peers(vec![("b".into(), "h:2".into()), ("Node C".into(), "tcp://h:3".into())]);
+        let expected = PeerAddresses(vec![("b".into(), "h:2".into()), ("Node C".into(), "tcp://h:3".into())]);
         for text in [
             "b=h:2,Node C=tcp://h:3",
             "b=h:2, Node C=tcp://h:3,",

@@ -34,20 +34,20 @@ Examples:
 Existing files are never overwritten.";
 
 /// The names and contents of files. A name that ends with `ignore` is written with a dot in front.
-type Files = &'static [(&'static str, &'static str)];
+type TemplateFiles = &'static [(&'static str, &'static str)];
 
 macro_rules! files {
     ($folder:literal: $($name:literal)*) => { &[$(($name, include_str!(concat!("../../templates/", $folder, $name)))),*] };
 }
 
-const SCRIPT: Files = files!("": "app.js" "conflux.d.ts" "lines.txt" "README.md");
-const WEB: Files = files!("web/": "src/app.ts" "src/poker.ts" "src/app.test.ts" "src/Table.tsx" "src/main.tsx"
+const SCRIPT: TemplateFiles = files!("": "app.js" "conflux.d.ts" "lines.txt" "README.md");
+const WEB: TemplateFiles = files!("web/": "src/app.ts" "src/poker.ts" "src/app.test.ts" "src/Table.tsx" "src/main.tsx"
     "src/accounts.tsx" "src/accounts-server.ts" "src/sign-in.ts" "src/style.css"
     "index.html" "run.js" "forward.js" "conflux.toml" "deploy.json" "Dockerfile" "dockerignore" "package.json" "README.md");
-const REACT: Files = files!("react/": "src/app.ts" "src/store.ts" "src/Todos.tsx" "src/main.tsx" "src/style.css"
+const REACT: TemplateFiles = files!("react/": "src/app.ts" "src/store.ts" "src/Todos.tsx" "src/main.tsx" "src/style.css"
     "index.html" "dev.js" "package.json" "README.md");
 /// The files that both projects with Vite have.
-const VITE: Files = files!("react/": "tsconfig.json" "vite.config.js" "gitignore");
+const VITE: TemplateFiles = files!("react/": "tsconfig.json" "vite.config.js" "gitignore");
 
 /// The file with instructions for coding assistants. Other tools write it, too, so the user may already have one.
 const AGENTS: &str = "AGENTS.md";
@@ -86,7 +86,7 @@ fn write_script(command: &str, directory: &Path) -> Result<Exit, Refusal> {
     Ok(Exit::Good)
 }
 
-fn write_project(directory: &Path, files: Files, instructions: &str) -> Result<Exit, Refusal> {
+fn write_project(directory: &Path, files: TemplateFiles, instructions: &str) -> Result<Exit, Refusal> {
     // The npm package sets this variable if it was installed from a file instead of a registry.
     let file = std::env::var("CONFLUX_TGZ").ok();
     let dependency = file.as_ref().map(|file| format!(r#""conflux": {}"#, serde_json::json!(format!("file:{file}"))));

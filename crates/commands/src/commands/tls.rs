@@ -23,7 +23,8 @@ const AUTHORITY_DAYS: u32 = 3650;
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-struct Output {
+/// A file that is about to be written.
+struct PemFile {
     path: PathBuf,
     content: String,
     secret: bool,
@@ -38,8 +39,8 @@ pub(crate) fn init(directory: &Path, names: &[String], days: u32) -> Result<Exit
         (true, true) => load_authority(&ca, &ca_key)?,
         (false, false) => {
             let (pem, issuer) = make_authority()?;
-            outputs.push(Output { path: ca.clone(), content: pem, secret: false });
-            outputs.push(Output { path: ca_key.clone(), content: issuer.key().serialize_pem(), secret: true });
+            outputs.push(PemFile { path: ca.clone(), content: pem, secret: false });
+            outputs.push(PemFile { path: ca_key.clone(), content: issuer.key().serialize_pem(), secret: true });
             issuer
         }
         (there, _) => {
@@ -58,8 +59,8 @@ pub(crate) fn init(directory: &Path, names: &[String], days: u32) -> Result<Exit
         let stem = file_stem(name);
         let files =
             TlsFiles::new(directory.join(format!("{stem}.pem")), directory.join(format!("{stem}-key.pem")), ca.clone());
-        outputs.push(Output { path: files.cert.clone(), content: certificate, secret: false });
-        outputs.push(Output { path: files.key.clone(), content: key, secret: true });
+        outputs.push(PemFile { path: files.cert.clone(), content: certificate, secret: false });
+        outputs.push(PemFile { path: files.key.clone(), content: key, secret: true });
         created.push((name, files));
     }
     refuse_overwriting(&outputs)?;
@@ -163,7 +164,7 @@ fn file_stem(name: &str) -> String {
 }
 
 /// Fails, before anything is written, if a file already exists or two outputs have the same path.
-fn refuse_overwriting(outputs: &[Output]) -> Result<(), Refusal> {
+fn refuse_overwriting(outputs: &[PemFile]) -> Result<(), Refusal> {
     let existing: Vec<String> =
         outputs.iter().filter(|output| exists(&output.path)).map(|output| output.path.display().to_string()).collect();
     if !existing.is_empty() {

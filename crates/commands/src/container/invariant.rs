@@ -29,19 +29,20 @@ pub(crate) struct Guarded<C> {
     container: C,
     /// If this is false, the wrapper only forwards.
     is_checking: bool,
-    seen: Mutex<Seen>,
+    seen: Mutex<Violations>,
 }
 
+/// The violations of the invariant that have been found.
 #[derive(Default)]
-struct Seen {
+struct Violations {
     /// The errors of the invariant that have been recorded.
     reported: BTreeSet<String>,
-    broken: Vec<Broken>,
+    broken: Vec<NewViolation>,
 }
 
 /// A new violation of the invariant: the previous state satisfied it, or violated it with another message.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Broken {
+pub(crate) struct NewViolation {
     pub(crate) by: By,
     pub(crate) message: String,
 }
@@ -85,7 +86,7 @@ impl<F: Factory> Factory for Guarding<F> {
 
     fn findings(&self) -> Vec<String> {
         let name = self.name();
-        let describe = |Broken { by, message }| match by {
+        let describe = |NewViolation { by, message }| match by {
             By::Nothing => format!("the initial state broke the invariant ({name}): {message}"),
             By::Saving => format!("the saved state broke the invariant ({name}): {message}"),
             By::Action { index, action, .. } => {
@@ -111,11 +112,11 @@ impl<C: Container> Guarded<C> {
         &self.container
     }
 
-    pub(crate) fn take_broken(&self) -> Vec<Broken> {
+    pub(crate) fn take_broken(&self) -> Vec<NewViolation> {
         std::mem::take(&mut self.seen().broken)
     }
 
-    fn seen(&self) -> MutexGuard<'_, Seen> {
+    fn seen(&self) -> MutexGuard<'_, Violations> {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -136,7 +137,7 @@ impl<C: Container> Guarded<C> {
         let Some(message) = self.violation(state, None) else { return };
         let mut seen = self.seen();
         if seen.reported.insert(message.clone()) {
-            seen.broken.push(Broken { by, message });
+            seen.broken.push(NewViolation { by, message });
         }
     }
 }
@@ -185,7 +186,7 @@ impl<C: Container> Container for Guarded<C> {
             };
             let mut seen = self.seen();
             seen.reported.insert(message.clone());
-            seen.broken.push(Broken { by, message });
+            seen.broken.push(NewViolation { by, message });
         }
         Ok(())
     }

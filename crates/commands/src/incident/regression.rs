@@ -11,7 +11,7 @@ use conflux_core::Index;
 
 use crate::container::factory::Factory;
 use crate::incident::args::ReplayOptions;
-use crate::incident::replay::{self, Found};
+use crate::incident::replay::{self, IncidentFile};
 use crate::process::new_file;
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::{say, tell};
@@ -22,7 +22,7 @@ use crate::ui::quote::quoted_path;
 /// runs a test, without the file name.
 pub(crate) fn write<F: Factory>(
     factory: &F,
-    Found { path, incident }: &Found,
+    IncidentFile { path, incident }: &IncidentFile,
     options: &ReplayOptions,
     directory: &Path,
     check: &str,

@@ -20,13 +20,13 @@ use serde_json::Value;
 use time::OffsetDateTime;
 
 use crate::container::factory::Factory;
-use crate::container::invariant::{Broken as Unheld, By, Guarded, Guarding};
+use crate::container::invariant::{By, Guarded, Guarding, NewViolation};
 use crate::incident::args::ReplayOptions;
 use crate::process::interrupt::Interrupt;
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::json::{change_value, state_text};
 use crate::ui::output::{say, tell};
-use crate::ui::progress::{Progress, waiting};
+use crate::ui::progress::{ProgressDisplay, waiting};
 use crate::ui::text::shortened;
 
 const INCIDENT_BYTES_MAX: u64 = 64 << 30;
@@ -40,13 +40,14 @@ const SHOWN_CHARS: usize = 300;
 
 const BROKEN_MAX: usize = 10;
 
-pub(crate) struct Found {
+/// An incident, and the file from which it was read.
+pub(crate) struct IncidentFile {
     pub(crate) path: PathBuf,
     pub(crate) incident: Incident,
 }
 
 /// Reads an incident. Other kinds of file are rejected after their first bytes.
-pub(crate) fn read(path: &Path) -> Result<Found, Refusal> {
+pub(crate) fn read(path: &Path) -> Result<IncidentFile, Refusal> {
     let of_file = |error| Refusal::of_file(path, &error);
     // Check before opening, which would block on a pipe without a writer.
     let found = std::fs::metadata(path).map_err(of_file)?;
@@ -74,11 +75,11 @@ pub(crate) fn read(path: &Path) -> Result<Found, Refusal> {
     }
     file.take(INCIDENT_BYTES_MAX).read_to_end(&mut bytes).map_err(of_file)?;
     let incident = Incident::decode(&bytes.into()).map_err(|error| refused(error.to_string()))?;
-    Ok(Found { path: path.to_owned(), incident })
+    Ok(IncidentFile { path: path.to_owned(), incident })
 }
 
 /// Replays an incident, prints its actions or the final state, and compares the result with the recorded digest.
-pub(crate) async fn run<F: Factory>(factory: F, found: Found, options: ReplayOptions) -> Result<Exit, Refusal> {
+pub(crate) async fn run<F: Factory>(factory: F, found: IncidentFile, options: ReplayOptions) -> Result<Exit, Refusal> {
     let interrupt = Interrupt::listen();
     // Replay on a separate thread, so that signals are still handled.
     let factory = Guarding::new(factory);
@@ -95,7 +96,7 @@ pub(crate) async fn run<F: Factory>(factory: F, found: Found, options: ReplayOpt
 
 fn replay<F: Factory>(
     factory: &Guarding<F>,
-    Found { path, incident }: &Found,
+    IncidentFile { path, incident }: &IncidentFile,
     options: &ReplayOptions,
     interrupt: &Interrupt,
 ) -> Result<Exit, Refusal> {
@@ -130,7 +131,7 @@ fn replay<F: Factory>(
     }
     let committed = incident.committed.max(incident.applied);
     let bytes: u64 = incident.batches().map(|(_, bytes)| bytes.len() as u64).sum();
-    let mut walk = Walk {
+    let mut walk = IncidentReplay {
         factory,
         incident,
         options,
@@ -139,7 +140,7 @@ fn replay<F: Factory>(
         committed,
         store,
         output: BufWriter::with_capacity(BUFFER_BYTES, std::io::stdout().lock()),
-        progress: Progress::new(Some(bytes), "actions", !options.state),
+        progress: ProgressDisplay::new(Some(bytes), "actions", !options.state),
         skipped: 0,
         compared: None,
         violations: Vec::new(),
@@ -207,7 +208,8 @@ pub(crate) fn code_of<C: Container>(name: &str, container: &C, incident: &Incide
     Code::Changed
 }
 
-struct Walk<'a, F: Factory, W: Write> {
+/// The state of a replay while it applies an incident's log.
+struct IncidentReplay<'a, F: Factory, W: Write> {
     factory: &'a Guarding<F>,
     incident: &'a Incident,
     options: &'a ReplayOptions,
@@ -216,7 +218,7 @@ struct Walk<'a, F: Factory, W: Write> {
     committed: Option<EntryId>,
     store: Store<CheckedContainer<F>>,
     output: W,
-    progress: Progress,
+    progress: ProgressDisplay,
     skipped: u64,
     /// The index and state hash that the replay reached where the node had stopped applying, to compare with the hash
     /// that the node recorded.
@@ -232,7 +234,8 @@ struct Walk<'a, F: Factory, W: Write> {
 type CheckedContainer<F> = Arc<Guarded<<F as Factory>::Container>>;
 type State<F> = <<F as Factory>::Container as Container>::State;
 
-struct End<F: Factory> {
+/// The index and the state at which a replay stopped, and the reason.
+struct ReplayEnd<F: Factory> {
     index: Index,
     /// The state at `index`; `None` if the reducer failed in a batch and the failing action could not be identified.
     state: Option<Arc<State<F>>>,
@@ -247,7 +250,7 @@ enum Why {
     Stopped(String),
 }
 
-struct Broken<C: Container> {
+struct NewViolation<C: Container> {
     /// The actions of the same batch that were applied before the failing one.
     passed: Vec<Committed<C>>,
     action: Committed<C>,
@@ -256,8 +259,8 @@ struct Broken<C: Container> {
     before: Option<Arc<C::State>>,
 }
 
-impl<F: Factory, W: Write> Walk<'_, F, W> {
-    fn go(&mut self) -> Result<End<F>, Refusal> {
+impl<F: Factory, W: Write> IncidentReplay<'_, F, W> {
+    fn go(&mut self) -> Result<ReplayEnd<F>, Refusal> {
         for (id, bytes) in self.incident.batches() {
             let is_committed = Some(id) <= self.committed;
             if !is_committed && !self.options.uncommitted {
@@ -299,15 +302,15 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
     }
 
     /// Returns the replay's result when it ends after the last applied batch.
-    fn here(&self, why: Why) -> End<F> {
-        End { index: self.store.index(), state: Some(self.store.state().clone()), why }
+    fn here(&self, why: Why) -> ReplayEnd<F> {
+        ReplayEnd { index: self.store.index(), state: Some(self.store.state().clone()), why }
     }
 
     /// Returns the replay's result when the state machine refused the batch in log entry `id`. Its index may have
     /// advanced past `before`, but the state is unchanged.
-    fn halted(&self, id: EntryId, before: Index, halt: Halt) -> End<F> {
+    fn halted(&self, id: EntryId, before: Index, halt: Halt) -> ReplayEnd<F> {
         let why = Why::Stopped(format!("stopped after index {before}: {}", ReplayError::Halt { id, halt }));
-        End { index: before, state: Some(self.store.state().clone()), why }
+        ReplayEnd { index: before, state: Some(self.store.state().clone()), why }
     }
 
     /// Replays a batch up to the index `to` inside it. `known` says whether the batch is known to be committed.
@@ -317,7 +320,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         batch: &Batch<CheckedContainer<F>>,
         to: Index,
         known: bool,
-    ) -> Result<End<F>, Refusal> {
+    ) -> Result<ReplayEnd<F>, Refusal> {
         let before = self.store.index();
         let header = &batch.header;
         let is_allowed = match self.code {
@@ -334,7 +337,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         match reduced {
             Ok((actions, state)) => {
                 self.show(&actions, known)?;
-                Ok(End { index: to, state: Some(Arc::new(state)), why: Why::Asked })
+                Ok(ReplayEnd { index: to, state: Some(Arc::new(state)), why: Why::Asked })
             }
             Err(broken) => self.broken_at(id, *broken, known),
         }
@@ -342,11 +345,13 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
 
     /// Finds the action of a batch at which the reducer failed. The failure left the state machine mid-batch, so a new
     /// one replays the log up to that batch.
-    fn broken(&mut self, id: EntryId, before: Index, failure: &Failure, known: bool) -> Result<End<F>, Refusal> {
+    fn broken(&mut self, id: EntryId, before: Index, failure: &Failure, known: bool) -> Result<ReplayEnd<F>, Refusal> {
         match self.again(id) {
             Some(broken) => self.broken_at(id, *broken, known),
-            None if self.interrupt.exit().is_some() => Ok(End { index: before, state: None, why: Why::Interrupted }),
-            None => Ok(End {
+            None if self.interrupt.exit().is_some() => {
+                Ok(ReplayEnd { index: before, state: None, why: Why::Interrupted })
+            }
+            None => Ok(ReplayEnd {
                 index: before,
                 state: None,
                 why: Why::Stopped(format!(
@@ -357,7 +362,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         }
     }
 
-    fn again(&self, at: EntryId) -> Option<Box<Broken<CheckedContainer<F>>>> {
+    fn again(&self, at: EntryId) -> Option<Box<NewViolation<CheckedContainer<F>>>> {
         let container = Arc::new(self.factory.make().ok()?);
         let mut store = self.incident.store_by(container, self.code).ok()?;
         for (id, bytes) in self.incident.batches() {
@@ -373,7 +378,12 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         None
     }
 
-    fn broken_at(&mut self, id: EntryId, broken: Broken<CheckedContainer<F>>, known: bool) -> Result<End<F>, Refusal> {
+    fn broken_at(
+        &mut self,
+        id: EntryId,
+        broken: NewViolation<CheckedContainer<F>>,
+        known: bool,
+    ) -> Result<ReplayEnd<F>, Refusal> {
         self.show(&broken.passed, known)?;
         let JsonChange { index, action, origin, .. } = JsonChange::of(&broken.action);
         let action = shown(&action.to_string());
@@ -382,7 +392,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
             "stopped at index {index}: the reducer fails on {action}, performed at {origin} and in entry {id}: {failure}"
         );
         let before = Index(index.0.saturating_sub(1));
-        Ok(End { index: before, state: broken.before, why: Why::Stopped(why) })
+        Ok(ReplayEnd { index: before, state: broken.before, why: Why::Stopped(why) })
     }
 
     /// Prints actions, unless `--state` was given.
@@ -421,7 +431,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
 
     /// Records the invariant violations caused by an entry's actions.
     fn note(&mut self, id: EntryId) {
-        for Unheld { by, message } in self.store.container().take_broken() {
+        for NewViolation { by, message } in self.store.container().take_broken() {
             let By::Action { index, action, origin } = by else { continue };
             if index <= self.asked {
                 continue;
@@ -466,7 +476,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
     }
 
     /// Prints the state if requested, and reports the result of the replay.
-    fn end(mut self, end: End<F>) -> Result<Exit, Refusal> {
+    fn end(mut self, end: ReplayEnd<F>) -> Result<Exit, Refusal> {
         self.output.flush().map_err(|error| Refusal::of_output(&error))?;
         self.print_violations();
         if let (Why::Interrupted, Some(exit)) = (&end.why, self.interrupt.exit()) {
@@ -579,7 +589,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
     }
 
     /// Prints the final index and state hash, and why that hash was not compared with the recorded one.
-    fn print_position(&self, end: &End<F>, digest: Option<Result<Digest, String>>) {
+    fn print_position(&self, end: &ReplayEnd<F>, digest: Option<Result<Digest, String>>) {
         let digest = match digest {
             Some(Ok(digest)) => format!("the state has digest {digest}"),
             Some(Err(error)) => format!("the state has no digest ({error})"),
@@ -599,7 +609,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
 fn through<C: Container>(
     store: &Store<C>,
     mut actions: Vec<Committed<C>>,
-) -> Result<(Vec<Committed<C>>, C::State), Box<Broken<C>>> {
+) -> Result<(Vec<Committed<C>>, C::State), Box<NewViolation<C>>> {
     let reduce = |state: &mut C::State, actions: &[Committed<C>]| {
         let failed =
             |(nth, action): (usize, &Committed<C>)| Some((nth, action.reduce(store.container(), state).err()?));
@@ -612,7 +622,7 @@ fn through<C: Container>(
     let is_before = reduce(&mut before, &actions[..nth]).is_none();
     actions.truncate(nth + 1);
     let action = actions.pop().expect("this is the action that failed");
-    Err(Box::new(Broken { passed: actions, action, failure, before: is_before.then(|| Arc::new(before)) }))
+    Err(Box::new(NewViolation { passed: actions, action, failure, before: is_before.then(|| Arc::new(before)) }))
 }
 
 /// Shortens external text and replaces its control characters, so that it fits on one line.

@@ -33,12 +33,13 @@ pub(crate) struct Line {
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Body {
-    Request(Request),
+    Request(MethodCall),
     Command(Command),
 }
 
+/// A method's name and its arguments, as a line of input gives them.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Request {
+pub(crate) struct MethodCall {
     pub(crate) method: String,
     pub(crate) arguments: Vec<Value>,
 }
@@ -147,11 +148,11 @@ impl Line {
             (Some(node), None) if body.is_empty() || body.starts_with('#') => {
                 return Err(LineError::NothingAt { node: shortened(node, 40) });
             }
-            (_, None) => match Request::parse(text, body) {
+            (_, None) => match MethodCall::parse(text, body) {
                 // A method may be named `as`. Its arguments are all JSON, and the METHOD after a USER is not.
                 Err(_) if first == "as" => {
                     let (caller, call) = split_user_call(rest, "method", AS_USAGE)?;
-                    (Some(caller), Body::Request(Request::parse(text, call)?))
+                    (Some(caller), Body::Request(MethodCall::parse(text, call)?))
                 }
                 request => (None, Body::Request(request?)),
             },
@@ -164,7 +165,7 @@ impl Line {
 fn parse_view(line: &str, rest: &str) -> Result<Command, CommandError> {
     let (caller, call) = split_user_call(rest, "view", VIEW_USAGE)?;
     let wrong = |error: LineError| CommandError::Usage { problem: error.to_string(), usage: VIEW_USAGE };
-    let Request { method, arguments } = Request::parse(line, call).map_err(wrong)?;
+    let MethodCall { method, arguments } = MethodCall::parse(line, call).map_err(wrong)?;
     Ok(Command::View { caller, name: method, arguments })
 }
 
@@ -193,10 +194,10 @@ pub(crate) fn invalid_call(error: &CallError) -> String {
     }
 }
 
-impl Request {
+impl MethodCall {
     /// Parses a method name and its JSON arguments from `body`. It is a suffix of `line`, which is used to compute the
     /// columns in errors.
-    fn parse(line: &str, body: &str) -> Result<Request, LineError> {
+    fn parse(line: &str, body: &str) -> Result<MethodCall, LineError> {
         let (method, rest) = split_word(body);
         let column = |offset: usize| line[..line.len() - rest.len() + offset].chars().count() + 1;
         if let Some((at, character)) = invisible(method) {
@@ -217,7 +218,7 @@ impl Request {
             let value = values.next();
             let nth = arguments.len() + 1;
             match value {
-                None => return Ok(Request { method: method.into(), arguments }),
+                None => return Ok(MethodCall { method: method.into(), arguments }),
                 Some(Ok(Literal(value))) => {
                     let end = values.byte_offset();
                     match rest[end..].chars().next() {
@@ -241,7 +242,7 @@ impl Request {
                 Some(Err(error)) => {
                     let argument = rest[before..].trim_start_matches(WHITE_SPACE);
                     let start = rest.len() - argument.len();
-                    let fault = Fault::of(&error, rest, start);
+                    let fault = ArgumentMistake::of(&error, rest, start);
                     return Err(LineError::Argument {
                         method: method.into(),
                         nth,
@@ -291,7 +292,7 @@ pub(crate) fn arguments(texts: &[String]) -> Result<Vec<Value>, ShellArgumentErr
     texts.iter().enumerate().map(read).collect()
 }
 
-impl fmt::Display for Request {
+impl fmt::Display for MethodCall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.method)?;
         self.arguments.iter().try_for_each(|argument| write!(f, " {argument}"))
@@ -303,18 +304,18 @@ fn split_word(text: &str) -> (&str, &str) {
 }
 
 /// An error in an argument, and its offset in the text of all arguments.
-struct Fault {
+struct ArgumentMistake {
     offset: usize,
     reason: String,
     hint: Option<String>,
 }
 
-impl Fault {
+impl ArgumentMistake {
     /// Locates and explains a JSON error in the argument that begins at offset `start` of `text`.
-    fn of(error: &serde_json::Error, text: &str, start: usize) -> Fault {
+    fn of(error: &serde_json::Error, text: &str, start: usize) -> ArgumentMistake {
         let argument = &text[start..];
         let (open, what) = innermost_open(argument);
-        let unclosed = |what: &str| Fault {
+        let unclosed = |what: &str| ArgumentMistake {
             offset: start + open,
             reason: format!("the {what} that begins there is not closed"),
             hint: None,
@@ -332,7 +333,7 @@ impl Fault {
             None if text[stopped..].starts_with(TYPOGRAPHIC_QUOTES) => (stopped, hint(&text[stopped..])),
             None => (stopped, None),
         };
-        Fault { offset, reason: reason(error), hint }
+        ArgumentMistake { offset, reason: reason(error), hint }
     }
 }
 
@@ -439,7 +440,7 @@ mod tests {
 
     fn request(text: &str) -> (Option<String>, String, Value) {
         match Line::parse(text).expect("a good line").expect("not an empty one") {
-            Line { at, body: Body::Request(Request { method, arguments }), .. } => (at, method, arguments.into()),
+            Line { at, body: Body::Request(MethodCall { method, arguments }), .. } => (at, method, arguments.into()),
             other => panic!("{other:?} is no request"),
         }
     }
@@ -474,7 +475,7 @@ mod tests {
                 panic!("{text} names no user")
             };
             assert_eq!((caller.id(), caller.claims_json()), (id, claims));
-            assert_eq!(body, Body::Request(Request { method: "book".into(), arguments: vec![json!(12)] }));
+            assert_eq!(body, Body::Request(MethodCall { method: "book".into(), arguments: vec![json!(12)] }));
             assert_eq!(Line::parse(text), Err(LineError::NoUsers));
         }
         assert_eq!(request(r#"as "u1" {"a": 1} true"#), (None, "as".into(), json!(["u1", {"a": 1}, true])));
@@ -622,7 +623,7 @@ mod tests {
             method in "[^ \t\r\n@:#][^ \t\r\n]{0,12}".prop_filter("it can be seen", |name| invisible(name).is_none()),
             arguments in prop::collection::vec(values(), 0..4),
         ) {
-            let request = Request { method, arguments };
+            let request = MethodCall { method, arguments };
             let text = at.as_ref().map_or_else(|| request.to_string(), |at| format!("@{at} {request}"));
             prop_assert_eq!(Line::parse(&text), Ok(Some(Line { at, caller: None, body: Body::Request(request) })));
         }

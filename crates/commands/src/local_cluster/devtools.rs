@@ -82,13 +82,14 @@ impl Published {
     }
 }
 
+/// The state that the routes of the devtools share with the session.
 #[derive(Clone)]
-struct Shared {
+struct DevtoolsState {
     published: Arc<Mutex<Published>>,
     controls: mpsc::Sender<ControlRequest>,
 }
 
-impl Shared {
+impl DevtoolsState {
     fn lock(&self) -> MutexGuard<'_, Published> {
         self.published.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -104,7 +105,7 @@ pub(crate) struct Devtools {
     pub(crate) address: SocketAddr,
     /// The controls that clients send, until the session takes this receiver.
     pub(crate) controls: Option<mpsc::Receiver<ControlRequest>>,
-    shared: Shared,
+    shared: DevtoolsState,
 }
 
 impl Devtools {
@@ -114,7 +115,7 @@ impl Devtools {
         let overview = Overview { file, nodes: nodes.collect(), groups: None, delay_ms: 0 };
         let (controls, requests) = mpsc::channel(1);
         let published = Arc::new(Mutex::new(Published { overview, routes: BTreeMap::new() }));
-        let shared = Shared { published, controls };
+        let shared = DevtoolsState { published, controls };
         // `--cors` does not apply here, so that `--cors '*'` does not let every site wipe the nodes.
         let options = Options::default();
         let router = router(shared.clone(), &options);
@@ -149,7 +150,7 @@ impl Devtools {
     }
 }
 
-fn router(shared: Shared, options: &Options) -> Router {
+fn router(shared: DevtoolsState, options: &Options) -> Router {
     let own: Router = Router::new()
         .route("/inspect/access", get(access))
         .route("/dev/cluster", get(cluster))
@@ -175,11 +176,11 @@ fn marked_as_dev(mut response: Response) -> Response {
     response
 }
 
-async fn cluster(State(shared): State<Shared>) -> Response {
+async fn cluster(State(shared): State<DevtoolsState>) -> Response {
     shared.overview()
 }
 
-async fn control(State(shared): State<Shared>, request: Request) -> Response {
+async fn control(State(shared): State<DevtoolsState>, request: Request) -> Response {
     // A form needs no preflight, but cannot send this type.
     if !has_json_type(&request) {
         let message = "the body must be JSON, with the header `Content-Type: application/json`";
@@ -225,7 +226,7 @@ fn parse_control(body: &[u8]) -> Result<Control, ControlBodyError> {
 }
 
 /// Passes `/nodes/<name>/<path>` to that node as `/<path>`.
-async fn forward(shared: Shared, mut request: Request) -> Response {
+async fn forward(shared: DevtoolsState, mut request: Request) -> Response {
     let Some((name, uri)) = split_target(request.uri()) else {
         let message = "no such path; the page is at /devtools/, and the routes of node a are below /nodes/a/";
         return refuse(StatusCode::NOT_FOUND, "no_such_path", message);

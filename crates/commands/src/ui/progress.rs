@@ -53,7 +53,7 @@ impl Recent {
 }
 
 /// A progress bar on standard error, hidden when it would interfere with other output.
-pub(crate) struct Progress {
+pub(crate) struct ProgressDisplay {
     bar: Option<ProgressBar>,
     shown: bool,
     count: u64,
@@ -64,12 +64,12 @@ pub(crate) struct Progress {
     recent: Arc<Mutex<Recent>>,
 }
 
-impl Progress {
+impl ProgressDisplay {
     /// Creates a bar that appears once the work turns out to be long.
     ///
     /// `bytes_total` is the total size, if known, and `unit` names the counted items. `has_answers` means that answers
     /// are written to standard output at the same time.
-    pub(crate) fn new(bytes_total: Option<u64>, unit: &str, has_answers: bool) -> Progress {
+    pub(crate) fn new(bytes_total: Option<u64>, unit: &str, has_answers: bool) -> ProgressDisplay {
         // Answers on the same terminal already show progress, and would garble the bar.
         let torn = has_answers && std::io::stdout().is_terminal();
         let visible = std::io::stderr().is_terminal() && !torn;
@@ -93,7 +93,7 @@ impl Progress {
             }))
         });
         let now = Instant::now();
-        Progress { bar, shown: false, count: 0, bytes: 0, bytes_total, begun: now, printed_at: now, recent }
+        ProgressDisplay { bar, shown: false, count: 0, bytes: 0, bytes_total, begun: now, printed_at: now, recent }
     }
 
     /// Changes the total, for work whose size becomes known step by step.

@@ -25,7 +25,7 @@ const TIME: Duration = Duration::from_millis(300);
 
 /// Hardware baselines: the durations of basic operations in nanoseconds, accumulated over all measurements.
 #[derive(Debug)]
-pub(crate) struct Limits {
+pub(crate) struct Baselines {
     /// A 4 KiB overwrite followed by `fdatasync`.
     pub(crate) overwrite: Histogram<u64>,
     /// A 4 KiB append followed by `fdatasync`.
@@ -39,13 +39,13 @@ pub(crate) struct Limits {
     pub(crate) decode: Histogram<u64>,
 }
 
-impl Limits {
+impl Baselines {
     /// Repetitions per sample for operations that take only nanoseconds.
     pub(crate) const TIMES: u64 = 1000;
 
-    pub(crate) fn new() -> Limits {
+    pub(crate) fn new() -> Baselines {
         let [overwrite, append, round_trip, copy, encode, decode] = std::array::from_fn(|_| empty());
-        Limits { overwrite, append, round_trip, copy, encode, decode }
+        Baselines { overwrite, append, round_trip, copy, encode, decode }
     }
 
     /// Measures every baseline once more, using `directory` for the disk and `method` for encoding. Blocks.
@@ -121,14 +121,14 @@ fn copy(times: &mut Histogram<u64>) -> io::Result<()> {
 fn code<M: Payload>(encode: &mut Histogram<u64>, decode: &mut Histogram<u64>, method: &M) -> io::Result<()> {
     let mut bytes = Vec::new();
     repeat(encode, || {
-        for _ in 0..Limits::TIMES {
+        for _ in 0..Baselines::TIMES {
             bytes.clear();
             black_box(method).encode(&mut bytes).map_err(io::Error::other)?;
         }
         Ok(())
     })?;
     repeat(decode, || {
-        for _ in 0..Limits::TIMES {
+        for _ in 0..Baselines::TIMES {
             black_box(M::decode(black_box(&bytes)).map_err(io::Error::other)?);
         }
         Ok(())
@@ -154,9 +154,9 @@ mod tests {
     #[test]
     fn every_baseline_measures_a_nonzero_time() {
         let directory = tempfile::tempdir().expect("there is a directory for temporary files");
-        let mut limits = Limits::new();
+        let mut limits = Baselines::new();
         limits.measure(directory.path(), &7_u64).expect("files and loopback work");
-        let Limits { overwrite, append, round_trip, copy, encode, decode } = &limits;
+        let Baselines { overwrite, append, round_trip, copy, encode, decode } = &limits;
         for times in [overwrite, append, round_trip, copy, encode, decode] {
             assert!(!times.is_empty() && times.value_at_quantile(0.5) > 0);
         }

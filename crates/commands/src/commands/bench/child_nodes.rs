@@ -29,16 +29,16 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const LISTENS: &str = "listens at ";
 
 /// A node in a child process. It is killed if dropped without [`end`](Self::end).
-pub(super) struct Member {
+pub(super) struct ChildNode {
     pub(super) name: NodeName,
     pub(super) address: String,
     process: Child,
     input: Option<ChildStdin>,
 }
 
-impl Member {
+impl ChildNode {
     /// Runs this program again with the same arguments plus the member's name. Blocks until the member listens.
-    pub(super) fn start(name: NodeName, directory: &Path) -> Result<Member, Refusal> {
+    pub(super) fn start(name: NodeName, directory: &Path) -> Result<ChildNode, Refusal> {
         let failed = |error| Refusal::new(format!("node {name:?} cannot be run as a process: {error}"));
         let program = std::env::current_exe().map_err(failed)?;
         let mut process = Command::new(program)
@@ -51,7 +51,7 @@ impl Member {
             .map_err(failed)?;
         let input = process.stdin.take();
         let output = process.stdout.take().expect("the child's pipe is open");
-        let mut member = Member { name: name.clone(), address: String::new(), process, input };
+        let mut member = ChildNode { name: name.clone(), address: String::new(), process, input };
         let mut line = String::new();
         BufReader::new(output).read_line(&mut line).map_err(failed)?;
         match line.trim().strip_prefix(LISTENS) {
@@ -82,7 +82,7 @@ impl Member {
     }
 }
 
-impl Drop for Member {
+impl Drop for ChildNode {
     fn drop(&mut self) {
         // Harmless if the child has already exited.
         let _ = self.process.kill();

@@ -10,7 +10,7 @@ use futures_util::future;
 use tokio::time::{sleep, timeout};
 
 use crate::commands::bench::args::{BenchAt, BenchChannel, BenchOptions};
-use crate::commands::bench::child_nodes::{Member, dial, open};
+use crate::commands::bench::child_nodes::{ChildNode, dial, open};
 use crate::container::factory::Factory;
 use crate::local_cluster::names::name_of;
 use crate::local_cluster::node_channel::NodeChannel;
@@ -32,7 +32,7 @@ pub(super) struct Bed<C: Container> {
     /// The node that callers use; `None` for all nodes in this process.
     at: Option<Node<C>>,
     /// The nodes in child processes, and the channel to them.
-    members: Vec<Member>,
+    members: Vec<ChildNode>,
     channel: Option<NodeChannel>,
 }
 
@@ -85,7 +85,7 @@ impl<C: Container> Bed<C> {
         for name in &names[1..] {
             let directory = data.join(&**name);
             let name = name.clone();
-            let started = tokio::task::spawn_blocking(move || Member::start(name, &directory)).await;
+            let started = tokio::task::spawn_blocking(move || ChildNode::start(name, &directory)).await;
             members.push(started.expect("the task does not panic")?);
         }
         let mut addresses = vec![(names[0].clone(), channel.address())];
@@ -139,7 +139,7 @@ impl<C: Container> Bed<C> {
     }
 
     pub(super) fn processes_of_members(&self) -> Vec<u32> {
-        self.members.iter().map(Member::process_id).collect()
+        self.members.iter().map(ChildNode::process_id).collect()
     }
 
     pub(super) async fn end(self) {
@@ -148,7 +148,7 @@ impl<C: Container> Bed<C> {
             channel.close().await;
         }
         let members = self.members;
-        let ended = tokio::task::spawn_blocking(move || members.into_iter().for_each(Member::end)).await;
+        let ended = tokio::task::spawn_blocking(move || members.into_iter().for_each(ChildNode::end)).await;
         ended.expect("the task does not panic");
     }
 }

@@ -28,7 +28,7 @@ use crate::process::interrupt::Interrupt;
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::tell;
 
-use self::baselines::Limits;
+use self::baselines::Baselines;
 use self::cluster::Bed;
 pub(crate) use self::counter::Counter;
 use self::report::Figures;
@@ -93,7 +93,7 @@ async fn rows<F: Factory>(
     if factory.has_rooms() {
         tell!("all calls go to one room");
     }
-    let mut limits = options.limits.then(Limits::new);
+    let mut limits = options.limits.then(Baselines::new);
     let mut failed = false;
     for (nth, &callers) in options.callers.iter().enumerate() {
         limits = measure::<F::Container>(limits, data.as_ref().map(TempDir::path), &method).await?;
@@ -150,10 +150,10 @@ fn directory(options: &BenchOptions) -> Result<Option<TempDir>, Refusal> {
 /// Adds one round of hardware measurements to `limits`, if given. Synced writes go to `directory`, or else to the
 /// temporary directory.
 async fn measure<C: Container>(
-    limits: Option<Limits>,
+    limits: Option<Baselines>,
     directory: Option<&Path>,
     method: &C::Method,
-) -> Result<Option<Limits>, Refusal> {
+) -> Result<Option<Baselines>, Refusal> {
     let Some(mut limits) = limits else { return Ok(None) };
     let directory = directory.map_or_else(std::env::temp_dir, Path::to_owned);
     let method = method.clone();

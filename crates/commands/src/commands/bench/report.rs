@@ -3,9 +3,9 @@
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
-use super::run::Row;
+use super::run::BenchRow;
 use crate::commands::bench::args::{BenchAt, BenchOptions};
-use crate::commands::bench::baselines::Limits;
+use crate::commands::bench::baselines::Baselines;
 use crate::ui::exit::Refusal;
 use crate::ui::output::{say, tell};
 
@@ -16,7 +16,7 @@ pub(crate) struct Figures {
     channel: &'static str,
     at: BenchAt,
     for_programs: bool,
-    rows: Vec<Row>,
+    rows: Vec<BenchRow>,
 }
 
 impl Figures {
@@ -38,7 +38,7 @@ impl Figures {
         say!("{}", header())
     }
 
-    pub(crate) fn row(&mut self, row: Row) -> Result<(), Refusal> {
+    pub(crate) fn row(&mut self, row: BenchRow) -> Result<(), Refusal> {
         if !self.for_programs {
             say!("{}", text(&row))?;
             for (performs, bytes) in &row.points {
@@ -57,7 +57,7 @@ impl Figures {
         Ok(())
     }
 
-    pub(crate) fn end(&self, limits: Option<&Limits>) -> Result<(), Refusal> {
+    pub(crate) fn end(&self, limits: Option<&Baselines>) -> Result<(), Refusal> {
         if !self.for_programs {
             return limits.map_or(Ok(()), |limits| self.compare(limits));
         }
@@ -75,14 +75,14 @@ impl Figures {
     }
 
     /// Prints the machine's baselines, and compares the latency of a single caller with them.
-    fn compare(&self, limits: &Limits) -> Result<(), Refusal> {
+    fn compare(&self, limits: &Baselines) -> Result<(), Refusal> {
         say!("{:<36}  {:>10}  {:>10}  {:>10}", "limits of this machine", "p50", "p99", "p999")?;
         for (what, times) in named(limits) {
             let [p50, p99, p999] = quantiles(times).map(time);
             say!("{what:<36}  {p50:>10}  {p99:>10}  {p999:>10}")?;
         }
         say!("{:<36}  {:>10}", "memory copied per second", memory(Some(limits.copied_per_second())))?;
-        let each = |times: &Histogram<u64>| format!("{} ns", times.value_at_quantile(0.5) / Limits::TIMES);
+        let each = |times: &Histogram<u64>| format!("{} ns", times.value_at_quantile(0.5) / Baselines::TIMES);
         let [encode, decode] = [each(&limits.encode), each(&limits.decode)];
         say!("{:<36}  {encode:>10}  {decode:>10}", "method encode, decode")?;
         let Some(row) = self.rows.iter().find(|row| row.callers == 1) else { return Ok(()) };
@@ -92,7 +92,7 @@ impl Figures {
     }
 }
 
-fn named(limits: &Limits) -> [(&'static str, &Histogram<u64>); 3] {
+fn named(limits: &Baselines) -> [(&'static str, &Histogram<u64>); 3] {
     [
         ("4 KiB overwritten, fdatasync", &limits.overwrite),
         ("4 KiB appended, fdatasync", &limits.append),
@@ -100,7 +100,7 @@ fn named(limits: &Limits) -> [(&'static str, &Histogram<u64>); 3] {
     ]
 }
 
-fn limits_value(limits: &Limits) -> Value {
+fn limits_value(limits: &Baselines) -> Value {
     let value = |times: &Histogram<u64>| {
         let [p50, p99, p999] = quantiles(times).map(micros);
         json!({"p50_us": p50, "p99_us": p99, "p999_us": p999, "times": times.len()})
@@ -111,8 +111,8 @@ fn limits_value(limits: &Limits) -> Value {
         "loopback_round_trip": value(&limits.round_trip),
         "append_and_two_round_trips_us": micros(limits.floor()),
         "memory_copied_bytes_per_second": limits.copied_per_second(),
-        "encode_ns": limits.encode.value_at_quantile(0.5) / Limits::TIMES,
-        "decode_ns": limits.decode.value_at_quantile(0.5) / Limits::TIMES,
+        "encode_ns": limits.encode.value_at_quantile(0.5) / Baselines::TIMES,
+        "decode_ns": limits.decode.value_at_quantile(0.5) / Baselines::TIMES,
     })
 }
 
@@ -128,7 +128,7 @@ fn header() -> String {
     )
 }
 
-fn text(row: &Row) -> String {
+fn text(row: &BenchRow) -> String {
     let [p50, p99, p999] = quantiles(&row.latency).map(time);
     let rate = format!("{:.0}", rate(row));
     let cores = cores(row).map_or_else(|| "-".to_owned(), |cores| format!("{cores:.2}"));
@@ -136,7 +136,7 @@ fn text(row: &Row) -> String {
     format!("{:>8}  {rate:>12}  {p50:>10}  {p99:>10}  {p999:>10}  {cores:>6}  {memory:>10}", row.callers)
 }
 
-fn row_value(row: &Row) -> Value {
+fn row_value(row: &BenchRow) -> Value {
     let [p50, p99, p999] = quantiles(&row.latency).map(micros);
     let mut value = json!({
         "callers": row.callers,
@@ -164,11 +164,11 @@ fn quantiles(times: &Histogram<u64>) -> [u64; 3] {
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a rate for people")]
-fn rate(row: &Row) -> f64 {
+fn rate(row: &BenchRow) -> f64 {
     row.latency.len() as f64 / row.elapsed.as_secs_f64().max(f64::MIN_POSITIVE)
 }
 
-fn cores(row: &Row) -> Option<f64> {
+fn cores(row: &BenchRow) -> Option<f64> {
     Some(row.busy?.as_secs_f64() / row.elapsed.as_secs_f64().max(f64::MIN_POSITIVE))
 }
 
@@ -195,11 +195,11 @@ mod tests {
     use super::*;
     use std::time::Duration;
 
-    fn row() -> Row {
+    fn row() -> BenchRow {
         let mut latency = Histogram::new_with_bounds(1, 1_000_000_000, 3).expect("the bounds are in order");
         latency.record_n(71_000, 990).expect("in bounds");
         latency.record_n(2_500_000, 10).expect("in bounds");
-        Row {
+        BenchRow {
             callers: 64,
             elapsed: Duration::from_millis(500),
             latency,

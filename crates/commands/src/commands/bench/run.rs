@@ -23,8 +23,9 @@ pub(crate) enum Length {
     Performs(u64),
 }
 
+/// The measurements for one number of callers.
 #[derive(Debug)]
-pub(crate) struct Row {
+pub(crate) struct BenchRow {
     pub(crate) callers: usize,
     pub(crate) elapsed: Duration,
     /// The latency of each call, in nanoseconds.
@@ -50,8 +51,8 @@ pub(crate) async fn run<C: Container>(
     callers: usize,
     length: Length,
     others: Vec<u32>,
-) -> Row {
-    let run = Arc::new(Run::new(length, others));
+) -> BenchRow {
+    let run = Arc::new(BenchRun::new(length, others));
     let mut tasks = JoinSet::new();
     let mut begun = (Instant::now(), busy(&run.others));
     for node in nodes.iter().cycle().take(callers) {
@@ -78,16 +79,16 @@ pub(crate) async fn run<C: Container>(
     run.row(callers, over.0 - begun.0, busy)
 }
 
-async fn call<C: Container>(node: Node<C>, method: C::Method, run: Arc<Run>) {
+async fn call<C: Container>(node: Node<C>, method: C::Method, run: Arc<BenchRun>) {
     while run.should_continue() {
         let begun = Instant::now();
         let end = match node.perform(method.clone()).await {
-            Ok(Done { action: Some(_), .. }) => End::Action,
-            Ok(_) => End::Nothing,
-            Err(error @ PerformError::Rejected { .. }) => End::Refused(error.to_string()),
-            Err(error) => End::Failed(error.to_string()),
+            Ok(Done { action: Some(_), .. }) => CallEnd::Action,
+            Ok(_) => CallEnd::Nothing,
+            Err(error @ PerformError::Rejected { .. }) => CallEnd::Refused(error.to_string()),
+            Err(error) => CallEnd::Failed(error.to_string()),
         };
-        let failed = matches!(end, End::Failed(_));
+        let failed = matches!(end, CallEnd::Failed(_));
         run.record(begun.elapsed(), end);
         if failed {
             // A caller that fails immediately must not starve the others.
@@ -96,7 +97,8 @@ async fn call<C: Container>(node: Node<C>, method: C::Method, run: Arc<Run>) {
     }
 }
 
-enum End {
+/// The way in which one measured call ended.
+enum CallEnd {
     Action,
     Nothing,
     Refused(String),
@@ -111,7 +113,8 @@ enum Phase {
     Over,
 }
 
-struct Run {
+/// The counters that the callers of one measurement share.
+struct BenchRun {
     phase: AtomicU8,
     /// The number of calls started so far. Counted only if the measurement has a fixed number of calls.
     begun: AtomicU64,
@@ -128,13 +131,13 @@ struct Run {
     others: Vec<u32>,
 }
 
-impl Run {
-    fn new(length: Length, others: Vec<u32>) -> Run {
+impl BenchRun {
+    fn new(length: Length, others: Vec<u32>) -> BenchRun {
         let (phase, limit) = match length {
             Length::Time { .. } => (Phase::WarmUp, None),
             Length::Performs(limit) => (Phase::Measuring, Some(limit)),
         };
-        Run {
+        BenchRun {
             phase: AtomicU8::new(phase as u8),
             begun: AtomicU64::new(0),
             limit,
@@ -159,20 +162,20 @@ impl Run {
         }
     }
 
-    fn record(&self, took: Duration, end: End) {
+    fn record(&self, took: Duration, end: CallEnd) {
         if self.phase.load(Ordering::Relaxed) != Phase::Measuring as u8 {
             return;
         }
         match end {
-            End::Action => self.latencies.record(took),
-            End::Nothing | End::Refused(_) => {
+            CallEnd::Action => self.latencies.record(took),
+            CallEnd::Nothing | CallEnd::Refused(_) => {
                 self.latencies.record(took);
                 self.idle.fetch_add(1, Ordering::Relaxed);
-                if let End::Refused(why) = end {
+                if let CallEnd::Refused(why) = end {
                     self.refusal.get_or_init(|| why);
                 }
             }
-            End::Failed(failure) => {
+            CallEnd::Failed(failure) => {
                 let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
                 failures.0 += 1;
                 failures.1.get_or_insert(failure);
@@ -189,11 +192,11 @@ impl Run {
         }
     }
 
-    fn row(&self, callers: usize, elapsed: Duration, busy: Option<Duration>) -> Row {
+    fn row(&self, callers: usize, elapsed: Duration, busy: Option<Duration>) -> BenchRow {
         let (failed, failure) = self.failures.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let mut points = std::mem::take(&mut *self.points.lock().unwrap_or_else(PoisonError::into_inner));
         points.sort_unstable();
-        Row {
+        BenchRow {
             callers,
             elapsed,
             latency: self.latencies.total(),
@@ -215,9 +218,9 @@ mod tests {
     #[test]
     fn a_run_stops_at_its_limit_with_ten_points_at_most() {
         for limit in [1, 3, 10, 1_000] {
-            let run = Run::new(Length::Performs(limit), vec![]);
+            let run = BenchRun::new(Length::Performs(limit), vec![]);
             while run.should_continue() {
-                run.record(Duration::from_micros(5), End::Action);
+                run.record(Duration::from_micros(5), CallEnd::Action);
             }
             let row = run.row(1, Duration::from_secs(1), None);
             assert_eq!(row.latency.len(), limit);
@@ -228,13 +231,13 @@ mod tests {
 
     #[test]
     fn only_answers_during_the_measurement_count() {
-        let run = Run::new(Length::Time { warm_up: Duration::ZERO, measured: Duration::ZERO }, vec![]);
-        run.record(Duration::from_micros(1), End::Action);
+        let run = BenchRun::new(Length::Time { warm_up: Duration::ZERO, measured: Duration::ZERO }, vec![]);
+        run.record(Duration::from_micros(1), CallEnd::Action);
         run.enter(Phase::Measuring);
-        run.record(Duration::from_micros(2), End::Refused("full".into()));
-        run.record(Duration::from_micros(2), End::Failed("no leader".into()));
+        run.record(Duration::from_micros(2), CallEnd::Refused("full".into()));
+        run.record(Duration::from_micros(2), CallEnd::Failed("no leader".into()));
         run.enter(Phase::Over);
-        run.record(Duration::from_micros(3), End::Nothing);
+        run.record(Duration::from_micros(3), CallEnd::Nothing);
         assert!(!run.should_continue());
         let row = run.row(4, Duration::from_secs(1), None);
         assert_eq!((row.latency.len(), row.failed, row.failure.as_deref()), (1, 1, Some("no leader")));

@@ -52,8 +52,8 @@ pub(crate) struct DoubleRun<'a, F: Factory> {
     state: State<F>,
     /// The serialized state before the first of `steps`.
     saved: Vec<u8>,
-    steps: Vec<Step<F>>,
-    differences: Vec<Difference>,
+    steps: Vec<FirstRunOfCall<F>>,
+    differences: Vec<CheckProblem>,
     /// The invariant's last error, kept so that it is reported only once.
     broken: Option<String>,
     /// The last error in computing the timers, effects and presence, kept so that it is reported only once.
@@ -69,7 +69,7 @@ pub(crate) enum Answered {
 }
 
 /// A call and the result of its first run.
-struct Step<F: Factory> {
+struct FirstRunOfCall<F: Factory> {
     line: u64,
     text: String,
     method: Method<F>,
@@ -83,16 +83,17 @@ struct Step<F: Factory> {
 /// A problem found by the check: a call gave a different result when repeated, or left a state on which the container's
 /// invariant or agenda (its timers, effects and presence) fails.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Difference {
+pub(crate) struct CheckProblem {
     /// The line number, or 0 for the initial state.
     line: u64,
     text: String,
     container: String,
-    what: Divergence,
+    what: CheckProblemKind,
 }
 
+/// The kind of a [`CheckProblem`], with its details.
 #[derive(Debug, PartialEq, Eq)]
-enum Divergence {
+enum CheckProblemKind {
     /// The method returned a different action.
     Decision { first: String, again: String },
     /// The reducer produced a different state.
@@ -107,13 +108,13 @@ enum Divergence {
     Agenda(Failure),
 }
 
-impl Difference {
+impl CheckProblem {
     pub(crate) fn is_broken(&self) -> bool {
-        matches!(self.what, Divergence::Broken(_))
+        matches!(self.what, CheckProblemKind::Broken(_))
     }
 
     pub(crate) fn is_of_agenda(&self) -> bool {
-        matches!(self.what, Divergence::Agenda(_))
+        matches!(self.what, CheckProblemKind::Agenda(_))
     }
 }
 
@@ -150,12 +151,12 @@ impl<'a, F: Factory> DoubleRun<'a, F> {
         let of_all = || self.container.rooms().map_or(Ok(()), |rooms| rooms.invariant_of_all(&self.state));
         let message = holds(&self.container, &self.state).and_then(|()| of_all()).err();
         if let Some(message) = message.clone().filter(|_| self.broken != message) {
-            self.differ(line, text, Divergence::Broken(message));
+            self.differ(line, text, CheckProblemKind::Broken(message));
         }
         self.broken = message;
         let failure = check_agendas(&self.container, &self.state, self.stamps.elapsed).err();
         if let Some(failure) = failure.clone().filter(|_| self.agenda_failure != failure) {
-            self.differ(line, text, Divergence::Agenda(failure));
+            self.differ(line, text, CheckProblemKind::Agenda(failure));
         }
         self.agenda_failure = failure;
     }
@@ -240,9 +241,18 @@ impl<'a, F: Factory> DoubleRun<'a, F> {
             self.examine_state(line, &text);
         } else if digest != self::digest(&before)? {
             let paths = paths(&before, &self.state)?;
-            self.differ(line, &text, Divergence::Changed { paths });
+            self.differ(line, &text, CheckProblemKind::Changed { paths });
         }
-        self.steps.push(Step { line, text, method, caller, batch, action, state: self.state.clone(), digest });
+        self.steps.push(FirstRunOfCall {
+            line,
+            text,
+            method,
+            caller,
+            batch,
+            action,
+            state: self.state.clone(),
+            digest,
+        });
         if self.calls <= ALONE || self.steps.len() >= STEPS_MAX {
             self.again()?;
         }
@@ -255,7 +265,7 @@ impl<'a, F: Factory> DoubleRun<'a, F> {
     }
 
     /// Removes and returns the problems found so far.
-    pub(crate) fn take_differences(&mut self) -> Vec<Difference> {
+    pub(crate) fn take_differences(&mut self) -> Vec<CheckProblem> {
         std::mem::take(&mut self.differences)
     }
 
@@ -287,22 +297,22 @@ impl<'a, F: Factory> DoubleRun<'a, F> {
         &self,
         fresh: &F::Container,
         state: &mut State<F>,
-        step: &Step<F>,
-    ) -> Result<Option<Divergence>, Refusal> {
-        let Step { method, caller, batch, action, .. } = step;
+        step: &FirstRunOfCall<F>,
+    ) -> Result<Option<CheckProblemKind>, Refusal> {
+        let FirstRunOfCall { method, caller, batch, action, .. } = step;
         let mut decided_on = state.clone();
         let call = Call { method: method.clone(), origin: self.origin.clone() };
         let decision = decide(fresh, &mut decided_on, batch, call, caller.clone()).decisions.pop();
         let again = match decision.expect("a batch with a call decides at least one") {
             Decision::Action(action) => Some(action),
             Decision::Nothing | Decision::Rejected(_) => None,
-            Decision::Failed(failure) => return Ok(Some(Divergence::Failed(failure))),
+            Decision::Failed(failure) => return Ok(Some(CheckProblemKind::Failed(failure))),
         };
         let first = text_of(action.as_ref())?;
         let again = text_of(again.as_ref())?;
         if first != again {
             let [first, again] = excerpts([Some(&first), Some(&again)], SHOWN_CHARS).map(Option::unwrap_or_default);
-            return Ok(Some(Divergence::Decision { first, again }));
+            return Ok(Some(CheckProblemKind::Decision { first, again }));
         }
         let Some(action) = action else { return Ok(None) };
         // Followers reduce the decoded action, not the value that the method returned.
@@ -312,45 +322,45 @@ impl<'a, F: Factory> DoubleRun<'a, F> {
         let Origin { session, number } = &self.origin;
         let reduction = Reduction { action: &action, index: batch.base.next(), nth: 0, session, number: *number };
         if let Err(failure) = fresh.reduce_batch(state, batch, &[reduction]) {
-            return Ok(Some(Divergence::Failed(failure)));
+            return Ok(Some(CheckProblemKind::Failed(failure)));
         }
         if digest(state)? == step.digest {
             return Ok(None);
         }
-        Ok(Some(Divergence::State { action: shortened(&first, SHOWN_CHARS), paths: paths(&step.state, state)? }))
+        Ok(Some(CheckProblemKind::State { action: shortened(&first, SHOWN_CHARS), paths: paths(&step.state, state)? }))
     }
 
-    fn differ(&mut self, line: u64, text: &str, what: Divergence) {
+    fn differ(&mut self, line: u64, text: &str, what: CheckProblemKind) {
         let container = self.factory.name();
-        self.differences.push(Difference { line, text: shortened(text, SHOWN_CHARS), container, what });
+        self.differences.push(CheckProblem { line, text: shortened(text, SHOWN_CHARS), container, what });
     }
 }
 
-impl fmt::Display for Difference {
+impl fmt::Display for CheckProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Difference { line, text, container, what } = self;
+        let CheckProblem { line, text, container, what } = self;
         match line {
             0 => write!(f, "{text}: {container}: ")?,
             line => write!(f, "line {line}: {text}: {container}: ")?,
         }
         match what {
-            Divergence::Broken(message) => write!(f, "the invariant does not hold: {message}"),
-            Divergence::Agenda(failure) => write!(f, "{failure}"),
-            Divergence::Decision { first, again } => write!(
+            CheckProblemKind::Broken(message) => write!(f, "the invariant does not hold: {message}"),
+            CheckProblemKind::Agenda(failure) => write!(f, "{failure}"),
+            CheckProblemKind::Decision { first, again } => write!(
                 f,
                 "the method produced {first}, but {again} when run again: it depends on something other than its \
                  state and arguments (a variable that it changes?)"
             ),
-            Divergence::State { action, paths } => write!(
+            CheckProblemKind::State { action, paths } => write!(
                 f,
                 "the reducer produced a different state for {action} when run again, at {}: it depends on something \
                  other than its state and action (a variable that it changes? mutation? unordered iteration?)",
                 paths.join(", ")
             ),
-            Divergence::Changed { paths } => {
+            CheckProblemKind::Changed { paths } => {
                 write!(f, "the method produced no action, but changed the state, at {}", paths.join(", "))
             }
-            Divergence::Failed(failure) => {
+            CheckProblemKind::Failed(failure) => {
                 write!(f, "the call succeeded the first time, but failed when run again: {failure}")
             }
         }
@@ -407,7 +417,7 @@ mod tests {
     use crate::container::test_container::Words;
 
     /// Runs the calls, each a method and an optional word, and returns the differences.
-    fn differences(calls: &[(&str, Option<&str>)]) -> Vec<Difference> {
+    fn differences(calls: &[(&str, Option<&str>)]) -> Vec<CheckProblem> {
         let factory = SharedFactory::new(Words::default(), "words".into());
         let mut trial = DoubleRun::new(&factory, factory.make().expect("it is made")).expect("its state is written");
         for (line, (name, word)) in (1..).zip(calls) {

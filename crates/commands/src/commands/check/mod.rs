@@ -17,7 +17,7 @@ use crate::input::parser::{Body, Line, LineError, invalid_call};
 use crate::input::reader::Lines;
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::{say, tell};
-use crate::ui::progress::Progress;
+use crate::ui::progress::ProgressDisplay;
 
 use self::double_run::{Answered, DoubleRun};
 
@@ -39,8 +39,8 @@ fn check_files<F: Factory>(factory: &F, files: &[PathBuf]) -> Result<Exit, Refus
         say!("{}: {line}", factory.name())?;
     }
     let mut is_good = true;
-    if !sources.iter().any(|source| matches!(source, Source::Lines(_))) {
-        let mut counts = Counts::default();
+    if !sources.iter().any(|source| matches!(source, CheckInput::Lines(_))) {
+        let mut counts = CheckCounts::default();
         let mut trial = DoubleRun::new(factory, container)?;
         counts.print_findings(&mut trial)?;
         try_views(&trial, &factory.views(), None)?;
@@ -48,8 +48,8 @@ fn check_files<F: Factory>(factory: &F, files: &[PathBuf]) -> Result<Exit, Refus
     }
     for (path, source) in files.iter().zip(sources) {
         is_good &= match source {
-            Source::Lines(lines) => perform(factory, path, lines, &methods)?,
-            Source::Test(test) => regression::run(factory, path, &test)?,
+            CheckInput::Lines(lines) => perform(factory, path, lines, &methods)?,
+            CheckInput::Test(test) => regression::run(factory, path, &test)?,
         };
     }
     if files.is_empty() {
@@ -62,13 +62,13 @@ fn check_files<F: Factory>(factory: &F, files: &[PathBuf]) -> Result<Exit, Refus
 }
 
 fn perform<F: Factory>(factory: &F, path: &Path, lines: Box<dyn BufRead>, methods: &[String]) -> Result<bool, Refusal> {
-    let mut counts = Counts::default();
+    let mut counts = CheckCounts::default();
     let mut trial = DoubleRun::new(factory, factory.make()?)?;
     counts.print_findings(&mut trial)?;
     let mut untried_views = factory.views();
     let mut last_caller = None;
     let mut uncalled = methods.to_vec();
-    let mut progress = Progress::new(None, "lines", true);
+    let mut progress = ProgressDisplay::new(None, "lines", true);
     for input in Lines::new(lines) {
         progress.advance(1, 0);
         let line = input.text.and_then(|text| Line::parse_with_users(&text));
@@ -157,8 +157,9 @@ fn try_views<F: Factory>(trial: &DoubleRun<'_, F>, views: &[String], caller: Opt
     Ok(())
 }
 
+/// The numbers of lines, results and problems that `check` reports at its end.
 #[derive(Default)]
-struct Counts {
+struct CheckCounts {
     actions: usize,
     nothing: usize,
     rejections: usize,
@@ -172,14 +173,15 @@ struct Counts {
     failed_agendas: usize,
 }
 
-enum Source {
+/// An input of `check`: lines of calls, or a regression test.
+enum CheckInput {
     Lines(Box<dyn BufRead>),
     Test(Box<Regression>),
 }
 
-fn open(path: &Path) -> Result<Source, Refusal> {
+fn open(path: &Path) -> Result<CheckInput, Refusal> {
     if path.as_os_str() == "-" {
-        return Ok(Source::Lines(Box::new(std::io::stdin().lock())));
+        return Ok(CheckInput::Lines(Box::new(std::io::stdin().lock())));
     }
     let of_file = |error| Refusal::of_file(path, &error);
     let file = std::fs::File::open(path).map_err(of_file)?;
@@ -193,12 +195,12 @@ fn open(path: &Path) -> Result<Source, Refusal> {
     let tests: [&[u8]; 4] = [b"{", b"\xef\xbb\xbf{", b"\xff\xfe{", b"\xfe\xff\0{"];
     let is_test = tests.iter().any(|test| begin.starts_with(test));
     if is_test || path.to_string_lossy().ends_with(".replay.jsonl") {
-        return Ok(Source::Test(Box::new(Regression::read(path).map_err(Refusal::new)?)));
+        return Ok(CheckInput::Test(Box::new(Regression::read(path).map_err(Refusal::new)?)));
     }
-    Ok(Source::Lines(Box::new(lines)))
+    Ok(CheckInput::Lines(Box::new(lines)))
 }
 
-impl Counts {
+impl CheckCounts {
     fn bad(&mut self, line: u64, error: &dyn std::fmt::Display) -> Result<(), Refusal> {
         self.bad += 1;
         say!("line {line}: {error}")
@@ -224,9 +226,10 @@ impl Counts {
     }
 }
 
-impl std::fmt::Display for Counts {
+impl std::fmt::Display for CheckCounts {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Counts { actions, nothing, rejections, failed, bad, commands, differences, broken, failed_agendas } = self;
+        let CheckCounts { actions, nothing, rejections, failed, bad, commands, differences, broken, failed_agendas } =
+            self;
         write!(
             f,
             "{actions} actions, {nothing} with nothing to do, {rejections} rejections, {failed} failed, {bad} bad lines"

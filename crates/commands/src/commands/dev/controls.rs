@@ -5,32 +5,32 @@ use std::pin::pin;
 
 use tokio::sync::mpsc;
 
-use crate::commands::dev::meta_output::Report;
+use crate::commands::dev::meta_output::MetaReport;
 use crate::commands::dev::prompt::{self, News};
 use crate::local_cluster::Cluster;
 use crate::local_cluster::devtools::{Control, ControlRequest};
 use crate::ui::exit::Refusal;
 
-pub(crate) async fn apply(cluster: &mut Cluster, control: Control) -> Result<Report, Refusal> {
+pub(crate) async fn apply(cluster: &mut Cluster, control: Control) -> Result<MetaReport, Refusal> {
     let wiped = matches!(control, Control::Wipe { .. });
     Ok(match control {
         Control::Kill { node } => {
             let node = if node == "leader" { cluster.leader()? } else { node };
             cluster.kill(&node).await?;
-            Report::Killed { node }
+            MetaReport::Killed { node }
         }
         Control::Restart { node } | Control::Wipe { node } => {
             let was_up = cluster.restart(&node, wiped).await?;
-            Report::Restarted { node, wiped, was_up }
+            MetaReport::Restarted { node, wiped, was_up }
         }
-        Control::Cut { node } => Report::Partitioned { groups: cluster.cut(node)? },
+        Control::Cut { node } => MetaReport::Partitioned { groups: cluster.cut(node)? },
         Control::Heal {} => {
             cluster.heal();
-            Report::Healed
+            MetaReport::Healed
         }
         Control::Delay { ms } => {
             cluster.delay(ms);
-            Report::Delayed { ms }
+            MetaReport::Delayed { ms }
         }
     })
 }

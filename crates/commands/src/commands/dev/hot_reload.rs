@@ -41,10 +41,11 @@ pub(crate) struct Edited {
     factory: Box<dyn AnyFactory>,
 }
 
-type Edit = Result<Edited, Refusal>;
+/// The result of loading an edited script.
+type LoadedEdit = Result<Edited, Refusal>;
 
 pub(crate) struct Edits {
-    incoming: mpsc::Receiver<Edit>,
+    incoming: mpsc::Receiver<LoadedEdit>,
     running: Digest,
     /// An edit that is deferred until all nodes are up and connected.
     waiting: Option<Edited>,
@@ -62,7 +63,7 @@ impl Edits {
     }
 
     /// Waits for the next edit to handle. Never completes if `edits` is `None`.
-    pub(crate) async fn next(edits: &mut Option<Edits>, cluster: &Cluster) -> Edit {
+    pub(crate) async fn next(edits: &mut Option<Edits>, cluster: &Cluster) -> LoadedEdit {
         let Some(edits) = edits else { return pending().await };
         if cluster.is_whole()
             && let Some(edited) = edits.waiting.take()
@@ -76,7 +77,7 @@ impl Edits {
     }
 
     /// Switches the nodes to the edited code if possible, and reports the result.
-    pub(crate) async fn reload(&mut self, edit: Edit, session: &mut Session) {
+    pub(crate) async fn reload(&mut self, edit: LoadedEdit, session: &mut Session) {
         let text = match self.try_reload(edit, session).await {
             Ok(text) => text,
             Err(refusal) => format!("{refusal}\nThe nodes keep running the code from before the edit."),
@@ -84,7 +85,7 @@ impl Edits {
         session.print_message(&text);
     }
 
-    async fn try_reload(&mut self, edit: Edit, session: &mut Session) -> Result<String, Refusal> {
+    async fn try_reload(&mut self, edit: LoadedEdit, session: &mut Session) -> Result<String, Refusal> {
         self.waiting = None;
         let edited = edit?;
         let name = edited.name.clone();
@@ -156,7 +157,7 @@ struct Watcher {
 
 #[cfg(feature = "scripts")]
 impl Watcher {
-    fn run(mut self, edits: &mpsc::Sender<Edit>) {
+    fn run(mut self, edits: &mpsc::Sender<LoadedEdit>) {
         let mut refused = None;
         let mut again = Instant::now();
         while !edits.is_closed() {

@@ -28,7 +28,7 @@ use crate::commands::dev::hot_reload::Edits;
 use crate::commands::dev::printer::Printer;
 use crate::commands::dev::prompt::Vocabulary;
 use crate::commands::dev::repl::Session;
-use crate::commands::dev::status_table::Table;
+use crate::commands::dev::status_table::StatusTable;
 use crate::commands::dev::stuck_effects::StuckEffects;
 use crate::container::factory::Factory;
 use crate::input::reader::{self, InputLine};
@@ -39,7 +39,7 @@ use crate::local_cluster::resources::{Ground, NodeOptions};
 use crate::process::interrupt::Interrupt;
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::{say, tell};
-use crate::ui::progress::Progress;
+use crate::ui::progress::ProgressDisplay;
 
 /// Options of `dev`.
 #[derive(Clone, Debug, Args)]
@@ -153,7 +153,7 @@ pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Opti
         session.news = Some(news);
         (lines, None)
     } else {
-        (reader::read_stdin(), Some(Progress::new(reader::stdin_bytes(), "lines", true)))
+        (reader::read_stdin(), Some(ProgressDisplay::new(reader::stdin_bytes(), "lines", true)))
     };
     Ok(serve(session, lines, progress, edits, &interrupt).await)
 }
@@ -162,7 +162,7 @@ pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Opti
 async fn serve(
     mut session: Session,
     mut lines: mpsc::Receiver<InputLine>,
-    mut progress: Option<Progress>,
+    mut progress: Option<ProgressDisplay>,
     mut edits: Option<Edits>,
     interrupt: &Interrupt,
 ) -> Exit {
@@ -227,7 +227,7 @@ async fn serve(
     }
     // Rebuilding an older state from its actions may be too slow after an interrupt.
     let compared = interrupt.exit().is_none() || cluster.is_level();
-    let table = if compared { Table::of(&cluster) } else { Table::uncompared(&cluster) };
+    let table = if compared { StatusTable::of(&cluster) } else { StatusTable::uncompared(&cluster) };
     tell!("{table}");
     interrupt.bound(INTERRUPTED_CLOSE, cluster.close()).await;
     match interrupt.exit() {

@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 
 use crate::commands::dev::backpressure::{Entrance, IN_FLIGHT_MAX, InputWindow, LinePermit};
-use crate::commands::dev::reply::Answer;
+use crate::commands::dev::reply::LineAnswer;
 use crate::ui::exit::output_error_message;
 use crate::ui::output::tell;
 
@@ -37,7 +37,7 @@ pub(crate) struct Tally {
 }
 
 enum Item {
-    Ready(Answer),
+    Ready(LineAnswer),
     Performing { method: String, outcome: BoxFuture<'static, JsonOutcome>, place: LinePermit },
     Barrier(oneshot::Sender<()>),
 }
@@ -51,7 +51,7 @@ impl Printer {
         let (tally_sender, written) = watch::channel(tally);
         let pace = InputWindow::new(deadline);
         let entrance = pace.entrance();
-        let writer = Writer {
+        let writer = AnswerWriter {
             output,
             buffer: Vec::new(),
             held_back: 0,
@@ -70,7 +70,7 @@ impl Printer {
     }
 
     /// Queues an answer after those of earlier lines.
-    pub(crate) async fn answer(&self, answer: Answer) {
+    pub(crate) async fn answer(&self, answer: LineAnswer) {
         self.asked.fetch_add(1, Ordering::Relaxed);
         self.put(Item::Ready(answer)).await;
     }
@@ -116,7 +116,8 @@ impl Printer {
     }
 }
 
-struct Writer<W> {
+/// The output of the task that prints the answers, with its buffer and its counts.
+struct AnswerWriter<W> {
     output: W,
     buffer: Vec<u8>,
     held_back: u64,
@@ -130,7 +131,7 @@ struct Writer<W> {
     has_hinted: bool,
 }
 
-impl<W: AsyncWrite + Unpin> Writer<W> {
+impl<W: AsyncWrite + Unpin> AnswerWriter<W> {
     async fn run(mut self, mut items: mpsc::Receiver<Item>) -> Tally {
         loop {
             // Flush before every wait.
@@ -156,7 +157,7 @@ impl<W: AsyncWrite + Unpin> Writer<W> {
                         }
                     };
                     self.pace.answered(place);
-                    Answer::Outcome { method, outcome }
+                    LineAnswer::Outcome { method, outcome }
                 }
                 Item::Barrier(reached) => {
                     self.flush().await;
@@ -239,7 +240,7 @@ mod tests {
             .perform(printer.enter().await, "m".into(), Box::pin(async { outcome.await.expect("it is answered") }))
             .await;
         printer.perform(printer.enter().await, "m".into(), Box::pin(async { committed(2) })).await;
-        printer.answer(Answer::Bad { line: 3, error: "no".into() }).await;
+        printer.answer(LineAnswer::Bad { line: 3, error: "no".into() }).await;
         first.send(committed(1)).expect("it is waited for");
         printer.drain().await;
         assert_eq!(printer.finish().await, Tally { answers: 3, bad: 1, ..Tally::default() });

@@ -15,13 +15,13 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use crate::commands::dev::controls::{self, Controls};
-use crate::commands::dev::meta_output::Report;
+use crate::commands::dev::meta_output::MetaReport;
 use crate::commands::dev::printer::Printer;
 use crate::commands::dev::prompt::{self, News, Vocabulary};
-use crate::commands::dev::reply::Answer;
-use crate::commands::dev::status_table::{TO_REJOIN, Table};
+use crate::commands::dev::reply::LineAnswer;
+use crate::commands::dev::status_table::{StatusTable, TO_REJOIN};
 use crate::input::meta_command::Command;
-use crate::input::parser::{Body, Line, LineError, ROOM_HINT, Request, invalid_call};
+use crate::input::parser::{Body, Line, LineError, MethodCall, ROOM_HINT, invalid_call};
 use crate::input::reader::InputLine;
 use crate::local_cluster::Cluster;
 use crate::local_cluster::devtools::Control;
@@ -76,7 +76,7 @@ impl Session {
         if let Err(error) = done {
             // Lines at a prompt are not numbered.
             let line = if self.prompt.is_some() { 0 } else { input.number };
-            self.show(Answer::Bad { line, error: error.to_string() }).await;
+            self.show(LineAnswer::Bad { line, error: error.to_string() }).await;
         }
         if let Some(answered) = input.answered {
             self.wait_for_answer(is_perform).await;
@@ -127,7 +127,7 @@ impl Session {
     }
 
     /// Prints an answer after those of earlier lines. At an interactive prompt, it does not wait for overdue answers.
-    async fn show(&self, answer: Answer) {
+    async fn show(&self, answer: LineAnswer) {
         if self.prompt.is_none() {
             return self.printer.answer(answer).await;
         }
@@ -188,7 +188,7 @@ impl Session {
         }
     }
 
-    async fn perform(&mut self, at: Option<&str>, caller: Option<Caller>, request: Request) -> Result<(), Refusal> {
+    async fn perform(&mut self, at: Option<&str>, caller: Option<Caller>, request: MethodCall) -> Result<(), Refusal> {
         // A control may replace the node during a wait, so it is chosen after the last one.
         let (node, place) = loop {
             let place = self.wait(async |printer: &Printer| printer.enter().await).await;
@@ -200,7 +200,7 @@ impl Session {
             self.last = None;
         };
         self.last = Some(node.id().into());
-        let Request { method, arguments } = request;
+        let MethodCall { method, arguments } = request;
         let queued = match caller {
             Some(caller) => users_of(&*node)?.perform_as(
                 &Principal::User(caller),
@@ -223,7 +223,7 @@ impl Session {
         if let Command::Outcome { request_id } = command {
             let outcome = self.cluster.choose(at)?.outcome(&request_id);
             let outcome = self.controls.during(outcome, &mut self.cluster, self.news.as_ref()).await;
-            self.show(Answer::Asked { request_id, outcome }).await;
+            self.show(LineAnswer::Asked { request_id, outcome }).await;
             return Ok(());
         }
         if let Command::View { caller, name, arguments } = command {
@@ -241,20 +241,20 @@ impl Session {
         }
         let report = self.report(at, command).await?;
         let text = if self.prompt.is_some() { report.to_string() } else { report.to_json().to_string() };
-        self.show(Answer::Shown(text)).await;
+        self.show(LineAnswer::Shown(text)).await;
         Ok(())
     }
 
-    async fn report(&mut self, at: Option<&str>, command: Command) -> Result<Report, Refusal> {
+    async fn report(&mut self, at: Option<&str>, command: Command) -> Result<MetaReport, Refusal> {
         Ok(match command {
             Command::State => {
                 self.node(at)?.check_state().map_err(Refusal::new)?;
                 let (index, state) = self.node(at)?.state();
-                Report::State { index, state }
+                MetaReport::State { index, state }
             }
             Command::Provisional => {
                 self.node(at)?.check_state().map_err(Refusal::new)?;
-                Report::Provisional { state: self.node(at)?.provisional_state().1 }
+                MetaReport::Provisional { state: self.node(at)?.provisional_state().1 }
             }
             Command::Room { .. } if !self.cluster.has_rooms() => return Err(no_rooms()),
             Command::Room { room } => {
@@ -271,34 +271,34 @@ impl Session {
                     None => false,
                 };
                 self.room.clone_from(&room);
-                Report::Room { room, is_new }
+                MetaReport::Room { room, is_new }
             }
             Command::Rooms { prefix } => {
                 let (index, names) = self.cluster.choose(at)?.rooms().ok_or_else(no_rooms)?;
                 let names = names.iter().filter(|name| name.starts_with(&prefix)).map(ToString::to_string).collect();
-                Report::Rooms { index, names }
+                MetaReport::Rooms { index, names }
             }
-            Command::Status => Report::Status(Table::of(&self.cluster)),
+            Command::Status => MetaReport::Status(StatusTable::of(&self.cluster)),
             Command::Kill { node } => controls::apply(&mut self.cluster, Control::Kill { node }).await?,
             Command::Restart { node, wiped } => {
                 let control = if wiped { Control::Wipe { node } } else { Control::Restart { node } };
                 controls::apply(&mut self.cluster, control).await?
             }
-            Command::Partition { groups } => Report::Partitioned { groups: self.cluster.partition(groups)? },
+            Command::Partition { groups } => MetaReport::Partitioned { groups: self.cluster.partition(groups)? },
             Command::Heal => controls::apply(&mut self.cluster, Control::Heal {}).await?,
             Command::Delay { ms } => controls::apply(&mut self.cluster, Control::Delay { ms }).await?,
-            Command::Log { count } => Report::Log(self.node(at)?.log(count)),
+            Command::Log { count } => MetaReport::Log(self.node(at)?.log(count)),
             Command::At { index } => {
                 let state = state_at(&*self.node(at)?, index)?;
-                Report::State { index, state }
+                MetaReport::State { index, state }
             }
             Command::Diff { from, to } => {
                 let node = self.node(at)?;
                 let differences = paths_that_differ(&state_at(&*node, from)?, &state_at(&*node, to)?);
-                Report::Difference { from, to, differences }
+                MetaReport::Difference { from, to, differences }
             }
-            Command::Help => Report::Help,
-            Command::Quit => Report::Quit,
+            Command::Help => MetaReport::Help,
+            Command::Quit => MetaReport::Quit,
             Command::Outcome { .. } | Command::View { .. } => unreachable!("this command is answered like a perform"),
         })
     }
@@ -313,12 +313,18 @@ fn users_of(node: &dyn JsonNode) -> Result<&dyn JsonUsers, Refusal> {
         .ok_or_else(|| Refusal::new(format!("node {} cannot run views or call methods as an end user", node.id())))
 }
 
-fn view(views: &dyn JsonViews, room: Option<&RoomName>, name: String, caller: &Caller, arguments: &[Value]) -> Answer {
+fn view(
+    views: &dyn JsonViews,
+    room: Option<&RoomName>,
+    name: String,
+    caller: &Caller,
+    arguments: &[Value],
+) -> LineAnswer {
     let value = views.run(room, &name, caller, arguments).value.and_then(|json| {
         conflux::plain_json::from_str(&json)
             .map_err(|error| ViewError::failed(format!("the view cannot be read: {error}")))
     });
-    Answer::Viewed { name, index: views.version().0, value }
+    LineAnswer::Viewed { name, index: views.version().0, value }
 }
 
 /// Rewords the timeout error of a call made at a node whose disk was wiped. The node's own message would say that it is

@@ -5,8 +5,9 @@ use conflux::text::printable;
 use conflux_core::{Index, ViewError};
 use serde_json::{Value, json};
 
+/// The answer to one line of input.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Answer {
+pub(crate) enum LineAnswer {
     Outcome {
         method: String,
         outcome: JsonOutcome,
@@ -30,23 +31,23 @@ pub(crate) enum Answer {
     Shown(String),
 }
 
-impl Answer {
+impl LineAnswer {
     /// Whether this answer makes the program exit with status 1. A rejection does not.
     pub(crate) fn is_bad(&self) -> bool {
         match self {
-            Answer::Outcome { outcome, .. } | Answer::Asked { outcome, .. } => {
+            LineAnswer::Outcome { outcome, .. } | LineAnswer::Asked { outcome, .. } => {
                 !matches!(outcome, JsonOutcome::Committed { .. } | JsonOutcome::Rejected { .. })
             }
-            Answer::Viewed { value, .. } => !matches!(value, Ok(_) | Err(ViewError::Rejected(_))),
-            Answer::Bad { .. } => true,
-            Answer::Shown(_) => false,
+            LineAnswer::Viewed { value, .. } => !matches!(value, Ok(_) | Err(ViewError::Rejected(_))),
+            LineAnswer::Bad { .. } => true,
+            LineAnswer::Shown(_) => false,
         }
     }
 
     /// Returns the request id of a call whose outcome is unknown or not yet visible.
     pub(crate) fn unknown(&self) -> Option<&str> {
         match self {
-            Answer::Outcome {
+            LineAnswer::Outcome {
                 outcome: JsonOutcome::Unknown { request_id } | JsonOutcome::NotVisible { request_id, .. },
                 ..
             } => Some(request_id),
@@ -56,12 +57,12 @@ impl Answer {
 
     pub(crate) fn write(self, bytes: &mut Vec<u8>) {
         let value = match self {
-            Answer::Outcome { method, outcome } => outcome_value("method", &method, outcome),
-            Answer::Asked { request_id, outcome } => outcome_value("outcome", &request_id, outcome),
-            Answer::Viewed { name, index, value } => view_value(&name, index, value),
-            Answer::Bad { line: 0, error } => json!({"error": error}),
-            Answer::Bad { line, error } => json!({"line": line, "error": error}),
-            Answer::Shown(text) => {
+            LineAnswer::Outcome { method, outcome } => outcome_value("method", &method, outcome),
+            LineAnswer::Asked { request_id, outcome } => outcome_value("outcome", &request_id, outcome),
+            LineAnswer::Viewed { name, index, value } => view_value(&name, index, value),
+            LineAnswer::Bad { line: 0, error } => json!({"error": error}),
+            LineAnswer::Bad { line, error } => json!({"line": line, "error": error}),
+            LineAnswer::Shown(text) => {
                 bytes.extend_from_slice(printable(&text).as_bytes());
                 bytes.push(b'\n');
                 return;
@@ -119,7 +120,7 @@ mod tests {
     use super::*;
     use conflux_core::Failure;
 
-    fn written(answer: Answer) -> String {
+    fn written(answer: LineAnswer) -> String {
         let mut bytes = Vec::new();
         answer.write(&mut bytes);
         String::from_utf8(bytes).expect("JSON is UTF-8")
@@ -147,13 +148,13 @@ mod tests {
             (JsonOutcome::NotVisible { request_id, index }, r#""index":7,"not_visible":"a/1/1/9""#, true),
             (JsonOutcome::Closed { request_id: None }, r#""error":"the node was closed before it could answer""#, true),
         ] {
-            let answer = Answer::Outcome { method: "append".into(), outcome };
+            let answer = LineAnswer::Outcome { method: "append".into(), outcome };
             assert_eq!(answer.is_bad(), is_bad, "{shown}");
             assert_eq!(written(answer), format!("{{\"method\":\"append\",{shown}}}\n"));
         }
         let outcome = JsonOutcome::Committed { index, action: None };
-        let asked = written(Answer::Asked { request_id: "a/1/1/9".into(), outcome });
+        let asked = written(LineAnswer::Asked { request_id: "a/1/1/9".into(), outcome });
         assert_eq!(asked, "{\"outcome\":\"a/1/1/9\",\"index\":7,\"action\":null}\n");
-        assert_eq!(written(Answer::Bad { line: 3, error: "no".into() }), "{\"line\":3,\"error\":\"no\"}\n");
+        assert_eq!(written(LineAnswer::Bad { line: 3, error: "no".into() }), "{\"line\":3,\"error\":\"no\"}\n");
     }
 }

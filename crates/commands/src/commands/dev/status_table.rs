@@ -9,16 +9,17 @@ use serde_json::{Value, json};
 
 use crate::local_cluster::Cluster;
 
+/// The status of all nodes of `dev`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Table {
+pub(crate) struct StatusTable {
     /// The action index at which the nodes' states were hashed for comparison.
     pub(crate) at: Index,
-    pub(crate) rows: Vec<Row>,
+    pub(crate) rows: Vec<StatusRow>,
 }
 
 /// A node, and its status unless it is down.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Row {
+pub(crate) struct StatusRow {
     pub(crate) id: String,
     pub(crate) up: Option<Up>,
 }
@@ -28,7 +29,7 @@ pub(crate) struct Up {
     pub(crate) role: String,
     pub(crate) term: u64,
     pub(crate) index: Index,
-    /// The hash of the node's state at `Table::at`; `None` if it was not computed, or the node no longer holds it.
+    /// The hash of the node's state at `StatusTable::at`; `None` if it was not computed, or the node no longer holds it.
     pub(crate) digest: Option<Digest>,
     pub(crate) notice: Option<String>,
     /// Whether it is a voter. A stopped node is not.
@@ -36,19 +37,19 @@ pub(crate) struct Up {
     pub(crate) stopped: bool,
 }
 
-impl Table {
+impl StatusTable {
     /// Builds the table, comparing the states at the highest index that all nodes have reached.
-    pub(crate) fn of(cluster: &Cluster) -> Table {
+    pub(crate) fn of(cluster: &Cluster) -> StatusTable {
         let at = cluster.lowest();
-        Table::with(cluster, at, |node| node.digest_at(at))
+        StatusTable::with(cluster, at, |node| node.digest_at(at))
     }
 
     /// Builds the table without state digests.
-    pub(crate) fn uncompared(cluster: &Cluster) -> Table {
-        Table::with(cluster, cluster.lowest(), |_| None)
+    pub(crate) fn uncompared(cluster: &Cluster) -> StatusTable {
+        StatusTable::with(cluster, cluster.lowest(), |_| None)
     }
 
-    fn with(cluster: &Cluster, at: Index, digest: impl Fn(&dyn JsonNode) -> Option<Digest>) -> Table {
+    fn with(cluster: &Cluster, at: Index, digest: impl Fn(&dyn JsonNode) -> Option<Digest>) -> StatusTable {
         let rows = cluster
             .seats()
             .iter()
@@ -65,10 +66,10 @@ impl Table {
                         notice: notice(status, seat.wiped),
                     }
                 });
-                Row { id: seat.name.to_string(), up }
+                StatusRow { id: seat.name.to_string(), up }
             })
             .collect();
-        Table { at, rows }
+        StatusTable { at, rows }
     }
 
     fn up(&self) -> impl Iterator<Item = &Up> {
@@ -86,7 +87,7 @@ impl Table {
     }
 
     pub(crate) fn to_json(&self) -> Value {
-        let row = |row: &Row| match &row.up {
+        let row = |row: &StatusRow| match &row.up {
             None => json!({"id": row.id, "role": "down"}),
             Some(up) => {
                 let mut value =
@@ -101,10 +102,10 @@ impl Table {
     }
 }
 
-impl fmt::Display for Table {
+impl fmt::Display for StatusTable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let header = ["id".to_owned(), "role".into(), "term".into(), "index".into(), format!("digest at {}", self.at)];
-        let cells: Vec<[String; 5]> = std::iter::once(header).chain(self.rows.iter().map(Row::cells)).collect();
+        let cells: Vec<[String; 5]> = std::iter::once(header).chain(self.rows.iter().map(StatusRow::cells)).collect();
         let width = |column: usize| cells.iter().map(|cells| cells[column].chars().count()).max().unwrap_or(0);
         let [id, role, term, index] = [0, 1, 2, 3].map(width);
         for (nth, cells) in cells.iter().enumerate() {
@@ -148,7 +149,7 @@ fn notice(status: Status, wiped: bool) -> Option<String> {
     }
 }
 
-impl Row {
+impl StatusRow {
     fn cells(&self) -> [String; 5] {
         let dash = || "-".to_owned();
         match &self.up {
@@ -180,9 +181,9 @@ mod tests {
         }
     }
 
-    fn table(rows: Vec<Option<Up>>) -> Table {
-        let rows = rows.into_iter().zip(["a", "b", "c"]).map(|(up, id)| Row { id: id.into(), up }).collect();
-        Table { at: Index(12), rows }
+    fn table(rows: Vec<Option<Up>>) -> StatusTable {
+        let rows = rows.into_iter().zip(["a", "b", "c"]).map(|(up, id)| StatusRow { id: id.into(), up }).collect();
+        StatusTable { at: Index(12), rows }
     }
 
     #[test]

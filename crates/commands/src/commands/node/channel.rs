@@ -11,15 +11,15 @@ use conflux::channel::websocket::{WebsocketChannel, WebsocketOptions};
 use conflux::secret;
 
 use super::ports::Ports;
-use crate::commands::node::config::{Medium, Settings};
+use crate::commands::node::config::{ChannelSettings, NodeSettings};
 use crate::local_cluster::node_channel::NodeChannel;
 use crate::ui::exit::Refusal;
 
 /// Binds the TCP listener, or validates the address and key of a channel that is dialed when the node opens. Also
 /// returns a description of the channel.
-pub(super) async fn open(settings: &Settings, ports: Ports) -> Result<(NodeChannel, String), Refusal> {
+pub(super) async fn open(settings: &NodeSettings, ports: Ports) -> Result<(NodeChannel, String), Refusal> {
     let (channel, key_file) = match &settings.medium {
-        Medium::Tcp { listen, advertise, peers, tls } => {
+        ChannelSettings::Tcp { listen, advertise, peers, tls } => {
             let bind = async |listen: String| {
                 let mut options = TcpOptions::new(listen).insecure(settings.insecure);
                 for (name, address) in peers {
@@ -44,9 +44,9 @@ pub(super) async fn open(settings: &Settings, ports: Ports) -> Result<(NodeChann
             return Ok((NodeChannel::Tcp(channel), format!("listens at {address}{with}")));
         }
         #[cfg(not(feature = "redis"))]
-        Medium::Redis { .. } => return Err(Refusal::new(crate::local_cluster::node_channel::NO_REDIS)),
+        ChannelSettings::Redis { .. } => return Err(Refusal::new(crate::local_cluster::node_channel::NO_REDIS)),
         #[cfg(feature = "redis")]
-        Medium::Redis { url, key_file, ca, identity } => {
+        ChannelSettings::Redis { url, key_file, ca, identity } => {
             let mut options = RedisOptions::new(url).insecure(settings.insecure);
             if let Some(key) = key(key_file)? {
                 options = options.key(key);
@@ -59,7 +59,7 @@ pub(super) async fn open(settings: &Settings, ports: Ports) -> Result<(NodeChann
             }
             (NodeChannel::Redis(RedisChannel::new(options).map_err(Refusal::new)?), key_file)
         }
-        Medium::Relay { url, key_file, token_file, ca } => {
+        ChannelSettings::Relay { url, key_file, token_file, ca } => {
             let mut options = WebsocketOptions::new(url).insecure(settings.insecure);
             if let Some(key) = key(key_file)? {
                 options = options.key(key);

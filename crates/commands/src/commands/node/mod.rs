@@ -26,10 +26,10 @@ use futures_util::future::{OptionFuture, join};
 use tokio::net::TcpListener;
 use tokio::time::{interval, sleep, timeout};
 
-use self::config::{Founders, Medium};
-pub(crate) use self::config::{NodeArguments, Settings, configured_http, of_text};
+use self::config::{ChannelSettings, Founders};
+pub(crate) use self::config::{NodeArguments, NodeSettings, configured_http, of_text};
 use self::ports::Ports;
-use self::signals::{NodeSignal, Signals};
+use self::signals::{NodeSignal, NodeSignals};
 use crate::args::disk::disk;
 use crate::args::effects::{EffectOptions, MissingSecret};
 use crate::args::values::meet;
@@ -65,7 +65,7 @@ struct Loaded {
 
 /// Implements `--check`: validates and prints the configuration. Follows the normal startup steps, but stops before
 /// contacting other nodes.
-async fn check<F: Factory>(factory: F, settings: &Settings, loaded: &Loaded) -> Result<Exit, Refusal> {
+async fn check<F: Factory>(factory: F, settings: &NodeSettings, loaded: &Loaded) -> Result<Exit, Refusal> {
     let Loaded { effects, backup } = loaded;
     // The ports bound here are released again immediately.
     let (channel, talks) = channel::open(settings, Ports::MayBeTaken).await?;
@@ -77,7 +77,7 @@ async fn check<F: Factory>(factory: F, settings: &Settings, loaded: &Loaded) -> 
         can_be_created(missing)
             .map_err(|error| Refusal::new(format!("--data {} cannot be created: {error}", missing.display())))?;
     }
-    let builder = describe(factory.make()?, &Settings { data, ..settings.clone() }, loaded);
+    let builder = describe(factory.make()?, &NodeSettings { data, ..settings.clone() }, loaded);
     match waiting("checking the data", || channel.give(builder).check()) {
         Ok(()) => {}
         Err(OpenError::Disk(error @ DiskError::InUse { .. })) => {
@@ -85,7 +85,7 @@ async fn check<F: Factory>(factory: F, settings: &Settings, loaded: &Loaded) -> 
         }
         Err(error) => return Err(not_opened(&factory, settings, error)),
     }
-    let Settings { id, founders, .. } = settings;
+    let NodeSettings { id, founders, .. } = settings;
     if let Some(file) = &settings.file {
         say!("configuration from {}", file.display())?;
     }
@@ -140,7 +140,7 @@ fn can_be_created(directory: &Path) -> io::Result<()> {
 }
 
 /// Runs a node until it is signalled or stops by itself. With `--check`, only prints what would run.
-pub(crate) async fn run<F: Factory>(factory: F, settings: Settings) -> Result<Exit, Refusal> {
+pub(crate) async fn run<F: Factory>(factory: F, settings: NodeSettings) -> Result<Exit, Refusal> {
     settings.limits.check(&factory.name(), factory.has_rooms())?;
     let effects = settings.effects.load(MissingSecret::Refuse)?;
     let loaded = Loaded { effects, backup: settings.keep.load(settings.data.as_deref())? };
@@ -149,10 +149,10 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: Settings) -> Result<Ex
     }
     let effects = &loaded.effects;
     // The users' certificate reloads by itself, but the signal from a renewal's hook must not end the node.
-    let reloads = matches!(settings.medium, Medium::Tcp { tls: Some(_), .. })
+    let reloads = matches!(settings.medium, ChannelSettings::Tcp { tls: Some(_), .. })
         || settings.users.as_ref().is_some_and(|users| users.tls.is_some());
-    let mut signals =
-        Signals::listen(reloads).map_err(|error| Refusal::new(format!("cannot install signal handlers: {error}")))?;
+    let mut signals = NodeSignals::listen(reloads)
+        .map_err(|error| Refusal::new(format!("cannot install signal handlers: {error}")))?;
     let (channel, talks) = channel::open(&settings, Ports::Needed).await?;
     let http = http(&settings, Ports::Needed).await?;
     let users = user_port(&factory, &settings, effects, Ports::Needed).await?;
@@ -226,7 +226,7 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: Settings) -> Result<Ex
 }
 
 /// Awaits `closing`, but gives up after `END_MAX` or on a second signal. Answered calls are on disk either way.
-async fn end(id: &str, closing: impl Future<Output = ()>, signals: &mut Signals) {
+async fn end(id: &str, closing: impl Future<Output = ()>, signals: &mut NodeSignals) {
     let again = async { while signals.next().await != NodeSignal::End {} };
     tokio::select! {
         biased;
@@ -240,11 +240,11 @@ async fn end(id: &str, closing: impl Future<Output = ()>, signals: &mut Signals)
 /// node. Returns `None` if a termination signal arrives first.
 async fn open<F: Factory>(
     factory: &F,
-    settings: &Settings,
+    settings: &NodeSettings,
     loaded: &Loaded,
     channel: &NodeChannel,
     http: Option<&HttpServer>,
-    signals: &mut Signals,
+    signals: &mut NodeSignals,
 ) -> Result<Option<Node<F::Container>>, Refusal> {
     let id = &settings.id;
     let mut message = None;
@@ -277,7 +277,7 @@ async fn open<F: Factory>(
     }
 }
 
-fn not_opened<F: Factory>(factory: &F, settings: &Settings, error: OpenError) -> Refusal {
+fn not_opened<F: Factory>(factory: &F, settings: &NodeSettings, error: OpenError) -> Refusal {
     let message = match error {
         OpenError::Stop(stop) if stop.is_other_code() => stop,
         error => return Refusal::in_flags(error),
@@ -300,7 +300,11 @@ fn not_opened<F: Factory>(factory: &F, settings: &Settings, error: OpenError) ->
 }
 
 /// Returns the node's builder, without the channel.
-fn describe<C: Container>(container: C, settings: &Settings, Loaded { effects, backup }: &Loaded) -> NodeBuilder<C> {
+fn describe<C: Container>(
+    container: C,
+    settings: &NodeSettings,
+    Loaded { effects, backup }: &Loaded,
+) -> NodeBuilder<C> {
     let mut builder = Node::builder(container, &settings.id);
     builder = match &settings.founders {
         Founders::Size(size) => builder.cluster_size(*size),
@@ -315,7 +319,7 @@ fn describe<C: Container>(container: C, settings: &Settings, Loaded { effects, b
     effects.give(settings.timing.give(builder.settings(settings.limits.0.clone())), &settings.id)
 }
 
-async fn http(settings: &Settings, ports: Ports) -> Result<Option<(TcpListener, SocketAddr, Options)>, Refusal> {
+async fn http(settings: &NodeSettings, ports: Ports) -> Result<Option<(TcpListener, SocketAddr, Options)>, Refusal> {
     let Some(wanted) = &settings.http else { return Ok(None) };
     let tokens = |path: &Path| {
         let loaded = Tokens::load(path).map(|tokens| Access::Tokens(Arc::new(tokens)));
@@ -323,7 +327,7 @@ async fn http(settings: &Settings, ports: Ports) -> Result<Option<(TcpListener, 
     };
     let access = settings.token_file.as_deref().map_or(Ok(Access::Loopback), tokens)?;
     // If the node's own channel uses this port, a conflict is an error even for `--check`.
-    let is_own = matches!(&settings.medium, Medium::Tcp { listen, .. } if meet(listen, wanted));
+    let is_own = matches!(&settings.medium, ChannelSettings::Tcp { listen, .. } if meet(listen, wanted));
     let ports = if is_own { Ports::Needed } else { ports };
     let refused = |error: io::Error| match is_own && error.kind() == io::ErrorKind::AddrInUse {
         true => Refusal::new(format!(
@@ -354,7 +358,7 @@ struct UserPort {
 
 async fn user_port(
     factory: &impl Factory,
-    settings: &Settings,
+    settings: &NodeSettings,
     effects: &EffectOptions,
     ports: Ports,
 ) -> Result<Option<UserPort>, Refusal> {
@@ -374,7 +378,7 @@ async fn user_port(
 }
 
 /// Waits for a termination signal, reloading the certificates on each reload signal.
-async fn wait_for_termination(id: &str, channel: &NodeChannel, signals: &mut Signals) {
+async fn wait_for_termination(id: &str, channel: &NodeChannel, signals: &mut NodeSignals) {
     while signals.next().await == NodeSignal::Reload {
         let NodeChannel::Tcp(channel) = channel else { continue };
         match channel.reload_tls() {

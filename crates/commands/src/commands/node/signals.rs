@@ -40,21 +40,22 @@ impl HangUp {
     }
 }
 
-pub(crate) struct Signals {
+/// The signals of the operating system, as `node` interprets them.
+pub(crate) struct NodeSignals {
     incoming: signals::Signals,
     hang_up: HangUp,
     /// The time of the first signal to end, if the npm package may repeat that signal.
     echoed: Option<Instant>,
 }
 
-impl Signals {
+impl NodeSignals {
     /// Installs the signal handlers. `reloads` says whether there are certificates for SIGHUP to reload.
-    pub(crate) fn listen(reloads: bool) -> io::Result<Signals> {
+    pub(crate) fn listen(reloads: bool) -> io::Result<NodeSignals> {
         // Check this before installing any handler.
         let is_ignored = terminal::hang_up_is_ignored();
         let had_terminal = terminal::is_there();
         let hang_up = HangUp { reloads, is_ignored, had_terminal };
-        Ok(Signals { incoming: signals::Signals::listen(true)?, hang_up, echoed: None })
+        Ok(NodeSignals { incoming: signals::Signals::listen(true)?, hang_up, echoed: None })
     }
 
     pub(crate) async fn next(&mut self) -> NodeSignal {

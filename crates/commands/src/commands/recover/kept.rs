@@ -18,24 +18,28 @@ use crate::commands::remote::{finish, print_answer};
 use crate::container::factory::Factory;
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::say;
-use crate::ui::progress::{Progress, waiting};
+use crate::ui::progress::{ProgressDisplay, waiting};
 
 /// A backup, with a scratch directory that is removed on drop.
-pub(super) struct Source {
+pub(super) struct BackupSource {
     pub(super) backup: ContinuousBackup,
     scratch: TempDir,
 }
 
-impl Source {
+impl BackupSource {
     /// Unless the options name another place, the scratch directory is in `preferred` if that can be written.
-    pub(super) fn open(location: &str, options: &ReadOptions, preferred: Option<&Path>) -> Result<Source, Refusal> {
+    pub(super) fn open(
+        location: &str,
+        options: &ReadOptions,
+        preferred: Option<&Path>,
+    ) -> Result<BackupSource, Refusal> {
         let backup = keep::open(location, options.keep_key_file.as_deref())?;
         let create = |parent: &Path| TempDir::with_prefix_in("conflux-scratch-", parent).map_err(Refusal::new);
         let scratch = match &options.scratch {
             Some(parent) => create(parent),
             None => preferred.and_then(|parent| create(parent).ok()).map_or_else(|| create(&std::env::temp_dir()), Ok),
         };
-        Ok(Source { backup, scratch: scratch? })
+        Ok(BackupSource { backup, scratch: scratch? })
     }
 
     /// Runs `work` with the scratch disk and a progress bar.
@@ -43,7 +47,7 @@ impl Source {
         &self,
         work: impl FnOnce(&FileDisk, conflux::keep::Progress<'_>) -> Result<T, KeepError>,
     ) -> Result<T, KeepError> {
-        let mut bar = Progress::new(Some(0), "objects", false);
+        let mut bar = ProgressDisplay::new(Some(0), "objects", false);
         let result = work(&FileDisk::new(self.scratch.path().join("disk")), &mut |_, needed| {
             bar.set_total(needed);
             bar.advance(1, 1);
@@ -72,7 +76,7 @@ pub(super) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Resu
         return Err(Refusal::new(message));
     }
     let parent = std::path::absolute(data).ok().and_then(|data| data.parent().map(PathBuf::from));
-    let source = Source::open(&file.to_string_lossy(), read, parent.as_deref())?;
+    let source = BackupSource::open(&file.to_string_lossy(), read, parent.as_deref())?;
     let recovery = Recovery::new(factory.make()?, id);
     let disk = disk(data, false, machine.as_deref());
     if data.exists() {
@@ -102,7 +106,7 @@ pub(crate) fn state<F: Factory>(
     time_ms: Option<u64>,
     room: Option<&RoomName>,
 ) -> Result<Exit, Refusal> {
-    let source = Source::open(location, options, None)?;
+    let source = BackupSource::open(location, options, None)?;
     let past = source.read(factory, time_ms)?;
     let (state, version) = past.to_json(room).map_err(Refusal::new)?;
     let answer =

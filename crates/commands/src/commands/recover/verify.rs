@@ -11,8 +11,8 @@ use conflux_http::NodeReport;
 use conflux_http::client::Client;
 
 use crate::args::keep::ReadOptions;
-use crate::commands::recover::kept::Source;
-use crate::commands::remote::{At, End, finish};
+use crate::commands::recover::kept::BackupSource;
+use crate::commands::remote::{At, RemoteError, finish};
 use crate::container::factory::Factory;
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::{say, tell};
@@ -52,7 +52,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn ask(at: &At) -> Result<Cluster, End> {
+    fn ask(at: &At) -> Result<Cluster, RemoteError> {
         let client = at.client()?;
         let leader = client.each().filter_map(|client| client.report().ok()).find(uploads);
         let report = leader.map_or_else(|| client.report(), Ok)?;
@@ -81,7 +81,7 @@ impl Cluster {
     }
 
     /// Compares the backup's latest state with the cluster. Returns whether no problem was found.
-    fn compare<C: Container>(&self, latest: &PastState<C>) -> Result<bool, End> {
+    fn compare<C: Container>(&self, latest: &PastState<C>) -> Result<bool, RemoteError> {
         let index = latest.index();
         let mut problems = Vec::new();
         let is_same_cluster = self.report.status.cluster == Some(format!("{:x}", latest.cluster()));
@@ -116,7 +116,7 @@ impl Cluster {
     }
 
     /// Returns the problem, if there is one.
-    fn compare_digests<C: Container>(&self, latest: &PastState<C>) -> Result<Option<String>, End> {
+    fn compare_digests<C: Container>(&self, latest: &PastState<C>) -> Result<Option<String>, RemoteError> {
         let index = latest.index();
         match self.client.digest(index) {
             Ok(digest) if digest == latest.store().digest().map_err(Refusal::new)?.to_string() => {
@@ -145,7 +145,7 @@ fn uploads(report: &NodeReport) -> bool {
 
 /// Implements `verify`. `name` is the program's name.
 pub(crate) fn verify<F: Factory>(name: &str, factory: &F, options: &VerifyOptions) -> Result<Exit, Refusal> {
-    let source = Source::open(&options.location, &options.read, None)?;
+    let source = BackupSource::open(&options.location, &options.read, None)?;
     let container = Arc::new(factory.make()?);
     // The cluster is asked first, so that the backup must have everything that it reports as uploaded.
     let cluster = (!options.at.addresses.is_empty()).then(|| Cluster::ask(&options.at));

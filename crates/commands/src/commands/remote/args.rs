@@ -8,7 +8,7 @@ use conflux_core::RoomName;
 use super::history::DiffOptions;
 use super::import::ImportOptions;
 use super::log::LogOptions;
-use super::perform::Call;
+use super::perform::PerformArguments;
 use super::sql::SqlOptions;
 use crate::args::keep::{ReadOptions, past_time};
 use crate::args::values::{index, path};
@@ -39,7 +39,7 @@ A dry run prints the same with \"dry_run\" and \"differences\", and the index of
 status is that of a real call with the same outcome.
 {AT_HELP}
 {STATUS_HELP}"))]
-    Perform(Call),
+    Perform(PerformArguments),
     /// Perform the lines of a file, in order within each room, and resume after an interruption
     #[command(after_help = format!("\
 Examples:

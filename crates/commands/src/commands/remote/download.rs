@@ -6,7 +6,7 @@ use std::path::Path;
 
 use conflux_http::client::{Client, ClientError};
 
-use crate::commands::remote::exit_status::End;
+use crate::commands::remote::exit_status::RemoteError;
 use crate::commands::remote::progress::with_progress;
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::tell;
@@ -19,7 +19,7 @@ pub(super) fn keep(
     path: &Path,
     download: impl FnOnce(&Client, &File) -> Result<io::Result<()>, ClientError>,
     validate: impl FnOnce(&Path) -> io::Result<Result<String, String>>,
-) -> Result<Exit, End> {
+) -> Result<Exit, RemoteError> {
     let refused = |problem: &str| Err(Refusal::new(format!("{}: {problem}", path.display())).into());
     if path.as_os_str() == "-" {
         return refused("writing to standard output is not supported; name a file, or ./- if that is its name");

@@ -11,11 +11,11 @@ use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::{say, tell};
 
 /// Prints a client error, if any, and returns the command's exit status.
-pub(crate) fn finish(name: &str, done: Result<Exit, End>) -> Result<Exit, Refusal> {
+pub(crate) fn finish(name: &str, done: Result<Exit, RemoteError>) -> Result<Exit, Refusal> {
     match done {
         Ok(exit) => Ok(exit),
-        Err(End::Refused(refusal)) => Err(refusal),
-        Err(End::Client(error)) => {
+        Err(RemoteError::Refused(refusal)) => Err(refusal),
+        Err(RemoteError::Client(error)) => {
             tell!("{name}: {}", one_line(&error_message(&error)));
             Ok(exit_of(&error))
         }
@@ -23,25 +23,25 @@ pub(crate) fn finish(name: &str, done: Result<Exit, End>) -> Result<Exit, Refusa
 }
 
 /// An error that ends a remote command.
-pub(crate) enum End {
+pub(crate) enum RemoteError {
     Client(ClientError),
     Refused(Refusal),
 }
 
-impl From<ClientError> for End {
-    fn from(error: ClientError) -> End {
-        End::Client(error)
+impl From<ClientError> for RemoteError {
+    fn from(error: ClientError) -> RemoteError {
+        RemoteError::Client(error)
     }
 }
 
-impl From<Refusal> for End {
-    fn from(refusal: Refusal) -> End {
-        End::Refused(refusal)
+impl From<Refusal> for RemoteError {
+    fn from(refusal: Refusal) -> RemoteError {
+        RemoteError::Refused(refusal)
     }
 }
 
 /// Prints the outcome of a call.
-pub(super) fn print_outcome(performed: Result<Performed, ClientError>) -> Result<Exit, End> {
+pub(super) fn print_outcome(performed: Result<Performed, ClientError>) -> Result<Exit, RemoteError> {
     let error = match performed {
         Ok(Performed { index, action }) => return print_answer(&json!({"index": index, "action": action})),
         Err(error) => error,
@@ -65,7 +65,7 @@ pub(crate) fn print_line(text: &impl std::fmt::Display) -> Result<(), Refusal> {
 }
 
 /// Prints a command's result and returns success.
-pub(crate) fn print_answer(text: &impl std::fmt::Display) -> Result<Exit, End> {
+pub(crate) fn print_answer(text: &impl std::fmt::Display) -> Result<Exit, RemoteError> {
     print_line(text)?;
     Ok(Exit::Good)
 }

@@ -8,7 +8,7 @@ use conflux_http::client::Client;
 use serde_json::json;
 
 use crate::args::values::index;
-use crate::commands::remote::exit_status::{End, print_line};
+use crate::commands::remote::exit_status::{RemoteError, print_line};
 use crate::commands::remote::target::At;
 use crate::ui::exit::Exit;
 use crate::ui::json::state_text;
@@ -35,7 +35,7 @@ pub(crate) struct DiffOptions {
 }
 
 impl DiffOptions {
-    pub(super) fn run(self) -> Result<Exit, End> {
+    pub(super) fn run(self) -> Result<Exit, RemoteError> {
         let client = self.at.client_in(self.room.as_ref())?;
         let diff = waiting("comparing the states", || client.diff(Index(self.from), Index(self.to)))?;
         if self.json {
@@ -59,7 +59,7 @@ impl DiffOptions {
     }
 }
 
-pub(super) fn show_state_at(client: &Client, index: Index) -> Result<Exit, End> {
+pub(super) fn show_state_at(client: &Client, index: Index) -> Result<Exit, RemoteError> {
     let (state, reach) = waiting("computing the state", || client.state_at(index))?;
     print_line(&state_text(index, &state))?;
     print_reach(&reach);

@@ -4,12 +4,12 @@ use conflux_http::MemberReport;
 use conflux_http::client::MemberChange;
 
 use crate::commands::remote::args::{MemberCommand, Named};
-use crate::commands::remote::exit_status::{End, print_answer, print_line};
+use crate::commands::remote::exit_status::{RemoteError, print_answer, print_line};
 use crate::ui::columns::aligned;
 use crate::ui::exit::Exit;
 use crate::ui::progress::waiting;
 
-pub(super) fn run(command: MemberCommand) -> Result<Exit, End> {
+pub(super) fn run(command: MemberCommand) -> Result<Exit, RemoteError> {
     let (change, Named { name, at }) = match command {
         MemberCommand::List { json, at } => return show(&at.client()?.members()?, json),
         MemberCommand::Add(named) => (MemberChange::Add, named),
@@ -27,7 +27,7 @@ pub(super) fn run(command: MemberCommand) -> Result<Exit, End> {
     }
 }
 
-fn show(members: &[MemberReport], json: bool) -> Result<Exit, End> {
+fn show(members: &[MemberReport], json: bool) -> Result<Exit, RemoteError> {
     if json {
         return print_answer(&serde_json::to_value(members).expect("the report contains only strings and numbers"));
     }

@@ -37,7 +37,7 @@ use self::download::keep;
 use self::exit_status::print_outcome;
 
 pub(crate) use self::args::RemoteCommand;
-pub(crate) use self::exit_status::{End, finish, print_answer, print_line};
+pub(crate) use self::exit_status::{RemoteError, finish, print_answer, print_line};
 pub(crate) use self::target::At;
 pub(crate) use crate::ui::columns::aligned;
 
@@ -60,7 +60,7 @@ pub(crate) fn run(name: &str, command: RemoteCommand) -> Result<Exit, Refusal> {
     if only_reads { done } else { done.map_err(Refusal::unread) }
 }
 
-fn ask(name: &str, command: RemoteCommand) -> Result<Exit, End> {
+fn ask(name: &str, command: RemoteCommand) -> Result<Exit, RemoteError> {
     match command {
         RemoteCommand::Perform(call) => call.perform(name),
         RemoteCommand::Import(options) => options.run(name),
@@ -107,7 +107,7 @@ fn index_hint(addresses: &[String]) -> Option<(String, bool)> {
 }
 
 /// Shows the committed state.
-fn current_state(name: &str, at: &At, room: Option<&RoomName>, linearizable: bool) -> Result<Exit, End> {
+fn current_state(name: &str, at: &At, room: Option<&RoomName>, linearizable: bool) -> Result<Exit, RemoteError> {
     let Some((hint, is_early)) = index_hint(&at.addresses) else {
         let client = at.client_in(room)?;
         return show_or_page(&client, client.state(linearizable));
@@ -126,12 +126,12 @@ fn current_state(name: &str, at: &At, room: Option<&RoomName>, linearizable: boo
     }
 }
 
-fn show_state(State { index, state }: &State) -> Result<Exit, End> {
+fn show_state(State { index, state }: &State) -> Result<Exit, RemoteError> {
     print_answer(&state_text(*index, state))
 }
 
 /// Prints a state. While rooms sleep, it reads and prints them one by one, in the same format.
-fn show_or_page(client: &Client, state: Result<State, ClientError>) -> Result<Exit, End> {
+fn show_or_page(client: &Client, state: Result<State, ClientError>) -> Result<Exit, RemoteError> {
     if state.as_ref().err().and_then(ClientError::code) != Some("rooms_sleep") {
         return show_state(&state?);
     }
@@ -154,7 +154,7 @@ fn show_or_page(client: &Client, state: Result<State, ClientError>) -> Result<Ex
     }
 }
 
-fn rooms(client: &Client, prefix: &str, is_kind: bool) -> Result<Exit, End> {
+fn rooms(client: &Client, prefix: &str, is_kind: bool) -> Result<Exit, RemoteError> {
     let mut after: Option<String> = None;
     loop {
         let mut list = client.rooms(prefix, after.as_deref(), ROOMS_PER_REQUEST)?;
@@ -169,7 +169,7 @@ fn rooms(client: &Client, prefix: &str, is_kind: bool) -> Result<Exit, End> {
     }
 }
 
-fn watch(client: &Client, from: Option<Index>) -> Result<Exit, End> {
+fn watch(client: &Client, from: Option<Index>) -> Result<Exit, RemoteError> {
     let events = client.subscribe(from)?;
     // A node that is still opening accepts subscribers but has no index yet.
     if let Some(from) = from
@@ -193,7 +193,7 @@ fn watch(client: &Client, from: Option<Index>) -> Result<Exit, End> {
 }
 
 /// Downloads a backup of the committed state, validates it and saves it at `path`.
-fn backup(client: &Client, path: &Path, skips_damaged: bool) -> Result<Exit, End> {
+fn backup(client: &Client, path: &Path, skips_damaged: bool) -> Result<Exit, RemoteError> {
     let is_partial = Cell::new(false);
     // The refusal of a whole backup names the rooms that are left out.
     let download = |client: &Client, file: &File| match client.backup_into(file) {
@@ -214,7 +214,7 @@ fn backup(client: &Client, path: &Path, skips_damaged: bool) -> Result<Exit, End
 }
 
 /// Downloads a node's incident file (its snapshot, log and status), validates it and saves it at `path`.
-fn incident(client: &Client, path: &Path) -> Result<Exit, End> {
+fn incident(client: &Client, path: &Path) -> Result<Exit, RemoteError> {
     let download = |client: &Client, mut file: &File| {
         waiting("receiving the incident", || client.incident()).map(|bytes| file.write_all(&bytes))
     };
@@ -227,18 +227,18 @@ fn incident(client: &Client, path: &Path) -> Result<Exit, End> {
     })
 }
 
-fn snapshot(client: &Client) -> Result<Exit, End> {
+fn snapshot(client: &Client) -> Result<Exit, RemoteError> {
     let SnapshotReport { index, bytes, log_entries, took_ms } = waiting("taking the snapshot", || client.snapshot())?;
     print_answer(&json!({"index": index, "bytes": bytes, "log_entries": log_entries, "took_ms": took_ms}))
 }
 
-fn base(client: &Client, takes_over: bool) -> Result<Exit, End> {
+fn base(client: &Client, takes_over: bool) -> Result<Exit, RemoteError> {
     let request = if takes_over { BaseRequest::TakeOver } else { BaseRequest::Always };
     waiting("uploading the state, and reading it back", || client.take_base(request))?;
     print_answer(&"the leader has uploaded a new base, and has read it back")
 }
 
-fn purge(client: &Client) -> Result<Exit, End> {
+fn purge(client: &Client) -> Result<Exit, RemoteError> {
     if let Some(backup) = client.report()?.backup {
         tell!("after this purge, no earlier time can be restored from {}", conflux::text::one_line(&backup.location));
     }

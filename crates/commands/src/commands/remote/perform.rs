@@ -13,7 +13,7 @@ use conflux_http::client::{Client, ClientError, PerformOptions, random_request_i
 use serde_json::{Map, Value, json};
 
 use crate::args::values::duration;
-use crate::commands::remote::exit_status::{End, finish, print_line, print_outcome};
+use crate::commands::remote::exit_status::{RemoteError, finish, print_line, print_outcome};
 use crate::commands::remote::history::print_reach;
 use crate::commands::remote::target::At;
 use crate::input::parser;
@@ -24,7 +24,7 @@ use crate::ui::text::shortened;
 
 /// The arguments of `perform`.
 #[derive(Debug, Args)]
-pub(crate) struct Call {
+pub(crate) struct PerformArguments {
     /// The method's name: `conflux methods` lists them
     #[arg(value_name = "METHOD")]
     method: String,
@@ -80,9 +80,9 @@ fn first_try(text: &str) -> Result<String, String> {
     text.parse().map(|time: ClusterTime| time.to_string()).map_err(|error| error.to_string())
 }
 
-impl Call {
+impl PerformArguments {
     /// Sends the call and prints its outcome. If that is unknown, also prints the command that retries the call.
-    pub(super) fn perform(self, name: &str) -> Result<Exit, End> {
+    pub(super) fn perform(self, name: &str) -> Result<Exit, RemoteError> {
         let values = parser::arguments(&self.arguments).map_err(Refusal::new)?;
         let client = self.at.client_in(self.room.as_ref())?;
         let caller = match (self.caller.clone(), &self.claims) {
@@ -126,7 +126,7 @@ impl Call {
     }
 
     /// Prints what the method would answer, and returns the exit status of a real call with that outcome.
-    fn run_dry(self, name: &str, client: &Client, args: Vec<Value>) -> Result<Exit, End> {
+    fn run_dry(self, name: &str, client: &Client, args: Vec<Value>) -> Result<Exit, RemoteError> {
         let mut query = DryRunQuery::default();
         query.method = self.method;
         query.args = args;

@@ -12,7 +12,7 @@ use serde_json::{Map, Value};
 
 use crate::args::values::path;
 use crate::commands::remote::download::keep;
-use crate::commands::remote::exit_status::{End, print_line};
+use crate::commands::remote::exit_status::{RemoteError, print_line};
 use crate::commands::remote::target::At;
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::{exact_line, tell};
@@ -46,7 +46,7 @@ fn parameter(text: &str) -> Result<(String, Value), String> {
 }
 
 impl SqlOptions {
-    pub(super) fn run(self) -> Result<Exit, End> {
+    pub(super) fn run(self) -> Result<Exit, RemoteError> {
         let client = self.at.client()?;
         match (self.statement, self.output) {
             (_, Some(file)) => return export(&client, &file),
@@ -108,7 +108,7 @@ fn harmless(text: &str) -> String {
     if is_formula && !is_negative_integer { format!("'{printable}") } else { printable }
 }
 
-fn export(client: &Client, path: &Path) -> Result<Exit, End> {
+fn export(client: &Client, path: &Path) -> Result<Exit, RemoteError> {
     let download = |client: &Client, mut file: &File| {
         waiting("receiving the tables", || client.export_tables()).map(|bytes| file.write_all(&bytes))
     };

@@ -14,7 +14,7 @@ use conflux_http::client::{Client, ClientError};
 use conflux_http::{BusiestReport, BusyReport, NodeReport, StatusReport};
 use serde_json::{Value, json};
 
-use crate::commands::remote::exit_status::{End, print_line};
+use crate::commands::remote::exit_status::{RemoteError, print_line};
 use crate::ui::columns::aligned;
 use crate::ui::exit::{Exit, Refusal};
 
@@ -32,7 +32,7 @@ const BUSIEST_MAX: usize = 5;
 const BUSY_SHARE_MIN: f64 = 0.01;
 
 /// One node's report, or the error from requesting it.
-struct Row {
+struct NodeRow {
     address: String,
     report: Result<NodeReport, ClientError>,
     /// The hash of the state at the highest index that all nodes have reached, if it was requested and the node still
@@ -40,7 +40,7 @@ struct Row {
     digest: Option<String>,
 }
 
-impl Row {
+impl NodeRow {
     fn status(&self) -> Result<&StatusReport, &ClientError> {
         self.report.as_ref().map(|report| &report.status)
     }
@@ -48,13 +48,13 @@ impl Row {
 
 /// The reports of all queried nodes, one table row each.
 struct Rows {
-    rows: Vec<Row>,
+    rows: Vec<NodeRow>,
     /// The index at which the digests were taken.
     at: Option<Index>,
 }
 
 /// Shows the nodes once, or repeatedly if `again` is set.
-pub(super) fn run(client: &Client, as_json: bool, again: bool) -> Result<Exit, End> {
+pub(super) fn run(client: &Client, as_json: bool, again: bool) -> Result<Exit, RemoteError> {
     loop {
         let rows = Rows::ask(client, if again { STATUS_TIME } else { DIGEST_TIME });
         match (as_json, again && io::stdout().is_terminal()) {
@@ -104,7 +104,7 @@ impl Rows {
             .collect();
         let rows = asked.into_iter().map(|(address, status, digest)| {
             let digest = digest.and_then(|digest| digest.join().expect("the client does not panic"));
-            Row { address, report: status, digest }
+            NodeRow { address, report: status, digest }
         });
         Rows { rows: rows.collect(), at }
     }
@@ -130,7 +130,7 @@ impl Rows {
         clusters
     }
 
-    fn exit(self) -> Result<Exit, End> {
+    fn exit(self) -> Result<Exit, RemoteError> {
         if self.is_split() || self.clusters().len() > 1 {
             return Ok(Exit::Diverged);
         }
@@ -400,13 +400,13 @@ mod tests {
     use super::*;
 
     /// Returns the row of a node whose report has the fields of the first release, and `more`.
-    fn row(id: &str, more: &Value) -> Row {
+    fn row(id: &str, more: &Value) -> NodeRow {
         let mut report = json!({
             "id": id, "incarnation": "1", "role": "follower", "term": 1, "quorum": true, "index": 0, "parted": 0,
             "mending": false, "generation": 0, "voters": [], "learners": [],
         });
         report.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
-        Row { address: String::new(), report: Ok(NodeReport::deserialize(report).unwrap()), digest: None }
+        NodeRow { address: String::new(), report: Ok(NodeReport::deserialize(report).unwrap()), digest: None }
     }
 
     #[test]

@@ -17,7 +17,7 @@ use conflux_http::client::{ClientError, Upgrade};
 use serde_json::Value;
 
 use crate::commands::remote::progress::with_progress;
-use crate::commands::remote::{At, End, aligned, finish, print_answer, print_line, trial};
+use crate::commands::remote::{At, RemoteError, aligned, finish, print_answer, print_line, trial};
 use crate::container::factory::Factory;
 #[cfg(feature = "scripts")]
 use crate::container::script::ScriptFactory;
@@ -114,7 +114,12 @@ fn loaded(app: &Path) -> Result<NewScript, Refusal> {
     })
 }
 
-fn ask(flags: &UpgradeFlags, script: Option<&NewScript>, is_back: bool, tested_on: Option<&str>) -> Result<Exit, End> {
+fn ask(
+    flags: &UpgradeFlags,
+    script: Option<&NewScript>,
+    is_back: bool,
+    tested_on: Option<&str>,
+) -> Result<Exit, RemoteError> {
     let client = flags.at.client()?;
     if flags.format_level {
         return print_answer(&format!("the cluster has format level {}", client.raise_format_level()?));

@@ -18,9 +18,10 @@ const TELL_EVERY: Duration = Duration::from_secs(10);
 const DRAW_EVERY: Duration = Duration::from_millis(500);
 
 #[derive(Clone)]
-pub(super) struct Far(Arc<Shared>);
+pub(super) struct Far(Arc<SimProgress>);
 
-struct Shared {
+/// The state that the clones of a [`Far`] share.
+struct SimProgress {
     bar: ProgressBar,
     words: Mutex<String>,
     /// The text before the seed's number in the command that reruns a seed.
@@ -58,7 +59,7 @@ impl Far {
     }
 
     fn new(bar: ProgressBar, words: String, before_seed: String, after_seed: String) -> Far {
-        Far(Arc::new(Shared {
+        Far(Arc::new(SimProgress {
             bar,
             words: Mutex::new(words),
             before_seed,
@@ -70,7 +71,7 @@ impl Far {
     }
 
     pub(super) fn report(&self, progress: &Progress) {
-        let Shared { bar, before_seed, after_seed, .. } = &*self.0;
+        let SimProgress { bar, before_seed, after_seed, .. } = &*self.0;
         *self.0.words.lock().unwrap_or_else(PoisonError::into_inner) = progress.to_string();
         match progress {
             Progress::Seeds { held, of } => {

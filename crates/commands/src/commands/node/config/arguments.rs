@@ -10,7 +10,7 @@ use crate::args::keep::KeepOptions;
 use crate::args::settings::SettingFlags;
 use crate::args::timing::Timing;
 use crate::args::users::UserArguments;
-use crate::args::values::{Peers, peers};
+use crate::args::values::{PeerAddresses, peers};
 use crate::ui::exit::Refusal;
 
 /// The command-line options of `node`, before they are merged with the configuration file.
@@ -31,7 +31,7 @@ pub(crate) struct NodeArguments {
     pub(crate) advertise: Option<String>,
     /// The ids and addresses of the cluster's nodes; the list may include this node
     #[arg(long, value_name = "ID=HOST:PORT,...", value_parser = peers)]
-    pub(crate) peers: Vec<Peers>,
+    pub(crate) peers: Vec<PeerAddresses>,
     /// Communicate through a shared server: redis://HOST/?channel=NAME, or ws://HOST:PORT/ROOM of `conflux relay`
     #[arg(long, value_name = "URL", conflicts_with_all = ["listen", "advertise", "peers"])]
     pub(crate) channel: Option<String>,

@@ -8,14 +8,15 @@ use super::file::File;
 use crate::args::values::{advertised, socket};
 use crate::ui::exit::Refusal;
 
+/// The channel through which a node reaches the others, with its options.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Medium {
+pub(crate) enum ChannelSettings {
     Tcp {
         listen: String,
         advertise: Option<String>,
         /// The other nodes' addresses, by name.
         peers: BTreeMap<String, String>,
-        tls: Option<Tls>,
+        tls: Option<TlsPaths>,
     },
     Redis {
         url: String,
@@ -32,18 +33,19 @@ pub(crate) enum Medium {
     },
 }
 
-impl Medium {
+impl ChannelSettings {
     pub(crate) fn peers(&self) -> impl Iterator<Item = (&String, &String)> {
         let peers = match self {
-            Medium::Tcp { peers, .. } => Some(peers),
-            Medium::Redis { .. } | Medium::Relay { .. } => None,
+            ChannelSettings::Tcp { peers, .. } => Some(peers),
+            ChannelSettings::Redis { .. } | ChannelSettings::Relay { .. } => None,
         };
         peers.into_iter().flatten()
     }
 }
 
+/// The files for TLS between nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Tls {
+pub(crate) struct TlsPaths {
     pub(crate) cert: PathBuf,
     pub(crate) key: PathBuf,
     pub(crate) ca: PathBuf,
@@ -54,7 +56,7 @@ pub(super) fn medium_of(
     id: &str,
     arguments: &NodeArguments,
     file: &File,
-) -> Result<(Medium, Option<Vec<String>>), Refusal> {
+) -> Result<(ChannelSettings, Option<Vec<String>>), Refusal> {
     let dials = arguments.listen.is_some() || arguments.advertise.is_some() || !arguments.peers.is_empty();
     let of_file = if dials { None } else { file.channel.as_ref() };
     if of_file.is_some() && arguments.channel.is_none() {
@@ -76,7 +78,7 @@ pub(super) fn medium_of(
     }
 }
 
-fn shared(url: &str, arguments: &NodeArguments, file: &File) -> Result<Medium, Refusal> {
+fn shared(url: &str, arguments: &NodeArguments, file: &File) -> Result<ChannelSettings, Refusal> {
     let or = |flag: &Option<PathBuf>, file: &Option<PathBuf>| flag.clone().or_else(|| file.clone());
     let key_file = or(&arguments.cluster_key_file, &file.cluster_key_file);
     let token_file = or(&arguments.room_token_file, &file.room_token_file);
@@ -98,9 +100,9 @@ fn shared(url: &str, arguments: &NodeArguments, file: &File) -> Result<Medium, R
             Err(Refusal::new("--room-token-file is for a relay; Redis takes redis://USER:PASSWORD@HOST/?channel=NAME"))
         }
         Some("redis") if ca.is_some() => Err(Refusal::new("--tls-ca is for rediss://; redis:// does not use TLS")),
-        Some("redis" | "rediss") => Ok(Medium::Redis { url, key_file, ca, identity }),
+        Some("redis" | "rediss") => Ok(ChannelSettings::Redis { url, key_file, ca, identity }),
         Some("ws") if ca.is_some() => Err(Refusal::new("--tls-ca is for wss://; ws:// does not use TLS")),
-        Some("ws" | "wss") => Ok(Medium::Relay { url, key_file, token_file, ca }),
+        Some("ws" | "wss") => Ok(ChannelSettings::Relay { url, key_file, token_file, ca }),
         Some("tcp") => Err(Refusal::new(
             "--channel does not accept tcp://; to connect nodes directly, use --listen tcp://HOST:PORT and --peers",
         )),
@@ -109,7 +111,7 @@ fn shared(url: &str, arguments: &NodeArguments, file: &File) -> Result<Medium, R
     }
 }
 
-fn tcp(id: &str, arguments: &NodeArguments, file: &File) -> Result<(Medium, Vec<String>), Refusal> {
+fn tcp(id: &str, arguments: &NodeArguments, file: &File) -> Result<(ChannelSettings, Vec<String>), Refusal> {
     let of_channel = [
         ("cluster-key-file", arguments.cluster_key_file.as_ref().or(file.cluster_key_file.as_ref())),
         ("room-token-file", arguments.room_token_file.as_ref().or(file.room_token_file.as_ref())),
@@ -165,7 +167,7 @@ fn tcp(id: &str, arguments: &NodeArguments, file: &File) -> Result<(Medium, Vec<
         or(&arguments.tls_ca, &file.tls_ca),
     );
     let tls = match parts {
-        (Some(cert), Some(key), Some(ca)) => Some(Tls { cert, key, ca }),
+        (Some(cert), Some(key), Some(ca)) => Some(TlsPaths { cert, key, ca }),
         (None, None, None) => None,
         (cert, key, ca) => {
             let parts = [("tls-cert", cert), ("tls-key", key), ("tls-ca", ca)];
@@ -180,5 +182,5 @@ fn tcp(id: &str, arguments: &NodeArguments, file: &File) -> Result<(Medium, Vec<
     let named = peers.keys().map(String::as_str).chain([id]).map(str::to_owned).collect();
     let advertise = arguments.advertise.as_ref().or(file.advertise.as_ref());
     let advertise = advertise.map(|address| advertised("--advertise", address)).transpose()?;
-    Ok((Medium::Tcp { listen, advertise, peers, tls }, named))
+    Ok((ChannelSettings::Tcp { listen, advertise, peers, tls }, named))
 }

@@ -14,7 +14,7 @@ use conflux::text::trimmed;
 pub(crate) use self::arguments::NodeArguments;
 use self::arguments::missing;
 use self::file::File;
-pub(crate) use self::medium::Medium;
+pub(crate) use self::medium::ChannelSettings;
 use self::medium::medium_of;
 use crate::args::effects::EffectArguments;
 use crate::args::history::HistoryOptions;
@@ -28,13 +28,14 @@ use crate::ui::exit::Refusal;
 
 const FILE: &str = "conflux.toml";
 
+/// The settings of `node`, merged from the command line and the configuration file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Settings {
+pub(crate) struct NodeSettings {
     pub(crate) file: Option<PathBuf>,
     pub(crate) app: Option<PathBuf>,
     pub(crate) id: String,
     pub(crate) data: Option<PathBuf>,
-    pub(crate) medium: Medium,
+    pub(crate) medium: ChannelSettings,
     pub(crate) founders: Founders,
     pub(crate) http: Option<String>,
     pub(crate) token_file: Option<PathBuf>,
@@ -61,9 +62,9 @@ pub(crate) enum Founders {
     Others,
 }
 
-impl Settings {
+impl NodeSettings {
     /// Merges the flags with the configuration file. `app` is the container's file, if one was given.
-    pub(crate) fn of(app: Option<PathBuf>, arguments: NodeArguments) -> Result<Settings, Refusal> {
+    pub(crate) fn of(app: Option<PathBuf>, arguments: NodeArguments) -> Result<NodeSettings, Refusal> {
         let (path, file) = match &arguments.config {
             Some(path) => (Some(path.clone()), File::read(path).map_err(|error| error.of_option("--config"))?),
             None if Path::new(FILE).exists() => (Some(FILE.into()), File::read(Path::new(FILE))?),
@@ -75,9 +76,11 @@ impl Settings {
     /// Returns the data directory, and the files that may hold secrets.
     pub(crate) fn private_files(&self) -> Vec<PathBuf> {
         let of_channel = match &self.medium {
-            Medium::Tcp { tls, .. } => [tls.as_ref().map(|tls| &tls.key), None],
-            Medium::Redis { key_file, identity, .. } => [key_file.as_ref(), identity.as_ref().map(|(_, key)| key)],
-            Medium::Relay { key_file, token_file, .. } => [key_file.as_ref(), token_file.as_ref()],
+            ChannelSettings::Tcp { tls, .. } => [tls.as_ref().map(|tls| &tls.key), None],
+            ChannelSettings::Redis { key_file, identity, .. } => {
+                [key_file.as_ref(), identity.as_ref().map(|(_, key)| key)]
+            }
+            ChannelSettings::Relay { key_file, token_file, .. } => [key_file.as_ref(), token_file.as_ref()],
         };
         [&self.file, &self.data, &self.token_file, &self.effects.effect_secret_file]
             .into_iter()
@@ -107,7 +110,7 @@ fn merge(
     arguments: NodeArguments,
     path: Option<PathBuf>,
     file: File,
-) -> Result<Settings, Refusal> {
+) -> Result<NodeSettings, Refusal> {
     let id = arguments.id.clone().or_else(|| file.id.clone());
     // A variable read from a Windows file may have invisible characters around it.
     let id = id.map(|id| trimmed(&id).to_owned()).filter(|id| !id.is_empty());
@@ -154,7 +157,7 @@ fn merge(
     if machine.is_some() && data.is_none() {
         return Err(Refusal::new("--machine requires a data directory: pass --data DIR"));
     }
-    Ok(Settings {
+    Ok(NodeSettings {
         file: path,
         app: app.or(file.app),
         id,
@@ -179,9 +182,9 @@ fn merge(
 }
 
 /// Refuses an address for users at which the node listens for something else.
-fn check_users_port(address: &str, http: Option<&str>, medium: &Medium) -> Result<(), Refusal> {
+fn check_users_port(address: &str, http: Option<&str>, medium: &ChannelSettings) -> Result<(), Refusal> {
     let other = match medium {
-        Medium::Tcp { listen, .. } if meet(listen, address) => "to listen for other nodes",
+        ChannelSettings::Tcp { listen, .. } if meet(listen, address) => "to listen for other nodes",
         _ if http.is_some_and(|http| meet(http, address)) => "for --http",
         _ => return Ok(()),
     };

@@ -14,7 +14,7 @@ fn flags(list: &[&str]) -> NodeArguments {
     <Line as clap::Parser>::try_parse_from(line).unwrap_or_else(|error| panic!("{error}")).arguments
 }
 
-fn merged(list: &[&str], file: &str) -> Result<Settings, String> {
+fn merged(list: &[&str], file: &str) -> Result<NodeSettings, String> {
     let file = File::parse(file).map_err(|error| error.to_string())?;
     merge(None, flags(list), None, file).map_err(|refusal| refusal.to_string())
 }
@@ -25,7 +25,7 @@ fn flags_override_the_file_and_nodes_share_one_peer_list() {
                     [peers]\na = \"127.0.0.1:7001\"\nb = \"127.0.0.1:7002\"\nc = \"127.0.0.1:7003\"\n";
     let settings = merged(&["--id", "b", "--deadline", "3s"], file).expect("it is complete");
     assert_eq!(settings.id, "b");
-    let Medium::Tcp { listen, peers, .. } = &settings.medium else { panic!("nobody named a channel") };
+    let ChannelSettings::Tcp { listen, peers, .. } = &settings.medium else { panic!("nobody named a channel") };
     assert_eq!(listen, "127.0.0.1:7002");
     assert_eq!(peers.keys().map(String::as_str).collect::<Vec<_>>(), ["a", "c"]);
     assert_eq!(settings.founders.to_string(), "a, b, c");
@@ -34,7 +34,7 @@ fn flags_override_the_file_and_nodes_share_one_peer_list() {
     let named = merged(&["--peers", "x=10.0.0.1:1,y=10.0.0.2:1", "--listen", "tcp://0.0.0.0:9"], file);
     let named = named.expect("it is complete");
     assert_eq!(named.founders.to_string(), "a, x, y");
-    assert!(matches!(&named.medium, Medium::Tcp { listen, .. } if listen == "0.0.0.0:9"));
+    assert!(matches!(&named.medium, ChannelSettings::Tcp { listen, .. } if listen == "0.0.0.0:9"));
     let sized = merged(&["--cluster-size", "1"], file).expect("it is complete");
     assert_eq!(sized.founders, Founders::Size(1));
 }
@@ -43,17 +43,21 @@ fn flags_override_the_file_and_nodes_share_one_peer_list() {
 fn a_channel_replaces_peer_addresses() {
     let file = "id = \"a\"\nchannel = \"redis://h/?channel=words\"\ncluster-key-file = \"k\"\ncluster-size = 3\n";
     let settings = merged(&[], file).expect("it is complete");
-    let redis =
-        Medium::Redis { url: "redis://h/?channel=words".into(), key_file: Some("k".into()), ca: None, identity: None };
+    let redis = ChannelSettings::Redis {
+        url: "redis://h/?channel=words".into(),
+        key_file: Some("k".into()),
+        ca: None,
+        identity: None,
+    };
     assert_eq!((settings.medium, settings.founders), (redis, Founders::Size(3)));
     let list =
         ["--id", "a", "--channel", "wss://h/r", "--cluster-size", "3", "--room-token-file", "t", "--tls-ca", "c"];
     let settings = merged(&list, "[peers]\nb = \"h:1\"\n").expect("flags win");
     let token_file = Some("t".into());
     let ca = Some("c".into());
-    assert_eq!(settings.medium, Medium::Relay { url: "wss://h/r".into(), key_file: None, token_file, ca });
+    assert_eq!(settings.medium, ChannelSettings::Relay { url: "wss://h/r".into(), key_file: None, token_file, ca });
     let settings = merged(&["--listen", "h:1", "--peers", "b=h:2"], &file.replace("cluster-key-file", "data"));
-    assert!(matches!(settings.expect("flags win").medium, Medium::Tcp { .. }));
+    assert!(matches!(settings.expect("flags win").medium, ChannelSettings::Tcp { .. }));
 }
 
 #[test]
@@ -123,7 +127,7 @@ fn errors_name_the_invalid_option() {
 fn addresses_parse_in_any_spelling_and_errors_name_the_option() {
     let file = "id = \"a\"\nlisten = \"TCP://10.0.0.1:1/\"\n[peers]\nb = \"tcp://10.0.0.2:1\"\n";
     let settings = merged(&["--http", "http://127.0.0.1:8001/"], file).expect("it is complete");
-    let Medium::Tcp { listen, peers, .. } = &settings.medium else { panic!("nobody named a channel") };
+    let ChannelSettings::Tcp { listen, peers, .. } = &settings.medium else { panic!("nobody named a channel") };
     assert_eq!(
         (&**listen, &*peers["b"], settings.http.as_deref()),
         ("10.0.0.1:1", "10.0.0.2:1", Some("127.0.0.1:8001"))

@@ -35,8 +35,9 @@ pub(super) enum CsvError {
     MissingColumn { name: String },
 }
 
+/// The parser's position within a cell.
 #[derive(Clone, Copy, Default, PartialEq)]
-enum Position {
+enum CellPosition {
     #[default]
     BeforeValue,
     Plain,
@@ -55,7 +56,7 @@ pub(super) enum Spaces {
 
 /// The values of a row or of a JSON line, by their names.
 #[derive(Default)]
-pub(super) struct Row {
+pub(super) struct ImportRow {
     pub(super) fields: Map<String, Value>,
     /// The fields that begin or end with a space, and were not quoted.
     pub(super) spaces: BTreeMap<String, Spaces>,
@@ -79,7 +80,7 @@ pub(super) struct Csv {
     /// `None` until a line names it, or the header contains one.
     delimiter: Option<char>,
     header: Option<Vec<Cell>>,
-    position: Position,
+    position: CellPosition,
     cells: Vec<Cell>,
     cell: Cell,
     row_bytes: usize,
@@ -88,11 +89,11 @@ pub(super) struct Csv {
 impl Csv {
     /// Returns whether the last line has ended within quotes.
     pub(super) fn is_within_row(&self) -> bool {
-        self.position == Position::Quoted
+        self.position == CellPosition::Quoted
     }
 
     /// Reads a line with its line ending. Returns the row that it completes, unless that is empty.
-    pub(super) fn read(&mut self, line: &str) -> Result<Option<Row>, CsvError> {
+    pub(super) fn read(&mut self, line: &str) -> Result<Option<ImportRow>, CsvError> {
         let text = line.trim_end_matches(['\r', '\n']);
         let is_first = self.header.is_none() && !self.is_within_row();
         if let Some(named) = text.strip_prefix("sep=").and_then(|rest| rest.parse().ok()).filter(|_| is_first) {
@@ -121,11 +122,11 @@ impl Csv {
 
     fn end_cell(&mut self) {
         self.cells.push(std::mem::take(&mut self.cell));
-        self.position = Position::BeforeValue;
+        self.position = CellPosition::BeforeValue;
     }
 
     fn push(&mut self, character: char) -> Result<(), CsvError> {
-        use Position::{AfterQuote, BeforeValue, Plain, Quoted};
+        use CellPosition::{AfterQuote, BeforeValue, Plain, Quoted};
         match (self.position, character) {
             (Quoted, '"') => self.position = AfterQuote,
             (Quoted, _) => self.cell.text.push(character),
@@ -155,7 +156,7 @@ impl Csv {
         Ok(())
     }
 
-    fn row(&mut self, cells: Vec<Cell>) -> Result<Option<Row>, CsvError> {
+    fn row(&mut self, cells: Vec<Cell>) -> Result<Option<ImportRow>, CsvError> {
         let Some(header) = &self.header else {
             let mut sorted = Vec::from_iter(cells.iter().map(|name| name.text.trim()).filter(|name| !name.is_empty()));
             sorted.sort();
@@ -176,7 +177,7 @@ impl Csv {
         if let Some(name) = columns.iter().skip(cells.len()).find(|name| !name.is_empty()) {
             return Err(CsvError::MissingColumn { name: (*name).to_owned() });
         }
-        let mut row = Row::default();
+        let mut row = ImportRow::default();
         for (heading, cell) in header.iter().zip(cells).filter(|(heading, _)| !heading.text.trim().is_empty()) {
             let name = heading.text.trim().to_owned();
             if cell.has_bare_spaces() {

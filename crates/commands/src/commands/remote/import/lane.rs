@@ -18,7 +18,7 @@ use tokio_tungstenite::tungstenite::{Error, Message};
 use tokio_tungstenite::{WebSocketStream, client_async_with_config};
 
 use super::source::Call;
-use crate::commands::remote::exit_status::End;
+use crate::commands::remote::exit_status::RemoteError;
 use crate::ui::exit::Refusal;
 
 /// A node sends a ping every 5 s.
@@ -39,37 +39,39 @@ pub(super) struct Nodes {
     pub(super) cluster: OnceCell<String>,
 }
 
-enum Trouble {
+/// The reason why a lane's socket has failed, by whether a retry may succeed.
+enum LaneError {
     /// Another attempt may work.
     Transient(String),
     Permanent(String),
 }
 
-impl From<Error> for Trouble {
-    fn from(error: Error) -> Trouble {
+impl From<Error> for LaneError {
+    fn from(error: Error) -> LaneError {
         match error {
             Error::Http(response) if response.status().is_client_error() => {
                 let body =
                     response.body().as_deref().and_then(|body| conflux::plain_json::from_slice::<Value>(body).ok());
                 let message = body.as_ref().and_then(|body| body["error"]["message"].as_str()).unwrap_or_default();
-                Trouble::Permanent(format!("/socket answers with {}. {message}", response.status()))
+                LaneError::Permanent(format!("/socket answers with {}. {message}", response.status()))
             }
-            error => Trouble::Transient(error.to_string()),
+            error => LaneError::Transient(error.to_string()),
         }
     }
 }
 
-type Output = Mutex<SplitSink<WebSocketStream<TcpStream>, Message>>;
+/// The sending half of a lane's socket.
+type LaneOutput = Mutex<SplitSink<WebSocketStream<TcpStream>, Message>>;
 type Input = SplitStream<WebSocketStream<TcpStream>>;
-type Socket = (Output, Input);
+type Socket = (LaneOutput, Input);
 
 /// Fails if a node is silent for too long.
-async fn in_time<T>(work: impl Future<Output = Result<T, Error>>) -> Result<T, Trouble> {
-    Ok(timeout(SILENCE_MAX, work).await.map_err(|_| Trouble::Transient("it does not answer".into()))??)
+async fn in_time<T>(work: impl Future<Output = Result<T, Error>>) -> Result<T, LaneError> {
+    Ok(timeout(SILENCE_MAX, work).await.map_err(|_| LaneError::Transient("it does not answer".into()))??)
 }
 
 /// Returns a new socket and the node's `welcome`.
-async fn open(address: &str, hello: Value) -> Result<(Socket, Value), Trouble> {
+async fn open(address: &str, hello: Value) -> Result<(Socket, Value), LaneError> {
     let request = format!("{}/socket", address.replacen("http", "ws", 1)).into_client_request()?;
     let host = format!("{}:{}", request.uri().host().unwrap_or_default(), request.uri().port_u16().unwrap_or(80));
     let config = WebSocketConfig::default().max_frame_size(UPDATE_BYTES_MAX).max_message_size(UPDATE_BYTES_MAX);
@@ -85,7 +87,7 @@ async fn open(address: &str, hello: Value) -> Result<(Socket, Value), Trouble> {
     Ok(((output, input), welcome))
 }
 
-async fn send(output: &Output, messages: impl IntoIterator<Item = Value>) -> Result<(), Trouble> {
+async fn send(output: &LaneOutput, messages: impl IntoIterator<Item = Value>) -> Result<(), LaneError> {
     let mut output = output.lock().await;
     for message in messages {
         in_time(output.feed(Message::text(message.to_string()))).await?;
@@ -93,7 +95,7 @@ async fn send(output: &Output, messages: impl IntoIterator<Item = Value>) -> Res
     in_time(output.flush()).await
 }
 
-async fn receive(output: &Output, input: &mut Input) -> Result<Value, Trouble> {
+async fn receive(output: &LaneOutput, input: &mut Input) -> Result<Value, LaneError> {
     let text = loop {
         match in_time(async { input.next().await.unwrap_or(Err(Error::ConnectionClosed)) }).await? {
             Message::Text(text) => break text,
@@ -101,11 +103,12 @@ async fn receive(output: &Output, input: &mut Input) -> Result<Value, Trouble> {
             _ => {}
         }
     };
-    let message: Value = conflux::plain_json::from_str(&text).map_err(|error| Trouble::Transient(error.to_string()))?;
+    let message: Value =
+        conflux::plain_json::from_str(&text).map_err(|error| LaneError::Transient(error.to_string()))?;
     let why = || message["message"].as_str().unwrap_or_default().to_owned();
     match (message["type"].as_str(), message["code"].as_str()) {
-        (Some("error"), Some("unavailable" | "busy" | "timeout")) => return Err(Trouble::Transient(why())),
-        (Some("error"), _) => return Err(Trouble::Permanent(why())),
+        (Some("error"), Some("unavailable" | "busy" | "timeout")) => return Err(LaneError::Transient(why())),
+        (Some("error"), _) => return Err(LaneError::Permanent(why())),
         // Calls that are being sent keep the socket open, too.
         (Some("ping"), _) if output.try_lock().is_ok() => send(output, [json!({"type": "pong"})]).await?,
         _ => {}
@@ -114,7 +117,7 @@ async fn receive(output: &Output, input: &mut Input) -> Result<Value, Trouble> {
 }
 
 /// One series of calls. It moves to the next node when its socket fails.
-pub(super) struct Lane<'a> {
+pub(super) struct ImportLane<'a> {
     nodes: &'a Nodes,
     page: String,
     /// The position of the present node among the addresses.
@@ -129,9 +132,9 @@ pub(super) struct Lane<'a> {
     deadline: Instant,
 }
 
-impl<'a> Lane<'a> {
-    pub(super) fn new(nodes: &'a Nodes, page: String) -> Lane<'a> {
-        Lane {
+impl<'a> ImportLane<'a> {
+    pub(super) fn new(nodes: &'a Nodes, page: String) -> ImportLane<'a> {
+        ImportLane {
             nodes,
             page,
             turn: 0,
@@ -143,7 +146,7 @@ impl<'a> Lane<'a> {
         }
     }
 
-    async fn connect(&self) -> Result<(Socket, Value), Trouble> {
+    async fn connect(&self) -> Result<(Socket, Value), LaneError> {
         let sent = self.open.keys().next_back().filter(|_| self.was_sent).unwrap_or(&0);
         let mut hello = json!({"type": "hello", "page": self.page, "sent": sent});
         if let Some(token) = &self.nodes.token {
@@ -154,27 +157,27 @@ impl<'a> Lane<'a> {
         let cluster = format!("{id}/{}", welcome["generation"]);
         if *self.nodes.cluster.get_or_init(|| cluster.clone()) != cluster {
             let why = "it belongs to another cluster than the earlier calls, or the cluster was restored meanwhile";
-            return Err(Trouble::Permanent(why.into()));
+            return Err(LaneError::Permanent(why.into()));
         }
         Ok((socket, welcome))
     }
 
     /// Turns to the next node, or gives up.
-    async fn recover(&mut self, trouble: Trouble) -> Result<(), End> {
+    async fn recover(&mut self, trouble: LaneError) -> Result<(), RemoteError> {
         let address = self.nodes.addresses[self.turn].clone();
         match trouble {
-            Trouble::Permanent(why) => return Err(Refusal::new(format!("{address}: {why}")).into()),
-            Trouble::Transient(why) if Instant::now() > self.deadline => {
+            LaneError::Permanent(why) => return Err(Refusal::new(format!("{address}: {why}")).into()),
+            LaneError::Transient(why) if Instant::now() > self.deadline => {
                 return Err(ClientError::Unreachable { tried: vec![(address, why)] }.into());
             }
-            Trouble::Transient(_) => sleep(RETRY_PAUSE).await,
+            LaneError::Transient(_) => sleep(RETRY_PAUSE).await,
         }
         self.turn = (self.turn + 1) % self.nodes.addresses.len();
         Ok(())
     }
 
     /// Returns a new `welcome`, which has the cluster's time.
-    pub(super) async fn welcome(&mut self) -> Result<Value, End> {
+    pub(super) async fn welcome(&mut self) -> Result<Value, RemoteError> {
         self.deadline = Instant::now() + self.nodes.patience;
         loop {
             match self.connect().await {
@@ -185,7 +188,7 @@ impl<'a> Lane<'a> {
     }
 
     /// Sends the open calls until all have their answer. `since` is the cluster's time before they were first sent.
-    pub(super) async fn finish(&mut self, since: &str) -> Result<(), End> {
+    pub(super) async fn finish(&mut self, since: &str) -> Result<(), RemoteError> {
         self.deadline = Instant::now() + self.nodes.patience;
         while !self.open.is_empty() {
             if let Err(trouble) = self.attempt(since).await {
@@ -195,7 +198,7 @@ impl<'a> Lane<'a> {
         Ok(())
     }
 
-    async fn attempt(&mut self, since: &str) -> Result<(), Trouble> {
+    async fn attempt(&mut self, since: &str) -> Result<(), LaneError> {
         let (output, mut input) = match self.socket.take() {
             Some(socket) => socket,
             None => self.connect().await?.0,
@@ -211,26 +214,26 @@ impl<'a> Lane<'a> {
         // The node reads no further call until its answers are read.
         try_join(send(&output, calls), self.receive_answers(&output, &mut input, again)).await?;
         if !self.open.is_empty() {
-            return Err(Trouble::Transient("the cluster takes no calls at present".into()));
+            return Err(LaneError::Transient("the cluster takes no calls at present".into()));
         }
         self.socket = Some((output, input));
         Ok(())
     }
 
     /// Waits for one answer to each open call. `again` is set if they were also sent before this attempt.
-    async fn receive_answers(&mut self, output: &Output, input: &mut Input, again: bool) -> Result<(), Trouble> {
+    async fn receive_answers(&mut self, output: &LaneOutput, input: &mut Input, again: bool) -> Result<(), LaneError> {
         let mut awaited = BTreeSet::from_iter(self.open.keys().copied());
         while !awaited.is_empty() {
             let Some(Value::Array(answers)) = receive(output, input).await?.get_mut("answers").map(Value::take) else {
                 if Instant::now() > self.deadline {
-                    return Err(Trouble::Transient("it has not answered the calls".into()));
+                    return Err(LaneError::Transient("it has not answered the calls".into()));
                 }
                 continue;
             };
             for answer in answers {
                 if answer["code"] == "forbidden" {
                     self.was_sent = again;
-                    return Err(Trouble::Permanent(answer["message"].as_str().unwrap_or_default().to_owned()));
+                    return Err(LaneError::Permanent(answer["message"].as_str().unwrap_or_default().to_owned()));
                 }
                 let number = answer["number"].as_u64().unwrap_or(0);
                 if awaited.remove(&number) && answer["outcome"] != "retry" {

@@ -24,17 +24,17 @@ use serde_json::{Value, json};
 
 use self::error::ImportProblem;
 use self::journal::{Identity, Journal, Step};
-use self::lane::{Lane, Nodes};
+use self::lane::{ImportLane, Nodes};
 use self::plan::{LANES, Plan, Spool};
 use self::source::{Call, Template, read_calls};
 use crate::args::values::{duration, path};
-use crate::commands::remote::exit_status::{End, finish, print_line};
+use crate::commands::remote::exit_status::{RemoteError, finish, print_line};
 use crate::commands::remote::target::At;
 use crate::input::reader::stdin_bytes;
 use crate::process::interrupt::Interrupt;
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::tell;
-use crate::ui::progress::Progress;
+use crate::ui::progress::ProgressDisplay;
 use crate::ui::text::shortened;
 
 /// A call whose time is older than the cluster's memory of request ids is not performed, so the time is read this often.
@@ -76,18 +76,18 @@ fn of_spool(error: io::Error) -> Refusal {
 }
 
 impl ImportOptions {
-    pub(super) fn run(self, name: &str) -> Result<Exit, End> {
+    pub(super) fn run(self, name: &str) -> Result<Exit, RemoteError> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         runtime.map_err(|error| Refusal::new(format!("cannot start the runtime: {error}")))?.block_on(self.import(name))
     }
 
-    async fn import(self, name: &str) -> Result<Exit, End> {
+    async fn import(self, name: &str) -> Result<Exit, RemoteError> {
         let (input, bytes) = self.open()?;
         let client = self.at.client()?;
         let methods = client.methods()?;
         let addresses = client.addresses().map(str::to_owned).collect();
         let nodes = Nodes { addresses, token: self.at.token()?, patience: self.timeout, cluster: OnceCell::new() };
-        let mut clock = Lane::new(&nodes, random_request_id());
+        let mut clock = ImportLane::new(&nodes, random_request_id());
         let welcome = clock.welcome().await?;
         let plan = self.check(input, bytes, &client, &methods, &welcome)?;
 
@@ -102,8 +102,8 @@ impl ImportOptions {
             report(&mut step, &mut outcomes)
         };
         let journal = path.as_deref().map(|path| Journal::open(path, &mut identity, replay)).transpose()?;
-        let lanes = (0..LANES).map(|nth| Lane::new(&nodes, format!("{}/{nth}", identity.import))).collect();
-        let progress = Progress::new(Some(plan.calls), "calls", false);
+        let lanes = (0..LANES).map(|nth| ImportLane::new(&nodes, format!("{}/{nth}", identity.import))).collect();
+        let progress = ProgressDisplay::new(Some(plan.calls), "calls", false);
         let begun = Instant::now();
         let time = None;
         let earlier = 0;
@@ -111,8 +111,20 @@ impl ImportOptions {
         let last_line = 0;
         let has_tables = client.tables().is_ok_and(|it| it["tables"].as_array().is_some_and(|all| !all.is_empty()));
         let tables = has_tables.then_some((client, begun, None));
-        let mut run =
-            Run { plan, lanes, clock, tables, time, journal, step, outcomes, progress, earlier, finished, last_line };
+        let mut run = ImportRun {
+            plan,
+            lanes,
+            clock,
+            tables,
+            time,
+            journal,
+            step,
+            outcomes,
+            progress,
+            earlier,
+            finished,
+            last_line,
+        };
         let ended = run.rounds().await;
         run.progress.finish();
         let stopped = match ended {
@@ -149,7 +161,7 @@ impl ImportOptions {
         client: &Client,
         methods: &[String],
         welcome: &Value,
-    ) -> Result<Plan, End> {
+    ) -> Result<Plan, RemoteError> {
         let has_rooms = match client.rooms("", None, 1) {
             Err(error) if error.code() == Some("bad_room") => false,
             listed => listed.map(|_| true)?,
@@ -159,7 +171,7 @@ impl ImportOptions {
             .map_or(usize::MAX, |it| it as usize)
             .saturating_sub(ENVELOPE_BYTES);
         let mut spool = Spool::new(if self.in_order { 1 } else { LANES }).map_err(of_spool)?;
-        let mut progress = Progress::new(bytes, "lines checked", false);
+        let mut progress = ProgressDisplay::new(bytes, "lines checked", false);
         let read = read_calls(input, &self.template, has_rooms, |call, bytes| {
             progress.advance(1, bytes);
             let length = spool.push(call.as_ref()).map_err(|error| ImportProblem::Spool(of_spool(error)))?;
@@ -193,11 +205,12 @@ fn report(step: &mut Step, outcomes: &mut BTreeMap<String, u64>) -> Result<(), R
     reports.iter().try_for_each(print_line)
 }
 
-struct Run<'a> {
+/// The state of an import whose input has been checked.
+struct ImportRun<'a> {
     plan: Plan,
-    lanes: Vec<Lane<'a>>,
+    lanes: Vec<ImportLane<'a>>,
     /// Reads the cluster's time, and makes no calls.
-    clock: Lane<'a>,
+    clock: ImportLane<'a>,
     /// If the container has tables: the client that asks for them, when it last did, and the answer to that.
     tables: Option<(Client, Instant, Option<tokio::sync::oneshot::Receiver<bool>>)>,
     /// The cluster's time, and when it was read. An `Instant` would not advance while this machine sleeps.
@@ -206,7 +219,7 @@ struct Run<'a> {
     step: Step,
     /// The numbers of the calls that were not done.
     outcomes: BTreeMap<String, u64>,
-    progress: Progress,
+    progress: ProgressDisplay,
     /// The number of calls that earlier runs have finished. `finished` includes them.
     earlier: u64,
     finished: u64,
@@ -214,16 +227,16 @@ struct Run<'a> {
     last_line: u64,
 }
 
-impl Run<'_> {
+impl ImportRun<'_> {
     /// Runs the remaining rounds. Returns the exit status for a signal that has stopped them.
-    async fn rounds(&mut self) -> Result<Option<Exit>, End> {
+    async fn rounds(&mut self) -> Result<Option<Exit>, RemoteError> {
         let interrupt = Interrupt::listen();
         let ended = self.until(&interrupt).await;
         let saved = self.save();
         ended.and_then(|stopped| Ok(saved.map(|()| stopped)?))
     }
 
-    async fn until(&mut self, interrupt: &Interrupt) -> Result<Option<Exit>, End> {
+    async fn until(&mut self, interrupt: &Interrupt) -> Result<Option<Exit>, RemoteError> {
         for number in 0.. {
             let Some(round) = self.plan.next_round().map_err(of_spool)? else { break };
             for (lane, mut calls) in self.lanes.iter_mut().zip(round) {
@@ -255,7 +268,7 @@ impl Run<'_> {
         Ok(None)
     }
 
-    async fn round(&mut self, interrupt: &Interrupt) -> Result<(), End> {
+    async fn round(&mut self, interrupt: &Interrupt) -> Result<(), RemoteError> {
         self.await_tables().await;
         if interrupt.exit().is_some() {
             return Ok(());
@@ -285,7 +298,7 @@ impl Run<'_> {
         *answer = Some(caught_up);
     }
 
-    async fn time(&mut self) -> Result<String, End> {
+    async fn time(&mut self) -> Result<String, RemoteError> {
         if let Some((time, _)) = self.time.as_ref().filter(|(_, read)| read.elapsed().is_ok_and(|age| age < TIME_LIFE))
         {
             return Ok(time.clone());

@@ -57,10 +57,10 @@ pub(super) struct Plan {
 }
 
 /// For each lane, the calls that it sends at once, by their numbers on its socket.
-pub(super) type Round = Vec<BTreeMap<u64, Call>>;
+pub(super) type ImportRound = Vec<BTreeMap<u64, Call>>;
 
 impl Plan {
-    pub(super) fn next_round(&mut self) -> io::Result<Option<Round>> {
+    pub(super) fn next_round(&mut self) -> io::Result<Option<ImportRound>> {
         if self.queues.iter().all(VecDeque::is_empty) && !self.read_chunk()? {
             return Ok(None);
         }

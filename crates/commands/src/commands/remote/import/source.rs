@@ -8,7 +8,7 @@ use conflux_core::RoomName;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::csv::{Csv, Row, Spaces};
+use super::csv::{Csv, ImportRow, Spaces};
 use super::error::{ImportError, ImportJsonError, ImportProblem};
 use crate::input::reader::Lines;
 use crate::ui::text::shortened;
@@ -132,7 +132,7 @@ fn take_text(fields: &mut Map<String, Value>, field: &'static str) -> Result<Opt
 
 impl Template {
     /// Returns `None` for a barrier.
-    fn row_of_json(&self, text: &str) -> Result<Option<Row>, ImportProblem> {
+    fn row_of_json(&self, text: &str) -> Result<Option<ImportRow>, ImportProblem> {
         if text.trim_start().starts_with('[') {
             return Err(ImportProblem::Array);
         }
@@ -158,10 +158,10 @@ impl Template {
                 return Err(ImportProblem::UnknownFields { names: names(&fields) });
             }
         }
-        Ok(Some(Row { fields, ..Row::default() }))
+        Ok(Some(ImportRow { fields, ..ImportRow::default() }))
     }
 
-    fn call(&self, line: u64, mut row: Row, has_rooms: bool) -> Result<Call, ImportProblem> {
+    fn call(&self, line: u64, mut row: ImportRow, has_rooms: bool) -> Result<Call, ImportProblem> {
         let room = match &self.room {
             Some(_) if self.method.is_none() && row.fields.contains_key("room") => {
                 return Err(ImportProblem::OwnRoom);
@@ -204,7 +204,7 @@ impl Template {
 }
 
 /// Returns what a field's text adds to the name of a room. Names that differ only in spaces belong to different rooms.
-fn part_of_room<'a>(row: &Row, field: &str, text: &'a str) -> Result<&'a str, ImportProblem> {
+fn part_of_room<'a>(row: &ImportRow, field: &str, text: &'a str) -> Result<&'a str, ImportProblem> {
     match row.spaces.get(field) {
         None => Ok(text),
         Some(Spaces::Layout) => Ok(text.trim()),
@@ -213,7 +213,7 @@ fn part_of_room<'a>(row: &Row, field: &str, text: &'a str) -> Result<&'a str, Im
 }
 
 /// Replaces each `{FIELD}` by the field's value.
-fn fill(template: &str, row: &Row) -> Result<String, ImportProblem> {
+fn fill(template: &str, row: &ImportRow) -> Result<String, ImportProblem> {
     let fields = &row.fields;
     let mut room = String::new();
     let mut rest = template;

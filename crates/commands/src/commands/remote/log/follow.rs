@@ -8,7 +8,7 @@ use conflux::timeline::{LogPage, LogQuery};
 use conflux_core::Index;
 use conflux_http::client::{Client, ClientError};
 
-use crate::commands::remote::exit_status::End;
+use crate::commands::remote::exit_status::RemoteError;
 use crate::commands::remote::log::printer::{Printer, gap_note};
 use crate::ui::exit::Exit;
 use crate::ui::output::tell;
@@ -28,47 +28,48 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// Identifies the history in which the ids of calls are valid. The generation alone does not: a cluster that restarts
 /// without data has the same generation again.
 #[derive(PartialEq, Eq)]
-pub(super) struct Identity {
+pub(super) struct HistoryIdentity {
     /// The cluster's id; `None` while the node belongs to no cluster.
     cluster: Option<String>,
     generation: u64,
 }
 
-impl Identity {
-    pub(super) fn of(client: &Client) -> Result<Identity, ClientError> {
+impl HistoryIdentity {
+    pub(super) fn of(client: &Client) -> Result<HistoryIdentity, ClientError> {
         let status = client.status()?;
-        Ok(Identity { cluster: status.cluster, generation: status.generation })
+        Ok(HistoryIdentity { cluster: status.cluster, generation: status.generation })
     }
 }
 
-pub(super) struct Follower {
+/// Asks a node repeatedly for the calls after the last one that was printed.
+pub(super) struct LogFollower {
     client: Client,
     /// The next request. Its `after` is the position up to which calls have been printed.
     query: LogQuery,
-    identity: Identity,
+    identity: HistoryIdentity,
     /// The highest index that a node has reported for `identity`.
     reached: Index,
     /// The address of the node that answered last.
     address: String,
 }
 
-impl Follower {
+impl LogFollower {
     /// Creates a follower for the calls after `printed`.
     pub(super) fn new(
         client: Client,
         mut query: LogQuery,
-        identity: Identity,
+        identity: HistoryIdentity,
         printed: LogPage,
         address: String,
-    ) -> Follower {
+    ) -> LogFollower {
         query.after = Some(printed.end);
         query.oldest = true;
         query.limit = Some(PAGE);
-        Follower { client: client.within(REQUEST_TIME), query, identity, reached: printed.history.last, address }
+        LogFollower { client: client.within(REQUEST_TIME), query, identity, reached: printed.history.last, address }
     }
 
     /// Prints calls until an error occurs that waiting does not fix.
-    pub(super) fn run(mut self, printer: &mut Printer) -> Result<Exit, End> {
+    pub(super) fn run(mut self, printer: &mut Printer) -> Result<Exit, RemoteError> {
         let mut outage: Option<Instant> = None;
         loop {
             let page = match self.poll() {
@@ -110,7 +111,7 @@ impl Follower {
             page => page,
         };
         // The identity is requested after the page, so that an unchanged one vouches for the page.
-        let identity = Identity::of(&self.client)?;
+        let identity = HistoryIdentity::of(&self.client)?;
         if identity.cluster.is_none() {
             return Ok(None);
         }
@@ -136,7 +137,7 @@ impl Follower {
     }
 
     /// Continues with the oldest call of another history.
-    fn restart(&mut self, identity: Identity) {
+    fn restart(&mut self, identity: HistoryIdentity) {
         let before = self.identity.generation;
         let now = identity.generation;
         match &self.identity.cluster {

@@ -9,15 +9,15 @@ use conflux::timeline::{LogPage, LogQuery};
 use conflux_core::RoomName;
 use conflux_http::client::Client;
 
-use self::follow::{Follower, Identity, PAGE};
+use self::follow::{HistoryIdentity, LogFollower, PAGE};
 use self::printer::{Printer, gap_note};
 use crate::args::values::number_between;
-use crate::commands::remote::exit_status::End;
+use crate::commands::remote::exit_status::RemoteError;
 use crate::commands::remote::history::print_reach;
 use crate::commands::remote::target::At;
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::tell;
-use crate::ui::progress::Progress;
+use crate::ui::progress::ProgressDisplay;
 
 /// The maximum of `--limit`. The calls are found newest first and printed oldest first, so all are held in memory.
 const LIMIT_MAX: usize = 1_000_000;
@@ -58,7 +58,7 @@ fn limit(text: &str) -> Result<usize, String> {
 }
 
 impl LogOptions {
-    pub(super) fn run(self) -> Result<Exit, End> {
+    pub(super) fn run(self) -> Result<Exit, RemoteError> {
         let client = self.at.client_in(self.room.as_ref())?;
         let mut query = LogQuery::default();
         query.method = self.method;
@@ -66,9 +66,9 @@ impl LogOptions {
         query.search = self.search;
         query.rejected = self.rejected;
         // The follower notices a cluster that is replaced after this request.
-        let identity = self.follow.then(|| Identity::of(&client)).transpose()?;
+        let identity = self.follow.then(|| HistoryIdentity::of(&client)).transpose()?;
 
-        let mut progress = Progress::new(None, "calls found", false);
+        let mut progress = ProgressDisplay::new(None, "calls found", false);
         let found = newest(&client, query.clone(), self.limit, &mut progress);
         progress.finish();
         let (found, address) = found?;
@@ -91,7 +91,7 @@ impl LogOptions {
         tell!("answered by {address}");
         print_reach(&found.history);
         match identity {
-            Some(identity) => Follower::new(client, query, identity, found, address).run(&mut printer),
+            Some(identity) => LogFollower::new(client, query, identity, found, address).run(&mut printer),
             None => Ok(Exit::Good),
         }
     }
@@ -102,8 +102,8 @@ fn newest(
     client: &Client,
     mut query: LogQuery,
     limit: usize,
-    progress: &mut Progress,
-) -> Result<(LogPage, String), End> {
+    progress: &mut ProgressDisplay,
+) -> Result<(LogPage, String), RemoteError> {
     query.limit = Some(limit.clamp(1, PAGE));
     let (mut found, address) = client.log_with_address(&query)?;
     // All pages come from one node, because another one has other gaps.
