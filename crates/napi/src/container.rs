@@ -24,14 +24,14 @@ use serde_json::Value;
 use crate::answers::{agenda, decision, failure, record_laps};
 use crate::barrier;
 use crate::job_queue::Ended;
-use crate::program::{Edition, Program, Rules};
+use crate::program::{JsEdition, JsProgram, Rules};
 use crate::state::{JsState, room_json};
 
 /// One version of a container whose methods and reducer are JavaScript closures of the application.
 #[derive(Clone)]
 pub(crate) struct JsContainer {
-    program: Arc<Program>,
-    /// The position of this code version in `Program::editions`.
+    program: Arc<JsProgram>,
+    /// The position of this code version in `JsProgram::editions`.
     edition: usize,
 }
 
@@ -46,24 +46,24 @@ pub(crate) fn quoted(text: &str) -> String {
 
 impl JsContainer {
     /// Creates the container for the application's current code, as opposed to its earlier versions.
-    pub(crate) fn new(program: Arc<Program>) -> JsContainer {
+    pub(crate) fn new(program: Arc<JsProgram>) -> JsContainer {
         JsContainer { program, edition: 0 }
     }
 
-    pub(crate) fn program(&self) -> &Program {
+    pub(crate) fn program(&self) -> &JsProgram {
         &self.program
     }
 
-    /// Returns the position of this code version in `Program::editions`.
+    /// Returns the position of this code version in `JsProgram::editions`.
     pub(crate) fn position(&self) -> usize {
         self.edition
     }
 
-    fn about(&self) -> &Edition {
+    fn about(&self) -> &JsEdition {
         &self.program.editions[self.edition]
     }
 
-    fn find(&self, is_it: impl Fn(&Edition) -> bool) -> Option<JsContainer> {
+    fn find(&self, is_it: impl Fn(&JsEdition) -> bool) -> Option<JsContainer> {
         Some(JsContainer { program: self.program.clone(), edition: self.program.editions.iter().position(is_it)? })
     }
 
@@ -81,7 +81,7 @@ impl JsContainer {
         if message.is_empty() { Ok(()) } else { Err(Failure { message, at: None }) }
     }
 
-    /// Migrates a state of another version. `from` is the position of that version in `Program::editions`, or -1 if the
+    /// Migrates a state of another version. `from` is the position of that version in `JsProgram::editions`, or -1 if the
     /// program lacks it.
     fn convert(&self, from: isize, version: u32, state: &mut JsState, is_trial: bool) -> Result<(), Failure> {
         let mut next = state.successor();
@@ -494,7 +494,7 @@ impl Container for JsContainer {
     type Rejection = Reject;
 
     fn initial(&self) -> JsState {
-        let Program { queue, node, .. } = &*self.program;
+        let JsProgram { queue, node, .. } = &*self.program;
         let edition = self.edition;
         let state = JsState::to_come(queue, self.program.has_rooms.then(OrdSet::new));
         queue.post(|jobs| jobs.push_str(&format!("[\"initial\",{node},{edition},{}]", state.number())));
@@ -582,7 +582,7 @@ impl Container for JsContainer {
     }
 
     fn tables(&self) -> Vec<Table> {
-        let Edition { rules, kinds, .. } = self.about();
+        let JsEdition { rules, kinds, .. } = self.about();
         let tables = rules.iter().enumerate().flat_map(|(nth, rules)| {
             let tables = rules.declared.iter().flat_map(|it| it.tables.clone());
             tables.map(move |table| table.of_kind(kinds.get(nth).map(|kind| kind.name.as_str())))

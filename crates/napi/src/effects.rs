@@ -7,11 +7,11 @@ use conflux::{EffectCall, EffectError, JsonNode};
 use conflux_http::functions::{Functions, result_of_attempt};
 use serde_json::Value;
 
-use crate::job_queue::{Ended, Queue};
+use crate::job_queue::{Ended, JobQueue};
 
 /// The server functions of one node.
 #[derive(Default)]
-pub(crate) struct Server {
+pub(crate) struct ServerFunctions {
     pub(crate) functions: Arc<Functions>,
     /// Set once the node is open.
     pub(crate) node: OnceLock<Weak<dyn JsonNode>>,
@@ -19,7 +19,7 @@ pub(crate) struct Server {
 
 /// Aborts an attempt's `signal` on drop, unless the attempt has ended.
 struct AbortGuard<'a> {
-    queue: &'a Queue,
+    queue: &'a JobQueue,
     attempt: Option<u64>,
 }
 
@@ -33,9 +33,9 @@ impl Drop for AbortGuard<'_> {
 
 /// Makes one attempt with the function that `node` has for the effect's kind. Blocks no thread.
 pub(crate) async fn run(
-    queue: Arc<Queue>,
+    queue: Arc<JobQueue>,
     node: u32,
-    server: Arc<Server>,
+    server: Arc<ServerFunctions>,
     call: EffectCall,
 ) -> Result<Value, EffectError> {
     let attempt = server.functions.operations.begin(call, server.node.get().and_then(Weak::upgrade));

@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::barrier::{self, contain, contain_async};
 use crate::container::{JsContainer, quoted};
-use crate::job_queue::Queue;
+use crate::job_queue::JobQueue;
 use crate::notifier::Notifier;
 use crate::options::NotOpened;
 use crate::program::Failed;
@@ -53,7 +53,8 @@ fn settings() -> String {
     options::settings_json()
 }
 
-struct Opened {
+/// An open node, with the tasks and the port that end with it.
+struct RunningNode {
     asked: Arc<OpenNode>,
     calls: UnboundedSender<String>,
     /// Finishes when `calls` is closed and all calls are answered.
@@ -62,10 +63,10 @@ struct Opened {
     tcp: Option<TcpChannel>,
 }
 
-impl Opened {
+impl RunningNode {
     /// Waits up to `ANSWER_MAX` for pending calls, then closes the node and releases its port.
     async fn close(self) {
-        let Opened { asked, calls, mut performing, notifying, tcp } = self;
+        let RunningNode { asked, calls, mut performing, notifying, tcp } = self;
         drop(calls);
         let is_done = timeout(ANSWER_MAX, &mut performing).await.is_ok();
         asked.close().await;
@@ -83,8 +84,8 @@ impl Opened {
 /// The nodes of one JavaScript thread.
 #[napi(custom_finalize)]
 pub struct Realm {
-    queue: Arc<Queue>,
-    nodes: Arc<Mutex<HashMap<u32, Opened>>>,
+    queue: Arc<JobQueue>,
+    nodes: Arc<Mutex<HashMap<u32, RunningNode>>>,
     /// For each node that is opening or open, the slot in which `fail` records a reducer failure.
     failed: Arc<Mutex<HashMap<u32, Arc<Failed>>>>,
     relays: Arc<Mutex<HashMap<u16, Relay>>>,
@@ -109,13 +110,13 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-async fn close(queue: Arc<Queue>, node: u32, opened: Opened) {
+async fn close(queue: Arc<JobQueue>, node: u32, opened: RunningNode) {
     let _ = contain_async("closing", opened.close()).await;
     queue.post(|jobs| jobs.push_str(&format!("[\"closed\",{node}]")));
 }
 
 /// Queues the job `told`, which answers JavaScript's request `ticket` with JSON or an error message.
-fn post_answer(queue: &Queue, ticket: u32, answer: Result<&String, &String>) {
+fn post_answer(queue: &JobQueue, ticket: u32, answer: Result<&String, &String>) {
     queue.post(|jobs| {
         jobs.push_str(&match answer {
             Ok(json) => format!("[\"told\",{ticket},null,{json}]"),
@@ -125,13 +126,13 @@ fn post_answer(queue: &Queue, ticket: u32, answer: Result<&String, &String>) {
 }
 
 /// Notifies JavaScript when a node stops on its own, with the reason.
-async fn notify_stop(queue: Arc<Queue>, number: u32, node: Node<JsContainer>) {
+async fn notify_stop(queue: Arc<JobQueue>, number: u32, node: Node<JsContainer>) {
     let why = node.stopped().await;
     queue.post(|jobs| jobs.push_str(&format!("[\"stopped\",{number},{}]", quoted(&why))));
 }
 
 /// Performs a node's calls. After a panic between calls none would be answered, so the node is closed.
-async fn perform_calls(queue: Arc<Queue>, number: u32, performing: impl Future<Output = ()>) {
+async fn perform_calls(queue: Arc<JobQueue>, number: u32, performing: impl Future<Output = ()>) {
     if let Err(why) = contain_async("performing", performing).await {
         queue.post(|jobs| jobs.push_str(&format!("[\"broken\",{number},{}]", quoted(&why))));
     }
@@ -147,9 +148,9 @@ impl Realm {
     #[napi(constructor, catch_unwind)]
     pub fn new(env: Env, wake: Function<'_, (), ()>) -> napi::Result<Realm> {
         barrier::trigger("new");
-        let queue = Arc::new(Queue::new(wake.build_threadsafe_function().weak::<true>().build()?));
+        let queue = Arc::new(JobQueue::new(wake.build_threadsafe_function().weak::<true>().build()?));
         let ending = queue.clone();
-        let nodes: Arc<Mutex<HashMap<u32, Opened>>> = Arc::default();
+        let nodes: Arc<Mutex<HashMap<u32, RunningNode>>> = Arc::default();
         let open = nodes.clone();
         env.add_env_cleanup_hook((), move |()| {
             let _ = contain("cleanup", || {
@@ -228,7 +229,7 @@ impl Realm {
             let notifying = RUNTIME.spawn(notify_stop(queue.clone(), node, opened.clone())).abort_handle();
             let node_handle = opened.clone();
             let asked = Arc::new(OpenNode::new(opened, notifier.clone()));
-            let opened = Opened { asked, calls, performing, notifying, tcp };
+            let opened = RunningNode { asked, calls, performing, notifying, tcp };
             {
                 // The node may have been closed in the meantime.
                 let wanted = lock(&wanted);

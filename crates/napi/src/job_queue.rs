@@ -40,7 +40,7 @@ pub(crate) type Wake = ThreadsafeFunction<(), (), (), Status, false, true>;
 pub(crate) struct Ended;
 
 /// Jobs for one JavaScript thread, stored as items of the JSON array that `realm.js` reads.
-pub(crate) struct Queue {
+pub(crate) struct JobQueue {
     waiting: Mutex<PendingJobs>,
     /// Notified when jobs are added or taken.
     moved: Condvar,
@@ -65,7 +65,7 @@ struct PendingJobs {
 }
 
 /// Removes an async task's entry from `async_tickets` on drop, because JavaScript may never answer its job.
-struct AsyncTicket<'a>(&'a Queue, u32);
+struct AsyncTicket<'a>(&'a JobQueue, u32);
 
 impl Drop for AsyncTicket<'_> {
     fn drop(&mut self) {
@@ -95,9 +95,9 @@ impl PendingJobs {
     }
 }
 
-impl Queue {
-    pub(crate) fn new(wake: Wake) -> Queue {
-        Queue { waiting: Mutex::default(), moved: Condvar::new(), wake, last_state: AtomicU64::new(0) }
+impl JobQueue {
+    pub(crate) fn new(wake: Wake) -> JobQueue {
+        JobQueue { waiting: Mutex::default(), moved: Condvar::new(), wake, last_state: AtomicU64::new(0) }
     }
 
     fn waiting(&self) -> MutexGuard<'_, PendingJobs> {

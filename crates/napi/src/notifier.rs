@@ -9,7 +9,7 @@ use conflux::{Index, RoomError};
 use serde_json::json;
 
 use crate::container::JsContainer;
-use crate::job_queue::Queue;
+use crate::job_queue::JobQueue;
 
 type Committed = AllRooms<JsContainer>;
 
@@ -23,7 +23,7 @@ struct Sleepers {
 }
 
 pub(crate) struct Notifier {
-    queue: Arc<Queue>,
+    queue: Arc<JobQueue>,
     /// The number by which JavaScript identifies the node.
     node: u32,
     /// The action index and the handle number of the last state sent to JavaScript.
@@ -33,7 +33,7 @@ pub(crate) struct Notifier {
 }
 
 impl Notifier {
-    pub(crate) fn new(queue: Arc<Queue>, node: u32) -> Notifier {
+    pub(crate) fn new(queue: Arc<JobQueue>, node: u32) -> Notifier {
         Notifier { queue, node, last_sent: Mutex::default(), sleepers: Mutex::default() }
     }
 

@@ -20,8 +20,8 @@ use tokio::time::{Instant, sleep};
 
 use crate::container::JsContainer;
 use crate::effects;
-use crate::job_queue::Queue;
-use crate::program::{Failed, Program, ProgramOptions};
+use crate::job_queue::JobQueue;
+use crate::program::{Failed, JsProgram, ProgramOptions};
 
 /// The longest time that a single-node cluster waits for an upgrade while opening.
 const UPGRADE_WAIT: Duration = Duration::from_secs(10);
@@ -175,11 +175,12 @@ pub(crate) fn file_disk(directory: &str, moved: bool, machine: Option<String>) -
     machine.into_iter().fold(FileDisk::new(directory).moved(moved), FileDisk::machine)
 }
 
-type Builder = NodeBuilder<JsContainer>;
+/// The builder of a node whose container runs in JavaScript.
+type JsNodeBuilder = NodeBuilder<JsContainer>;
 
 impl ChannelOptions {
     /// Adds the channel to `builder`. One that listens is also stored in `tcp`.
-    async fn open(self, builder: Builder, tcp: &mut Option<TcpChannel>) -> Result<Builder, String> {
+    async fn open(self, builder: JsNodeBuilder, tcp: &mut Option<TcpChannel>) -> Result<JsNodeBuilder, String> {
         match self {
             ChannelOptions::Memory { channel_name } => Ok(builder.channel(memory_channel(channel_name))),
             ChannelOptions::Redis { url, cluster_key: key, ca, identity, insecure } => {
@@ -241,13 +242,13 @@ impl From<String> for NotOpened {
 
 /// Opens a node from its options in JSON. Also returns its channel, if that has a port.
 pub(crate) async fn open(
-    queue: &Arc<Queue>,
+    queue: &Arc<JobQueue>,
     node: u32,
     description: &str,
     failed: Arc<Failed>,
 ) -> Result<(Node<JsContainer>, Option<TcpChannel>), NotOpened> {
     let parsed: Description = serde_json::from_str(description).map_err(|error| error.to_string())?;
-    let container = JsContainer::new(Program::new(queue, node, parsed.program, failed.clone())?);
+    let container = JsContainer::new(JsProgram::new(queue, node, parsed.program, failed.clone())?);
     let version = container.version();
     let code = container.code();
     let server = container.program().server.clone();

@@ -7,8 +7,8 @@ use conflux::tables::Declared;
 use conflux::{Digest, Failure, RoomKind};
 use serde::{Deserialize, Deserializer};
 
-use crate::effects::Server;
-use crate::job_queue::Queue;
+use crate::effects::ServerFunctions;
+use crate::job_queue::JobQueue;
 
 /// The container's part of a node's options.
 #[derive(Deserialize)]
@@ -56,8 +56,8 @@ fn declared<'de, D: Deserializer<'de>>(input: D) -> Result<Result<Declared, Stri
     String::deserialize(input).map(|json| Declared::parse(&json))
 }
 
-/// One version of the container's code. JavaScript identifies it by its position in `Program::editions`.
-pub(crate) struct Edition {
+/// One version of the container's code. JavaScript identifies it by its position in `JsProgram::editions`.
+pub(crate) struct JsEdition {
     pub(crate) version: u32,
     pub(crate) code: Digest,
     /// Whether this code follows the rules of the npm package's first release, which cannot read data that records
@@ -71,7 +71,7 @@ pub(crate) struct Edition {
     pub(crate) kinds: Vec<RoomKind>,
 }
 
-impl Edition {
+impl JsEdition {
     /// Returns the rules of a room's kind, or any if the room has none.
     pub(crate) fn rules_in(&self, room: Option<&conflux::RoomName>) -> &Rules {
         &self.rules[self.kinds.iter().position(|kind| room.is_some_and(|room| room.kind() == kind.name)).unwrap_or(0)]
@@ -84,27 +84,27 @@ impl Edition {
 }
 
 /// A handle to one node's JavaScript functions, in all code versions. JavaScript holds them until this is dropped.
-pub(crate) struct Program {
-    pub(crate) queue: Arc<Queue>,
-    pub(crate) server: Arc<Server>,
+pub(crate) struct JsProgram {
+    pub(crate) queue: Arc<JobQueue>,
+    pub(crate) server: Arc<ServerFunctions>,
     /// The node's number within its JavaScript thread.
     pub(crate) node: u32,
     pub(crate) methods: Vec<String>,
     /// Either all editions have rooms, or none has.
     pub(crate) has_rooms: bool,
-    pub(crate) editions: Vec<Edition>,
+    pub(crate) editions: Vec<JsEdition>,
     pub(crate) failed: Arc<Failed>,
     /// The number of actions that were reduced again on copies of the state.
     pub(crate) replayed: AtomicUsize,
 }
 
-impl Program {
+impl JsProgram {
     pub(crate) fn new(
-        queue: &Arc<Queue>,
+        queue: &Arc<JobQueue>,
         node: u32,
         options: ProgramOptions,
         failed: Arc<Failed>,
-    ) -> Result<Arc<Program>, String> {
+    ) -> Result<Arc<JsProgram>, String> {
         let ProgramOptions { methods, has_rooms, functions, editions } = options;
         if let Some(problem) = editions.iter().flat_map(|it| &it.rules).find_map(|it| it.declared.as_ref().err()) {
             return Err(problem.clone());
@@ -113,7 +113,7 @@ impl Program {
             let EditionOptions { version, functions: nth, initial, is_legacy, has_wake, has_agenda, rules, kinds } =
                 options;
             let code = Digest::of_bytes(format!("{}\n{initial}", functions.get(nth)?).as_bytes());
-            (rules.len() == kinds.len().max(1)).then_some(Edition {
+            (rules.len() == kinds.len().max(1)).then_some(JsEdition {
                 version,
                 code,
                 is_legacy,
@@ -126,7 +126,7 @@ impl Program {
         let editions = editions.into_iter().map(edition).collect::<Option<Vec<_>>>().filter(|all| !all.is_empty());
         let editions = editions.ok_or("the list of editions is invalid")?;
         queue.post(|jobs| jobs.push_str(&format!("[\"attach\",{node}]")));
-        Ok(Arc::new(Program {
+        Ok(Arc::new(JsProgram {
             queue: queue.clone(),
             server: Arc::default(),
             node,
@@ -139,7 +139,7 @@ impl Program {
     }
 }
 
-impl Drop for Program {
+impl Drop for JsProgram {
     fn drop(&mut self) {
         self.queue.post(|jobs| jobs.push_str(&format!("[\"detach\",{}]", self.node)));
     }

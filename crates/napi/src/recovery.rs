@@ -11,9 +11,9 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::container::JsContainer;
-use crate::job_queue::Queue;
+use crate::job_queue::JobQueue;
 use crate::options::{KeepOptions, file_disk};
-use crate::program::{Program, ProgramOptions};
+use crate::program::{JsProgram, ProgramOptions};
 
 /// The options of `conflux.restore` and `conflux.recover`, after validation by `recovery.js`.
 #[derive(Deserialize)]
@@ -101,10 +101,10 @@ impl Kept {
 
 /// Creates a new cluster's data from a backup or from one node's disk, and returns a report as JSON. Blocks, and needs
 /// the JavaScript thread to keep running jobs.
-pub(crate) fn run(queue: &Arc<Queue>, node: u32, request: &str) -> Result<String, String> {
+pub(crate) fn run(queue: &Arc<JobQueue>, node: u32, request: &str) -> Result<String, String> {
     let Request { program, id, disk, machine, backup, moved, changed, ignore_actions, dry_run, kept } =
         serde_json::from_str(request).map_err(|error| error.to_string())?;
-    let container = JsContainer::new(Program::new(queue, node, program, Arc::default())?);
+    let container = JsContainer::new(JsProgram::new(queue, node, program, Arc::default())?);
     if let Some(kept) = kept {
         return kept.run(container, &id, &file_disk(&disk, false, machine));
     }

@@ -100,7 +100,7 @@ pub(crate) struct OpenNode {
     pub(crate) node: Node<JsContainer>,
     json_node: Arc<dyn JsonNode>,
     pub(crate) notifier: Arc<Notifier>,
-    streams: Mutex<HashMap<u32, Arc<Stream>>>,
+    streams: Mutex<HashMap<u32, Arc<ChangeStream>>>,
     /// The servers stop when this is set to `true` or dropped.
     closing: watch::Sender<bool>,
     servers: Mutex<Vec<JoinHandle<()>>>,
@@ -108,7 +108,8 @@ pub(crate) struct OpenNode {
     inspecting: tokio::sync::Mutex<()>,
 }
 
-type Stream = tokio::sync::Mutex<Subscription<JsContainer>>;
+/// A subscription, locked by the request that waits for its next changes.
+type ChangeStream = tokio::sync::Mutex<Subscription<JsContainer>>;
 
 fn json(value: &impl serde::Serialize) -> Result<String, String> {
     serde_json::to_string(value).map_err(|error| error.to_string())
@@ -275,7 +276,7 @@ impl OpenNode {
                 Some(last) => self.node.subscribe_from(last),
                 None => self.node.subscribe(),
             };
-            streams.entry(number).or_insert_with(|| Arc::new(Stream::new(begin()))).clone()
+            streams.entry(number).or_insert_with(|| Arc::new(ChangeStream::new(begin()))).clone()
         };
         let mut stream = stream.lock().await;
         let mut next = stream.next().await;

@@ -12,7 +12,7 @@ use imbl::OrdSet;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
-use crate::job_queue::Queue;
+use crate::job_queue::JobQueue;
 
 /// A handle that keeps a state alive in JavaScript. States are immutable, so clones share the same one.
 #[derive(Clone)]
@@ -28,7 +28,7 @@ pub(crate) fn room_json(room: Option<&RoomName>) -> String {
 }
 
 struct StateHandle {
-    queue: Arc<Queue>,
+    queue: Arc<JobQueue>,
     number: u64,
 }
 
@@ -40,7 +40,7 @@ impl Drop for StateHandle {
 
 impl JsState {
     /// Allocates a handle for the state that a job is about to produce.
-    pub(crate) fn to_come(queue: &Arc<Queue>, rooms: Option<OrdSet<RoomName>>) -> JsState {
+    pub(crate) fn to_come(queue: &Arc<JobQueue>, rooms: Option<OrdSet<RoomName>>) -> JsState {
         JsState { handle: Arc::new(StateHandle { queue: queue.clone(), number: queue.next_state() }), rooms }
     }
 
@@ -51,7 +51,7 @@ impl JsState {
 
     /// Allocates a handle for the saved state `bytes`, and returns it with the JSON from which a job must produce it.
     pub(crate) fn to_restore<'a>(
-        queue: &Arc<Queue>,
+        queue: &Arc<JobQueue>,
         bytes: &'a [u8],
         has_rooms: bool,
     ) -> Result<(JsState, &'a str), PayloadError> {

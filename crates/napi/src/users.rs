@@ -10,8 +10,8 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use crate::container::{JsContainer, quoted};
-use crate::job_queue::{Ended, Queue};
-use crate::program::Program;
+use crate::job_queue::{Ended, JobQueue};
+use crate::program::JsProgram;
 
 /// A user, after validation by `users.js`.
 #[derive(Deserialize)]
@@ -81,7 +81,7 @@ struct LimitOptions {
 
 impl PortOptions {
     /// Reads the key file, if there is one, and returns the options for the router.
-    pub(crate) fn load(self, program: &Program) -> Result<UserOptions, String> {
+    pub(crate) fn load(self, program: &JsProgram) -> Result<UserOptions, String> {
         let mut options = UserOptions::default()
             .guests(self.guests)
             .reveal_errors(self.reveal_errors)
@@ -134,7 +134,7 @@ enum Authenticated {
     Unavailable(String),
 }
 
-async fn authenticate(queue: Arc<Queue>, node: u32, function: u32, token: String) -> Result<SignedIn, SignInError> {
+async fn authenticate(queue: Arc<JobQueue>, node: u32, function: u32, token: String) -> Result<SignedIn, SignInError> {
     let token = quoted(&token);
     let job = move |jobs: &mut String, ticket: u32| {
         jobs.push_str(&format!("[\"authenticate\",{node},{ticket},{function},{token}]"));
