@@ -4,7 +4,7 @@ use crate::base::caller::Requester;
 use crate::base::context::{Context, Origin, Stamps};
 use crate::base::failure::Failure;
 use crate::base::ids::{CallNumber, Index, SessionId};
-use crate::base::random::{Seed, Stream};
+use crate::base::random::{RandomStream, Seed};
 
 /// A call in a batch that is waiting to be decided.
 #[derive(Clone, Debug)]
@@ -52,7 +52,7 @@ impl<'a, A> Reduction<'a, A> {
     /// Returns the context for reducing this action.
     #[must_use]
     pub fn context(&self, batch: &BatchContext) -> Context<'a> {
-        let seed = Seed::of(batch.seed, self.nth, Stream::Reduce);
+        let seed = Seed::of(batch.seed, self.nth, RandomStream::Reduce);
         Context::of(self.index, batch.stamps, self.session, self.number, seed)
     }
 }
@@ -73,7 +73,7 @@ impl BatchContext {
     /// Returns the context for deciding the `nth` call of the batch.
     #[must_use]
     pub fn deciding<'a>(&self, nth: usize, index: Index, origin: &'a Origin) -> Context<'a> {
-        let seed = Seed::of(self.seed, nth, Stream::Decide);
+        let seed = Seed::of(self.seed, nth, RandomStream::Decide);
         let mut context = Context::of(index, self.stamps, &origin.session, origin.number, seed);
         context.nth = nth;
         context
@@ -82,7 +82,7 @@ impl BatchContext {
     /// Returns the context for reducing the action of the `nth` call of the batch.
     #[must_use]
     pub fn reducing<'a>(&self, nth: usize, index: Index, origin: &'a Origin) -> Context<'a> {
-        Context::of(index, self.stamps, &origin.session, origin.number, Seed::of(self.seed, nth, Stream::Reduce))
+        Context::of(index, self.stamps, &origin.session, origin.number, Seed::of(self.seed, nth, RandomStream::Reduce))
     }
 }
 

@@ -59,10 +59,11 @@ pub(crate) struct Others<'a, S> {
     find: Find<S>,
     /// The position of a call in its batch. `None` for a view.
     nth: Option<usize>,
-    progress: Mutex<Progress>,
+    progress: Mutex<ReachProgress>,
 }
 
-struct Progress {
+/// The rooms that a call or view has reached so far, and the encoded methods that it has queued.
+struct ReachProgress {
     /// `None` if the number of rooms has no limit.
     reach: Option<Reach>,
     queue: VecDeque<(RoomName, Vec<u8>)>,
@@ -70,11 +71,11 @@ struct Progress {
 
 impl<'a, S> Others<'a, S> {
     pub(crate) fn new(states: &'a S, find: Find<S>, own: Option<&RoomName>, nth: Option<usize>) -> Self {
-        let progress = Mutex::new(Progress { reach: own.map(Reach::new), queue: VecDeque::new() });
+        let progress = Mutex::new(ReachProgress { reach: own.map(Reach::new), queue: VecDeque::new() });
         Others { states, find, nth, progress }
     }
 
-    fn progress(&self) -> MutexGuard<'_, Progress> {
+    fn progress(&self) -> MutexGuard<'_, ReachProgress> {
         self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -85,7 +85,7 @@ impl Entries for Value {
 
 /// Returns the replacements that turn the rows of `earlier` into those of `state`. Without `earlier`, one has all rows.
 pub fn replacements<E: Entries>(table: &Table, earlier: Option<&E>, state: &E) -> Vec<Replacement> {
-    let mut walk = Walk { table, keys: Vec::new(), found: Vec::new() };
+    let mut walk = RowWalk { table, keys: Vec::new(), found: Vec::new() };
     match earlier {
         Some(earlier) => walk.compare(&table.path, Some(earlier), Some(state)),
         None => walk.replace(&table.path, Some(state)),
@@ -93,14 +93,15 @@ pub fn replacements<E: Entries>(table: &Table, earlier: Option<&E>, state: &E) -
     walk.found
 }
 
-struct Walk<'a> {
+/// The state of a walk along a table's path, which collects the replacements of its rows.
+struct RowWalk<'a> {
     table: &'a Table,
     /// The keys on the way to the current value.
     keys: Vec<String>,
     found: Vec<Replacement>,
 }
 
-impl Walk<'_> {
+impl RowWalk<'_> {
     fn compare<E: Entries>(&mut self, path: &[String], earlier: Option<&E>, value: Option<&E>) {
         let (Some(earlier), Some(value)) = (earlier, value) else {
             return if earlier.is_some() || value.is_some() {

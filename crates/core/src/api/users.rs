@@ -27,7 +27,8 @@ use crate::base::room::RoomName;
 pub const VIEW_BYTES_MAX: usize = 1 << 20;
 
 type Predicate<M> = Arc<dyn Fn(&M) -> bool + Send + Sync>;
-type View<S> = Arc<dyn Fn(&S, &Viewer<'_>, &[Value]) -> Result<ViewValue, ViewError> + Send + Sync>;
+/// A function that computes what one user sees of a state.
+type ViewFunction<S> = Arc<dyn Fn(&S, &Viewer<'_>, &[Value]) -> Result<ViewValue, ViewError> + Send + Sync>;
 type Freshness<S> = Arc<dyn Fn(&S, Option<&RoomName>, &Reads) -> bool + Send + Sync>;
 type HasSignal = Arc<dyn Fn(Option<&RoomName>, &str) -> bool + Send + Sync>;
 /// Takes the state to change, and the real one. They differ once another kind of room has been disguised.
@@ -43,7 +44,7 @@ pub struct Users<S, M> {
     /// Returns whether a method is for a kind of room without views.
     lacks_views: Option<Predicate<M>>,
     /// The views, the functions of signals and of selects, and the audience, whose name is empty.
-    readers: Vec<(Reader, Arc<str>, View<S>)>,
+    readers: Vec<(Reader, Arc<str>, ViewFunction<S>)>,
     selects: Vec<NamedSelect>,
     /// Returns whether the kind of a room has a signal. `None` without kinds.
     kind_has_signal: Option<HasSignal>,
@@ -280,7 +281,7 @@ impl<S: 'static, M: 'static> Users<S, M> {
         self
     }
 
-    fn find(&self, reader: Reader, name: &str) -> Option<&View<S>> {
+    fn find(&self, reader: Reader, name: &str) -> Option<&ViewFunction<S>> {
         self.readers.iter().find(|(its, known, _)| *its == reader && **known == *name).map(|(.., read)| read)
     }
 
@@ -573,7 +574,7 @@ impl<S: 'static, M: 'static> Users<S, M> {
     ) -> Users<T, N> {
         let predicate =
             |inner: Predicate<M>| -> Predicate<N> { Arc::new(move |it| method(it).is_some_and(|it| inner(&it))) };
-        let view = |inner: View<S>| -> View<T> {
+        let view = |inner: ViewFunction<S>| -> ViewFunction<T> {
             Arc::new(move |outer, viewer, arguments| {
                 inner(state(outer, viewer.room).map_err(ViewError::Failed)?, viewer, arguments)
             })

@@ -21,9 +21,10 @@ const CLAIMS_BYTES_MAX: usize = 16 << 10;
 /// Reducers do not see the caller, and only the audit option writes it to the log. A method copies into its action what
 /// the reducer needs.
 #[derive(Clone)]
-pub struct Caller(Arc<Identity>);
+pub struct Caller(Arc<CallerIdentity>);
 
-struct Identity {
+/// The id and the claims that the clones of a [`Caller`] share.
+struct CallerIdentity {
     id: Box<str>,
     claims_json: Box<str>,
     /// The parsed `claims_json`, computed on first use because script containers need only the text.
@@ -64,7 +65,7 @@ impl Caller {
     }
 
     fn of(id: &str, claims_json: &str) -> Caller {
-        Caller(Arc::new(Identity { id: id.into(), claims_json: claims_json.into(), claims: OnceLock::new() }))
+        Caller(Arc::new(CallerIdentity { id: id.into(), claims_json: claims_json.into(), claims: OnceLock::new() }))
     }
 
     /// Returns the user's id.

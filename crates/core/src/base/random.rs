@@ -111,10 +111,10 @@ pub(crate) enum Seed {
 impl Seed {
     /// Returns the seed of the method's or the reducer's random stream for the `nth` call of a batch.
     #[inline]
-    pub(crate) fn of(batch_seed: u64, nth: usize, stream: Stream) -> Seed {
+    pub(crate) fn of(batch_seed: u64, nth: usize, stream: RandomStream) -> Seed {
         let MethodSeed { seed, key, nth } = match stream {
-            Stream::Decide => MethodSeed::of(batch_seed, nth),
-            Stream::Reduce => MethodSeed { seed: batch_seed, key: RandomKey::in_scope(batch_seed), nth },
+            RandomStream::Decide => MethodSeed::of(batch_seed, nth),
+            RandomStream::Reduce => MethodSeed { seed: batch_seed, key: RandomKey::in_scope(batch_seed), nth },
         };
         match key {
             Some(key) => Seed::Keyed(key, nth as u64 * 2 + stream as u64),
@@ -170,7 +170,7 @@ impl Random {
     pub fn of_part(mut self, nth: usize) -> Random {
         match &mut self.0 {
             _ if nth == 0 || bugs::is(Bug::PartsShareRandomness) => {}
-            Generator::SplitMix(state) => *state = stream_seed(*state, nth as u64, Stream::Decide),
+            Generator::SplitMix(state) => *state = stream_seed(*state, nth as u64, RandomStream::Decide),
             Generator::ChaCha(generator) => generator.set_stream(generator.get_stream() + ((nth as u64) << 21)),
         }
         self
@@ -220,13 +220,13 @@ impl Random {
 
 /// Selects one of a call's two random streams: the method's or the reducer's.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Stream {
+pub(crate) enum RandomStream {
     Decide,
     Reduce,
 }
 
 /// Derives the seed of a call's random stream from the batch's seed, for batches without a `RandomKey`.
-fn stream_seed(batch_seed: u64, nth: u64, stream: Stream) -> u64 {
+fn stream_seed(batch_seed: u64, nth: u64, stream: RandomStream) -> u64 {
     Random::new(batch_seed ^ (nth * 2 + stream as u64).wrapping_mul(0xd6e8_feb8_6659_fd93)).next_u64()
 }
 
@@ -249,7 +249,10 @@ mod tests {
     fn a_keyed_stream_is_chacha20() {
         // The published key stream for a zero key starts with 76 b8 e0 ad a0 f1 3d 90, and with nonce 1 with ef 3f df d6 c6 15 78 fb.
         let first = |stream| RandomKey([0; 32]).scope(7, || Seed::of(7, 0, stream).stream().next_u64());
-        assert_eq!([Stream::Decide, Stream::Reduce].map(first), [0x903d_f1a0_ade0_b876, 0xfb78_15c6_d6df_3fef]);
+        assert_eq!(
+            [RandomStream::Decide, RandomStream::Reduce].map(first),
+            [0x903d_f1a0_ade0_b876, 0xfb78_15c6_d6df_3fef]
+        );
     }
 
     #[test]
@@ -269,7 +272,7 @@ mod tests {
     #[test]
     fn streams_of_a_batch_differ() {
         let seeds: Vec<u64> = (0..100)
-            .flat_map(|nth| [stream_seed(7, nth, Stream::Decide), stream_seed(7, nth, Stream::Reduce)])
+            .flat_map(|nth| [stream_seed(7, nth, RandomStream::Decide), stream_seed(7, nth, RandomStream::Reduce)])
             .collect();
         let mut unique = seeds.clone();
         unique.sort_unstable();

@@ -365,18 +365,18 @@ impl<C: Container> Record<C> {
     /// Returns the session and number of a call whose outcome follows from this record alone. Returns `None` if the
     /// outcome involves the table of user-chosen request ids, or the record is neither `Call` nor `Void`.
     #[inline]
-    pub(crate) fn plain(&self) -> Option<Position> {
+    pub(crate) fn plain(&self) -> Option<SessionPosition> {
         match *self {
             Record::Call { chosen: None, verdict: Verdict::Repeated | Verdict::Conflict, .. } => None,
             Record::Call { session, number, floor, chosen: None, .. } | Record::Void { session, number, floor } => {
-                Some(Position { session, number, floor })
+                Some(SessionPosition { session, number, floor })
             }
             _ => None,
         }
     }
 
     /// Appends the record. `last` tracks the batch's previous call, so that a consecutive call can omit its position.
-    fn encode(&self, bytes: &mut Vec<u8>, last: &mut Option<Position>) -> Result<(), PayloadError> {
+    fn encode(&self, bytes: &mut Vec<u8>, last: &mut Option<SessionPosition>) -> Result<(), PayloadError> {
         match self {
             Record::Open(id) => {
                 bytes.put_u8(OPEN);
@@ -384,7 +384,7 @@ impl<C: Container> Record<C> {
             }
             Record::Void { session, number, floor } => {
                 bytes.put_u8(VOID);
-                Position { session: *session, number: *number, floor: *floor }.encode(bytes);
+                SessionPosition { session: *session, number: *number, floor: *floor }.encode(bytes);
             }
             Record::Sweep { sessions_before, ids_before } => {
                 bytes.put_u8(SWEEP);
@@ -406,8 +406,8 @@ impl<C: Container> Record<C> {
                 }
             },
             Record::Call { session, number, floor, chosen, audit, verdict } => {
-                let position = Position { session: *session, number: *number, floor: *floor };
-                if last.and_then(Position::next) == Some(position) {
+                let position = SessionPosition { session: *session, number: *number, floor: *floor };
+                if last.and_then(SessionPosition::next) == Some(position) {
                     bytes.put_u8(NEXT);
                 } else {
                     bytes.put_u8(CALL);
@@ -433,13 +433,13 @@ impl<C: Container> Record<C> {
 
     fn decode(
         reader: &mut Reader<'_>,
-        last: &mut Option<Position>,
+        last: &mut Option<SessionPosition>,
         actions: &mut Together<C::Action>,
     ) -> Result<Self, BatchError> {
         Ok(match reader.u8("the kind of a record")? {
             OPEN => Record::Open(reader.session_id()?),
             VOID => {
-                let Position { session, number, floor } = Position::decode(reader)?;
+                let SessionPosition { session, number, floor } = SessionPosition::decode(reader)?;
                 Record::Void { session, number, floor }
             }
             SWEEP => Record::Sweep { sessions_before: elapsed(reader)?, ids_before: elapsed(reader)? },
@@ -447,15 +447,15 @@ impl<C: Container> Record<C> {
             UPGRADE => Record::Roster(Roster::of_upgrade(Upgrade::decode(reader)?)),
             ADDENDUM => Record::Roster(last_addendum(reader)?),
             kind @ (CALL | NEXT) => {
-                let position = match last.filter(|_| kind == NEXT).and_then(Position::next) {
+                let position = match last.filter(|_| kind == NEXT).and_then(SessionPosition::next) {
                     Some(next) => next,
                     None if kind == NEXT => {
                         return Err(CodecError::invalid("a batch", "a call that follows none").into());
                     }
-                    None => Position::decode(reader)?,
+                    None => SessionPosition::decode(reader)?,
                 };
                 *last = Some(position);
-                let Position { session, number, floor } = position;
+                let SessionPosition { session, number, floor } = position;
                 let tag = reader.u8("the verdict of a call")?;
                 let chosen = if tag & HAS_ID == 0 { None } else { Some(Box::new(chosen_id(reader)?)) };
                 let audit = if tag & HAS_AUDIT == 0 { None } else { Some(reader.bytes("a call's method")?.into()) };
@@ -476,16 +476,16 @@ pub(crate) fn chosen_id(reader: &mut Reader<'_>) -> Result<ChosenId, CodecError>
 
 /// A call's position in its session.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Position {
+pub(crate) struct SessionPosition {
     pub(crate) session: SessionKey,
     pub(crate) number: CallNumber,
     pub(crate) floor: CallNumber,
 }
 
-impl Position {
+impl SessionPosition {
     /// Returns the position of the following call.
-    fn next(self) -> Option<Position> {
-        Some(Position { number: CallNumber(self.number.0.checked_add(1)?), ..self })
+    fn next(self) -> Option<SessionPosition> {
+        Some(SessionPosition { number: CallNumber(self.number.0.checked_add(1)?), ..self })
     }
 
     fn encode(self, bytes: &mut Vec<u8>) {
@@ -494,12 +494,12 @@ impl Position {
         put_varints(bytes, [self.session.0, self.number.0, below]);
     }
 
-    fn decode(reader: &mut Reader<'_>) -> Result<Position, CodecError> {
+    fn decode(reader: &mut Reader<'_>) -> Result<SessionPosition, CodecError> {
         let session = SessionKey(reader.varint("a session's key")?);
         let number = reader.varint("a call's number")?;
         let below = reader.varint("a session's floor")?;
         let floor = number.checked_sub(below).ok_or_else(|| CodecError::invalid("a session's floor", below))?;
-        Ok(Position { session, number: CallNumber(number), floor: CallNumber(floor) })
+        Ok(SessionPosition { session, number: CallNumber(number), floor: CallNumber(floor) })
     }
 }
 

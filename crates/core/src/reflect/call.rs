@@ -89,7 +89,7 @@ pub(crate) fn variants<T: DeserializeOwned>() -> Vec<String> {
 fn variant_names<T: DeserializeOwned>() -> Names {
     let mut names = None;
     // The probe records the variant names and always fails, so the result is irrelevant.
-    let _ = T::deserialize(Probe(&mut names));
+    let _ = T::deserialize(NamesProbe(&mut names));
     names.unwrap_or_default()
 }
 
@@ -97,15 +97,16 @@ pub(crate) fn from_call<T: DeserializeOwned>(name: &str, arguments: Vec<Value>) 
     if !variant_names::<T>().contains(&name) {
         return Err(CallError::unknown_method(name, variants::<T>()));
     }
-    T::deserialize(EnumAccessDeserializer::new(Call { name, arguments }))
+    T::deserialize(EnumAccessDeserializer::new(CallDeserializer { name, arguments }))
         .map_err(|error| CallError::Arguments { name: name.into(), message: error.to_string() })
 }
 
 type Error = de::value::Error;
 
-struct Probe<'a>(&'a mut Option<Names>);
+/// A deserializer that only records the names that a type asks for.
+struct NamesProbe<'a>(&'a mut Option<Names>);
 
-impl<'de> de::Deserializer<'de> for Probe<'_> {
+impl<'de> de::Deserializer<'de> for NamesProbe<'_> {
     type Error = Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Error> {
@@ -123,12 +124,13 @@ impl<'de> de::Deserializer<'de> for Probe<'_> {
     }
 }
 
-struct Call<'a> {
+/// Presents the name and the JSON arguments of a call to serde as an enum variant.
+struct CallDeserializer<'a> {
     name: &'a str,
     arguments: Vec<Value>,
 }
 
-impl<'de> EnumAccess<'de> for Call<'_> {
+impl<'de> EnumAccess<'de> for CallDeserializer<'_> {
     type Error = Error;
     type Variant = Self;
 
@@ -139,7 +141,7 @@ impl<'de> EnumAccess<'de> for Call<'_> {
     }
 }
 
-impl Call<'_> {
+impl CallDeserializer<'_> {
     fn expect(&self, count: usize) -> Result<(), Error> {
         if self.arguments.len() == count {
             return Ok(());
@@ -149,7 +151,7 @@ impl Call<'_> {
     }
 }
 
-impl<'de> VariantAccess<'de> for Call<'_> {
+impl<'de> VariantAccess<'de> for CallDeserializer<'_> {
     type Error = Error;
 
     fn unit_variant(self) -> Result<(), Error> {

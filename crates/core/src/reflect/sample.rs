@@ -40,13 +40,13 @@ const ODD_WORDS: [&str; 7] = ["", " ", "A", "ß", "e\u{301}", "日本語", "\u{1
 pub(crate) fn sample<T: DeserializeOwned>(random: &mut Random) -> Result<T, PayloadError> {
     LEARNED.take();
     let mut generator =
-        Generator { random, drawn: Vec::new(), next: 0, begun: Vec::new(), deepest: 0, heights: BTreeMap::new() };
+        SampleGenerator { random, drawn: Vec::new(), next: 0, begun: Vec::new(), deepest: 0, heights: BTreeMap::new() };
     let mut message = String::new();
     for _ in 0..TRIES_MAX {
         let sampler = Sampler { generator: &mut generator, depth: 0, key: None, field: None };
         match panics::caught("reading it", || T::deserialize(sampler)) {
             Ok(Ok(value)) => return Ok(value),
-            Ok(Err(Refused(why))) => message = why,
+            Ok(Err(RejectedSample(why))) => message = why,
             Err(failure) => message = failure.to_string(),
         }
         generator.go_back();
@@ -70,9 +70,9 @@ struct Learned {
     /// Variants reported as expected.
     variants: Vec<&'static str>,
     /// Value kinds reported as expected.
-    kinds: Vec<Kind>,
+    kinds: Vec<SampleKind>,
     /// The expected kind of each field.
-    fits: BTreeMap<String, Kind>,
+    fits: BTreeMap<String, SampleKind>,
     /// The expected variant names of each field.
     choices: BTreeMap<String, Names>,
     /// The value given to each field in this attempt, formatted as in an error.
@@ -83,7 +83,7 @@ struct Learned {
 
 /// The kind of value to generate for a type that accepts any input.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum SampleKind {
     Null,
     Bool,
     Whole,
@@ -93,20 +93,20 @@ enum Kind {
     Map,
 }
 
-impl Kind {
+impl SampleKind {
     /// Guesses the kind from the "expected ..." text of a serde error.
-    fn expected(text: &str) -> Option<Kind> {
+    fn expected(text: &str) -> Option<SampleKind> {
         let is = |words: &[&str]| words.iter().any(|word| text.contains(word));
         match text {
-            _ if is(&["map", "struct", "flattened"]) => Some(Kind::Map),
-            _ if is(&["sequence", "tuple", "array", "list"]) => Some(Kind::List),
-            _ if is(&["string", "str", "char", "enum", "identifier"]) => Some(Kind::Word),
-            _ if is(&["bool"]) => Some(Kind::Bool),
-            _ if is(&["f32", "f64", "float"]) => Some(Kind::Float),
+            _ if is(&["map", "struct", "flattened"]) => Some(SampleKind::Map),
+            _ if is(&["sequence", "tuple", "array", "list"]) => Some(SampleKind::List),
+            _ if is(&["string", "str", "char", "enum", "identifier"]) => Some(SampleKind::Word),
+            _ if is(&["bool"]) => Some(SampleKind::Bool),
+            _ if is(&["f32", "f64", "float"]) => Some(SampleKind::Float),
             _ if is(&["integer", "i8", "i16", "i32", "i64", "u8", "u16", "u32", "u64", "size", "128"]) => {
-                Some(Kind::Whole)
+                Some(SampleKind::Whole)
             }
-            _ if is(&["unit", "null"]) => Some(Kind::Null),
+            _ if is(&["unit", "null"]) => Some(SampleKind::Null),
             _ => None,
         }
     }
@@ -126,24 +126,24 @@ fn learn<T: PartialEq>(of: impl FnOnce(&mut Learned) -> &mut Vec<T>, new: impl I
 /// The reason a type rejected a value.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct Refused(String);
+pub(crate) struct RejectedSample(String);
 
-impl de::Error for Refused {
+impl de::Error for RejectedSample {
     fn custom<T: fmt::Display>(message: T) -> Self {
-        Refused(message.to_string())
+        RejectedSample(message.to_string())
     }
 
     fn invalid_type(unexpected: Unexpected<'_>, expected: &dyn de::Expected) -> Self {
         let text = expected.to_string();
         let got = unexpected.to_string();
-        if let Some(kind) = Kind::expected(&text) {
+        if let Some(kind) = SampleKind::expected(&text) {
             learn(|learned| &mut learned.kinds, [kind]);
             LEARNED.with_borrow_mut(|Learned { fits, given, .. }| {
                 let fields = given.iter().filter(|(_, given)| *given == got);
                 fits.extend(fields.map(|(field, _)| (field.clone(), kind)));
             });
         }
-        Refused(format!("invalid type: {got}, expected {text}"))
+        RejectedSample(format!("invalid type: {got}, expected {text}"))
     }
 
     fn unknown_variant(variant: &str, expected: Names) -> Self {
@@ -153,22 +153,22 @@ impl de::Error for Refused {
             let fields = given.iter().filter(|(_, given)| *given == got);
             choices.extend(fields.map(|(field, _)| (field.clone(), expected)));
         });
-        Refused(format!("unknown variant `{variant}`"))
+        RejectedSample(format!("unknown variant `{variant}`"))
     }
 
     fn unknown_field(field: &str, expected: Names) -> Self {
         learn(|learned| &mut learned.fields, expected.iter().copied());
-        Refused(format!("unknown field `{field}`"))
+        RejectedSample(format!("unknown field `{field}`"))
     }
 
     fn missing_field(field: &'static str) -> Self {
         learn(|learned| &mut learned.fields, [field]);
-        Refused(format!("missing field `{field}`"))
+        RejectedSample(format!("missing field `{field}`"))
     }
 
     fn duplicate_field(field: &'static str) -> Self {
         LEARNED.with_borrow_mut(|learned| learned.has_aliases = true);
-        Refused(format!("duplicate field `{field}`"))
+        RejectedSample(format!("duplicate field `{field}`"))
     }
 }
 
@@ -176,7 +176,7 @@ impl de::Error for Refused {
 type Variants = (Name, Names);
 
 /// Generator state shared by all parts of a value.
-struct Generator<'r> {
+struct SampleGenerator<'r> {
     random: &'r mut Random,
     /// The random numbers drawn for this value, and the read position. A prefix may be reused from the previous
     /// attempt.
@@ -190,7 +190,7 @@ struct Generator<'r> {
     heights: BTreeMap<Variants, BTreeMap<u32, u32>>,
 }
 
-impl Generator<'_> {
+impl SampleGenerator<'_> {
     fn draw(&mut self) -> u64 {
         let drawn = self.drawn.get(self.next).copied().unwrap_or_else(|| {
             let new = self.random.next_u64();
@@ -217,7 +217,7 @@ impl Generator<'_> {
 
 /// A deserializer that generates one random value, or one nested part of it.
 struct Sampler<'a, 'r> {
-    generator: &'a mut Generator<'r>,
+    generator: &'a mut SampleGenerator<'r>,
     depth: u32,
     /// For a map key, the name to use if the type accepts arbitrary names.
     key: Option<&'static str>,
@@ -231,9 +231,9 @@ impl<'r> Sampler<'_, 'r> {
     }
 
     /// Returns a sampler for a nested part.
-    fn inside(&mut self) -> Result<Sampler<'_, 'r>, Refused> {
+    fn inside(&mut self) -> Result<Sampler<'_, 'r>, RejectedSample> {
         if self.depth >= DEPTH_MAX {
-            return Err(Refused(format!("it nests deeper than {DEPTH_MAX}")));
+            return Err(RejectedSample(format!("it nests deeper than {DEPTH_MAX}")));
         }
         self.generator.begun.push(self.generator.next);
         self.generator.deepest = self.generator.deepest.max(self.depth + 1);
@@ -302,30 +302,30 @@ impl<'r> Sampler<'_, 'r> {
         }
     }
 
-    fn kind(&mut self) -> Kind {
+    fn kind(&mut self) -> SampleKind {
         let (kinds, has_names, fits) = LEARNED.with_borrow(|learned| {
             let fits = self.field.as_ref().and_then(|field| learned.fits.get(field));
             (learned.kinds.clone(), !learned.fields.is_empty(), fits.copied())
         });
         let mut kind = match self.below(20) {
-            0..=7 => Kind::Word,
-            8..=13 => Kind::Whole,
-            14 | 15 => Kind::Bool,
-            16 => Kind::Null,
-            17 => Kind::Float,
-            18 => Kind::List,
-            _ => Kind::Map,
+            0..=7 => SampleKind::Word,
+            8..=13 => SampleKind::Whole,
+            14 | 15 => SampleKind::Bool,
+            16 => SampleKind::Null,
+            17 => SampleKind::Float,
+            18 => SampleKind::List,
+            _ => SampleKind::Map,
         };
         if !kinds.is_empty() && self.once_in(2) {
             kind = self.one_of(&kinds);
         }
         if has_names && self.once_in(if self.depth == 0 { 2 } else { 4 }) {
-            kind = Kind::Map;
+            kind = SampleKind::Map;
         }
         if let Some(fits) = fits.filter(|_| !self.once_in(8)) {
             kind = fits;
         }
-        if self.is_deep() && matches!(kind, Kind::List | Kind::Map) { Kind::Null } else { kind }
+        if self.is_deep() && matches!(kind, SampleKind::List | SampleKind::Map) { SampleKind::Null } else { kind }
     }
 
     /// Records the value generated for the current field, so that a later error about that value identifies the field.
@@ -347,7 +347,7 @@ impl<'r> Sampler<'_, 'r> {
 
 macro_rules! numbers {
     ($($method:ident $visit:ident $draw:ident $number:ty as $wide:ty),* $(,)?) => {
-        $(fn $method<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Refused> {
+        $(fn $method<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, RejectedSample> {
             let number = self.$draw(<$wide>::from(<$number>::MAX));
             visitor.$visit(<$number>::try_from(number).expect("it is in the range"))
         })*
@@ -355,38 +355,38 @@ macro_rules! numbers {
 }
 
 impl<'de> de::Deserializer<'de> for Sampler<'_, '_> {
-    type Error = Refused;
+    type Error = RejectedSample;
 
-    fn deserialize_any<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_any<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, RejectedSample> {
         if self.key.is_some() {
             return self.deserialize_identifier(visitor);
         }
         match self.kind() {
-            Kind::Null => {
+            SampleKind::Null => {
                 self.give(Unexpected::Unit);
                 visitor.visit_unit()
             }
-            Kind::Bool => {
+            SampleKind::Bool => {
                 let is = self.once_in(2);
                 self.give(Unexpected::Bool(is));
                 visitor.visit_bool(is)
             }
-            Kind::Whole if self.once_in(4) => {
+            SampleKind::Whole if self.once_in(4) => {
                 let number = self.signed(i64::MAX.into()) as i64;
                 self.give(Unexpected::Signed(number));
                 visitor.visit_i64(number)
             }
-            Kind::Whole => {
+            SampleKind::Whole => {
                 let number = self.whole(u64::MAX.into()) as u64;
                 self.give(Unexpected::Unsigned(number));
                 visitor.visit_u64(number)
             }
-            Kind::Float => {
+            SampleKind::Float => {
                 let number = self.float();
                 self.give(Unexpected::Float(number));
                 visitor.visit_f64(number)
             }
-            Kind::Word => {
+            SampleKind::Word => {
                 // The string may have to name a unit variant.
                 let (choices, variants) = LEARNED.with_borrow(|learned| {
                     let choices = self.field.as_ref().and_then(|field| learned.choices.get(field));
@@ -400,13 +400,13 @@ impl<'de> de::Deserializer<'de> for Sampler<'_, '_> {
                 self.give(Unexpected::Str(&word));
                 visitor.visit_string(word)
             }
-            Kind::List => {
+            SampleKind::List => {
                 let field = self.field.as_ref().map(|field| format!("{field}[]"));
                 self.give(Unexpected::Seq);
                 let left = self.count();
-                visitor.visit_seq(Items { sampler: self, left, field })
+                visitor.visit_seq(SampledItems { sampler: self, left, field })
             }
-            Kind::Map => {
+            SampleKind::Map => {
                 self.give(Unexpected::Map);
                 let mut names: Vec<String> = self.names().into_iter().map(str::to_owned).collect();
                 for _ in 0..self.count().min(2) {
@@ -415,12 +415,12 @@ impl<'de> de::Deserializer<'de> for Sampler<'_, '_> {
                         names.push(word);
                     }
                 }
-                visitor.visit_map(Fields { sampler: self, names: names.into_iter(), name: None })
+                visitor.visit_map(SampledFields { sampler: self, names: names.into_iter(), name: None })
             }
         }
     }
 
-    fn deserialize_bool<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_bool<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, RejectedSample> {
         visitor.visit_bool(self.once_in(2))
     }
 
@@ -444,61 +444,66 @@ impl<'de> de::Deserializer<'de> for Sampler<'_, '_> {
     }
 
     #[expect(clippy::cast_possible_truncation, reason = "any float will do")]
-    fn deserialize_f32<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_f32<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, RejectedSample> {
         visitor.visit_f32(self.float() as f32)
     }
 
-    fn deserialize_f64<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_f64<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, RejectedSample> {
         visitor.visit_f64(self.float())
     }
 
-    fn deserialize_char<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_char<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, RejectedSample> {
         visitor.visit_char(self.one_of(&['a', 'b', 'c', 'Z', '0', ' ', 'ß', '\u{1f600}']))
     }
 
-    fn deserialize_string<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_string<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, RejectedSample> {
         visitor.visit_string(self.word())
     }
 
-    fn deserialize_byte_buf<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_byte_buf<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, RejectedSample> {
         // Favor the typical lengths of ids and hashes.
         let length = self.one_of(&[0, 1, 2, 3, 4, 16, 16, 32]);
         visitor.visit_byte_buf((0..length).map(|_| self.below(256) as u8).collect())
     }
 
-    fn deserialize_option<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_option<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, RejectedSample> {
         if self.is_deep() || self.once_in(3) { visitor.visit_none() } else { visitor.visit_some(self.inside()?) }
     }
 
-    fn deserialize_unit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_unit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, RejectedSample> {
         visitor.visit_unit()
     }
 
-    fn deserialize_newtype_struct<V: Visitor<'de>>(mut self, _: Name, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_newtype_struct<V: Visitor<'de>>(mut self, _: Name, visitor: V) -> Result<V::Value, RejectedSample> {
         visitor.visit_newtype_struct(self.inside()?)
     }
 
-    fn deserialize_seq<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_seq<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, RejectedSample> {
         let left = self.count();
-        visitor.visit_seq(Items { sampler: self, left, field: None })
+        visitor.visit_seq(SampledItems { sampler: self, left, field: None })
     }
 
-    fn deserialize_tuple<V: Visitor<'de>>(self, left: usize, visitor: V) -> Result<V::Value, Refused> {
-        visitor.visit_seq(Items { sampler: self, left, field: None })
+    fn deserialize_tuple<V: Visitor<'de>>(self, left: usize, visitor: V) -> Result<V::Value, RejectedSample> {
+        visitor.visit_seq(SampledItems { sampler: self, left, field: None })
     }
 
-    fn deserialize_map<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_map<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, RejectedSample> {
         let names = self.names();
         let left = self.count();
-        visitor.visit_map(Entries { sampler: self, names: names.into_iter(), name: None, left })
+        visitor.visit_map(SampledEntries { sampler: self, names: names.into_iter(), name: None, left })
     }
 
-    fn deserialize_struct<V: Visitor<'de>>(mut self, _: Name, fields: Names, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_struct<V: Visitor<'de>>(
+        mut self,
+        _: Name,
+        fields: Names,
+        visitor: V,
+    ) -> Result<V::Value, RejectedSample> {
         let mut names: Vec<String> = fields.iter().map(|field| (*field).to_owned()).collect();
         if LEARNED.with_borrow(|learned| learned.has_aliases) {
             names.retain(|_| !self.once_in(2));
         }
-        visitor.visit_map(Fields { sampler: self, names: names.into_iter(), name: None })
+        visitor.visit_map(SampledFields { sampler: self, names: names.into_iter(), name: None })
     }
 
     fn deserialize_enum<V: Visitor<'de>>(
@@ -506,9 +511,9 @@ impl<'de> de::Deserializer<'de> for Sampler<'_, '_> {
         name: &'static str,
         variants: Names,
         visitor: V,
-    ) -> Result<V::Value, Refused> {
+    ) -> Result<V::Value, RejectedSample> {
         if variants.is_empty() {
-            return Err(Refused(format!("{name} has no variants")));
+            return Err(RejectedSample(format!("{name} has no variants")));
         }
         let mut chosen = self.below(variants.len() as u64) as u32;
         let heights = self.generator.heights.get(&(name, variants));
@@ -517,10 +522,10 @@ impl<'de> de::Deserializer<'de> for Sampler<'_, '_> {
         {
             chosen = *lowest.0;
         }
-        visitor.visit_enum(Variant { sampler: self, of: (name, variants), chosen })
+        visitor.visit_enum(SampledVariant { sampler: self, of: (name, variants), chosen })
     }
 
-    fn deserialize_identifier<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_identifier<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, RejectedSample> {
         let variants = LEARNED.with_borrow(|learned| learned.variants.clone());
         match self.key {
             Some(name) => visitor.visit_str(name),
@@ -536,17 +541,17 @@ impl<'de> de::Deserializer<'de> for Sampler<'_, '_> {
 }
 
 /// A sequence of `left` generated elements.
-struct Items<'a, 'r> {
+struct SampledItems<'a, 'r> {
     sampler: Sampler<'a, 'r>,
     left: usize,
     /// The name under which facts about the elements are recorded, if known.
     field: Option<String>,
 }
 
-impl<'de> SeqAccess<'de> for Items<'_, '_> {
-    type Error = Refused;
+impl<'de> SeqAccess<'de> for SampledItems<'_, '_> {
+    type Error = RejectedSample;
 
-    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, Refused> {
+    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, RejectedSample> {
         let Some(left) = self.left.checked_sub(1) else { return Ok(None) };
         self.left = left;
         let field = self.field.clone();
@@ -559,24 +564,24 @@ impl<'de> SeqAccess<'de> for Items<'_, '_> {
 }
 
 /// A map with known field names.
-struct Fields<'a, 'r> {
+struct SampledFields<'a, 'r> {
     sampler: Sampler<'a, 'r>,
     names: std::vec::IntoIter<String>,
     /// The field whose value is next.
     name: Option<String>,
 }
 
-impl<'de> MapAccess<'de> for Fields<'_, '_> {
-    type Error = Refused;
+impl<'de> MapAccess<'de> for SampledFields<'_, '_> {
+    type Error = RejectedSample;
 
-    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Refused> {
+    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, RejectedSample> {
         let Some(name) = self.names.next() else { return Ok(None) };
         self.name = Some(name.clone());
-        let name: de::value::StringDeserializer<Refused> = name.into_deserializer();
+        let name: de::value::StringDeserializer<RejectedSample> = name.into_deserializer();
         seed.deserialize(name).map(Some)
     }
 
-    fn next_value_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value, Refused> {
+    fn next_value_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value, RejectedSample> {
         let field = self.name.take();
         seed.deserialize(Sampler { field, ..self.sampler.inside()? })
     }
@@ -584,7 +589,7 @@ impl<'de> MapAccess<'de> for Fields<'_, '_> {
 
 /// A map with keys of any type. A struct with a flattened field also deserializes this way; it accepts arbitrary keys,
 /// and is given the fields reported as missing.
-struct Entries<'a, 'r> {
+struct SampledEntries<'a, 'r> {
     sampler: Sampler<'a, 'r>,
     names: std::vec::IntoIter<&'static str>,
     /// The field whose value is next.
@@ -592,10 +597,10 @@ struct Entries<'a, 'r> {
     left: usize,
 }
 
-impl<'de> MapAccess<'de> for Entries<'_, '_> {
-    type Error = Refused;
+impl<'de> MapAccess<'de> for SampledEntries<'_, '_> {
+    type Error = RejectedSample;
 
-    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Refused> {
+    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, RejectedSample> {
         let name = self.names.next();
         self.name = name;
         if name.is_none() {
@@ -607,22 +612,25 @@ impl<'de> MapAccess<'de> for Entries<'_, '_> {
         seed.deserialize(inside).map(Some)
     }
 
-    fn next_value_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value, Refused> {
+    fn next_value_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value, RejectedSample> {
         let field = self.name.take().map(str::to_owned);
         seed.deserialize(Sampler { field, ..self.sampler.inside()? })
     }
 }
 
 /// Access to the selected variant.
-struct Variant<'a, 'r> {
+struct SampledVariant<'a, 'r> {
     sampler: Sampler<'a, 'r>,
     of: Variants,
     chosen: u32,
 }
 
-impl<'r> Variant<'_, 'r> {
+impl<'r> SampledVariant<'_, 'r> {
     /// Generates the variant's contents and records their depth.
-    fn generate<T>(mut self, make: impl FnOnce(Sampler<'_, 'r>) -> Result<T, Refused>) -> Result<T, Refused> {
+    fn generate<T>(
+        mut self,
+        make: impl FnOnce(Sampler<'_, 'r>) -> Result<T, RejectedSample>,
+    ) -> Result<T, RejectedSample> {
         let depth = self.sampler.depth;
         let deepest = std::mem::replace(&mut self.sampler.generator.deepest, depth);
         let generated = make(self.sampler.again())?;
@@ -634,32 +642,33 @@ impl<'r> Variant<'_, 'r> {
     }
 }
 
-impl<'de> EnumAccess<'de> for Variant<'_, '_> {
-    type Error = Refused;
+impl<'de> EnumAccess<'de> for SampledVariant<'_, '_> {
+    type Error = RejectedSample;
     type Variant = Self;
 
-    fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> Result<(V::Value, Self), Refused> {
-        let name: de::value::StrDeserializer<'static, Refused> = self.of.1[self.chosen as usize].into_deserializer();
+    fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> Result<(V::Value, Self), RejectedSample> {
+        let name: de::value::StrDeserializer<'static, RejectedSample> =
+            self.of.1[self.chosen as usize].into_deserializer();
         Ok((seed.deserialize(name)?, self))
     }
 }
 
-impl<'de> VariantAccess<'de> for Variant<'_, '_> {
-    type Error = Refused;
+impl<'de> VariantAccess<'de> for SampledVariant<'_, '_> {
+    type Error = RejectedSample;
 
-    fn unit_variant(self) -> Result<(), Refused> {
+    fn unit_variant(self) -> Result<(), RejectedSample> {
         self.generate(|_| Ok(()))
     }
 
-    fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, Refused> {
+    fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, RejectedSample> {
         self.generate(|mut sampler| seed.deserialize(sampler.inside()?))
     }
 
-    fn tuple_variant<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, Refused> {
+    fn tuple_variant<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, RejectedSample> {
         self.generate(|sampler| de::Deserializer::deserialize_tuple(sampler, len, visitor))
     }
 
-    fn struct_variant<V: Visitor<'de>>(self, fields: Names, visitor: V) -> Result<V::Value, Refused> {
+    fn struct_variant<V: Visitor<'de>>(self, fields: Names, visitor: V) -> Result<V::Value, RejectedSample> {
         self.generate(|sampler| de::Deserializer::deserialize_struct(sampler, "", fields, visitor))
     }
 }

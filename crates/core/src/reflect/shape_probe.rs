@@ -106,18 +106,18 @@ fn ask<T: DeserializeOwned>() -> Shape {
 }
 
 /// The path to an unvisited type, with its parent's index and its position among the parent's parts.
-type Unseen = (Vec<Step>, Option<(usize, usize)>);
+type Unseen = (Vec<PathStep>, Option<(usize, usize)>);
 
 /// One step of a path into a type: the position of a field, variant or element.
-type Step = usize;
+type PathStep = usize;
 
 /// The description of the probed type, taken from the `Deserializer` method that it called.
-struct Found {
+struct ProbedType {
     /// The serde visitor's type name, used to recognize a type that was already visited. `None` for types that need no
     /// such check, such as scalars.
     identity: Option<Name>,
     kind: &'static str,
-    parts: Vec<(&'static str, Step)>,
+    parts: Vec<(&'static str, PathStep)>,
 }
 
 /// The input given to the probed type, to provoke errors that name its fields or variants.
@@ -133,28 +133,29 @@ enum Offer<'a> {
     Name,
 }
 
-struct Walk<'a> {
-    path: &'a [Step],
+/// The state of one descent into a type along a path.
+struct ShapeWalk<'a> {
+    path: &'a [PathStep],
     offer: Offer<'a>,
-    found: Option<Found>,
+    found: Option<ProbedType>,
     /// The attempt number, which selects the dummy values from `TEXTS` and `BYTES`.
     nth: usize,
 }
 
-fn probe_at<T: DeserializeOwned>(path: &[Step]) -> Option<Found> {
+fn probe_at<T: DeserializeOwned>(path: &[PathStep]) -> Option<ProbedType> {
     (0..TEXTS.len()).find_map(|nth| {
-        let mut walk = Walk { path, offer: Offer::Nothing, found: None, nth };
+        let mut walk = ShapeWalk { path, offer: Offer::Nothing, found: None, nth };
         go::<T>(&mut walk);
         walk.found
     })
 }
 
 /// Returns the field and variant names that the type at `path` reveals in its errors when it is given various inputs.
-fn names_from_errors<T: DeserializeOwned>(path: &[Step], kind: &str) -> Vec<String> {
+fn names_from_errors<T: DeserializeOwned>(path: &[PathStep], kind: &str) -> Vec<String> {
     let mut revealed = Vec::new();
     let offered = |offer: Offer<'_>| {
         LESSONS.take();
-        go::<T>(&mut Walk { path, offer, found: None, nth: 0 });
+        go::<T>(&mut ShapeWalk { path, offer, found: None, nth: 0 });
         LESSONS.take()
     };
     // Each error names only one missing field.
@@ -188,7 +189,7 @@ fn names_from_errors<T: DeserializeOwned>(path: &[Step], kind: &str) -> Vec<Stri
     revealed
 }
 
-fn go<T: DeserializeOwned>(walk: &mut Walk<'_>) {
+fn go<T: DeserializeOwned>(walk: &mut ShapeWalk<'_>) {
     // The result is recorded in `walk`. Errors and panics are expected.
     let _ = panics::caught("describing it", || T::deserialize(Walker { walk, at: 0 }).map(drop));
 }
@@ -221,17 +222,18 @@ fn over() {
     LESSONS.with_borrow_mut(|lessons| lessons.is_over = true);
 }
 
+/// The error that ends a probe. Its findings are in the [`ShapeWalk`].
 #[derive(Debug, thiserror::Error)]
 #[error("a type is only described")]
-struct Refused;
+struct ProbeError;
 
-impl de::Error for Refused {
+impl de::Error for ProbeError {
     fn custom<T: fmt::Display>(_: T) -> Self {
-        Refused
+        ProbeError
     }
 
     fn invalid_type(_: Unexpected<'_>, _: &dyn de::Expected) -> Self {
-        Refused
+        ProbeError
     }
 
     fn invalid_length(_: usize, expected: &dyn de::Expected) -> Self {
@@ -241,30 +243,30 @@ impl de::Error for Refused {
         if let Some(length) = length.filter(|length| length.bytes().all(|byte| byte.is_ascii_digit())) {
             learn(|lessons| lessons.lengths.push(length.to_owned()));
         }
-        Refused
+        ProbeError
     }
 
     fn unknown_variant(_: &str, expected: Names) -> Self {
         learn(|lessons| lessons.variants.push(expected));
-        Refused
+        ProbeError
     }
 
     fn missing_field(field: &'static str) -> Self {
         learn(|lessons| lessons.missing.push(field));
-        Refused
+        ProbeError
     }
 }
 
 /// A deserializer that descends along a path of fields, variants and elements to the type to probe.
 struct Walker<'w, 'a> {
-    walk: &'w mut Walk<'a>,
+    walk: &'w mut ShapeWalk<'a>,
     /// The number of steps taken.
     at: usize,
 }
 
 impl<'a> Walker<'_, 'a> {
     /// Returns the next step, or `None` at the end of the path.
-    fn step(&self) -> Option<Step> {
+    fn step(&self) -> Option<PathStep> {
         self.walk.path.get(self.at).copied()
     }
 
@@ -278,12 +280,12 @@ impl<'a> Walker<'_, 'a> {
 
     /// Records the probed type's kind and parts, and returns an error to stop deserializing. Records nothing before the
     /// end of the path, because an enclosing type may continue after an error.
-    fn note<T>(self, identity: Option<Name>, kind: &'static str, parts: &[&'static str]) -> Result<T, Refused> {
+    fn note<T>(self, identity: Option<Name>, kind: &'static str, parts: &[&'static str]) -> Result<T, ProbeError> {
         if self.at == self.walk.path.len() {
             let parts = parts.iter().enumerate().map(|(nth, name)| (*name, nth)).collect();
-            self.walk.found.get_or_insert(Found { identity, kind, parts });
+            self.walk.found.get_or_insert(ProbedType { identity, kind, parts });
         }
-        Err(Refused)
+        Err(ProbeError)
     }
 
     fn elements<'de, V: Visitor<'de>>(
@@ -291,7 +293,7 @@ impl<'a> Walker<'_, 'a> {
         identity: Option<Name>,
         length: usize,
         visitor: V,
-    ) -> Result<V::Value, Refused> {
+    ) -> Result<V::Value, ProbeError> {
         match self.step() {
             None => self.note(identity, "tuple", &NUMBERS[..length.min(NUMBERS.len())]),
             Some(before) => visitor.visit_seq(Elements { before, walker: Some(self) }),
@@ -303,12 +305,12 @@ impl<'a> Walker<'_, 'a> {
         identity: Option<Name>,
         fields: Names,
         visitor: V,
-    ) -> Result<V::Value, Refused> {
+    ) -> Result<V::Value, ProbeError> {
         match self.step() {
             None => self.note(identity, "struct", fields),
             Some(nth) => {
-                let name = fields.get(nth).ok_or(Refused)?;
-                visitor.visit_map(Entry { key: Some(Key::Field(name)), walker: Some(self) })
+                let name = fields.get(nth).ok_or(ProbeError)?;
+                visitor.visit_map(ProbedEntry { key: Some(ProbedKey::Field(name)), walker: Some(self) })
             }
         }
     }
@@ -318,14 +320,14 @@ const NUMBERS: [&str; 16] = ["0", "1", "2", "3", "4", "5", "6", "7", "8", "9", "
 
 macro_rules! scalars {
     ($($method:ident $kind:literal),* $(,)?) => {
-        $(fn $method<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Refused> {
+        $(fn $method<V: Visitor<'de>>(self, _: V) -> Result<V::Value, ProbeError> {
             self.note(None, $kind, &[])
         })*
     };
 }
 
 impl<'de> de::Deserializer<'de> for Walker<'_, '_> {
-    type Error = Refused;
+    type Error = ProbeError;
 
     scalars! {
         deserialize_bool "bool",
@@ -337,9 +339,9 @@ impl<'de> de::Deserializer<'de> for Walker<'_, '_> {
         deserialize_unit "unit", deserialize_identifier "name", deserialize_ignored_any "ignored",
     }
 
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ProbeError> {
         if self.at < self.walk.path.len() {
-            return Err(Refused);
+            return Err(ProbeError);
         }
         let filler = self.filler();
         match self.walk.offer {
@@ -350,57 +352,62 @@ impl<'de> de::Deserializer<'de> for Walker<'_, '_> {
         }
     }
 
-    fn deserialize_option<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_option<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, ProbeError> {
         match self.step() {
             None => self.note(Some(type_name::<V>()), "option", &[""]),
             Some(_) => visitor.visit_some(self.inside()),
         }
     }
 
-    fn deserialize_unit_struct<V: Visitor<'de>>(self, _: Name, _: V) -> Result<V::Value, Refused> {
+    fn deserialize_unit_struct<V: Visitor<'de>>(self, _: Name, _: V) -> Result<V::Value, ProbeError> {
         self.note(None, "unit struct", &[])
     }
 
     /// A newtype is encoded as its contents.
-    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: Name, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: Name, visitor: V) -> Result<V::Value, ProbeError> {
         visitor.visit_newtype_struct(self)
     }
 
-    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ProbeError> {
         match self.step() {
             None => self.note(Some(type_name::<V>()), "list", &[""]),
             Some(_) => visitor.visit_seq(Elements { before: 0, walker: Some(self) }),
         }
     }
 
-    fn deserialize_tuple<V: Visitor<'de>>(self, length: usize, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_tuple<V: Visitor<'de>>(self, length: usize, visitor: V) -> Result<V::Value, ProbeError> {
         self.elements(Some(type_name::<V>()), length, visitor)
     }
 
-    fn deserialize_tuple_struct<V: Visitor<'de>>(self, _: Name, count: usize, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_tuple_struct<V: Visitor<'de>>(
+        self,
+        _: Name,
+        count: usize,
+        visitor: V,
+    ) -> Result<V::Value, ProbeError> {
         self.elements(Some(type_name::<V>()), count, visitor)
     }
 
-    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ProbeError> {
         let filler = self.filler();
         match (self.step(), self.walk.offer) {
             (None, Offer::Map(tag, fields)) => visitor.visit_map(Offered { tag, fields, value: None, filler }),
             (None, _) => self.note(Some(type_name::<V>()), "map", &["#key", ""]),
-            (Some(0), _) => visitor.visit_map(Entry { key: Some(Key::Followed), walker: Some(self) }),
-            (Some(_), _) => visitor.visit_map(Entry { key: Some(Key::MadeUp), walker: Some(self) }),
+            (Some(0), _) => visitor.visit_map(ProbedEntry { key: Some(ProbedKey::Followed), walker: Some(self) }),
+            (Some(_), _) => visitor.visit_map(ProbedEntry { key: Some(ProbedKey::MadeUp), walker: Some(self) }),
         }
     }
 
-    fn deserialize_struct<V: Visitor<'de>>(self, _: Name, fields: Names, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_struct<V: Visitor<'de>>(self, _: Name, fields: Names, visitor: V) -> Result<V::Value, ProbeError> {
         self.fields(Some(type_name::<V>()), fields, visitor)
     }
 
-    fn deserialize_enum<V: Visitor<'de>>(self, _: Name, variants: Names, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_enum<V: Visitor<'de>>(self, _: Name, variants: Names, visitor: V) -> Result<V::Value, ProbeError> {
         match self.step() {
             None => self.note(Some(type_name::<V>()), "enum", variants),
             Some(nth) => {
-                let name = variants.get(nth).ok_or(Refused)?;
-                visitor.visit_enum(Variant { name, walker: self })
+                let name = variants.get(nth).ok_or(ProbeError)?;
+                visitor.visit_enum(ProbedVariant { name, walker: self })
             }
         }
     }
@@ -418,9 +425,9 @@ struct Elements<'w, 'a> {
 }
 
 impl<'de> SeqAccess<'de> for Elements<'_, '_> {
-    type Error = Refused;
+    type Error = ProbeError;
 
-    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, Refused> {
+    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, ProbeError> {
         if let Some(walker) = self.walker.as_ref().filter(|_| self.before > 0) {
             self.before -= 1;
             return seed.deserialize(walker.filler()).map(Some);
@@ -435,29 +442,30 @@ impl<'de> SeqAccess<'de> for Elements<'_, '_> {
 }
 
 /// A map with a single entry or struct field, whose key or value the probe descends into.
-struct Entry<'w, 'a> {
-    key: Option<Key>,
+struct ProbedEntry<'w, 'a> {
+    key: Option<ProbedKey>,
     walker: Option<Walker<'w, 'a>>,
 }
 
-enum Key {
+/// The key that a [`ProbedEntry`] offers.
+enum ProbedKey {
     Field(&'static str),
     Followed,
     MadeUp,
 }
 
-impl<'de> MapAccess<'de> for Entry<'_, '_> {
-    type Error = Refused;
+impl<'de> MapAccess<'de> for ProbedEntry<'_, '_> {
+    type Error = ProbeError;
 
-    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Refused> {
+    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, ProbeError> {
         let (Some(key), Some(walker)) = (self.key.take(), &mut self.walker) else {
             over();
             return Ok(None);
         };
         let key = match key {
-            Key::Field(name) => seed.deserialize(name.into_deserializer()),
-            Key::Followed => seed.deserialize(walker.inside()),
-            Key::MadeUp => seed.deserialize(walker.filler()),
+            ProbedKey::Field(name) => seed.deserialize(name.into_deserializer()),
+            ProbedKey::Followed => seed.deserialize(walker.inside()),
+            ProbedKey::MadeUp => seed.deserialize(walker.filler()),
         };
         if key.is_err() {
             self.walker = None;
@@ -465,45 +473,46 @@ impl<'de> MapAccess<'de> for Entry<'_, '_> {
         key.map(Some)
     }
 
-    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Refused> {
-        seed.deserialize(self.walker.take().ok_or(Refused)?.inside())
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, ProbeError> {
+        seed.deserialize(self.walker.take().ok_or(ProbeError)?.inside())
     }
 }
 
-struct Variant<'w, 'a> {
+/// Access to the enum variant into which the probe descends.
+struct ProbedVariant<'w, 'a> {
     name: &'static str,
     walker: Walker<'w, 'a>,
 }
 
-impl<'de, 'w, 'a> EnumAccess<'de> for Variant<'w, 'a> {
-    type Error = Refused;
-    type Variant = Content<'w, 'a>;
+impl<'de, 'w, 'a> EnumAccess<'de> for ProbedVariant<'w, 'a> {
+    type Error = ProbeError;
+    type Variant = VariantContent<'w, 'a>;
 
-    fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> Result<(V::Value, Content<'w, 'a>), Refused> {
+    fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> Result<(V::Value, VariantContent<'w, 'a>), ProbeError> {
         let variant = seed.deserialize(self.name.into_deserializer())?;
-        Ok((variant, Content(Walker { at: self.walker.at + 1, walk: self.walker.walk })))
+        Ok((variant, VariantContent(Walker { at: self.walker.at + 1, walk: self.walker.walk })))
     }
 }
 
-/// Probes the contents of an enum variant. They occur only in their enum, so they need no `Found::identity`.
-struct Content<'w, 'a>(Walker<'w, 'a>);
+/// Probes the contents of an enum variant. They occur only in their enum, so they need no `ProbedType::identity`.
+struct VariantContent<'w, 'a>(Walker<'w, 'a>);
 
-impl<'de> VariantAccess<'de> for Content<'_, '_> {
-    type Error = Refused;
+impl<'de> VariantAccess<'de> for VariantContent<'_, '_> {
+    type Error = ProbeError;
 
-    fn unit_variant(self) -> Result<(), Refused> {
+    fn unit_variant(self) -> Result<(), ProbeError> {
         self.0.note(None, "nothing", &[])
     }
 
-    fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, Refused> {
+    fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, ProbeError> {
         seed.deserialize(self.0)
     }
 
-    fn tuple_variant<V: Visitor<'de>>(self, length: usize, visitor: V) -> Result<V::Value, Refused> {
+    fn tuple_variant<V: Visitor<'de>>(self, length: usize, visitor: V) -> Result<V::Value, ProbeError> {
         self.0.elements(None, length, visitor)
     }
 
-    fn struct_variant<V: Visitor<'de>>(self, fields: Names, visitor: V) -> Result<V::Value, Refused> {
+    fn struct_variant<V: Visitor<'de>>(self, fields: Names, visitor: V) -> Result<V::Value, ProbeError> {
         self.0.fields(None, fields, visitor)
     }
 }
@@ -517,9 +526,9 @@ struct Offered<'a> {
 }
 
 impl<'de> MapAccess<'de> for Offered<'_> {
-    type Error = Refused;
+    type Error = ProbeError;
 
-    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Refused> {
+    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, ProbeError> {
         self.value = None;
         let name = if let Some((tag, variant)) = self.tag.take() {
             self.value = Some(variant);
@@ -535,7 +544,7 @@ impl<'de> MapAccess<'de> for Offered<'_> {
         seed.deserialize(name.into_deserializer()).map(Some)
     }
 
-    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Refused> {
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, ProbeError> {
         match self.value.take() {
             Some(variant) => seed.deserialize(variant.into_deserializer()),
             None => seed.deserialize(self.filler),
@@ -551,21 +560,21 @@ struct Filler {
 }
 
 impl Filler {
-    fn inside(self) -> Result<Filler, Refused> {
-        if self.depth < DEPTH_MAX { Ok(Filler { depth: self.depth + 1, ..self }) } else { Err(Refused) }
+    fn inside(self) -> Result<Filler, ProbeError> {
+        if self.depth < DEPTH_MAX { Ok(Filler { depth: self.depth + 1, ..self }) } else { Err(ProbeError) }
     }
 }
 
 macro_rules! zeros {
     ($($method:ident $visit:ident $($zero:expr)?),* $(,)?) => {
-        $(fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
+        $(fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ProbeError> {
             visitor.$visit($($zero)?)
         })*
     };
 }
 
 impl<'de> de::Deserializer<'de> for Filler {
-    type Error = Refused;
+    type Error = ProbeError;
 
     zeros! {
         deserialize_bool visit_bool false,
@@ -582,7 +591,7 @@ impl<'de> de::Deserializer<'de> for Filler {
         deserialize_tuple_struct(_name: Name, length: usize) => deserialize_tuple(length),
     }
 
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ProbeError> {
         match self.nth % 3 {
             0 => visitor.visit_str(TEXTS[self.nth]),
             1 => visitor.visit_u64(1),
@@ -590,37 +599,37 @@ impl<'de> de::Deserializer<'de> for Filler {
         }
     }
 
-    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ProbeError> {
         visitor.visit_str(TEXTS[self.nth])
     }
 
-    fn deserialize_byte_buf<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_byte_buf<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ProbeError> {
         visitor.visit_bytes(&[0; 64][..BYTES[self.nth]])
     }
 
-    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: Name, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: Name, visitor: V) -> Result<V::Value, ProbeError> {
         visitor.visit_newtype_struct(self.inside()?)
     }
 
-    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ProbeError> {
         visitor.visit_seq(SeqDeserializer::new(std::iter::empty::<Filler>()))
     }
 
-    fn deserialize_tuple<V: Visitor<'de>>(self, left: usize, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_tuple<V: Visitor<'de>>(self, left: usize, visitor: V) -> Result<V::Value, ProbeError> {
         visitor.visit_seq(SeqDeserializer::new(std::iter::repeat_n(self.inside()?, left)))
     }
 
-    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ProbeError> {
         visitor.visit_map(Offered { tag: None, fields: &[], value: None, filler: self })
     }
 
-    fn deserialize_struct<V: Visitor<'de>>(self, _: Name, fields: Names, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_struct<V: Visitor<'de>>(self, _: Name, fields: Names, visitor: V) -> Result<V::Value, ProbeError> {
         visitor.visit_map(Offered { tag: None, fields, value: None, filler: self.inside()? })
     }
 
-    fn deserialize_enum<V: Visitor<'de>>(self, _: Name, variants: Names, visitor: V) -> Result<V::Value, Refused> {
+    fn deserialize_enum<V: Visitor<'de>>(self, _: Name, variants: Names, visitor: V) -> Result<V::Value, ProbeError> {
         // The first variant may be recursive, so each attempt picks the next one.
-        let name = variants.get(self.nth % variants.len().max(1)).ok_or(Refused)?;
+        let name = variants.get(self.nth % variants.len().max(1)).ok_or(ProbeError)?;
         visitor.visit_enum(FilledVariant { name, filler: self.inside()? })
     }
 
@@ -629,7 +638,7 @@ impl<'de> de::Deserializer<'de> for Filler {
     }
 }
 
-impl IntoDeserializer<'_, Refused> for Filler {
+impl IntoDeserializer<'_, ProbeError> for Filler {
     type Deserializer = Filler;
 
     fn into_deserializer(self) -> Filler {
@@ -643,30 +652,30 @@ struct FilledVariant {
 }
 
 impl<'de> EnumAccess<'de> for FilledVariant {
-    type Error = Refused;
+    type Error = ProbeError;
     type Variant = Self;
 
-    fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> Result<(V::Value, Self), Refused> {
+    fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> Result<(V::Value, Self), ProbeError> {
         Ok((seed.deserialize(self.name.into_deserializer())?, self))
     }
 }
 
 impl<'de> VariantAccess<'de> for FilledVariant {
-    type Error = Refused;
+    type Error = ProbeError;
 
-    fn unit_variant(self) -> Result<(), Refused> {
+    fn unit_variant(self) -> Result<(), ProbeError> {
         Ok(())
     }
 
-    fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, Refused> {
+    fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, ProbeError> {
         seed.deserialize(self.filler)
     }
 
-    fn tuple_variant<V: Visitor<'de>>(self, length: usize, visitor: V) -> Result<V::Value, Refused> {
+    fn tuple_variant<V: Visitor<'de>>(self, length: usize, visitor: V) -> Result<V::Value, ProbeError> {
         de::Deserializer::deserialize_tuple(self.filler, length, visitor)
     }
 
-    fn struct_variant<V: Visitor<'de>>(self, fields: Names, visitor: V) -> Result<V::Value, Refused> {
+    fn struct_variant<V: Visitor<'de>>(self, fields: Names, visitor: V) -> Result<V::Value, ProbeError> {
         de::Deserializer::deserialize_struct(self.filler, "", fields, visitor)
     }
 }

@@ -25,20 +25,20 @@ use crate::value::payload::Payload;
 /// The state of a room of any kind. See [`Kinds`](crate::Kinds).
 pub struct KindState {
     pub(super) kind: SmolStr,
-    value: Box<dyn AnyState>,
+    value: Box<dyn ErasedState>,
 }
 
 /// The parts of [`Payload`] that a state needs, without its type.
-trait AnyState: Any + Send + Sync {
-    fn boxed(&self) -> Box<dyn AnyState>;
+trait ErasedState: Any + Send + Sync {
+    fn boxed(&self) -> Box<dyn ErasedState>;
     fn write_to(&self, output: &mut dyn Write) -> Result<Digest, PayloadError>;
     fn json(&self) -> Result<Value, PayloadError>;
     fn append_json(&self, text: &mut Vec<u8>) -> Result<(), PayloadError>;
     fn measure(&self, levels_max: usize) -> Option<(usize, usize)>;
 }
 
-impl<S: Payload + Clone> AnyState for S {
-    fn boxed(&self) -> Box<dyn AnyState> {
+impl<S: Payload + Clone> ErasedState for S {
+    fn boxed(&self) -> Box<dyn ErasedState> {
         Box::new(self.clone())
     }
 

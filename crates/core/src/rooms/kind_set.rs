@@ -34,7 +34,7 @@ use crate::value::payload::Payload;
 pub(super) type Convert = Arc<dyn Fn(&RoomName, &KindState) -> Option<(RoomName, KindState)> + Send + Sync>;
 
 /// The container of one kind.
-pub(super) struct Member<R> {
+pub(super) struct KindMember<R> {
     name: SmolStr,
     version: u32,
     methods: Vec<String>,
@@ -42,9 +42,9 @@ pub(super) struct Member<R> {
     container: Box<dyn AnyContainer<R>>,
 }
 
-impl<R> Member<R> {
-    pub(super) fn new<C: Container<Rejection = R>>(name: &str, container: C) -> Member<R> {
-        Member {
+impl<R> KindMember<R> {
+    pub(super) fn new<C: Container<Rejection = R>>(name: &str, container: C) -> KindMember<R> {
+        KindMember {
             name: name.into(),
             version: container.version(),
             methods: container.methods(),
@@ -64,7 +64,7 @@ pub(super) struct Release<R> {
     pub(super) version: u32,
     pub(super) code: Digest,
     pub(super) kinds: Vec<RoomKind>,
-    pub(super) members: Vec<Member<R>>,
+    pub(super) members: Vec<KindMember<R>>,
 }
 
 /// The kinds of room inside the [`Rooms`](crate::Rooms) that [`Kinds::build`](crate::Kinds::build) returns.
@@ -88,7 +88,7 @@ impl<R> KindSet<R> {
         self.earlier.as_ref().filter(|_| self.runs_earlier).map_or(&self.own, |(earlier, _)| earlier)
     }
 
-    fn member(&self, state: &KindState) -> &Member<R> {
+    fn member(&self, state: &KindState) -> &KindMember<R> {
         let member = self.running().members.iter().find(|member| member.name == state.kind);
         member.expect("a state has a kind of the container that created it")
     }
@@ -99,7 +99,8 @@ impl<R> KindSet<R> {
             return Ok(());
         }
         let is_whole = |known: Encoded| {
-            let digest = |member: &Member<R>, method| member.container.recode(method).and_then(|it| it.digest()).ok();
+            let digest =
+                |member: &KindMember<R>, method| member.container.recode(method).and_then(|it| it.digest()).ok();
             known == *method
                 || self
                     .own
@@ -288,7 +289,7 @@ impl<R: Payload + Debug + Display> Container for KindSet<R> {
 
     /// Builds the method of the first kind that accepts the name and the arguments.
     fn method(&self, name: &str, arguments: Vec<Value>) -> Result<Encoded, CallError> {
-        let has_it = |member: &&Member<R>| member.methods.is_empty() || member.methods.iter().any(|it| it == name);
+        let has_it = |member: &&KindMember<R>| member.methods.is_empty() || member.methods.iter().any(|it| it == name);
         let calls = self.running().members.iter().filter(has_it).map(|it| it.container.call(name, arguments.clone()));
         calls.reduce(Result::or).unwrap_or_else(|| Err(CallError::unknown_method(name, self.methods())))
     }

@@ -10,7 +10,7 @@ use crate::base::digest::Digest;
 use crate::base::room::RoomName;
 use crate::rooms::Rooms;
 use crate::rooms::erased::KindState;
-use crate::rooms::kind_set::{Convert, KindSet, Member, Release};
+use crate::rooms::kind_set::{Convert, KindMember, KindSet, Release};
 use crate::value::payload::Payload;
 
 /// Builds an application whose rooms are of several kinds, each with its own container.
@@ -88,7 +88,7 @@ impl<R: Payload + Debug + Display> Kinds<R> {
         let identity = format!("{name} {} {}", container.version(), container.code());
         self.own.code.0 ^= Digest::of_bytes(identity.as_bytes()).0;
         self.own.kinds.push(RoomKind::new(name.into(), container.version(), container.methods(), views));
-        self.own.members.push(Member::new(name, container));
+        self.own.members.push(KindMember::new(name, container));
         self
     }
 
@@ -129,7 +129,7 @@ impl<R: Payload + Debug + Display> Kinds<R> {
     ) -> Kinds<R> {
         let version = earlier.version();
         let code = earlier.code();
-        let release = Release { version, code, kinds: Vec::new(), members: vec![Member::new("", earlier)] };
+        let release = Release { version, code, kinds: Vec::new(), members: vec![KindMember::new("", earlier)] };
         let convert: Convert = Arc::new(move |room, state| sort(room, state.get().expect("every room has this type")));
         Kinds { earlier: Some((release, convert)), ..self }
     }

@@ -23,7 +23,7 @@ use crate::value::payload::Payload;
 
 /// The states of all rooms that are awake, by name. Cloning takes constant time, and clones share their unchanged rooms.
 pub struct RoomStates<S> {
-    rooms: OrdMap<RoomName, Arc<Room<S>>>,
+    rooms: OrdMap<RoomName, Arc<RoomEntry<S>>>,
     /// `None` in a value that was decoded without its container.
     initial: Option<Arc<Initial<S>>>,
 }
@@ -46,21 +46,22 @@ impl<S> Initial<S> {
     }
 }
 
-struct Room<S> {
+/// The state of one room that is awake.
+struct RoomEntry<S> {
     state: S,
     /// The cached result of [`Payload::extent`], so that the leader's depth check only visits changed rooms.
     extent: OnceLock<Option<(usize, usize)>>,
 }
 
-impl<S> Room<S> {
-    fn new(state: S) -> Arc<Room<S>> {
-        Arc::new(Room { state, extent: OnceLock::new() })
+impl<S> RoomEntry<S> {
+    fn new(state: S) -> Arc<RoomEntry<S>> {
+        Arc::new(RoomEntry { state, extent: OnceLock::new() })
     }
 }
 
-impl<S: Clone> Clone for Room<S> {
+impl<S: Clone> Clone for RoomEntry<S> {
     fn clone(&self) -> Self {
-        Room { state: self.state.clone(), extent: OnceLock::new() }
+        RoomEntry { state: self.state.clone(), extent: OnceLock::new() }
     }
 }
 
@@ -113,7 +114,7 @@ impl<S> RoomStates<S> {
     }
 
     pub(super) fn insert(&mut self, room: &RoomName, state: S) {
-        self.rooms.insert(room.clone(), Room::new(state));
+        self.rooms.insert(room.clone(), RoomEntry::new(state));
     }
 
     /// Converts each room's state. A failure names its room.
@@ -131,7 +132,7 @@ impl<S> RoomStates<S> {
             let named =
                 |failure: Failure| Failure { message: format!("room {name:?}: {}", failure.message), ..failure };
             let Some((name, state)) = convert(name, state).map_err(named)? else { continue };
-            if converted.rooms.insert(name.clone(), Room::new(state)).is_some() {
+            if converted.rooms.insert(name.clone(), RoomEntry::new(state)).is_some() {
                 return Err(named(Failure { message: format!("another room gets the name {name:?}, too"), at: None }));
             }
         }
@@ -177,7 +178,7 @@ impl<S> RoomStates<S> {
             let name = RoomName::read(&mut reader).map_err(PayloadError::new)?;
             let state = read(&name, reader.bytes("a room").map_err(PayloadError::new)?);
             let state = state.map_err(|error| PayloadError::new(format!("room {name:?}: {error}")))?;
-            states.rooms.insert(name, Room::new(state));
+            states.rooms.insert(name, RoomEntry::new(state));
         }
         Ok(states)
     }
@@ -197,7 +198,7 @@ impl<S: Payload> RoomStates<S> {
 impl<S: Clone> RoomStates<S> {
     /// Returns a room's state for a change. A room that does not exist is created from `initial`.
     pub(super) fn get_mut(&mut self, room: &RoomName, initial: &S) -> &mut S {
-        let room = Arc::make_mut(self.rooms.entry(room.clone()).or_insert_with(|| Room::new(initial.clone())));
+        let room = Arc::make_mut(self.rooms.entry(room.clone()).or_insert_with(|| RoomEntry::new(initial.clone())));
         room.extent.take();
         &mut room.state
     }

@@ -22,18 +22,18 @@ pub struct Committed<C: Container> {
     pub action: SharedAction<C::Action>,
     number: CallNumber,
     nth: usize,
-    shared: Arc<Shared>,
+    shared: Arc<SessionBatchContext>,
 }
 
 /// Data shared by one session's calls in a batch.
 #[derive(Debug)]
-struct Shared {
+struct SessionBatchContext {
     session: SessionId,
     batch: BatchContext,
     key: Option<RandomKey>,
 }
 
-impl Shared {
+impl SessionBatchContext {
     fn with_context<R>(&self, work: impl FnOnce(&BatchContext) -> R) -> R {
         random::scope(self.batch.seed, self.key, || work(&self.batch))
     }
@@ -108,7 +108,7 @@ pub struct Changes<C: Container> {
     /// The index of the last action.
     last: Index,
     /// The session id and batch context for each session that has a call in the batch.
-    shared: BTreeMap<SessionKey, Arc<Shared>>,
+    shared: BTreeMap<SessionKey, Arc<SessionBatchContext>>,
 }
 
 impl<C: Container> Clone for Changes<C> {
@@ -135,22 +135,22 @@ pub struct DecidedCall<'a, C: Container> {
 }
 
 /// An action borrowed from its record.
-struct Change<'a, C: Container> {
+struct BorrowedAction<'a, C: Container> {
     action: &'a SharedAction<C::Action>,
     index: Index,
     nth: usize,
     number: CallNumber,
-    shared: &'a Arc<Shared>,
+    shared: &'a Arc<SessionBatchContext>,
 }
 
-impl<'a, C: Container> Change<'a, C> {
+impl<'a, C: Container> BorrowedAction<'a, C> {
     fn reduction(self) -> Reduction<'a, C::Action> {
-        let Change { action, index, nth, number, shared } = self;
+        let BorrowedAction { action, index, nth, number, shared } = self;
         Reduction { action, index, nth, session: &shared.session, number }
     }
 
     fn committed(self) -> Committed<C> {
-        let Change { action, index, nth, number, shared } = self;
+        let BorrowedAction { action, index, nth, number, shared } = self;
         Committed { index, action: action.clone(), number, nth, shared: shared.clone() }
     }
 }
@@ -163,7 +163,8 @@ impl<C: Container> Changes<C> {
 
     pub(crate) fn name_session(&mut self, key: SessionKey, id: &SessionId) {
         let batch = &self.batch;
-        let shared = || Arc::new(Shared { session: id.clone(), batch: batch.header.context(), key: batch.key() });
+        let shared =
+            || Arc::new(SessionBatchContext { session: id.clone(), batch: batch.header.context(), key: batch.key() });
         self.shared.entry(key).or_insert_with(shared);
     }
 
@@ -173,7 +174,7 @@ impl<C: Container> Changes<C> {
 
     pub(crate) fn reductions(&self) -> Vec<Reduction<'_, C::Action>> {
         let mut reductions = Vec::with_capacity(self.len());
-        reductions.extend(self.changes().map(Change::reduction));
+        reductions.extend(self.changes().map(BorrowedAction::reduction));
         reductions
     }
 
@@ -269,14 +270,14 @@ impl<C: Container> Changes<C> {
     /// Iterates over the actions with an index greater than `last`.
     pub fn after(&self, last: Index) -> impl Iterator<Item = Committed<C>> {
         let skipped = last.0.saturating_sub(self.base.0) as usize;
-        self.changes().skip(skipped).map(Change::committed)
+        self.changes().skip(skipped).map(BorrowedAction::committed)
     }
 
-    fn changes(&self) -> impl Iterator<Item = Change<'_, C>> {
+    fn changes(&self) -> impl Iterator<Item = BorrowedAction<'_, C>> {
         let mut index = self.base;
         let mut nth = 0;
         // Cache the lookup: consecutive actions usually belong to the same session.
-        let mut of: Option<(SessionKey, &Arc<Shared>)> = None;
+        let mut of: Option<(SessionKey, &Arc<SessionBatchContext>)> = None;
         self.batch.records.iter().filter_map(move |record| {
             let Record::Call { session, number, verdict, .. } = record else { return None };
             let this = nth;
@@ -288,7 +289,7 @@ impl<C: Container> Changes<C> {
                 _ => &self.shared[session],
             };
             of = Some((*session, shared));
-            Some(Change { action, index, nth: this, number: *number, shared })
+            Some(BorrowedAction { action, index, nth: this, number: *number, shared })
         })
     }
 }

@@ -16,7 +16,8 @@ const TRIES: usize = 3;
 /// The number of gaps that a message names.
 const NAMED_MAX: usize = 5;
 
-type Visit<'a> = &'a mut dyn FnMut(RoomName, RowChange) -> bool;
+/// A callback for each row of a scan.
+type RowVisitor<'a> = &'a mut dyn FnMut(RoomName, RowChange) -> bool;
 
 /// A range of names whose rows cannot be read. The names themselves are lost with the rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -76,7 +77,7 @@ impl Patch {
 
 /// Visits the rows from `from` on, and continues after a failure for as long as that makes progress. `from` follows the
 /// rows that were visited.
-fn visit_from(rows: &dyn ColdRows, from: &mut String, visit: Visit<'_>) -> Result<(), RoomError> {
+fn visit_from(rows: &dyn ColdRows, from: &mut String, visit: RowVisitor<'_>) -> Result<(), RoomError> {
     let mut failures = 0;
     loop {
         let start = from.clone();
@@ -171,7 +172,7 @@ impl ColdRows for Patched {
         only_in_order()
     }
 
-    fn rows_from(&self, from: &str, visit: Visit<'_>) -> Result<(), RoomError> {
+    fn rows_from(&self, from: &str, visit: RowVisitor<'_>) -> Result<(), RoomError> {
         let mut from = from.to_owned();
         let mut is_wanted = true;
         for gap in &self.patch.gaps {
@@ -199,7 +200,7 @@ impl ColdRows for Patched {
         self.rows.as_deref().map_or(Ok(()), |rows| visit_from(rows, &mut from, visit))
     }
 
-    fn rows_before(&self, _: Option<&str>, _: Visit<'_>) -> Result<(), RoomError> {
+    fn rows_before(&self, _: Option<&str>, _: RowVisitor<'_>) -> Result<(), RoomError> {
         only_in_order()
     }
 

@@ -134,13 +134,14 @@ impl<C: Container> Outcome<C> {
 
 /// Consecutive calls of one session, with their outcomes.
 #[derive(Debug)]
-pub(crate) struct Run<C: Container> {
+pub(crate) struct OutcomeRun<C: Container> {
     pub(crate) first: CallNumber,
-    of: Of<C>,
+    of: OutcomeSource<C>,
 }
 
+/// The storage of the outcomes of an [`OutcomeRun`].
 #[derive(Debug)]
-enum Of<C: Container> {
+enum OutcomeSource<C: Container> {
     /// A range of one batch's records. Outcomes are built on demand, because a session's calls are usually adjacent and
     /// most outcomes are never requested.
     Records {
@@ -154,21 +155,21 @@ enum Of<C: Container> {
     One(Outcome<C>),
 }
 
-impl<C: Container> Clone for Run<C> {
+impl<C: Container> Clone for OutcomeRun<C> {
     fn clone(&self) -> Self {
         let of = match &self.of {
-            Of::Records { all, from, count, index } => {
-                Of::Records { all: all.clone(), from: *from, count: *count, index: *index }
+            OutcomeSource::Records { all, from, count, index } => {
+                OutcomeSource::Records { all: all.clone(), from: *from, count: *count, index: *index }
             }
-            Of::One(outcome) => Of::One(outcome.clone()),
+            OutcomeSource::One(outcome) => OutcomeSource::One(outcome.clone()),
         };
-        Run { first: self.first, of }
+        OutcomeRun { first: self.first, of }
     }
 }
 
-impl<C: Container> Run<C> {
+impl<C: Container> OutcomeRun<C> {
     pub(crate) fn one(number: CallNumber, outcome: Outcome<C>) -> Self {
-        Run { first: number, of: Of::One(outcome) }
+        OutcomeRun { first: number, of: OutcomeSource::One(outcome) }
     }
 
     /// Creates a run from `count` records of `all`, starting at `from`. They must be consecutive calls
@@ -180,13 +181,13 @@ impl<C: Container> Run<C> {
         count: usize,
         index: Index,
     ) -> Self {
-        Run { first, of: Of::Records { all, from, count, index } }
+        OutcomeRun { first, of: OutcomeSource::Records { all, from, count, index } }
     }
 
     pub(crate) fn len(&self) -> usize {
         match &self.of {
-            Of::Records { count, .. } => *count,
-            Of::One(_) => 1,
+            OutcomeSource::Records { count, .. } => *count,
+            OutcomeSource::One(_) => 1,
         }
     }
 
@@ -198,8 +199,8 @@ impl<C: Container> Run<C> {
     /// Returns the outcome of a call in the run.
     pub(crate) fn find(&self, number: CallNumber) -> Outcome<C> {
         match &self.of {
-            Of::One(outcome) => outcome.clone(),
-            Of::Records { all, from, index, .. } => {
+            OutcomeSource::One(outcome) => outcome.clone(),
+            OutcomeSource::Records { all, from, index, .. } => {
                 let at = from + (number.0 - self.first.0) as usize;
                 let actions = all[*from..=at].iter().filter(|record| record.is_action()).count();
                 outcome(&all[at], Index(index.0 + actions as u64))
@@ -210,8 +211,8 @@ impl<C: Container> Run<C> {
     /// Iterates over the call numbers and outcomes in order.
     pub(crate) fn outcomes(&self) -> impl Iterator<Item = (CallNumber, Outcome<C>)> {
         let (one, records, mut index) = match &self.of {
-            Of::One(outcome) => (Some(outcome.clone()), &[][..], Index::default()),
-            Of::Records { all, from, count, index } => (None, &all[*from..from + count], *index),
+            OutcomeSource::One(outcome) => (Some(outcome.clone()), &[][..], Index::default()),
+            OutcomeSource::Records { all, from, count, index } => (None, &all[*from..from + count], *index),
         };
         let records = records.iter().map(move |record| {
             if record.is_action() {

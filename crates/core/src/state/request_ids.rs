@@ -79,24 +79,25 @@ fn is_evicted(number: u64, id: SeriesId<'_>) -> bool {
     id.number.saturating_sub(number) >= id.window
 }
 
+/// The call that was decided under a request id, and its outcome.
 #[derive(Debug)]
-struct Entry<C: Container> {
+struct RequestIdEntry<C: Container> {
     call: Digest,
     outcome: Outcome<C>,
     /// The entry's key in `ChosenIds::order` and `ChosenIds::large`.
     position: u64,
 }
 
-impl<C: Container> Clone for Entry<C> {
+impl<C: Container> Clone for RequestIdEntry<C> {
     fn clone(&self) -> Self {
-        Entry { outcome: self.outcome.clone(), ..*self }
+        RequestIdEntry { outcome: self.outcome.clone(), ..*self }
     }
 }
 
 /// A map by request id. The ids of a client or browser tab are stored together under its number, because every node
 /// looks them up several times for each call, and comparing their long texts is slow.
 #[derive(Clone, Debug)]
-struct Entries<V> {
+struct RequestIdMap<V> {
     texts: BTreeMap<Arc<str>, V>,
     /// For each series and its window, the entries in the order of their numbers. None is empty.
     series: BTreeMap<(u128, u64), VecDeque<(u64, V)>>,
@@ -111,7 +112,7 @@ fn search<V>(calls: &VecDeque<(u64, V)>, number: u64) -> Result<usize, usize> {
     calls.binary_search_by_key(&number, |(number, _)| *number)
 }
 
-impl<V> Entries<V> {
+impl<V> RequestIdMap<V> {
     fn of_series(&self, id: SeriesId<'_>) -> Option<&VecDeque<(u64, V)>> {
         self.series.get(&(id.series, id.window))
     }
@@ -154,7 +155,7 @@ impl<V> Entries<V> {
 
 #[derive(Debug)]
 pub(crate) struct ChosenIds<C: Container> {
-    entries: Entries<Entry<C>>,
+    entries: RequestIdMap<RequestIdEntry<C>>,
     /// The ids in decision order, each with the time of its decision.
     order: BTreeMap<u64, (Duration, Arc<str>)>,
     /// The encoded size of each outcome above [`SMALL_BYTES_MAX`], by its key in `order`. `large_bytes` is their sum.
@@ -177,7 +178,7 @@ impl<C: Container> Clone for ChosenIds<C> {
 
 impl<C: Container> Default for ChosenIds<C> {
     fn default() -> Self {
-        let entries = Entries { texts: Default::default(), series: Default::default() };
+        let entries = RequestIdMap { texts: Default::default(), series: Default::default() };
         ChosenIds {
             entries,
             order: Default::default(),
@@ -203,7 +204,7 @@ impl<C: Container> ChosenIds<C> {
     /// Returns the call digest and outcome stored for a request id. A `NumberedCall` whose client has since made a
     /// later call counts as decided, with a forgotten outcome.
     pub(crate) fn find(&self, text: &str) -> Option<(Digest, Outcome<C>)> {
-        let contents = |entry: &Entry<C>| (entry.call, entry.outcome.clone());
+        let contents = |entry: &RequestIdEntry<C>| (entry.call, entry.outcome.clone());
         let Some(id) = SeriesId::parse(text) else { return self.entries.texts.get(text).map(contents) };
         if let Some(entry) = self.entries.get_numbered(id) {
             return Some(contents(entry));
@@ -259,7 +260,7 @@ impl<C: Container> ChosenIds<C> {
     fn drop_contents(&mut self, position: u64) {
         let id = self.order[&position].1.clone();
         let entry = self.entries.get(&id).expect("each ordered id has an entry").clone();
-        self.entries.insert(&id, Entry { outcome: self.remainder(&id, entry.outcome), ..entry });
+        self.entries.insert(&id, RequestIdEntry { outcome: self.remainder(&id, entry.outcome), ..entry });
         self.large_bytes -= self.large.remove(&position).unwrap_or(0);
     }
 
@@ -311,7 +312,9 @@ impl<C: Container> ChosenIds<C> {
             && let Some(calls) = self.entries.series.get_mut(&(id.series, id.window))
         {
             // If none is left, `push` adds one again.
-            while let Some((_, Entry { position, .. })) = calls.pop_front_if(|(number, _)| is_evicted(*number, id)) {
+            while let Some((_, RequestIdEntry { position, .. })) =
+                calls.pop_front_if(|(number, _)| is_evicted(*number, id))
+            {
                 self.order.remove(&position);
                 self.large_bytes -= self.large.remove(&position).unwrap_or(0);
             }
@@ -331,7 +334,7 @@ impl<C: Container> ChosenIds<C> {
     fn push(&mut self, ChosenId { id, call }: &ChosenId, outcome: Outcome<C>, bytes: usize, decided: Duration) {
         let position = self.order.last_key_value().map_or(0, |(last, _)| last + 1);
         self.order.insert(position, (decided, id.clone()));
-        self.entries.insert(id, Entry { call: *call, outcome, position });
+        self.entries.insert(id, RequestIdEntry { call: *call, outcome, position });
         if bytes > SMALL_BYTES_MAX {
             self.large.insert(position, bytes);
             self.large_bytes += bytes;
@@ -339,7 +342,7 @@ impl<C: Container> ChosenIds<C> {
     }
 
     fn remove(&mut self, id: &str) {
-        let Entry { position, .. } = self.entries.remove(id).expect("each ordered id has an entry");
+        let RequestIdEntry { position, .. } = self.entries.remove(id).expect("each ordered id has an entry");
         self.order.remove(&position);
         self.large_bytes -= self.large.remove(&position).unwrap_or(0);
     }
@@ -384,7 +387,7 @@ impl<C: Container> ChosenIds<C> {
     pub(crate) fn encode(&self, bytes: &mut Vec<u8>) -> Result<(), PayloadError> {
         bytes.put_varint(self.order.len() as u64);
         for (decided, id) in self.order.values() {
-            let Entry { call, outcome, .. } = self.entries.get(id).expect("each ordered id has an entry");
+            let RequestIdEntry { call, outcome, .. } = self.entries.get(id).expect("each ordered id has an entry");
             bytes.put_bytes(id.as_bytes());
             bytes.put_digest(*call);
             put_elapsed(bytes, *decided);

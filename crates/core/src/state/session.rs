@@ -8,8 +8,8 @@ use crate::api::container::Container;
 use crate::base::codec::{CodecError, Reader, Writer};
 use crate::base::ids::{BatchId, CallNumber, Index, SessionId, SessionKey};
 use crate::base::payload_error::PayloadError;
-use crate::log::batch::{BatchError, ChosenId, Position, Record, Verdict, elapsed, put_elapsed};
-use crate::state::outcome::{Outcome, Run};
+use crate::log::batch::{BatchError, ChosenId, Record, SessionPosition, Verdict, elapsed, put_elapsed};
+use crate::state::outcome::{Outcome, OutcomeRun};
 pub use crate::state::request_ids::OUTCOME_BYTES_MAX;
 use crate::state::request_ids::{ChosenIds, is_same_call};
 
@@ -77,7 +77,7 @@ pub struct Session<C: Container> {
     next: CallNumber,
     last_seen: Duration,
     /// The outcomes of the calls `floor..next`, in order. The first group may also contain calls below `floor`.
-    runs: VecDeque<Run<C>>,
+    runs: VecDeque<OutcomeRun<C>>,
 }
 
 impl<C: Container> Clone for Session<C> {
@@ -116,7 +116,7 @@ impl<C: Container> Session<C> {
     pub fn decided_from(&self, first: CallNumber) -> impl Iterator<Item = Outcome<C>> {
         let from = self.runs.partition_point(|run| run.end() <= first);
         let from = if first < self.floor { self.runs.len() } else { from };
-        let all = self.runs.range(from..).flat_map(Run::outcomes);
+        let all = self.runs.range(from..).flat_map(OutcomeRun::outcomes);
         all.skip_while(move |(number, _)| *number < first).map(|(_, outcome)| outcome)
     }
 
@@ -144,7 +144,7 @@ impl<C: Container> Session<C> {
     }
 
     /// Records the outcomes of consecutive calls, and drops the stored groups that lie entirely below `floor`.
-    fn decided(&mut self, run: Run<C>, floor: CallNumber, now: Duration) -> (&Run<C>, &SessionId) {
+    fn decided(&mut self, run: OutcomeRun<C>, floor: CallNumber, now: Duration) -> (&OutcomeRun<C>, &SessionId) {
         // A reordered message may carry a lower floor than one already seen.
         self.floor = self.floor.max(floor);
         while self.runs.front().is_some_and(|run| run.end() <= self.floor) {
@@ -297,7 +297,7 @@ impl<C: Container> Sessions<C> {
     pub(crate) fn erase_outcomes(&mut self, until: Duration) {
         for session in self.open.values_mut().filter(|session| session.last_seen <= until) {
             let outcomes = (session.floor.0..).map(CallNumber).zip(session.outcomes());
-            session.runs = outcomes.map(|(number, outcome)| Run::one(number, outcome.erased())).collect();
+            session.runs = outcomes.map(|(number, outcome)| OutcomeRun::one(number, outcome.erased())).collect();
         }
         self.chosen.erase_outcomes(until);
     }
@@ -352,7 +352,7 @@ impl<C: Container> Sessions<C> {
         from: usize,
         now: Duration,
         index: Index,
-    ) -> Result<(&Run<C>, &SessionId), Corrupt> {
+    ) -> Result<(&OutcomeRun<C>, &SessionId), Corrupt> {
         let Some(plain) = records[from].plain() else { return self.decide_chosen(&records[from], now, index) };
         let key = plain.session;
         let first = plain.number;
@@ -361,7 +361,7 @@ impl<C: Container> Sessions<C> {
         let mut next = first;
         let mut floor = session.floor;
         let same = records[from..].iter().map_while(Record::plain).take_while(|plain| plain.session == key);
-        for Position { number, floor: forgotten, .. } in same {
+        for SessionPosition { number, floor: forgotten, .. } in same {
             if number != next {
                 return Err(Corrupt::NotNext { session: session.id.clone(), came: number.0, next: next.0 });
             }
@@ -369,7 +369,7 @@ impl<C: Container> Sessions<C> {
             next = number.next();
         }
         let count = (next.0 - first.0) as usize;
-        Ok(session.decided(Run::records(first, records.clone(), from, count, index), floor, now))
+        Ok(session.decided(OutcomeRun::records(first, records.clone(), from, count, index), floor, now))
     }
 
     /// Records the outcome of a call that has a user-chosen request id.
@@ -378,7 +378,7 @@ impl<C: Container> Sessions<C> {
         record: &Record<C>,
         now: Duration,
         index: Index,
-    ) -> Result<(&Run<C>, &SessionId), Corrupt> {
+    ) -> Result<(&OutcomeRun<C>, &SessionId), Corrupt> {
         let Record::Call { session, number, floor, chosen, verdict, .. } = record else {
             unreachable!("only calls are decided")
         };
@@ -391,7 +391,7 @@ impl<C: Container> Sessions<C> {
         {
             self.chosen.insert(chosen, outcome.clone(), now);
         }
-        Ok(session.decided(Run::one(*number, outcome), (*floor).min(*number), now))
+        Ok(session.decided(OutcomeRun::one(*number, outcome), (*floor).min(*number), now))
     }
 
     fn outcome(&self, verdict: &Verdict<C>, chosen: Option<&ChosenId>, index: Index) -> Result<Outcome<C>, Corrupt> {
@@ -442,7 +442,7 @@ impl<C: Container> Sessions<C> {
             let last_seen = elapsed(reader)?;
             let count = reader.count("a session's outcomes", 1)?;
             let next = CallNumber(floor.0 + count as u64);
-            let run = |number| Ok(Run::one(CallNumber(number), Outcome::decode(reader)?));
+            let run = |number| Ok(OutcomeRun::one(CallNumber(number), Outcome::decode(reader)?));
             let runs = (floor.0..next.0).map(run).collect::<Result<VecDeque<_>, BatchError>>()?;
             // A duplicate key, a duplicate id or a key not yet assigned would let one session impersonate another.
             let is_last = sessions.open.last_key_value().is_none_or(|(last, _)| *last < key);

@@ -19,7 +19,7 @@ use crate::log::roster::Roster;
 use crate::log::shared_action::SharedAction;
 use crate::state::all_rooms::{AllRooms, Sweep, save_room, unreadable};
 pub use crate::state::changes::{Changes, Committed};
-use crate::state::outcome::{Outcome, Run};
+use crate::state::outcome::{Outcome, OutcomeRun};
 use crate::state::rows::ColdRows;
 use crate::state::session::{Corrupt, Sessions};
 use crate::state::sleeping::Sleeping;
@@ -504,7 +504,7 @@ impl<C: Container> Store<C> {
         batch: &Batch<C>,
         code: Code,
         precomputed: Option<Arc<C::State>>,
-        decided: impl FnMut(SessionKey, &Run<C>),
+        decided: impl FnMut(SessionKey, &OutcomeRun<C>),
     ) -> Result<Applied<C>, Halt> {
         let header = &batch.header;
         if header.prev != self.head && !bugs::is(Bug::NoChainCheck) {
@@ -570,7 +570,7 @@ impl<C: Container> Store<C> {
     fn changes(
         &mut self,
         batch: &Batch<C>,
-        mut decided: impl FnMut(SessionKey, &Run<C>),
+        mut decided: impl FnMut(SessionKey, &OutcomeRun<C>),
     ) -> Result<Changes<C>, Corrupt> {
         let mut changes = Changes::new(batch, self.index);
         self.advance(batch, |session, run, by| {
@@ -585,7 +585,7 @@ impl<C: Container> Store<C> {
     pub(crate) fn advance(
         &mut self,
         batch: &Batch<C>,
-        mut decided: impl FnMut(SessionKey, &Run<C>, &SessionId),
+        mut decided: impl FnMut(SessionKey, &OutcomeRun<C>, &SessionId),
     ) -> Result<(), Corrupt> {
         let Batch { header, records } = batch;
         if header.id == header.prev {

@@ -18,20 +18,20 @@ impl Extent {
     pub(crate) fn of<T: Serialize + ?Sized>(value: &T, levels_max: usize) -> Extent {
         let mut extent = Extent::default();
         // Other errors are reported when the value is actually serialized.
-        let _ = value.serialize(Walk { extent: &mut extent, levels: 0, levels_max });
+        let _ = value.serialize(DepthSerializer { extent: &mut extent, levels: 0, levels_max });
         extent
     }
 }
 
 /// The serializer for one value, and for the elements of a compound value.
-struct Walk<'a> {
+struct DepthSerializer<'a> {
     extent: &'a mut Extent,
     /// The number of enclosing levels.
     levels: usize,
     levels_max: usize,
 }
 
-impl Walk<'_> {
+impl DepthSerializer<'_> {
     #[inline]
     fn part<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
         let levels = self.levels + 1;
@@ -39,7 +39,7 @@ impl Walk<'_> {
         if levels > self.levels_max {
             return Err(Error);
         }
-        value.serialize(Walk { extent: &mut *self.extent, levels, levels_max: self.levels_max })
+        value.serialize(DepthSerializer { extent: &mut *self.extent, levels, levels_max: self.levels_max })
     }
 
     /// Enters a variant, which is encoded as a map from its name to its contents.
@@ -70,7 +70,7 @@ macro_rules! with_parts {
     };
 }
 
-impl Serializer for Walk<'_> {
+impl Serializer for DepthSerializer<'_> {
     type Ok = ();
     type Error = Error;
     type SerializeSeq = Self;
@@ -132,7 +132,7 @@ impl Serializer for Walk<'_> {
 
 macro_rules! parts {
     ($($trait:ident $($method:ident($($type:ty)?))+),* $(,)?) => {
-        $(impl ser::$trait for Walk<'_> {
+        $(impl ser::$trait for DepthSerializer<'_> {
             type Ok = ();
             type Error = Error;
 

@@ -25,21 +25,23 @@ const ARRAY: &[u8; 5] = b"array";
 /// The prefix hashed before a scalar's bytes.
 const SCALAR: &[u8; 6] = b"scalar";
 
-enum Kind {
+/// The kind of MessagePack value that a [`ValueHead`] begins.
+enum HeadKind {
     Scalar,
     Array,
     Map,
 }
 
-struct Head {
-    kind: Kind,
+/// The decoded first bytes of a MessagePack value.
+struct ValueHead {
+    kind: HeadKind,
     /// The number of bytes between the marker and the next value.
     skip: u64,
     /// The number of child values, counting both keys and values for a map.
     values: u64,
 }
 
-impl Head {
+impl ValueHead {
     /// Returns the size of the length field that follows a marker.
     fn width(marker: u8) -> usize {
         match marker {
@@ -51,11 +53,11 @@ impl Head {
     }
 
     /// Parses a value header. An invalid marker is treated as a one-byte scalar.
-    fn read(marker: u8, after: &[u8]) -> Head {
+    fn read(marker: u8, after: &[u8]) -> ValueHead {
         let number = |width: usize| after.iter().take(width).fold(0u64, |number, byte| number << 8 | u64::from(*byte));
-        let scalar = |skip: u64| Head { kind: Kind::Scalar, skip, values: 0 };
-        let array = |skip: u64, values: u64| Head { kind: Kind::Array, skip, values };
-        let map = |skip: u64, entries: u64| Head { kind: Kind::Map, skip, values: entries * 2 };
+        let scalar = |skip: u64| ValueHead { kind: HeadKind::Scalar, skip, values: 0 };
+        let array = |skip: u64, values: u64| ValueHead { kind: HeadKind::Array, skip, values };
+        let map = |skip: u64, entries: u64| ValueHead { kind: HeadKind::Map, skip, values: entries * 2 };
         match marker {
             0x80..=0x8f => map(0, u64::from(marker & 0x0f)),
             0x90..=0x9f => array(0, u64::from(marker & 0x0f)),
@@ -88,7 +90,7 @@ pub(crate) fn measure(bytes: &[u8]) -> Result<Option<usize>, PayloadError> {
     let mut levels: Vec<u64> = Vec::new();
     let mut rest = bytes;
     while let Some((&marker, after)) = rest.split_first() {
-        let Head { skip, values, .. } = Head::read(marker, after);
+        let ValueHead { skip, values, .. } = ValueHead::read(marker, after);
         let Some(next) = usize::try_from(skip).ok().and_then(|skip| after.get(skip..)) else { return Ok(None) };
         rest = next;
         if values > 0 {
@@ -139,10 +141,11 @@ pub(crate) struct Outline {
 struct Level {
     /// The number of values remaining, counting both keys and values for a map.
     left: u64,
-    of: Of,
+    of: PartialDigest,
 }
 
-enum Of {
+/// The digest of an array or a map whose end has not been read yet.
+enum PartialDigest {
     /// The input of the hash is collected in [`Outline::pending`] from `start` on, because creating a hasher takes longer
     /// than hashing a few values.
     ShortArray {
@@ -164,23 +167,23 @@ impl Level {
         pending.extend_from_slice(ARRAY);
         pending.extend_from_slice(&values.to_le_bytes());
         if values <= SHORT_ARRAY {
-            return Level { left: values, of: Of::ShortArray { start } };
+            return Level { left: values, of: PartialDigest::ShortArray { start } };
         }
         let mut hasher = Box::new(Xxh3::new());
         hasher.update(pending.drain(start..).as_slice());
-        Level { left: values, of: Of::Array(hasher) }
+        Level { left: values, of: PartialDigest::Array(hasher) }
     }
 
     fn map(values: u64) -> Level {
-        Level { left: values, of: Of::Map { entries: values / 2, sum: 0, key: None } }
+        Level { left: values, of: PartialDigest::Map { entries: values / 2, sum: 0, key: None } }
     }
 
     fn take(&mut self, value: u128, pending: &mut Vec<u8>) {
         self.left -= 1;
         match &mut self.of {
-            Of::ShortArray { .. } => pending.extend_from_slice(&value.to_le_bytes()),
-            Of::Array(hasher) => hasher.update(&value.to_le_bytes()),
-            Of::Map { sum, key, .. } => match key.take() {
+            PartialDigest::ShortArray { .. } => pending.extend_from_slice(&value.to_le_bytes()),
+            PartialDigest::Array(hasher) => hasher.update(&value.to_le_bytes()),
+            PartialDigest::Map { sum, key, .. } => match key.take() {
                 None => *key = Some(value),
                 Some(key) => {
                     let mut pair = [0u8; 32];
@@ -194,9 +197,9 @@ impl Level {
 
     fn end(&self, pending: &mut Vec<u8>) -> u128 {
         match &self.of {
-            Of::ShortArray { start } => xxh3_128(pending.drain(start..).as_slice()),
-            Of::Array(hasher) => hasher.digest128(),
-            Of::Map { entries, sum, .. } => {
+            PartialDigest::ShortArray { start } => xxh3_128(pending.drain(start..).as_slice()),
+            PartialDigest::Array(hasher) => hasher.digest128(),
+            PartialDigest::Map { entries, sum, .. } => {
                 let mut bytes = [0u8; 27];
                 bytes[..3].copy_from_slice(b"map");
                 bytes[3..11].copy_from_slice(&entries.to_le_bytes());
@@ -253,15 +256,15 @@ impl Outline {
             return Err(PayloadError("there is more than one value".into()));
         }
         let (&marker, after) = bytes.split_first().expect("whoever calls it has some");
-        let width = Head::width(marker);
+        let width = ValueHead::width(marker);
         if after.len() < width {
             return Ok(0);
         }
-        let Head { kind, skip, values } = Head::read(marker, after);
+        let ValueHead { kind, skip, values } = ValueHead::read(marker, after);
         let level = match kind {
-            Kind::Scalar => return Ok(self.scalar(bytes, skip.saturating_add(1))),
-            Kind::Array => Level::array(values, &mut self.pending),
-            Kind::Map => Level::map(values),
+            HeadKind::Scalar => return Ok(self.scalar(bytes, skip.saturating_add(1))),
+            HeadKind::Array => Level::array(values, &mut self.pending),
+            HeadKind::Map => Level::map(values),
         };
         if values == 0 {
             let digest = level.end(&mut self.pending);

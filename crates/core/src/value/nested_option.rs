@@ -36,7 +36,7 @@ pub(crate) fn may_be_in(bytes: &[u8]) -> bool {
 }
 
 /// A wrapper that serializes a value so that `Some(None)` stays distinct from `None`.
-pub(crate) struct Written<'a, T: ?Sized> {
+pub(crate) struct WithNestedOptions<'a, T: ?Sized> {
     value: &'a T,
     /// The number of directly enclosing options.
     around: u8,
@@ -44,16 +44,16 @@ pub(crate) struct Written<'a, T: ?Sized> {
     is_key: bool,
 }
 
-impl<'a, T: ?Sized> Written<'a, T> {
+impl<'a, T: ?Sized> WithNestedOptions<'a, T> {
     pub(crate) fn new(value: &'a T) -> Self {
-        Written { value, around: 0, is_key: false }
+        WithNestedOptions { value, around: 0, is_key: false }
     }
 }
 
-impl<T: Serialize + ?Sized> Serialize for Written<'_, T> {
+impl<T: Serialize + ?Sized> Serialize for WithNestedOptions<'_, T> {
     #[inline]
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.value.serialize(Writer { serializer, around: self.around, is_key: self.is_key })
+        self.value.serialize(NestedOptionSerializer { serializer, around: self.around, is_key: self.is_key })
     }
 }
 
@@ -85,13 +85,14 @@ impl<'de> Deserialize<'de> for Bytes<Vec<u8>> {
     }
 }
 
-struct Writer<S> {
+/// Wraps a serializer, so that it keeps nested options distinct.
+struct NestedOptionSerializer<S> {
     serializer: S,
     around: u8,
     is_key: bool,
 }
 
-impl<S: Serializer> Writer<S> {
+impl<S: Serializer> NestedOptionSerializer<S> {
     #[inline]
     fn nothing(self, write: impl FnOnce(S) -> Result<S::Ok, S::Error>) -> Result<S::Ok, S::Error> {
         if self.around == 0 {
@@ -104,7 +105,7 @@ impl<S: Serializer> Writer<S> {
 }
 
 /// Wraps a serializer of sequences, maps or structs, so that nested options in their elements are preserved too.
-struct Parts<S>(S);
+struct CompoundSerializer<S>(S);
 
 macro_rules! write_scalars {
     ($($method:ident $type:ty),* $(,)?) => {
@@ -119,21 +120,21 @@ macro_rules! write_by_parts {
     ($($method:ident($($name:ident: $type:ty),*) $parts:ident),* $(,)?) => {
         $(#[inline]
         fn $method(self, $($name: $type),*) -> Result<Self::$parts, S::Error> {
-            self.serializer.$method($($name),*).map(Parts)
+            self.serializer.$method($($name),*).map(CompoundSerializer)
         })*
     };
 }
 
-impl<S: Serializer> Serializer for Writer<S> {
+impl<S: Serializer> Serializer for NestedOptionSerializer<S> {
     type Ok = S::Ok;
     type Error = S::Error;
-    type SerializeSeq = Parts<S::SerializeSeq>;
-    type SerializeTuple = Parts<S::SerializeTuple>;
-    type SerializeTupleStruct = Parts<S::SerializeTupleStruct>;
-    type SerializeTupleVariant = Parts<S::SerializeTupleVariant>;
-    type SerializeMap = Parts<S::SerializeMap>;
-    type SerializeStruct = Parts<S::SerializeStruct>;
-    type SerializeStructVariant = Parts<S::SerializeStructVariant>;
+    type SerializeSeq = CompoundSerializer<S::SerializeSeq>;
+    type SerializeTuple = CompoundSerializer<S::SerializeTuple>;
+    type SerializeTupleStruct = CompoundSerializer<S::SerializeTupleStruct>;
+    type SerializeTupleVariant = CompoundSerializer<S::SerializeTupleVariant>;
+    type SerializeMap = CompoundSerializer<S::SerializeMap>;
+    type SerializeStruct = CompoundSerializer<S::SerializeStruct>;
+    type SerializeStructVariant = CompoundSerializer<S::SerializeStructVariant>;
 
     write_scalars! {
         serialize_bool bool, serialize_i8 i8, serialize_i16 i16, serialize_i32 i32, serialize_i64 i64, serialize_i128 i128,
@@ -164,7 +165,7 @@ impl<S: Serializer> Serializer for Writer<S> {
         if self.around == AROUND_MAX {
             return Err(ser::Error::custom(format!("there are more than {AROUND_MAX} options around each other")));
         }
-        self.serializer.serialize_some(&Written { value, around: self.around + 1, is_key: false })
+        self.serializer.serialize_some(&WithNestedOptions { value, around: self.around + 1, is_key: false })
     }
 
     #[inline]
@@ -175,7 +176,8 @@ impl<S: Serializer> Serializer for Writer<S> {
     #[inline]
     fn serialize_newtype_struct<T: Serialize + ?Sized>(self, name: Name, value: &T) -> Result<S::Ok, S::Error> {
         // A newtype is encoded as its contents, so the option count carries over.
-        self.serializer.serialize_newtype_struct(name, &Written { value, around: self.around, is_key: self.is_key })
+        self.serializer
+            .serialize_newtype_struct(name, &WithNestedOptions { value, around: self.around, is_key: self.is_key })
     }
 
     #[inline]
@@ -186,7 +188,7 @@ impl<S: Serializer> Serializer for Writer<S> {
         variant: Name,
         value: &T,
     ) -> Result<S::Ok, S::Error> {
-        self.serializer.serialize_newtype_variant(name, nth, variant, &Written::new(value))
+        self.serializer.serialize_newtype_variant(name, nth, variant, &WithNestedOptions::new(value))
     }
 
     write_by_parts! {
@@ -212,13 +214,13 @@ impl<S: Serializer> Serializer for Writer<S> {
 
 macro_rules! write_parts {
     ($($of:ident $($method:ident($($name:ident)?))+),* $(,)?) => {
-        $(impl<S: ser::$of> ser::$of for Parts<S> {
+        $(impl<S: ser::$of> ser::$of for CompoundSerializer<S> {
             type Ok = S::Ok;
             type Error = S::Error;
 
             $(#[inline]
             fn $method<T: Serialize + ?Sized>(&mut self, $($name: Name,)? value: &T) -> Result<(), S::Error> {
-                self.0.$method($($name,)? &Written::new(value))
+                self.0.$method($($name,)? &WithNestedOptions::new(value))
             })+
 
             #[inline]
@@ -235,18 +237,18 @@ write_parts! {
     SerializeStructVariant serialize_field(name),
 }
 
-impl<S: ser::SerializeMap> ser::SerializeMap for Parts<S> {
+impl<S: ser::SerializeMap> ser::SerializeMap for CompoundSerializer<S> {
     type Ok = S::Ok;
     type Error = S::Error;
 
     #[inline]
     fn serialize_key<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), S::Error> {
-        self.0.serialize_key(&Written { value, around: 0, is_key: true })
+        self.0.serialize_key(&WithNestedOptions { value, around: 0, is_key: true })
     }
 
     #[inline]
     fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), S::Error> {
-        self.0.serialize_value(&Written::new(value))
+        self.0.serialize_value(&WithNestedOptions::new(value))
     }
 
     #[inline]

@@ -22,7 +22,7 @@ use crate::reflect::shape_probe;
 use crate::value::depth::Extent;
 use crate::value::hashing::{HashingReader, HashingWriter};
 use crate::value::message_pack::{STATE_NESTING_MAX, check_nesting, measure};
-use crate::value::nested_option::{self, Written};
+use crate::value::nested_option::{self, WithNestedOptions};
 use crate::value::stack::{self, deep};
 
 /// The depth limit for `rmp_serde`. Its limit does not count enums, so it is set just above our own check, which
@@ -248,14 +248,15 @@ where
     fn encode(&self, bytes: &mut Vec<u8>) -> Result<(), PayloadError> {
         let from = bytes.len();
         let mut serializer = rmp_serde::Serializer::new(&mut *bytes).with_struct_map();
-        Written::new(self).serialize(&mut serializer).map_err(PayloadError::new)?;
+        WithNestedOptions::new(self).serialize(&mut serializer).map_err(PayloadError::new)?;
         check_nesting(&bytes[from..])
     }
 
     fn write(&self, output: &mut dyn Write) -> Result<Digest, PayloadError> {
         stack::through(self, || {
             let mut writer = HashingWriter::new(output);
-            let written = Written::new(self).serialize(&mut rmp_serde::Serializer::new(&mut writer).with_struct_map());
+            let written =
+                WithNestedOptions::new(self).serialize(&mut rmp_serde::Serializer::new(&mut writer).with_struct_map());
             writer.end(written)
         })?
     }
