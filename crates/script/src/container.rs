@@ -21,17 +21,17 @@ use crate::base::call::{Action, Method};
 use crate::base::error::ScriptError;
 use crate::base::finding::Report;
 use crate::base::options::Options;
-use crate::check::Check;
+use crate::check::DevelopmentCheck;
 use crate::migration::{self, Earlier};
 use crate::runtime::batch::BatchPosition;
 use crate::runtime::exports::placed;
-use crate::runtime::host::{Purpose, Streams};
+use crate::runtime::host::{HeapPurpose, Streams};
 use crate::runtime::rooms::{key, named};
-use crate::runtime::shared_heap::{Broken, CallTimeLimits, Engine};
+use crate::runtime::shared_heap::{CallTimeLimits, InvariantViolation, SharedHeap};
 use crate::source::semantics_version::RULES;
 use crate::source::{Sources, supported};
 use crate::state::ScriptState;
-use crate::tree::{self, Builder};
+use crate::tree::{self, ObjectBuilder};
 use crate::users;
 
 /// A container whose methods and reducer are in a JavaScript file.
@@ -39,7 +39,7 @@ use crate::users;
 /// It owns one JavaScript heap, which runs one call at a time. Give each node its own container, from
 /// [`load`](Self::load) or [`another`](Self::another): nodes that share one block each other.
 pub struct ScriptContainer {
-    engine: Engine,
+    engine: SharedHeap,
     sources: Arc<Sources>,
     options: Options,
     initial: ScriptState,
@@ -49,7 +49,7 @@ pub struct ScriptContainer {
     former: Option<Arc<Sources>>,
     /// The directory prefixed to file names in messages.
     shown: PathBuf,
-    check: Option<Check>,
+    check: Option<DevelopmentCheck>,
     /// The script's files, serialized for the cluster's log and snapshots. `None` unless upgrades are enabled.
     edition: Option<Arc<[u8]>>,
     /// The script's views and access rules for end users. Unwind-safe because its closures only lock a JavaScript heap,
@@ -202,14 +202,17 @@ impl ScriptContainer {
 
     fn new(sources: Arc<Sources>, options: Options, shown: PathBuf) -> Result<ScriptContainer, ScriptError> {
         let show = |name: &str| shown_path(&shown, name);
-        let engine = Engine::load(&sources, &options, &show, Purpose::Node)?;
-        let check = options.check.then(|| Check::new(sources.clone(), &options));
+        let engine = SharedHeap::load(&sources, &options, &show, HeapPurpose::Node)?;
+        let check = options.check.then(|| DevelopmentCheck::new(sources.clone(), &options));
         if let Some(check) = &check {
             engine.watch_copies();
             check.check_initial(&engine);
         }
-        let initial =
-            if engine.script.has_rooms { Builder::default().build() } else { engine.script.kinds[0].initial.clone() };
+        let initial = if engine.script.has_rooms {
+            ObjectBuilder::default().build()
+        } else {
+            engine.script.kinds[0].initial.clone()
+        };
         let initial = ScriptState::new(initial);
         let code = sources.digest();
         let earlier_codes = sources.earlier_digests();
@@ -289,14 +292,14 @@ impl ScriptContainer {
     }
 
     /// Returns the development check, unless the work is on a copy of the state.
-    fn live_check(&self) -> Option<&Check> {
+    fn live_check(&self) -> Option<&DevelopmentCheck> {
         self.check.as_ref().filter(|_| !conflux_core::on_copy::is_active())
     }
 
     /// Takes the problems that the development check (`Options::check`) has found since the last call.
     #[must_use]
     pub fn reports(&self) -> Vec<Report> {
-        self.check.as_ref().map(Check::reports).unwrap_or_default()
+        self.check.as_ref().map(DevelopmentCheck::reports).unwrap_or_default()
     }
 }
 
@@ -562,7 +565,9 @@ impl Container for ScriptContainer {
         script.parts(state.tree()).into_iter().try_for_each(|(room, own)| {
             let kind = script.kind_named(room);
             let holds = self.engine.holds(kind, own);
-            holds.map_err(|Broken { failure, .. }| named(room, placed(failure, &kind.invariant_place)).to_string())
+            holds.map_err(|InvariantViolation { failure, .. }| {
+                named(room, placed(failure, &kind.invariant_place)).to_string()
+            })
         })
     }
 

@@ -4,10 +4,10 @@ use conflux_core::addressing::check_kinds;
 use conflux_core::room_access::ROOMS_CHANGED;
 use conflux_core::{Failure, RoomKind};
 
-use crate::runtime::exports::{Kind, Script, placed};
+use crate::runtime::exports::{Script, ScriptKind, placed};
 use crate::runtime::heap::Conversion;
 use crate::runtime::rooms::key;
-use crate::runtime::shared_heap::Engine;
+use crate::runtime::shared_heap::SharedHeap;
 use crate::tree::Tree;
 
 /// The script that produced a state.
@@ -24,7 +24,12 @@ fn refusal(message: String) -> Failure {
 
 /// Sorts the rooms into kinds if they had none, and runs `migrate`. Then adds the top-level keys that are new in the initial
 /// state, because methods rely on them. A missing key that the earlier initial state also had was deleted, and is not added again.
-pub(crate) fn convert(engine: &Engine, earlier: Earlier<'_>, state: &Tree, is_limited: bool) -> Result<Tree, Failure> {
+pub(crate) fn convert(
+    engine: &SharedHeap,
+    earlier: Earlier<'_>,
+    state: &Tree,
+    is_limited: bool,
+) -> Result<Tree, Failure> {
     let script = &engine.script;
     let (before, from_version) = match earlier {
         Earlier::Known(before) => (Some(before), before.version),
@@ -51,7 +56,7 @@ pub(crate) fn convert(engine: &Engine, earlier: Earlier<'_>, state: &Tree, is_li
     if script.has_kinds() {
         check_kinds(&script.named_kinds, rooms(&sorted), is_sorting).map_err(refusal)?;
     }
-    let version_before = |kind: &Kind| match kind.nth.map(|nth| &script.named_kinds[nth]) {
+    let version_before = |kind: &ScriptKind| match kind.nth.map(|nth| &script.named_kinds[nth]) {
         Some(RoomKind { name, .. }) => {
             Some(before.map_or(from_version, |before| before.kind_named(Some(name)).version))
                 .filter(|version| *version != kind.version)

@@ -13,11 +13,11 @@ use serde_json::Value;
 use crate::base::call::{Action, Method};
 use crate::runtime::exports::went_over_a_limit;
 use crate::runtime::rooms::read_room;
-use crate::runtime::shared_heap::Engine;
+use crate::runtime::shared_heap::SharedHeap;
 use crate::state::ScriptState;
-use crate::tree::{Builder, Name};
+use crate::tree::{Name, ObjectBuilder};
 
-impl RoomAccess<ScriptState, Method, Action> for Engine {
+impl RoomAccess<ScriptState, Method, Action> for SharedHeap {
     fn kinds(&self) -> &[RoomKind] {
         &self.script.named_kinds
     }
@@ -83,7 +83,7 @@ impl RoomAccess<ScriptState, Method, Action> for Engine {
     }
 
     fn state_of(&self, _: &ScriptState, rooms: &Saved) -> Result<ScriptState, PayloadError> {
-        let mut state = Builder::with_capacity(rooms.len());
+        let mut state = ObjectBuilder::with_capacity(rooms.len());
         for (room, bytes) in rooms {
             state.add(room.as_bytes(), read_room(bytes)?);
         }
@@ -105,7 +105,7 @@ impl RoomAccess<ScriptState, Method, Action> for Engine {
     }
 }
 
-impl Agendas<ScriptState, Method> for Engine {
+impl Agendas<ScriptState, Method> for SharedHeap {
     fn agendas(
         &self,
         state: &ScriptState,

@@ -10,9 +10,9 @@ use serde_json::Value;
 use crate::base::argument;
 use crate::base::call::Method;
 use crate::base::options::Options;
-use crate::runtime::exports::{Kind, Script, failure, placed};
-use crate::runtime::host::{Purpose, Streams};
-use crate::runtime::shared_heap::Engine;
+use crate::runtime::exports::{Script, ScriptKind, failure, placed};
+use crate::runtime::host::{HeapPurpose, Streams};
+use crate::runtime::shared_heap::SharedHeap;
 use crate::runtime::view::Viewed;
 use crate::source::Sources;
 use crate::state::ScriptState;
@@ -23,13 +23,13 @@ use crate::tree::reads::ReadSet;
 struct ViewHeap {
     sources: Arc<Sources>,
     options: Options,
-    engine: OnceLock<Engine>,
+    engine: OnceLock<SharedHeap>,
     /// Set once the development check has reported a view that is not a function of its inputs.
     has_warned: AtomicBool,
 }
 
 /// The reads of one run of a view.
-struct Run {
+struct ViewRunReads {
     /// Identifies the script. After an upgrade, every view runs again.
     heap: Weak<ViewHeap>,
     reads: ReadSet,
@@ -64,7 +64,7 @@ pub(crate) fn of_script(script: &Script, sources: &Arc<Sources>, options: &Optio
     }
 }
 
-fn of_kind(kind: &Kind, heap: &Arc<ViewHeap>) -> Users<ScriptState, Method> {
+fn of_kind(kind: &ScriptKind, heap: &Arc<ViewHeap>) -> Users<ScriptState, Method> {
     let is_among = |names: Vec<String>| move |method: &Method| names.iter().any(|name| name == method.name());
     let mut users =
         Users::new(is_among(kind.methods[..kind.public_count].to_vec())).revealing(is_among(kind.revealing.clone()));
@@ -90,18 +90,18 @@ fn of_kind(kind: &Kind, heap: &Arc<ViewHeap>) -> Users<ScriptState, Method> {
 impl ViewHeap {
     /// Returns the heap for views, loading it on first use. A failed load is retried next time, because loading can
     /// exceed its time limit on a busy machine.
-    fn engine(&self) -> Result<&Engine, Failure> {
+    fn engine(&self) -> Result<&SharedHeap, Failure> {
         if let Some(engine) = self.engine.get() {
             return Ok(engine);
         }
-        let loaded = Engine::load(&Arc::new(self.sources.copy()), &self.options, &str::to_owned, Purpose::Node);
+        let loaded = SharedHeap::load(&Arc::new(self.sources.copy()), &self.options, &str::to_owned, HeapPurpose::Node);
         let engine = loaded.map_err(|error| Failure { message: error.to_string(), at: None })?;
         Ok(self.engine.get_or_init(|| engine))
     }
 
     /// Returns whether `state` still has everything that a run has read.
     fn is_unchanged(self: &Arc<Self>, state: &ScriptState, room: Option<&RoomName>, reads: &Reads) -> bool {
-        let run = reads.downcast_ref::<Run>().filter(|run| run.heap.as_ptr() == Arc::as_ptr(self));
+        let run = reads.downcast_ref::<ViewRunReads>().filter(|run| run.heap.as_ptr() == Arc::as_ptr(self));
         let Some((run, engine)) = run.zip(self.engine.get()) else { return false };
         run.reads.holds_for(engine.script.state_of(state.tree(), room))
             && run
@@ -114,7 +114,7 @@ impl ViewHeap {
     /// Runs a view that could be skipped, and warns if its result has changed nevertheless.
     fn has_same_result(
         self: &Arc<Self>,
-        engine: &Engine,
+        engine: &SharedHeap,
         state: &ScriptState,
         room: Option<&RoomName>,
         repeat: &Repeat,
@@ -174,7 +174,12 @@ impl ViewHeap {
                 let result = value.clone().map(ViewValue::into_json);
                 Box::new(Repeat { nth, caller: viewer.peek().clone(), arguments: arguments.into(), result })
             });
-            viewer.record(Arc::new(Run { heap: Arc::downgrade(self), reads, other_reads: viewed.other_reads, repeat }));
+            viewer.record(Arc::new(ViewRunReads {
+                heap: Arc::downgrade(self),
+                reads,
+                other_reads: viewed.other_reads,
+                repeat,
+            }));
         }
         value
     }

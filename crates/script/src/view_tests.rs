@@ -6,7 +6,7 @@ use conflux_core::runtime::{LiveRun, Liveness, Reader, ViewValue};
 use conflux_core::{BatchContext, Call, Caller, Container, Context, Index, Random, Stamps, Users};
 use serde_json::{Value, json};
 
-use crate::draft::recording::{Access, MISSED};
+use crate::draft::recording::{MISSED, StateAccess};
 use crate::{Method, Options, ScriptContainer, ScriptState};
 
 /// The expressions of a view. `P` and `Q` stand for paths into the state, and `K` for a key.
@@ -292,8 +292,14 @@ mod slow {
 
     #[test]
     fn each_planted_missed_read_is_found() {
-        for access in [Access::Value, Access::Existence, Access::Length, Access::Scan, Access::Copy, Access::Conversion]
-        {
+        for access in [
+            StateAccess::Value,
+            StateAccess::Existence,
+            StateAccess::Length,
+            StateAccess::Scan,
+            StateAccess::Copy,
+            StateAccess::Conversion,
+        ] {
             MISSED.set(Some(access));
             assert!((0..40).any(|seed| compare(seed).is_err()), "{access:?}");
         }

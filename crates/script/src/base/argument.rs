@@ -12,7 +12,7 @@ const WRITTEN_IN_DIGITS: std::ops::Range<f64> = 18_446_744_073_709_551_616.0..1e
 /// Rejects arguments that would not reach the method unchanged.
 pub(crate) fn check(name: &str, arguments: &[Value]) -> Result<(), CallError> {
     let mut faults = arguments.iter().enumerate().filter_map(|(nth, argument)| Some((nth, fault_in(argument, 0)?)));
-    let Some((nth, Fault { what, path })) = faults.next() else { return Ok(()) };
+    let Some((nth, ArgumentFault { what, path })) = faults.next() else { return Ok(()) };
     let path: String = path.into_iter().rev().collect();
     let at = if path.is_empty() { path } else { format!(" at {path}") };
     let message = match what {
@@ -25,7 +25,7 @@ pub(crate) fn check(name: &str, arguments: &[Value]) -> Result<(), CallError> {
 }
 
 /// A problem inside an argument, and its path with the innermost step first.
-struct Fault {
+struct ArgumentFault {
     what: What,
     path: Vec<String>,
 }
@@ -37,9 +37,9 @@ enum What {
     Deep,
 }
 
-fn fault_in(value: &Value, depth: usize) -> Option<Fault> {
-    let of = |what| Some(Fault { what, path: Vec::new() });
-    let inside = |step: String, mut fault: Fault| {
+fn fault_in(value: &Value, depth: usize) -> Option<ArgumentFault> {
+    let of = |what| Some(ArgumentFault { what, path: Vec::new() });
+    let inside = |step: String, mut fault: ArgumentFault| {
         // The path to a value that is too deep would be too long to help.
         if !matches!(fault.what, What::Deep) {
             fault.path.push(step);

@@ -26,7 +26,7 @@ pub(crate) fn read<M: Maker>(text: &str, maker: &mut M) -> Result<M::Value, serd
     let mut input = serde_json::Deserializer::from_str(text);
     input.disable_recursion_limit();
     // A call wraps its arguments in an array, which adds one level.
-    let built = Walk { maker, levels: DEPTH_MAX + 1 }.deserialize(&mut input)?;
+    let built = JsonWalk { maker, levels: DEPTH_MAX + 1 }.deserialize(&mut input)?;
     input.end()?;
     Ok(built)
 }
@@ -65,7 +65,7 @@ pub(crate) fn quoted(text: &str) -> String {
     serde_json::to_string(text).expect("a string can be written to memory")
 }
 
-/// Builds values during a [`Walk`] through JSON text.
+/// Builds values during a [`JsonWalk`] through JSON text.
 pub(crate) trait Maker {
     type Value;
     /// An object under construction.
@@ -92,12 +92,12 @@ pub(crate) enum Scalar<'a> {
 }
 
 /// Parses a value that may nest up to `levels` deep.
-pub(crate) struct Walk<'a, M> {
+pub(crate) struct JsonWalk<'a, M> {
     pub(crate) maker: &'a mut M,
     pub(crate) levels: usize,
 }
 
-impl<M: Maker> Walk<'_, M> {
+impl<M: Maker> JsonWalk<'_, M> {
     fn scalar<E: Error>(self, scalar: Scalar<'_>) -> Result<M::Value, E> {
         self.maker.scalar(scalar).map_err(E::custom)
     }
@@ -111,14 +111,14 @@ impl<M: Maker> Walk<'_, M> {
     pub(crate) fn items<'de, A: SeqAccess<'de>>(&mut self, mut items: A) -> Result<Vec<M::Value>, A::Error> {
         let levels = self.inner()?;
         let mut list = Vec::new();
-        while let Some(item) = items.next_element_seed(Walk { maker: &mut *self.maker, levels })? {
+        while let Some(item) = items.next_element_seed(JsonWalk { maker: &mut *self.maker, levels })? {
             list.push(item);
         }
         Ok(list)
     }
 }
 
-impl<'de, M: Maker> DeserializeSeed<'de> for Walk<'_, M> {
+impl<'de, M: Maker> DeserializeSeed<'de> for JsonWalk<'_, M> {
     type Value = M::Value;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<M::Value, D::Error> {
@@ -126,7 +126,7 @@ impl<'de, M: Maker> DeserializeSeed<'de> for Walk<'_, M> {
     }
 }
 
-impl<'de, M: Maker> Visitor<'de> for Walk<'_, M> {
+impl<'de, M: Maker> Visitor<'de> for JsonWalk<'_, M> {
     type Value = M::Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -180,11 +180,11 @@ impl<'de, M: Maker> Visitor<'de> for Walk<'_, M> {
         let mut object = maker.begin().map_err(A::Error::custom)?;
         if let Some(key) = first {
             let name = maker.name(&mut object, &key.text).map_err(A::Error::custom)?;
-            let value = properties.next_value_seed(Walk { maker: &mut *maker, levels })?;
+            let value = properties.next_value_seed(JsonWalk { maker: &mut *maker, levels })?;
             maker.add(&mut object, name, value).map_err(A::Error::custom)?;
         }
         while let Some(name) = properties.next_key_seed(NameOf(&mut *maker, &mut object))? {
-            let value = properties.next_value_seed(Walk { maker: &mut *maker, levels })?;
+            let value = properties.next_value_seed(JsonWalk { maker: &mut *maker, levels })?;
             maker.add(&mut object, name, value).map_err(A::Error::custom)?;
         }
         maker.finish(object).map_err(A::Error::custom)

@@ -24,10 +24,11 @@ static SAID_SLOW: Once = Once::new();
 /// Using the clock is safe here: whether a batch is checked does not affect a deterministic script.
 pub(crate) struct Allowance {
     part: u32,
-    account: Mutex<Account>,
+    account: Mutex<CheckTimeAccount>,
 }
 
-struct Account {
+/// The balance of an [`Allowance`].
+struct CheckTimeAccount {
     calls: usize,
     /// The number of consecutive slow checks.
     slow_checks: u32,
@@ -39,8 +40,13 @@ struct Account {
 
 impl Allowance {
     pub(crate) fn one_in(part: u32) -> Allowance {
-        let account =
-            Account { calls: 0, slow_checks: 0, kept: Duration::ZERO, debt: Duration::ZERO, at: Instant::now() };
+        let account = CheckTimeAccount {
+            calls: 0,
+            slow_checks: 0,
+            kept: Duration::ZERO,
+            debt: Duration::ZERO,
+            at: Instant::now(),
+        };
         Allowance { part, account: Mutex::new(account) }
     }
 

@@ -43,9 +43,9 @@ use crate::base::json;
 use crate::base::options::Options;
 use crate::check::budget::Allowance;
 use crate::runtime::batch::{BatchPosition, ScriptDecision};
-use crate::runtime::exports::{Cut, Kind};
-use crate::runtime::host::Purpose;
-use crate::runtime::shared_heap::{CallTimeLimits, Engine};
+use crate::runtime::exports::{Cut, ScriptKind};
+use crate::runtime::host::HeapPurpose;
+use crate::runtime::shared_heap::{CallTimeLimits, SharedHeap};
 use crate::source::Sources;
 use crate::tree::Tree;
 
@@ -63,7 +63,8 @@ const SLACK: usize = 2;
 /// Maximum number of reports kept until they are collected.
 const REPORTS_MAX: usize = 100;
 
-pub(crate) struct Check {
+/// The development check of one script: its time budgets, and the problems that it has found.
+pub(crate) struct DevelopmentCheck {
     sources: Arc<Sources>,
     /// Options for the JavaScript heaps in which calls are rerun.
     options: Options,
@@ -78,14 +79,14 @@ pub(crate) struct Check {
     is_invariant_off: AtomicBool,
 }
 
-impl Check {
-    pub(crate) fn new(sources: Arc<Sources>, options: &Options) -> Check {
+impl DevelopmentCheck {
+    pub(crate) fn new(sources: Arc<Sources>, options: &Options) -> DevelopmentCheck {
         let options = Options {
             memory_bytes: options.memory_bytes.saturating_mul(SLACK),
             stack_bytes: options.stack_bytes.saturating_mul(SLACK),
             ..options.clone()
         };
-        Check {
+        DevelopmentCheck {
             sources,
             options,
             deciding: Allowance::one_in(4),
@@ -106,12 +107,12 @@ impl Check {
     /// Only the first run is reported as laps, so that callers do not pay for the check.
     pub(crate) fn decide(
         &self,
-        engine: &Engine,
+        engine: &SharedHeap,
         state: &mut Tree,
         batch: &BatchContext,
         calls: &[Call<Method>],
     ) -> Vec<ScriptDecision> {
-        let clock = Clock { started: Instant::now(), pace: CallTimeLimits::of(&self.options) };
+        let clock = BatchClock { started: Instant::now(), pace: CallTimeLimits::of(&self.options) };
         let mut is_due = self.deciding.permits(calls.len().min(PART));
         let mut decisions = Vec::with_capacity(calls.len());
         let mut place = batch.base;
@@ -136,15 +137,15 @@ impl Check {
 
     fn decide_part(
         &self,
-        engine: &Engine,
+        engine: &SharedHeap,
         state: &mut Tree,
         batch: &BatchContext,
         start: BatchPosition,
         calls: &[Call<Method>],
-        clock: &Clock,
+        clock: &BatchClock,
     ) -> Vec<ScriptDecision> {
         let before = std::mem::take(state);
-        let mut done: Vec<Step> = Vec::with_capacity(calls.len());
+        let mut done: Vec<CheckedCall> = Vec::with_capacity(calls.len());
         let mut spent = Duration::ZERO;
         while done.len() < calls.len() && (done.is_empty() || !clock.left().is_zero()) {
             let state = last_of(&done, &before);
@@ -163,7 +164,7 @@ impl Check {
                 false => self.give_up(),
             };
             spent += started.elapsed();
-            let Some(Divergence { nth, is_state, differences }) = divergence else {
+            let Some(RunDivergence { nth, is_state, differences }) = divergence else {
                 done.append(&mut steps);
                 break;
             };
@@ -175,7 +176,7 @@ impl Check {
             let message = self.report(place, format!("the call {method:?}"), Finding::Differs(differences));
             let at = place.clone().or_else(|| Some(self.sources.entry().to_owned()));
             done.append(&mut steps);
-            done.push(Step { decision: Decision::Failed(Failure { message, at }), after });
+            done.push(CheckedCall { decision: Decision::Failed(Failure { message, at }), after });
         }
         let started = Instant::now();
         laps::exclude(|| match engine.script.has_rooms {
@@ -199,10 +200,10 @@ impl Check {
         batch: &BatchContext,
         at: BatchPosition,
         calls: &[Call<Method>],
-        done: &[Step],
+        done: &[CheckedCall],
         is_primed: bool,
-        clock: &Clock,
-    ) -> Option<Divergence> {
+        clock: &BatchClock,
+    ) -> Option<RunDivergence> {
         let fresh = self.fresh()?;
         if is_primed {
             let backwards: Vec<_> = calls.iter().rev().take(PRIMING).cloned().collect();
@@ -216,7 +217,14 @@ impl Check {
     }
 
     /// Checks the invariant on the final state of a room. If it is violated, looks for the first action that broke it.
-    fn check_invariant(&self, engine: &Engine, room: Option<&RoomName>, before: &Tree, base: Index, done: &[Step]) {
+    fn check_invariant(
+        &self,
+        engine: &SharedHeap,
+        room: Option<&RoomName>,
+        before: &Tree,
+        base: Index,
+        done: &[CheckedCall],
+    ) {
         let script = &engine.script;
         let kind = engine.script.kind(room);
         let last = script.state_of(last_of(done, before), room);
@@ -243,7 +251,7 @@ impl Check {
         self.report(&kind.invariant_place, what, Finding::Broken(message));
     }
 
-    pub(crate) fn check_initial(&self, engine: &Engine) {
+    pub(crate) fn check_initial(&self, engine: &SharedHeap) {
         for kind in &engine.script.kinds {
             if let Some(message) = self.news(engine, kind, None, &kind.initial) {
                 self.report(&kind.invariant_place, "the initial state".into(), Finding::Broken(message));
@@ -253,7 +261,7 @@ impl Check {
 
     /// Checks the invariant on `state` and returns a new violation's message. Returns `None` if the invariant holds, is
     /// disabled, or gave the same message last time.
-    fn news(&self, engine: &Engine, kind: &Kind, room: Option<&RoomName>, state: &Tree) -> Option<String> {
+    fn news(&self, engine: &SharedHeap, kind: &ScriptKind, room: Option<&RoomName>, state: &Tree) -> Option<String> {
         if self.is_invariant_off() {
             return None;
         }
@@ -266,7 +274,7 @@ impl Check {
         message.filter(|message| before.as_ref() != Some(message))
     }
 
-    fn ask(&self, engine: &Engine, kind: &Kind, state: &Tree) -> Option<String> {
+    fn ask(&self, engine: &SharedHeap, kind: &ScriptKind, state: &Tree) -> Option<String> {
         let broken = engine.holds(kind, state).err()?;
         self.is_invariant_off.fetch_or(broken.is_cut, Ordering::Relaxed);
         Some(broken.failure.to_string())
@@ -290,7 +298,7 @@ impl Check {
     /// reported but changes nothing.
     pub(crate) fn reduce(
         &self,
-        engine: &Engine,
+        engine: &SharedHeap,
         before: &Tree,
         after: &Tree,
         batch: &BatchContext,
@@ -338,9 +346,9 @@ impl Check {
     }
 
     /// Loads the script into a new heap.
-    fn fresh(&self) -> Option<Engine> {
+    fn fresh(&self) -> Option<SharedHeap> {
         let show = |name: &str| name.to_owned();
-        match Engine::load(&Arc::new(self.sources.copy()), &self.options, &show, Purpose::Comparison) {
+        match SharedHeap::load(&Arc::new(self.sources.copy()), &self.options, &show, HeapPurpose::Comparison) {
             Ok(engine) => Some(engine),
             Err(error) => {
                 tracing::warn!(
@@ -378,12 +386,12 @@ impl Check {
 }
 
 /// Tracks the remaining time of a batch.
-struct Clock {
+struct BatchClock {
     started: Instant,
     pace: CallTimeLimits,
 }
 
-impl Clock {
+impl BatchClock {
     fn left_together(&self) -> Duration {
         self.pace.together.saturating_sub(self.started.elapsed())
     }
@@ -406,7 +414,7 @@ impl Clock {
 }
 
 /// The result of one call, and the state after it.
-struct Step {
+struct CheckedCall {
     decision: ScriptDecision,
     after: Tree,
 }
@@ -414,15 +422,15 @@ struct Step {
 /// Runs at least one of the calls, one at a time, and returns each result with the state after it. The flag is set if a
 /// resource limit stopped the last call.
 fn steps(
-    engine: &Engine,
+    engine: &SharedHeap,
     before: &Tree,
     batch: &BatchContext,
     start: BatchPosition,
     calls: &[Call<Method>],
     pace: CallTimeLimits,
-) -> (Vec<Step>, bool) {
+) -> (Vec<CheckedCall>, bool) {
     let started = Instant::now();
-    let mut steps: Vec<Step> = Vec::with_capacity(calls.len());
+    let mut steps: Vec<CheckedCall> = Vec::with_capacity(calls.len());
     for (nth, call) in calls.iter().enumerate() {
         if nth > 0 && started.elapsed() >= pace.together {
             break;
@@ -431,7 +439,7 @@ fn steps(
         let at = BatchPosition { base: start.base.plus(actions_of(&steps)), first: start.first + nth };
         let mut judged = engine.decide(&mut after, batch, at, std::slice::from_ref(call), pace);
         let Some(decision) = judged.decisions.pop() else { return (steps, true) };
-        steps.push(Step { decision, after });
+        steps.push(CheckedCall { decision, after });
         if judged.cut {
             return (steps, true);
         }
@@ -440,11 +448,11 @@ fn steps(
 }
 
 /// Returns the state after the last step.
-fn last_of<'a>(steps: &'a [Step], before: &'a Tree) -> &'a Tree {
+fn last_of<'a>(steps: &'a [CheckedCall], before: &'a Tree) -> &'a Tree {
     steps.last().map_or(before, |step| &step.after)
 }
 
-fn changed_rooms(steps: &[Step]) -> BTreeSet<&RoomName> {
+fn changed_rooms(steps: &[CheckedCall]) -> BTreeSet<&RoomName> {
     let parts = steps.iter().flat_map(|step| match &step.decision {
         Decision::Action(action) => action.in_each_room(),
         _ => &[],
@@ -456,12 +464,12 @@ fn actions_in<'a>(decisions: impl IntoIterator<Item = &'a ScriptDecision>) -> u6
     decisions.into_iter().filter(|decision| matches!(decision, Decision::Action(_))).count() as u64
 }
 
-fn actions_of(steps: &[Step]) -> u64 {
+fn actions_of(steps: &[CheckedCall]) -> u64 {
     actions_in(steps.iter().map(|step| &step.decision))
 }
 
 /// The point at which two runs diverged.
-struct Divergence {
+struct RunDivergence {
     /// The position of the first call whose results differ.
     nth: usize,
     /// Whether the call's two results agree and only the states after it differ.
@@ -470,7 +478,7 @@ struct Divergence {
 }
 
 /// Finds the first call at which two runs of the same calls diverge.
-fn find_divergence(done: &[Step], again: &[Step]) -> Option<Divergence> {
+fn find_divergence(done: &[CheckedCall], again: &[CheckedCall]) -> Option<RunDivergence> {
     let pairs = || done.iter().zip(again);
     let decisions_match = pairs().all(|(one, other)| differing_decisions(&one.decision, &other.decision).is_empty());
     // Comparing all states is slow, and hidden state usually affects the last one too.
@@ -481,7 +489,7 @@ fn find_divergence(done: &[Step], again: &[Step]) -> Option<Divergence> {
         let message = differing_decisions(&one.decision, &other.decision);
         let is_state = message.is_empty();
         let differences = if is_state { differing_states(&one.after, &other.after) } else { message };
-        (!differences.is_empty()).then_some(Divergence { nth, is_state, differences })
+        (!differences.is_empty()).then_some(RunDivergence { nth, is_state, differences })
     })
 }
 

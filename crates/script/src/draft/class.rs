@@ -12,8 +12,8 @@ use rquickjs::qjs::{
 };
 
 use crate::base::barrier::{self, Callback};
-use crate::draft::ffi::{Engine, OwnedValue, Thrown};
-use crate::draft::types::{Classes, View};
+use crate::draft::ffi::{JsEngine, OwnedValue, Thrown};
+use crate::draft::types::{Classes, TreeView};
 
 static METHODS: JSClassExoticMethods = JSClassExoticMethods {
     get_own_property: Some(get_own_property),
@@ -29,7 +29,7 @@ static METHODS: JSClassExoticMethods = JSClassExoticMethods {
 impl Classes {
     /// Registers the classes with a runtime. Their instances have the prototypes of plain objects and arrays.
     pub(super) fn register(
-        engine: Engine<'_>,
+        engine: JsEngine<'_>,
         object_prototype: &OwnedValue,
         list_prototype: &OwnedValue,
     ) -> Result<Classes, Thrown> {
@@ -58,7 +58,7 @@ impl Classes {
     }
 
     /// Creates the JavaScript object that owns `view` and forwards property accesses to it.
-    pub(super) fn show(self, engine: Engine<'_>, view: View) -> Result<OwnedValue, Thrown> {
+    pub(super) fn show(self, engine: JsEngine<'_>, view: TreeView) -> Result<OwnedValue, Thrown> {
         let class = if view.is_list() { self.list } else { self.object };
         let (context, _) = engine.pointers();
         // SAFETY: the class is registered with this runtime. The object owns the box until `finalize`. No code that
@@ -74,14 +74,14 @@ impl Classes {
     }
 
     /// Returns the Rust data behind `value`, or `None` if `value` is not a JavaScript object backed by the state.
-    pub(super) fn view(self, value: &OwnedValue) -> Option<&View> {
+    pub(super) fn view(self, value: &OwnedValue) -> Option<&TreeView> {
         let mut class = 0;
         // SAFETY: the view lives as long as the value, and is only changed through shared references.
         unsafe {
             if !qjs::JS_IsObject(value.raw()) {
                 return None;
             }
-            let view = qjs::JS_GetAnyOpaque(value.raw(), &raw mut class).cast::<View>();
+            let view = qjs::JS_GetAnyOpaque(value.raw(), &raw mut class).cast::<TreeView>();
             if class == self.object || class == self.list { view.as_ref() } else { None }
         }
     }
@@ -91,17 +91,17 @@ impl Classes {
 ///
 /// # Safety
 /// `object` must be an instance of the view classes, and alive for `'a`.
-unsafe fn view_of<'a>(object: JSValue) -> &'a View {
+unsafe fn view_of<'a>(object: JSValue) -> &'a TreeView {
     let mut class = 0;
     // SAFETY: by the caller's guarantee, the opaque pointer is the one that `show` stored.
-    unsafe { &*qjs::JS_GetAnyOpaque(object, &raw mut class).cast::<View>() }
+    unsafe { &*qjs::JS_GetAnyOpaque(object, &raw mut class).cast::<TreeView>() }
 }
 
 unsafe extern "C" fn finalize(_: *mut JSRuntime, object: JSValue) {
     let mut class = 0;
     // SAFETY: called once per instance of the view classes. The view is null only if allocating the object failed.
     unsafe {
-        let view = qjs::JS_GetAnyOpaque(object, &raw mut class).cast::<View>();
+        let view = qjs::JS_GetAnyOpaque(object, &raw mut class).cast::<TreeView>();
         if !view.is_null() {
             let view = Box::from_raw(view);
             barrier::contain(Callback::Finalize, || drop(view));
@@ -114,7 +114,7 @@ unsafe extern "C" fn mark(runtime: *mut JSRuntime, object: JSValue, mark: qjs::J
     // SAFETY: as in `finalize`. The garbage collector must see each reference that the object holds. Its passes
     // must see the same ones, and they do even after a panic, because a view does not change between them.
     unsafe {
-        if let Some(view) = qjs::JS_GetAnyOpaque(object, &raw mut class).cast::<View>().as_ref() {
+        if let Some(view) = qjs::JS_GetAnyOpaque(object, &raw mut class).cast::<TreeView>().as_ref() {
             barrier::contain(Callback::Mark, || view.each_held(|held| qjs::JS_MarkValue(runtime, held.raw(), mark)));
         }
     }
@@ -226,9 +226,9 @@ unsafe extern "C" fn set_property(
 ///
 /// # Safety
 /// `context` must be the one that the engine passed to the running callback.
-unsafe fn exotic(context: *mut JSContext, callback: Callback, body: impl FnOnce(Engine<'_>) -> c_int) -> c_int {
+unsafe fn exotic(context: *mut JSContext, callback: Callback, body: impl FnOnce(JsEngine<'_>) -> c_int) -> c_int {
     // SAFETY: guaranteed by the caller.
-    let engine = unsafe { Engine::new(context) };
+    let engine = unsafe { JsEngine::new(context) };
     barrier::contain(callback, || body(engine)).unwrap_or_else(|| answer(Err(engine.throw_interrupted())))
 }
 

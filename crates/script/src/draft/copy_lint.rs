@@ -10,7 +10,7 @@ use conflux_core::json_patch::Diff;
 
 use super::lookup::find;
 use crate::base::source_location;
-use crate::draft::ffi::{Atom, Engine, Key, Kind};
+use crate::draft::ffi::{Atom, JsEngine, JsValueKind, PropertyKey};
 use crate::tree::Tree;
 
 /// A copy is reported if the unchanged entries outnumber the changed ones by at least this factor.
@@ -20,11 +20,12 @@ const KEPT_TIMES: usize = 10;
 #[derive(Default)]
 pub(super) struct Advice {
     is_watched: AtomicBool,
-    seen: Mutex<Seen>,
+    seen: Mutex<CopyFindings>,
 }
 
+/// The findings of the lint in one heap.
 #[derive(Default)]
-struct Seen {
+struct CopyFindings {
     reported: BTreeSet<String>,
     warnings: Vec<String>,
     /// The `file:line` at which the current reducer run last iterated over a large value.
@@ -35,7 +36,7 @@ struct Seen {
 
 /// Counts of how the entries of a new object or list differ from those of the one it replaces.
 #[derive(Default)]
-struct Difference {
+struct EntryCounts {
     kept: usize,
     changed: usize,
     added: usize,
@@ -53,7 +54,7 @@ impl Advice {
     }
 
     /// Records that the script is changing a copy of an object.
-    pub(super) fn copy_changes(&self, engine: Engine<'_>) {
+    pub(super) fn copy_changes(&self, engine: JsEngine<'_>) {
         if self.seen().copy_changed_at.is_none() {
             let at = where_it_runs(engine);
             self.seen().copy_changed_at = at;
@@ -72,14 +73,14 @@ impl Advice {
     }
 
     /// Records that the script has read half of a large value. Its current line is probably the one that copies.
-    pub(super) fn walks(&self, engine: Engine<'_>) {
+    pub(super) fn walks(&self, engine: JsEngine<'_>) {
         let at = where_it_runs(engine);
         self.seen().walked_at = at;
     }
 
     /// Warns if the new object or list `built`, stored at `path`, is mostly a copy of the large value at that path in
     /// the state `before`.
-    pub(super) fn check(&self, engine: Engine<'_>, before: &Tree, path: &[Atom], built: &Tree) {
+    pub(super) fn check(&self, engine: JsEngine<'_>, before: &Tree, path: &[Atom], built: &Tree) {
         let mut old = before;
         for name in path {
             match find(engine, old, name) {
@@ -90,7 +91,7 @@ impl Advice {
         if old.len() < LARGE || old.is_list() != built.is_list() {
             return;
         }
-        let Difference { kept, changed, added, removed } = difference(old, built);
+        let EntryCounts { kept, changed, added, removed } = difference(old, built);
         let touched = changed + added + removed;
         let path = path.iter().fold("state".to_owned(), |path, name| path + &step(engine, name));
         let mut seen = self.seen();
@@ -115,12 +116,12 @@ impl Advice {
         self.seen().warnings.clone()
     }
 
-    fn seen(&self) -> std::sync::MutexGuard<'_, Seen> {
+    fn seen(&self) -> std::sync::MutexGuard<'_, CopyFindings> {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Seen {
+impl CopyFindings {
     fn warn(&mut self, advice: String) {
         tracing::warn!(target: "conflux_script::check", "{advice}");
         self.warnings.push(advice);
@@ -128,13 +129,13 @@ impl Seen {
 }
 
 /// Returns the script's current `file:line`.
-fn where_it_runs(engine: Engine<'_>) -> Option<String> {
-    let stack = engine.ask("whereAmI", &engine.undefined()).ok().filter(|stack| stack.kind() == Kind::Text)?;
+fn where_it_runs(engine: JsEngine<'_>) -> Option<String> {
+    let stack = engine.ask("whereAmI", &engine.undefined()).ok().filter(|stack| stack.kind() == JsValueKind::Text)?;
     source_location::of_stack(&engine.with_text(&stack, |text| String::from_utf8_lossy(text).into_owned()).ok()?)
 }
 
-fn difference(old: &Tree, new: &Tree) -> Difference {
-    let mut found = Difference::default();
+fn difference(old: &Tree, new: &Tree) -> EntryCounts {
+    let mut found = EntryCounts::default();
     if old.is_list() {
         let ahead = old.items().zip(new.items()).take_while(|(a, b)| a.has_same_json(b)).count();
         let longer = old.len().max(new.len());
@@ -165,16 +166,16 @@ fn difference(old: &Tree, new: &Tree) -> Difference {
 }
 
 /// Formats one path segment in JavaScript syntax.
-fn step(engine: Engine<'_>, name: &Atom) -> String {
+fn step(engine: JsEngine<'_>, name: &Atom) -> String {
     let shown = engine.with_key(name, |key| match key {
-        Key::Index(index) => format!("[{index}]"),
-        Key::Name(name) => {
+        PropertyKey::Index(index) => format!("[{index}]"),
+        PropertyKey::Name(name) => {
             let name = String::from_utf8_lossy(name);
             let is_plain = !name.starts_with(|c: char| c.is_ascii_digit())
                 && name.chars().all(|c| c.is_alphanumeric() || matches!(c, '_' | '$'));
             if is_plain && !name.is_empty() { format!(".{name}") } else { format!("[{name:?}]") }
         }
-        Key::Symbol => String::new(),
+        PropertyKey::Symbol => String::new(),
     });
     shown.unwrap_or_default()
 }

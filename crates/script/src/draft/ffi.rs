@@ -1,7 +1,7 @@
 //! Wrappers for the QuickJS functions that drafts need and rquickjs has no safe API for.
 //!
 //! All unsafe code of drafts is here and in `class.rs`. It is sound because:
-//! - The engine runs on one thread at a time. An [`Engine`] exists only during a callback from the engine, or while
+//! - The engine runs on one thread at a time. A [`JsEngine`] exists only during a callback from the engine, or while
 //!   the heap's lock is held.
 //! - A [`Held`] value and an [`Atom`] each own one reference, which they release on drop. Views hold them and are
 //!   themselves held by the engine, so none outlives its runtime.
@@ -29,7 +29,7 @@ impl From<Thrown> for rquickjs::Error {
 
 /// A handle to QuickJS, valid while this thread has exclusive access to it.
 #[derive(Clone, Copy)]
-pub(super) struct Engine<'a> {
+pub(super) struct JsEngine<'a> {
     context: NonNull<JSContext>,
     runtime: NonNull<JSRuntime>,
     marker: PhantomData<&'a ()>,
@@ -47,8 +47,9 @@ pub(super) struct Atom {
     runtime: NonNull<JSRuntime>,
 }
 
+/// The type of a JavaScript value, with the value itself if it is a boolean or a number.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Kind {
+pub(super) enum JsValueKind {
     Undefined,
     Null,
     Bool(bool),
@@ -61,33 +62,33 @@ pub(super) enum Kind {
 
 /// A decoded property name.
 #[derive(Clone, Copy)]
-pub(super) enum Key<'a> {
+pub(super) enum PropertyKey<'a> {
     Index(u32),
     /// UTF-8, except for lone surrogates.
     Name(&'a [u8]),
     Symbol,
 }
 
-/// The bit that marks an atom as an array index rather than an interned name. See [`Engine::checks_numbers`].
+/// The bit that marks an atom as an array index rather than an interned name. See [`JsEngine::checks_numbers`].
 const IS_NUMBER: JSAtom = 1 << 31;
 
 const LENGTH: JSAtom = qjs::JS_ATOM_length as JSAtom;
 
-impl<'a> Engine<'a> {
-    pub(super) fn of(ctx: &'a Ctx<'_>) -> Engine<'a> {
+impl<'a> JsEngine<'a> {
+    pub(super) fn of(ctx: &'a Ctx<'_>) -> JsEngine<'a> {
         // SAFETY: a `Ctx` proves that the heap is locked and its context is alive.
-        unsafe { Engine::new(ctx.as_raw().as_ptr()) }
+        unsafe { JsEngine::new(ctx.as_raw().as_ptr()) }
     }
 
     /// # Safety
     /// For `'a`, the context must be alive and this thread must have exclusive access to its runtime.
-    pub(super) unsafe fn new(context: *mut JSContext) -> Engine<'a> {
+    pub(super) unsafe fn new(context: *mut JSContext) -> JsEngine<'a> {
         // SAFETY: guaranteed by the caller. A context always has a runtime.
         let runtime = unsafe { qjs::JS_GetRuntime(context) };
         let context = NonNull::new(context);
         let runtime = NonNull::new(runtime);
         let (context, runtime) = context.zip(runtime).expect("the engine gives no null for either");
-        Engine { context, runtime, marker: PhantomData }
+        JsEngine { context, runtime, marker: PhantomData }
     }
 
     fn raw(self) -> *mut JSContext {
@@ -221,16 +222,16 @@ impl<'a> Engine<'a> {
     }
 
     /// Calls `see` with the decoded atom.
-    pub(super) fn with_key<R>(self, atom: &Atom, see: impl FnOnce(Key<'_>) -> R) -> Result<R, Thrown> {
+    pub(super) fn with_key<R>(self, atom: &Atom, see: impl FnOnce(PropertyKey<'_>) -> R) -> Result<R, Thrown> {
         if atom.raw & IS_NUMBER != 0 {
-            return Ok(see(Key::Index(atom.raw & !IS_NUMBER)));
+            return Ok(see(PropertyKey::Index(atom.raw & !IS_NUMBER)));
         }
         // SAFETY: the atom is alive; we own the result.
         let name = unsafe { self.result(qjs::JS_AtomToValue(self.raw(), atom.raw)) }?;
-        if name.kind() == Kind::Text {
-            self.with_text(&name, |name| see(Key::Name(name)))
+        if name.kind() == JsValueKind::Text {
+            self.with_text(&name, |name| see(PropertyKey::Name(name)))
         } else {
-            Ok(see(Key::Symbol))
+            Ok(see(PropertyKey::Symbol))
         }
     }
 
@@ -441,19 +442,19 @@ fn whole(number: f64) -> Option<i32> {
 }
 
 impl OwnedValue {
-    pub(super) fn kind(&self) -> Kind {
+    pub(super) fn kind(&self) -> JsValueKind {
         let raw = self.raw;
         // SAFETY: a value's tag says which part of it may be read.
         unsafe {
             match qjs::JS_VALUE_GET_NORM_TAG(raw) {
-                qjs::JS_TAG_INT => Kind::Number(f64::from(qjs::JS_VALUE_GET_INT(raw))),
-                qjs::JS_TAG_FLOAT64 => Kind::Number(qjs::JS_VALUE_GET_FLOAT64(raw)),
-                qjs::JS_TAG_BOOL => Kind::Bool(qjs::JS_VALUE_GET_BOOL(raw)),
-                qjs::JS_TAG_NULL => Kind::Null,
-                qjs::JS_TAG_UNDEFINED => Kind::Undefined,
-                qjs::JS_TAG_OBJECT => Kind::Object,
-                _ if qjs::JS_IsString(raw) => Kind::Text,
-                _ => Kind::Other,
+                qjs::JS_TAG_INT => JsValueKind::Number(f64::from(qjs::JS_VALUE_GET_INT(raw))),
+                qjs::JS_TAG_FLOAT64 => JsValueKind::Number(qjs::JS_VALUE_GET_FLOAT64(raw)),
+                qjs::JS_TAG_BOOL => JsValueKind::Bool(qjs::JS_VALUE_GET_BOOL(raw)),
+                qjs::JS_TAG_NULL => JsValueKind::Null,
+                qjs::JS_TAG_UNDEFINED => JsValueKind::Undefined,
+                qjs::JS_TAG_OBJECT => JsValueKind::Object,
+                _ if qjs::JS_IsString(raw) => JsValueKind::Text,
+                _ => JsValueKind::Other,
             }
         }
     }
@@ -462,7 +463,7 @@ impl OwnedValue {
     pub(super) fn is(&self, other: &OwnedValue) -> bool {
         // SAFETY: pointers are read only from objects, and only compared.
         let at = |held: &OwnedValue| unsafe { qjs::JS_VALUE_GET_PTR(held.raw) };
-        self.kind() == Kind::Object && other.kind() == Kind::Object && at(self) == at(other)
+        self.kind() == JsValueKind::Object && other.kind() == JsValueKind::Object && at(self) == at(other)
     }
 
     pub(super) fn raw(&self) -> JSValue {

@@ -6,11 +6,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use super::lookup::with_name;
 use crate::draft::access::Lent;
 use crate::draft::copy_lint::LARGE;
-use crate::draft::ffi::{Atom, Engine, Key, Kind, OwnedValue, Thrown};
-use crate::draft::overlay::Entry;
-use crate::draft::recording::Access;
-use crate::draft::types::{Drafts, Inner, View};
-use crate::tree::{Builder, Tree};
+use crate::draft::ffi::{Atom, JsEngine, JsValueKind, OwnedValue, PropertyKey, Thrown};
+use crate::draft::overlay::OverlayEntry;
+use crate::draft::recording::StateAccess;
+use crate::draft::types::{Drafts, Inner, TreeView};
+use crate::tree::{ObjectBuilder, Tree};
 
 /// Maximum nesting depth, as in `values.js`. Like all limits, it applies only on the leader.
 pub(crate) const DEPTH_MAX: usize = 100;
@@ -19,7 +19,7 @@ pub(crate) const DEPTH_MAX: usize = 100;
 const TEXT_LONG: usize = 4096;
 
 /// Why a value cannot be a state.
-pub(crate) enum Refused {
+pub(crate) enum ValueRefusal {
     /// The value contains something that JSON cannot represent, or nests too deeply.
     NotJson,
     /// An exception is pending.
@@ -29,33 +29,34 @@ pub(crate) enum Refused {
     ChangeIsLost,
 }
 
-impl From<Thrown> for Refused {
+impl From<Thrown> for ValueRefusal {
     fn from(_: Thrown) -> Self {
-        Refused::Thrown
+        ValueRefusal::Thrown
     }
 }
 
 /// A change to one property or item of a tree.
-enum Change {
+enum PropertyChange {
     Put(Tree),
     Remove,
-    Inside(Changes),
+    Inside(PropertyChanges),
 }
 
-type Changes = Vec<(Atom, Change)>;
+/// The changes to one object or list, by property name.
+type PropertyChanges = Vec<(Atom, PropertyChange)>;
 
 /// A copy of the changes that the script has made so far to one object or list. Copied because reading a value can run
 /// script code, which may make further changes.
-struct Changed {
+struct ChangedObject {
     tree: Tree,
     /// Whether keys were added or removed.
     has_other_names: bool,
-    changes: Changes,
+    changes: PropertyChanges,
 }
 
 /// The conversion of one script value to a tree or to JSON.
 pub(super) struct Settling<'a> {
-    pub(super) engine: Engine<'a>,
+    pub(super) engine: JsEngine<'a>,
     pub(super) drafts: &'a Drafts,
     is_limited: bool,
     /// Whether lone surrogates pass, because the caller replaces them.
@@ -65,23 +66,27 @@ pub(super) struct Settling<'a> {
     /// Approximate size of the tree so far, in bytes.
     bytes: usize,
     /// The path to the current value. Tracked only while warnings about large copies are enabled.
-    path: Option<Path>,
+    path: Option<ChangePath>,
     /// Number of changed objects and lists of the state that were visited. Fewer than the reducer changed means that a
     /// change would be lost.
     seen: u64,
 }
 
 impl<'a> Settling<'a> {
-    pub(super) fn new(engine: Engine<'a>, drafts: &'a Drafts, is_limited: bool) -> Settling<'a> {
+    pub(super) fn new(engine: JsEngine<'a>, drafts: &'a Drafts, is_limited: bool) -> Settling<'a> {
         Settling { engine, drafts, is_limited, keeps_surrogates: false, steps: 0, bytes: 0, path: None, seen: 0 }
     }
 
     /// Computes the next state from the reducer's return value `returned`, or from `draft`, its writable state
     /// argument, if it returned nothing. If the value is not a valid state, the error contains `returned`.
-    pub(super) fn finish(&mut self, draft: &OwnedValue, returned: OwnedValue) -> Result<Tree, (Refused, OwnedValue)> {
+    pub(super) fn finish(
+        &mut self,
+        draft: &OwnedValue,
+        returned: OwnedValue,
+    ) -> Result<Tree, (ValueRefusal, OwnedValue)> {
         let root = self.drafts.view(draft);
-        self.path = self.drafts.advice.is_watched().then(|| Path::new(root));
-        let returned_nothing = returned.kind() == Kind::Undefined;
+        self.path = self.drafts.advice.is_watched().then(|| ChangePath::new(root));
+        let returned_nothing = returned.kind() == JsValueKind::Undefined;
         let is_draft = returned.is(draft) || returned_nothing && root.is_some();
         let left = if is_draft { draft } else { &returned };
         let (mut tree, changes) = match self.left(left, is_draft) {
@@ -99,15 +104,15 @@ impl<'a> Settling<'a> {
         // Decoding names may allocate. Rollback is no longer possible, so the memory limit is lifted.
         match self.drafts.memory.without_bound(|| apply(self.engine, &mut tree, changes)) {
             Ok(()) => Ok(tree),
-            Err(Thrown) => Err((Refused::Thrown, self.engine.undefined())),
+            Err(Thrown) => Err((ValueRefusal::Thrown, self.engine.undefined())),
         }
     }
 
     /// Returns the tree of `value` and the changes that remain to be applied to it.
-    fn left(&mut self, value: &OwnedValue, is_draft: bool) -> Result<(Tree, Changes), Refused> {
+    fn left(&mut self, value: &OwnedValue, is_draft: bool) -> Result<(Tree, PropertyChanges), ValueRefusal> {
         let left = match self.drafts.view(value) {
             Some(view) => {
-                let Changed { tree, changes, .. } = self.changes(view, 0)?;
+                let ChangedObject { tree, changes, .. } = self.changes(view, 0)?;
                 (tree, changes)
             }
             None => (self.value(value, 0)?, Vec::new()),
@@ -116,32 +121,36 @@ impl<'a> Settling<'a> {
         // a part changed in place, such as `list.sort()`, hardly intends it to become the whole state.
         let changed = self.drafts.changed.load(Relaxed);
         let is_part = self.drafts.view(value).is_some_and(|view| matches!(view.lent(), Lent::Draft(_)));
-        if !is_draft && (self.seen < changed || is_part && changed > 0) { Err(Refused::ChangeIsLost) } else { Ok(left) }
-    }
-
-    /// Converts `value`, which is nested `depth` levels deep, to a tree.
-    pub(super) fn value(&mut self, value: &OwnedValue, depth: usize) -> Result<Tree, Refused> {
-        self.steps(1)?;
-        match value.kind() {
-            Kind::Null => Ok(Tree::Null),
-            Kind::Bool(flag) => Ok(Tree::Bool(flag)),
-            Kind::Number(number) if number.is_finite() => Ok(Tree::number(number)),
-            Kind::Text => self.text(value),
-            Kind::Object => match self.drafts.view(value) {
-                Some(view) => self.view(view, depth),
-                None if depth >= DEPTH_MAX || self.engine.is_function(value) => Err(Refused::NotJson),
-                None if self.engine.is_array(value) => self.list(value, depth),
-                None => self.object(value, depth),
-            },
-            Kind::Undefined | Kind::Number(_) | Kind::Other => Err(Refused::NotJson),
+        if !is_draft && (self.seen < changed || is_part && changed > 0) {
+            Err(ValueRefusal::ChangeIsLost)
+        } else {
+            Ok(left)
         }
     }
 
-    fn text(&mut self, text: &OwnedValue) -> Result<Tree, Refused> {
+    /// Converts `value`, which is nested `depth` levels deep, to a tree.
+    pub(super) fn value(&mut self, value: &OwnedValue, depth: usize) -> Result<Tree, ValueRefusal> {
+        self.steps(1)?;
+        match value.kind() {
+            JsValueKind::Null => Ok(Tree::Null),
+            JsValueKind::Bool(flag) => Ok(Tree::Bool(flag)),
+            JsValueKind::Number(number) if number.is_finite() => Ok(Tree::number(number)),
+            JsValueKind::Text => self.text(value),
+            JsValueKind::Object => match self.drafts.view(value) {
+                Some(view) => self.view(view, depth),
+                None if depth >= DEPTH_MAX || self.engine.is_function(value) => Err(ValueRefusal::NotJson),
+                None if self.engine.is_array(value) => self.list(value, depth),
+                None => self.object(value, depth),
+            },
+            JsValueKind::Undefined | JsValueKind::Number(_) | JsValueKind::Other => Err(ValueRefusal::NotJson),
+        }
+    }
+
+    fn text(&mut self, text: &OwnedValue) -> Result<Tree, ValueRefusal> {
         let (tree, length) =
             self.engine.with_text(text, |text| (self.accepts(text).then(|| Tree::text(text)), text.len()))?;
         self.takes(length)?;
-        tree.ok_or(Refused::NotJson)
+        tree.ok_or(ValueRefusal::NotJson)
     }
 
     /// Returns whether a string or key may be stored. A lone surrogate is not valid UTF-8.
@@ -149,12 +158,12 @@ impl<'a> Settling<'a> {
         self.keeps_surrogates || std::str::from_utf8(text).is_ok()
     }
 
-    fn view(&mut self, view: &View, depth: usize) -> Result<Tree, Refused> {
+    fn view(&mut self, view: &TreeView, depth: usize) -> Result<Tree, ValueRefusal> {
         // A view is valid at the depth where it was lent. A script can nest views in each other without limit.
         if depth >= DEPTH_MAX.max(view.depth + 1) {
-            return Err(Refused::NotJson);
+            return Err(ValueRefusal::NotJson);
         }
-        let Changed { mut tree, changes, .. } = self.changes(view, depth)?;
+        let ChangedObject { mut tree, changes, .. } = self.changes(view, depth)?;
         if self.is_limited && depth > view.depth {
             let mut checked = Ok(());
             let is_deeper = tree.is_deeper_than(DEPTH_MAX - depth, &mut |values| {
@@ -163,14 +172,14 @@ impl<'a> Settling<'a> {
             });
             checked?;
             if is_deeper {
-                return Err(Refused::NotJson);
+                return Err(ValueRefusal::NotJson);
             }
         }
         apply(self.engine, &mut tree, changes)?;
         Ok(tree)
     }
 
-    fn list(&mut self, list: &OwnedValue, depth: usize) -> Result<Tree, Refused> {
+    fn list(&mut self, list: &OwnedValue, depth: usize) -> Result<Tree, ValueRefusal> {
         let length = self.length(list)?;
         let mut items = Vec::with_capacity(length);
         for nth in (0..).take(length) {
@@ -182,12 +191,12 @@ impl<'a> Settling<'a> {
         Ok(list)
     }
 
-    fn object(&mut self, object: &OwnedValue, depth: usize) -> Result<Tree, Refused> {
+    fn object(&mut self, object: &OwnedValue, depth: usize) -> Result<Tree, ValueRefusal> {
         let names = self.names(object)?;
-        let mut properties = Builder::with_capacity(names.len());
+        let mut properties = ObjectBuilder::with_capacity(names.len());
         for name in names {
             let value = self.engine.property(object, &name)?;
-            if value.kind() == Kind::Undefined {
+            if value.kind() == JsValueKind::Undefined {
                 continue;
             }
             let value = self.below(&name, |settling| settling.value(&value, depth + 1))?;
@@ -221,33 +230,33 @@ impl<'a> Settling<'a> {
     }
 
     /// Returns the length of a plain array. Refuses arrays with holes or extra properties.
-    pub(super) fn length(&self, list: &OwnedValue) -> Result<usize, Refused> {
+    pub(super) fn length(&self, list: &OwnedValue) -> Result<usize, ValueRefusal> {
         let names = self.engine.names(list)?;
         let length = names.len().saturating_sub(1);
         let is_plain = self.engine.prototype(list)?.is(&self.engine.class_prototype(self.drafts.classes.list))
             && self.engine.property(list, &self.engine.length())?.kind() == self.engine.number(length).kind()
             && (!self.drafts.checks_properties()
                 || self.is_plain(list, names.iter().filter(|name| !name.is_length()))?);
-        if is_plain { Ok(length) } else { Err(Refused::NotJson) }
+        if is_plain { Ok(length) } else { Err(ValueRefusal::NotJson) }
     }
 
     /// Returns the keys of a plain object, and refuses other objects. Does not check the values.
-    pub(super) fn names(&self, object: &OwnedValue) -> Result<Vec<Atom>, Refused> {
+    pub(super) fn names(&self, object: &OwnedValue) -> Result<Vec<Atom>, ValueRefusal> {
         let prototype = self.engine.prototype(object)?;
         let names = self.engine.names(object)?;
         let of_literals = self.engine.class_prototype(self.drafts.classes.object);
-        let is_plain = (prototype.kind() == Kind::Null || prototype.is(&of_literals))
+        let is_plain = (prototype.kind() == JsValueKind::Null || prototype.is(&of_literals))
             && (!self.drafts.checks_properties() || self.is_plain(object, names.iter())?);
-        if is_plain { Ok(names) } else { Err(Refused::NotJson) }
+        if is_plain { Ok(names) } else { Err(ValueRefusal::NotJson) }
     }
 
     /// Calls `see` with a name as UTF-8. Refuses symbols and lone surrogates.
-    pub(super) fn named(&self, name: &Atom, see: impl FnOnce(&[u8])) -> Result<(), Refused> {
+    pub(super) fn named(&self, name: &Atom, see: impl FnOnce(&[u8])) -> Result<(), ValueRefusal> {
         self.engine.with_key(name, |key| {
             match key {
-                Key::Index(index) => see(itoa::Buffer::new().format(index).as_bytes()),
-                Key::Name(name) if self.accepts(name) => see(name),
-                Key::Name(_) | Key::Symbol => return Err(Refused::NotJson),
+                PropertyKey::Index(index) => see(itoa::Buffer::new().format(index).as_bytes()),
+                PropertyKey::Name(name) if self.accepts(name) => see(name),
+                PropertyKey::Name(_) | PropertyKey::Symbol => return Err(ValueRefusal::NotJson),
             }
             Ok(())
         })?
@@ -258,47 +267,53 @@ impl<'a> Settling<'a> {
     }
 
     /// Collects the script's changes to the object or list `view`.
-    fn changes(&mut self, view: &View, depth: usize) -> Result<Changed, Refused> {
+    fn changes(&mut self, view: &TreeView, depth: usize) -> Result<ChangedObject, ValueRefusal> {
         view.holds(self.engine)?;
-        view.record(Access::Conversion, None);
+        view.record(StateAccess::Conversion, None);
         view.gather(self.engine)?;
         let (tree, has_other_names, entries): (_, _, Vec<_>) = {
             let inner = &mut *view.inner.borrow_mut();
             if std::mem::replace(&mut inner.is_busy, true) {
-                return Err(Refused::NotJson);
+                return Err(ValueRefusal::NotJson);
             }
             self.seen += u64::from(std::mem::take(&mut inner.is_changed));
             (inner.tree.clone(), inner.before.is_some(), inner.values.iter().collect())
         };
         // Earlier releases committed keys with lone surrogates, so only the leader refuses them.
         let has_new_keys = self.is_limited && !tree.is_list() && (has_other_names || view.lent() == Lent::Copy);
-        let mut written = entries.iter().filter(|entry| entry.is_written && entry.value.kind() != Kind::Undefined);
+        let mut written =
+            entries.iter().filter(|entry| entry.is_written && entry.value.kind() != JsValueKind::Undefined);
         let keys = if has_new_keys { written.try_for_each(|entry| self.named(&entry.name, |_| ())) } else { Ok(()) };
         let changes = keys.and_then(|()| self.changes_of(tree.is_list(), &entries, depth));
         view.inner.borrow_mut().is_busy = false;
-        Ok(Changed { tree, has_other_names, changes: changes? })
+        Ok(ChangedObject { tree, has_other_names, changes: changes? })
     }
 
-    fn changes_of(&mut self, is_list: bool, entries: &[Entry], depth: usize) -> Result<Changes, Refused> {
+    fn changes_of(
+        &mut self,
+        is_list: bool,
+        entries: &[OverlayEntry],
+        depth: usize,
+    ) -> Result<PropertyChanges, ValueRefusal> {
         let mut changes = Vec::with_capacity(entries.len());
         for entry in entries {
             let change = match self.drafts.view(&entry.value) {
                 Some(part) if !entry.is_written => {
                     let changed = self.below(&entry.name, |settling| settling.changes(part, depth + 1))?;
-                    let Changed { mut tree, has_other_names, changes: inside } = changed;
+                    let ChangedObject { mut tree, has_other_names, changes: inside } = changed;
                     match (has_other_names, inside.is_empty()) {
                         (true, _) => {
                             apply(self.engine, &mut tree, inside)?;
-                            Change::Put(tree)
+                            PropertyChange::Put(tree)
                         }
                         // Unchanged.
                         (false, true) => continue,
-                        (false, false) => Change::Inside(inside),
+                        (false, false) => PropertyChange::Inside(inside),
                     }
                 }
                 // `undefined` removes a property. In a list it would leave a hole.
-                _ if entry.value.kind() == Kind::Undefined && !is_list => Change::Remove,
-                _ => Change::Put(self.below(&entry.name, |settling| settling.value(&entry.value, depth + 1))?),
+                _ if entry.value.kind() == JsValueKind::Undefined && !is_list => PropertyChange::Remove,
+                _ => PropertyChange::Put(self.below(&entry.name, |settling| settling.value(&entry.value, depth + 1))?),
             };
             changes.push((entry.name.clone(), change));
         }
@@ -306,7 +321,7 @@ impl<'a> Settling<'a> {
     }
 
     /// Counts visited values and periodically checks the limits, which the engine cannot do while Rust code runs.
-    pub(super) fn steps(&mut self, count: usize) -> Result<(), Refused> {
+    pub(super) fn steps(&mut self, count: usize) -> Result<(), ValueRefusal> {
         let before = self.steps;
         self.steps += count;
         self.bytes += count * size_of::<Tree>();
@@ -314,12 +329,12 @@ impl<'a> Settling<'a> {
     }
 
     /// Counts a string of `length` bytes toward the memory limit, and checks the limits if it is long.
-    pub(super) fn takes(&mut self, length: usize) -> Result<(), Refused> {
+    pub(super) fn takes(&mut self, length: usize) -> Result<(), ValueRefusal> {
         self.bytes += length;
         if length > TEXT_LONG { self.check_limits() } else { Ok(()) }
     }
 
-    fn check_limits(&self) -> Result<(), Refused> {
+    fn check_limits(&self) -> Result<(), ValueRefusal> {
         if !self.drafts.memory.grants(self.bytes) {
             self.engine.throw_out_of_memory();
         } else if self.drafts.watch.stops() {
@@ -327,20 +342,20 @@ impl<'a> Settling<'a> {
         } else {
             return Ok(());
         }
-        Err(Refused::Thrown)
+        Err(ValueRefusal::Thrown)
     }
 }
 
 /// Applies the script's changes to one object or list of the state.
-fn apply(engine: Engine<'_>, tree: &mut Tree, changes: Changes) -> Result<(), Thrown> {
+fn apply(engine: JsEngine<'_>, tree: &mut Tree, changes: PropertyChanges) -> Result<(), Thrown> {
     for (name, change) in changes {
         engine.with_key(&name, |key| match change {
-            Change::Put(new) => {
+            PropertyChange::Put(new) => {
                 change_at(tree, key, |old| *old = new);
                 Ok(())
             }
-            Change::Inside(changes) => change_at(tree, key, |old| apply(engine, old, changes)),
-            Change::Remove => {
+            PropertyChange::Inside(changes) => change_at(tree, key, |old| apply(engine, old, changes)),
+            PropertyChange::Remove => {
                 with_name(key, |name| tree.remove(name));
                 Ok(())
             }
@@ -350,9 +365,9 @@ fn apply(engine: Engine<'_>, tree: &mut Tree, changes: Changes) -> Result<(), Th
 }
 
 /// Changes the value at `key` in place.
-fn change_at<R>(tree: &mut Tree, key: Key<'_>, change: impl FnOnce(&mut Tree) -> R) -> R {
+fn change_at<R>(tree: &mut Tree, key: PropertyKey<'_>, change: impl FnOnce(&mut Tree) -> R) -> R {
     let changed = match key {
-        Key::Index(nth) if tree.is_list() => tree.change_item(nth as usize, change),
+        PropertyKey::Index(nth) if tree.is_list() => tree.change_item(nth as usize, change),
         key => with_name(key, |name| tree.change(name, change)),
     };
     changed.expect("the name came to the tree when it was written to")
@@ -360,7 +375,7 @@ fn change_at<R>(tree: &mut Tree, key: Key<'_>, change: impl FnOnce(&mut Tree) ->
 
 /// Releases the references to the state that `view` and its nested views hold, once the reducer has returned. Returns
 /// the view's original value, or `None` if it was not the reducer's to change.
-fn release_state(drafts: &Drafts, view: &View) -> Option<Tree> {
+fn release_state(drafts: &Drafts, view: &TreeView) -> Option<Tree> {
     if !matches!(view.lent(), Lent::Draft(_)) {
         return None;
     }
@@ -377,14 +392,14 @@ fn release_state(drafts: &Drafts, view: &View) -> Option<Tree> {
 }
 
 /// Context for warnings about large copies: the previous state and the path to the current value.
-pub(super) struct Path {
+pub(super) struct ChangePath {
     pub(super) before: Tree,
     pub(super) names: Vec<Atom>,
 }
 
-impl Path {
-    pub(super) fn new(draft: Option<&View>) -> Path {
+impl ChangePath {
+    pub(super) fn new(draft: Option<&TreeView>) -> ChangePath {
         let before = draft.map(|draft| draft.inner.borrow().original().clone());
-        Path { before: before.unwrap_or_default(), names: Vec::new() }
+        ChangePath { before: before.unwrap_or_default(), names: Vec::new() }
     }
 }

@@ -9,8 +9,8 @@ use std::sync::{Mutex, PoisonError};
 use rquickjs::qjs::{self, JSAtom};
 use serde::de::{DeserializeSeed, Deserializer, SeqAccess, Visitor};
 
-use crate::base::json::{BuildResult, DEPTH_MAX, Maker, Scalar, Walk};
-use crate::draft::ffi::{Atom, Engine, OwnedValue, Thrown};
+use crate::base::json::{BuildResult, DEPTH_MAX, JsonWalk, Maker, Scalar};
+use crate::draft::ffi::{Atom, JsEngine, OwnedValue, Thrown};
 use crate::tree::Tree;
 
 /// Limits on the number and length of cached names, which are kept for the life of the heap.
@@ -27,10 +27,11 @@ const FROZEN: u32 = qjs::JS_PROP_ENUMERABLE;
 
 /// A heap's cache of property names.
 #[derive(Default)]
-pub(super) struct Names(Mutex<Known>);
+pub(super) struct NameCache(Mutex<KnownNames>);
 
+/// The contents of a [`NameCache`].
 #[derive(Default)]
-struct Known {
+struct KnownNames {
     names: Vec<(Box<[u8]>, JSAtom)>,
     /// Index of the name that is expected next: the one cached after the last match.
     next: usize,
@@ -38,8 +39,8 @@ struct Known {
     is_new: bool,
 }
 
-impl Known {
-    fn atom(&mut self, engine: Engine<'_>, name: &[u8]) -> Result<Atom, Thrown> {
+impl KnownNames {
+    fn atom(&mut self, engine: JsEngine<'_>, name: &[u8]) -> Result<Atom, Thrown> {
         let is_it = |nth: &usize| &*self.names[*nth].0 == name;
         let nth = Some(self.next).filter(|nth| *nth < self.names.len() && is_it(nth));
         if let Some(nth) = nth.or_else(|| (0..self.names.len()).find(is_it)) {
@@ -56,21 +57,21 @@ impl Known {
     }
 }
 
-impl Names {
+impl NameCache {
     /// Parses a JSON array of arguments. Returns `None` if the caller should fall back to QuickJS's own parser, as for
     /// duplicate keys or very deep nesting. A QuickJS error is left as the pending exception.
-    pub(super) fn arguments(&self, engine: Engine<'_>, text: &str) -> Option<Vec<OwnedValue>> {
+    pub(super) fn arguments(&self, engine: JsEngine<'_>, text: &str) -> Option<Vec<OwnedValue>> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let maker = &mut Values { engine, known: &mut known, flags: WRITABLE };
-        let arguments = Arguments(Walk { maker, levels: DEPTH_MAX + 1 });
+        let maker = &mut JsValueMaker { engine, known: &mut known, flags: WRITABLE };
+        let arguments = ArgumentsVisitor(JsonWalk { maker, levels: DEPTH_MAX + 1 });
         serde_json::Deserializer::from_str(text).deserialize_seq(arguments).ok()
     }
 
     /// Parses an action and freezes it. Returns `None` if the caller should fall back to QuickJS's own parser.
-    pub(super) fn action(&self, engine: Engine<'_>, text: &str) -> Option<OwnedValue> {
+    pub(super) fn action(&self, engine: JsEngine<'_>, text: &str) -> Option<OwnedValue> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let maker = &mut Values { engine, known: &mut known, flags: FROZEN };
-        let walk = Walk { maker, levels: DEPTH_MAX + 1 };
+        let maker = &mut JsValueMaker { engine, known: &mut known, flags: FROZEN };
+        let walk = JsonWalk { maker, levels: DEPTH_MAX + 1 };
         let action = walk.deserialize(&mut serde_json::Deserializer::from_str(text)).ok()?;
         if std::mem::take(&mut known.is_new) {
             remember_shapes(engine, &action).ok()?;
@@ -81,8 +82,8 @@ impl Names {
 
 /// Keeps alive the QuickJS shapes (hidden classes) that an object passes through as its properties are added. Otherwise
 /// the engine frees a shape with its last object, and rebuilds it for the next one.
-fn remember_shapes(engine: Engine<'_>, object: &OwnedValue) -> Result<(), Thrown> {
-    if engine.is_array(object) || object.kind() != crate::draft::ffi::Kind::Object {
+fn remember_shapes(engine: JsEngine<'_>, object: &OwnedValue) -> Result<(), Thrown> {
+    if engine.is_array(object) || object.kind() != crate::draft::ffi::JsValueKind::Object {
         return Ok(());
     }
     let names = engine.names(object)?;
@@ -102,13 +103,13 @@ fn remember_shapes(engine: Engine<'_>, object: &OwnedValue) -> Result<(), Thrown
 }
 
 /// Builds QuickJS values while JSON is parsed.
-struct Values<'a, 'e> {
-    engine: Engine<'e>,
-    known: &'a mut Known,
+struct JsValueMaker<'a, 'e> {
+    engine: JsEngine<'e>,
+    known: &'a mut KnownNames,
     flags: u32,
 }
 
-impl Maker for Values<'_, '_> {
+impl Maker for JsValueMaker<'_, '_> {
     type Value = OwnedValue;
     type Object = OwnedValue;
     type Name = Atom;
@@ -160,9 +161,9 @@ impl From<Thrown> for &'static str {
 }
 
 /// Parses a JSON array into a `Vec` of its items.
-struct Arguments<'a, 'e>(Walk<'a, Values<'a, 'e>>);
+struct ArgumentsVisitor<'a, 'e>(JsonWalk<'a, JsValueMaker<'a, 'e>>);
 
-impl<'de> Visitor<'de> for Arguments<'_, '_> {
+impl<'de> Visitor<'de> for ArgumentsVisitor<'_, '_> {
     type Value = Vec<OwnedValue>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

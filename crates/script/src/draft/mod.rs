@@ -28,21 +28,25 @@ use rquickjs::{Ctx, Object, Value};
 use self::access::Lent;
 use self::copy_lint::Advice;
 use self::copy_lint::LARGE;
-use self::ffi::{Atom, Engine, OwnedValue, Thrown};
+use self::ffi::{Atom, JsEngine, OwnedValue, Thrown};
 use self::finalize::Settling;
-pub(crate) use self::finalize::{DEPTH_MAX, Refused};
-use self::from_json::Names;
+pub(crate) use self::finalize::{DEPTH_MAX, ValueRefusal};
+use self::from_json::NameCache;
 use self::immer::Immer;
 pub(crate) use self::types::Drafts;
-use self::types::{Classes, Inner, METHODS, Symbols, View};
+use self::types::{Classes, Inner, METHODS, Symbols, TreeView};
 use crate::tree::Tree;
 use crate::world::memory::Memory;
-use crate::world::watchdog::Watch;
+use crate::world::watchdog::ScriptWatchdog;
 
 impl Drafts {
     /// Registers with QuickJS the object and list classes through which a script sees its state.
-    pub(crate) fn install(ctx: &Ctx<'_>, memory: &Arc<Memory>, watch: &Arc<Watch>) -> rquickjs::Result<Arc<Drafts>> {
-        let engine = Engine::of(ctx);
+    pub(crate) fn install(
+        ctx: &Ctx<'_>,
+        memory: &Arc<Memory>,
+        watch: &Arc<ScriptWatchdog>,
+    ) -> rquickjs::Result<Arc<Drafts>> {
+        let engine = JsEngine::of(ctx);
         assert!(
             engine.checks_numbers(),
             "the JavaScript engine numbers property names differently than this crate expects"
@@ -75,7 +79,7 @@ impl Drafts {
             action: AtomicU64::default(),
             changed: AtomicU64::default(),
             symbols,
-            names: Names::default(),
+            names: NameCache::default(),
             closely: AtomicBool::new(false),
             immer: Immer::default(),
             advice: Advice::default(),
@@ -99,7 +103,7 @@ impl Drafts {
 
     /// Restores the unchanged state that [`draft`](Self::draft) moved out of `state`.
     pub(crate) fn take_back(&self, ctx: &Ctx<'_>, draft: &Value<'_>, state: &mut Tree) {
-        let draft = Engine::of(ctx).hold_value(draft);
+        let draft = JsEngine::of(ctx).hold_value(draft);
         if let Some(view) = self.view(&draft) {
             let Inner { before, tree, .. } = &mut *view.inner.borrow_mut();
             *state = before.take().unwrap_or_else(|| std::mem::take(tree));
@@ -107,9 +111,9 @@ impl Drafts {
     }
 
     fn shown<'js>(self: &Arc<Self>, ctx: &Ctx<'js>, state: Tree, lent: Lent) -> rquickjs::Result<Value<'js>> {
-        let engine = Engine::of(ctx);
+        let engine = JsEngine::of(ctx);
         let shown = match state.is_object() || state.is_list() {
-            true => View::new(engine, self, state, lent, 0).and_then(|view| self.show(engine, view)),
+            true => TreeView::new(engine, self, state, lent, 0).and_then(|view| self.show(engine, view)),
             false => engine.scalar(&state),
         };
         Ok(engine.value(ctx, shown?))
@@ -123,21 +127,21 @@ impl Drafts {
 
     /// Returns whether `value` is a native array or a list backed by the state.
     pub(crate) fn is_array(&self, value: &Value<'_>) -> bool {
-        let engine = Engine::of(value.ctx());
+        let engine = JsEngine::of(value.ctx());
         let held = engine.hold_value(value);
-        engine.is_array(&held) || self.view(&held).is_some_and(View::is_list)
+        engine.is_array(&held) || self.view(&held).is_some_and(TreeView::is_list)
     }
 
     /// Returns the part of the state that `value` shows, if it is a read-only view.
     pub(crate) fn stored(&self, value: &Value<'_>) -> Option<Tree> {
-        let held = Engine::of(value.ctx()).hold_value(value);
+        let held = JsEngine::of(value.ctx()).hold_value(value);
         self.view(&held).filter(|view| view.lent() == Lent::Read).map(|view| view.inner.borrow().tree.clone())
     }
 
     /// Returns a shallow copy of `value` if it is a tree-backed object or, with `is_list`, a tree-backed list. Returns
     /// `undefined` for any other value.
     pub(crate) fn copy<'js>(&self, value: &Value<'js>, is_list: bool) -> rquickjs::Result<Value<'js>> {
-        let engine = Engine::of(value.ctx());
+        let engine = JsEngine::of(value.ctx());
         let held = engine.hold_value(value);
         let copy = match self.view(&held).filter(|view| view.is_list() == is_list) {
             Some(view) => view.copy(engine, &held, None).and_then(|copy| self.show(engine, copy))?,
@@ -148,7 +152,7 @@ impl Drafts {
 
     /// Copies the items `from..to` of a tree-backed list into a new list.
     pub(crate) fn slice<'js>(&self, list: &Value<'js>, from: usize, to: usize) -> rquickjs::Result<Value<'js>> {
-        let engine = Engine::of(list.ctx());
+        let engine = JsEngine::of(list.ctx());
         let held = engine.hold_value(list);
         let view = self.view(&held).ok_or(rquickjs::Error::Unknown)?;
         let part = view.copy(engine, &held, Some((from, to))).and_then(|part| self.show(engine, part));
@@ -158,7 +162,7 @@ impl Drafts {
     /// Appends the items of the tree-backed list `other` to `copy`, a shallow copy of such a list. Returns `false` if
     /// either is another kind of value.
     pub(crate) fn append<'js>(&self, copy: &Value<'js>, other: &Value<'js>) -> rquickjs::Result<bool> {
-        let engine = Engine::of(copy.ctx());
+        let engine = JsEngine::of(copy.ctx());
         let copy = engine.hold_value(copy);
         let other = engine.hold_value(other);
         match (self.view(&copy), self.view(&other)) {
@@ -178,7 +182,7 @@ impl Drafts {
         removed: usize,
         items: &[Value<'js>],
     ) -> rquickjs::Result<()> {
-        let engine = Engine::of(list.ctx());
+        let engine = JsEngine::of(list.ctx());
         let list = engine.hold_value(list);
         let items: Vec<_> = items.iter().map(|item| engine.hold_value(item)).collect();
         let view = self.view(&list).ok_or(rquickjs::Error::Unknown)?;
@@ -187,7 +191,7 @@ impl Drafts {
 
     /// Given a part of a reducer's writable state, returns its value from before the current action, read-only.
     pub(crate) fn original<'js>(self: &Arc<Self>, draft: Value<'js>) -> rquickjs::Result<Value<'js>> {
-        let held = Engine::of(draft.ctx()).hold_value(&draft);
+        let held = JsEngine::of(draft.ctx()).hold_value(&draft);
         let Some(view) = self.view(&held) else { return Ok(draft) };
         let before = view.inner.borrow().original().clone();
         self.lend(draft.ctx(), &before)
@@ -209,13 +213,13 @@ impl Drafts {
     /// change it while it loads. Returns `undefined` for a small or invalid value, which stays as it is.
     pub(crate) fn initial<'js>(self: &Arc<Self>, value: &Value<'js>) -> rquickjs::Result<Value<'js>> {
         let ctx = value.ctx();
-        let engine = Engine::of(ctx);
+        let engine = JsEngine::of(ctx);
         let mut settling = Settling::new(engine, self, true);
         match settling.value(&engine.hold_value(value), 0) {
             Ok(tree) if settling.steps >= LARGE => self.shown(ctx, tree, Lent::Copy),
             // An invalid value is reported later, when the initial state is read.
-            Ok(_) | Err(Refused::NotJson | Refused::ChangeIsLost) => Ok(Value::new_undefined(ctx.clone())),
-            Err(Refused::Thrown) => Err(rquickjs::Error::Exception),
+            Ok(_) | Err(ValueRefusal::NotJson | ValueRefusal::ChangeIsLost) => Ok(Value::new_undefined(ctx.clone())),
+            Err(ValueRefusal::Thrown) => Err(rquickjs::Error::Exception),
         }
     }
 
@@ -223,15 +227,15 @@ impl Drafts {
     pub(crate) fn text(&self, value: &Value<'_>) -> rquickjs::Result<Option<String>> {
         match self.json(value) {
             Ok(text) => Ok(Some(text)),
-            Err(Refused::NotJson | Refused::ChangeIsLost) => Ok(None),
-            Err(Refused::Thrown) => Err(rquickjs::Error::Exception),
+            Err(ValueRefusal::NotJson | ValueRefusal::ChangeIsLost) => Ok(None),
+            Err(ValueRefusal::Thrown) => Err(rquickjs::Error::Exception),
         }
     }
 
     /// Makes the tree-backed `value` read-only, with `tree` as its contents. Returns `false` if it is an ordinary
     /// JavaScript value.
     pub(crate) fn seal(&self, value: &Value<'_>, tree: &Tree) -> bool {
-        let held = Engine::of(value.ctx()).hold_value(value);
+        let held = JsEngine::of(value.ctx()).hold_value(value);
         self.view(&held).map(|view| view.seal(tree.clone())).is_some()
     }
 
@@ -243,7 +247,7 @@ impl Drafts {
     /// Answers `Object.isFrozen` in constant time. Returns `None` unless `value` is tree-backed and the state is
     /// currently presented to the Immer library as frozen.
     pub(crate) fn is_frozen(&self, value: &Value<'_>) -> Option<bool> {
-        let held = Engine::of(value.ctx()).hold_value(value);
+        let held = JsEngine::of(value.ctx()).hold_value(value);
         let view = self.view(&held).filter(|_| self.immer.sees_frozen_state())?;
         Some(view.lent() != Lent::Copy || view.inner.borrow().is_frozen)
     }
@@ -251,7 +255,7 @@ impl Drafts {
     /// Implements `Object.freeze` in constant time for a tree-backed copy, while the state is presented to the Immer
     /// library as frozen. Returns whether it froze `value`.
     pub(crate) fn freeze(&self, value: &Value<'_>) -> bool {
-        let engine = Engine::of(value.ctx());
+        let engine = JsEngine::of(value.ctx());
         let held = engine.hold_value(value);
         let copy = self.view(&held).filter(|view| view.lent() == Lent::Copy && self.immer.sees_frozen_state());
         let Some(copy) = copy else { return false };
@@ -268,11 +272,11 @@ impl Drafts {
         self.changed.load(Relaxed) > 0
     }
 
-    fn show(&self, engine: Engine<'_>, view: View) -> Result<OwnedValue, Thrown> {
+    fn show(&self, engine: JsEngine<'_>, view: TreeView) -> Result<OwnedValue, Thrown> {
         self.classes.show(engine, view)
     }
 
-    fn view<'a>(&self, value: &'a OwnedValue) -> Option<&'a View> {
+    fn view<'a>(&self, value: &'a OwnedValue) -> Option<&'a TreeView> {
         self.classes.view(value)
     }
 
@@ -280,7 +284,7 @@ impl Drafts {
     /// Returns `None` if `name` is not such a property.
     fn special(
         &self,
-        engine: Engine<'_>,
+        engine: JsEngine<'_>,
         object: &OwnedValue,
         name: &Atom,
         is_list: bool,
@@ -310,36 +314,36 @@ impl Drafts {
         draft: &Value<'js>,
         returned: Value<'js>,
         is_limited: bool,
-    ) -> Result<Tree, (Refused, Value<'js>)> {
+    ) -> Result<Tree, (ValueRefusal, Value<'js>)> {
         let ctx = &draft.ctx().clone();
-        let engine = Engine::of(ctx);
+        let engine = JsEngine::of(ctx);
         let draft = engine.hold_value(draft);
         let returned = engine.take_value(returned);
         let finished = Settling::new(engine, self, is_limited).finish(&draft, returned);
         finished.map_err(|(why, returned)| (why, engine.value(ctx, returned)))
     }
 
-    pub(crate) fn tree(&self, value: &Value<'_>) -> Result<Tree, Refused> {
-        let engine = Engine::of(value.ctx());
+    pub(crate) fn tree(&self, value: &Value<'_>) -> Result<Tree, ValueRefusal> {
+        let engine = JsEngine::of(value.ctx());
         Settling::new(engine, self, true).value(&engine.hold_value(value), 0)
     }
 
     /// Like [`tree`](Self::tree), but does not visit the parts of the state in `value`. The caller must limit the depth.
-    pub(crate) fn shared_tree(&self, value: &Value<'_>) -> Result<Tree, Refused> {
-        let engine = Engine::of(value.ctx());
+    pub(crate) fn shared_tree(&self, value: &Value<'_>) -> Result<Tree, ValueRefusal> {
+        let engine = JsEngine::of(value.ctx());
         Settling::new(engine, self, false).value(&engine.hold_value(value), 0)
     }
 
-    pub(crate) fn json(&self, value: &Value<'_>) -> Result<String, Refused> {
-        let engine = Engine::of(value.ctx());
+    pub(crate) fn json(&self, value: &Value<'_>) -> Result<String, ValueRefusal> {
+        let engine = JsEngine::of(value.ctx());
         let mut text = Vec::with_capacity(128);
         Settling::new(engine, self, true).write(&engine.hold_value(value), 0, &mut text)?;
-        String::from_utf8(text).map_err(|_| Refused::NotJson)
+        String::from_utf8(text).map_err(|_| ValueRefusal::NotJson)
     }
 
     /// Like [`json`](Self::json), but replaces each lone surrogate with U+FFFD, in strings and in keys.
-    pub(crate) fn lossy_json(&self, value: &Value<'_>) -> Result<String, Refused> {
-        let engine = Engine::of(value.ctx());
+    pub(crate) fn lossy_json(&self, value: &Value<'_>) -> Result<String, ValueRefusal> {
+        let engine = JsEngine::of(value.ctx());
         let mut text = Vec::with_capacity(128);
         let mut settling = Settling::new(engine, self, true);
         settling.keeps_surrogates = true;
@@ -349,14 +353,14 @@ impl Drafts {
 
     /// Parses a JSON array of arguments. Returns `None` if the engine's parser has to be used instead.
     pub(crate) fn arguments<'js>(&self, ctx: &Ctx<'js>, text: &str) -> Option<Vec<Value<'js>>> {
-        let engine = Engine::of(ctx);
+        let engine = JsEngine::of(ctx);
         let arguments = self.names.arguments(engine, text)?;
         Some(arguments.into_iter().map(|argument| engine.value(ctx, argument)).collect())
     }
 
     /// Parses an action and freezes it. Returns `None` if the engine's parser has to be used instead.
     pub(crate) fn action<'js>(&self, ctx: &Ctx<'js>, text: &str) -> Option<Value<'js>> {
-        let engine = Engine::of(ctx);
+        let engine = JsEngine::of(ctx);
         self.names.action(engine, text).map(|action| engine.value(ctx, action))
     }
 }

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 
 use rquickjs::qjs::JSAtom;
 
-use crate::draft::ffi::{Atom, Engine, OwnedValue};
+use crate::draft::ffi::{Atom, JsEngine, OwnedValue};
 
 /// A JavaScript value that takes precedence over one stored property or list item of the state.
 #[derive(Clone)]
-pub(super) struct Entry {
+pub(super) struct OverlayEntry {
     pub(super) name: Atom,
     pub(super) value: OwnedValue,
     /// Whether the script wrote the value. Otherwise it is a cached wrapper of the nested object or list stored under
@@ -20,18 +20,18 @@ pub(super) struct Entry {
 /// The written and cached JavaScript values of one object or list of the state. A splice renumbers only the side with
 /// fewer items, so a long queue stays cheap.
 #[derive(Clone, Default)]
-pub(super) struct Values {
+pub(super) struct Overlay {
     /// The entries, keyed by their name's atom id plus the offset `moved`, which lets a splice renumber many at once.
-    entries: BTreeMap<JSAtom, Entry>,
+    entries: BTreeMap<JSAtom, OverlayEntry>,
     moved: JSAtom,
 }
 
-impl Values {
+impl Overlay {
     pub(super) fn len(&self) -> usize {
         self.entries.len()
     }
 
-    pub(super) fn get(&self, name: &Atom) -> Option<&Entry> {
+    pub(super) fn get(&self, name: &Atom) -> Option<&OverlayEntry> {
         self.entries.get(&self.key(name))
     }
 
@@ -40,17 +40,17 @@ impl Values {
     }
 
     /// Returns the previous entry, if any.
-    pub(super) fn insert(&mut self, entry: Entry) -> Option<Entry> {
+    pub(super) fn insert(&mut self, entry: OverlayEntry) -> Option<OverlayEntry> {
         let key = self.key(&entry.name);
         let name = entry.name.clone();
-        self.entries.insert(key, entry).map(|before| Entry { name, ..before })
+        self.entries.insert(key, entry).map(|before| OverlayEntry { name, ..before })
     }
 
-    pub(super) fn remove(&mut self, name: &Atom) -> Option<Entry> {
-        self.entries.remove(&self.key(name)).map(|entry| Entry { name: name.clone(), ..entry })
+    pub(super) fn remove(&mut self, name: &Atom) -> Option<OverlayEntry> {
+        self.entries.remove(&self.key(name)).map(|entry| OverlayEntry { name: name.clone(), ..entry })
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = Entry> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = OverlayEntry> {
         self.entries.iter().map(|(key, entry)| self.named(*key, entry.clone()))
     }
 
@@ -59,19 +59,19 @@ impl Values {
     }
 
     /// Returns the entries of the items `from..to`, renumbered from 0.
-    pub(super) fn part(&self, engine: Engine<'_>, from: usize, to: usize) -> Values {
+    pub(super) fn part(&self, engine: JsEngine<'_>, from: usize, to: usize) -> Overlay {
         let first = self.key(&index(engine, from));
         let entries = self.entries.range(first..self.key(&index(engine, to.max(from))));
         let entries = entries.map(|(key, entry)| (*key, entry.clone())).collect();
         // The entry with the key `first` becomes item 0.
-        Values { entries, moved: first.wrapping_sub(index(engine, 0).raw()) }
+        Overlay { entries, moved: first.wrapping_sub(index(engine, 0).raw()) }
     }
 
     /// Appends the entries of another list to this list of `length` items.
-    pub(super) fn append(&mut self, engine: Engine<'_>, length: usize, other: &Values) {
+    pub(super) fn append(&mut self, engine: JsEngine<'_>, length: usize, other: &Overlay) {
         for entry in other.iter() {
             let nth = entry.name.index().expect("a list has items only");
-            self.insert(Entry { name: index(engine, nth + length), ..entry });
+            self.insert(OverlayEntry { name: index(engine, nth + length), ..entry });
         }
     }
 
@@ -79,12 +79,12 @@ impl Values {
     /// `length` items.
     pub(super) fn splice(
         &mut self,
-        engine: Engine<'_>,
+        engine: JsEngine<'_>,
         length: usize,
         at: usize,
         removed: usize,
         added: usize,
-    ) -> Vec<Entry> {
+    ) -> Vec<OverlayEntry> {
         let first = self.key(&index(engine, at));
         let behind = self.key(&index(engine, at + removed));
         let gone: Vec<_> = self.entries.range(first..behind).map(|(key, _)| *key).collect();
@@ -116,15 +116,15 @@ impl Values {
     }
 
     /// Updates an entry's name to its current index.
-    fn named(&self, key: JSAtom, entry: Entry) -> Entry {
+    fn named(&self, key: JSAtom, entry: OverlayEntry) -> OverlayEntry {
         match key.wrapping_sub(self.moved) {
             name if name == entry.name.raw() => entry,
-            name => Entry { name: entry.name.other_item(name), ..entry },
+            name => OverlayEntry { name: entry.name.other_item(name), ..entry },
         }
     }
 }
 
 /// Returns the atom of a list index.
-pub(super) fn index(engine: Engine<'_>, nth: usize) -> Atom {
+pub(super) fn index(engine: JsEngine<'_>, nth: usize) -> Atom {
     engine.index(u32::try_from(nth).expect("a list has fewer items"))
 }

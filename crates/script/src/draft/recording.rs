@@ -8,10 +8,10 @@ use std::sync::Arc;
 use rquickjs::{Ctx, Value};
 
 use super::lookup::with_name;
-use crate::draft::ffi::{Atom, Engine, Key, Thrown};
-use crate::draft::types::{Drafts, Seen, View};
+use crate::draft::ffi::{Atom, JsEngine, PropertyKey, Thrown};
+use crate::draft::types::{Drafts, ObjectReads, TreeView};
 use crate::tree::Tree;
-use crate::tree::reads::{Fact, ReadSet, Step};
+use crate::tree::reads::{ChildKey, Fact, ReadSet};
 
 /// An object or list of which more keys are read counts as read whole.
 const KEYS_MAX: usize = 64;
@@ -21,7 +21,7 @@ const READS_MAX: usize = 256;
 
 /// The ways in which a script can read the state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Access {
+pub(crate) enum StateAccess {
     Value,
     Existence,
     Length,
@@ -35,51 +35,51 @@ pub(crate) enum Access {
 #[cfg(test)]
 thread_local! {
     /// A planted bug: accesses of this kind are not recorded.
-    pub(crate) static MISSED: std::cell::Cell<Option<Access>> = const { std::cell::Cell::new(None) };
+    pub(crate) static MISSED: std::cell::Cell<Option<StateAccess>> = const { std::cell::Cell::new(None) };
 }
 
-impl View {
+impl TreeView {
     pub(super) fn is_recording(&self) -> bool {
-        matches!(*self.seen.borrow(), Seen::Keys { .. })
+        matches!(*self.seen.borrow(), ObjectReads::Keys { .. })
     }
 
     pub(super) fn start_recording(&self) {
-        self.seen.replace(Seen::Keys { keys: Vec::new(), has_length: false });
+        self.seen.replace(ObjectReads::Keys { keys: Vec::new(), has_length: false });
     }
 
     /// Records an access to the key `name`, or else to the whole value.
     #[inline]
-    pub(super) fn record(&self, access: Access, name: Option<&Atom>) {
+    pub(super) fn record(&self, access: StateAccess, name: Option<&Atom>) {
         if !self.is_recording() {
             return;
         }
         let is_list = self.is_list();
-        let access = if is_list && name.is_some_and(Atom::is_length) { Access::Length } else { access };
+        let access = if is_list && name.is_some_and(Atom::is_length) { StateAccess::Length } else { access };
         #[cfg(test)]
         if MISSED.get() == Some(access) {
             return;
         }
         let seen = &mut *self.seen.borrow_mut();
-        let Seen::Keys { keys, has_length } = seen else { return };
+        let ObjectReads::Keys { keys, has_length } = seen else { return };
         match name {
-            Some(_) if access == Access::Length => *has_length = true,
+            Some(_) if access == StateAccess::Length => *has_length = true,
             // A method of lists.
             Some(name) if is_list && name.index().is_none() => {}
             Some(name) => match keys.iter().position(|(known, _)| known.raw() == name.raw()) {
-                Some(nth) => keys[nth].1 |= access == Access::Value,
-                None if keys.len() < KEYS_MAX => keys.push((name.clone(), access == Access::Value)),
-                None => *seen = Seen::Whole,
+                Some(nth) => keys[nth].1 |= access == StateAccess::Value,
+                None if keys.len() < KEYS_MAX => keys.push((name.clone(), access == StateAccess::Value)),
+                None => *seen = ObjectReads::Whole,
             },
-            None => *seen = Seen::Whole,
+            None => *seen = ObjectReads::Whole,
         }
     }
 
-    fn collect(&self, engine: Engine<'_>, step: Step, reads: &mut ReadSet) -> Result<(), Thrown> {
-        let seen = self.seen.replace(Seen::Whole);
+    fn collect(&self, engine: JsEngine<'_>, step: ChildKey, reads: &mut ReadSet) -> Result<(), Thrown> {
+        let seen = self.seen.replace(ObjectReads::Whole);
         let inner = self.inner.borrow();
         let tree = &inner.tree;
         let (keys, has_length) = match seen {
-            Seen::Keys { keys, has_length } if reads.0.len() + keys.len() < READS_MAX => (keys, has_length),
+            ObjectReads::Keys { keys, has_length } if reads.0.len() + keys.len() < READS_MAX => (keys, has_length),
             _ => {
                 reads.0.push((step, Fact::Is(tree.clone())));
                 return Ok(());
@@ -93,15 +93,17 @@ impl View {
         });
         for (name, is_value) in keys {
             let (step, found, is_symbol) = engine.with_key(&name, |key| match key {
-                Key::Index(nth) if tree.is_list() => (Step::Item(nth as usize), tree.item(nth as usize), false),
+                PropertyKey::Index(nth) if tree.is_list() => {
+                    (ChildKey::Item(nth as usize), tree.item(nth as usize), false)
+                }
                 key => with_name(key, |name| {
-                    (Step::Property(Tree::text(name.text())), tree.get(name), matches!(key, Key::Symbol))
+                    (ChildKey::Property(Tree::text(name.text())), tree.get(name), matches!(key, PropertyKey::Symbol))
                 }),
             })?;
             let part = inner.values.get(&name).filter(|_| is_value).and_then(|entry| self.drafts.view(&entry.value));
             match (part, found) {
                 // No state has a symbol as a key. An object has no items, so this fact always holds.
-                _ if is_symbol => reads.0.push((Step::Item(0), Fact::Missing)),
+                _ if is_symbol => reads.0.push((ChildKey::Item(0), Fact::Missing)),
                 (Some(part), _) => part.collect(engine, step, reads)?,
                 (None, Some(value)) => {
                     reads.0.push((step, if is_value { Fact::Is(value.clone()) } else { Fact::Exists }))
@@ -117,17 +119,17 @@ impl Drafts {
     /// Like [`lend`](Self::lend), and records the reads for [`reads`](Self::reads).
     pub(crate) fn lend_recording<'js>(self: &Arc<Self>, ctx: &Ctx<'js>, state: &Tree) -> rquickjs::Result<Value<'js>> {
         let lent = self.lend(ctx, state)?;
-        self.view(&Engine::of(ctx).hold_value(&lent)).into_iter().for_each(View::start_recording);
+        self.view(&JsEngine::of(ctx).hold_value(&lent)).into_iter().for_each(TreeView::start_recording);
         Ok(lent)
     }
 
     /// Ends the recording, and returns what was read of `state` through `lent`.
     pub(crate) fn reads(&self, lent: &Value<'_>, state: &Tree) -> rquickjs::Result<ReadSet> {
-        let engine = Engine::of(lent.ctx());
+        let engine = JsEngine::of(lent.ctx());
         let mut reads = ReadSet::default();
         match self.view(&engine.hold_value(lent)) {
-            Some(view) => view.collect(engine, Step::Root, &mut reads)?,
-            None => reads.0.push((Step::Root, Fact::Is(state.clone()))),
+            Some(view) => view.collect(engine, ChildKey::Root, &mut reads)?,
+            None => reads.0.push((ChildKey::Root, Fact::Is(state.clone()))),
         }
         Ok(reads)
     }

@@ -1,31 +1,33 @@
 //! Serializes script values directly to JSON, without building a tree. Used for actions, which are small and
 //! frequent.
 
-use crate::draft::ffi::{Kind, OwnedValue};
-use crate::draft::finalize::{DEPTH_MAX, Refused, Settling};
+use crate::draft::ffi::{JsValueKind, OwnedValue};
+use crate::draft::finalize::{DEPTH_MAX, Settling, ValueRefusal};
 use crate::tree::{self, push_number, push_quoted};
 
 impl Settling<'_> {
     /// Appends the JSON of `value`, which is nested `depth` levels deep.
-    pub(super) fn write(&mut self, value: &OwnedValue, depth: usize, text: &mut Vec<u8>) -> Result<(), Refused> {
+    pub(super) fn write(&mut self, value: &OwnedValue, depth: usize, text: &mut Vec<u8>) -> Result<(), ValueRefusal> {
         self.steps(1)?;
         match value.kind() {
-            Kind::Null => text.extend_from_slice(b"null"),
-            Kind::Bool(flag) => text.extend_from_slice(if flag { b"true" } else { b"false" }),
-            Kind::Number(number) if number.is_finite() => push_number(text, number + 0.0),
-            Kind::Text => {
+            JsValueKind::Null => text.extend_from_slice(b"null"),
+            JsValueKind::Bool(flag) => text.extend_from_slice(if flag { b"true" } else { b"false" }),
+            JsValueKind::Number(number) if number.is_finite() => push_number(text, number + 0.0),
+            JsValueKind::Text => {
                 let length = text.len();
                 let is_whole = self.engine.with_text(value, |string| {
                     push_quoted(text, string);
                     self.accepts(string)
                 })?;
                 self.takes(text.len() - length)?;
-                return if is_whole { Ok(()) } else { Err(Refused::NotJson) };
+                return if is_whole { Ok(()) } else { Err(ValueRefusal::NotJson) };
             }
             // A part of the state.
-            Kind::Object if self.drafts.view(value).is_some() => self.value(value, depth)?.append_text(text),
-            Kind::Object if depth >= DEPTH_MAX || self.engine.is_function(value) => return Err(Refused::NotJson),
-            Kind::Object if self.engine.is_array(value) => {
+            JsValueKind::Object if self.drafts.view(value).is_some() => self.value(value, depth)?.append_text(text),
+            JsValueKind::Object if depth >= DEPTH_MAX || self.engine.is_function(value) => {
+                return Err(ValueRefusal::NotJson);
+            }
+            JsValueKind::Object if self.engine.is_array(value) => {
                 let mut separator = b'[';
                 for nth in (0..).take(self.length(value)?) {
                     text.push(std::mem::replace(&mut separator, b','));
@@ -33,11 +35,11 @@ impl Settling<'_> {
                 }
                 text.extend_from_slice(if separator == b'[' { b"[]" } else { b"]" });
             }
-            Kind::Object => {
+            JsValueKind::Object => {
                 let mut separator = b'{';
                 for name in self.names(value)? {
                     let inner = self.engine.property(value, &name)?;
-                    if inner.kind() == Kind::Undefined {
+                    if inner.kind() == JsValueKind::Undefined {
                         continue;
                     }
                     text.push(std::mem::replace(&mut separator, b','));
@@ -47,14 +49,14 @@ impl Settling<'_> {
                 }
                 text.extend_from_slice(if separator == b'{' { b"{}" } else { b"}" });
             }
-            Kind::Undefined | Kind::Number(_) | Kind::Other => return Err(Refused::NotJson),
+            JsValueKind::Undefined | JsValueKind::Number(_) | JsValueKind::Other => return Err(ValueRefusal::NotJson),
         }
         Ok(())
     }
 }
 
 /// Replaces the lone surrogates in JSON text with U+FFFD. Of keys that become equal, the last one wins.
-pub(super) fn well_formed(mut json: Vec<u8>) -> Result<String, Refused> {
+pub(super) fn well_formed(mut json: Vec<u8>) -> Result<String, ValueRefusal> {
     for at in 0..json.len() {
         // The engine writes a lone surrogate as three bytes, as UTF-8 would if it allowed them.
         if let [0xED, 0xA0..=0xBF, _, ..] = json[at..] {
@@ -62,5 +64,5 @@ pub(super) fn well_formed(mut json: Vec<u8>) -> Result<String, Refused> {
         }
     }
     let tree = std::str::from_utf8(&json).ok().and_then(|json| tree::read(json).ok());
-    tree.and_then(|tree| String::from_utf8(tree.to_json()).ok()).ok_or(Refused::NotJson)
+    tree.and_then(|tree| String::from_utf8(tree.to_json()).ok()).ok_or(ValueRefusal::NotJson)
 }

@@ -10,28 +10,28 @@ use rquickjs::qjs::{JSAtom, JSClassID};
 
 use super::immer::Immer;
 use crate::draft::access::Lent;
-use crate::draft::aliases::{Edit, Origins};
+use crate::draft::aliases::{CopyOrigins, ListSplice};
 use crate::draft::copy_lint::Advice;
 use crate::draft::ffi::{Atom, OwnedValue};
-use crate::draft::from_json::Names;
-use crate::draft::overlay::{Entry, Values};
+use crate::draft::from_json::NameCache;
+use crate::draft::overlay::{Overlay, OverlayEntry};
 use crate::tree::Tree;
 use crate::world::memory::Memory;
-use crate::world::watchdog::Watch;
+use crate::world::watchdog::ScriptWatchdog;
 
 /// The context shared by all views of one JavaScript heap. A view is a JavaScript object backed by part of the state; a
 /// draft is a view that a reducer may change.
 pub(crate) struct Drafts {
     pub(super) classes: Classes,
     pub(super) memory: Arc<Memory>,
-    pub(super) watch: Arc<Watch>,
+    pub(super) watch: Arc<ScriptWatchdog>,
     /// The number of the current action. Drafts of earlier actions are invalid.
     pub(crate) action: AtomicU64,
     /// How many objects and lists of the state the current reducer run has changed.
     pub(super) changed: AtomicU64,
     /// Atom ids of the extra properties that views provide, such as `toJSON`.
     pub(crate) symbols: Symbols,
-    pub(super) names: Names,
+    pub(super) names: NameCache,
     /// Set if getters or non-enumerable properties may exist, so that every property must be checked.
     pub(crate) closely: AtomicBool,
     pub(crate) immer: Immer,
@@ -57,14 +57,14 @@ pub(crate) struct Symbols {
 pub(crate) const METHODS: [&str; 5] = ["shift", "unshift", "splice", "slice", "concat"];
 
 /// The bytes charged to the JavaScript heap's memory limit for one view. They are released on drop.
-pub(crate) struct Account {
+pub(crate) struct MemoryCharge {
     memory: Arc<Memory>,
     bytes: usize,
 }
 
-impl Account {
-    pub(crate) fn new(drafts: &Drafts) -> Account {
-        Account { memory: drafts.memory.clone(), bytes: 0 }
+impl MemoryCharge {
+    pub(crate) fn new(drafts: &Drafts) -> MemoryCharge {
+        MemoryCharge { memory: drafts.memory.clone(), bytes: 0 }
     }
 
     pub(crate) fn take(&mut self, bytes: usize) -> bool {
@@ -77,23 +77,24 @@ impl Account {
     }
 }
 
-impl Drop for Account {
+impl Drop for MemoryCharge {
     fn drop(&mut self) {
         self.memory.give_back(self.bytes);
     }
 }
 
-pub(super) struct View {
+/// The Rust side of a JavaScript object or list that is backed by a part of the state.
+pub(super) struct TreeView {
     pub(crate) drafts: Arc<Drafts>,
     pub(super) lent: Cell<Lent>,
     /// The view's nesting depth in the state when the view was created.
     pub(crate) depth: usize,
     pub(crate) inner: RefCell<Inner>,
-    pub(super) seen: RefCell<Seen>,
+    pub(super) seen: RefCell<ObjectReads>,
 }
 
 /// The reads of one object or list. See `recording.rs`.
-pub(super) enum Seen {
+pub(super) enum ObjectReads {
     /// Everything counts as read, so nothing is recorded.
     Whole,
     /// The keys that were read, each with whether its value was, and not only its existence.
@@ -105,10 +106,10 @@ pub(super) struct Inner {
     pub(super) tree: Tree,
     /// The tree before any keys were added or removed.
     pub(super) before: Option<Tree>,
-    pub(super) values: Values,
+    pub(super) values: Overlay,
     /// For a shallow copy, the views that it was made from and shares its nested objects with. A copy of a copy
     /// inherits them, so the intermediate copy need not be kept alive.
-    pub(crate) origins: Origins,
+    pub(crate) origins: CopyOrigins,
     /// Whether this is a shallow copy of another view. Every value in it that `origins` does not cover was written by
     /// the script.
     pub(crate) is_copied: bool,
@@ -123,13 +124,13 @@ pub(super) struct Inner {
     pub(super) is_changed: bool,
     /// Set while the view is being traversed, to detect cycles.
     pub(super) is_busy: bool,
-    pub(crate) account: Account,
+    pub(crate) account: MemoryCharge,
 }
 
 /// The changes to a view since it was first copied.
 #[derive(Default)]
 pub(super) struct Since {
-    pub(crate) edits: Vec<Edit>,
+    pub(crate) edits: Vec<ListSplice>,
     /// Views of nested objects that were removed or replaced, keyed by the length of `edits` at that time and their
     /// last property name.
     pub(crate) gone: BTreeMap<(usize, JSAtom), (Atom, OwnedValue)>,
@@ -143,6 +144,6 @@ pub(super) struct Classes {
 }
 
 /// Approximate heap memory charged for a view and for each of its entries.
-pub(crate) const VIEW_BYTES: usize = size_of::<View>() + 16;
+pub(crate) const VIEW_BYTES: usize = size_of::<TreeView>() + 16;
 
-pub(crate) const ENTRY_BYTES: usize = size_of::<Entry>() + 16;
+pub(crate) const ENTRY_BYTES: usize = size_of::<OverlayEntry>() + 16;

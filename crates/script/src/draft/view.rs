@@ -17,12 +17,12 @@ use rquickjs::qjs;
 
 use super::lookup::{find, with_name};
 use crate::draft::access::Lent;
-use crate::draft::aliases::{Edit, Origins};
+use crate::draft::aliases::{CopyOrigins, ListSplice};
 use crate::draft::copy_lint::LARGE;
-use crate::draft::ffi::{Atom, Engine, Key, Kind, OwnedValue, Thrown};
-use crate::draft::overlay::{Entry, Values, index};
-use crate::draft::recording::Access;
-use crate::draft::types::{Account, Drafts, ENTRY_BYTES, Inner, Seen, VIEW_BYTES, View};
+use crate::draft::ffi::{Atom, JsEngine, JsValueKind, OwnedValue, PropertyKey, Thrown};
+use crate::draft::overlay::{Overlay, OverlayEntry, index};
+use crate::draft::recording::StateAccess;
+use crate::draft::types::{Drafts, ENTRY_BYTES, Inner, MemoryCharge, ObjectReads, TreeView, VIEW_BYTES};
 use crate::tree::Tree;
 
 /// Property flags reported to the engine.
@@ -35,23 +35,23 @@ const HOLES: &str = "a list in the state cannot have holes: push items, or write
 /// because QuickJS passes no more arguments to a function.
 const GAP_MAX: usize = 1 << 16;
 
-impl View {
+impl TreeView {
     pub(super) fn new(
-        engine: Engine<'_>,
+        engine: JsEngine<'_>,
         drafts: &Arc<Drafts>,
         tree: Tree,
         lent: Lent,
         depth: usize,
-    ) -> Result<View, Thrown> {
-        let mut account = Account::new(drafts);
+    ) -> Result<TreeView, Thrown> {
+        let mut account = MemoryCharge::new(drafts);
         if !account.take(VIEW_BYTES) {
             return Err(engine.throw_out_of_memory());
         }
         let inner = Inner {
             tree,
             before: None,
-            values: Values::default(),
-            origins: Origins::default(),
+            values: Overlay::default(),
+            origins: CopyOrigins::default(),
             is_copied: false,
             since: None,
             is_frozen: false,
@@ -61,12 +61,12 @@ impl View {
             is_busy: false,
             account,
         };
-        Ok(View {
+        Ok(TreeView {
             drafts: drafts.clone(),
             lent: Cell::new(lent),
             depth,
             inner: RefCell::new(inner),
-            seen: RefCell::new(Seen::Whole),
+            seen: RefCell::new(ObjectReads::Whole),
         })
     }
 
@@ -101,7 +101,7 @@ impl View {
     }
 
     /// Throws if the view was given to a reducer run that has ended.
-    pub(super) fn holds(&self, engine: Engine<'_>) -> Result<(), Thrown> {
+    pub(super) fn holds(&self, engine: JsEngine<'_>) -> Result<(), Thrown> {
         match self.lent() {
             Lent::Draft(action) if action != self.drafts.action.load(Relaxed) => Err(engine.throw(
                 "this part of the state was lent for one action, which is over; keep a copy of what you need, by structuredClone",
@@ -110,15 +110,15 @@ impl View {
         }
     }
 
-    pub(super) fn has(&self, engine: Engine<'_>, name: &Atom) -> Result<bool, Thrown> {
+    pub(super) fn has(&self, engine: JsEngine<'_>, name: &Atom) -> Result<bool, Thrown> {
         self.holds(engine)?;
-        self.record(Access::Existence, Some(name));
+        self.record(StateAccess::Existence, Some(name));
         let inner = self.inner.borrow();
         Ok(inner.values.has(name) || inner.find(engine, name)?.is_some() || (inner.tree.is_list() && name.is_length()))
     }
 
     /// Counts a property read, to detect a reducer that iterates over a large value and warn about copying.
-    fn was_read(&self, engine: Engine<'_>) {
+    fn was_read(&self, engine: JsEngine<'_>) {
         if !self.drafts.advice.is_watched() {
             return;
         }
@@ -135,13 +135,13 @@ impl View {
     /// Returns the value and flags of a property.
     pub(super) fn get(
         &self,
-        engine: Engine<'_>,
+        engine: JsEngine<'_>,
         object: &OwnedValue,
         name: &Atom,
     ) -> Result<Option<(OwnedValue, u32)>, Thrown> {
         self.holds(engine)?;
         self.was_read(engine);
-        self.record(Access::Value, Some(name));
+        self.record(StateAccess::Value, Some(name));
         if let Some(value) = self.drafts.special(engine, object, name, self.is_list())? {
             return Ok(Some((value, 0)));
         }
@@ -167,7 +167,7 @@ impl View {
     }
 
     /// Creates and caches the view of a nested object or list, so that its identity is stable.
-    fn part(&self, engine: Engine<'_>, name: &Atom, tree: Tree) -> Result<OwnedValue, Thrown> {
+    fn part(&self, engine: JsEngine<'_>, name: &Atom, tree: Tree) -> Result<OwnedValue, Thrown> {
         let nth = if self.is_list() { name.index().unwrap_or_default() } else { 0 };
         let origin = self.inner.borrow().origins.find(nth);
         let theirs = match origin.as_ref().and_then(|origin| Some((origin, self.drafts.view(&origin.view)?))) {
@@ -178,7 +178,7 @@ impl View {
         let part = match theirs {
             Some(part) => part,
             None => {
-                let part = View::new(engine, &self.drafts, tree, lent, self.depth + 1)?;
+                let part = TreeView::new(engine, &self.drafts, tree, lent, self.depth + 1)?;
                 if self.is_recording() {
                     part.start_recording();
                 }
@@ -191,7 +191,7 @@ impl View {
 
     /// Releases an entry that was removed or replaced. If it is a nested view and this view has copies, remembers it
     /// for them.
-    fn leave(&self, gone: Option<Entry>) {
+    fn leave(&self, gone: Option<OverlayEntry>) {
         if let Some(since) = &mut self.inner.borrow_mut().since {
             since.leave(gone.as_slice());
         }
@@ -201,7 +201,7 @@ impl View {
 
     /// Stores the JavaScript value of property `name` alongside the tree. `is_written` is `false` if it is only the
     /// cached view of a nested object or list.
-    fn keep(&self, engine: Engine<'_>, name: &Atom, value: OwnedValue, is_written: bool) -> Result<(), Thrown> {
+    fn keep(&self, engine: JsEngine<'_>, name: &Atom, value: OwnedValue, is_written: bool) -> Result<(), Thrown> {
         let is_granted = {
             let inner = &mut *self.inner.borrow_mut();
             inner.values.has(name) || inner.account.take(ENTRY_BYTES)
@@ -209,16 +209,16 @@ impl View {
         if !is_granted {
             return Err(engine.throw_out_of_memory());
         }
-        let entry = Entry { name: name.clone(), value, is_written };
+        let entry = OverlayEntry { name: name.clone(), value, is_written };
         let gone = self.inner.borrow_mut().values.insert(entry);
         self.leave(gone);
         Ok(())
     }
 
     /// Returns all keys in order.
-    pub(super) fn names(&self, engine: Engine<'_>) -> Result<Vec<Atom>, Thrown> {
+    pub(super) fn names(&self, engine: JsEngine<'_>) -> Result<Vec<Atom>, Thrown> {
         self.holds(engine)?;
-        self.record(Access::Scan, None);
+        self.record(StateAccess::Scan, None);
         let tree = self.inner.borrow().tree.clone();
         let mut names = Vec::with_capacity(tree.len() + 1);
         if tree.is_list() {
@@ -238,7 +238,7 @@ impl View {
     /// Implements `object[name] = value`. Returns `false` or throws if the assignment is not allowed.
     pub(super) fn set(
         &self,
-        engine: Engine<'_>,
+        engine: JsEngine<'_>,
         object: &OwnedValue,
         name: &Atom,
         value: &OwnedValue,
@@ -273,12 +273,12 @@ impl View {
         }
         let tree = self.inner.borrow().tree.clone();
         let place = engine.with_key(name, |key| match (key, tree.is_list()) {
-            (Key::Symbol, _) => Err("the state cannot have a property with a symbol as its key"),
-            (Key::Index(nth), true) if nth as usize > tree.len() => Err(HOLES),
-            (Key::Index(nth), true) => Ok(tree.item(nth as usize).is_some()),
-            (Key::Name(_), true) => Err("a list in the state cannot have a named property"),
+            (PropertyKey::Symbol, _) => Err("the state cannot have a property with a symbol as its key"),
+            (PropertyKey::Index(nth), true) if nth as usize > tree.len() => Err(HOLES),
+            (PropertyKey::Index(nth), true) => Ok(tree.item(nth as usize).is_some()),
+            (PropertyKey::Name(_), true) => Err("a list in the state cannot have a named property"),
             (key, false) => match with_name(key, |name| tree.get(name).is_some()) {
-                false if matches!(key, Key::Name(b"__proto__")) && flags & qjs::JS_PROP_HAS_VALUE == 0 => {
+                false if matches!(key, PropertyKey::Name(b"__proto__")) && flags & qjs::JS_PROP_HAS_VALUE == 0 => {
                     Err("an object in the state cannot have another prototype")
                 }
                 is_there => Ok(is_there),
@@ -305,12 +305,12 @@ impl View {
 
     fn set_length(
         &self,
-        engine: Engine<'_>,
+        engine: JsEngine<'_>,
         value: &OwnedValue,
         refuse: impl Fn(&str) -> Result<bool, Thrown>,
     ) -> Result<bool, Thrown> {
         let length = self.inner.borrow().tree.len();
-        let Kind::Number(wanted) = value.kind() else { return refuse("the length of a list is a number") };
+        let JsValueKind::Number(wanted) = value.kind() else { return refuse("the length of a list is a number") };
         #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "what was lost is looked at next")]
         let wanted_length = wanted as usize;
         if engine.number(wanted_length).kind() != value.kind() {
@@ -325,7 +325,7 @@ impl View {
 
     /// Extends a list to `length` items with `undefined`, as native `splice` and `unshift` do before they fill the gap.
     /// An item that stays `undefined` makes the state invalid.
-    fn grow(&self, engine: Engine<'_>, length: usize) -> Result<(), Thrown> {
+    fn grow(&self, engine: JsEngine<'_>, length: usize) -> Result<(), Thrown> {
         let present = self.inner.borrow().tree.len();
         let gap = length.saturating_sub(present);
         if gap > GAP_MAX {
@@ -343,7 +343,7 @@ impl View {
     /// Implements `list.splice(at, removed, ...items)`, without returning the removed items.
     pub(super) fn replace(
         &self,
-        engine: Engine<'_>,
+        engine: JsEngine<'_>,
         at: usize,
         removed: usize,
         items: &[OwnedValue],
@@ -360,27 +360,27 @@ impl View {
         Ok(())
     }
 
-    fn splice(&self, engine: Engine<'_>, at: usize, removed: usize, items: &[OwnedValue]) {
+    fn splice(&self, engine: JsEngine<'_>, at: usize, removed: usize, items: &[OwnedValue]) {
         let mut inner = self.inner.borrow_mut();
         let Inner { tree, before, values, origins, since, found, .. } = &mut *inner;
         *found = None;
         let gone = values.splice(engine, tree.len(), at, removed, items.len());
         if let Some(since) = since {
             since.leave(&gone);
-            since.edit(Edit { at, removed, added: items.len() });
+            since.edit(ListSplice { at, removed, added: items.len() });
         }
         before.get_or_insert_with(|| tree.clone());
-        origins.splice(tree.len(), at, removed, items.len(), &Origins::default());
+        origins.splice(tree.len(), at, removed, items.len(), &CopyOrigins::default());
         tree.splice(at, removed, Tree::list(items.iter().map(|_| Tree::Null)));
         for (nth, item) in (at..).zip(items) {
-            values.insert(Entry { name: index(engine, nth), value: item.clone(), is_written: true });
+            values.insert(OverlayEntry { name: index(engine, nth), value: item.clone(), is_written: true });
         }
         drop(inner);
         drop(gone);
         self.changes();
     }
 
-    pub(super) fn delete(&self, engine: Engine<'_>, name: &Atom) -> Result<bool, Thrown> {
+    pub(super) fn delete(&self, engine: JsEngine<'_>, name: &Atom) -> Result<bool, Thrown> {
         self.holds(engine)?;
         if !self.has(engine, name)? {
             return Ok(true);
@@ -406,7 +406,7 @@ impl View {
     /// Implements `Object.defineProperty`, and with it freezing and sealing.
     pub(super) fn define(
         &self,
-        engine: Engine<'_>,
+        engine: JsEngine<'_>,
         object: &OwnedValue,
         name: &Atom,
         value: &OwnedValue,
@@ -434,11 +434,11 @@ impl View {
         self.lent() != Lent::Read && !self.inner.borrow().is_frozen
     }
 
-    fn read_only(&self, engine: Engine<'_>, name: &Atom) -> Result<String, Thrown> {
+    fn read_only(&self, engine: JsEngine<'_>, name: &Atom) -> Result<String, Thrown> {
         let shown = engine.with_key(name, |key| match key {
-            Key::Index(index) => index.to_string(),
-            Key::Name(name) => String::from_utf8_lossy(name).into_owned(),
-            Key::Symbol => "a symbol".into(),
+            PropertyKey::Index(index) => index.to_string(),
+            PropertyKey::Name(name) => String::from_utf8_lossy(name).into_owned(),
+            PropertyKey::Symbol => "a symbol".into(),
         })?;
         // `error_hints.rs` appends the advice for all such errors.
         Ok(format!("'{shown}' is read-only"))
@@ -454,9 +454,9 @@ impl View {
     /// Adds or removes a key, saving the original tree first.
     fn change_names(
         &self,
-        engine: Engine<'_>,
+        engine: JsEngine<'_>,
         name: &Atom,
-        change: impl FnOnce(&mut Tree, Key<'_>),
+        change: impl FnOnce(&mut Tree, PropertyKey<'_>),
     ) -> Result<(), Thrown> {
         engine.with_key(name, |key| {
             let Inner { tree, before, found, .. } = &mut *self.inner.borrow_mut();
@@ -474,7 +474,7 @@ impl Inner {
     }
 
     /// Looks up `name` in the tree.
-    fn find(&self, engine: Engine<'_>, name: &Atom) -> Result<Option<&Tree>, Thrown> {
+    fn find(&self, engine: JsEngine<'_>, name: &Atom) -> Result<Option<&Tree>, Thrown> {
         find(engine, &self.tree, name)
     }
 }

@@ -15,13 +15,13 @@ use rquickjs::{Array, Atom, Ctx, Function, Object, Value};
 
 use crate::base::call::{Action, Method};
 use crate::base::json::quoted;
-use crate::draft::Refused;
+use crate::draft::ValueRefusal;
 use crate::draft::types::Drafts;
-use crate::runtime::exports::{Hook, Kind, Script, failure, function, placed, thrown, world};
+use crate::runtime::exports::{Hook, Script, ScriptKind, failure, function, placed, thrown, world};
 use crate::runtime::host::{HeapParts, PartPosition, Randomness};
 use crate::runtime::reach::{Reacher, Reaching};
 use crate::runtime::rooms::{key, named, read_room};
-use crate::tree::{Builder, Tree};
+use crate::tree::{ObjectBuilder, Tree};
 use crate::world::watchdog::Turn;
 
 /// The result of running one method: an action, nothing to do, a rejection or a failure.
@@ -45,12 +45,12 @@ pub(crate) struct BatchPosition {
 }
 
 /// The context for running one batch of calls or actions inside the JavaScript heap.
-pub(crate) struct Running<'js, 'a> {
+pub(crate) struct BatchRunner<'js, 'a> {
     ctx: Ctx<'js>,
     world: Object<'js>,
     script: &'a Script,
     /// The kind of the room in which a function runs.
-    kind: &'a Kind,
+    kind: &'a ScriptKind,
     randomness: &'a Randomness,
     reaching: &'a Reaching,
     /// Whether the leader is to learn of the rooms that calls reach.
@@ -63,7 +63,7 @@ pub(crate) struct Running<'js, 'a> {
     /// The method functions of `kind`, cached on first call.
     methods: Vec<Option<Function<'js>>>,
     reduce: Function<'js>,
-    lent: Lent<'js>,
+    lent: MethodContext<'js>,
     /// The value of `this` if the script has the older CommonJS form, whose methods receive only their arguments and no
     /// context. Otherwise `None`.
     plain_this: Option<Object<'js>>,
@@ -71,7 +71,7 @@ pub(crate) struct Running<'js, 'a> {
     origin: Option<(&'a NodeName, Value<'js>)>,
 }
 
-impl<'js, 'a> Running<'js, 'a> {
+impl<'js, 'a> BatchRunner<'js, 'a> {
     pub(crate) fn new(
         ctx: &Ctx<'js>,
         script: &'a Script,
@@ -86,7 +86,7 @@ impl<'js, 'a> Running<'js, 'a> {
         function(ctx, "clock")?.call::<_, ()>((time_ms, elapsed_ms))?;
         let kind = &script.kinds[0];
         kind.select(ctx)?;
-        Ok(Running {
+        Ok(BatchRunner {
             ctx: ctx.clone(),
             script,
             kind,
@@ -99,7 +99,7 @@ impl<'js, 'a> Running<'js, 'a> {
             state: Tree::Null,
             methods: vec![None; kind.methods.len()],
             reduce: world.get("reduce")?,
-            lent: Lent::new(world.get("methodContext")?, time_ms, elapsed_ms)?,
+            lent: MethodContext::new(world.get("methodContext")?, time_ms, elapsed_ms)?,
             plain_this: if world.get("plain")? { Some(world.get("plainThis")?) } else { None },
             origin: None,
             world,
@@ -152,7 +152,7 @@ impl<'js, 'a> Running<'js, 'a> {
         Ok(Ok(()))
     }
 
-    fn select(&mut self, kind: &'a Kind) -> rquickjs::Result<()> {
+    fn select(&mut self, kind: &'a ScriptKind) -> rquickjs::Result<()> {
         if kind.nth != self.kind.nth {
             kind.select(&self.ctx)?;
             self.kind = kind;
@@ -279,7 +279,7 @@ impl<'js, 'a> Running<'js, 'a> {
             Ok(action) if action.is_undefined() || action.is_null() => return Ok((Decision::Nothing, 0)),
             Ok(action) => match self.drafts.json(&action) {
                 Ok(json) => return Ok(self.of_length(method, &json, room, length_max)),
-                Err(Refused::Thrown) => Err(rquickjs::Error::Exception),
+                Err(ValueRefusal::Thrown) => Err(rquickjs::Error::Exception),
                 Err(_) => Ok(action),
             },
             Err(error) => Err(error),
@@ -458,7 +458,7 @@ impl<'js, 'a> Running<'js, 'a> {
             return self.run_migrate(versions);
         }
         let rooms = std::mem::take(&mut self.state);
-        let mut migrated = Builder::with_capacity(rooms.len());
+        let mut migrated = ObjectBuilder::with_capacity(rooms.len());
         for (room, own) in self.script.parts(&rooms) {
             self.state = own.clone();
             self.select(self.script.kind_named(room))?;
@@ -475,7 +475,7 @@ impl<'js, 'a> Running<'js, 'a> {
     pub(crate) fn sort(&mut self) -> rquickjs::Result<Result<(), Failure>> {
         let rooms = std::mem::take(&mut self.state);
         let sort = function(&self.ctx, "sortRoom")?;
-        self.state = Builder::default().build();
+        self.state = ObjectBuilder::default().build();
         for (room, own) in self.script.parts(&rooms) {
             let line: String = sort.call((room, self.drafts.lend(&self.ctx, own)?))?;
             let refusal = match line.strip_prefix('S').map(RoomName::new) {
@@ -501,7 +501,7 @@ impl<'js, 'a> Running<'js, 'a> {
         let (draft, returned) = self.on_draft(position, |_, draft| migrate.call((draft, version)))?;
         let next = returned.map(|returned| match returned.is_undefined() && !self.drafts.are_changed() {
             // `migrate` forgot to return the state.
-            true => Err((Refused::NotJson, returned)),
+            true => Err((ValueRefusal::NotJson, returned)),
             false => self.drafts.finish(&draft, returned, self.is_limited),
         });
         self.settle("migrate", &draft, next)
@@ -540,7 +540,7 @@ impl<'js, 'a> Running<'js, 'a> {
         &mut self,
         name: &str,
         draft: &Value<'js>,
-        next: rquickjs::Result<Result<Tree, (Refused, Value<'js>)>>,
+        next: rquickjs::Result<Result<Tree, (ValueRefusal, Value<'js>)>>,
     ) -> rquickjs::Result<Result<(), Failure>> {
         let failed = match next {
             Ok(Ok(next)) => {
@@ -548,14 +548,14 @@ impl<'js, 'a> Running<'js, 'a> {
                 self.drafts.over();
                 return Ok(Ok(()));
             }
-            Ok(Err((Refused::NotJson, returned))) => {
+            Ok(Err((ValueRefusal::NotJson, returned))) => {
                 let state = if returned.is_undefined() && self.drafts.are_changed() { draft.clone() } else { returned };
                 function(&self.ctx, "unsettled").and_then(|unsettled| unsettled.call((name, state)))
             }
-            Ok(Err((Refused::ChangeIsLost, _))) => {
+            Ok(Err((ValueRefusal::ChangeIsLost, _))) => {
                 function(&self.ctx, "changeIsLost").and_then(|lost| lost.call((name,)))
             }
-            Ok(Err((Refused::Thrown, _))) => self.broke(name, rquickjs::Error::Exception),
+            Ok(Err((ValueRefusal::Thrown, _))) => self.broke(name, rquickjs::Error::Exception),
             Err(error) => self.broke(name, error),
         };
         self.drafts.take_back(&self.ctx, draft, &mut self.state);
@@ -583,7 +583,7 @@ impl<'js, 'a> Running<'js, 'a> {
 }
 
 /// The context argument of methods: one object that is refilled for each call.
-struct Lent<'js> {
+struct MethodContext<'js> {
     object: Object<'js>,
     state: Atom<'js>,
     index: Atom<'js>,
@@ -599,7 +599,7 @@ struct Lent<'js> {
     elapsed_ms: f64,
 }
 
-impl<'js> Lent<'js> {
+impl<'js> MethodContext<'js> {
     fn new(object: Object<'js>, time_ms: f64, elapsed_ms: f64) -> rquickjs::Result<Self> {
         let name = |name| Atom::from_str(object.ctx().clone(), name);
         let state = name("state")?;
@@ -610,7 +610,7 @@ impl<'js> Lent<'js> {
         let caller = name("caller")?;
         let claims = name("claims")?;
         let room = name("room")?;
-        Ok(Lent { object, state, index, time, elapsed, origin, caller, claims, room, time_ms, elapsed_ms })
+        Ok(MethodContext { object, state, index, time, elapsed, origin, caller, claims, room, time_ms, elapsed_ms })
     }
 
     fn fill(

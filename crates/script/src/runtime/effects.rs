@@ -11,8 +11,8 @@ use imbl::Vector;
 use crate::base::agenda::EffectReader;
 use crate::base::call::Method;
 use crate::runtime::exports::{Hook, failure, placed};
-use crate::runtime::heap::Effects;
-use crate::runtime::shared_heap::Engine;
+use crate::runtime::heap::ReturnedEffects;
+use crate::runtime::shared_heap::SharedHeap;
 use crate::tree::{Name, Tree};
 
 /// An object with at most this many effects is always listed whole.
@@ -22,13 +22,13 @@ const SHORT_LIST: usize = 16;
 const PART_MAX: usize = 512;
 
 /// How far an object of effects has been listed.
-struct Progress {
+struct ListingProgress {
     seen: Tree,
     /// The ids that have changed up to `seen`, and that were not listed yet.
     unlisted: Vector<Arc<str>>,
 }
 
-impl Engine {
+impl SharedHeap {
     /// Returns an agenda with only the effects of one room's state. `since` is as in [`conflux_core::Agendas::agendas`].
     pub(super) fn effects(
         &self,
@@ -43,14 +43,14 @@ impl Engine {
         let mut reader = EffectReader::new(&kind.methods[kind.public_count..], room);
         let found = self.enter().effects(kind, state).map_err(|cut| cut.into_failure("effects", &self.options));
         let listing = found.and_then(|found| match (found, since) {
-            (Effects::Stored(all), Some(since)) if all.len() > SHORT_LIST => {
+            (ReturnedEffects::Stored(all), Some(since)) if all.len() > SHORT_LIST => {
                 Ok(list_changes(all, since.as_ref().and_then(|it| it.downcast_ref()), &mut reader))
             }
-            (Effects::Stored(all), _) => {
+            (ReturnedEffects::Stored(all), _) => {
                 all.each_property(|id, effect| read(&mut reader, &String::from_utf8_lossy(id.text()), effect));
                 Ok(Listing::default())
             }
-            (Effects::Computed(line), _) => match line.strip_prefix('S') {
+            (ReturnedEffects::Computed(line), _) => match line.strip_prefix('S') {
                 Some(json) => reader.read_list(json).map(|()| Listing::default()),
                 None if line.is_empty() => Ok(Listing::default()),
                 None => Err(failure(&line)),
@@ -65,7 +65,7 @@ fn read(reader: &mut EffectReader<'_>, id: &str, effect: &Tree) {
     reader.read(id, &String::from_utf8_lossy(&effect.to_json()));
 }
 
-fn list_changes(all: Tree, since: Option<&Progress>, reader: &mut EffectReader<'_>) -> Listing {
+fn list_changes(all: Tree, since: Option<&ListingProgress>, reader: &mut EffectReader<'_>) -> Listing {
     let mut changed = Vector::new();
     all.each_change(since.map_or(&Tree::Null, |it| &it.seen), |id| {
         changed.push_back(String::from_utf8_lossy(id.text()).into());
@@ -89,6 +89,6 @@ fn list_changes(all: Tree, since: Option<&Progress>, reader: &mut EffectReader<'
     }
     let is_changes = since.is_some();
     let has_more = !unlisted.is_empty();
-    let bookmark = Some(Arc::new(Progress { seen: all, unlisted }) as Bookmark);
+    let bookmark = Some(Arc::new(ListingProgress { seen: all, unlisted }) as Bookmark);
     Listing { invalid: Vec::new(), closed, is_changes, has_more, bookmark }
 }

@@ -11,14 +11,14 @@ use rquickjs::{Ctx, Exception, Function, Object, Value};
 use crate::base::error_hints::explain;
 use crate::base::options::Options;
 use crate::tree::Tree;
-use crate::world::watchdog::{Limit, Turn};
+use crate::world::watchdog::{ResourceLimit, Turn};
 
 /// The metadata that Rust needs about a script.
 #[derive(Clone)]
 pub(crate) struct Script {
     pub(crate) has_rooms: bool,
     /// One container for each kind of room, or the script's only one.
-    pub(crate) kinds: Vec<Kind>,
+    pub(crate) kinds: Vec<ScriptKind>,
     /// The descriptions of `kinds`. Empty unless the script exports kinds of room.
     pub(crate) named_kinds: Vec<RoomKind>,
     /// The exported version. With kinds, the default is the highest of theirs.
@@ -32,7 +32,7 @@ pub(crate) struct Script {
 
 /// The metadata of one kind of room, or of a script without kinds.
 #[derive(Clone)]
-pub(crate) struct Kind {
+pub(crate) struct ScriptKind {
     /// The position in [`Script::named_kinds`], if there are any.
     pub(crate) nth: Option<usize>,
     /// The exported initial state. With rooms, it is that of each room.
@@ -91,7 +91,7 @@ impl Hook {
     }
 }
 
-impl Kind {
+impl ScriptKind {
     /// Makes the prelude call this kind's functions.
     pub(crate) fn select(&self, ctx: &Ctx<'_>) -> rquickjs::Result<()> {
         self.nth.map_or(Ok(()), |nth| function(ctx, "select")?.call((nth,)))
@@ -121,11 +121,11 @@ const RAN_LONGER: &str = conflux_core::text::TIME_LIMIT_WORDS[0];
 const NEEDED_MORE: &str = "needed more than";
 
 /// Describes the limit that was exceeded.
-pub(crate) fn over(limit: Limit, options: &Options, time: Duration) -> String {
+pub(crate) fn over(limit: ResourceLimit, options: &Options, time: Duration) -> String {
     match limit {
-        Limit::Time => format!("{RAN_LONGER} {time:?} {STOPPED}"),
-        Limit::Memory => format!("{NEEDED_MORE} {} MiB of memory {STOPPED}", options.memory_bytes >> 20),
-        Limit::Stack => format!(
+        ResourceLimit::Time => format!("{RAN_LONGER} {time:?} {STOPPED}"),
+        ResourceLimit::Memory => format!("{NEEDED_MORE} {} MiB of memory {STOPPED}", options.memory_bytes >> 20),
+        ResourceLimit::Stack => format!(
             "recursed deeper than its {} KiB of stack; how deep it gets differs between machines, so catching the \
              error does not help",
             options.stack_bytes >> 10
@@ -185,7 +185,7 @@ pub fn went_over_a_limit(failure: &Failure) -> bool {
 #[derive(Debug)]
 pub(crate) enum Cut {
     /// The code hit a limit, at this location if known.
-    Limit(Limit, Option<String>),
+    Limit(ResourceLimit, Option<String>),
     /// Another error escaped, which indicates a bug in this crate or the engine.
     Other(Failure),
 }

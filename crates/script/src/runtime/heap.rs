@@ -14,28 +14,28 @@ use crate::base::error_hints::explain;
 use crate::base::options::{MIGRATION_TIME, Options};
 use crate::base::source_location;
 use crate::draft::types::Drafts;
-use crate::runtime::batch::{BatchPosition, Outcomes, Running};
-use crate::runtime::exports::{Cut, Hook, Kind, Script, function, name};
-use crate::runtime::host::{HeapParts, Purpose, Randomness};
-use crate::runtime::load::{Files, caught_limit_message, load_script};
+use crate::runtime::batch::{BatchPosition, BatchRunner, Outcomes};
+use crate::runtime::exports::{Cut, Hook, Script, ScriptKind, function, name};
+use crate::runtime::host::{HeapParts, HeapPurpose, Randomness};
+use crate::runtime::load::{ModuleLoader, caught_limit_message, load_script};
 use crate::runtime::reach::{Reacher, Reaching};
 use crate::runtime::view::{self, Viewed};
 use crate::source::Sources;
 use crate::tree::Tree;
 use crate::world::memory::{Counting, Memory};
-use crate::world::watchdog::{Hit, Turn, Watch};
+use crate::world::watchdog::{Hit, ScriptWatchdog, Turn};
 
 /// A QuickJS runtime and its single context, with a script loaded. States are stored outside the heap, and no pointer
 /// into it ever escapes.
 pub(crate) struct Heap {
     quickjs: QuickJs,
     options: Options,
-    watch: Arc<Watch>,
+    watch: Arc<ScriptWatchdog>,
     pub(crate) memory: Arc<Memory>,
     pub(crate) randomness: Arc<Randomness>,
     pub(crate) drafts: Arc<Drafts>,
     reaching: Arc<Reaching>,
-    purpose: Purpose,
+    purpose: HeapPurpose,
     pub(crate) script: Script,
     is_limited: bool,
     /// Duration of the last `decide`, estimated from the number of interpreter steps instead of the clock.
@@ -97,7 +97,7 @@ pub(crate) enum Conversion<'a> {
 }
 
 /// The result of a script's `effects`.
-pub(crate) enum Effects {
+pub(crate) enum ReturnedEffects {
     /// An object of the state.
     Stored(Tree),
     /// The answer for any other value, in the encoding of [`Heap::consult`].
@@ -110,20 +110,20 @@ impl Heap {
         sources: &Arc<Sources>,
         options: &Options,
         shown: &dyn Fn(&str) -> String,
-        purpose: Purpose,
+        purpose: HeapPurpose,
     ) -> Result<Heap, ScriptError> {
         let engine = |error: rquickjs::Error| ScriptError::Limit {
             at: shown(sources.entry()),
             message: format!("cannot create a JavaScript heap: {error}"),
         };
         let memory = Arc::<Memory>::default();
-        let watch = Arc::new(Watch::new(memory.clone(), options.count_steps));
+        let watch = Arc::new(ScriptWatchdog::new(memory.clone(), options.count_steps));
         let panicked =
             |failure: Failure| ScriptError::Threw { at: shown(sources.entry()), message: failure.to_string() };
         let context = barrier::enter(|| {
             let runtime = Runtime::new_with_alloc(Counting(memory.clone()))?;
             runtime.set_max_stack_size(options.stack_bytes);
-            runtime.set_loader(Files(sources.clone()), Files(sources.clone()));
+            runtime.set_loader(ModuleLoader(sources.clone()), ModuleLoader(sources.clone()));
             let watch = watch.clone();
             let stops = move || barrier::contain(Callback::Interrupt, || watch.stops()).unwrap_or(true);
             runtime.set_interrupt_handler(Some(Box::new(stops)));
@@ -252,14 +252,14 @@ impl Heap {
         state: &mut Tree,
         batch: &BatchContext,
         is_limited: bool,
-        run: impl for<'js> FnOnce(&mut Running<'js, 'a>) -> rquickjs::Result<T>,
+        run: impl for<'js> FnOnce(&mut BatchRunner<'js, 'a>) -> rquickjs::Result<T>,
     ) -> (Result<T, Cut>, Option<Hit>, Turn) {
         let Heap { quickjs, watch, randomness, drafts, reaching, purpose, script, .. } = self;
         let parts: HeapParts<'a> = HeapParts { randomness, watch, drafts, reaching };
-        let reports_rooms = *purpose == Purpose::Node;
+        let reports_rooms = *purpose == HeapPurpose::Node;
         let script: &'a Script = script;
         let (done, hit) = watched(quickjs, parts.watch, |ctx| {
-            let mut running = Running::new(ctx, script, parts, reports_rooms, is_limited, batch)?;
+            let mut running = BatchRunner::new(ctx, script, parts, reports_rooms, is_limited, batch)?;
             running.state = std::mem::take(state);
             let done = run(&mut running);
             *state = running.state;
@@ -272,13 +272,13 @@ impl Heap {
     }
 
     /// Calls the script's invariant. Returns its violation message, or an empty string if it holds.
-    pub(crate) fn holds(&mut self, kind: &Kind, state: &Tree) -> Result<String, Cut> {
+    pub(crate) fn holds(&mut self, kind: &ScriptKind, state: &Tree) -> Result<String, Cut> {
         let drafts = self.drafts.clone();
         self.ask(kind, |ctx| function(ctx, "holds")?.call((drafts.lend(ctx, state)?,)))
     }
 
     /// Like [`holds`](Self::holds), for the invariant of all rooms.
-    pub(crate) fn holds_for_all(&mut self, kind: &Kind, rooms: &Tree) -> Result<String, Cut> {
+    pub(crate) fn holds_for_all(&mut self, kind: &ScriptKind, rooms: &Tree) -> Result<String, Cut> {
         let drafts = self.drafts.clone();
         self.ask(kind, |ctx| function(ctx, "holdsForAll")?.call((drafts.lend(ctx, rooms)?,)))
     }
@@ -306,36 +306,42 @@ impl Heap {
 
     /// Calls a hook. Returns `S` plus its answer as JSON, `F` plus a failure as JSON, or an empty string if it asks for
     /// nothing. With `id`, the answer only says that this effect is open.
-    pub(crate) fn consult(&mut self, kind: &Kind, hook: Hook, state: &Tree, id: Option<&str>) -> Result<String, Cut> {
+    pub(crate) fn consult(
+        &mut self,
+        kind: &ScriptKind,
+        hook: Hook,
+        state: &Tree,
+        id: Option<&str>,
+    ) -> Result<String, Cut> {
         let drafts = self.drafts.clone();
         self.ask(kind, |ctx| function(ctx, "consult")?.call((hook as u8, drafts.lend(ctx, state)?, id)))
     }
 
     /// Calls the script's `effects`.
-    pub(crate) fn effects(&mut self, kind: &Kind, state: &Tree) -> Result<Effects, Cut> {
+    pub(crate) fn effects(&mut self, kind: &ScriptKind, state: &Tree) -> Result<ReturnedEffects, Cut> {
         let drafts = self.drafts.clone();
         self.ask(kind, |ctx| {
             let all: Value<'_> = function(ctx, "consult")?.call((Hook::Effects as u8, drafts.lend(ctx, state)?))?;
             if let Some(line) = all.as_string() {
-                return line.to_string().map(Effects::Computed);
+                return line.to_string().map(ReturnedEffects::Computed);
             }
             match drafts.stored(&all) {
-                Some(all) => Ok(Effects::Stored(all)),
-                None => function(ctx, "listEffects")?.call((all,)).map(Effects::Computed),
+                Some(all) => Ok(ReturnedEffects::Stored(all)),
+                None => function(ctx, "listEffects")?.call((all,)).map(ReturnedEffects::Computed),
             }
         })
     }
 
     /// Calls the script's `sample`. Returns `S` plus the call as JSON, `F` plus a failure as JSON, or an empty string
     /// for no call.
-    pub(crate) fn invent(&mut self, kind: &Kind) -> Result<String, Cut> {
+    pub(crate) fn invent(&mut self, kind: &ScriptKind) -> Result<String, Cut> {
         self.ask(kind, |ctx| function(ctx, "invent")?.call(()))
     }
 
     /// Calls the script's `nth` view. `state` is that of all rooms. `arguments` is a JSON array, or `None` if there are none.
     pub(crate) fn view(
         &mut self,
-        kind: &Kind,
+        kind: &ScriptKind,
         nth: usize,
         state: &Tree,
         viewer: &Viewer<'_>,
@@ -358,7 +364,7 @@ impl Heap {
     /// the new state as JSON, or `F` plus a failure as JSON. It can read the `real` state of all rooms.
     pub(crate) fn disguise(
         &mut self,
-        kind: &Kind,
+        kind: &ScriptKind,
         room: Option<&RoomName>,
         state: &str,
         real: &Tree,
@@ -373,7 +379,7 @@ impl Heap {
 
     /// Runs script code that is not part of a call, such as the invariant, within the resource limits of a call. They stay
     /// set until the next run enters the heap.
-    fn ask<T>(&mut self, kind: &Kind, run: impl FnOnce(&Ctx<'_>) -> rquickjs::Result<T>) -> Result<T, Cut> {
+    fn ask<T>(&mut self, kind: &ScriptKind, run: impl FnOnce(&Ctx<'_>) -> rquickjs::Result<T>) -> Result<T, Cut> {
         self.enter(Some(self.options.method_time));
         let (returned, hit) = watched(&mut self.quickjs, &self.watch, |ctx| kind.select(ctx).and_then(|()| run(ctx)));
         unless_hit(returned, hit)
@@ -404,7 +410,7 @@ impl Heap {
 /// Runs `work` in a heap. Also returns the limit that it hit, unless a panic stopped it.
 fn watched<T>(
     quickjs: &mut QuickJs,
-    watch: &Watch,
+    watch: &ScriptWatchdog,
     work: impl FnOnce(&Ctx<'_>) -> rquickjs::Result<T>,
 ) -> (Result<T, Cut>, Option<Hit>) {
     match quickjs.with(|context| context.with(|ctx| work(&ctx).catch(&ctx).map_err(|error| cut(&error)))) {

@@ -9,11 +9,11 @@ use serde_json::Value;
 
 use crate::base::agenda::presence;
 use crate::base::call::Method;
-use crate::runtime::exports::{Hook, Kind, failure, placed};
-use crate::runtime::shared_heap::Engine;
+use crate::runtime::exports::{Hook, ScriptKind, failure, placed};
+use crate::runtime::shared_heap::SharedHeap;
 use crate::tree::Tree;
 
-impl Engine {
+impl SharedHeap {
     /// Returns the agenda of one room's state. Unless `is_whole` is set, it has only the timer.
     pub(crate) fn agenda(
         &self,
@@ -58,7 +58,7 @@ impl Engine {
     }
 
     /// Returns whether one room's state lists the effect `id`.
-    pub(crate) fn lists_effect(&self, kind: &Kind, state: &Tree, id: &str) -> Result<bool, Failure> {
+    pub(crate) fn lists_effect(&self, kind: &ScriptKind, state: &Tree, id: &str) -> Result<bool, Failure> {
         Ok(self.consult_about(kind, Hook::Effects, state, Some(id), |_| Ok(()))?.is_some())
     }
 
@@ -66,7 +66,7 @@ impl Engine {
     /// the hook asks for nothing.
     fn consult<T>(
         &self,
-        kind: &Kind,
+        kind: &ScriptKind,
         hook: Hook,
         state: &Tree,
         read: impl FnOnce(&str) -> Result<T, Failure>,
@@ -76,7 +76,7 @@ impl Engine {
 
     fn consult_about<T>(
         &self,
-        kind: &Kind,
+        kind: &ScriptKind,
         hook: Hook,
         state: &Tree,
         id: Option<&str>,

@@ -16,7 +16,7 @@ use crate::runtime::reach::Reaching;
 use crate::source::Sources;
 use crate::source::spread;
 use crate::world::math;
-use crate::world::watchdog::{Turn, Watch};
+use crate::world::watchdog::{ScriptWatchdog, Turn};
 
 /// The source of the random numbers that the script's methods and reducer draw.
 #[derive(Clone, Debug)]
@@ -112,7 +112,7 @@ impl Streams {
 #[derive(Clone, Copy)]
 pub(crate) struct HeapParts<'a> {
     pub(crate) randomness: &'a Arc<Randomness>,
-    pub(crate) watch: &'a Arc<Watch>,
+    pub(crate) watch: &'a Arc<ScriptWatchdog>,
     pub(crate) drafts: &'a Arc<Drafts>,
     pub(crate) reaching: &'a Arc<Reaching>,
 }
@@ -122,7 +122,7 @@ pub(crate) fn object<'js>(
     ctx: &Ctx<'js>,
     sources: &Arc<Sources>,
     parts: HeapParts<'_>,
-    purpose: Purpose,
+    purpose: HeapPurpose,
     length_max: usize,
 ) -> Result<Object<'js>> {
     let HeapParts { randomness, watch, drafts, reaching } = parts;
@@ -185,7 +185,7 @@ pub(crate) fn object<'js>(
         }
     };
     host.set("prepareStack", barrier::function(ctx, prepare)?)?;
-    let silent = purpose == Purpose::Comparison;
+    let silent = purpose == HeapPurpose::Comparison;
     let log = move |level, text, stack| {
         if !silent {
             log(level, text, stack)
@@ -235,7 +235,7 @@ fn prepare_stack<'js>(
     ctx: &Ctx<'js>,
     error: &Value<'js>,
     sites: Value<'js>,
-    watch: &Watch,
+    watch: &ScriptWatchdog,
     turn: Turn,
 ) -> Result<Value<'js>> {
     let Some(world) = ctx.userdata::<Object>() else { return Ok(Value::new_null(ctx.clone())) };
@@ -330,8 +330,9 @@ fn log(level: u8, text: String, stack: String) {
     }
 }
 
+/// The use of a heap, which decides whether it logs and when limits apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub(crate) enum HeapPurpose {
     /// The heap is a node's own, and its results take effect.
     Node,
     /// The heap reruns code for the determinism check, and does not log. Limits always apply, because it also runs code

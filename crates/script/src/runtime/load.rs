@@ -18,14 +18,14 @@ use crate::base::error_hints::explain;
 use crate::base::json::quoted;
 use crate::base::options::Options;
 use crate::base::source_location;
-use crate::draft::Refused;
+use crate::draft::ValueRefusal;
 use crate::draft::types::Drafts;
-use crate::runtime::exports::{Kind, Script, function, name, over};
-use crate::runtime::host::{self, HeapParts, Purpose};
+use crate::runtime::exports::{Script, ScriptKind, function, name, over};
+use crate::runtime::host::{self, HeapParts, HeapPurpose};
 use crate::source::Sources;
 use crate::tree::Tree;
 use crate::world;
-use crate::world::watchdog::{Hit, Limit};
+use crate::world::watchdog::{Hit, ResourceLimit};
 
 /// Evaluates the entry file and reads its exports.
 pub(crate) fn load_script(
@@ -34,7 +34,7 @@ pub(crate) fn load_script(
     sources: &Arc<Sources>,
     parts: HeapParts<'_>,
     shown: &dyn Fn(&str) -> String,
-    purpose: Purpose,
+    purpose: HeapPurpose,
 ) -> Result<Script, ScriptError> {
     let HeapParts { watch, drafts, reaching, .. } = parts;
     let threw = |error: CaughtError<'_>| load_error(&error, sources, watch.hit(), options, shown);
@@ -60,7 +60,7 @@ pub(crate) fn load_script(
         adopted.map_err(|problem| ScriptError::Shape { file: shown(entry), message: explain(&problem) })?;
     sources.set_has_rooms(script.has_rooms);
     let places = script.kinds.iter_mut().flat_map(|kind| {
-        let Kind {
+        let ScriptKind {
             places,
             view_places,
             hook_places,
@@ -125,7 +125,7 @@ fn adopt_kind<'js>(
     drafts: &Arc<Drafts>,
     adopted: &Object<'js>,
     nth: Option<usize>,
-) -> rquickjs::Result<Result<Kind, String>> {
+) -> rquickjs::Result<Result<ScriptKind, String>> {
     let names: Vec<String> = adopted.get("viewNames")?;
     let views: usize = adopted.get("viewCount")?;
     let declared = match conflux_core::tables::Declared::parse(&adopted.get::<_, String>("declared")?) {
@@ -136,7 +136,7 @@ fn adopt_kind<'js>(
         .chain(repeat_n(Reader::Signal, adopted.get("signalCount")?))
         .chain(repeat_n(Reader::Select, declared.selects.len()))
         .chain([Reader::Audience]);
-    let kind = Kind {
+    let kind = ScriptKind {
         nth,
         initial: Tree::Null,
         methods: adopted.get("names")?,
@@ -168,10 +168,12 @@ fn adopt_kind<'js>(
             if !drafts.seal(&initial, &tree) {
                 function(ctx, "seal")?.call::<_, ()>((initial,))?;
             }
-            Ok(Ok(Kind { initial: tree, ..kind }))
+            Ok(Ok(ScriptKind { initial: tree, ..kind }))
         }
-        Err(Refused::Thrown) => Err(rquickjs::Error::Exception),
-        Err(Refused::NotJson | Refused::ChangeIsLost) => function(ctx, "notInitial")?.call((initial,)).map(Err),
+        Err(ValueRefusal::Thrown) => Err(rquickjs::Error::Exception),
+        Err(ValueRefusal::NotJson | ValueRefusal::ChangeIsLost) => {
+            function(ctx, "notInitial")?.call((initial,)).map(Err)
+        }
     }
 }
 
@@ -179,7 +181,7 @@ fn make_world<'js>(
     ctx: &Ctx<'js>,
     sources: &Arc<Sources>,
     parts: HeapParts<'_>,
-    purpose: Purpose,
+    purpose: HeapPurpose,
     length_max: usize,
 ) -> rquickjs::Result<()> {
     let mut named = EvalOptions::default();
@@ -229,7 +231,7 @@ fn evaluate_module<'js>(ctx: &Ctx<'js>, sources: &Sources, text: &str) -> rquick
 }
 
 /// Returns the error message for a script that exceeded a resource limit while loading, but caught the exception.
-pub(crate) fn caught_limit_message(limit: Limit, options: &Options) -> String {
+pub(crate) fn caught_limit_message(limit: ResourceLimit, options: &Options) -> String {
     format!("while it loaded, it {}", over(limit, options, options.load_time))
 }
 
@@ -246,7 +248,7 @@ fn load_error(
     };
     let at = shown(&at.unwrap_or_else(|| sources.entry().to_owned()));
     match hit.map(|hit| hit.limit) {
-        Some(Limit::Time) => {
+        Some(ResourceLimit::Time) => {
             let message = format!(
                 "it {} within {:?}: an endless loop?",
                 conflux_core::text::TIME_LIMIT_WORDS[1],
@@ -254,12 +256,12 @@ fn load_error(
             );
             return ScriptError::Limit { at, message };
         }
-        Some(Limit::Memory) => {
+        Some(ResourceLimit::Memory) => {
             let message = format!("it needed more than {} MiB of memory to load", options.memory_bytes >> 20);
             return ScriptError::Limit { at, message };
         }
         // An uncaught stack overflow is described by the error itself.
-        Some(Limit::Stack) | None => {}
+        Some(ResourceLimit::Stack) | None => {}
     }
     let exception = match error {
         CaughtError::Exception(exception) => exception,
@@ -273,7 +275,7 @@ fn load_error(
     let message = exception.message().unwrap_or_default();
     match message.as_str() {
         "interrupted" if hit.is_some() => {
-            ScriptError::Limit { at, message: caught_limit_message(Limit::Stack, options) }
+            ScriptError::Limit { at, message: caught_limit_message(ResourceLimit::Stack, options) }
         }
         _ if message.starts_with("cannot import ") => ScriptError::Unsupported { at, message },
         _ if name(exception) == "SyntaxError" => {
@@ -302,9 +304,9 @@ fn shown_value(value: &Value<'_>) -> String {
 }
 
 /// Resolves and loads module imports.
-pub(crate) struct Files(pub(crate) Arc<Sources>);
+pub(crate) struct ModuleLoader(pub(crate) Arc<Sources>);
 
-impl Resolver for Files {
+impl Resolver for ModuleLoader {
     fn resolve<'js>(
         &mut self,
         ctx: &Ctx<'js>,
@@ -318,7 +320,7 @@ impl Resolver for Files {
     }
 }
 
-impl Loader for Files {
+impl Loader for ModuleLoader {
     fn load<'js>(
         &mut self,
         ctx: &Ctx<'js>,
@@ -329,7 +331,7 @@ impl Loader for Files {
     }
 }
 
-impl Files {
+impl ModuleLoader {
     fn declare<'js>(&self, ctx: &Ctx<'js>, name: &str) -> rquickjs::Result<Module<'js, Declared>> {
         let text = host::read(ctx, &self.0, name)?;
         if name.ends_with(".json") {

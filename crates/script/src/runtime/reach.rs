@@ -27,10 +27,11 @@ pub(crate) enum Reacher {
 pub(crate) struct Reaching {
     /// Set once a script with rooms has loaded.
     script: OnceLock<Script>,
-    run: Mutex<Option<Run>>,
+    run: Mutex<Option<ReachingRun>>,
 }
 
-struct Run {
+/// One run of a call or a view that may reach other rooms.
+struct ReachingRun {
     reacher: Reacher,
     /// The state of all rooms.
     rooms: Tree,
@@ -55,7 +56,7 @@ impl Reaching {
         }
     }
 
-    fn run(&self) -> MutexGuard<'_, Option<Run>> {
+    fn run(&self) -> MutexGuard<'_, Option<ReachingRun>> {
         self.run.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -64,7 +65,7 @@ impl Reaching {
         if let Some(own) = self.script.get().and(own) {
             let rooms = rooms.clone();
             let reach = Reach::new(own);
-            *self.run() = Some(Run { reacher, rooms, reach, lent: Vec::new(), queue: VecDeque::new() });
+            *self.run() = Some(ReachingRun { reacher, rooms, reach, lent: Vec::new(), queue: VecDeque::new() });
         }
     }
 
@@ -82,7 +83,7 @@ impl Reaching {
     /// Ends a run, and releases the states that it has read, so that a reducer can change them in place.
     pub(crate) fn end(&self, ctx: &Ctx<'_>, drafts: &Drafts) -> rquickjs::Result<Reached> {
         let Some(script) = self.script.get() else { return Ok(Reached::default()) };
-        let Some(Run { reacher, rooms, mut reach, lent, .. }) = self.run().take() else {
+        let Some(ReachingRun { reacher, rooms, mut reach, lent, .. }) = self.run().take() else {
             return Ok(Reached::default());
         };
         let mut reads = Vec::new();
@@ -103,7 +104,7 @@ impl Reaching {
         ctx: &Ctx<'_>,
         name: &str,
         room: &str,
-        work: impl FnOnce(&Script, &mut Run, RoomName) -> T,
+        work: impl FnOnce(&Script, &mut ReachingRun, RoomName) -> T,
     ) -> rquickjs::Result<T> {
         let reach = || {
             let script = self.script.get().ok_or(NEEDS_ROOMS)?;

@@ -3,8 +3,8 @@
 use conflux_core::room_access::{HAS_NO_ROOMS, NEEDS_ROOM};
 use conflux_core::{Failure, PayloadError, RoomName, room_kind};
 
-use crate::runtime::exports::{Kind, Script};
-use crate::tree::{self, Builder, Name, Tree};
+use crate::runtime::exports::{Script, ScriptKind};
+use crate::tree::{self, Name, ObjectBuilder, Tree};
 
 impl Script {
     /// Checks that a call, action or view has a room if and only if the script has rooms, and that the room has a kind
@@ -25,12 +25,12 @@ impl Script {
     }
 
     /// Returns the container of a room that [`check_room`](Self::check_room) accepts. Otherwise returns any.
-    pub(crate) fn kind(&self, room: Option<&RoomName>) -> &Kind {
+    pub(crate) fn kind(&self, room: Option<&RoomName>) -> &ScriptKind {
         self.kind_named(room.map(|room| &**room))
     }
 
     /// Like [`kind`](Self::kind), for one of the [`parts`](Self::parts).
-    pub(crate) fn kind_named(&self, room: Option<&str>) -> &Kind {
+    pub(crate) fn kind_named(&self, room: Option<&str>) -> &ScriptKind {
         let is_it = |kind: &conflux_core::RoomKind| room.is_some_and(|room| kind.name == room_kind::kind_name(room));
         &self.kinds[self.named_kinds.iter().position(is_it).unwrap_or(0)]
     }
@@ -67,7 +67,7 @@ impl Script {
         if !self.has_rooms {
             return convert(None, state);
         }
-        let mut converted = Builder::with_capacity(state.len());
+        let mut converted = ObjectBuilder::with_capacity(state.len());
         for (room, own) in self.parts(state) {
             let own = convert(room, own).map_err(|failure| named(room, failure))?;
             converted.add(room.unwrap_or_default().as_bytes(), own);

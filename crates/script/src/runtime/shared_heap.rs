@@ -14,15 +14,15 @@ use crate::base::call::{Action, Method};
 use crate::base::error::ScriptError;
 use crate::base::options::{MIGRATION_TIME, Options};
 use crate::runtime::batch::{BatchPosition, ScriptDecision};
-use crate::runtime::exports::{Cut, Kind, Script, failure, over, placed};
+use crate::runtime::exports::{Cut, Script, ScriptKind, failure, over, placed};
 use crate::runtime::heap::{Conversion, Ended, Heap};
-use crate::runtime::host::{Purpose, Streams};
+use crate::runtime::host::{HeapPurpose, Streams};
 use crate::source::Sources;
 use crate::tree::Tree;
-use crate::world::watchdog::{Limit, Turn};
+use crate::world::watchdog::{ResourceLimit, Turn};
 
 /// The results of the methods of a sequence of calls.
-pub(crate) struct Judged {
+pub(crate) struct JudgedCalls {
     pub(crate) decisions: Vec<ScriptDecision>,
     /// Whether a resource limit stopped one of the calls.
     pub(crate) cut: bool,
@@ -47,29 +47,29 @@ impl CallTimeLimits {
 }
 
 /// A loaded script that threads can share: its JavaScript heap behind a lock, and its metadata.
-pub(crate) struct Engine {
+pub(crate) struct SharedHeap {
     heap: Mutex<Heap>,
     sources: Arc<Sources>,
     pub(super) options: Options,
     pub(crate) script: Script,
-    purpose: Purpose,
+    purpose: HeapPurpose,
 }
 
-impl Engine {
+impl SharedHeap {
     pub(crate) fn load(
         sources: &Arc<Sources>,
         options: &Options,
         shown: &dyn Fn(&str) -> String,
-        purpose: Purpose,
-    ) -> Result<Engine, ScriptError> {
+        purpose: HeapPurpose,
+    ) -> Result<SharedHeap, ScriptError> {
         let heap = Heap::load(sources, options, shown, purpose)?;
         let script = heap.script.clone();
-        Ok(Engine { heap: Mutex::new(heap), sources: sources.clone(), options: options.clone(), script, purpose })
+        Ok(SharedHeap { heap: Mutex::new(heap), sources: sources.clone(), options: options.clone(), script, purpose })
     }
 
     /// Runs the methods of at least one call, in order, and applies their actions. Stops early when the time is used up
-    /// or the batch's size limit is reached. A heap with `Purpose::Comparison` also stops at the first limit that is
-    /// hit.
+    /// or the batch's size limit is reached. A heap with `HeapPurpose::Comparison` also stops at the first limit that
+    /// is hit.
     pub(crate) fn decide(
         &self,
         state: &mut Tree,
@@ -77,7 +77,7 @@ impl Engine {
         start: BatchPosition,
         calls: &[Call<Method>],
         pace: CallTimeLimits,
-    ) -> Judged {
+    ) -> JudgedCalls {
         let started = Instant::now();
         let mut counted = Duration::ZERO;
         let mut heap = self.enter();
@@ -111,8 +111,8 @@ impl Engine {
                 Ended::Whole(outcomes) => (outcomes, None),
                 Ended::Short { outcomes, cut, turn } => (outcomes, Some((cut, turn))),
                 Ended::Unsure => {
-                    if self.purpose == Purpose::Comparison {
-                        return Judged { decisions, cut: true };
+                    if self.purpose == HeapPurpose::Comparison {
+                        return JudgedCalls { decisions, cut: true };
                     }
                     singly = true;
                     continue;
@@ -128,8 +128,8 @@ impl Engine {
                 is_swept = false;
                 continue;
             };
-            if self.purpose == Purpose::Comparison {
-                return Judged { decisions, cut: true };
+            if self.purpose == HeapPurpose::Comparison {
+                return JudgedCalls { decisions, cut: true };
             }
             // Limits apply per call, so a call that was stopped after others is retried alone.
             if !alone {
@@ -137,14 +137,14 @@ impl Engine {
                 continue;
             }
             // Garbage from earlier calls must not count against this call.
-            if matches!(cut, Cut::Limit(Limit::Memory, _)) && !std::mem::replace(&mut is_swept, true) {
+            if matches!(cut, Cut::Limit(ResourceLimit::Memory, _)) && !std::mem::replace(&mut is_swept, true) {
                 is_retried = heap.swept().saturating_add(self.options.memory_bytes / 16) < used;
                 if is_retried {
                     continue;
                 }
             }
             is_swept = false;
-            late |= matches!(cut, Cut::Limit(Limit::Time, _));
+            late |= matches!(cut, Cut::Limit(ResourceLimit::Time, _));
             was_cut = true;
             let method = &calls[done].method;
             let options = &self.options;
@@ -155,7 +155,7 @@ impl Engine {
                 options,
             )));
         }
-        Judged { decisions, cut: was_cut }
+        JudgedCalls { decisions, cut: was_cut }
     }
 
     /// Runs the method of one call, without applying its action.
@@ -214,16 +214,16 @@ impl Engine {
     }
 
     /// Checks the script's invariant on one room's state. Succeeds if the script has none.
-    pub(crate) fn holds(&self, kind: &Kind, state: &Tree) -> Result<(), Broken> {
+    pub(crate) fn holds(&self, kind: &ScriptKind, state: &Tree) -> Result<(), InvariantViolation> {
         if !kind.has_invariant {
             return Ok(());
         }
         match self.enter().holds(kind, state) {
             Ok(returned) if returned.is_empty() => Ok(()),
-            Ok(message) => Err(Broken { failure: Failure { message, at: None }, is_cut: false }),
+            Ok(message) => Err(InvariantViolation { failure: Failure { message, at: None }, is_cut: false }),
             Err(cut) => {
                 let is_cut = matches!(cut, Cut::Limit(..));
-                Err(Broken { failure: cut.into_failure("invariant", &self.options), is_cut })
+                Err(InvariantViolation { failure: cut.into_failure("invariant", &self.options), is_cut })
             }
         }
     }
@@ -243,8 +243,8 @@ impl Engine {
     pub(crate) fn convert(&self, state: &mut Tree, step: Conversion<'_>, is_limited: bool) -> Result<(), Failure> {
         let name = if matches!(step, Conversion::Sort) { "sortRoom" } else { "migrate" };
         self.enter().convert(state, step, is_limited).map_err(|cut| match cut {
-            Cut::Limit(Limit::Time, at) => {
-                let message = over(Limit::Time, &self.options, MIGRATION_TIME);
+            Cut::Limit(ResourceLimit::Time, at) => {
+                let message = over(ResourceLimit::Time, &self.options, MIGRATION_TIME);
                 let advice = match self.script.has_rooms {
                     true => {
                         " The limit is for all rooms that are awake together. If there are many, let them sleep with \
@@ -270,7 +270,7 @@ impl Engine {
     /// no call.
     pub(crate) fn sample(
         &self,
-        kind: &Kind,
+        kind: &ScriptKind,
         with_internal: bool,
         random: &mut Random,
     ) -> Result<Option<Method>, Failure> {
@@ -289,7 +289,7 @@ impl Engine {
         Ok(Some(Method::new(&kind.methods[nth], arguments)))
     }
 
-    fn invented(&self, kind: &Kind, random: Random) -> Result<Option<Method>, Failure> {
+    fn invented(&self, kind: &ScriptKind, random: Random) -> Result<Option<Method>, Failure> {
         let mut heap = self.enter();
         heap.randomness.set(Streams::One(random));
         let returned = heap.invent(kind).map_err(|cut| cut.into_failure("sample", &self.options));
@@ -339,20 +339,20 @@ impl Engine {
 }
 
 /// A violation of the invariant.
-pub(crate) struct Broken {
+pub(crate) struct InvariantViolation {
     /// The invariant's message and, if it was stopped, the location.
     pub(crate) failure: Failure,
     pub(crate) is_cut: bool,
 }
 
 /// Returns the message for a reducer that ran out of resources while no limits applied.
-fn exhausted(limit: Limit, options: &Options) -> String {
+fn exhausted(limit: ResourceLimit, options: &Options) -> String {
     match limit {
-        Limit::Memory => "there is no memory left for reduce".into(),
-        Limit::Stack => format!(
+        ResourceLimit::Memory => "there is no memory left for reduce".into(),
+        ResourceLimit::Stack => format!(
             "reduce recursed deeper than {} KiB of stack, twice of what it has where actions are proposed",
             options.stack_bytes >> 9
         ),
-        Limit::Time => "reduce was stopped".into(),
+        ResourceLimit::Time => "reduce was stopped".into(),
     }
 }

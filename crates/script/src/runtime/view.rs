@@ -9,7 +9,7 @@ use conflux_core::{RoomName, VIEW_BYTES_MAX, Viewer};
 use rquickjs::{Ctx, Function, Value};
 
 use crate::draft::types::Drafts;
-use crate::draft::{DEPTH_MAX, Refused};
+use crate::draft::{DEPTH_MAX, ValueRefusal};
 use crate::runtime::exports::{function, thrown, world};
 use crate::runtime::reach::{Reached, Reaching};
 use crate::tree::Tree;
@@ -79,7 +79,7 @@ pub(super) fn run<'js>(
     let value = match returned {
         Ok(value) => match convert(drafts, &value, viewer.liveness()) {
             Ok(value) => Ok(value),
-            Err(Refused::Thrown) => Err(threw(rquickjs::Error::Exception)?),
+            Err(ValueRefusal::Thrown) => Err(threw(rquickjs::Error::Exception)?),
             Err(_) => Err(function(ctx, "viewReturned")?.call::<_, String>((nth, value))?),
         },
         Err(error) => Err(threw(error)?),
@@ -91,7 +91,7 @@ pub(super) fn run<'js>(
 }
 
 /// Converts a view's result. A large one stays a tree, so that the parts of the state in it are not visited again.
-fn convert(drafts: &Drafts, value: &Value<'_>, liveness: Liveness<'_>) -> Result<ViewValue, Refused> {
+fn convert(drafts: &Drafts, value: &Value<'_>, liveness: Liveness<'_>) -> Result<ViewValue, ValueRefusal> {
     let as_text = || drafts.lossy_json(value).map(ViewValue::Text);
     let earlier = match liveness {
         Liveness::Once => return as_text(),
@@ -101,7 +101,7 @@ fn convert(drafts: &Drafts, value: &Value<'_>, liveness: Liveness<'_>) -> Result
     };
     let measured = match drafts.shared_tree(value) {
         Ok(tree) => tree.json_length(earlier, VIEW_BYTES_MAX, DEPTH_MAX).map(|bytes| SharedTree { tree, bytes }),
-        Err(Refused::Thrown) => return Err(Refused::Thrown),
+        Err(ValueRefusal::Thrown) => return Err(ValueRefusal::Thrown),
         Err(_) => None,
     };
     match measured {

@@ -2,7 +2,7 @@
 
 use conflux_core::json_patch::{Diff, Patch, TooLarge};
 
-use super::map::Change;
+use super::map::MapChange;
 use super::{Name, Tree};
 
 impl Diff for Tree {
@@ -18,9 +18,9 @@ impl Diff for Tree {
             && let Some(changes) = old.changes(new)
         {
             return changes.into_iter().try_for_each(|(name, change)| match change {
-                Change::Kept(old, new) => patch.at(text(name)?, |patch| old.diff(new, patch)),
-                Change::Removed => patch.remove(text(name)?),
-                Change::Appended(value) => patch.add(text(name)?, value),
+                MapChange::Kept(old, new) => patch.at(text(name)?, |patch| old.diff(new, patch)),
+                MapChange::Removed => patch.remove(text(name)?),
+                MapChange::Appended(value) => patch.add(text(name)?, value),
             });
         }
         if self.is_object() && after.is_object() {
@@ -49,9 +49,9 @@ impl Diff for Tree {
                     && let Some(changes) = one.changes(other)
                 {
                     let values = changes.iter().map(|(_, change)| match change {
-                        Change::Kept(one, other) => Some(one.has_same_json(other)),
+                        MapChange::Kept(one, other) => Some(one.has_same_json(other)),
                         // A key that was removed and appended may be where it was.
-                        Change::Removed | Change::Appended(_) => None,
+                        MapChange::Removed | MapChange::Appended(_) => None,
                     });
                     if let Some(are_same) = values.collect::<Option<Vec<bool>>>() {
                         return !are_same.contains(&false);

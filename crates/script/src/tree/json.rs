@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use super::{Builder, Tree};
+use super::{ObjectBuilder, Tree};
 use crate::base::json::{self, BuildResult, Maker, Scalar};
 
 /// Number of bytes that are buffered before a write.
@@ -120,7 +120,7 @@ struct Trees;
 
 impl Maker for Trees {
     type Value = Tree;
-    type Object = Builder;
+    type Object = ObjectBuilder;
     type Name = ();
 
     fn scalar(&mut self, scalar: Scalar<'_>) -> BuildResult<Tree> {
@@ -136,21 +136,21 @@ impl Maker for Trees {
         Ok(Tree::list(items))
     }
 
-    fn begin(&mut self) -> BuildResult<Builder> {
-        Ok(Builder::default())
+    fn begin(&mut self) -> BuildResult<ObjectBuilder> {
+        Ok(ObjectBuilder::default())
     }
 
-    fn name(&mut self, object: &mut Builder, name: &str) -> BuildResult<()> {
+    fn name(&mut self, object: &mut ObjectBuilder, name: &str) -> BuildResult<()> {
         object.begin(name.as_bytes());
         Ok(())
     }
 
-    fn add(&mut self, object: &mut Builder, (): (), value: Tree) -> BuildResult<()> {
+    fn add(&mut self, object: &mut ObjectBuilder, (): (), value: Tree) -> BuildResult<()> {
         object.finish(value);
         Ok(())
     }
 
-    fn finish(&mut self, object: Builder) -> BuildResult<Tree> {
+    fn finish(&mut self, object: ObjectBuilder) -> BuildResult<Tree> {
         Ok(object.build())
     }
 }

@@ -66,15 +66,15 @@ pub(super) fn array_index(text: &[u8]) -> Option<u32> {
 /// A sequence of names in one allocation, so that a lookup touches few cache lines. The header is their count. The
 /// bytes hold each name's hash and end offset, then each name's insertion order, then the texts.
 #[derive(Clone)]
-pub(super) struct Keys(ThinArc<u32, u8>);
+pub(super) struct PackedNames(ThinArc<u32, u8>);
 
 /// Sizes in bytes of a stored number, and of a hash with its end offset.
 const WORD: usize = 4;
 const PAIR: usize = 2 * WORD;
 
-impl Keys {
+impl PackedNames {
     /// Packs names, each with its insertion order in its object.
-    pub(super) fn new(names: &[(Name<'_>, u32)]) -> Keys {
+    pub(super) fn new(names: &[(Name<'_>, u32)]) -> PackedNames {
         let texts = names.iter().map(|(name, _)| name.text.len()).sum::<usize>();
         u32::try_from(texts).expect("the names of a few properties take less than 4 GiB");
         let mut bytes = Vec::with_capacity(names.len() * (PAIR + WORD) + texts);
@@ -92,7 +92,7 @@ impl Keys {
             bytes.extend_from_slice(name.text);
         }
         let count = u32::try_from(names.len()).expect("a few properties");
-        Keys(ThinArc::from_header_and_slice(count, &bytes))
+        PackedNames(ThinArc::from_header_and_slice(count, &bytes))
     }
 
     pub(super) fn len(&self) -> usize {
@@ -127,7 +127,7 @@ impl Keys {
     }
 
     #[cfg(test)]
-    pub(super) fn is_same(&self, other: &Keys) -> bool {
+    pub(super) fn is_same(&self, other: &PackedNames) -> bool {
         self.0.heap_ptr() == other.0.heap_ptr()
     }
 
@@ -158,20 +158,21 @@ const SHAPE_BYTES_MAX: usize = 1024;
 
 thread_local! {
     /// Recently created key lists, indexed by the hashes of their names.
-    static KNOWN: RefCell<Vec<Option<Keys>>> = const { RefCell::new(Vec::new()) };
+    static KNOWN: RefCell<Vec<Option<PackedNames>>> = const { RefCell::new(Vec::new()) };
 }
 
 /// Returns the keys for a small object. Objects with the same names in the same order share them through a cache.
-pub(super) fn shape(names: &[(Name<'_>, u32)]) -> Keys {
+pub(super) fn shape(names: &[(Name<'_>, u32)]) -> PackedNames {
     let place = names.iter().fold(0_u32, |place, (name, _)| place.rotate_left(5) ^ name.hash) as usize % SHAPES;
     KNOWN.with_borrow_mut(|known| {
         known.resize(SHAPES, None);
-        let is_it =
-            |keys: &&Keys| keys.len() == names.len() && keys.iter().zip(names).all(|(its, (name, _))| its.0 == *name);
+        let is_it = |keys: &&PackedNames| {
+            keys.len() == names.len() && keys.iter().zip(names).all(|(its, (name, _))| its.0 == *name)
+        };
         if let Some(keys) = known[place].as_ref().filter(is_it) {
             return keys.clone();
         }
-        let keys = Keys::new(names);
+        let keys = PackedNames::new(names);
         if keys.0.slice.len() <= SHAPE_BYTES_MAX {
             known[place] = Some(keys.clone());
         }

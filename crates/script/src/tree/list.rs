@@ -26,11 +26,11 @@ impl Tree {
     }
 
     /// Iterates over the items of a list. Empty for other values.
-    pub(crate) fn items(&self) -> Items<'_> {
+    pub(crate) fn items(&self) -> ListItems<'_> {
         match self {
-            Tree::Row(row) => Items::Row(row.slice.iter()),
-            Tree::Vector(vector) => Items::Vector(vector.iter()),
-            _ => Items::Row([].iter()),
+            Tree::Row(row) => ListItems::Row(row.slice.iter()),
+            Tree::Vector(vector) => ListItems::Vector(vector.iter()),
+            _ => ListItems::Row([].iter()),
         }
     }
 
@@ -111,18 +111,19 @@ impl Tree {
     }
 }
 
-pub(crate) enum Items<'a> {
+/// An iterator over the items of a list.
+pub(crate) enum ListItems<'a> {
     Row(std::slice::Iter<'a, Tree>),
     Vector(imbl::vector::Iter<'a, Tree, imbl::shared_ptr::DefaultSharedPtr>),
 }
 
-impl<'a> Iterator for Items<'a> {
+impl<'a> Iterator for ListItems<'a> {
     type Item = &'a Tree;
 
     fn next(&mut self) -> Option<&'a Tree> {
         match self {
-            Items::Row(items) => items.next(),
-            Items::Vector(items) => items.next(),
+            ListItems::Row(items) => items.next(),
+            ListItems::Vector(items) => items.next(),
         }
     }
 }

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use smallvec::SmallVec;
 use triomphe::Arc;
 
-use super::keys::{Keys, Name};
+use super::keys::{Name, PackedNames};
 use super::slots::Slots;
 
 /// Maximum number of properties in a leaf. Leaves of a newly built map have slightly fewer.
@@ -23,14 +23,15 @@ const BRANCH_ROOM: usize = 17;
 
 #[derive(Clone)]
 pub(crate) struct Map<V> {
-    root: Node<V>,
+    root: MapNode<V>,
     length: usize,
     /// The sequence number for the next added property, which records insertion order.
     next: u32,
 }
 
+/// A node of a map's tree.
 #[derive(Clone)]
-enum Node<V> {
+enum MapNode<V> {
     /// Properties, sorted by the hash of their names.
     Leaf(Slots<V>),
     Branch(Arc<Branch<V>>),
@@ -40,7 +41,7 @@ enum Node<V> {
 struct Branch<V> {
     /// The lowest possible hash in each child except the first.
     least: SmallVec<[u32; BRANCH_ROOM]>,
-    nodes: SmallVec<[Node<V>; BRANCH_ROOM]>,
+    nodes: SmallVec<[MapNode<V>; BRANCH_ROOM]>,
 }
 
 /// A property with its sort key for iteration.
@@ -82,7 +83,7 @@ impl<V: Clone + Default> Map<V> {
                 names.push((name, order));
                 values.push(value);
             }
-            nodes.push((least, Node::Leaf(Slots::new(Keys::new(&names), values))));
+            nodes.push((least, MapNode::Leaf(Slots::new(PackedNames::new(&names), values))));
         }
         while nodes.len() > 1 {
             let mut above = Vec::with_capacity(nodes.len() / BRANCH_MAX + 1);
@@ -93,11 +94,11 @@ impl<V: Clone + Default> Map<V> {
                     branch.least.push(least);
                     branch.nodes.push(node);
                 }
-                above.push((least, Node::Branch(Arc::new(branch))));
+                above.push((least, MapNode::Branch(Arc::new(branch))));
             }
             nodes = above;
         }
-        let empty = || Node::Leaf(Slots::new(Keys::new(&[]), []));
+        let empty = || MapNode::Leaf(Slots::new(PackedNames::new(&[]), []));
         let root = nodes.pop().map_or_else(empty, |(_, node)| node);
         Map { root, length, next }
     }
@@ -110,8 +111,8 @@ impl<V: Clone + Default> Map<V> {
         let mut node = &self.root;
         loop {
             match node {
-                Node::Leaf(slots) => return slots.get(name),
-                Node::Branch(branch) => node = &branch.nodes[branch.way(name)],
+                MapNode::Leaf(slots) => return slots.get(name),
+                MapNode::Branch(branch) => node = &branch.nodes[branch.way(name)],
             }
         }
     }
@@ -121,11 +122,11 @@ impl<V: Clone + Default> Map<V> {
         let mut node = &mut self.root;
         loop {
             match node {
-                Node::Leaf(slots) => {
+                MapNode::Leaf(slots) => {
                     let nth = slots.keys().position(name)?;
                     return Some(slots.change(nth, change));
                 }
-                Node::Branch(branch) => {
+                MapNode::Branch(branch) => {
                     let way = branch.way(name);
                     node = &mut Arc::make_mut(branch).nodes[way];
                 }
@@ -144,7 +145,7 @@ impl<V: Clone + Default> Map<V> {
         }
         if let Some((least, node)) = self.root.add(name, self.next, value) {
             let first = std::mem::replace(&mut self.root, node.clone());
-            self.root = Node::Branch(Arc::new(Branch {
+            self.root = MapNode::Branch(Arc::new(Branch {
                 least: SmallVec::from_iter([least]),
                 nodes: SmallVec::from_iter([first, node]),
             }));
@@ -156,7 +157,7 @@ impl<V: Clone + Default> Map<V> {
     pub(super) fn remove(&mut self, name: Name<'_>) -> Option<V> {
         let removed = self.root.remove(name)?;
         self.length -= 1;
-        if let Node::Branch(branch) = &self.root
+        if let MapNode::Branch(branch) = &self.root
             && let [only] = &branch.nodes[..]
         {
             self.root = only.clone();
@@ -185,13 +186,13 @@ impl<V: Clone + Default> Map<V> {
 
     /// Returns the properties that may differ in `after`, skipping the nodes that both maps share. Returns `None` if
     /// `after` cannot be reached by only changing, removing and appending properties, as when keys were reordered.
-    pub(super) fn changes<'a>(&'a self, after: &'a Map<V>) -> Option<Vec<(Name<'a>, Change<'a, V>)>> {
+    pub(super) fn changes<'a>(&'a self, after: &'a Map<V>) -> Option<Vec<(Name<'a>, MapChange<'a, V>)>> {
         let mut changes = Vec::new();
         let mut appended = Vec::new();
         self.each_unshared(after, |name, old, new| match (old, new) {
-            (Some(old), Some(new)) if old.0 == new.0 => changes.push((name, Change::Kept(old.1, new.1))),
+            (Some(old), Some(new)) if old.0 == new.0 => changes.push((name, MapChange::Kept(old.1, new.1))),
             _ => {
-                changes.extend(old.map(|_| (name, Change::Removed)));
+                changes.extend(old.map(|_| (name, MapChange::Removed)));
                 appended.extend(new.map(|(order, value)| (order, name, value)));
             }
         });
@@ -200,7 +201,7 @@ impl<V: Clone + Default> Map<V> {
         if appended.first().is_some_and(|(order, ..)| *order < self.next) {
             return None;
         }
-        changes.extend(appended.into_iter().map(|(_, name, value)| (name, Change::Appended(value))));
+        changes.extend(appended.into_iter().map(|(_, name, value)| (name, MapChange::Appended(value))));
         Some(changes)
     }
 
@@ -240,7 +241,7 @@ impl<V: Clone + Default> Map<V> {
 }
 
 /// The change of one property between two maps.
-pub(super) enum Change<'a, V> {
+pub(super) enum MapChange<'a, V> {
     /// The property has the same position. Its values may be equal.
     Kept(&'a V, &'a V),
     Removed,
@@ -248,10 +249,10 @@ pub(super) enum Change<'a, V> {
 }
 
 /// Returns the leaves of each of two trees that the other tree does not share.
-fn unshared<V: Clone + Default>(roots: [&Node<V>; 2]) -> [Vec<&Slots<V>>; 2] {
+fn unshared<V: Clone + Default>(roots: [&MapNode<V>; 2]) -> [Vec<&Slots<V>>; 2] {
     let mut leaves = [Vec::new(), Vec::new()];
     let mut levels = roots.map(|root| vec![root]);
-    let mut heights = roots.map(Node::height);
+    let mut heights = roots.map(MapNode::height);
     while levels.iter().any(|level| !level.is_empty()) {
         if heights[0] == heights[1] {
             let addresses = levels.each_ref().map(|level| BTreeSet::from_iter(level.iter().map(|node| node.address())));
@@ -267,8 +268,8 @@ fn unshared<V: Clone + Default>(roots: [&Node<V>; 2]) -> [Vec<&Slots<V>>; 2] {
             heights[side] = highest.saturating_sub(1);
             for node in std::mem::take(&mut levels[side]) {
                 match node {
-                    Node::Leaf(slots) => leaves[side].push(slots),
-                    Node::Branch(branch) => levels[side].extend(&branch.nodes),
+                    MapNode::Leaf(slots) => leaves[side].push(slots),
+                    MapNode::Branch(branch) => levels[side].extend(&branch.nodes),
                 }
             }
         }
@@ -287,7 +288,7 @@ impl<V: Clone + Default> Branch<V> {
     }
 
     /// Inserts a node after the one that it was split from.
-    fn insert(&mut self, way: usize, least: u32, node: Node<V>) {
+    fn insert(&mut self, way: usize, least: u32, node: MapNode<V>) {
         self.least.insert(way, least);
         self.nodes.insert(way + 1, node);
     }
@@ -297,13 +298,15 @@ impl<V: Clone + Default> Branch<V> {
         let first = way.min(self.nodes.len().saturating_sub(2));
         let Some([left, right]) = self.nodes.get_mut(first..first + 2) else { return };
         match (left, right) {
-            (Node::Leaf(left), Node::Leaf(right)) if is_few(left.values().len(), right.values().len()) => {
-                let keys = Keys::new(&left.keys().iter().chain(right.keys().iter()).collect::<Vec<_>>());
+            (MapNode::Leaf(left), MapNode::Leaf(right)) if is_few(left.values().len(), right.values().len()) => {
+                let keys = PackedNames::new(&left.keys().iter().chain(right.keys().iter()).collect::<Vec<_>>());
                 let mut values = left.take();
                 values.append(&mut right.take());
                 *left = Slots::new(keys, values);
             }
-            (Node::Branch(left), Node::Branch(right)) if left.nodes.len() + right.nodes.len() <= BRANCH_MAX / 2 => {
+            (MapNode::Branch(left), MapNode::Branch(right))
+                if left.nodes.len() + right.nodes.len() <= BRANCH_MAX / 2 =>
+            {
                 let left = Arc::make_mut(left);
                 left.least.push(self.least[first]);
                 left.least.extend_from_slice(&right.least);
@@ -316,25 +319,25 @@ impl<V: Clone + Default> Branch<V> {
     }
 }
 
-impl<V: Clone + Default> Node<V> {
+impl<V: Clone + Default> MapNode<V> {
     fn height(&self) -> usize {
         match self {
-            Node::Leaf(_) => 0,
-            Node::Branch(branch) => 1 + branch.nodes[0].height(),
+            MapNode::Leaf(_) => 0,
+            MapNode::Branch(branch) => 1 + branch.nodes[0].height(),
         }
     }
 
     fn address(&self) -> usize {
         match self {
-            Node::Leaf(slots) => std::ptr::from_ref(slots.keys()).addr(),
-            Node::Branch(branch) => Arc::as_ptr(branch).addr(),
+            MapNode::Leaf(slots) => std::ptr::from_ref(slots.keys()).addr(),
+            MapNode::Branch(branch) => Arc::as_ptr(branch).addr(),
         }
     }
 
     /// Adds a property. If the node had to be split, returns the lowest hash of the second half, and that half.
-    fn add(&mut self, name: Name<'_>, order: u32, value: V) -> Option<(u32, Node<V>)> {
+    fn add(&mut self, name: Name<'_>, order: u32, value: V) -> Option<(u32, MapNode<V>)> {
         match self {
-            Node::Leaf(slots) => {
+            MapNode::Leaf(slots) => {
                 let keys = slots.keys().clone();
                 let nth = keys.lower(name.hash);
                 let mut names: Vec<_> = keys.iter().collect();
@@ -346,7 +349,7 @@ impl<V: Clone + Default> Node<V> {
                 let cut = if names.len() > LEAF_MAX { cuts.find(|at| hash(at - 1) != hash(*at)) } else { None };
                 match cut {
                     None => {
-                        *slots = slots.resized(Keys::new(&names), nth, Some(value));
+                        *slots = slots.resized(PackedNames::new(&names), nth, Some(value));
                         None
                     }
                     Some(cut) => {
@@ -354,13 +357,13 @@ impl<V: Clone + Default> Node<V> {
                         values.insert(nth, value);
                         let above = values.split_off(cut);
                         let least = hash(cut);
-                        let right = Slots::new(Keys::new(&names.split_off(cut)), above);
-                        *slots = Slots::new(Keys::new(&names), values);
-                        Some((least, Node::Leaf(right)))
+                        let right = Slots::new(PackedNames::new(&names.split_off(cut)), above);
+                        *slots = Slots::new(PackedNames::new(&names), values);
+                        Some((least, MapNode::Leaf(right)))
                     }
                 }
             }
-            Node::Branch(branch) => {
+            MapNode::Branch(branch) => {
                 let way = branch.way(name);
                 let branch = Arc::make_mut(branch);
                 let (least, node) = branch.nodes[way].add(name, order, value)?;
@@ -371,23 +374,23 @@ impl<V: Clone + Default> Node<V> {
                 let nodes = branch.nodes.drain(BRANCH_MAX / 2..).collect();
                 let mut above: SmallVec<_> = branch.least.drain(BRANCH_MAX / 2 - 1..).collect();
                 let least = above.remove(0);
-                Some((least, Node::Branch(Arc::new(Branch { least: above, nodes }))))
+                Some((least, MapNode::Branch(Arc::new(Branch { least: above, nodes }))))
             }
         }
     }
 
     fn remove(&mut self, name: Name<'_>) -> Option<V> {
         match self {
-            Node::Leaf(slots) => {
+            MapNode::Leaf(slots) => {
                 let keys = slots.keys().clone();
                 let at = keys.position(name)?;
                 let removed = slots.values()[at].clone();
                 let names: Vec<_> =
                     keys.iter().enumerate().filter(|(nth, _)| *nth != at).map(|(_, name)| name).collect();
-                *slots = slots.resized(Keys::new(&names), at, None);
+                *slots = slots.resized(PackedNames::new(&names), at, None);
                 Some(removed)
             }
-            Node::Branch(branch) => {
+            MapNode::Branch(branch) => {
                 let way = branch.way(name);
                 branch.nodes[way].get_only(name)?;
                 let branch = Arc::make_mut(branch);
@@ -401,18 +404,20 @@ impl<V: Clone + Default> Node<V> {
     /// Checks that `name` exists, so that removing a missing name copies nothing.
     fn get_only(&self, name: Name<'_>) -> Option<()> {
         match self {
-            Node::Leaf(slots) => slots.get(name).map(|_| ()),
-            Node::Branch(branch) => branch.nodes[branch.way(name)].get_only(name),
+            MapNode::Leaf(slots) => slots.get(name).map(|_| ()),
+            MapNode::Branch(branch) => branch.nodes[branch.way(name)].get_only(name),
         }
     }
 
     fn collect<'a>(&'a self, all: &mut Vec<Placed<'a, V>>) {
         match self {
-            Node::Leaf(slots) => all.extend(slots.keys().iter().zip(slots.values()).map(|((name, order), value)| {
-                let place = name.index().map_or((1 << 32) + u64::from(order), u64::from);
-                Placed { place, name, value }
-            })),
-            Node::Branch(branch) => {
+            MapNode::Leaf(slots) => {
+                all.extend(slots.keys().iter().zip(slots.values()).map(|((name, order), value)| {
+                    let place = name.index().map_or((1 << 32) + u64::from(order), u64::from);
+                    Placed { place, name, value }
+                }))
+            }
+            MapNode::Branch(branch) => {
                 for node in &branch.nodes {
                     node.collect(all);
                 }
@@ -422,8 +427,8 @@ impl<V: Clone + Default> Node<V> {
 
     fn any(&self, is_it: &mut impl FnMut(&V) -> bool) -> bool {
         match self {
-            Node::Leaf(slots) => slots.values().iter().any(is_it),
-            Node::Branch(branch) => branch.nodes.iter().any(|node| node.any(is_it)),
+            MapNode::Leaf(slots) => slots.values().iter().any(is_it),
+            MapNode::Branch(branch) => branch.nodes.iter().any(|node| node.any(is_it)),
         }
     }
 }

@@ -227,15 +227,15 @@ impl Tree {
 
 /// Collects the properties of a new object.
 #[derive(Default)]
-pub(crate) struct Builder {
+pub(crate) struct ObjectBuilder {
     /// The end offset of each name in `names`, and its value.
     values: Vec<(usize, Tree)>,
     names: Vec<u8>,
 }
 
-impl Builder {
-    pub(crate) fn with_capacity(properties: usize) -> Builder {
-        Builder { values: Vec::with_capacity(properties), names: Vec::with_capacity(properties * 8) }
+impl ObjectBuilder {
+    pub(crate) fn with_capacity(properties: usize) -> ObjectBuilder {
+        ObjectBuilder { values: Vec::with_capacity(properties), names: Vec::with_capacity(properties * 8) }
     }
 
     /// Adds a property. A duplicate name keeps the first position and the last value.
@@ -254,7 +254,7 @@ impl Builder {
     }
 
     pub(crate) fn build(self) -> Tree {
-        let Builder { values, names } = self;
+        let ObjectBuilder { values, names } = self;
         let mut properties: Vec<(Name<'_>, Tree)> = Vec::with_capacity(values.len());
         let mut start = 0;
         for (end, value) in values {

@@ -6,7 +6,7 @@ use conflux_core::json_patch::Diff;
 use super::{Name, Tree};
 
 /// The key of a value in its parent.
-pub(crate) enum Step {
+pub(crate) enum ChildKey {
     Root,
     Item(usize),
     /// A string with the name of a property.
@@ -32,7 +32,7 @@ pub(crate) enum Fact {
 
 /// The reads of one run, in depth-first order.
 #[derive(Default)]
-pub(crate) struct ReadSet(pub(crate) Vec<(Step, Fact)>);
+pub(crate) struct ReadSet(pub(crate) Vec<(ChildKey, Fact)>);
 
 impl ReadSet {
     /// Returns whether every read would find the same in `tree`.
@@ -41,12 +41,12 @@ impl ReadSet {
     }
 }
 
-fn next_holds(reads: &mut std::slice::Iter<'_, (Step, Fact)>, parent: &Tree) -> bool {
+fn next_holds(reads: &mut std::slice::Iter<'_, (ChildKey, Fact)>, parent: &Tree) -> bool {
     let Some((step, fact)) = reads.next() else { return false };
     let found = match step {
-        Step::Root => Some(parent),
-        Step::Item(nth) => parent.item(*nth),
-        Step::Property(name) => parent.get(Name::new(name.as_text().unwrap_or_default())),
+        ChildKey::Root => Some(parent),
+        ChildKey::Item(nth) => parent.item(*nth),
+        ChildKey::Property(name) => parent.get(Name::new(name.as_text().unwrap_or_default())),
     };
     let Some(found) = found else { return matches!(fact, Fact::Missing) };
     let (has_form, parts) = match *fact {

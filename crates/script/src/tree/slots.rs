@@ -2,21 +2,21 @@
 
 use triomphe::{Arc, ThinArc};
 
-use super::keys::{Keys, Name};
+use super::keys::{Name, PackedNames};
 
 /// Names and their values, copied on write if shared.
 #[derive(Clone)]
-pub(crate) struct Slots<V>(ThinArc<Keys, V>);
+pub(crate) struct Slots<V>(ThinArc<PackedNames, V>);
 
 impl<V: Clone + Default> Slots<V> {
     /// Pairs names with their values. Panics unless there is one value for each name.
-    pub(super) fn new(keys: Keys, values: impl IntoIterator<Item = V, IntoIter: ExactSizeIterator>) -> Slots<V> {
+    pub(super) fn new(keys: PackedNames, values: impl IntoIterator<Item = V, IntoIter: ExactSizeIterator>) -> Slots<V> {
         let values = values.into_iter();
         assert_eq!(keys.len(), values.len(), "each name has a value");
         Slots(ThinArc::from_header_and_iter(keys, values))
     }
 
-    pub(super) fn keys(&self) -> &Keys {
+    pub(super) fn keys(&self) -> &PackedNames {
         &self.0.header.header
     }
 
@@ -39,7 +39,7 @@ impl<V: Clone + Default> Slots<V> {
 
     /// Returns new slots with the names `keys`, and with `value` inserted at `nth` or, for `None`, the value at `nth`
     /// removed. May move the values out of `self`.
-    pub(super) fn resized(&mut self, keys: Keys, nth: usize, value: Option<V>) -> Slots<V> {
+    pub(super) fn resized(&mut self, keys: PackedNames, nth: usize, value: Option<V>) -> Slots<V> {
         let mut values = self.take();
         match value {
             Some(value) => values.insert(nth, value),

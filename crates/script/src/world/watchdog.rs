@@ -29,16 +29,16 @@ const COUNTED_CPU_MAX: Duration = Duration::from_secs(20);
 /// A limit stays hit until the next run starts, even if the script catches the exception. The effects of a limit must
 /// not become part of an outcome.
 #[derive(Debug)]
-pub(crate) struct Watch {
+pub(crate) struct ScriptWatchdog {
     memory: Arc<Memory>,
     /// Whether time is measured in interpreter steps: see [`Options::count_steps`](crate::Options::count_steps).
     counts: bool,
-    task: Mutex<Task>,
+    task: Mutex<WatchedRun>,
 }
 
 /// One run of script code.
 #[derive(Clone, Copy, Debug)]
-struct Task {
+struct WatchedRun {
     started: CpuStopwatch,
     /// The duration after which the run next reports that it is blocking the thread.
     long_after: Duration,
@@ -55,8 +55,9 @@ struct Task {
     stack: Option<Turn>,
 }
 
+/// A resource whose limit can stop script code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Limit {
+pub(crate) enum ResourceLimit {
     Time,
     Memory,
     Stack,
@@ -86,29 +87,29 @@ impl Turn {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Hit {
-    pub(crate) limit: Limit,
+    pub(crate) limit: ResourceLimit,
     /// Whether the code stopped as soon as it hit the limit. Otherwise, what it did afterwards cannot be trusted.
     pub(crate) is_last: bool,
     pub(crate) turn: Turn,
 }
 
-impl Task {
-    fn new(limit: Option<Duration>) -> Task {
+impl WatchedRun {
+    fn new(limit: Option<Duration>) -> WatchedRun {
         let started = CpuStopwatch::start();
         let long_after = LONG;
-        Task { started, long_after, limit, is_reported: false, asked: 0, stops: 0, is_late: false, stack: None }
+        WatchedRun { started, long_after, limit, is_reported: false, asked: 0, stops: 0, is_late: false, stack: None }
     }
 }
 
-impl Watch {
-    pub(crate) fn new(memory: Arc<Memory>, counts: bool) -> Watch {
-        Watch { memory, counts, task: Mutex::new(Task::new(None)) }
+impl ScriptWatchdog {
+    pub(crate) fn new(memory: Arc<Memory>, counts: bool) -> ScriptWatchdog {
+        ScriptWatchdog { memory, counts, task: Mutex::new(WatchedRun::new(None)) }
     }
 
     /// Starts a run, which is stopped after `limit` or when it hits another limit. With `None` it is never stopped,
     /// and a very slow run is reported once.
     pub(crate) fn start(&self, limit: Option<Duration>) {
-        *self.task() = Task::new(limit);
+        *self.task() = WatchedRun::new(limit);
     }
 
     /// The interrupt handler. Returns whether the running code must stop.
@@ -138,7 +139,7 @@ impl Watch {
         self.is_late(&self.task())
     }
 
-    fn is_late(&self, task: &Task) -> bool {
+    fn is_late(&self, task: &WatchedRun) -> bool {
         task.limit.is_some_and(|limit| match self.counts {
             true => COUNTED.saturating_mul(task.asked) >= limit,
             false => task.started.has_worked(limit),
@@ -158,15 +159,15 @@ impl Watch {
     pub(crate) fn hit(&self) -> Option<Hit> {
         let task = *self.task();
         if self.memory.was_hit() {
-            Some(Hit { limit: Limit::Memory, is_last: false, turn: Turn::Unknown })
+            Some(Hit { limit: ResourceLimit::Memory, is_last: false, turn: Turn::Unknown })
         } else if let Some(turn) = task.stack {
-            Some(Hit { limit: Limit::Stack, is_last: false, turn })
+            Some(Hit { limit: ResourceLimit::Stack, is_last: false, turn })
         } else {
-            task.is_late.then_some(Hit { limit: Limit::Time, is_last: task.stops == 1, turn: Turn::Unknown })
+            task.is_late.then_some(Hit { limit: ResourceLimit::Time, is_last: task.stops == 1, turn: Turn::Unknown })
         }
     }
 
-    fn task(&self) -> MutexGuard<'_, Task> {
+    fn task(&self) -> MutexGuard<'_, WatchedRun> {
         self.task.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

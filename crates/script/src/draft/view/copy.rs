@@ -2,22 +2,22 @@
 //! replaced.
 
 use crate::draft::access::Lent;
-use crate::draft::aliases::{Edit, Origin, Origins, before, places};
-use crate::draft::ffi::{Atom, Engine, OwnedValue, Thrown};
-use crate::draft::overlay::{Entry, index};
-use crate::draft::recording::Access;
-use crate::draft::types::{ENTRY_BYTES, Since, View};
+use crate::draft::aliases::{CopyOrigin, CopyOrigins, ListSplice, before, places};
+use crate::draft::ffi::{Atom, JsEngine, OwnedValue, Thrown};
+use crate::draft::overlay::{OverlayEntry, index};
+use crate::draft::recording::StateAccess;
+use crate::draft::types::{ENTRY_BYTES, Since, TreeView};
 use crate::tree::Tree;
 
 impl Since {
     /// Remembers the nested views among removed or replaced entries, because copies may still share them.
-    pub(super) fn leave(&mut self, gone: &[Entry]) {
+    pub(super) fn leave(&mut self, gone: &[OverlayEntry]) {
         let version = self.edits.len();
         let views = gone.iter().filter(|entry| !entry.is_written);
         self.gone.extend(views.map(|entry| ((version, entry.name.raw()), (entry.name.clone(), entry.value.clone()))));
     }
 
-    pub(super) fn edit(&mut self, edit: Edit) {
+    pub(super) fn edit(&mut self, edit: ListSplice) {
         self.edits.push(edit);
     }
 
@@ -26,28 +26,32 @@ impl Since {
     }
 }
 
-impl View {
+impl TreeView {
     /// Creates a shallow copy of this view or, for a list, of the range `part`.
     pub(in crate::draft) fn copy(
         &self,
-        engine: Engine<'_>,
+        engine: JsEngine<'_>,
         object: &OwnedValue,
         part: Option<(usize, usize)>,
-    ) -> Result<View, Thrown> {
+    ) -> Result<TreeView, Thrown> {
         self.holds(engine)?;
-        self.record(Access::Copy, None);
+        self.record(StateAccess::Copy, None);
         let origins = {
             let inner = &mut *self.inner.borrow_mut();
             if inner.is_copied {
                 inner.origins.clone()
             } else {
                 let version = inner.since.get_or_insert_default().edits.len();
-                Origins::new(object.clone(), if self.lent() == Lent::Copy { Lent::Read } else { self.lent() }, version)
+                CopyOrigins::new(
+                    object.clone(),
+                    if self.lent() == Lent::Copy { Lent::Read } else { self.lent() },
+                    version,
+                )
             }
         };
         let inner = self.inner.borrow();
         let tree = part.map_or_else(|| inner.tree.clone(), |(from, to)| inner.tree.part(from, to));
-        let mut copy = View::new(engine, &self.drafts, tree, Lent::Copy, self.depth)?;
+        let mut copy = TreeView::new(engine, &self.drafts, tree, Lent::Copy, self.depth)?;
         let theirs = copy.inner.get_mut();
         theirs.values = match part {
             None => inner.values.clone(),
@@ -65,7 +69,12 @@ impl View {
     }
 
     /// Appends all items of another list to this copy.
-    pub(in crate::draft) fn append(&self, engine: Engine<'_>, object: &OwnedValue, other: &View) -> Result<(), Thrown> {
+    pub(in crate::draft) fn append(
+        &self,
+        engine: JsEngine<'_>,
+        object: &OwnedValue,
+        other: &TreeView,
+    ) -> Result<(), Thrown> {
         // Shared items take no memory here, but each one does when the state is serialized or traversed.
         let length = self.inner.borrow().tree.len() + other.inner.borrow().tree.len();
         if !self.drafts.memory.grants(length.saturating_mul(size_of::<Tree>())) {
@@ -86,9 +95,9 @@ impl View {
     /// JavaScript object. `name` is its name in the copy, and `from` says where it was copied from.
     pub(super) fn common_part(
         &self,
-        engine: Engine<'_>,
+        engine: JsEngine<'_>,
         name: &Atom,
-        from: &Origin,
+        from: &CopyOrigin,
         tree: &Tree,
     ) -> Result<Option<OwnedValue>, Thrown> {
         let is_it = |held: &OwnedValue| {
@@ -125,7 +134,7 @@ impl View {
         }
         // The value was removed before it was first read. Record its view, because other copies may share it.
         let part =
-            self.drafts.show(engine, View::new(engine, &self.drafts, tree.clone(), from.lent, self.depth + 1)?)?;
+            self.drafts.show(engine, TreeView::new(engine, &self.drafts, tree.clone(), from.lent, self.depth + 1)?)?;
         let since = &mut self.inner.borrow_mut().since;
         since.get_or_insert_default().gone.insert(place, (name, part.clone()));
         Ok(Some(part))
@@ -133,7 +142,7 @@ impl View {
 
     /// Makes this copy hold every existing view of the nested objects that it shares with its sources, so that changes
     /// made through those views count for the copy too.
-    pub(in crate::draft) fn gather(&self, engine: Engine<'_>) -> Result<(), Thrown> {
+    pub(in crate::draft) fn gather(&self, engine: JsEngine<'_>) -> Result<(), Thrown> {
         let (pieces, is_list) = {
             let inner = self.inner.borrow();
             (inner.origins.pieces(inner.tree.len().max(1)), inner.tree.is_list())

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 /// A byte range and its replacement.
 #[derive(Debug)]
-pub(super) struct Edit {
+pub(super) struct TextEdit {
     pub(super) place: Range<usize>,
     pub(super) with: String,
 }
@@ -19,12 +19,12 @@ pub(super) struct Edited {
 
 impl Edited {
     /// Applies `edits`, which must not overlap. Edits at the same position keep their order.
-    pub(super) fn new(written: &str, mut edits: Vec<Edit>) -> Edited {
+    pub(super) fn new(written: &str, mut edits: Vec<TextEdit>) -> Edited {
         edits.sort_by_key(|edit| (edit.place.start, edit.place.end));
         let mut text = String::with_capacity(written.len() + edits.len() * 24);
         let mut changes = Vec::with_capacity(edits.len());
         let mut done = 0;
-        for Edit { place, with } in edits {
+        for TextEdit { place, with } in edits {
             text.push_str(&written[done..place.start]);
             let start = text.len();
             text.push_str(&with);

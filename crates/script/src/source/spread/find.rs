@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use tree_sitter::{Node, ParseOptions, Parser, TreeCursor};
 
 use super::GLOBAL;
-use super::edits::Edit;
+use super::edits::TextEdit;
 
 /// Maximum number of items in a rewritten literal, because the engine keeps call arguments on its stack.
 const ITEMS_MAX: usize = 64;
@@ -28,7 +28,7 @@ enum SyntaxPosition {
 
 /// Returns the edits that rewrite a program's spreads and other copying expressions into calls, or `None` if any part
 /// is not understood. `is_quiet` means that reading a property never runs script code.
-pub(super) fn edits(text: &str, is_quiet: bool) -> Option<Vec<Edit>> {
+pub(super) fn edits(text: &str, is_quiet: bool) -> Option<Vec<TextEdit>> {
     let mut parser = Parser::new();
     parser.set_language(&tree_sitter_javascript::LANGUAGE.into()).ok()?;
     let mut stop_at_error = |state: &tree_sitter::ParseState| match state.has_error() {
@@ -48,7 +48,7 @@ pub(super) fn edits(text: &str, is_quiet: bool) -> Option<Vec<Edit>> {
 struct Finder<'t> {
     text: &'t str,
     is_quiet: bool,
-    edits: Vec<Edit>,
+    edits: Vec<TextEdit>,
 }
 
 /// An element of an object or array literal.
@@ -393,7 +393,7 @@ impl Finder<'_> {
     }
 
     fn edit(&mut self, place: std::ops::Range<usize>, with: impl Into<String>) {
-        self.edits.push(Edit { place, with: with.into() });
+        self.edits.push(TextEdit { place, with: with.into() });
     }
 
     fn of(&self, node: Node<'_>) -> &str {

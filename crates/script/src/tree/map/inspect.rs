@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use super::{BRANCH_MAX, Branch, LEAF_MAX, Map, Name, Node};
+use super::{BRANCH_MAX, Branch, LEAF_MAX, Map, MapNode, Name};
 
 impl<V: Clone + Default> Map<V> {
     /// Panics if the map breaks an invariant.
@@ -30,11 +30,11 @@ impl<V: Clone + Default> Map<V> {
     }
 }
 
-impl<V: Clone + Default> Node<V> {
+impl<V: Clone + Default> MapNode<V> {
     /// Checks a node that may hold the hashes in `hashes`, and collects the insertion orders of its properties.
     fn check(&self, height: usize, hashes: Range<u64>, orders: &mut BTreeSet<u32>) {
         match self {
-            Node::Leaf(slots) => {
+            MapNode::Leaf(slots) => {
                 assert_eq!(height, 0, "all leaves have the same depth");
                 assert_eq!(slots.keys().len(), slots.values().len());
                 let mut own = Vec::new();
@@ -47,7 +47,7 @@ impl<V: Clone + Default> Node<V> {
                 own.dedup();
                 assert!(own.len() <= LEAF_MAX, "only colliding names overfill a leaf");
             }
-            Node::Branch(branch) => {
+            MapNode::Branch(branch) => {
                 assert!(height > 0 && branch.nodes.len() <= BRANCH_MAX);
                 assert_eq!(branch.least.len() + 1, branch.nodes.len());
                 let inner = branch.least.iter().map(|least| u64::from(*least));
@@ -62,8 +62,10 @@ impl<V: Clone + Default> Node<V> {
 
     fn bytes(&self) -> usize {
         match self {
-            Node::Leaf(slots) => 24 + 8 + slots.keys().bytes() + size_of_val(slots.values()),
-            Node::Branch(branch) => branch.nodes.iter().map(Node::bytes).sum::<usize>() + size_of::<Branch<V>>() + 8,
+            MapNode::Leaf(slots) => 24 + 8 + slots.keys().bytes() + size_of_val(slots.values()),
+            MapNode::Branch(branch) => {
+                branch.nodes.iter().map(MapNode::bytes).sum::<usize>() + size_of::<Branch<V>>() + 8
+            }
         }
     }
 }

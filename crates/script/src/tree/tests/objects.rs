@@ -8,7 +8,7 @@ use serde_json::Value;
 use triomphe::Arc;
 
 use super::{Model, Versions, below, for_seeds, number, number_in, pick, read, shown, value_of};
-use crate::tree::keys::{HASHING, Keys};
+use crate::tree::keys::{HASHING, PackedNames};
 use crate::tree::slots::Slots;
 use crate::tree::{Name, RECORD_MAX, Tree};
 
@@ -205,13 +205,13 @@ fn slots_agree_with_a_vector_and_release_their_values() {
     for_seeds(0..10, |_, random| {
         let names = Vec::from_iter((0..300).map(name_of));
         let counted = Rc::new(());
-        let mut slots = Slots::new(Keys::new(&[]), []);
+        let mut slots = Slots::new(PackedNames::new(&[]), []);
         let mut plain = Vec::new();
         let mut earlier = Vec::new();
         for (step, name) in (0..).zip(&names) {
             let nth = below(random, plain.len() + 1);
             let value = Some((step, counted.clone()));
-            let keys = |plain: &[(_, _)]| Keys::new(&Vec::from_iter(plain.iter().map(|(name, _)| *name)));
+            let keys = |plain: &[(_, _)]| PackedNames::new(&Vec::from_iter(plain.iter().map(|(name, _)| *name)));
             if nth == plain.len() || below(random, 3) == 0 && step < 150 {
                 plain.insert(nth, ((Name::new(name.as_bytes()), step), value.clone()));
                 slots = slots.resized(keys(&plain), nth, Some(value));
