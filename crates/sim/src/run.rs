@@ -37,7 +37,7 @@ use crate::subject::observed::Observed;
 use crate::subject::{Subject, all_rooms};
 use crate::trace::Trace;
 use crate::trace::counters::Tally;
-use crate::trace::lane::Lane;
+use crate::trace::lane::TraceLane;
 
 /// The time that the slowest subscriber needs to receive an action once the faults have ended.
 const RECEIVED_WITHIN: Duration = Duration::from_secs(6);
@@ -210,10 +210,10 @@ pub(crate) fn run_and_inspect<R>(
 async fn live(world: &Arc<World>, looked: Looked, has_purges: bool) -> Result<(), Wrong> {
     let settings = &world.schedule.settings;
     let mut random = world.random(7000);
-    world.log_line(Lane::World, format_args!("seed {}: {settings}", world.schedule.seed));
+    world.log_line(TraceLane::World, format_args!("seed {}: {settings}", world.schedule.seed));
     let distance = distance(world.schedule.seed);
     if !distance.is_zero() {
-        world.log_line(Lane::World, format_args!("nodes are {distance:?} from each other"));
+        world.log_line(TraceLane::World, format_args!("nodes are {distance:?} from each other"));
     }
     let tapped = Arc::downgrade(world);
     world.channel.tap(move |from, to, frame, fate| {
@@ -270,7 +270,7 @@ async fn recover(
     operator: JoinHandle<()>,
     purger: JoinHandle<Option<conflux::BatchId>>,
 ) -> Result<(), Wrong> {
-    world.log_line(Lane::World, format_args!("the faults end"));
+    world.log_line(TraceLane::World, format_args!("the faults end"));
     world.known().going = false;
     if let Some(bucket) = &world.bucket {
         bucket.contents().is_faulty = false;
@@ -310,7 +310,7 @@ async fn recover(
     for node in world.open_nodes() {
         serve(world, node, 0, lively + WITHIN).await?;
     }
-    world.log_line(Lane::World, format_args!("all serve after {:?}", lively.elapsed()));
+    world.log_line(TraceLane::World, format_args!("all serve after {:?}", lively.elapsed()));
     while world.known().waiting > 0 {
         if lively.elapsed() > Duration::from_secs(60) {
             let waiting = world.known().waiting;
@@ -485,7 +485,7 @@ async fn one_state(world: &Arc<World>) -> Result<(), Wrong> {
         let (batches_max, bytes_max) = world.schedule.settings.compaction;
         is_compacted(name(at), metrics.log.entries, metrics.snapshot_bytes, batches_max, bytes_max)?;
     }
-    world.log_line(Lane::World, format_args!("the end, at {}", world.known().history.index()));
+    world.log_line(TraceLane::World, format_args!("the end, at {}", world.known().history.index()));
     Ok(())
 }
 

@@ -16,13 +16,13 @@ use crate::base::names::name;
 use crate::base::random::{chance, pick};
 use crate::check::{Given, forgotten, late, linearizable, provisional, read_late, shown, undecided, waited_out};
 use crate::cluster::World;
-use crate::cluster::history::History;
+use crate::cluster::history::CommittedHistory;
 use crate::plan::schedule::{Ask, Deed, HUGE, RETRY_MAX, Timed};
 use crate::record::observations::Claim;
 use crate::subject::erased::{AnyMethod, AnyRejection, Erased};
 use crate::subject::observed::Observed;
 use crate::subject::tagged::{Tagged, Trail};
-use crate::trace::lane::Lane;
+use crate::trace::lane::TraceLane;
 
 /// For one call in this many, the caller obtains the request id as soon as the call starts, and queries the outcome
 /// while the call is in flight.
@@ -69,7 +69,7 @@ fn act(world: &Arc<World>, ask: &Timed<Ask>, node: usize) {
             let Some(method) = method(world, tag, padding, &mut random) else { return };
             let method = spread(world, method, &mut random);
             let chosen = chosen.then(|| format!("ask-{}", ask.number));
-            let try_ = Call {
+            let try_ = CallAttempt {
                 world: world.clone(),
                 node,
                 deed,
@@ -108,7 +108,7 @@ pub(crate) fn spread(world: &World, call: Tagged<AnyMethod>, random: &mut Random
 }
 
 /// One attempt of a call: the method to run, the target node, and how the caller waits and retries.
-struct Call {
+struct CallAttempt {
     world: Arc<World>,
     node: usize,
     deed: Deed,
@@ -125,7 +125,7 @@ struct Call {
 
 type Predicted = Result<(Prediction<Observed>, PerformHandle<Observed>), conflux::PerformError<Tagged<AnyRejection>>>;
 
-impl Call {
+impl CallAttempt {
     /// Starts the call. Does nothing if its node is down.
     fn begin(mut self) {
         let world = self.world.clone();
@@ -317,7 +317,7 @@ async fn answer_within<T>(
 }
 
 /// Returns whether a purge may have erased the outcome of the call with this tag, or of the other call with its id.
-fn is_erased(history: &History, tag: u64, id: Option<&RequestId>) -> bool {
+fn is_erased(history: &CommittedHistory, tag: u64, id: Option<&RequestId>) -> bool {
     // No method runs for a call that the leader refuses, as in a full room, so only its request id identifies its outcome.
     let sessions = history.store().sessions();
     let is_stored = id.is_some_and(|id| match id {
@@ -371,7 +371,7 @@ async fn ask(world: Arc<World>, number: usize, id: RequestId, mut random: Random
     };
     let claim = Claim::of(&performed);
     world.count("asked again: decided");
-    world.log_line(Lane::Node(at), format_args!("is asked for perform {number}: {claim}"));
+    world.log_line(TraceLane::Node(at), format_args!("is asked for perform {number}: {claim}"));
     let tag = {
         let known = world.known();
         let Some(tag) = about(&known.tries, number, &claim) else { return };
@@ -415,7 +415,7 @@ async fn read(world: Arc<World>, at: usize) {
         let index = state.index().0;
         let trail = state.trail;
         world.count("linearizable read");
-        world.log_line(Lane::Node(at), format_args!("is read at {index}"));
+        world.log_line(TraceLane::Node(at), format_args!("is read at {index}"));
         let checked = linearizable(name(at), index, reported)
             .and_then(|()| shown(name(at), index, trail, &world.known().history.trails));
         world.check(checked);

@@ -11,8 +11,8 @@ use crate::actors::nemesis::close_for;
 use crate::base::names::name;
 use crate::base::random::{chance, pick};
 use crate::cluster::World;
-use crate::subject::program::{BROKEN, EditionNumber, Program};
-use crate::trace::lane::Lane;
+use crate::subject::program::{BROKEN, EditionNumber, NodeProgram};
+use crate::trace::lane::TraceLane;
 
 /// The base id of the operator's random number streams, which keeps them separate from those of other tasks.
 const DRAWN_AS: u64 = 4_000_000;
@@ -23,7 +23,8 @@ const PATIENCE: Duration = Duration::from_secs(4);
 /// The operator's polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-struct Operator {
+/// The simulated operator who upgrades the cluster.
+struct UpgradeOperator {
     world: Arc<World>,
     random: Random,
     /// Whether all nodes have at some point had a snapshot that contains the script. From then on, they can be
@@ -36,7 +37,7 @@ pub(crate) async fn operate(world: Arc<World>) {
     if !world.has_editions() {
         return;
     }
-    let mut operator = Operator { random: world.random(DRAWN_AS), world: world.clone(), is_script_saved: false };
+    let mut operator = UpgradeOperator { random: world.random(DRAWN_AS), world: world.clone(), is_script_saved: false };
     // Nodes with different programs cannot found a cluster.
     while world.known().logs.committed.is_empty() {
         sleep(POLL_INTERVAL).await;
@@ -48,8 +49,8 @@ pub(crate) async fn operate(world: Arc<World>) {
         }
         let deployed = world.known().deployed;
         match deployed {
-            Program::Rust { first, last, .. } => operator.next_program(first, last).await,
-            Program::Released => operator.next_release(number).await,
+            NodeProgram::Rust { first, last, .. } => operator.next_program(first, last).await,
+            NodeProgram::Released => operator.next_release(number).await,
             _ => operator.next_script(number).await,
         }
     }
@@ -58,7 +59,7 @@ pub(crate) async fn operate(world: Arc<World>) {
 /// Raises the version of the disk and wire formats at a random time, if the cluster was founded with the lowest one.
 pub(crate) async fn raise_level(world: Arc<World>) {
     let mut random = world.random(DRAWN_AS + 1);
-    while world.starts_low() && world.founded_by() != Program::Released && world.is_going() {
+    while world.starts_low() && world.founded_by() != NodeProgram::Released && world.is_going() {
         sleep(Duration::from_millis(random.below(20_000))).await;
         let open = world.open_nodes();
         let Some(at) = (!open.is_empty() && world.is_going()).then(|| pick(&mut random, &open)) else { continue };
@@ -69,18 +70,18 @@ pub(crate) async fn raise_level(world: Arc<World>) {
     }
 }
 
-impl Operator {
+impl UpgradeOperator {
     async fn pause(&mut self, ms_max: u64) {
         sleep(Duration::from_millis(self.random.below(ms_max))).await;
     }
 
     async fn next_script(&mut self, number: EditionNumber) {
-        let is_carried = self.world.founded_by() != Program::Released || self.runs().is_some();
+        let is_carried = self.world.founded_by() != NodeProgram::Released || self.runs().is_some();
         self.is_script_saved |= is_carried && self.have_all_saved();
         match self.random.below(10) {
             0..3 if self.is_script_saved => {
                 let before = self.runs();
-                if self.deploy(Program::Script(number)).await {
+                if self.deploy(NodeProgram::Script(number)).await {
                     self.await_upgrade(before, number).await;
                 }
             }
@@ -96,7 +97,7 @@ impl Operator {
     /// it.
     async fn overtake(&mut self, number: EditionNumber) {
         let world = self.world.clone();
-        let files = Program::Script(number);
+        let files = NodeProgram::Script(number);
         self.roll(files, 1).await;
         self.ask(NewEdition::former()).await;
         self.roll(files, usize::MAX).await;
@@ -112,14 +113,14 @@ impl Operator {
     async fn next_release(&mut self, number: EditionNumber) {
         if chance(&mut self.random, 30) {
             // Upgrade too early, while some nodes still run the previous release.
-            self.roll(Program::Script(0), 2).await;
+            self.roll(NodeProgram::Script(0), 2).await;
             self.ask_for(number).await;
-            self.roll(Program::Script(0), usize::MAX).await;
-        } else if self.deploy(Program::Script(0)).await {
+            self.roll(NodeProgram::Script(0), usize::MAX).await;
+        } else if self.deploy(NodeProgram::Script(0)).await {
             self.world.count("new release deployed");
             self.pause(4_000).await;
             if chance(&mut self.random, 40) {
-                self.roll(Program::Released, usize::MAX).await;
+                self.roll(NodeProgram::Released, usize::MAX).await;
                 self.world.count("back to the last release");
             }
         }
@@ -127,18 +128,18 @@ impl Operator {
 
     async fn next_program(&mut self, first: EditionNumber, last: EditionNumber) {
         if first < last && chance(&mut self.random, 40) {
-            self.roll(Program::rust(last, last), usize::MAX).await;
+            self.roll(NodeProgram::rust(last, last), usize::MAX).await;
             return self.world.count("old version dropped");
         }
-        let before = Program::rust(first, last);
-        let next = Program::rust(last, last + 1);
+        let before = NodeProgram::rust(first, last);
+        let next = NodeProgram::rust(last, last + 1);
         if !self.deploy(next).await {
             // The restarted nodes may have included all voters, so an upgrade may be in progress.
             self.settle().await;
             if self.runs() != Some(next.runs()) {
                 return;
             }
-            self.world.log_line(Lane::World, format_args!("it is too late to go back to {before:?}"));
+            self.world.log_line(TraceLane::World, format_args!("it is too late to go back to {before:?}"));
             self.roll(next, usize::MAX).await;
         }
         self.await_upgrade((last > 0).then_some(last), next.runs()).await;
@@ -166,7 +167,7 @@ impl Operator {
     }
 
     /// Restarts the nodes with a program. Returns `false` if the operator stops partway and rolls back.
-    async fn deploy(&mut self, program: Program) -> bool {
+    async fn deploy(&mut self, program: NodeProgram) -> bool {
         if chance(&mut self.random, 75) {
             self.roll(program, usize::MAX).await;
             return true;
@@ -181,9 +182,9 @@ impl Operator {
     }
 
     /// Restarts up to `nodes_max` nodes with a program, one at a time.
-    async fn roll(&mut self, program: Program, nodes_max: usize) {
+    async fn roll(&mut self, program: NodeProgram, nodes_max: usize) {
         let world = self.world.clone();
-        world.log_line(Lane::World, format_args!("{program:?} is deployed"));
+        world.log_line(TraceLane::World, format_args!("{program:?} is deployed"));
         world.known().deployed = program;
         let slots = world.known().slots.len();
         let first = self.random.below(slots as u64) as usize;
@@ -262,17 +263,17 @@ impl Operator {
             true => edition.without(down.map(|node| name(node).into())),
             false => edition,
         };
-        world.log_line(Lane::World, format_args!("{} asks for {edition:?}", node.id()));
+        world.log_line(TraceLane::World, format_args!("{} asks for {edition:?}", node.id()));
         // Run inside the node's process. Outside of one, the code would be loaded on a real thread.
         let asked = world.process(at).spawn(async move { timeout(PATIENCE, node.upgrade(edition)).await.ok() });
         match asked.await.ok().flatten() {
             Some(Ok(edition)) => {
-                world.log_line(Lane::World, format_args!("the upgrade is at {}", edition.index));
+                world.log_line(TraceLane::World, format_args!("the upgrade is at {}", edition.index));
                 world.count("upgrade");
                 Some(Ok(edition.index.0))
             }
             Some(Err(UpgradeError::Refused(why))) => {
-                world.log_line(Lane::World, format_args!("the upgrade is refused: {why}"));
+                world.log_line(TraceLane::World, format_args!("the upgrade is refused: {why}"));
                 world.count("upgrade refused");
                 Some(Err(why))
             }

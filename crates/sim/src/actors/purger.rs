@@ -11,8 +11,8 @@ use crate::base::names::name;
 use crate::base::random::pick;
 use crate::base::violation::{Checked, hold};
 use crate::cluster::World;
-use crate::cluster::slot::{Medium, files_of};
-use crate::trace::lane::Lane;
+use crate::cluster::slot::{DiskMedium, files_of};
+use crate::trace::lane::TraceLane;
 
 /// The id of this task's random number stream.
 const DRAWN_AS: u64 = 5_000_000;
@@ -36,7 +36,7 @@ pub(crate) async fn purge_all(world: Arc<World>, has_purges: bool) -> Option<Bat
         let Some((node, _)) = world.node(at) else { continue };
         let head = world.known().history.store().head();
         let begun = Instant::now();
-        world.log_line(Lane::Node(at), format_args!("purges"));
+        world.log_line(TraceLane::Node(at), format_args!("purges"));
         let Ok(Ok(purge)) = world.process(at).spawn(async move { node.purge().await }).await else { continue };
         world.count("purged");
         erased = Some(head).filter(|head| *head != BatchId::ROOT);
@@ -72,7 +72,7 @@ pub(crate) async fn check_all(world: &World, batch: BatchId) -> Checked {
 }
 
 fn is_erased(world: &World, slot: usize, batch: BatchId) -> Checked {
-    let Medium::Files(files, _) = world.known().slots[slot].disk.medium.clone() else { return Ok(()) };
+    let DiskMedium::Files(files, _) = world.known().slots[slot].disk.medium.clone() else { return Ok(()) };
     let mut id = Vec::new();
     id.put_batch_id(batch);
     // A purge leaves incidents, and says so.

@@ -16,7 +16,7 @@ use crate::base::violation::{Checked, Promise, Wrong};
 use crate::cluster::World;
 use crate::plan::fault::FaultKind;
 use crate::trace::counters::{ERROR_AFTER_RECEIPT, RECEIVED, REPEATED};
-use crate::trace::lane::Lane;
+use crate::trace::lane::TraceLane;
 
 /// The base id of the attempts' random number streams.
 const DRAWN_AS: u64 = 1 << 32;
@@ -35,13 +35,16 @@ pub(crate) fn deliver(world: Arc<World>, node: usize, call: EffectCall) -> JoinH
     let kind = call.kind();
     let id = call.id();
     let arguments = cut(call.arguments_json(), ARGUMENT_CHARS);
-    world.log_line(Lane::Node(node), format_args!("sends the effect {id}{}: {kind} {arguments}", in_room(call.room())));
+    world.log_line(
+        TraceLane::Node(node),
+        format_args!("sends the effect {id}{}: {kind} {arguments}", in_room(call.room())),
+    );
     world.check(checked);
     tokio::spawn(async move {
         let answer = attempt(&world, node, &call, world.random(DRAWN_AS + nth)).await;
         world.known().deliveries.in_flight -= 1;
         if let Err(error) = &answer {
-            world.log_line(Lane::Node(node), format_args!("gets an error for the effect {}: {error}", call.id()));
+            world.log_line(TraceLane::Node(node), format_args!("gets an error for the effect {}: {error}", call.id()));
         }
         answer
     })
@@ -97,7 +100,7 @@ fn receive(world: &World, call: &EffectCall) -> Result<Value, EffectError> {
         (receiver.map(|receiver| caught("the receiver", || receiver.receive(call))), is_repeat)
     };
     world.log_line(
-        Lane::World,
+        TraceLane::World,
         format_args!("the effect {} is received{}", call.id(), if is_repeat { " again" } else { "" }),
     );
     answer.unwrap_or(Ok(Ok(Value::Null))).unwrap_or_else(|failure| {

@@ -14,7 +14,7 @@ use crate::base::violation::{Checked, Promise, Wrong, hold};
 use crate::cluster::World;
 use crate::cluster::bucket::SimulatedBucket;
 use crate::subject::observed::Observed;
-use crate::subject::program::Program;
+use crate::subject::program::NodeProgram;
 
 /// After the faults, the backup catches up within this time.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(90);
@@ -43,7 +43,7 @@ fn read(world: &World, bucket: &SimulatedBucket, time_ms: Option<u64>) -> Result
     loop {
         let container = Arc::new(Observed { program, ..container(world) });
         match (bucket.backup().read(container, time_ms, &scratch(), &mut |_, _| {}), &mut program) {
-            (Err(KeepError::Rebuild(_)), Program::Rust { runs: runs @ 1.., .. }) if time_ms.is_some() => *runs -= 1,
+            (Err(KeepError::Rebuild(_)), NodeProgram::Rust { runs: runs @ 1.., .. }) if time_ms.is_some() => *runs -= 1,
             (result, _) => return result,
         }
     }

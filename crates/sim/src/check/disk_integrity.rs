@@ -2,9 +2,9 @@
 //! later. The durability of committed actions (promise 3) depends on this.
 
 use crate::base::violation::{Checked, Promise, Wrong};
-use crate::record::disk_logs::{Log, Shelf};
+use crate::record::disk_logs::{Log, RecordedDisk};
 
-pub(crate) fn reopened(name: &str, shelf: &Shelf, found: &Log) -> Checked {
+pub(crate) fn reopened(name: &str, shelf: &RecordedDisk, found: &Log) -> Checked {
     let same = |log: &Log| {
         let vote_and_log = log.vote == found.vote && log.purged == found.purged && log.lines == found.lines;
         // Snapshots are stored separately from the log, so a newer one may have been saved.

@@ -8,7 +8,7 @@ use crate::subject::program::EditionNumber;
 
 /// The record of a run's upgrades, for checking them. An edition is one version of the container's code.
 #[derive(Default)]
-pub(crate) struct Editions {
+pub(crate) struct EditionChecks {
     /// The history index and the new code version of each committed upgrade.
     upgrades: Vec<(u64, EditionNumber)>,
     refused: BTreeSet<EditionNumber>,
@@ -16,7 +16,7 @@ pub(crate) struct Editions {
     started: BTreeSet<(EditionNumber, String)>,
 }
 
-impl Editions {
+impl EditionChecks {
     /// Returns the code version that the last upgrade switched to, or `None` before the first upgrade.
     pub(crate) fn last(&self) -> Option<EditionNumber> {
         self.upgrades.last().map(|(_, edition)| *edition)

@@ -11,14 +11,14 @@ use crate::base::display::in_room;
 use crate::base::violation::{Checked, Promise, Wrong, hold};
 
 /// An effect's room and id.
-type Key = (Option<RoomName>, Arc<str>);
+type EffectKey = (Option<RoomName>, Arc<str>);
 
 #[derive(Default)]
 pub(crate) struct EffectChecks {
     /// The open effects of each room, each with the index at which it was opened.
     open: BTreeMap<Option<RoomName>, BTreeMap<Arc<str>, u64>>,
     /// Every kind and arguments with which a committed state has listed an effect.
-    listed: BTreeMap<Key, BTreeSet<(Arc<str>, String)>>,
+    listed: BTreeMap<EffectKey, BTreeSet<(Arc<str>, String)>>,
 }
 
 impl EffectChecks {
@@ -42,7 +42,7 @@ impl EffectChecks {
         let sent = call.arguments_json();
         // A hash map's keys have another order on each node.
         let parsed = |text: &str| conflux::plain_json::from_str::<Value>(text).ok();
-        let key: Key = (call.room().cloned(), id.into());
+        let key: EffectKey = (call.room().cloned(), id.into());
         let mut listed = self.listed.get(&key).into_iter().flatten();
         hold!(
             Effects,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use conflux::observe::MemberId;
 
-use super::step::Step;
+use super::step::DiskStep;
 use crate::base::violation::{Checked, hold};
 use crate::record::disk_logs::Noted;
 
@@ -14,7 +14,7 @@ pub(super) struct ElectionSafety {
 }
 
 impl ElectionSafety {
-    pub(super) fn step(&mut self, step: &Step<'_>) -> Checked {
+    pub(super) fn step(&mut self, step: &DiskStep<'_>) -> Checked {
         let Noted::Vote(vote) = step.noted else { return Ok(()) };
         if vote.leads {
             let leader = self.leaders.entry(vote.term).or_insert_with(|| vote.candidate.clone());

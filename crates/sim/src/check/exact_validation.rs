@@ -9,7 +9,7 @@ use crate::subject::observed::Observed;
 use crate::subject::tagged::{Tagged, Trail};
 
 /// One call of a batch, with the result that the leader recorded for it in the log.
-pub(crate) struct Judged<'a> {
+pub(crate) struct RecordedCall<'a> {
     pub(crate) session: SessionId,
     pub(crate) number: CallNumber,
     pub(crate) verdict: &'a Verdict<Observed>,
@@ -25,11 +25,11 @@ pub(crate) fn judged_on(index: Index, seen: Trail, there: Trail) -> Checked {
 }
 
 /// Checks that running a batch's calls again on the preceding state (`again`) gave the results in the log (`judged`).
-pub(crate) fn comes_to_the_same(batch: BatchId, judged: &[Judged<'_>], again: &[Again]) -> Checked {
+pub(crate) fn comes_to_the_same(batch: BatchId, judged: &[RecordedCall<'_>], again: &[Again]) -> Checked {
     let was = judged.len();
     let now = again.len();
     hold!(ExactValidation, was == now, "batch {batch} has {was} decided calls, but {now} when they are run again")?;
-    for (Judged { session, number, verdict }, again) in judged.iter().zip(again) {
+    for (RecordedCall { session, number, verdict }, again) in judged.iter().zip(again) {
         let was = verdict_in_words(verdict);
         let now = decision_in_words(again);
         let number = number.0;

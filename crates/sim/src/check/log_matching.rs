@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use conflux::Digest;
 use conflux::disk::EntryId;
 
-use super::step::Step;
+use super::step::DiskStep;
 use crate::base::violation::{Checked, hold};
 use crate::record::disk_logs::Noted;
 
@@ -16,7 +16,7 @@ pub(super) struct LogMatching {
 }
 
 impl LogMatching {
-    pub(super) fn step(&mut self, step: &Step<'_>) -> Checked {
+    pub(super) fn step(&mut self, step: &DiskStep<'_>) -> Checked {
         let Noted::Append(lines) = step.noted else { return Ok(()) };
         let member = &step.member.0;
         let mut before: Option<EntryId> = None;

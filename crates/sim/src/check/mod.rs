@@ -38,9 +38,9 @@ mod timers;
 pub(crate) use automatic_retry::{Given, all_answered, late, read_late, waited_out};
 pub(crate) use callers::{is_public, ran_for};
 pub(crate) use disk_integrity::reopened;
-pub(crate) use editions::Editions;
+pub(crate) use editions::EditionChecks;
 pub(crate) use effects::EffectChecks;
-pub(crate) use exact_validation::{Judged, comes_to_the_same, judged_on};
+pub(crate) use exact_validation::{RecordedCall, comes_to_the_same, judged_on};
 pub(crate) use exactly_once::{ExactlyOnce, denied_and_done, has_a_rival, out_of_order};
 pub(crate) use honest_answers::{CallOutcomes, REFUSED, answered, forgotten, stays_over, undecided};
 pub(crate) use hostile_bytes::{no_panic, opening_ended, unreadable, what_was_asked};
@@ -63,7 +63,7 @@ pub(crate) use timers::{is_on_time, kept_pace};
 use conflux::observe::{MemberId, Vote};
 
 use crate::base::violation::Checked;
-use crate::check::step::Step;
+use crate::check::step::DiskStep;
 
 /// The checkers of Raft's properties, with their state.
 #[derive(Default)]
@@ -74,7 +74,7 @@ pub(crate) struct RaftChecks {
 }
 
 impl RaftChecks {
-    pub(crate) fn step(&mut self, step: &Step<'_>) -> Checked {
+    pub(crate) fn step(&mut self, step: &DiskStep<'_>) -> Checked {
         self.election_safety.step(step)?;
         self.one_vote.step(step)?;
         self.log_matching.step(step)?;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use conflux::observe::{MemberId, Vote};
 
-use super::step::Step;
+use super::step::DiskStep;
 use crate::base::violation::{Checked, hold};
 use crate::record::disk_logs::Noted;
 
@@ -18,7 +18,7 @@ pub(super) struct OneVote {
 
 impl OneVote {
     /// Checks that a vote written to disk does not lower the term.
-    pub(super) fn step(&self, step: &Step<'_>) -> Checked {
+    pub(super) fn step(&self, step: &DiskStep<'_>) -> Checked {
         let Noted::Vote(vote) = step.noted else { return Ok(()) };
         let member = &step.member.0;
         let term = vote.term;

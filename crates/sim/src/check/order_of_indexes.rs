@@ -4,11 +4,11 @@
 use conflux::disk::EntryId;
 use conflux::observe::MemberId;
 
-use super::step::Step;
+use super::step::DiskStep;
 use crate::base::violation::{Checked, hold};
 use crate::record::disk_logs::{Log, Noted, Taken};
 
-pub(super) fn step(step: &Step<'_>) -> Checked {
+pub(super) fn step(step: &DiskStep<'_>) -> Checked {
     let member = &step.member.0;
     let log = step.log;
     let snapshot = log.snapshot.as_ref().and_then(|taken| taken.last);

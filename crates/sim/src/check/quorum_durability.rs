@@ -2,11 +2,11 @@
 //! both the old and the new voters (Raft, 5.3 and 6; Ongaro's thesis, 10.2.1). A leader only counts replicas of entries
 //! from its own term, which commit earlier entries indirectly (Raft, 5.4.2).
 
-use super::step::Step;
+use super::step::DiskStep;
 use crate::base::violation::{Checked, hold};
 use crate::record::disk_logs::{Line, Noted};
 
-pub(super) fn step(step: &Step<'_>) -> Checked {
+pub(super) fn step(step: &DiskStep<'_>) -> Checked {
     let Noted::Committed(id) = step.noted else { return Ok(()) };
     let logs = step.logs;
     let member = step.member;

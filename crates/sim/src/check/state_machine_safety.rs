@@ -1,11 +1,11 @@
 //! State machine safety: no two servers apply different entries at one index (Raft, figure 3). A node records its
 //! commit index before it applies entries. Up to that index, its log must match all others.
 
-use super::step::Step;
+use super::step::DiskStep;
 use crate::base::violation::{Checked, hold};
 use crate::record::disk_logs::Noted;
 
-pub(super) fn step(step: &Step<'_>) -> Checked {
+pub(super) fn step(step: &DiskStep<'_>) -> Checked {
     let Noted::Committed(id) = step.noted else { return Ok(()) };
     let member = &step.member.0;
     // Earlier entries were already checked, and log matching keeps them from changing.

@@ -10,8 +10,8 @@ use conflux::{BatchId, CallNumber, Decision, Digest, Halt, Incarnation, Index, R
 use super::exact_validation::Again;
 use super::*;
 use crate::base::violation::Promise;
-use crate::check::step::Step;
-use crate::record::disk_logs::{Line, Log, Logs, Noted, Shelf, Taken, Voters};
+use crate::check::step::DiskStep;
+use crate::record::disk_logs::{Line, Log, Logs, Noted, RecordedDisk, Taken, Voters};
 use crate::record::observations::{Claim, Listener, OutcomeKind, Received, Try};
 use crate::subject::erased::{AnyAction, AnyRejection};
 use crate::subject::observed::Observed;
@@ -52,7 +52,7 @@ fn vote(term: u64, candidate: &str, leads: bool) -> Noted {
 fn logs<const N: usize>(logs: [(&str, Vec<Line>); N], committed: Vec<Line>) -> Logs {
     let shelves = logs.into_iter().map(|(name, lines)| {
         let log = Log { lines: lines.into(), ..Log::default() };
-        Shelf { member: Some(member(name)), present: log.clone(), durable: log, ..Shelf::default() }
+        RecordedDisk { member: Some(member(name)), present: log.clone(), durable: log, ..RecordedDisk::default() }
     });
     let mut logs = Logs::default();
     logs.shelves.extend(shelves);
@@ -70,7 +70,7 @@ fn check(logs: &mut Logs, changes: &[(&str, Noted)]) -> Result<(), Promise> {
         let member = member(name);
         let number = logs.shelves.iter().position(|shelf| shelf.member.as_ref() == Some(&member)).expect("it is there");
         let log = &logs.shelves[number].present;
-        checks.step(&Step { logs, member: &member, log, noted }).map_err(|wrong| wrong.promise)?;
+        checks.step(&DiskStep { logs, member: &member, log, noted }).map_err(|wrong| wrong.promise)?;
         if let Noted::Vote(vote) = noted {
             checks.voted(&member, vote).map_err(|wrong| wrong.promise)?;
         }
@@ -241,8 +241,13 @@ fn a_disk_that_lost_data_is_found() {
     let durable = [three(), vec![line(1, 1)]].concat();
     let later = [durable.clone(), vec![line(1, 2)]].concat();
     let waiting = [Noted::Append(vec![line(1, 2)])].into();
-    let shelf =
-        Shelf { member: None, present: log(later.clone()), durable: log(durable.clone()), waiting, ..Shelf::default() };
+    let shelf = RecordedDisk {
+        member: None,
+        present: log(later.clone()),
+        durable: log(durable.clone()),
+        waiting,
+        ..RecordedDisk::default()
+    };
     for found in [durable, later] {
         assert_eq!(reopened("a", &shelf, &log(found)), Ok(()));
     }
@@ -358,7 +363,7 @@ fn a_call_decided_on_the_wrong_state_is_found() {
     let action = |value: &str| Verdict::<Observed>::Action(conflux::SharedAction::new(tagged(value)));
     let session = || SessionId { node: "a".into(), incarnation: Incarnation(1), number: 1 };
     let comes = |verdict: &Verdict<Observed>, again: &[Again]| {
-        let judged = [Judged { session: session(), number: CallNumber(9), verdict }];
+        let judged = [RecordedCall { session: session(), number: CallNumber(9), verdict }];
         comes_to_the_same(BatchId { term: 1, incarnation: Incarnation(1), counter: 1 }, &judged, again)
             .map_err(|wrong| wrong.promise)
     };
@@ -497,7 +502,7 @@ fn a_wrong_final_state_or_role_is_found() {
 
 #[test]
 fn early_repeated_and_misreported_upgrades_are_found() {
-    let mut editions = Editions::default();
+    let mut editions = EditionChecks::default();
     assert_breaks(Promise::Upgrades, editions.new_layout("a"));
     editions.started("a", 1);
     assert_breaks(Promise::Upgrades, editions.by_itself(1, ["a", "b"].into_iter()));

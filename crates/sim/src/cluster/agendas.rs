@@ -8,17 +8,18 @@ use conflux::{Container, Failure, RoomName, agendas};
 use crate::base::display::in_room;
 use crate::base::violation::{Checked, Promise, Wrong};
 use crate::check::{EffectChecks, PresenceChecks, may_be_removed, may_sleep, was_removed};
-use crate::subject::calls::Purpose;
+use crate::subject::calls::OwnCallPurpose;
 use crate::subject::erased::{AnyState, Erased};
 
+/// Checks the leader's own calls against the committed agendas of the rooms.
 #[derive(Default)]
-pub(crate) struct Agendas {
+pub(crate) struct AgendaChecks {
     pub(crate) effects: EffectChecks,
     pub(crate) presence: PresenceChecks,
     ended: BTreeSet<Option<RoomName>>,
 }
 
-impl Agendas {
+impl AgendaChecks {
     /// Records the agenda of a room in the committed state at an index and elapsed time.
     pub(crate) fn list(
         &mut self,
@@ -51,15 +52,17 @@ impl Agendas {
     }
 
     /// Checks a leader's own action against the agenda of the state before it.
-    pub(crate) fn allows(&self, room: &Option<RoomName>, purpose: Option<&Purpose>) -> Checked {
+    pub(crate) fn allows(&self, room: &Option<RoomName>, purpose: Option<&OwnCallPurpose>) -> Checked {
         match purpose {
-            Some(Purpose::Outcome(id)) => self.effects.recorded(room, id),
-            Some(Purpose::Presence { left, .. }) => self.presence.left(room, left),
-            Some(Purpose::Removal) => {
+            Some(OwnCallPurpose::Outcome(id)) => self.effects.recorded(room, id),
+            Some(OwnCallPurpose::Presence { left, .. }) => self.presence.left(room, left),
+            Some(OwnCallPurpose::Removal) => {
                 may_be_removed(room.as_ref(), self.ended.contains(room), self.effects.open_in(room))
             }
-            Some(Purpose::Sleep) => may_sleep(room.as_ref(), self.ended.contains(room), self.effects.open_in(room)),
-            Some(Purpose::Timer(_) | Purpose::RoomEffect | Purpose::Load) | None => Ok(()),
+            Some(OwnCallPurpose::Sleep) => {
+                may_sleep(room.as_ref(), self.ended.contains(room), self.effects.open_in(room))
+            }
+            Some(OwnCallPurpose::Timer(_) | OwnCallPurpose::RoomEffect | OwnCallPurpose::Load) | None => Ok(()),
         }
     }
 

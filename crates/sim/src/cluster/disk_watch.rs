@@ -9,8 +9,8 @@ use crate::base::names::name;
 use crate::check::{kept, reopened};
 use crate::cluster::World;
 use crate::record::disk_logs::{DiskNumber, Log, Noted, Taken};
-use crate::subject::program::Program;
-use crate::trace::lane::Lane;
+use crate::subject::program::NodeProgram;
+use crate::trace::lane::TraceLane;
 
 /// Records the activity of one disk in the simulation, and runs the checks on it.
 pub(crate) struct DiskWatch {
@@ -42,7 +42,7 @@ impl DiskWatch {
     /// Called when a change is submitted to the disk.
     pub(crate) fn handed(&self, noted: &Noted) {
         let Some(world) = self.world.upgrade() else { return };
-        let lane = Lane::Node(self.node);
+        let lane = TraceLane::Node(self.node);
         match noted {
             Noted::Append(lines) => {
                 if let (Some(first), Some(last)) = (lines.first(), lines.last()) {
@@ -73,7 +73,7 @@ impl DiskWatch {
             (checked, std::mem::take(&mut known.history.news))
         };
         for news in news {
-            world.log_line(Lane::World, format_args!("{news}"));
+            world.log_line(TraceLane::World, format_args!("{news}"));
         }
         world.check(checked);
     }
@@ -100,7 +100,9 @@ impl DiskWatch {
 
     /// Called when a node writes a snapshot that includes its code.
     pub(crate) fn writes_code(&self) {
-        let Some(world) = self.world.upgrade().filter(|world| world.founded_by() == Program::Released) else { return };
+        let Some(world) = self.world.upgrade().filter(|world| world.founded_by() == NodeProgram::Released) else {
+            return;
+        };
         let checked = world.known().history.editions.new_layout(name(self.node));
         world.check(checked);
     }
@@ -119,7 +121,7 @@ impl DiskWatch {
     pub(crate) fn keeps(&self, taken: &Taken) {
         let Some(world) = self.world.upgrade() else { return };
         world.log_line(
-            Lane::Node(self.node),
+            TraceLane::Node(self.node),
             format_args!("keeps a snapshot up to entry {}", taken.last.map_or(0, |id| id.index)),
         );
         let is_copied = world.node(self.node).is_some_and(|(node, _)| node.status().is_mending);

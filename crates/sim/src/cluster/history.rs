@@ -25,21 +25,21 @@ use serde_json::Value;
 use crate::base::display;
 use crate::base::violation::{Checked, Promise, Wrong, hold};
 use crate::check::{
-    CallOutcomes, Editions, ExactlyOnce, Judged, PageOrder, REFUSED, RoomDigests, Shares, comes_to_the_same, is_public,
-    is_same_room, judged_on, one_by_one, ran_for, stays_over, unreadable, what_was_asked,
+    CallOutcomes, EditionChecks, ExactlyOnce, PageOrder, REFUSED, RecordedCall, RoomDigests, Shares, comes_to_the_same,
+    is_public, is_same_room, judged_on, one_by_one, ran_for, stays_over, unreadable, what_was_asked,
 };
-use crate::cluster::agendas::Agendas;
+use crate::cluster::agendas::AgendaChecks;
 use crate::record::disk_logs::{Line, Voters};
 use crate::record::observations::OutcomeKind;
-use crate::subject::calls::{Purpose, is_woken};
+use crate::subject::calls::{OwnCallPurpose, is_woken};
 use crate::subject::erased::{AnyAction, AnyMethod, AnyState, Erased};
 use crate::subject::observed::Observed;
-use crate::subject::program::Program;
+use crate::subject::program::NodeProgram;
 use crate::subject::tagged::{Marked, Tagged, Trail};
-use crate::subject::users::{Rules, reader_of};
+use crate::subject::users::{UserRules, reader_of};
 use crate::subject::{Subject, all_rooms};
 
-/// The placeholder for an upgrade in `History::actions`. No call has this id.
+/// The placeholder for an upgrade in `CommittedHistory::actions`. No call has this id.
 const UPGRADE: u64 = u64::MAX;
 
 /// The number of committed states that are kept to check views on. A script's states count against its memory limit.
@@ -53,7 +53,8 @@ pub(crate) struct Moment {
     pub(crate) asleep: Totals,
 }
 
-pub(crate) struct History {
+/// The committed log, replayed beside the nodes.
+pub(crate) struct CommittedHistory {
     /// The container that ran the last batch.
     container: Arc<Observed>,
     store: Store<Observed>,
@@ -72,7 +73,7 @@ pub(crate) struct History {
     /// The ids of calls that a query reported as forgotten while they had no outcome. They must never get one.
     over: BTreeSet<u64>,
     pub(crate) once: ExactlyOnce,
-    pub(crate) editions: Editions,
+    pub(crate) editions: EditionChecks,
     /// The script files that node restarts must not upgrade the cluster to, as recorded before the last batch was
     /// applied.
     settled: SettledFiles,
@@ -93,7 +94,7 @@ pub(crate) struct History {
     /// A description of each call, for messages.
     words: BTreeMap<u64, String>,
     /// The container's rules for users.
-    pub(crate) rules: Rules,
+    pub(crate) rules: UserRules,
     /// The tables for fresh runs of selects, if the container has any.
     tables: Option<RefCell<Scratch>>,
     /// The views that pages open. One that loops on the initial state is left to the leak check, because each run of it
@@ -105,7 +106,7 @@ pub(crate) struct History {
     shares: Shares,
     /// Whether several cold stores were damaged at once, so that views and calls may fail until they are repaired.
     pub(crate) had_damage: bool,
-    pub(crate) agendas: Agendas,
+    pub(crate) agendas: AgendaChecks,
     /// The rooms that each committed action has changed, in order. `None` stands for the whole state.
     changed: Vec<Vec<Option<RoomName>>>,
     /// The states after the latest batches, with their indexes and all rooms. Empty unless the container has views or
@@ -131,7 +132,7 @@ impl Failures {
     }
 }
 
-impl History {
+impl CommittedHistory {
     pub(crate) fn new(container: Arc<Observed>, subject: Subject) -> Self {
         let store = Store::new(container.clone());
         let rules = Erased::users(&container.inner);
@@ -153,7 +154,7 @@ impl History {
         };
         let rooms = rooms.map_or(vec![None], |rooms| rooms.into_iter().map(Some).collect());
         let has_tables = !container.inner.tables().is_empty() || !rules.selects().is_empty();
-        History {
+        CommittedHistory {
             // Wrong declarations keep the nodes from opening, which is reported.
             tables: has_tables
                 .then(|| Scratch::new(&*container.inner).ok().map(Scratch::isolating_rooms).map(RefCell::new))
@@ -164,7 +165,7 @@ impl History {
             page_order: PageOrder::default(),
             shares: Shares::default(),
             had_damage: false,
-            agendas: Agendas::default(),
+            agendas: AgendaChecks::default(),
             changed: Vec::new(),
             states: VecDeque::new(),
             container,
@@ -177,7 +178,7 @@ impl History {
             call_outcomes: CallOutcomes::default(),
             over: BTreeSet::new(),
             once: ExactlyOnce::default(),
-            editions: Editions::default(),
+            editions: EditionChecks::default(),
             settled: SettledFiles::default(),
             upgraded_by: None,
             voters: Voters::new(),
@@ -396,7 +397,7 @@ impl History {
                 self.call_outcomes.entry(REFUSED).or_default().extend(outcome_kind(outcome));
             }
             if let Some(method) = self.method_of(&sessions, *session, *number)
-                && let Some(Purpose::Presence { arrived, .. }) = self.container.decided.purpose(method.tag)
+                && let Some(OwnCallPurpose::Presence { arrived, .. }) = self.container.decided.purpose(method.tag)
             {
                 let rooms = Erased::rooms(&self.container.inner);
                 let room = rooms.and_then(|rooms| rooms.room_of_method(&method.value)).cloned();
@@ -418,8 +419,8 @@ impl History {
         let edition = self.store.container().program.runs();
         self.news.push(format!("{index} is an upgrade to edition {edition}"));
         if self.store.editions().last().is_some_and(|edition| &*edition.by == "conflux") {
-            let is_script = matches!(self.store.container().program, Program::Script(_));
-            Editions::unsettled(edition, is_script && self.settled.contains(self.store.code()))?;
+            let is_script = matches!(self.store.container().program, NodeProgram::Script(_));
+            EditionChecks::unsettled(edition, is_script && self.settled.contains(self.store.code()))?;
             self.editions.by_itself(edition, self.voters.iter().flatten().map(|(name, _)| &**name))?;
         }
         self.editions.committed(index, edition)
@@ -539,7 +540,7 @@ impl History {
             }
             let origin = Origin { session: session.clone(), number: *number };
             calls.push(Submission { method, origin, requester });
-            judged.push(Judged { session, number: *number, verdict });
+            judged.push(RecordedCall { session, number: *number, verdict });
         }
         if calls.is_empty() {
             return Ok(());
@@ -586,12 +587,12 @@ impl History {
             if purpose.is_none() {
                 self.once.took_effect(*tag, index.0, order(*tag))?;
             }
-            self.woken += u64::from(is_woken(*tag) && matches!(purpose, None | Some(Purpose::Timer(_))));
+            self.woken += u64::from(is_woken(*tag) && matches!(purpose, None | Some(OwnCallPurpose::Timer(_))));
             self.news.push(format!("{index} is call {tag}: {action}"));
             let rooms = self.rooms_of(&change.action.value);
             digests.changed_only(&inner, &state.state, &rooms, index.0)?;
             self.agendas.allows(&room, purpose.as_ref())?;
-            if let Some(room) = room.as_ref().filter(|_| purpose == Some(Purpose::Load)) {
+            if let Some(room) = room.as_ref().filter(|_| purpose == Some(OwnCallPurpose::Load)) {
                 self.loads += 1;
                 is_same_room(
                     &inner,

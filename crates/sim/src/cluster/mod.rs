@@ -32,30 +32,30 @@ use crate::base::display;
 use crate::base::error::SeedError;
 use crate::base::names::{name, number};
 use crate::base::violation::{Checked, Promise, Wrong};
-use crate::check::step::Step;
+use crate::check::step::DiskStep;
 use crate::check::{
     RaftChecks, SafeMembership, Stand, answered, event_received, has_a_rival, in_real_time, index_is_monotonic, shown,
     stopped,
 };
 use crate::cluster::bucket::SimulatedBucket;
-use crate::cluster::history::History;
+use crate::cluster::history::CommittedHistory;
 use crate::cluster::network::{Weather, distance};
-use crate::cluster::slot::{DIRECTORY, Excuse, Medium, Slot, SlotDisk, is_excused};
+use crate::cluster::slot::{DIRECTORY, DiskMedium, Excuse, NodeSlot, SlotDisk, is_excused};
 use crate::plan::schedule::{Schedule, TAGS_AT_THE_END};
 #[cfg(test)]
 use crate::record::disk_logs::Line;
-use crate::record::disk_logs::{DiskNumber, Logs, Noted, Shelf};
+use crate::record::disk_logs::{DiskNumber, Logs, Noted, RecordedDisk};
 use crate::record::observations::{Claim, Deliveries, Listener, Received, Try};
 use crate::subject::Subject;
 use crate::subject::calls::Calls;
 use crate::subject::erased::{AnyMethod, AnyState};
 use crate::subject::observed::Observed;
-use crate::subject::program::Program;
+use crate::subject::program::NodeProgram;
 use crate::subject::receiver::Receiver;
 use crate::subject::tagged::Tagged;
 use crate::trace::Trace;
 use crate::trace::counters::Tally;
-use crate::trace::lane::Lane;
+use crate::trace::lane::TraceLane;
 
 /// Starts one attempt to deliver an effect from the node with the given number.
 pub(crate) type Deliver = fn(Arc<World>, usize, EffectCall) -> JoinHandle<Result<Value, EffectError>>;
@@ -73,15 +73,16 @@ pub(crate) struct World {
     /// The bucket of the continuous backup, if the nodes have one.
     pub(crate) bucket: Option<SimulatedBucket>,
     deliver: Deliver,
-    known: Mutex<Known>,
+    known: Mutex<WorldState>,
 }
 
-pub(crate) struct Known {
-    pub(crate) slots: Vec<Slot>,
+/// The mutable part of the [`World`]: its nodes, and all that has been observed about them.
+pub(crate) struct WorldState {
+    pub(crate) slots: Vec<NodeSlot>,
     pub(crate) logs: Logs,
     raft: RaftChecks,
     membership: SafeMembership,
-    pub(crate) history: History,
+    pub(crate) history: CommittedHistory,
     pub(crate) tries: Vec<Try>,
     /// For each call id, the position of its only attempt in `tries`, or `None` if it has several attempts.
     tried: BTreeMap<u64, Option<usize>>,
@@ -111,7 +112,7 @@ pub(crate) struct Known {
     /// Whether a fault is using the extra node that temporarily joins the cluster.
     pub(crate) guest: bool,
     /// The program that the operator deployed last.
-    pub(crate) deployed: Program,
+    pub(crate) deployed: NodeProgram,
     /// The pages that have not caught up since the faults ended.
     pub(crate) unsettled_pages: BTreeSet<u64>,
     pub(crate) deliveries: Deliveries,
@@ -125,19 +126,19 @@ pub(crate) struct Known {
 }
 
 impl World {
-    pub(crate) fn founded_by(&self) -> Program {
+    pub(crate) fn founded_by(&self) -> NodeProgram {
         self.subject.founded_by(self.schedule.seed)
     }
 
     /// Returns whether the cluster is founded with the oldest disk and wire formats, as by an earlier release. Those
     /// formats admit no users.
     pub(crate) fn starts_low(&self) -> bool {
-        self.founded_by() == Program::Released || (self.schedule.seed % 3 == 2 && !self.has_views)
+        self.founded_by() == NodeProgram::Released || (self.schedule.seed % 3 == 2 && !self.has_views)
     }
 
     /// Returns whether the cluster's code is upgraded during this run.
     pub(crate) fn has_editions(&self) -> bool {
-        self.founded_by() != Program::Fixed
+        self.founded_by() != NodeProgram::Fixed
     }
 
     pub(crate) fn new(
@@ -157,12 +158,12 @@ impl World {
             }
             _ => {}
         }
-        let known = Known {
+        let known = WorldState {
             slots: Vec::new(),
             logs: Logs::default(),
             raft: RaftChecks::default(),
             membership: SafeMembership::default(),
-            history: History::new(container, subject.clone()),
+            history: CommittedHistory::new(container, subject.clone()),
             tries: Vec::new(),
             tried: BTreeMap::new(),
             reported_before: BTreeMap::new(),
@@ -206,7 +207,7 @@ impl World {
             let disk = world.new_disk();
             // Wall clocks differ between nodes: only informational timestamps may depend on them.
             let ahead = world.random(1000 + node as u64).below(7_200_000);
-            world.known().slots.push(Slot {
+            world.known().slots.push(NodeSlot {
                 node: None,
                 life: None,
                 opening: 0,
@@ -232,7 +233,7 @@ impl World {
 
     /// Locks the simulation's mutable state. Never hold the guard across an await or a call into a node that might call
     /// back.
-    pub(crate) fn known(&self) -> MutexGuard<'_, Known> {
+    pub(crate) fn known(&self) -> MutexGuard<'_, WorldState> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -240,7 +241,7 @@ impl World {
         self.known().tally.count(what);
     }
 
-    pub(crate) fn log_line(&self, lane: Lane, what: std::fmt::Arguments<'_>) {
+    pub(crate) fn log_line(&self, lane: TraceLane, what: std::fmt::Arguments<'_>) {
         self.trace.log_line(lane, what);
     }
 
@@ -253,7 +254,7 @@ impl World {
             }
             known.wrong = Some(wrong.clone());
         }
-        self.log_line(Lane::World, format_args!("BROKEN: {wrong}"));
+        self.log_line(TraceLane::World, format_args!("BROKEN: {wrong}"));
         self.alarm.notify_one();
     }
 
@@ -277,16 +278,16 @@ impl World {
         let number = {
             let mut known = self.known();
             let number = known.logs.shelves.len();
-            known.logs.shelves.push(Shelf::default());
+            known.logs.shelves.push(RecordedDisk::default());
             number
         };
         let settings = &self.schedule.settings;
         let medium = if settings.in_memory {
-            Medium::Memory(MemoryDisk::new())
+            DiskMedium::Memory(MemoryDisk::new())
         } else {
             let files = SimulatedFiles::new(self.random(10_000 + number as u64).next_u64());
             let disk = FileDisk::simulated(files.clone(), DIRECTORY, settings.disk_latency).segment_bytes(32 * 1024);
-            Medium::Files(files, disk)
+            DiskMedium::Files(files, disk)
         };
         SlotDisk { number, medium }
     }
@@ -318,7 +319,7 @@ impl World {
     /// Counts the writes that crashes have lost or torn on a node's disk since the last call.
     pub(crate) fn count_losses(&self, node: usize) {
         let mut known = self.known();
-        if let Medium::Files(files, _) = &known.slots[node].disk.medium {
+        if let DiskMedium::Files(files, _) = &known.slots[node].disk.medium {
             let Losses { writes, torn } = files.take_losses();
             known.tally.add_times("unsynced write lost", writes);
             known.tally.add_times("write torn", torn);
@@ -421,13 +422,13 @@ impl World {
         drop(guard);
         match what {
             Received::Change { index, tag, state, .. } => {
-                self.log_line(Lane::Listeners, format_args!("{listener} hears {index}: call {tag}, {state}"));
+                self.log_line(TraceLane::Listeners, format_args!("{listener} hears {index}: call {tag}, {state}"));
             }
             Received::Reset { index, state } => {
-                self.log_line(Lane::Listeners, format_args!("{listener} begins anew at {index}, {state}"));
+                self.log_line(TraceLane::Listeners, format_args!("{listener} begins anew at {index}, {state}"));
             }
             Received::Began { after } => {
-                self.log_line(Lane::Listeners, format_args!("{listener} listens from {after} on"))
+                self.log_line(TraceLane::Listeners, format_args!("{listener} listens from {after} on"))
             }
         }
         self.check(checked);
@@ -471,7 +472,7 @@ impl World {
         }
         drop(guard);
         if new_leader {
-            self.log_line(Lane::Node(node), format_args!("leads term {}", status.term));
+            self.log_line(TraceLane::Node(node), format_args!("leads term {}", status.term));
         }
         self.check(checked);
         self.check_cold_store(node, status.notice.as_deref());
@@ -512,7 +513,7 @@ impl World {
     }
 }
 
-impl Known {
+impl WorldState {
     /// Returns the index, fingerprint and digest of the latest committed state.
     pub(crate) fn stand(&self) -> Stand {
         let store = self.history.store();
@@ -520,7 +521,7 @@ impl Known {
     }
 
     /// Returns whether the cluster has upgraded to a code version that `program` cannot run.
-    pub(crate) fn is_outdated(&self, program: Program) -> bool {
+    pub(crate) fn is_outdated(&self, program: NodeProgram) -> bool {
         self.history.editions.last().is_some_and(|edition| !program.follows_to(edition))
     }
 
@@ -536,8 +537,8 @@ impl Known {
     pub(crate) fn bring_up_to_date(&mut self, node: usize) {
         let slot = &mut self.slots[node];
         slot.program = match (slot.program, self.history.editions.last()) {
-            (Program::Rust { .. }, Some(edition)) => Program::rust(edition - 1, edition),
-            _ => Program::Script(0),
+            (NodeProgram::Rust { .. }, Some(edition)) => NodeProgram::rust(edition - 1, edition),
+            _ => NodeProgram::Script(0),
         };
     }
 
@@ -573,7 +574,7 @@ impl Known {
         }
         if let Some(member) = shelf.member.clone() {
             let log = &self.logs.shelves[disk].present;
-            self.raft.step(&Step { logs: &self.logs, member: &member, log, noted })?;
+            self.raft.step(&DiskStep { logs: &self.logs, member: &member, log, noted })?;
         }
         let shelf = &mut self.logs.shelves[disk];
         #[cfg(test)]

@@ -12,12 +12,12 @@ use tokio::time::Instant;
 
 use crate::record::disk_logs::DiskNumber;
 use crate::subject::observed::Observed;
-use crate::subject::program::Program;
+use crate::subject::program::NodeProgram;
 
 /// The simulation's record of one node, which persists across the node's restarts.
-pub(crate) struct Slot {
+pub(crate) struct NodeSlot {
     pub(crate) node: Option<Node<Observed>>,
-    pub(crate) life: Option<Life>,
+    pub(crate) life: Option<NodeLife>,
     pub(crate) opening: u64,
     pub(crate) disk: SlotDisk,
     /// The crash scheduled for the node's next startup, if any.
@@ -33,7 +33,7 @@ pub(crate) struct Slot {
     /// Added to the version of the node's container, to simulate a node with incompatible code.
     pub(crate) version_ahead: u32,
     /// The program for the node's next start.
-    pub(crate) program: Program,
+    pub(crate) program: NodeProgram,
     /// Whether a fault demoted or removed the node, or tried to, so that it must be added as a voter again.
     pub(crate) unseated: bool,
     /// The history index of the state that the node last showed.
@@ -79,10 +79,10 @@ pub(crate) fn is_excused(excuses: &BTreeSet<Excuse>, why: &str) -> bool {
 
 /// The simulated process of a node, from one start until it stops or crashes.
 #[derive(Clone)]
-pub(crate) struct Life {
+pub(crate) struct NodeLife {
     pub(crate) process: Arc<Process>,
     pub(crate) death: Arc<Death>,
-    pub(crate) program: Program,
+    pub(crate) program: NodeProgram,
 }
 
 /// A crash scheduled for a node's startup.
@@ -114,11 +114,12 @@ pub(crate) struct Death {
 #[derive(Clone)]
 pub(crate) struct SlotDisk {
     pub(crate) number: DiskNumber,
-    pub(crate) medium: Medium,
+    pub(crate) medium: DiskMedium,
 }
 
+/// The storage behind a simulated node's disk.
 #[derive(Clone)]
-pub(crate) enum Medium {
+pub(crate) enum DiskMedium {
     Memory(MemoryDisk),
     Files(SimulatedFiles, FileDisk),
 }

@@ -14,12 +14,12 @@ use crate::check::{opening_ended, stopped};
 use crate::cluster::World;
 use crate::cluster::disk::WatchedDisk;
 use crate::cluster::disk_watch::DiskWatch;
-use crate::cluster::slot::{Death, Life, Medium, NextDeath, SlotDisk, Strikes, is_excused};
+use crate::cluster::slot::{Death, DiskMedium, NextDeath, NodeLife, SlotDisk, Strikes, is_excused};
 use crate::plan::fault::kept;
 use crate::plan::schedule::{SHORT_CHOSEN_ID, SHORT_SESSION};
 use crate::subject::observed::Observed;
-use crate::subject::program::Program;
-use crate::trace::lane::Lane;
+use crate::subject::program::NodeProgram;
+use crate::trace::lane::TraceLane;
 
 /// A run is too short for rooms to sleep with timers that are a minute away.
 const TIMER_NEAR: Duration = Duration::from_millis(1500);
@@ -37,12 +37,12 @@ impl World {
             match opened {
                 Ok(Ok(opened)) if life.process.is_dead() => {
                     drop(opened);
-                    self.log_line(Lane::Node(node), format_args!("dies as it has opened"));
+                    self.log_line(TraceLane::Node(node), format_args!("dies as it has opened"));
                     self.count("died as it opened");
                 }
                 Ok(Ok(opened)) => {
                     let index = opened.state().index().0;
-                    self.log_line(Lane::Node(node), format_args!("is open (opening {opening}), at {index}"));
+                    self.log_line(TraceLane::Node(node), format_args!("is open (opening {opening}), at {index}"));
                     self.check_cold_store(node, opened.status().notice.as_deref());
                     let mut known = self.known();
                     let slot = &mut known.slots[node];
@@ -55,16 +55,16 @@ impl World {
                 // The previous process is still shutting down.
                 Ok(Err(OpenError::Disk(DiskError::InUse { .. }) | OpenError::Channel(_))) => {}
                 Ok(Err(_)) | Err(_) if life.process.is_dead() => {
-                    self.log_line(Lane::Node(node), format_args!("dies as it opens"));
+                    self.log_line(TraceLane::Node(node), format_args!("dies as it opens"));
                     self.count("died as it opened");
                 }
                 Ok(Err(error)) if self.known().is_left_behind(node, &error.to_string()) => {
-                    self.log_line(Lane::Node(node), format_args!("needs the new program: {error}"));
+                    self.log_line(TraceLane::Node(node), format_args!("needs the new program: {error}"));
                     self.count("old program refused");
                     self.known().bring_up_to_date(node);
                 }
                 Ok(Err(error)) => {
-                    self.log_line(Lane::Node(node), format_args!("does not open: {error}"));
+                    self.log_line(TraceLane::Node(node), format_args!("does not open: {error}"));
                     if !is_excused(&self.known().slots[node].excuses, &error.to_string()) {
                         self.note(stopped(name(node), &error.to_string()));
                     }
@@ -80,14 +80,14 @@ impl World {
     }
 
     /// Cancels a node's scheduled crash and disk faults.
-    pub(crate) fn spare(&self, node: usize, life: &Life) {
+    pub(crate) fn spare(&self, node: usize, life: &NodeLife) {
         life.process.spare();
-        if let Medium::Files(files, _) = &self.known().slots[node].disk.medium {
+        if let DiskMedium::Files(files, _) = &self.known().slots[node].disk.medium {
             files.heal();
         }
     }
 
-    fn prepare(self: &Arc<Self>, node: usize) -> (Life, NodeBuilder<Observed>, u64) {
+    fn prepare(self: &Arc<Self>, node: usize) -> (NodeLife, NodeBuilder<Observed>, u64) {
         let (disk, opening, clock_ms, version_ahead, next_death) = {
             let mut known = self.known();
             known.openings += 1;
@@ -102,14 +102,14 @@ impl World {
             let medium = disk.medium.clone();
             move || {
                 channel.detach(name(node));
-                if let Medium::Files(files, _) = &medium
+                if let DiskMedium::Files(files, _) = &medium
                     && !death.by_disk.load(Ordering::Relaxed)
                 {
                     files.crash(*death.keep.lock().unwrap_or_else(PoisonError::into_inner));
                 }
             }
         }));
-        if let Medium::Files(files, _) = &disk.medium {
+        if let DiskMedium::Files(files, _) = &disk.medium {
             // The process owns the files, so a strong reference would form a cycle.
             let process = Arc::downgrade(&process);
             let death = death.clone();
@@ -121,16 +121,19 @@ impl World {
             });
         }
         if let Some(NextDeath { at, nth, keep }) = next_death {
-            self.log_line(Lane::Node(node), format_args!("is to die as it opens, and its disk keeps {}", kept(keep)));
+            self.log_line(
+                TraceLane::Node(node),
+                format_args!("is to die as it opens, and its disk keeps {}", kept(keep)),
+            );
             *death.keep.lock().unwrap_or_else(PoisonError::into_inner) = keep;
             match (at, &disk.medium) {
-                (Strikes::AtDisk, Medium::Files(files, _)) => files.crash_at(1 + nth, keep),
+                (Strikes::AtDisk, DiskMedium::Files(files, _)) => files.crash_at(1 + nth, keep),
                 _ => process.kill_after(nth),
             }
         }
         let program = self.known().slots[node].program;
         self.known().history.editions.started(name(node), program.runs());
-        let life = Life { process, death, program };
+        let life = NodeLife { process, death, program };
         self.known().slots[node].life = Some(life.clone());
         let builder = self.builder(node, &disk, opening, clock_ms, version_ahead);
         (life, builder, opening)
@@ -148,7 +151,7 @@ impl World {
         // This already succeeded once, for the history.
         let inner = self.subject.make().expect("the container could be made once");
         // A node of a different version takes no part in upgrades.
-        let program = if version_ahead == 0 { self.known().slots[node].program } else { Program::Fixed };
+        let program = if version_ahead == 0 { self.known().slots[node].program } else { NodeProgram::Fixed };
         let plain = Observed::plain(inner, self.decided.clone(), program);
         // Both settings must give the same results.
         let copies_at_once = opening % 2 == 1;
@@ -157,8 +160,8 @@ impl World {
         let costs = Some(self.random(3_000_000).next_u64()).filter(|seed| has_turns && !seed.is_multiple_of(3));
         let container = Observed { version_ahead, ballast: settings.ballast, copies_at_once, costs, ..plain };
         let inner: Arc<dyn Disk> = match &disk.medium {
-            Medium::Memory(disk) => Arc::new(disk.clone()),
-            Medium::Files(_, disk) => Arc::new(disk.clone()),
+            DiskMedium::Memory(disk) => Arc::new(disk.clone()),
+            DiskMedium::Files(_, disk) => Arc::new(disk.clone()),
         };
         let watch = Arc::new(DiskWatch { world: Arc::downgrade(self), node, disk: disk.number, opening });
         let begun = Instant::now();

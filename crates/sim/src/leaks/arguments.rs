@@ -73,20 +73,20 @@ impl StateValues {
 
 /// The arguments of one probe.
 #[derive(Clone, Default)]
-pub(super) struct Arguments {
+pub(super) struct ProbeArguments {
     pub(super) values: Vec<Value>,
     /// Those values that were taken from the state. If one of them is itself a secret, no user could have passed it.
     pub(super) from_state: Vec<Value>,
 }
 
-impl From<Vec<Value>> for Arguments {
-    fn from(values: Vec<Value>) -> Arguments {
-        Arguments { values, from_state: Vec::new() }
+impl From<Vec<Value>> for ProbeArguments {
+    fn from(values: Vec<Value>) -> ProbeArguments {
+        ProbeArguments { values, from_state: Vec::new() }
     }
 }
 
 /// The arguments that the users' ids and the recent calls suggest.
-pub(super) struct Sources {
+pub(super) struct ArgumentSources {
     ids: Vec<Value>,
     /// The arguments of each call that has any.
     lists: Vec<Vec<Value>>,
@@ -94,8 +94,8 @@ pub(super) struct Sources {
     values: Vec<Value>,
 }
 
-impl Sources {
-    pub(super) fn new(users: &[Caller], calls: impl Iterator<Item = Vec<Value>>) -> Sources {
+impl ArgumentSources {
+    pub(super) fn new(users: &[Caller], calls: impl Iterator<Item = Vec<Value>>) -> ArgumentSources {
         let ids = Vec::from_iter(users.iter().map(|user| Value::from(user.id())));
         let lists = Vec::from_iter(calls.filter(|arguments| !arguments.is_empty()));
         let mut values = ids.clone();
@@ -107,7 +107,7 @@ impl Sources {
                 _ => {}
             }
         }
-        Sources { ids, lists, values }
+        ArgumentSources { ids, lists, values }
     }
 
     /// Draws `count` arguments.
@@ -116,10 +116,15 @@ impl Sources {
     }
 
     /// Draws several lists of arguments for a view. The simplest come first, because the first leak is the one reported.
-    pub(super) fn draw_for_view(&self, state: &StateValues, is_select: bool, random: &mut Random) -> Vec<Arguments> {
+    pub(super) fn draw_for_view(
+        &self,
+        state: &StateValues,
+        is_select: bool,
+        random: &mut Random,
+    ) -> Vec<ProbeArguments> {
         let mut lists = vec![Vec::new(), vec![pick(random, &self.ids)], self.draw(1, random)];
         lists.extend((!self.lists.is_empty()).then(|| pick(random, &self.lists)));
-        let mut all = Vec::from_iter(lists.into_iter().map(Arguments::from));
+        let mut all = Vec::from_iter(lists.into_iter().map(ProbeArguments::from));
         all.push(self.mixed(1, state, random));
         all.push(self.mixed(2, state, random));
         if is_select {
@@ -132,8 +137,8 @@ impl Sources {
     }
 
     /// Draws `count` arguments, most of them from the state. An empty object stands for a filter that selects everything.
-    fn mixed(&self, count: usize, state: &StateValues, random: &mut Random) -> Arguments {
-        let mut arguments = Arguments::default();
+    fn mixed(&self, count: usize, state: &StateValues, random: &mut Random) -> ProbeArguments {
+        let mut arguments = ProbeArguments::default();
         for _ in 0..count {
             let value = if chance(random, 20) {
                 json!({})

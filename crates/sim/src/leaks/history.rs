@@ -24,17 +24,18 @@ const START_MS: u64 = 1_767_225_600_000;
 const WAIT_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
 
 /// One step of a history. Each has its own seed, so that removing a step does not change the others' random numbers.
-pub(super) enum Step {
+pub(super) enum HistoryStep {
     /// Waits for `pause`, then makes a call. An operator has no `caller`.
     Call { caller: Option<Caller>, method: AnyMethod, pause: Duration, seed: u64 },
     /// Waits until the earliest timer is due, then calls the timer's method. Does nothing if there is no timer.
     Timer { seed: u64 },
     /// Does one of the leader's other jobs in a room, if its state asks for it.
-    Job { room: Option<RoomName>, job: Job, seed: u64 },
+    Job { room: Option<RoomName>, job: LeaderJob, seed: u64 },
 }
 
+/// A kind of call that a leader makes by itself, other than a timer's.
 #[derive(Clone)]
-pub(super) enum Job {
+pub(super) enum LeaderJob {
     /// Records the outcome of an open effect.
     Outcome,
     /// Reports that this user has arrived, or has left if the state records them.
@@ -43,7 +44,7 @@ pub(super) enum Job {
 }
 
 /// The state and the clocks after some steps.
-pub(super) struct History<'a> {
+pub(super) struct RandomHistory<'a> {
     pub(super) container: &'a Erased,
     pub(super) state: AnyState,
     /// The steps so far, as commands for the `conflux dev` prompt, so that a report can show how to reproduce a leak.
@@ -57,10 +58,10 @@ pub(super) struct History<'a> {
     tables: RefCell<Option<Scratch>>,
 }
 
-impl<'a> History<'a> {
+impl<'a> RandomHistory<'a> {
     pub(super) fn new(container: &'a Erased) -> Self {
         let state = container.initial();
-        History {
+        RandomHistory {
             container,
             state,
             lines: Vec::new(),
@@ -103,36 +104,36 @@ impl<'a> History<'a> {
     }
 
     /// Returns the jobs that a leader could do next, each with its room.
-    pub(super) fn jobs(&self, users: &[Caller]) -> Vec<(Option<RoomName>, Job)> {
+    pub(super) fn jobs(&self, users: &[Caller]) -> Vec<(Option<RoomName>, LeaderJob)> {
         let rooms = all_rooms(self.container, &self.state);
         let mut jobs = Vec::new();
         for (room, agenda) in rooms.iter().zip(self.agendas(&rooms, true)) {
             if is_removable(room, &agenda) {
-                jobs.push((room.clone(), Job::Removal));
+                jobs.push((room.clone(), LeaderJob::Removal));
             }
-            jobs.extend(agenda.effects.iter().flatten().take(users.len()).map(|_| (room.clone(), Job::Outcome)));
+            jobs.extend(agenda.effects.iter().flatten().take(users.len()).map(|_| (room.clone(), LeaderJob::Outcome)));
             let Ok(Some(presence)) = agenda.presence else { continue };
             for id in users.iter().map(Caller::id) {
                 // Arrivals are more likely, because a game may start only once all users are present.
                 let weight = if presence.users.iter().any(|user| user == id) { 1 } else { 3 };
-                jobs.extend(std::iter::repeat_n((room.clone(), Job::Presence(id.into())), weight));
+                jobs.extend(std::iter::repeat_n((room.clone(), LeaderJob::Presence(id.into())), weight));
             }
         }
         jobs
     }
 
     /// Returns the call that does a job, or `None` if the state does not ask for it.
-    fn call_of(&mut self, room: &Option<RoomName>, job: &Job, seed: u64) -> Option<AnyMethod> {
+    fn call_of(&mut self, room: &Option<RoomName>, job: &LeaderJob, seed: u64) -> Option<AnyMethod> {
         let agenda = self.agendas(std::slice::from_ref(room), true).pop()?;
         match job {
-            Job::Removal if is_removable(room, &agenda) => Some(self.container.rooms()?.removal(room.as_ref()?)),
-            Job::Removal => None,
-            Job::Presence(user) => {
+            LeaderJob::Removal if is_removable(room, &agenda) => Some(self.container.rooms()?.removal(room.as_ref()?)),
+            LeaderJob::Removal => None,
+            LeaderJob::Presence(user) => {
                 let presence = agenda.presence.ok()??;
                 let (arrived, left) = std::iter::once(user.clone()).partition(|user| !presence.users.contains(user));
                 Some((presence.method)(arrived, left))
             }
-            Job::Outcome => {
+            LeaderJob::Outcome => {
                 let effects = agenda.effects.ok()?;
                 let effect = &effects[(seed >> 8).checked_rem(effects.len() as u64)? as usize];
                 let succeeds = match &*effect.kind {
@@ -162,21 +163,21 @@ impl<'a> History<'a> {
     }
 
     /// Performs a step. Returns whether it made a call that was accepted.
-    pub(super) fn perform(&mut self, step: &Step) -> Result<bool, Failure> {
+    pub(super) fn perform(&mut self, step: &HistoryStep) -> Result<bool, Failure> {
         let (caller, method, seed) = match step {
-            Step::Call { caller, method, pause, seed } => {
+            HistoryStep::Call { caller, method, pause, seed } => {
                 self.elapsed += *pause;
                 (caller.as_ref(), method.clone(), *seed)
             }
-            Step::Timer { seed } => {
+            HistoryStep::Timer { seed } => {
                 let Some((remaining, method)) = self.timer() else { return Ok(false) };
                 self.elapsed += remaining;
                 self.lines.push(format!("# at {:.3} s, the timer performs:", self.elapsed.as_secs_f64()));
                 (None, method, *seed)
             }
-            Step::Job { room, job, seed } => {
+            HistoryStep::Job { room, job, seed } => {
                 let Some(method) = self.call_of(room, job, *seed) else { return Ok(false) };
-                if !matches!(job, Job::Removal) {
+                if !matches!(job, LeaderJob::Removal) {
                     self.lines.push("# the leader performs:".into());
                 }
                 (None, method, *seed)

@@ -20,15 +20,15 @@ use crate::base::error::SeedError;
 use crate::base::random::{chance, pick};
 use crate::base::violation::{Promise, Wrong};
 use crate::leaks::arguments::StateValues;
-use crate::leaks::history::{History, Step, name_and_arguments, room_of};
-use crate::leaks::probe::{Answer, Probe};
+use crate::leaks::history::{HistoryStep, RandomHistory, name_and_arguments, room_of};
+use crate::leaks::probe::{Probe, ProbeAnswer};
 use crate::leaks::report::{Leak, failed_disguise};
 use crate::run::without_panic_output;
 use crate::shrink::least;
 use crate::subject::Subject;
 use crate::subject::erased::{AnyMethod, Erased};
 use crate::subject::tagged::mix;
-use crate::subject::users::{Rules, SimulatedUsers};
+use crate::subject::users::{SimulatedUsers, UserRules};
 use crate::trace::leak_coverage::{LeakCoverage, ViewCoverage};
 
 /// A history has one call for each second of the simulation's length, but at least this many.
@@ -92,20 +92,21 @@ pub(crate) fn check(subject: &Subject, seed: u64, length: Duration) -> Result<Re
         if rules.views_and_selects().next().is_none() && subject.users != SimulatedUsers::default() {
             return Err(SeedError::UsersWithoutViews);
         }
-        Ok(Check { subject, container, rules }.run(seed, length.as_secs().max(CALLS_MIN)))
+        Ok(LeakCheck { subject, container, rules }.run(seed, length.as_secs().max(CALLS_MIN)))
     };
     without_panic_output(|| caught("the container", run))
         .map_err(|failure| SeedError::ContainerPanicked { seed, failure })?
 }
 
-struct Check<'a> {
+/// The leak check of one container.
+struct LeakCheck<'a> {
     subject: &'a Subject,
     container: &'a Erased,
-    rules: Rules,
+    rules: UserRules,
 }
 
 /// A leak that was found, or a failure of the container's `disguise` function.
-struct Finding {
+struct LeakFinding {
     user: Caller,
     /// The random seed with which `disguise` was called.
     seed: u64,
@@ -116,13 +117,13 @@ struct Finding {
 
 /// The reason that a search ends before its history does.
 enum Stop {
-    Found(Box<Finding>),
+    Found(Box<LeakFinding>),
     /// The container cannot continue, for this reason.
     Early(String),
 }
 
 /// A call, and its user unless an operator makes it.
-type UserCall = (Option<Caller>, AnyMethod);
+type CallWithUser = (Option<Caller>, AnyMethod);
 
 /// The records of a history that guide the choice of its next call.
 #[derive(Default)]
@@ -134,9 +135,9 @@ struct Steering {
 }
 
 /// The views and calls used to look for leaks, each with its answer on the real state.
-type Answered<'a> = [(&'a Probe, Answer)];
+type Answered<'a> = [(&'a Probe, ProbeAnswer)];
 
-impl Check<'_> {
+impl LeakCheck<'_> {
     fn run(&self, seed: u64, calls: u64) -> Result<LeakCoverage, Wrong> {
         let mut coverage = LeakCoverage::default();
         if self.rules.views_and_selects().next().is_none() {
@@ -186,10 +187,10 @@ impl Check<'_> {
         &self,
         mut calls_left: u64,
         random: &mut Random,
-        steps: &mut Vec<Step>,
+        steps: &mut Vec<HistoryStep>,
         coverage: &mut LeakCoverage,
     ) -> Result<(), Stop> {
-        let mut history = History::new(self.container);
+        let mut history = RandomHistory::new(self.container);
         let mut called: Vec<AnyMethod> = Vec::new();
         let mut timers = 0;
         let mut steering = Steering::default();
@@ -204,10 +205,10 @@ impl Check<'_> {
             let jobs = history.jobs(self.users());
             let step = if is_timer_next {
                 timers += 1;
-                Step::Timer { seed }
+                HistoryStep::Timer { seed }
             } else if !jobs.is_empty() && chance(random, JOB_PERCENT) {
                 let (room, job) = pick(random, &jobs);
-                Step::Job { room, job, seed }
+                HistoryStep::Job { room, job, seed }
             } else {
                 calls_left -= 1;
                 timers = 0;
@@ -215,10 +216,10 @@ impl Check<'_> {
                 // A probe must not repeat a call that may have a secret as its argument.
                 called.push(method.clone());
                 let method = self.with_argument_from_state(&history, caller.as_ref(), method, seed, random);
-                Step::Call { caller, method, pause, seed }
+                HistoryStep::Call { caller, method, pause, seed }
             };
             let outcome = history.perform(&step);
-            if let Step::Call { method, .. } = &step
+            if let HistoryStep::Call { method, .. } = &step
                 && coverage.has_run
             {
                 let label = self.label(method);
@@ -249,11 +250,11 @@ impl Check<'_> {
     /// fewest calls so far. If none would, it returns the first.
     fn choose_call(
         &self,
-        history: &History<'_>,
+        history: &RandomHistory<'_>,
         steering: &mut Steering,
         seed: u64,
         random: &mut Random,
-    ) -> Result<Option<UserCall>, Stop> {
+    ) -> Result<Option<CallWithUser>, Stop> {
         if chance(random, REFOCUS_PERCENT) {
             steering.focus.clear();
         }
@@ -280,7 +281,7 @@ impl Check<'_> {
     /// variant that makes an action, or else the call itself.
     fn with_argument_from_state(
         &self,
-        history: &History<'_>,
+        history: &RandomHistory<'_>,
         caller: Option<&Caller>,
         method: AnyMethod,
         seed: u64,
@@ -307,7 +308,7 @@ impl Check<'_> {
     fn focused(
         &self,
         method: AnyMethod,
-        history: &History<'_>,
+        history: &RandomHistory<'_>,
         focus: &mut BTreeMap<String, RoomName>,
         random: &mut Random,
     ) -> AnyMethod {
@@ -336,7 +337,7 @@ impl Check<'_> {
     /// Records the views that show something to a user who has never made a call.
     fn read_as_stranger(
         &self,
-        history: &History<'_>,
+        history: &RandomHistory<'_>,
         recent: &[AnyMethod],
         random: &mut Random,
         coverage: &mut LeakCoverage,
@@ -349,7 +350,7 @@ impl Check<'_> {
                 continue;
             }
             let answer = probe.answer(&self.rules, history, &history.state, &stranger);
-            if let Answer::Failed(failure) = &answer {
+            if let ProbeAnswer::Failed(failure) = &answer {
                 self.tolerate(failure, String::new)?;
             } else if answer.has_content() {
                 let arguments = Vec::from_iter(arguments.values.iter().map(ToString::to_string)).join(", ");
@@ -373,7 +374,7 @@ impl Check<'_> {
     /// copies in which the data hidden from that user is altered.
     fn examine(
         &self,
-        history: &History<'_>,
+        history: &RandomHistory<'_>,
         recent: &[AnyMethod],
         random: &mut Random,
         coverage: &mut LeakCoverage,
@@ -390,16 +391,16 @@ impl Check<'_> {
             for probe in &probes {
                 let answer = probe.answer(&self.rules, history, &history.state, user);
                 match (probe, &answer) {
-                    (_, Answer::Failed(failure)) => self.tolerate(failure, || probe.line(self.container, user))?,
+                    (_, ProbeAnswer::Failed(failure)) => self.tolerate(failure, || probe.line(self.container, user))?,
                     (Probe::View { .. } | Probe::Signal { .. }, _) => views += 1,
                     (Probe::Call { .. }, _) => outcomes += 1,
                 }
                 if let Probe::View { room, name, .. } = probe {
                     let reached = match &answer {
                         _ if answer.has_content() => ViewCoverage::Tested,
-                        Answer::Failed(_) => ViewCoverage::Failed(answer.to_string()),
-                        Answer::Rejected(_) => ViewCoverage::Rejected(answer.to_string()),
-                        Answer::Value(_) | Answer::Accepted => ViewCoverage::Empty,
+                        ProbeAnswer::Failed(_) => ViewCoverage::Failed(answer.to_string()),
+                        ProbeAnswer::Rejected(_) => ViewCoverage::Rejected(answer.to_string()),
+                        ProbeAnswer::Value(_) | ProbeAnswer::Accepted => ViewCoverage::Empty,
                     };
                     coverage.add_view(self.label_in(room.as_ref(), name), reached);
                 }
@@ -420,17 +421,17 @@ impl Check<'_> {
     /// Otherwise returns whether disguising changed the state.
     fn compare(
         &self,
-        history: &History<'_>,
+        history: &RandomHistory<'_>,
         user: &Caller,
         answered: &Answered<'_>,
         seed: u64,
-    ) -> Result<bool, Box<Finding>> {
+    ) -> Result<bool, Box<LeakFinding>> {
         let disguised = match self.rules.disguised(&history.state, user, &mut Random::new(seed)) {
             None => return Ok(false),
             Some(Ok(disguised)) => disguised,
             Some(Err(failure)) => {
                 let report = failed_disguise(history, user, &failure, self.users());
-                return Err(Box::new(Finding { user: user.clone(), seed, probe: None, report }));
+                return Err(Box::new(LeakFinding { user: user.clone(), seed, probe: None, report }));
             }
         };
         if matches!((history.state.digest(), disguised.digest()), (Ok(real), Ok(other)) if real == other) {
@@ -442,7 +443,7 @@ impl Check<'_> {
                 let is_repeatable = real.is_like(&probe.answer(&self.rules, history, &history.state, user));
                 let leak = Leak { history, disguised: &disguised, user, probe, answers: [real, &other], is_repeatable };
                 let report = leak.report(self.users());
-                return Err(Box::new(Finding { user: user.clone(), seed, probe: Some(probe.clone()), report }));
+                return Err(Box::new(LeakFinding { user: user.clone(), seed, probe: Some(probe.clone()), report }));
             }
         }
         Ok(true)
@@ -450,15 +451,15 @@ impl Check<'_> {
 
     /// Removes steps from the history as long as the same user still sees a leak through the same view or call. Returns
     /// the report for the shortest such history.
-    fn shrink(&self, steps: &[Step], finding: Finding) -> String {
-        let Finding { user, seed, probe, mut report } = finding;
+    fn shrink(&self, steps: &[HistoryStep], finding: LeakFinding) -> String {
+        let LeakFinding { user, seed, probe, mut report } = finding;
         let mut tries = 0;
         least((0..steps.len()).collect(), |kept| {
             tries += 1;
             if tries > TRIES_MAX || self.subject.is_stopped() {
                 return false;
             }
-            let mut history = History::new(self.container);
+            let mut history = RandomHistory::new(self.container);
             for nth in kept {
                 let _ = history.perform(&steps[*nth]);
             }

@@ -9,11 +9,11 @@ use serde_json::{Value, json};
 
 use crate::base::display::cut;
 use crate::base::random::pick;
-use crate::leaks::arguments::{Arguments, Sources, StateValues};
-use crate::leaks::history::{History, call_line, name_and_arguments, room_of};
+use crate::leaks::arguments::{ArgumentSources, ProbeArguments, StateValues};
+use crate::leaks::history::{RandomHistory, call_line, name_and_arguments, room_of};
 use crate::subject::all_rooms;
 use crate::subject::erased::{AnyMethod, AnyState, Erased};
-use crate::subject::users::Rules;
+use crate::subject::users::UserRules;
 
 /// The maximum number of method calls that are tried on each state to look for leaks.
 const CALLS: usize = 6;
@@ -32,7 +32,7 @@ pub(super) enum Probe {
     View {
         room: Option<RoomName>,
         name: String,
-        arguments: Arguments,
+        arguments: ProbeArguments,
     },
     /// A signal from `sender`, or from the user for `None`.
     Signal {
@@ -49,7 +49,7 @@ pub(super) enum Probe {
 
 /// The answer that a user gets from a view or call that is run to look for leaks.
 #[derive(PartialEq, Eq)]
-pub(super) enum Answer {
+pub(super) enum ProbeAnswer {
     /// A view's value as JSON.
     Value(String),
     /// A call succeeded. The user does not learn whether it made an action.
@@ -61,8 +61,8 @@ pub(super) enum Answer {
 
 /// Picks random views and calls with which to test one state for leaks. The calls are taken from `calls`.
 pub(super) fn draw(
-    history: &History<'_>,
-    rules: &Rules,
+    history: &RandomHistory<'_>,
+    rules: &UserRules,
     users: &[Caller],
     calls: &[AnyMethod],
     random: &mut Random,
@@ -74,7 +74,7 @@ pub(super) fn draw(
     }
     let kinds = conflux::addressing::kinds(container);
     rooms.extend(container.rooms().into_iter().flat_map(|_| room_kind::one_of_each(kinds, MISSING_ROOM)).map(Some));
-    let sources = Sources::new(users, calls.iter().map(|method| name_and_arguments(container, method).1));
+    let sources = ArgumentSources::new(users, calls.iter().map(|method| name_and_arguments(container, method).1));
     let state = history.state.to_json().unwrap_or_default();
     let mut probes = Vec::new();
     for room in &rooms {
@@ -108,7 +108,13 @@ pub(super) fn draw(
 impl Probe {
     /// Runs this view or call as `user` on `state`, with the index and clocks at the end of `history`. Changes neither
     /// `state` nor `history`.
-    pub(super) fn answer(&self, rules: &Rules, history: &History<'_>, state: &AnyState, user: &Caller) -> Answer {
+    pub(super) fn answer(
+        &self,
+        rules: &UserRules,
+        history: &RandomHistory<'_>,
+        state: &AnyState,
+        user: &Caller,
+    ) -> ProbeAnswer {
         let run = |room: Option<&RoomName>, (reader, name), user, arguments| match reader {
             Reader::View if rules.has_select(room, name) => history.select(rules, state, room, name, user, arguments),
             _ => rules
@@ -118,10 +124,10 @@ impl Probe {
         };
         let read = |room: &Option<RoomName>, reader, user, arguments| match run(room.as_ref(), reader, user, arguments)
         {
-            Ok(json) => Answer::Value(json),
-            Err(ViewError::Rejected(rejection)) => Answer::rejected(&rejection),
-            Err(ViewError::Failed(failure)) => Answer::Failed(failure),
-            Err(other) => Answer::Failed(Failure { message: other.to_string(), at: None }),
+            Ok(json) => ProbeAnswer::Value(json),
+            Err(ViewError::Rejected(rejection)) => ProbeAnswer::rejected(&rejection),
+            Err(ViewError::Failed(failure)) => ProbeAnswer::Failed(failure),
+            Err(other) => ProbeAnswer::Failed(Failure { message: other.to_string(), at: None }),
         };
         match self {
             Probe::View { room, name, arguments } => read(room, (Reader::View, name), user, &arguments.values),
@@ -131,18 +137,18 @@ impl Probe {
             Probe::Signal { room, name, arguments, sender: Some(sender) } => {
                 match read(room, (Reader::Audience, name), user, &[]) {
                     // The user gets nothing of a signal that is refused.
-                    Answer::Value(_) => match read(room, (Reader::Signal, name), sender, arguments) {
-                        value @ Answer::Value(_) => value,
-                        _ => Answer::Value("null".into()),
+                    ProbeAnswer::Value(_) => match read(room, (Reader::Signal, name), sender, arguments) {
+                        value @ ProbeAnswer::Value(_) => value,
+                        _ => ProbeAnswer::Value("null".into()),
                     },
                     refused => refused,
                 }
             }
             Probe::Call { method, seed } => match history.decide(&mut state.clone(), Some(user), method.clone(), *seed)
             {
-                Decision::Action(_) | Decision::Nothing => Answer::Accepted,
-                Decision::Rejected(rejection) => Answer::rejected(&rejection),
-                Decision::Failed(failure) => Answer::Failed(failure),
+                Decision::Action(_) | Decision::Nothing => ProbeAnswer::Accepted,
+                Decision::Rejected(rejection) => ProbeAnswer::rejected(&rejection),
+                Decision::Failed(failure) => ProbeAnswer::Failed(failure),
             },
         }
     }
@@ -179,25 +185,25 @@ impl Probe {
     }
 }
 
-impl Answer {
-    fn rejected<R: Payload + fmt::Display>(rejection: &R) -> Answer {
+impl ProbeAnswer {
+    fn rejected<R: Payload + fmt::Display>(rejection: &R) -> ProbeAnswer {
         let message = rejection.to_string();
         let data = rejection.to_json().unwrap_or_default();
         // The JSON of a `Reject` contains its message already.
         let has_message = data["message"].as_str() == Some(message.as_str());
         let json = if has_message { data } else { json!({ "message": message, "data": data }) };
-        Answer::Rejected(json.to_string())
+        ProbeAnswer::Rejected(json.to_string())
     }
 
     /// Returns whether the answer is a value that shows something. An empty list, for example, cannot reveal a secret.
     pub(super) fn has_content(&self) -> bool {
-        let Answer::Value(json) = self else { return false };
+        let ProbeAnswer::Value(json) = self else { return false };
         bugs::is(Bug::EmptyCountsAsTested) || conflux::plain_json::from_str(json).is_ok_and(|value| !is_empty(&value))
     }
 
     /// Returns whether a user cannot tell two answers apart. Users do not get the message of a failure.
-    pub(super) fn is_like(&self, other: &Answer) -> bool {
-        self == other || matches!((self, other), (Answer::Failed(_), Answer::Failed(_)))
+    pub(super) fn is_like(&self, other: &ProbeAnswer) -> bool {
+        self == other || matches!((self, other), (ProbeAnswer::Failed(_), ProbeAnswer::Failed(_)))
     }
 }
 
@@ -212,13 +218,13 @@ fn is_empty(value: &Value) -> bool {
     }
 }
 
-impl fmt::Display for Answer {
+impl fmt::Display for ProbeAnswer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Answer::Value(json) => f.write_str(&cut(json, ANSWER_CHARS)),
-            Answer::Accepted => f.write_str("accepted"),
-            Answer::Rejected(json) => write!(f, "rejected: {}", cut(json, ANSWER_CHARS)),
-            Answer::Failed(failure) => write!(f, "failed: {failure}"),
+            ProbeAnswer::Value(json) => f.write_str(&cut(json, ANSWER_CHARS)),
+            ProbeAnswer::Accepted => f.write_str("accepted"),
+            ProbeAnswer::Rejected(json) => write!(f, "rejected: {}", cut(json, ANSWER_CHARS)),
+            ProbeAnswer::Failed(failure) => write!(f, "failed: {failure}"),
         }
     }
 }

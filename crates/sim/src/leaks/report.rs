@@ -4,8 +4,8 @@ use conflux::difference::{Difference, paths_in_texts, paths_that_differ};
 use conflux::{Caller, Failure, Payload};
 
 use crate::base::display;
-use crate::leaks::history::History;
-use crate::leaks::probe::{Answer, Probe};
+use crate::leaks::history::RandomHistory;
+use crate::leaks::probe::{Probe, ProbeAnswer};
 use crate::subject::erased::AnyState;
 
 /// The maximum number of differing paths that are listed.
@@ -13,12 +13,12 @@ const PATHS_MAX: usize = 5;
 
 /// A view or call that answered differently on the real state and on a copy with the user's hidden data altered.
 pub(super) struct Leak<'a> {
-    pub(super) history: &'a History<'a>,
+    pub(super) history: &'a RandomHistory<'a>,
     pub(super) disguised: &'a AnyState,
     pub(super) user: &'a Caller,
     pub(super) probe: &'a Probe,
     /// The answers on the real and on the disguised state.
-    pub(super) answers: [&'a Answer; 2],
+    pub(super) answers: [&'a ProbeAnswer; 2],
     /// Whether the view or call gave the same answer when it ran on the real state again.
     pub(super) is_repeatable: bool,
 }
@@ -38,7 +38,9 @@ impl Leak<'_> {
         text += &input(self.history, select.into_iter().chain([self.probe.line(container, self.user)]), users);
         text += &format!("\n\nThe last line gives:\n  on the real state:      {real}");
         text += &format!("\n  on the disguised state: {disguised}");
-        if let [Answer::Value(a), Answer::Value(b)] | [Answer::Rejected(a), Answer::Rejected(b)] = self.answers {
+        if let [ProbeAnswer::Value(a), ProbeAnswer::Value(b)] | [ProbeAnswer::Rejected(a), ProbeAnswer::Rejected(b)] =
+            self.answers
+        {
             text += &paths("result", &paths_in_texts(a, b));
         }
         if let (Ok(a), Ok(b)) = (self.history.state.to_json(), self.disguised.to_json()) {
@@ -54,7 +56,12 @@ impl Leak<'_> {
 }
 
 /// Describes a failure of `disguise` on the state of a history.
-pub(super) fn failed_disguise(history: &History<'_>, user: &Caller, failure: &Failure, users: &[Caller]) -> String {
+pub(super) fn failed_disguise(
+    history: &RandomHistory<'_>,
+    user: &Caller,
+    failure: &Failure,
+    users: &[Caller],
+) -> String {
     let mut text = format!("it cannot be checked, because `disguise` failed for {}: {failure}", user.id());
     if !history.lines.is_empty() {
         text += &input(history, None, users);
@@ -62,7 +69,7 @@ pub(super) fn failed_disguise(history: &History<'_>, user: &Caller, failure: &Fa
     format!("{text}\n\nThe state: {}", display::state(&history.state))
 }
 
-fn input(history: &History<'_>, last: impl IntoIterator<Item = String>, users: &[Caller]) -> String {
+fn input(history: &RandomHistory<'_>, last: impl IntoIterator<Item = String>, users: &[Caller]) -> String {
     let claims = users.iter().filter(|user| !user.claims().is_empty());
     let claims = claims.map(|user| format!("# {} has the claims {}", user.id(), user.claims_json()));
     let lines: Vec<String> = claims.chain(history.lines.iter().cloned()).chain(last).collect();

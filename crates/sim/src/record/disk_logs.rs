@@ -159,7 +159,7 @@ pub(crate) type DiskNumber = usize;
 
 /// One node's disk: the submitted changes, and those acknowledged as durable.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Shelf {
+pub(crate) struct RecordedDisk {
     /// The member that owns the disk, once its identity has been written.
     pub(crate) member: Option<MemberId>,
     pub(crate) present: Log,
@@ -176,7 +176,7 @@ pub(crate) struct Shelf {
     pub(crate) restored: bool,
 }
 
-impl Shelf {
+impl RecordedDisk {
     pub(crate) fn make_durable(&mut self, noted: &Noted) {
         self.durable.take(noted);
         if let (Noted::Append(_), Some(last), Some(vote)) = (noted, self.durable.last(), &self.durable.vote)
@@ -191,7 +191,7 @@ impl Shelf {
 #[derive(Default)]
 pub(crate) struct Logs {
     /// The model of each disk, indexed by disk number.
-    pub(crate) shelves: Vec<Shelf>,
+    pub(crate) shelves: Vec<RecordedDisk>,
     /// All entries committed on any node, in order.
     pub(crate) committed: Vec<Line>,
     /// For each term, the length of `committed` after the last entry that was committed in that term.
@@ -226,7 +226,7 @@ impl Logs {
         self.most(voters, |shelf| shelf.held_in_term.get(&id.term).is_some_and(|last| *last >= id.index))
     }
 
-    fn most(&self, voters: &Voters, is_so: impl Fn(&Shelf) -> bool) -> bool {
+    fn most(&self, voters: &Voters, is_so: impl Fn(&RecordedDisk) -> bool) -> bool {
         let holds = |member: &&MemberId| {
             self.shelves.iter().any(|shelf| shelf.member.as_ref() == Some(*member) && is_so(shelf))
         };

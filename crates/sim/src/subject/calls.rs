@@ -18,7 +18,7 @@ use crate::subject::tagged::{Tagged, fnv, mix};
 /// The bit that is set in the tags of the calls that leaders make by themselves.
 const WOKEN: u64 = 1 << 63;
 
-/// The bits that are set in the tags that have a [`Purpose`].
+/// The bits that are set in the tags that have an [`OwnCallPurpose`].
 const WITH_PURPOSE: u64 = 3 << 62;
 
 const OF_PAGE: u64 = 1 << 48;
@@ -46,7 +46,7 @@ pub(crate) fn page_and_number(tag: u64) -> Option<(u64, u64)> {
 
 /// The reason for a leader's own call. The timers of a container without rooms have none.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub(crate) enum OwnCallPurpose {
     /// A room's timer, with its due time.
     Timer(Duration),
     /// The outcome of the effect with this id.
@@ -64,9 +64,10 @@ pub(crate) enum Purpose {
 }
 
 /// The calls of a run.
-pub(crate) struct Calls(Mutex<Tables>);
+pub(crate) struct Calls(Mutex<CallRecords>);
 
-struct Tables {
+/// The contents of [`Calls`], behind its lock.
+struct CallRecords {
     /// The calls that any leader has decided, kept so that their methods can be run again.
     decided: BTreeMap<(SessionId, CallNumber), (Tagged<AnyMethod>, Requester)>,
     /// When each call of a page has run and the time that it has reported, by its tag and the seed of its batch.
@@ -76,12 +77,12 @@ struct Tables {
     /// The tags of pages' calls by their fingerprints, which identify those that the leader has refused.
     fingerprints: BTreeMap<Digest, u64>,
     prepared: BTreeMap<u64, Tagged<AnyMethod>>,
-    purposes: BTreeMap<u64, Purpose>,
+    purposes: BTreeMap<u64, OwnCallPurpose>,
 }
 
 impl Default for Calls {
     fn default() -> Self {
-        Calls(Mutex::new(Tables {
+        Calls(Mutex::new(CallRecords {
             decided: Default::default(),
             costs: Default::default(),
             kept_seeds: Default::default(),
@@ -137,7 +138,7 @@ impl Calls {
     }
 
     /// Tags a leader's own call. The same room and purpose give the same tag.
-    pub(crate) fn own<T>(&self, room: Option<&RoomName>, purpose: Purpose, method: T) -> Tagged<T> {
+    pub(crate) fn own<T>(&self, room: Option<&RoomName>, purpose: OwnCallPurpose, method: T) -> Tagged<T> {
         let tag = WITH_PURPOSE | mix(fnv(format!("{room:?}{purpose:?}").as_bytes())) << 1;
         self.lock().purposes.insert(tag, purpose);
         Tagged::new(tag, method)
@@ -147,13 +148,13 @@ impl Calls {
     pub(crate) fn timer(&self, room: Option<&RoomName>, wake: Wake<AnyMethod>) -> Wake<Tagged<AnyMethod>> {
         let Wake { at, method } = wake;
         let method = match room {
-            Some(_) => self.own(room, Purpose::Timer(at), method),
+            Some(_) => self.own(room, OwnCallPurpose::Timer(at), method),
             None => Tagged::new(WOKEN | (at.as_nanos() as u64) << 1, method),
         };
         Wake { at, method }
     }
 
-    pub(crate) fn purpose(&self, tag: u64) -> Option<Purpose> {
+    pub(crate) fn purpose(&self, tag: u64) -> Option<OwnCallPurpose> {
         self.lock().purposes.get(&tag).cloned()
     }
 
@@ -167,7 +168,7 @@ impl Calls {
         by_tag
     }
 
-    fn lock(&self) -> MutexGuard<'_, Tables> {
+    fn lock(&self) -> MutexGuard<'_, CallRecords> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -20,7 +20,7 @@ use conflux::{Container, Failure, Random, RoomName};
 use crate::base::error::SeedError;
 use crate::base::violation::{Promise, Wrong};
 use crate::subject::erased::{AnyMethod, AnyState, Erased};
-use crate::subject::program::Program;
+use crate::subject::program::NodeProgram;
 use crate::subject::receiver::ReceiverFactory;
 use crate::subject::users::SimulatedUsers;
 
@@ -73,11 +73,11 @@ impl Subject {
     }
 
     /// Returns the program that the first nodes are started with in the run of `seed`.
-    pub(crate) fn founded_by(&self, seed: u64) -> Program {
-        match Program::of_seed(seed) {
-            _ if !self.has_upgrades => Program::Fixed,
+    pub(crate) fn founded_by(&self, seed: u64) -> NodeProgram {
+        match NodeProgram::of_seed(seed) {
+            _ if !self.has_upgrades => NodeProgram::Fixed,
             // That release has no rooms.
-            Program::Released if self.rooms_awake.is_some() => Program::rust(0, 0),
+            NodeProgram::Released if self.rooms_awake.is_some() => NodeProgram::rust(0, 0),
             program => program,
         }
     }

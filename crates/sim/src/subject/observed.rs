@@ -15,9 +15,9 @@ use conflux::{
 };
 use serde_json::{Value, json};
 
-use crate::subject::calls::{Calls, Purpose, page_and_number};
+use crate::subject::calls::{Calls, OwnCallPurpose, page_and_number};
 use crate::subject::erased::{AnyAction, AnyMethod, AnyRejection, AnyState, Erased};
-use crate::subject::program::{BROKEN, Program};
+use crate::subject::program::{BROKEN, NodeProgram};
 use crate::subject::tagged::{Marked, Tagged, Trail, fnv, marked, mix};
 use crate::subject::users::reader_of;
 
@@ -65,16 +65,16 @@ pub(crate) struct Observed {
     pub(crate) costs: Option<u64>,
     /// The calls that leaders have decided.
     pub(crate) decided: Arc<Calls>,
-    pub(crate) program: Program,
+    pub(crate) program: NodeProgram,
 }
 
 impl Observed {
     /// Wraps a container with call ids and state fingerprints only: no version offset and no filler in snapshots.
-    pub(crate) fn plain(inner: Arc<Erased>, decided: Arc<Calls>, program: Program) -> Observed {
+    pub(crate) fn plain(inner: Arc<Erased>, decided: Arc<Calls>, program: NodeProgram) -> Observed {
         Observed { inner, version_ahead: 0, ballast: 0, copies_at_once: false, costs: None, decided, program }
     }
 
-    fn running(&self, program: Program) -> Observed {
+    fn running(&self, program: NodeProgram) -> Observed {
         Observed { inner: self.inner.clone(), decided: self.decided.clone(), program, ..*self }
     }
 
@@ -104,7 +104,7 @@ impl Observed {
         let effect = |Effect { id, kind, arguments, until, method }: Effect<AnyMethod>| {
             let calls = self.decided.clone();
             let room = room.clone();
-            let purpose = Purpose::Outcome(id.clone());
+            let purpose = OwnCallPurpose::Outcome(id.clone());
             let method = Box::new(move |outcome| calls.own(room.as_ref(), purpose.clone(), method(outcome)));
             Effect { id, kind, arguments, until, method }
         };
@@ -112,7 +112,7 @@ impl Observed {
             let calls = self.decided.clone();
             let room = room.clone();
             Presence::new(users, move |arrived: Vec<String>, left: Vec<String>| {
-                let purpose = Purpose::Presence { arrived: arrived.clone(), left: left.clone() };
+                let purpose = OwnCallPurpose::Presence { arrived: arrived.clone(), left: left.clone() };
                 calls.own(room.as_ref(), purpose, method(arrived, left))
             })
         };
@@ -160,7 +160,11 @@ impl RoomAccess<Marked<AnyState>, Tagged<AnyMethod>, Tagged<AnyAction>> for Obse
         if name == PREPARED_CALL {
             return self.method(name, arguments).map(|method| self.in_room(room, method));
         }
-        Ok(self.decided.own(None, Purpose::RoomEffect, self.inner_rooms().method_of_kind(room, name, arguments)?))
+        Ok(self.decided.own(
+            None,
+            OwnCallPurpose::RoomEffect,
+            self.inner_rooms().method_of_kind(room, name, arguments)?,
+        ))
     }
 
     fn room_of_method<'a>(&self, method: &'a Tagged<AnyMethod>) -> Option<&'a RoomName> {
@@ -181,7 +185,7 @@ impl RoomAccess<Marked<AnyState>, Tagged<AnyMethod>, Tagged<AnyAction>> for Obse
     }
 
     fn removal(&self, room: &RoomName) -> Tagged<AnyMethod> {
-        self.decided.own(Some(room), Purpose::Removal, self.inner_rooms().removal(room))
+        self.decided.own(Some(room), OwnCallPurpose::Removal, self.inner_rooms().removal(room))
     }
 
     fn count(&self, state: &Marked<AnyState>) -> usize {
@@ -232,7 +236,7 @@ impl RoomAccess<Marked<AnyState>, Tagged<AnyMethod>, Tagged<AnyAction>> for Obse
     }
 
     fn transition(&self, room: &RoomName, transition: Transition) -> Tagged<AnyAction> {
-        let purpose = if transition.loaded().is_some() { Purpose::Load } else { Purpose::Sleep };
+        let purpose = if transition.loaded().is_some() { OwnCallPurpose::Load } else { OwnCallPurpose::Sleep };
         self.decided.own(Some(room), purpose, self.inner_rooms().transition(room, transition))
     }
 
@@ -405,7 +409,7 @@ impl Container for Observed {
             state.trail = state.trail.after(self.program.runs().into(), b"upgrade");
         }
         // Panic after changing the state, so that a leaked partial change would be detected.
-        assert_ne!(self.program, Program::Script(BROKEN), "migrate, on purpose");
+        assert_ne!(self.program, NodeProgram::Script(BROKEN), "migrate, on purpose");
     }
 
     fn extends(&self, _: &Self::State, _: &Self::State) -> bool {
@@ -484,7 +488,9 @@ impl Container for Observed {
         match tag.and_then(|tag| self.decided.prepared(tag)) {
             Some(method) => Ok(method),
             // Apart from pages, only the effect `room` builds a call from its name.
-            None => Ok(self.decided.own(None, Purpose::RoomEffect, Erased::method(&self.inner, name, arguments)?)),
+            None => {
+                Ok(self.decided.own(None, OwnCallPurpose::RoomEffect, Erased::method(&self.inner, name, arguments)?))
+            }
         }
     }
 

@@ -16,8 +16,9 @@ const RELEASED_CODE: u128 = 1 << 64;
 /// `OtherVersion` fault can use them as incompatible ones.
 const VERSION_STEP: u32 = 2;
 
+/// The program that a simulated node is started with, which decides the editions that it can run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Program {
+pub(crate) enum NodeProgram {
     /// A program that does not support upgrades, and is never replaced.
     Fixed,
     /// The first script, on an earlier release of conflux that does not support upgrades.
@@ -30,51 +31,51 @@ pub(crate) enum Program {
     Rust { first: EditionNumber, last: EditionNumber, runs: EditionNumber },
 }
 
-impl Program {
+impl NodeProgram {
     /// Picks the program that the first nodes are started with, in a simulation with upgrades.
-    pub(crate) fn of_seed(seed: u64) -> Program {
+    pub(crate) fn of_seed(seed: u64) -> NodeProgram {
         // 9 is coprime to the 4 kinds of settings, so all combinations occur.
         match seed % 9 {
-            0 | 3 | 6 => Program::Script(0),
-            1 | 4 => Program::rust(0, 0),
-            7 => Program::Released,
-            _ => Program::Fixed,
+            0 | 3 | 6 => NodeProgram::Script(0),
+            1 | 4 => NodeProgram::rust(0, 0),
+            7 => NodeProgram::Released,
+            _ => NodeProgram::Fixed,
         }
     }
 
-    pub(crate) fn rust(first: EditionNumber, last: EditionNumber) -> Program {
-        Program::Rust { first, last, runs: last }
+    pub(crate) fn rust(first: EditionNumber, last: EditionNumber) -> NodeProgram {
+        NodeProgram::Rust { first, last, runs: last }
     }
 
     /// Returns the program with which the checkers can replay any history of a cluster that was founded with `self`.
-    pub(crate) fn of_checker(self) -> Program {
+    pub(crate) fn of_checker(self) -> NodeProgram {
         match self {
-            Program::Released => Program::Script(0),
-            Program::Rust { first, runs, .. } => Program::Rust { first, last: EditionNumber::MAX, runs },
-            Program::Fixed | Program::Script(_) => self,
+            NodeProgram::Released => NodeProgram::Script(0),
+            NodeProgram::Rust { first, runs, .. } => NodeProgram::Rust { first, last: EditionNumber::MAX, runs },
+            NodeProgram::Fixed | NodeProgram::Script(_) => self,
         }
     }
 
     pub(crate) fn runs(self) -> EditionNumber {
         match self {
-            Program::Fixed | Program::Released => 0,
-            Program::Script(runs) | Program::Rust { runs, .. } => runs,
+            NodeProgram::Fixed | NodeProgram::Released => 0,
+            NodeProgram::Script(runs) | NodeProgram::Rust { runs, .. } => runs,
         }
     }
 
     /// Returns whether a node with this program can continue after an upgrade to the code version `edition`.
     pub(crate) fn follows_to(self, edition: EditionNumber) -> bool {
         match self {
-            Program::Fixed | Program::Released => false,
-            Program::Script(_) => true,
-            Program::Rust { first, last, .. } => (first..=last).contains(&edition),
+            NodeProgram::Fixed | NodeProgram::Released => false,
+            NodeProgram::Script(_) => true,
+            NodeProgram::Rust { first, last, .. } => (first..=last).contains(&edition),
         }
     }
 
     /// Returns the program's version, given the container's version `base`.
     pub(crate) fn version(self, base: u32) -> u32 {
         match self {
-            Program::Rust { runs, .. } => base + VERSION_STEP * u32::from(runs),
+            NodeProgram::Rust { runs, .. } => base + VERSION_STEP * u32::from(runs),
             _ => base,
         }
     }
@@ -83,20 +84,20 @@ impl Program {
     /// digest.
     pub(crate) fn code(self) -> u128 {
         match self {
-            Program::Released => RELEASED_CODE,
-            Program::Script(runs) => runs.into(),
-            Program::Fixed | Program::Rust { .. } => 0,
+            NodeProgram::Released => RELEASED_CODE,
+            NodeProgram::Script(runs) => runs.into(),
+            NodeProgram::Fixed | NodeProgram::Rust { .. } => 0,
         }
     }
 
     pub(crate) fn earlier_code(self) -> Option<u128> {
-        (self == Program::Script(0)).then_some(RELEASED_CODE)
+        (self == NodeProgram::Script(0)).then_some(RELEASED_CODE)
     }
 
     pub(crate) fn edition(self, base: u32) -> Option<Arc<[u8]>> {
         match self {
-            Program::Script(runs) => Some([runs].into()),
-            Program::Rust { first, runs, .. } if runs > first => Some(self.named(base).into_bytes().into()),
+            NodeProgram::Script(runs) => Some([runs].into()),
+            NodeProgram::Rust { first, runs, .. } if runs > first => Some(self.named(base).into_bytes().into()),
             _ => None,
         }
     }
@@ -105,25 +106,25 @@ impl Program {
         format!(r#"{{"version":{}}}"#, self.version(base))
     }
 
-    pub(crate) fn of_edition(self, base: u32, edition: &[u8]) -> Option<Program> {
+    pub(crate) fn of_edition(self, base: u32, edition: &[u8]) -> Option<NodeProgram> {
         match (self, edition) {
-            (Program::Script(_), [runs]) => Some(Program::Script(*runs)),
+            (NodeProgram::Script(_), [runs]) => Some(NodeProgram::Script(*runs)),
             // A node's program with two versions finds the earlier one without a name, so a snapshot during a sweep has none.
-            (Program::Rust { first, last: last @ EditionNumber::MAX, runs }, []) if runs > first => {
-                Some(Program::Rust { first, last, runs: runs - 1 })
+            (NodeProgram::Rust { first, last: last @ EditionNumber::MAX, runs }, []) if runs > first => {
+                Some(NodeProgram::Rust { first, last, runs: runs - 1 })
             }
-            (Program::Rust { first, last, .. }, _) if first < last => {
-                let mut all = (first..=last).map(|runs| Program::Rust { first, last, runs });
+            (NodeProgram::Rust { first, last, .. }, _) if first < last => {
+                let mut all = (first..=last).map(|runs| NodeProgram::Rust { first, last, runs });
                 all.find(|program| program.named(base).as_bytes() == edition)
             }
             _ => None,
         }
     }
 
-    pub(crate) fn other_version(self) -> Option<Program> {
+    pub(crate) fn other_version(self) -> Option<NodeProgram> {
         match self {
-            Program::Rust { first, last, runs } if last - first == 1 => {
-                Some(Program::Rust { first, last, runs: if runs == first { last } else { first } })
+            NodeProgram::Rust { first, last, runs } if last - first == 1 => {
+                Some(NodeProgram::Rust { first, last, runs: if runs == first { last } else { first } })
             }
             _ => None,
         }

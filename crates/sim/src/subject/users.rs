@@ -7,7 +7,7 @@ use crate::base::random::{chance, pick};
 use crate::subject::erased::{AnyMethod, AnyState};
 
 /// A container's access rules for end users: the methods they may call and the views they may read.
-pub(crate) type Rules = Users<AnyState, AnyMethod>;
+pub(crate) type UserRules = Users<AnyState, AnyMethod>;
 
 /// Returns whether a name that a page opens is that of a view or of a select.
 pub(crate) fn reader_of<S: 'static, M: 'static>(rules: &Users<S, M>, room: Option<&RoomName>, name: &str) -> Reader {

@@ -2,7 +2,7 @@
 
 /// The source of a trace event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Lane {
+pub(crate) enum TraceLane {
     /// The simulation itself: faults and the end of the run.
     World,
     /// A node.
@@ -15,14 +15,14 @@ pub(crate) enum Lane {
     Log,
 }
 
-impl Lane {
+impl TraceLane {
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Lane::World => "world",
-            Lane::Node(node) => crate::base::names::name(node),
-            Lane::Listeners => "listeners",
-            Lane::Network => "network",
-            Lane::Log => "log",
+            TraceLane::World => "world",
+            TraceLane::Node(node) => crate::base::names::name(node),
+            TraceLane::Listeners => "listeners",
+            TraceLane::Network => "network",
+            TraceLane::Log => "log",
         }
     }
 }

@@ -16,8 +16,8 @@ use conflux::channel::Fate;
 use tokio::time::Instant;
 
 use crate::subject::tagged::fnv;
-use crate::trace::lane::Lane;
-use crate::trace::perfetto::{Arrow, View};
+use crate::trace::lane::TraceLane;
+use crate::trace::perfetto::{Arrow, PerfettoTrace};
 
 /// The number of lines kept for a failure report, separately for messages and for other events.
 const TAIL: usize = 40;
@@ -35,7 +35,7 @@ struct TraceBuffer {
     /// have the second queue to themselves.
     tails: [VecDeque<(u64, String)>; 2],
     /// The full trace for a viewer, if requested.
-    view: Option<View>,
+    view: Option<PerfettoTrace>,
     print: bool,
 }
 
@@ -49,7 +49,7 @@ thread_local! {
 pub fn log(text: &str) {
     let running = RUNNING.with_borrow(Weak::upgrade);
     if let Some(trace) = running {
-        trace.put(Lane::Log, text, false);
+        trace.put(TraceLane::Log, text, false);
     }
 }
 
@@ -66,7 +66,7 @@ impl Trace {
             hash: fnv(&[]),
             line_count: 0,
             tails: Default::default(),
-            view: view.then(View::default),
+            view: view.then(PerfettoTrace::default),
             print,
         };
         Trace { begun: Instant::now(), buffer: Mutex::new(buffer) }
@@ -77,13 +77,13 @@ impl Trace {
         self.begun.elapsed().as_micros() as u64
     }
 
-    pub(crate) fn log_line(&self, lane: Lane, what: fmt::Arguments<'_>) {
+    pub(crate) fn log_line(&self, lane: TraceLane, what: fmt::Arguments<'_>) {
         self.put(lane, &what.to_string(), true);
     }
 
     /// Traces the start of the call attempt numbered `perform`. A viewer shows an arrow from here to its answer.
     pub(crate) fn log_started(&self, node: usize, perform: usize, what: fmt::Arguments<'_>) {
-        self.log_line(Lane::Node(node), what);
+        self.log_line(TraceLane::Node(node), what);
         if let Some(view) = &mut self.lock().view {
             view.begin(Arrow::Perform(perform));
         }
@@ -91,7 +91,7 @@ impl Trace {
 
     /// Traces the answer to the call attempt numbered `perform`.
     pub(crate) fn log_answered(&self, node: usize, perform: usize, what: fmt::Arguments<'_>) {
-        self.log_line(Lane::Node(node), what);
+        self.log_line(TraceLane::Node(node), what);
         if let Some(view) = &mut self.lock().view {
             view.end(&Arrow::Perform(perform));
         }
@@ -99,8 +99,8 @@ impl Trace {
 
     /// Traces what happens to a message. A viewer shows it in the lanes of its sender and receiver.
     pub(crate) fn message(&self, from: usize, to: usize, frame: &Bytes, what: &str, fate: Fate) {
-        let sender = Lane::Node(from);
-        let receiver = Lane::Node(to);
+        let sender = TraceLane::Node(from);
+        let receiver = TraceLane::Node(to);
         let becomes = match fate {
             Fate::Delivered => "is there",
             Fate::UnderWay => "is under way",
@@ -108,7 +108,7 @@ impl Trace {
             Fate::Arrived => "arrives",
             _ => "finds nobody",
         };
-        self.log_line(Lane::Network, format_args!("{} to {}: {what}, {becomes}", sender.name(), receiver.name()));
+        self.log_line(TraceLane::Network, format_args!("{} to {}: {what}, {becomes}", sender.name(), receiver.name()));
         let now = self.now();
         let mut buffer = self.lock();
         let Some(view) = &mut buffer.view else { return };
@@ -124,7 +124,7 @@ impl Trace {
         }
     }
 
-    fn put(&self, lane: Lane, what: &str, counts: bool) {
+    fn put(&self, lane: TraceLane, what: &str, counts: bool) {
         let now = self.now();
         let line = format!("{:>9.3} {:>9}  {what}", now as f64 / 1e6, lane.name());
         let mut buffer = self.lock();
@@ -135,7 +135,7 @@ impl Trace {
             // The reader may have closed the pipe.
             let _ = writeln!(std::io::stdout().lock(), "{line}");
         }
-        if lane != Lane::Network
+        if lane != TraceLane::Network
             && let Some(view) = &mut buffer.view
         {
             view.put(lane, now, what.to_owned());
@@ -145,7 +145,7 @@ impl Trace {
         }
         buffer.line_count += 1;
         let number = buffer.line_count;
-        let tail = &mut buffer.tails[usize::from(lane == Lane::Network)];
+        let tail = &mut buffer.tails[usize::from(lane == TraceLane::Network)];
         if tail.len() == TAIL {
             tail.pop_front();
         }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 
-use crate::trace::lane::Lane;
+use crate::trace::lane::TraceLane;
 
 /// The maximum width of a slice, in microseconds.
 const WIDTH_MAX: u64 = 1_000;
@@ -25,8 +25,9 @@ pub(crate) enum Arrow {
     Message(usize, usize, usize),
 }
 
+/// Collects the events of a run for the Perfetto viewer.
 #[derive(Default)]
-pub(crate) struct View {
+pub(crate) struct PerfettoTrace {
     slices: Vec<Slice>,
     spans: Vec<Span>,
     /// For each arrow that has not ended yet, the index of the slice at which it starts.
@@ -34,7 +35,7 @@ pub(crate) struct View {
 }
 
 struct Slice {
-    lane: Lane,
+    lane: TraceLane,
     /// When it happened, in simulated microseconds.
     instant: u64,
     name: String,
@@ -52,9 +53,9 @@ struct Span {
     end: Option<u64>,
 }
 
-impl View {
+impl PerfettoTrace {
     /// Adds an event to a lane.
-    pub(crate) fn put(&mut self, lane: Lane, now: u64, name: String) {
+    pub(crate) fn put(&mut self, lane: TraceLane, now: u64, name: String) {
         self.slices.push(Slice { lane, instant: now, name, arrow: None });
     }
 
@@ -86,9 +87,9 @@ impl View {
     pub(crate) fn text(self, title: &str) -> String {
         let last = self.slices.last().map_or(0, |slice| slice.instant);
         let places = places(&self.slices);
-        let lanes: BTreeSet<Lane> = self.slices.iter().map(|slice| slice.lane).collect();
+        let lanes: BTreeSet<TraceLane> = self.slices.iter().map(|slice| slice.lane).collect();
         // A viewer would label a lane with the process's id as the main thread.
-        let lanes: BTreeMap<Lane, usize> = lanes.into_iter().zip(PROCESS + 1..).collect();
+        let lanes: BTreeMap<TraceLane, usize> = lanes.into_iter().zip(PROCESS + 1..).collect();
         let named = |kind: &str, lane: usize, name: &str| {
             let event = json!({ "name": kind, "ph": "M", "pid": PROCESS, "tid": lane, "args": { "name": name } });
             event.to_string()

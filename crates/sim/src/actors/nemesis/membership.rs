@@ -14,8 +14,8 @@ use crate::cluster::World;
 use crate::cluster::slot::{Excuse, SlotDisk};
 use crate::plan::fault::Fault;
 use crate::subject::observed::Observed;
-use crate::subject::program::Program;
-use crate::trace::lane::Lane;
+use crate::subject::program::NodeProgram;
+use crate::trace::lane::TraceLane;
 
 /// Runs the membership fault `change` unless another is in progress, and returns whether it had an effect. A fault that
 /// destroys a disk only runs if a majority of the nodes keep theirs.
@@ -94,7 +94,10 @@ pub(super) async fn replace(world: Arc<World>, fault: Fault) -> bool {
     drop(node);
     if let Err(error) = &removed {
         // The removal may still take effect.
-        world.log_line(Lane::World, format_args!("{} is not removed, as far as is known: {error}", name(fault.node)));
+        world.log_line(
+            TraceLane::World,
+            format_args!("{} is not removed, as far as is known: {error}", name(fault.node)),
+        );
         sleep(LATE_CHANGE).await;
     }
     sleep(fault.lasts).await;
@@ -119,7 +122,7 @@ pub(super) async fn join(world: Arc<World>, fault: Fault) -> bool {
         None => false,
     };
     if seated {
-        world.log_line(Lane::World, format_args!("{} votes", name(guest)));
+        world.log_line(TraceLane::World, format_args!("{} votes", name(guest)));
     }
     sleep(fault.lasts).await;
     excuse(&world, guest, Excuse::Removed);
@@ -168,7 +171,7 @@ pub(super) async fn wipe(world: Arc<World>, fault: Fault, comes_back: bool) -> b
     // The new incarnation now has the seat. Put the old incarnation's disk back for a while.
     let life = seize_when_free(&world, fault.node).await;
     excuse(&world, fault.node, Excuse::Removed);
-    if matches!(world.founded_by(), Program::Rust { .. } | Program::Released) {
+    if matches!(world.founded_by(), NodeProgram::Rust { .. } | NodeProgram::Released) {
         excuse(&world, fault.node, Excuse::Edition);
     }
     kill(&world, fault.node, &life, Keep::Everything);
@@ -201,7 +204,7 @@ pub(crate) async fn reseat(world: &Arc<World>, node: usize) {
                 let read = opened.linearizable_index().await;
                 if read.is_ok() && has_it() && opened.status().term == status.term {
                     world.known().slots[node].unseated = false;
-                    return world.log_line(Lane::Node(node), format_args!("has its seat"));
+                    return world.log_line(TraceLane::Node(node), format_args!("has its seat"));
                 }
             } else if (status.role == Role::Learner || !is_meant(world, node)) && world.known().slots[node].unseated {
                 // A node that only lost its disk regains its seat automatically.

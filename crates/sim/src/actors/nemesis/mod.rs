@@ -18,10 +18,10 @@ use crate::base::random::{chance, pick};
 use crate::check::{Stand, is_one, not_admitted, of_another_version};
 use crate::cluster::World;
 use crate::cluster::network::Between;
-use crate::cluster::slot::{Excuse, Medium, NextDeath, Strikes, files_of};
+use crate::cluster::slot::{DiskMedium, Excuse, NextDeath, Strikes, files_of};
 use crate::plan::fault::{Fault, FaultKind};
 use crate::plan::schedule::HUGE;
-use crate::trace::lane::Lane;
+use crate::trace::lane::TraceLane;
 
 pub(crate) use self::membership::reseat;
 use self::membership::{change_members, fresh, interrupt, join, put_in, replace, seat, wipe};
@@ -128,7 +128,7 @@ async fn part(world: &Arc<World>, fault: &Fault) -> bool {
         }
         _ => {
             let [one, other] = sides.each_ref().map(|side| side.join(", "));
-            world.log_line(Lane::World, format_args!("parted: {one} | {other}"));
+            world.log_line(TraceLane::World, format_args!("parted: {one} | {other}"));
             Between::Partitioned(sides.into())
         }
     };
@@ -140,7 +140,7 @@ async fn part(world: &Arc<World>, fault: &Fault) -> bool {
     let before = met();
     let number = world.known().weather.put(between);
     sleep(fault.lasts).await;
-    world.log_line(Lane::World, format_args!("{} is over", fault.kind));
+    world.log_line(TraceLane::World, format_args!("{} is over", fault.kind));
     world.known().weather.lift(number);
     met() > before
 }
@@ -252,20 +252,20 @@ const FLUSH_OPERATIONS: u64 = 48;
 async fn kill_later(world: &Arc<World>, fault: &Fault) -> bool {
     let at_disk = fault.kind == FaultKind::KillAtDisk;
     let medium = world.known().slots[fault.node].disk.medium.clone();
-    if at_disk && matches!(medium, Medium::Memory(_)) {
+    if at_disk && matches!(medium, DiskMedium::Memory(_)) {
         return false;
     }
     let Some(life) = seize(world, fault.node) else { return false };
     announce(world, fault);
     match medium {
         // A crash would rarely fall into the few steps between a snapshot and its flush.
-        Medium::Files(files, _) if at_disk && world.subject.rooms_awake.is_some() => {
+        DiskMedium::Files(files, _) if at_disk && world.subject.rooms_awake.is_some() => {
             files.crash_at(1 + Random::new(!fault.seed).below(FLUSH_OPERATIONS), fault.keep);
             if let Some((node, _)) = world.node(fault.node) {
                 life.process.spawn(async move { node.compact().await });
             }
         }
-        Medium::Files(files, _) if at_disk => files.crash_at(1 + fault.nth, fault.keep),
+        DiskMedium::Files(files, _) if at_disk => files.crash_at(1 + fault.nth, fault.keep),
         _ => {
             *life.death.keep.lock().unwrap_or_else(PoisonError::into_inner) = fault.keep;
             life.process.kill_after(fault.nth);
@@ -287,7 +287,7 @@ pub(crate) async fn close_for(world: &Arc<World>, node: usize, lasts: Duration) 
     if seize(world, node).is_none() {
         return false;
     }
-    world.log_line(Lane::Node(node), format_args!("is closed"));
+    world.log_line(TraceLane::Node(node), format_args!("is closed"));
     close(world, node).await;
     sleep(lasts).await;
     world.open(node).await;
@@ -309,7 +309,7 @@ async fn pause(world: &Arc<World>, fault: &Fault) -> bool {
     world.known().slots[fault.node].stands_still = true;
     life.process.pause();
     sleep(fault.lasts).await;
-    world.log_line(Lane::Node(fault.node), format_args!("goes on"));
+    world.log_line(TraceLane::Node(fault.node), format_args!("goes on"));
     life.process.resume();
     // Give the node time to deliver overdue answers.
     sleep(Duration::from_millis(20)).await;
@@ -323,7 +323,7 @@ async fn pause(world: &Arc<World>, fault: &Fault) -> bool {
 /// Makes a disk fail. The node stops, and is reopened once the disk works again.
 async fn fail_disk(world: &Arc<World>, fault: &Fault) -> bool {
     let medium = world.known().slots[fault.node].disk.medium.clone();
-    let Medium::Files(files, _) = medium else { return false };
+    let DiskMedium::Files(files, _) = medium else { return false };
     let Some(life) = seize(world, fault.node) else { return false };
     announce(world, fault);
     excuse(world, fault.node, Excuse::Disk);
@@ -360,7 +360,7 @@ async fn fail_disk(world: &Arc<World>, fault: &Fault) -> bool {
 
 async fn slow_disk(world: &Arc<World>, fault: &Fault) -> bool {
     let medium = world.known().slots[fault.node].disk.medium.clone();
-    let Medium::Files(_, disk) = medium else { return false };
+    let DiskMedium::Files(_, disk) = medium else { return false };
     announce(world, fault);
     let written = || {
         let known = world.known();
@@ -471,7 +471,7 @@ async fn damage_rooms(world: &Arc<World>, fault: &Fault) -> bool {
     let log_of = |node: usize| world.node(node).map(|(node, _)| node.metrics().log);
     let mut damaged = Vec::new();
     for node in voters {
-        let Medium::Files(files, _) = world.known().slots[node].disk.medium.clone() else { continue };
+        let DiskMedium::Files(files, _) = world.known().slots[node].disk.medium.clone() else { continue };
         let rooms = || files_of(&files).into_iter().find(|(file, _)| file.ends_with("rooms"));
         // A room that has gone to sleep after the spared node's last entry might have no other copy.
         let has_copy =
@@ -485,7 +485,7 @@ async fn damage_rooms(world: &Arc<World>, fault: &Fault) -> bool {
             for page in content.chunks_mut(PAGE).skip(1 + random.below(2) as usize) {
                 page[random.below(page.len() as u64) as usize] ^= u8::from(random.below(4) > 0);
             }
-            world.log_line(Lane::Node(node), format_args!("bits of {} flip", file.display()));
+            world.log_line(TraceLane::Node(node), format_args!("bits of {} flip", file.display()));
             files.set_content(&file, content);
         }
         excuse(world, node, Excuse::Damage);
@@ -523,7 +523,7 @@ async fn damage_rooms(world: &Arc<World>, fault: &Fault) -> bool {
 /// harmless. Returns whether a bit was flipped.
 async fn flip(world: &Arc<World>, fault: &Fault) -> bool {
     let medium = world.known().slots[fault.node].disk.medium.clone();
-    let Medium::Files(files, _) = medium else { return false };
+    let DiskMedium::Files(files, _) = medium else { return false };
     if world.schedule.settings.minority() == 0 || std::mem::replace(&mut world.known().members_change, true) {
         return false;
     }
@@ -546,7 +546,7 @@ async fn flip(world: &Arc<World>, fault: &Fault) -> bool {
         let (file, mut content, reach) = pick(random, &some);
         let bit = random.below(8 * reach as u64);
         content[(bit / 8) as usize] ^= 1 << (bit % 8);
-        world.log_line(Lane::Node(fault.node), format_args!("bit {bit} of {} flips", file.display()));
+        world.log_line(TraceLane::Node(fault.node), format_args!("bit {bit} of {} flips", file.display()));
         files.set_content(&file, content);
     }
     excuse(world, fault.node, Excuse::Damage);
@@ -554,7 +554,7 @@ async fn flip(world: &Arc<World>, fault: &Fault) -> bool {
     sleep(fault.lasts).await;
     if world.open(fault.node).await {
         // A snapshot is only verified when it is read, which may be later. Until then the usual checks apply.
-        world.log_line(Lane::Node(fault.node), format_args!("does not notice, so far"));
+        world.log_line(TraceLane::Node(fault.node), format_args!("does not notice, so far"));
         sleep(fault.lasts).await;
         if flipped {
             is_whole(world, fault.node).await;

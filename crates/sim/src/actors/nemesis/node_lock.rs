@@ -7,12 +7,12 @@ use conflux::disk::Keep;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::World;
-use crate::cluster::slot::{Excuse, Life};
+use crate::cluster::slot::{Excuse, NodeLife};
 use crate::plan::fault::{Fault, kept};
-use crate::trace::lane::Lane;
+use crate::trace::lane::TraceLane;
 
 pub(crate) fn announce(world: &World, fault: &Fault) {
-    world.log_line(Lane::World, format_args!("{fault}"));
+    world.log_line(TraceLane::World, format_args!("{fault}"));
     world.trace.begin_span(fault.seed, fault.kind.name(), format_args!("{fault}"));
 }
 
@@ -23,7 +23,7 @@ pub(crate) fn guest(world: &World) -> usize {
 
 /// Reserves a running node, so that other tasks neither kill nor start it, and returns its process. Returns `None` if
 /// the node is down or already reserved.
-pub(crate) fn seize(world: &World, node: usize) -> Option<Life> {
+pub(crate) fn seize(world: &World, node: usize) -> Option<NodeLife> {
     let mut known = world.known();
     let slot = known.slots.get_mut(node)?;
     if slot.busy || slot.node.is_none() {
@@ -34,7 +34,7 @@ pub(crate) fn seize(world: &World, node: usize) -> Option<Life> {
 }
 
 /// Like `seize`, but waits until the node is available.
-pub(crate) async fn seize_when_free(world: &World, node: usize) -> Life {
+pub(crate) async fn seize_when_free(world: &World, node: usize) -> NodeLife {
     loop {
         if let Some(life) = seize(world, node) {
             return life;
@@ -49,8 +49,8 @@ pub(crate) fn excuse(world: &World, node: usize, why: Excuse) {
 }
 
 /// Kills a node immediately.
-pub(crate) fn kill(world: &World, node: usize, life: &Life, keep: Keep) {
-    world.log_line(Lane::Node(node), format_args!("dies, and its disk keeps {}", kept(keep)));
+pub(crate) fn kill(world: &World, node: usize, life: &NodeLife, keep: Keep) {
+    world.log_line(TraceLane::Node(node), format_args!("dies, and its disk keeps {}", kept(keep)));
     *life.death.keep.lock().unwrap_or_else(PoisonError::into_inner) = keep;
     life.process.kill();
     // Dropping the last clone closes the node, which must not happen while the world is locked.
@@ -59,7 +59,7 @@ pub(crate) fn kill(world: &World, node: usize, life: &Life, keep: Keep) {
 }
 
 /// Waits for a process to crash. Returns `false` on timeout.
-pub(crate) async fn dies(world: &Arc<World>, node: usize, life: &Life) -> bool {
+pub(crate) async fn dies(world: &Arc<World>, node: usize, life: &NodeLife) -> bool {
     let until = Instant::now() + Duration::from_secs(2);
     while !life.process.is_dead() {
         if Instant::now() > until {
@@ -67,7 +67,7 @@ pub(crate) async fn dies(world: &Arc<World>, node: usize, life: &Life) -> bool {
         }
         sleep(Duration::from_millis(2)).await;
     }
-    world.log_line(Lane::Node(node), format_args!("is dead"));
+    world.log_line(TraceLane::Node(node), format_args!("is dead"));
     let dead = world.known().slots[node].node.take();
     drop(dead);
     true

@@ -19,7 +19,7 @@ use conflux::{Caller, ClusterTime, Container, Node, Random, RoomName};
 use serde_json::Value;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use self::signals::{SUBSCRIPTION, Senders, Signals};
+use self::signals::{PageSignals, SUBSCRIPTION, Senders};
 use self::views::Views;
 use crate::actors::callers;
 use crate::base::names::name;
@@ -31,7 +31,7 @@ use crate::subject::calls::{direct_tag, page_tag};
 use crate::subject::erased::AnyMethod;
 use crate::subject::observed::{Observed, PREPARED_CALL};
 use crate::subject::tagged::Tagged;
-use crate::trace::lane::Lane;
+use crate::trace::lane::TraceLane;
 
 /// The base id of the pages' random number streams.
 const DRAWN_AS: u64 = 8000;
@@ -101,18 +101,19 @@ struct OpenCall {
     due: Option<Instant>,
 }
 
-struct Connection {
+/// A page's connection to one node.
+struct PageConnection {
     at: usize,
     node: Node<Observed>,
     process: Process,
     page: Page,
     /// `None` if the container has no signals.
-    signals: Option<Signals>,
+    signals: Option<PageSignals>,
     _pages: Arc<Pages>,
 }
 
 /// The reason that a page drops its connection.
-enum End {
+enum DisconnectReason {
     Reconnect,
     Leave,
 }
@@ -131,7 +132,7 @@ impl Tab {
             };
             self.log_line(&connection, format_args!("disconnects"));
             self.grant(BTreeSet::new());
-            if matches!(end, End::Leave) {
+            if matches!(end, DisconnectReason::Leave) {
                 self.world.known().unsettled_pages.remove(&self.number);
                 return;
             }
@@ -140,7 +141,7 @@ impl Tab {
         }
     }
 
-    async fn connect(&mut self) -> Option<Connection> {
+    async fn connect(&mut self) -> Option<PageConnection> {
         let nodes = self.world.schedule.settings.nodes as u64;
         let at = self.home.unwrap_or_else(|| self.random.below(nodes) as usize);
         let (node, opening) = self.world.node(at)?;
@@ -160,10 +161,10 @@ impl Tab {
         // Opening starts the task that computes updates, which must pause and die with its node.
         let port = pages.clone();
         let page = process.spawn(async move { port.open(hello).await }).await.ok()?.ok()?;
-        let mut connection = Connection { at, node, process, page, signals: None, _pages: pages };
+        let mut connection = PageConnection { at, node, process, page, signals: None, _pages: pages };
         if self.world.known().history.store().container().users().signals().next().is_some() {
             let room = self.draw(0).map(|(_, room)| room);
-            connection.signals = room.map(|room| Signals::open(&self.senders, &mut connection.page, room));
+            connection.signals = room.map(|room| PageSignals::open(&self.senders, &mut connection.page, room));
         }
         self.log_line(&connection, format_args!("connects as {}", self.user.id()));
         self.views.reopen(&mut connection.page);
@@ -173,8 +174,8 @@ impl Tab {
         Some(connection)
     }
 
-    fn log_line(&self, connection: &Connection, what: std::fmt::Arguments<'_>) {
-        self.world.log_line(Lane::Node(connection.at), format_args!("page {} {what}", self.number));
+    fn log_line(&self, connection: &PageConnection, what: std::fmt::Arguments<'_>) {
+        self.world.log_line(TraceLane::Node(connection.at), format_args!("page {} {what}", self.number));
     }
 
     fn grant(&self, rooms: BTreeSet<Option<RoomName>>) {
@@ -182,7 +183,7 @@ impl Tab {
     }
 
     /// Sends calls and reads updates for a while, then does one thing that a user does.
-    async fn step(&mut self, connection: &mut Connection) -> ControlFlow<End> {
+    async fn step(&mut self, connection: &mut PageConnection) -> ControlFlow<DisconnectReason> {
         let until = Instant::now() + Duration::from_millis(1 + self.random.below(800));
         let mut signal_at = Instant::now();
         while Instant::now() < until {
@@ -206,7 +207,7 @@ impl Tab {
                 Err(why) => {
                     self.log_line(connection, format_args!("is ended: {why}"));
                     self.world.count("page: ended by its node");
-                    return ControlFlow::Break(End::Reconnect);
+                    return ControlFlow::Break(DisconnectReason::Reconnect);
                 }
             }
         }
@@ -214,7 +215,7 @@ impl Tab {
         if self.world.is_going() { self.act(connection).await } else { self.settle(connection) }
     }
 
-    fn check_cut_off(&self, connection: &Connection) {
+    fn check_cut_off(&self, connection: &PageConnection) {
         let (silent, is_paused) = {
             let known = self.world.known();
             let slot = &known.slots[connection.at];
@@ -227,21 +228,21 @@ impl Tab {
     }
 
     /// Reports the page as settled once it has all answers, and current views and signals.
-    fn settle(&mut self, connection: &Connection) -> ControlFlow<End> {
+    fn settle(&mut self, connection: &PageConnection) -> ControlFlow<DisconnectReason> {
         let (healed, since) = *self.healed.get_or_insert((self.world.known().history.index(), Instant::now()));
         let signals = connection.signals.as_ref().map_or(Ok(true), |signals| signals.are_current(since));
         let has_signals = signals.map_err(|wrong| self.world.note(wrong)).unwrap_or(true);
         let mut known = self.world.known();
         if has_signals && self.calls.is_empty() && self.views.are_current(&self.user, healed, &known.history) {
             if self.home.is_none() {
-                return ControlFlow::Break(End::Leave);
+                return ControlFlow::Break(DisconnectReason::Leave);
             }
             known.unsettled_pages.remove(&self.number);
         }
         ControlFlow::Continue(())
     }
 
-    async fn act(&mut self, connection: &mut Connection) -> ControlFlow<End> {
+    async fn act(&mut self, connection: &mut PageConnection) -> ControlFlow<DisconnectReason> {
         let roams = self.home.is_none();
         let ids = self.views.ids();
         match self.random.below(100) {
@@ -262,7 +263,7 @@ impl Tab {
                 }
                 self.send_due(connection);
                 self.world.count(if self.calls.is_empty() { "page: moved" } else { "page: moved with open calls" });
-                return ControlFlow::Break(End::Reconnect);
+                return ControlFlow::Break(DisconnectReason::Reconnect);
             }
             95.. if roams => self.pause_reading(connection).await,
             _ => {}
@@ -271,7 +272,7 @@ impl Tab {
     }
 
     /// Stops reading for a while.
-    async fn pause_reading(&mut self, connection: &Connection) {
+    async fn pause_reading(&mut self, connection: &PageConnection) {
         self.log_line(connection, format_args!("sleeps"));
         self.world.count("page: slept");
         // The page does not learn whether its views are still granted.
@@ -284,7 +285,7 @@ impl Tab {
         self.grant(self.views.granted_rooms());
     }
 
-    fn renew(&mut self, connection: &mut Connection) {
+    fn renew(&mut self, connection: &mut PageConnection) {
         let mut claims = self.user.claims().clone();
         claims.insert("jti".into(), self.random.below(1_000_000).to_string().into());
         let Ok(user) = self.user.clone().with_claims(&claims) else { return };
@@ -302,7 +303,7 @@ impl Tab {
         Some((method, room))
     }
 
-    fn open_view(&mut self, connection: &mut Connection) {
+    fn open_view(&mut self, connection: &mut PageConnection) {
         // View the rooms that calls go to.
         let Some((_, room)) = self.draw(0) else { return };
         let names = self.world.known().history.usable_views(room.as_ref());
@@ -317,7 +318,7 @@ impl Tab {
         self.views.open(&mut connection.page, room, pick(&mut self.random, &names), arguments);
     }
 
-    fn call(&mut self, connection: &Connection) {
+    fn call(&mut self, connection: &PageConnection) {
         let number = self.next_call;
         if self.calls.keys().next().is_some_and(|oldest| number >= oldest + PageCall::WINDOW) {
             return;
@@ -351,7 +352,7 @@ impl Tab {
         self.next_call += 1;
     }
 
-    fn send_due(&mut self, connection: &mut Connection) {
+    fn send_due(&mut self, connection: &mut PageConnection) {
         let Some(oldest) = self.calls.keys().next().copied() else { return };
         for (&number, call) in &mut self.calls {
             if call.due.take_if(|due| *due <= Instant::now()).is_some() {
@@ -364,11 +365,11 @@ impl Tab {
         }
     }
 
-    fn read(&mut self, connection: &mut Connection, text: &str) -> ControlFlow<End> {
+    fn read(&mut self, connection: &mut PageConnection, text: &str) -> ControlFlow<DisconnectReason> {
         let Ok(update) = conflux::plain_json::from_str::<Value>(text) else {
             // JavaScript reads more than serde_json does, such as half of a surrogate pair.
             self.world.count("page: update not readable in Rust");
-            return ControlFlow::Break(End::Leave);
+            return ControlFlow::Break(DisconnectReason::Leave);
         };
         if let Some(answers) = update.get("answers") {
             self.log_line(connection, format_args!("gets {answers}"));
@@ -382,7 +383,7 @@ impl Tab {
         ControlFlow::Continue(())
     }
 
-    fn apply(&mut self, update: &Value, signals: Option<&mut Signals>) -> Checked {
+    fn apply(&mut self, update: &Value, signals: Option<&mut PageSignals>) -> Checked {
         let [items, answers] = ["views", "answers"].map(|name| update[name].as_array().map_or(&[][..], Vec::as_slice));
         let is_informative = |part: &Value| part.get("index").or(part.get("action")).is_some();
         let has_information = is_informative(update) || items.iter().chain(answers).any(is_informative);

@@ -34,7 +34,8 @@ pub(super) struct Sent {
 /// The signals of all connections, by their numbers.
 pub(super) type Senders = Arc<Mutex<Vec<Sent>>>;
 
-pub(super) struct Signals {
+/// The signals that one connection of a page sends and watches.
+pub(super) struct PageSignals {
     senders: Senders,
     number: usize,
     room: Option<RoomName>,
@@ -47,15 +48,15 @@ pub(super) struct Signals {
     seen: BTreeMap<usize, u64>,
 }
 
-impl Signals {
-    pub(super) fn open(senders: &Senders, page: &mut Page, room: Option<RoomName>) -> Signals {
+impl PageSignals {
+    pub(super) fn open(senders: &Senders, page: &mut Page, room: Option<RoomName>) -> PageSignals {
         let is_new = page.watch_view(SUBSCRIPTION, room.clone(), COUNTER_SIGNAL.into(), Vec::new(), Watch::Signals)
             && page.watch_view(SUBSCRIPTION + 1, room.clone(), POSITION_VIEW.into(), Vec::new(), Watch::Absent);
         assert!(is_new, "a connection subscribes once");
         let mut all = senders.lock().unwrap_or_else(PoisonError::into_inner);
         let opened = Instant::now();
         all.push(Sent { room: room.clone(), count: 0, at: opened, is_closed: false });
-        Signals {
+        PageSignals {
             senders: senders.clone(),
             number: all.len() - 1,
             room,
@@ -138,7 +139,7 @@ impl Signals {
     }
 }
 
-impl Drop for Signals {
+impl Drop for PageSignals {
     fn drop(&mut self) {
         let sent = &mut self.senders()[self.number];
         sent.is_closed = true;

@@ -13,7 +13,7 @@ use crate::base::display::{cut, in_room};
 use crate::base::patch;
 use crate::base::violation::{Checked, Promise, Wrong, hold};
 use crate::check::shown;
-use crate::cluster::history::History;
+use crate::cluster::history::CommittedHistory;
 use crate::subject::erased::AnyState;
 use crate::subject::observed::POSITION_VIEW;
 use crate::subject::tagged::Trail;
@@ -21,7 +21,8 @@ use crate::subject::tagged::Trail;
 /// The maximum number of characters shown of a view.
 const VIEW_CHARS: usize = 200;
 
-struct View {
+/// A view that a page has open, and the value that the page holds for it.
+struct PageView {
     room: Option<RoomName>,
     name: String,
     arguments: Vec<Value>,
@@ -37,7 +38,7 @@ struct View {
     awaits_tables: bool,
 }
 
-impl View {
+impl PageView {
     fn open(&self, id: u32, page: &mut Page) {
         let followed = [self.name.as_str().into()].into_iter().chain(self.arguments.iter().cloned()).collect();
         let is_new = page.open_view(id, self.room.clone(), self.name.clone(), self.arguments.clone())
@@ -57,7 +58,7 @@ impl View {
     }
 
     /// Returns whether a room that the view depends on has changed since its last run, up to `index`.
-    fn is_behind(&self, index: u64, history: &History) -> bool {
+    fn is_behind(&self, index: u64, history: &CommittedHistory) -> bool {
         self.reads.iter().chain([&self.room]).any(|room| history.has_changed(room, self.index, index))
     }
 
@@ -67,7 +68,7 @@ impl View {
     }
 
     /// Returns the value or the error that the view has on `state`.
-    fn expected(&self, state: &AnyState, user: &Caller, history: &History) -> Result<Value, Value> {
+    fn expected(&self, state: &AnyState, user: &Caller, history: &CommittedHistory) -> Result<Value, Value> {
         as_sent(history.fresh_run(state, self.room.as_ref(), &self.name, user, &self.arguments))
     }
 
@@ -78,7 +79,7 @@ impl View {
 
 #[derive(Default)]
 pub(super) struct Views {
-    open: BTreeMap<u32, View>,
+    open: BTreeMap<u32, PageView>,
     next_id: u32,
     /// The highest index that the page has seen, on any node.
     seen: u64,
@@ -101,7 +102,7 @@ impl Views {
     }
 
     pub(super) fn open(&mut self, page: &mut Page, room: Option<RoomName>, name: String, arguments: Vec<Value>) {
-        let view = View {
+        let view = PageView {
             room,
             name,
             arguments,
@@ -131,7 +132,7 @@ impl Views {
     }
 
     /// Applies the items of one update, and checks that all views then show one committed state, and no older one.
-    pub(super) fn update(&mut self, items: &[Value], user: &Caller, history: &History) -> Checked {
+    pub(super) fn update(&mut self, items: &[Value], user: &Caller, history: &CommittedHistory) -> Checked {
         let mut indexes = BTreeSet::new();
         for item in items {
             let id = item["id"].as_u64().unwrap_or_default() as u32;
@@ -177,7 +178,7 @@ impl Views {
     }
 
     /// Checks that the views include all actions up to `index`, at which the page's call `number` was decided.
-    pub(super) fn include(&self, number: u64, index: u64, history: &History) -> Checked {
+    pub(super) fn include(&self, number: u64, index: u64, history: &CommittedHistory) -> Checked {
         self.open.values().filter(|view| view.has_result()).try_for_each(|view| {
             hold!(
                 ViewsBeforeAnswers,
@@ -190,9 +191,9 @@ impl Views {
     }
 
     /// Returns whether all views have run with the user's present claims, and include all actions up to `index`.
-    pub(super) fn are_current(&self, user: &Caller, index: u64, history: &History) -> bool {
+    pub(super) fn are_current(&self, user: &Caller, index: u64, history: &CommittedHistory) -> bool {
         // A select over all rooms can change while its companion does not.
-        let has_rows = |view: &View| {
+        let has_rows = |view: &PageView| {
             !history.rules.has_select(view.room.as_ref(), &view.name)
                 || history.states_from(index).any(|state| view.held == Some(view.expected(state, user, history)))
         };

@@ -12,24 +12,25 @@ use serde_json::Value;
 /// The functions of a container's types that [`Payload`] calls without a value.
 #[derive(Clone, Copy)]
 pub(super) struct Types {
-    state: Type<AnyState>,
-    method: Type<AnyMethod>,
-    action: Type<AnyAction>,
-    rejection: Type<AnyRejection>,
+    state: TypeFunctions<AnyState>,
+    method: TypeFunctions<AnyMethod>,
+    action: TypeFunctions<AnyAction>,
+    rejection: TypeFunctions<AnyRejection>,
 }
 
-struct Type<V> {
+/// The functions of one of a container's types that need no value.
+struct TypeFunctions<V> {
     decode: fn(&[u8]) -> Result<V, PayloadError>,
     shape: fn() -> Shape,
 }
 
-impl<V> Clone for Type<V> {
+impl<V> Clone for TypeFunctions<V> {
     fn clone(&self) -> Self {
         *self
     }
 }
 
-impl<V> Copy for Type<V> {}
+impl<V> Copy for TypeFunctions<V> {}
 
 thread_local! {
     /// The types of the container that this thread simulates. All nodes of a run share one thread, and one container type.
@@ -40,10 +41,16 @@ impl Types {
     /// Makes this thread decode values as those of `C`.
     pub(super) fn select<C: Container>() {
         TYPES.set(Some(Types {
-            state: Type { decode: |bytes| C::State::decode(bytes).map(AnyState::new), shape: C::State::shape },
-            method: Type { decode: |bytes| C::Method::decode(bytes).map(AnyMethod::new), shape: C::Method::shape },
-            action: Type { decode: |bytes| C::Action::decode(bytes).map(AnyAction::new), shape: C::Action::shape },
-            rejection: Type {
+            state: TypeFunctions { decode: |bytes| C::State::decode(bytes).map(AnyState::new), shape: C::State::shape },
+            method: TypeFunctions {
+                decode: |bytes| C::Method::decode(bytes).map(AnyMethod::new),
+                shape: C::Method::shape,
+            },
+            action: TypeFunctions {
+                decode: |bytes| C::Action::decode(bytes).map(AnyAction::new),
+                shape: C::Action::shape,
+            },
+            rejection: TypeFunctions {
                 decode: |bytes| C::Rejection::decode(bytes).map(AnyRejection::new),
                 shape: C::Rejection::shape,
             },
@@ -86,30 +93,32 @@ impl<T: Payload> AnyPayload for T {
     }
 }
 
-trait State: AnyPayload {
+/// The user's state, without its type.
+trait StatePayload: AnyPayload {
     fn clone_state(&self) -> AnyState;
 }
 
-impl<T: Payload + Clone> State for T {
+impl<T: Payload + Clone> StatePayload for T {
     fn clone_state(&self) -> AnyState {
         AnyState::new(self.clone())
     }
 }
 
-trait Action: AnyPayload + Debug {}
+/// The user's action, without its type.
+trait ActionPayload: AnyPayload + Debug {}
 
-impl<T: Payload + Debug> Action for T {}
+impl<T: Payload + Debug> ActionPayload for T {}
 
 trait Rejection: AnyPayload + Debug + Display {}
 
 impl<T: Payload + Debug + Display> Rejection for T {}
 
-pub(crate) struct AnyState(Box<dyn State>);
+pub(crate) struct AnyState(Box<dyn StatePayload>);
 
 #[derive(Clone)]
 pub(crate) struct AnyMethod(Arc<dyn AnyPayload>);
 
-pub(crate) struct AnyAction(Box<dyn Action>);
+pub(crate) struct AnyAction(Box<dyn ActionPayload>);
 
 pub(crate) struct AnyRejection(Box<dyn Rejection>);
 
