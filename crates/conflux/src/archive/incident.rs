@@ -209,7 +209,7 @@ impl Incident {
         let mut begin = Vec::with_capacity(INCIDENT.len() + 1);
         begin.extend_from_slice(INCIDENT);
         begin.put_u8(VERSION);
-        let mut parts = Parts { pieces: vec![begin.into()], digests: Vec::new() };
+        let mut parts = IncidentBuilder { pieces: vec![begin.into()], digests: Vec::new() };
         parts.add(part::HEAD, &[self.head().into()]);
         parts.add(part::STATUS, &[Bytes::copy_from_slice(self.status.as_bytes())]);
         if let Some(IncidentSnapshot { last, meta, store }) = &self.snapshot {
@@ -270,7 +270,7 @@ impl Incident {
             Some(&got) => return Err(IncidentError::Version { came: got }),
             None => return Err(IncidentError::Cut { what: "the format", at: 8, needed: 1, left: 0 }),
         }
-        let mut walk = Walk { bytes, at: INCIDENT.len() + 1, digests: Vec::new() };
+        let mut walk = IncidentReader { bytes, at: INCIDENT.len() + 1, digests: Vec::new() };
         let (at, content) = walk.expect(part::HEAD)?;
         let mut incident = read_head(&content).map_err(|error| content_error(part::HEAD, at, error))?;
         let (at, content) = walk.expect(part::STATUS)?;
@@ -386,12 +386,12 @@ pub enum ReplayError {
 }
 
 /// Builds an incident file from parts.
-struct Parts {
+struct IncidentBuilder {
     pieces: Vec<Bytes>,
     digests: Vec<u8>,
 }
 
-impl Parts {
+impl IncidentBuilder {
     fn add(&mut self, kind: u8, content: &[Bytes]) {
         let mut head = Vec::with_capacity(PART_BYTES);
         head.put_u8(kind);
@@ -418,13 +418,13 @@ fn end_of(digests: &[u8]) -> Vec<u8> {
 }
 
 /// Reads an incident file part by part.
-struct Walk<'a> {
+struct IncidentReader<'a> {
     bytes: &'a Bytes,
     at: usize,
     digests: Vec<u8>,
 }
 
-impl Walk<'_> {
+impl IncidentReader<'_> {
     /// Returns the next part's offset, kind and content.
     fn next(&mut self) -> Result<(u64, u8, Bytes), IncidentError> {
         let at = self.at as u64;
@@ -601,7 +601,7 @@ mod tests {
     fn misplaced_or_missing_parts_are_refused() {
         let begin = |kinds: &[u8]| {
             let whole = incident();
-            let mut parts = Parts { pieces: whole.pieces()[..1].to_vec(), digests: Vec::new() };
+            let mut parts = IncidentBuilder { pieces: whole.pieces()[..1].to_vec(), digests: Vec::new() };
             for kind in kinds {
                 let content: Vec<u8> = match *kind {
                     part::HEAD => whole.head(),
@@ -645,7 +645,7 @@ mod tests {
             let begin = [INCIDENT.as_slice(), &[VERSION]].concat();
             let _ = decode([begin.as_slice(), &bytes].concat());
             // Use valid digests, so that the content is parsed.
-            let mut parts = Parts { pieces: vec![begin.into()], digests: Vec::new() };
+            let mut parts = IncidentBuilder { pieces: vec![begin.into()], digests: Vec::new() };
             parts.add(part::HEAD, &[incident().head().into()]);
             parts.add(part::STATUS, &[]);
             parts.add(kind, &[bytes.into()]);

@@ -26,7 +26,7 @@ pub(crate) enum Group {
 
 /// A sequence of calls whose order matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Lane {
+enum CallLane {
     Page(u128),
     /// A call that is ordered with no other.
     Single(u64),
@@ -36,7 +36,7 @@ enum Lane {
 #[derive(Debug)]
 pub(super) struct Turn {
     group: Group,
-    lane: Lane,
+    lane: CallLane,
     /// The call's number in its page, and a serial number, because a page may send one number twice.
     position: (u64, u64),
     /// Set when the leader reports that it is postponing the call.
@@ -58,7 +58,7 @@ struct GroupCalls {
     /// The maximum of `in_flight`, in units of `1 / GROWTH`. `None` until a call is postponed.
     window: Option<usize>,
     /// The lanes whose next call is in this group. They take turns.
-    queue: VecDeque<Lane>,
+    queue: VecDeque<CallLane>,
 }
 
 impl GroupCalls {
@@ -69,7 +69,7 @@ impl GroupCalls {
 
 pub(super) struct HeldCalls<T> {
     groups: BTreeMap<Group, GroupCalls>,
-    lanes: BTreeMap<Lane, LaneCalls<T>>,
+    lanes: BTreeMap<CallLane, LaneCalls<T>>,
     /// The groups that may be able to release a call, or that may be idle.
     changed: Vec<Group>,
     held: usize,
@@ -91,7 +91,8 @@ impl<T> HeldCalls<T> {
     /// Adds a new call. `page` is its page and its number there, if it has them. Returns the call if it may be sent now.
     pub(super) fn add(&mut self, group: Group, page: Option<(u128, u64)>, call: T) -> Option<(Turn, T)> {
         self.serial += 1;
-        let (id, number) = page.map_or((Lane::Single(self.serial), 0), |(page, number)| (Lane::Page(page), number));
+        let (id, number) =
+            page.map_or((CallLane::Single(self.serial), 0), |(page, number)| (CallLane::Page(page), number));
         let new = || LaneCalls { in_flight: 0, held: BTreeMap::new(), is_draining: false, queued_in: None };
         let lane = self.lanes.entry(id).or_insert_with(new);
         let calls = self.groups.entry(group.clone()).or_default();
@@ -139,7 +140,7 @@ impl<T> HeldCalls<T> {
     }
 
     /// Puts a lane into the queue of its next call's group, or forgets it if it has no calls.
-    fn enqueue(&mut self, id: Lane) {
+    fn enqueue(&mut self, id: CallLane) {
         let Some(lane) = self.lanes.get_mut(&id) else { return };
         let next = lane.held.values().next().filter(|_| !lane.is_draining).map(|(turn, _)| &turn.group);
         if next != lane.queued_in.as_ref() {

@@ -79,12 +79,12 @@ fn word<C: Container>(verdict: &Verdict<C>) -> &'static str {
 
 /// The `decide` spans of a batch proposed here. They stay open until the batch's result is known.
 #[derive(Default)]
-pub(crate) struct Decided(Vec<Span>);
+pub(crate) struct DecideSpans(Vec<Span>);
 
-impl Decided {
-    pub(crate) fn of<C: Container>(node: &NodeName, term: u64, batch: &Batch<C>, store: &Store<C>) -> Decided {
+impl DecideSpans {
+    pub(crate) fn of<C: Container>(node: &NodeName, term: u64, batch: &Batch<C>, store: &Store<C>) -> DecideSpans {
         if !is_on() {
-            return Decided::default();
+            return DecideSpans::default();
         }
         let counter = batch.header.id.counter;
         let spans = calls(batch, store).map(|(id, verdict)| {
@@ -92,7 +92,7 @@ impl Decided {
                 target: TARGET, "decide", request_id = %id, node = &**node, term, batch = counter, verdict
             )
         });
-        Decided(spans.collect())
+        DecideSpans(spans.collect())
     }
 
     pub(crate) fn end(self, proposed: impl std::fmt::Debug) {

@@ -27,7 +27,7 @@ use super::place::{self, DiskIdentity};
 use super::segments::{OpenLog, SEGMENT_BYTES, Segments, number_of};
 use super::simulated::SimulatedFiles;
 use super::snapshot::{self, Writing};
-use super::writer::{Writer, WriterMode};
+use super::writer::{LogWriter, WriterMode};
 use super::{
     Change, Contents, Disk, DiskError, DiskMetrics, Done, Draft, Incidents, Journal, KeptSnapshot, Opened, SnapshotHead,
 };
@@ -229,7 +229,7 @@ impl Disk for FileDisk {
         }
 
         let pace = self.pace.clone();
-        let writer = Writer::new(directory.clone(), place.disk, pace, segments, contents.snapshot.clone());
+        let writer = LogWriter::new(directory.clone(), place.disk, pace, segments, contents.snapshot.clone());
         let thread = match &self.pace {
             WriterMode::Task(_) => None,
             #[expect(clippy::disallowed_methods, reason = "files that are real; simulated ones have Pace::Task")]
@@ -306,7 +306,7 @@ fn is_data(name: &str) -> bool {
 }
 
 struct FileJournal {
-    writer: Arc<Writer>,
+    writer: Arc<LogWriter>,
     cold: Arc<ColdStore>,
     thread: Mutex<Option<JoinHandle<()>>>,
     exclusive: Mutex<Option<Exclusive>>,
@@ -391,7 +391,7 @@ impl Journal for FileJournal {
     }
 
     fn metrics(&self) -> Option<DiskMetrics> {
-        let Writer { syncs, groups, .. } = &*self.writer;
+        let LogWriter { syncs, groups, .. } = &*self.writer;
         let changes_waiting = self.writer.queue().waiting.len();
         Some(DiskMetrics { sync_us: syncs.read(), group_changes: groups.read(), changes_waiting })
     }

@@ -18,11 +18,12 @@ use super::{
 /// joins as a new node.
 #[derive(Clone, Default)]
 pub struct MemoryDisk {
-    shelf: Arc<Mutex<Shelf>>,
+    shelf: Arc<Mutex<MemoryContents>>,
 }
 
+/// Everything that a memory disk stores.
 #[derive(Default)]
-struct Shelf {
+struct MemoryContents {
     written: Replayed,
     snapshot: Option<KeptSnapshot>,
     /// Whether a node has the disk open. Two nodes would overwrite each other's data.
@@ -36,7 +37,7 @@ impl MemoryDisk {
         MemoryDisk::default()
     }
 
-    fn lock(&self) -> MutexGuard<'_, Shelf> {
+    fn lock(&self) -> MutexGuard<'_, MemoryContents> {
         self.shelf.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -63,13 +64,13 @@ impl Disk for MemoryDisk {
 }
 
 struct OpenMemory {
-    shelf: Arc<Mutex<Shelf>>,
+    shelf: Arc<Mutex<MemoryContents>>,
     /// Locked before `shelf`. Prevents a closed node's tasks from writing to a disk that another node has since opened.
     closed: Mutex<bool>,
 }
 
 impl OpenMemory {
-    fn with<R>(&self, inspect: impl FnOnce(&mut Shelf) -> R) -> Result<R, DiskError> {
+    fn with<R>(&self, inspect: impl FnOnce(&mut MemoryContents) -> R) -> Result<R, DiskError> {
         let closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
         if *closed {
             return Err(DiskError::Closed);
@@ -125,7 +126,7 @@ impl Drop for OpenMemory {
 struct MemoryDraft {
     head: SnapshotHead,
     bytes: Vec<u8>,
-    shelf: Arc<Mutex<Shelf>>,
+    shelf: Arc<Mutex<MemoryContents>>,
 }
 
 impl Draft for MemoryDraft {
@@ -142,7 +143,7 @@ impl Draft for MemoryDraft {
 
 struct MemoryFinished {
     kept: KeptSnapshot,
-    shelf: Arc<Mutex<Shelf>>,
+    shelf: Arc<Mutex<MemoryContents>>,
 }
 
 impl std::fmt::Debug for MemoryFinished {

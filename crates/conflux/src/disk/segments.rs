@@ -44,8 +44,8 @@ pub(super) struct Segments {
     segment_bytes: u64,
     summary: Summary,
     /// The files before the current one.
-    older: VecDeque<Older>,
-    present: Present,
+    older: VecDeque<OlderLogFile>,
+    present: NewestLogFile,
     /// The sequence number of the last write. `durable` is that of the last write known to be durable.
     sequence: u64,
     durable: u64,
@@ -54,12 +54,14 @@ pub(super) struct Segments {
     pub(super) syncs: Arc<Histogram>,
 }
 
-struct Older {
+/// A log file that is no longer written.
+struct OlderLogFile {
     number: u64,
     highest: Option<u64>,
 }
 
-struct Present {
+/// The log file to which changes are appended.
+struct NewestLogFile {
     number: u64,
     path: PathBuf,
     handle: Arc<dyn FileHandle>,
@@ -102,7 +104,7 @@ impl Segments {
         let summary = Summary::default();
         let mut first = Vec::new();
         summary.put(&mut first, header.salt());
-        let present = Present::write(&directory, header, &mut first, None, segment_bytes)?;
+        let present = NewestLogFile::write(&directory, header, &mut first, None, segment_bytes)?;
         directory.put_in_place(&name_of(1))?;
         Ok(Segments {
             directory,
@@ -125,7 +127,7 @@ impl Segments {
         segment_bytes: u64,
         numbers: Vec<u64>,
     ) -> Result<OpenLog, DiskError> {
-        let read = Source::read_all(&directory, disk, numbers)?;
+        let read = LogFileContents::read_all(&directory, disk, numbers)?;
         let Scan { replayed, mut older, again, durable_summary, mut sequence, previous_end, .. } =
             Scan::of(&directory, &read)?;
 
@@ -150,7 +152,7 @@ impl Segments {
                     }
                 }
             }
-            Present::write(&directory, header, &mut first, highest, segment_bytes)
+            NewestLogFile::write(&directory, header, &mut first, highest, segment_bytes)
         };
         let mut base = older.len() > FILES_MAX;
         let present = match start(base) {
@@ -190,7 +192,7 @@ impl Segments {
     pub(super) fn rewrite(&mut self) -> Result<Result<(), DiskError>, DiskError> {
         self.sync()?;
         let numbers = Vec::from_iter(self.older.iter().map(|older| older.number).chain([self.present.number]));
-        let read = Source::read_all(&self.directory, self.disk, numbers.clone())?;
+        let read = LogFileContents::read_all(&self.directory, self.disk, numbers.clone())?;
         let Scan { replayed, written, .. } = Scan::of(&self.directory, &read)?;
         // Opening ignores what lies beyond the end of an earlier file, so only a single file is known to be clean.
         if written == replayed.entries.len() && numbers.len() == 1 {
@@ -201,7 +203,7 @@ impl Segments {
         let header = Header { disk: self.disk, number, base: true, previous_end: self.present.end, sequence };
         let mut first = Vec::new();
         let highest = put_whole(&mut first, header.salt(), &replayed);
-        let next = match Present::write(&self.directory, header, &mut first, highest, self.segment_bytes) {
+        let next = match NewestLogFile::write(&self.directory, header, &mut first, highest, self.segment_bytes) {
             Err(error) if error.is_full() => return Ok(Err(error)),
             next => next?,
         };
@@ -257,7 +259,7 @@ impl Segments {
     /// fewer zeros, or none if there are no log entries among the records: a node that stopped for lack of space must
     /// be able to record its restart.
     fn put(&mut self, group: &mut Vec<u8>, has_entries: bool) -> Result<(), DiskError> {
-        let Present { handle, path, end, ahead: zeros_end, .. } = &mut self.present;
+        let NewestLogFile { handle, path, end, ahead: zeros_end, .. } = &mut self.present;
         let length = group.len();
         let behind = *end + length as u64;
         // A margin too small to be useful rounds down to zero.
@@ -329,7 +331,7 @@ impl Segments {
         };
         let mut first = Vec::new();
         self.summary.put(&mut first, header.salt());
-        let next = match Present::write(&self.directory, header, &mut first, None, self.segment_bytes) {
+        let next = match NewestLogFile::write(&self.directory, header, &mut first, None, self.segment_bytes) {
             // Giving up is safe only before the rename. Once the next file may exist, the next open ignores everything
             // in the current file after `previous_end`.
             Err(error) if error.is_full() => return Ok(()),
@@ -339,7 +341,7 @@ impl Segments {
         self.sequence = sequence;
         self.durable = sequence;
         let present = std::mem::replace(&mut self.present, next);
-        self.older.push_back(Older { number: present.number, highest: present.highest });
+        self.older.push_back(OlderLogFile { number: present.number, highest: present.highest });
         self.remove_purged()
     }
 
@@ -359,7 +361,7 @@ fn put_whole(first: &mut Vec<u8>, salt: Salt, replayed: &Replayed) -> Option<u64
 /// Removes the oldest files whose entries are all purged, but retains at least the last `kept` files.
 fn remove_purged(
     directory: &Directory,
-    older: &mut VecDeque<Older>,
+    older: &mut VecDeque<OlderLogFile>,
     purged: Option<EntryId>,
     kept: usize,
 ) -> Result<(), DiskError> {
@@ -376,7 +378,7 @@ fn ahead(segment_bytes: u64) -> usize {
     usize::try_from(segment_bytes / 16).map_or(AHEAD_BYTES, |bytes| bytes.min(AHEAD_BYTES))
 }
 
-impl Present {
+impl NewestLogFile {
     /// Writes and syncs a new log file, with the records in `first`, under a temporary name. The file is not part of
     /// the log until it is renamed. On error, it is removed.
     fn write(
@@ -385,7 +387,7 @@ impl Present {
         first: &mut Vec<u8>,
         highest: Option<u64>,
         segment_bytes: u64,
-    ) -> Result<Present, DiskError> {
+    ) -> Result<NewestLogFile, DiskError> {
         let number = header.number;
         let name = name_of(header.number);
         let salt = header.salt();
@@ -402,23 +404,24 @@ impl Present {
         }
         let path = directory.file(&name);
         let handle = written?;
-        Ok(Present { number, path, handle, salt, end: end as u64, ahead: bytes.len() as u64, highest })
+        Ok(NewestLogFile { number, path, handle, salt, end: end as u64, ahead: bytes.len() as u64, highest })
     }
 }
 
-struct Source {
+/// A log file that has been read into memory for the replay.
+struct LogFileContents {
     path: PathBuf,
     header: Header,
     bytes: Vec<u8>,
 }
 
-impl Source {
+impl LogFileContents {
     /// Reads the files with these numbers, and removes the obsolete ones.
-    fn read_all(directory: &Directory, disk: u128, mut numbers: Vec<u64>) -> Result<Vec<Source>, DiskError> {
+    fn read_all(directory: &Directory, disk: u128, mut numbers: Vec<u64>) -> Result<Vec<LogFileContents>, DiskError> {
         numbers.sort_unstable();
         let mut read = Vec::with_capacity(numbers.len());
         for number in &numbers {
-            read.push(Source::read(directory, disk, *number)?);
+            read.push(LogFileContents::read(directory, disk, *number)?);
         }
         // Files before the last base file are obsolete.
         let base = read.iter().rposition(|source| source.header.base).unwrap_or(0);
@@ -435,7 +438,7 @@ impl Source {
         Ok(read)
     }
 
-    fn read(directory: &Directory, disk: u128, number: u64) -> Result<Source, DiskError> {
+    fn read(directory: &Directory, disk: u128, number: u64) -> Result<LogFileContents, DiskError> {
         let path = directory.file(&name_of(number));
         let bytes = directory.read(&name_of(number), FILE_BYTES_MAX)?;
         let header = match Header::decode(&bytes) {
@@ -450,14 +453,14 @@ impl Source {
             let what = format!("its header says that it is log file {:x}, but its name says {number:x}", header.number);
             return Err(DiskError::damaged(&path, 0, None, what));
         }
-        Ok(Source { path, header, bytes })
+        Ok(LogFileContents { path, header, bytes })
     }
 }
 
 /// The result of replaying the log's files.
 struct Scan<'a> {
     replayed: Replayed,
-    older: VecDeque<Older>,
+    older: VecDeque<OlderLogFile>,
     /// The last file's records that are not known to be durable.
     again: Vec<record::Record<'a>>,
     durable_summary: Summary,
@@ -469,7 +472,7 @@ struct Scan<'a> {
 }
 
 impl<'a> Scan<'a> {
-    fn of(directory: &Directory, read: &'a [Source]) -> Result<Scan<'a>, DiskError> {
+    fn of(directory: &Directory, read: &'a [LogFileContents]) -> Result<Scan<'a>, DiskError> {
         let mut replayed = Replayed::default();
         let mut older = VecDeque::new();
         let mut again = Vec::new();
@@ -522,7 +525,7 @@ impl<'a> Scan<'a> {
                     source.bytes[torn..].iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1),
                 );
             }
-            older.push_back(Older { number: header.number, highest });
+            older.push_back(OlderLogFile { number: header.number, highest });
         }
         if let Some(index) = replayed.hole() {
             let file = read.first().map_or_else(|| directory.file(&name_of(1)), |source| source.path.clone());

@@ -72,14 +72,15 @@ struct World {
     operations: u64,
     failures: u64,
     losses: Losses,
-    failing: Option<(u64, Fault)>,
+    failing: Option<(u64, InjectedFault)>,
     /// The disk's capacity in bytes, or `None` if it is unlimited.
     limit: Option<u64>,
     at_crash: Option<Box<dyn FnOnce() + Send>>,
 }
 
+/// The way in which a chosen operation fails.
 #[derive(Clone, Copy)]
-enum Fault {
+enum InjectedFault {
     Error(io::ErrorKind),
     Crash(Keep),
 }
@@ -140,13 +141,13 @@ impl SimulatedFiles {
     /// data of a failed sync never becomes durable. Other failed operations have no effect.
     pub fn fail(&self, nth: u64, kind: io::ErrorKind) {
         let mut world = self.lock_world();
-        world.failing = Some((world.operations + nth, Fault::Error(kind)));
+        world.failing = Some((world.operations + nth, InjectedFault::Error(kind)));
     }
 
     /// Schedules a crash in the middle of the `nth` mutating operation from now.
     pub fn crash_at(&self, nth: u64, keep: Keep) {
         let mut world = self.lock_world();
-        world.failing = Some((world.operations + nth, Fault::Crash(keep)));
+        world.failing = Some((world.operations + nth, InjectedFault::Crash(keep)));
     }
 
     /// Registers `act` to run at the next crash, inside the operation that crashes, so that it can stop the code that
@@ -270,11 +271,11 @@ impl World {
             Some((nth, fault)) if nth == self.operations => {
                 self.failing = None;
                 match fault {
-                    Fault::Error(kind) => {
+                    InjectedFault::Error(kind) => {
                         self.failures += 1;
                         Err(io::Error::new(kind, "injected fault"))
                     }
-                    Fault::Crash(keep) => {
+                    InjectedFault::Crash(keep) => {
                         self.crash(keep);
                         Err(gone())
                     }
@@ -440,7 +441,7 @@ impl SimulatedFiles {
     fn handle(&self, world: &mut World, file: &Path, writes: bool) -> io::Result<Arc<dyn FileHandle>> {
         let inode = *world.names.get(file).ok_or(io::ErrorKind::NotFound)?;
         *world.handles.entry(inode).or_default() += 1;
-        Ok(Arc::new(Handle { world: self.world.clone(), inode, epoch: world.epoch, writes }))
+        Ok(Arc::new(SimulatedHandle { world: self.world.clone(), inode, epoch: world.epoch, writes }))
     }
 }
 
@@ -574,14 +575,15 @@ impl Drop for Locked {
     }
 }
 
-struct Handle {
+/// An open simulated file.
+struct SimulatedHandle {
     world: Arc<Mutex<World>>,
     inode: u64,
     epoch: u64,
     writes: bool,
 }
 
-impl Handle {
+impl SimulatedHandle {
     fn with<R>(&self, act: impl FnOnce(&mut World) -> io::Result<R>) -> io::Result<R> {
         let mut world = self.world.lock().unwrap_or_else(PoisonError::into_inner);
         world.inode(self.inode, self.epoch)?;
@@ -589,7 +591,7 @@ impl Handle {
     }
 }
 
-impl Drop for Handle {
+impl Drop for SimulatedHandle {
     fn drop(&mut self) {
         let mut world = self.world.lock().unwrap_or_else(PoisonError::into_inner);
         if world.epoch != self.epoch {
@@ -605,7 +607,7 @@ impl Drop for Handle {
     }
 }
 
-impl FileHandle for Handle {
+impl FileHandle for SimulatedHandle {
     fn length(&self) -> io::Result<u64> {
         self.with(|world| Ok(world.inode(self.inode, self.epoch)?.present.len() as u64))
     }
@@ -628,7 +630,7 @@ impl FileHandle for Handle {
             let offset = usize::try_from(offset).map_err(|_| io::ErrorKind::FileTooLarge)?;
             let length = world.inode(self.inode, self.epoch)?.present.len();
             let growth = (offset + bytes.len()).saturating_sub(length) as u64;
-            if matches!(world.failing, Some((nth, Fault::Crash(_))) if nth == world.operations + 1) {
+            if matches!(world.failing, Some((nth, InjectedFault::Crash(_))) if nth == world.operations + 1) {
                 // The write is in flight when the crash happens.
                 world.inode(self.inode, self.epoch)?.write(offset, bytes);
             }

@@ -21,7 +21,7 @@ use conflux_core::codec::{Reader, Writer as _};
 
 use super::directory::Directory;
 use super::files::{FileHandle, LEFT_BYTES, Open};
-use super::writer::Writer;
+use super::writer::LogWriter;
 use super::{Change, DiskError, Draft, EntryId, Finished, KeptSnapshot, SnapshotBytes, SnapshotHead};
 
 const MAGIC: &[u8; 8] = b"CNFLXSNP";
@@ -74,7 +74,7 @@ fn checksum(number: u64, chunk: &[u8]) -> [u8; 4] {
 
 /// A temporary file that is removed on drop unless it has been renamed.
 struct Temporary {
-    writer: Arc<Writer>,
+    writer: Arc<LogWriter>,
     path: PathBuf,
     kept: AtomicBool,
 }
@@ -98,7 +98,7 @@ pub(super) struct Writing {
 }
 
 impl Writing {
-    pub(super) fn begin(writer: Arc<Writer>, head: SnapshotHead) -> Result<Writing, DiskError> {
+    pub(super) fn begin(writer: Arc<LogWriter>, head: SnapshotHead) -> Result<Writing, DiskError> {
         let number = writer.drafts.fetch_add(1, Ordering::Relaxed);
         let path = writer.directory.temporary(&format!("{PREFIX}{number:x}"));
         let handle = writer.directory.files.open(&path, Open::Create).map_err(DiskError::io("create", &path))?;
@@ -157,25 +157,25 @@ impl Draft for Writing {
         self.put(0, &header(self.file.writer.disk, &self.head, length))?;
         self.sync()?;
         let Writing { file, handle, head, content, .. } = *self;
-        let bytes = Arc::new(Content { path: file.path.clone(), handle, content, length });
-        Ok(Arc::new(Written { file, head, bytes }))
+        let bytes = Arc::new(SnapshotFileContent { path: file.path.clone(), handle, content, length });
+        Ok(Arc::new(UnplacedSnapshot { file, head, bytes }))
     }
 }
 
 /// A complete snapshot file that still has its temporary name.
-struct Written {
+struct UnplacedSnapshot {
     file: Temporary,
     head: SnapshotHead,
-    bytes: Arc<Content>,
+    bytes: Arc<SnapshotFileContent>,
 }
 
-impl fmt::Debug for Written {
+impl fmt::Debug for UnplacedSnapshot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.bytes.fmt(f)
     }
 }
 
-impl Finished for Written {
+impl Finished for UnplacedSnapshot {
     fn bytes(&self) -> Arc<dyn SnapshotBytes> {
         self.bytes.clone()
     }
@@ -255,11 +255,12 @@ pub(super) fn open(directory: &Directory, last: EntryId, disk: u128) -> Result<K
         return Err(damaged("its length does not match its header"));
     }
     let head = SnapshotHead { last: (has_last == 1).then_some(last), meta: Bytes::copy_from_slice(meta) };
-    let bytes = Arc::new(Content { path: path.to_owned(), handle, content: all.len() as u64, length });
+    let bytes = Arc::new(SnapshotFileContent { path: path.to_owned(), handle, content: all.len() as u64, length });
     Ok(KeptSnapshot { head, bytes })
 }
 
-pub(super) struct Content {
+/// The content of an open snapshot file, without its header.
+pub(super) struct SnapshotFileContent {
     path: PathBuf,
     handle: Arc<dyn FileHandle>,
     /// The file offset at which the content starts.
@@ -267,13 +268,13 @@ pub(super) struct Content {
     length: u64,
 }
 
-impl fmt::Debug for Content {
+impl fmt::Debug for SnapshotFileContent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} bytes in {}", self.length, self.path.display())
     }
 }
 
-impl SnapshotBytes for Content {
+impl SnapshotBytes for SnapshotFileContent {
     fn length(&self) -> u64 {
         self.length
     }

@@ -33,11 +33,11 @@ pub(super) enum WriterMode {
 
 /// The queue of log changes and the open log files. Shared by the writer thread, the open disk and unfinished
 /// snapshots.
-pub(super) struct Writer {
+pub(super) struct LogWriter {
     pub(super) directory: Directory,
     pub(super) disk: u128,
     pub(super) pace: WriterMode,
-    queue: Mutex<Queue>,
+    queue: Mutex<ChangeQueue>,
     pub(super) ring: Condvar,
     pub(super) syncs: Arc<Histogram>,
     /// Number of changes in each write.
@@ -60,8 +60,9 @@ struct UnsyncedWrite {
     dones: Vec<Done>,
 }
 
+/// The log changes that wait for the writer thread.
 #[derive(Default)]
-pub(super) struct Queue {
+pub(super) struct ChangeQueue {
     pub(super) waiting: VecDeque<(Change, Done)>,
     /// Whether a task has already been spawned to write the queued changes.
     expected: bool,
@@ -79,7 +80,7 @@ fn size_of(change: &Change) -> usize {
     }
 }
 
-impl Queue {
+impl ChangeQueue {
     fn take(&mut self) -> (Vec<Change>, Vec<Done>) {
         let mut bytes = 0;
         let mut changes = Vec::new();
@@ -93,15 +94,15 @@ impl Queue {
     }
 }
 
-impl Writer {
+impl LogWriter {
     pub(super) fn new(
         directory: Directory,
         disk: u128,
         pace: WriterMode,
         store: Segments,
         snapshot: Option<KeptSnapshot>,
-    ) -> Arc<Writer> {
-        Arc::new(Writer {
+    ) -> Arc<LogWriter> {
+        Arc::new(LogWriter {
             // A random start avoids the names of drafts from an earlier opening, whose removal may be pending.
             drafts: AtomicU64::new(directory.files.draw()),
             directory,
@@ -137,7 +138,7 @@ impl Writer {
         Vec::from_iter(files.iter().map(|file| self.discard(file))).into_iter().collect()
     }
 
-    pub(super) fn queue(&self) -> MutexGuard<'_, Queue> {
+    pub(super) fn queue(&self) -> MutexGuard<'_, ChangeQueue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -13,7 +13,7 @@ use crate::node::discovery::peers::Founders;
 use crate::node::discovery::schema::Shapes;
 use crate::node::divergence::Divergence;
 use crate::node::effects::EffectRunner;
-use crate::node::files::Files;
+use crate::node::files::FileRequests;
 use crate::node::handle::Handle;
 use crate::node::health::Health;
 use crate::node::keep::{BaseRequest, Uploader};
@@ -42,7 +42,7 @@ pub(crate) struct Core {
     pub(super) discovery: Arc<Discovery>,
     pub(crate) effects: Arc<EffectRunner>,
     pub(crate) attendance: Arc<Attendance>,
-    pub(crate) files: Files,
+    pub(crate) files: FileRequests,
     pub(super) uploader: Option<Arc<Uploader>>,
     pub(crate) purges: Arc<Purges>,
     pub(crate) usage: Arc<Usage>,
@@ -115,7 +115,7 @@ impl Core {
             discovery,
             effects,
             attendance,
-            files: Files::new(),
+            files: FileRequests::new(),
             uploader,
             purges,
             usage: proposer.usage.clone(),

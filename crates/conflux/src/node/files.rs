@@ -15,14 +15,15 @@ const SERVED_MAX: usize = 64;
 /// Answers another node's request, or refuses it with `None`.
 pub(crate) type FileSource = Arc<dyn Fn(Bytes) -> BoxFuture<'static, Option<Bytes>> + Send + Sync>;
 
-pub(crate) struct Files {
+/// Answers the other nodes' requests for static files.
+pub(crate) struct FileRequests {
     source: Mutex<Option<FileSource>>,
     served: Arc<Semaphore>,
 }
 
-impl Files {
-    pub(super) fn new() -> Files {
-        Files { source: Mutex::default(), served: Arc::new(Semaphore::new(SERVED_MAX)) }
+impl FileRequests {
+    pub(super) fn new() -> FileRequests {
+        FileRequests { source: Mutex::default(), served: Arc::new(Semaphore::new(SERVED_MAX)) }
     }
 
     pub(crate) fn offer(&self, source: FileSource) {

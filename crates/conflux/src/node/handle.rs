@@ -25,8 +25,8 @@ use crate::identity::{Identity, Keeper};
 use crate::member::Member;
 use crate::message::Source;
 use crate::node::effect_call::Runner;
-use crate::node::program::Program;
-use crate::raft::{ClusterId, Compaction, Engine, Progress};
+use crate::node::program::StartedProgram;
+use crate::raft::{ClusterId, Compaction, Engine, ReplicationProgress};
 use crate::replica::any::AnyReplica;
 use crate::replica::published::Published;
 use crate::replica::unsent::Unsent;
@@ -77,7 +77,7 @@ pub(crate) struct Options {
 /// component, so components cannot call each other through it.
 pub(crate) struct Handle {
     pub(crate) options: Options,
-    pub(crate) program: Program,
+    pub(crate) program: StartedProgram,
     pub(crate) keeper: Keeper,
     pub(crate) wire: Wire,
     pub(crate) engine: Arc<Engine>,
@@ -187,7 +187,7 @@ impl Handle {
     }
 
     pub(crate) fn is_responsive(&self, member: &Member) -> bool {
-        let silent = self.engine.progress(member).and_then(|progress: Progress| progress.silent);
+        let silent = self.engine.progress(member).and_then(|progress: ReplicationProgress| progress.silent);
         *member == *self.me() || silent.is_some_and(|silent| silent < self.options.timing.silence())
     }
 

@@ -20,7 +20,7 @@ use crate::node::discovery::peers::Founders;
 use crate::node::discovery::schema::Shapes;
 use crate::node::export::leave_incident_of_start;
 use crate::node::handle::{Handle, Options};
-use crate::node::program::Program;
+use crate::node::program::StartedProgram;
 use crate::node::propose::sequencer::Sequencer;
 use crate::raft::{ClusterId, Engine, beginning};
 use crate::replica::local::Local;
@@ -128,7 +128,7 @@ impl<C: Container> Instance<C> {
             unsent,
             founding_obstacle: Notice::default(),
             options,
-            program: Program::of(&container, &identity),
+            program: StartedProgram::of(&container, &identity),
             keeper,
             wire,
             engine: Arc::new(engine),

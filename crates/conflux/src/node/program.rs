@@ -10,7 +10,7 @@ use crate::replica::fit::needs_parts_level;
 
 /// Properties of the container that the node was started with. They are cached because every `Hello` message needs
 /// them, and a running reducer holds the lock on the state.
-pub(crate) struct Program {
+pub(crate) struct StartedProgram {
     /// The container version and code digest by which the other members know this code.
     pub(crate) source: Source,
     /// Whether the container can switch to whichever script the cluster replicates.
@@ -29,8 +29,8 @@ pub(crate) struct Program {
     pub(crate) is_earlier: Option<Box<dyn Fn(Source) -> bool + Send + Sync>>,
 }
 
-impl Program {
-    pub(crate) fn of<C: Container>(container: &Arc<C>, identity: &Identity) -> Program {
+impl StartedProgram {
+    pub(crate) fn of<C: Container>(container: &Arc<C>, identity: &Identity) -> StartedProgram {
         let code = container.code();
         let mut codes = container.earlier_codes();
         // The other members may know only the digest that this node joined with.
@@ -40,7 +40,7 @@ impl Program {
             let container = container.clone();
             Box::new(move |it: Source| container.runtime().for_history(it.version, it.code).is_some()) as _
         });
-        Program {
+        StartedProgram {
             source: Source { version: container.version(), code: joined.unwrap_or(code) },
             follows: follows(&**container),
             methods: container.methods(),

@@ -96,7 +96,7 @@ enum ForgetError {
 
 /// A node's answer to [`kind::PURGED`], as JSON.
 #[derive(Clone, Default, Serialize, Deserialize)]
-struct Progress {
+struct PurgeProgress {
     /// The time of the latest purge that the node has completed.
     before_ms: u64,
     left: Vec<String>,
@@ -113,7 +113,7 @@ pub(crate) struct Purges {
     mailbox: Arc<Mailbox>,
     requests: Arc<LeaderRequests>,
     uploader: Option<Arc<Uploader>>,
-    progress: Mutex<Progress>,
+    progress: Mutex<PurgeProgress>,
 }
 
 impl Purges {
@@ -127,7 +127,7 @@ impl Purges {
         Purges { node, reader, mailbox, requests, uploader, progress: Mutex::default() }
     }
 
-    fn progress(&self) -> Progress {
+    fn progress(&self) -> PurgeProgress {
         self.progress.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
@@ -196,7 +196,7 @@ impl Purges {
         Ok(Purge { before_ms, members })
     }
 
-    async fn progress_of(&self, name: &NodeName) -> Option<Progress> {
+    async fn progress_of(&self, name: &NodeName) -> Option<PurgeProgress> {
         let answer = self.node.request(name, kind::PURGED, Bytes::new());
         let answer = timeout(self.node.options.timing.election_timeout_max, answer).await.ok()?.ok()?;
         conflux_core::plain_json::from_slice(&answer).ok()
@@ -233,8 +233,8 @@ impl Purges {
         let mut heard = begun;
         let (pending, left) = loop {
             match self.progress_of(name).await {
-                Some(Progress { before_ms: done, left, .. }) if done >= before_ms => break (None, left),
-                Some(Progress { problem: Some(why), .. }) if begun.elapsed() > RETRY_PAUSE * 2 => {
+                Some(PurgeProgress { before_ms: done, left, .. }) if done >= before_ms => break (None, left),
+                Some(PurgeProgress { problem: Some(why), .. }) if begun.elapsed() > RETRY_PAUSE * 2 => {
                     break (Some(why), Vec::new());
                 }
                 Some(_) if begun.elapsed() > WAIT_MAX => {
@@ -253,7 +253,8 @@ impl Purges {
 
     pub(super) fn answer_progress(&self, arrival: Arrival) {
         if let Some(reply) = arrival.reply {
-            let progress = Progress { bucket: self.uploader.as_ref().map(|it| it.report.purge()), ..self.progress() };
+            let progress =
+                PurgeProgress { bucket: self.uploader.as_ref().map(|it| it.report.purge()), ..self.progress() };
             reply.send(serde_json::to_vec(&progress).expect("JSON can be written to memory").into());
         }
     }
@@ -266,8 +267,8 @@ impl Purges {
             if before_ms > self.progress().before_ms {
                 let forgotten = self.forget(before_ms).await;
                 let progress = match forgotten {
-                    Ok(left) => Progress { before_ms, left, ..Progress::default() },
-                    Err(why) => Progress { problem: Some(why.to_string()), ..self.progress() },
+                    Ok(left) => PurgeProgress { before_ms, left, ..PurgeProgress::default() },
+                    Err(why) => PurgeProgress { problem: Some(why.to_string()), ..self.progress() },
                 };
                 let has_failed = progress.problem.is_some();
                 *self.progress.lock().unwrap_or_else(PoisonError::into_inner) = progress;

@@ -8,7 +8,7 @@ use crate::StatusWatch;
 use crate::member::Member;
 use crate::node::cold_store;
 use crate::node::core::Core;
-use crate::node::divergence::tally::Known;
+use crate::node::divergence::tally::KnownDigests;
 use crate::node::health::metrics::{EffectMetrics, Metrics, Trouble, TroubleKind};
 use crate::node::health::status::{NOTICES, Status};
 use crate::raft::{Role, View};
@@ -84,7 +84,7 @@ impl Core {
         }
         let cluster = self.node.cluster();
         let StateInfo { index, generation, .. } = self.node.published.news_now();
-        let Known { agreed, divergences, .. } = *self.divergence.comparison.lock();
+        let KnownDigests { agreed, divergences, .. } = *self.divergence.comparison.lock();
         Status {
             id: self.node.me().name.clone(),
             incarnation: self.node.me().incarnation,

@@ -13,7 +13,7 @@ use openraft::network::RPCOption;
 use super::engine::{Engine, NotLeading};
 use super::log;
 use super::machine::{Restored, off_task};
-use super::rpc::Refusal;
+use super::rpc::RpcRefusal;
 use super::types::{LogId, Snapshot, SnapshotData, SnapshotMeta};
 use crate::base::watch;
 use crate::disk::Draft;
@@ -54,7 +54,7 @@ impl Engine {
                 }
             }
         });
-        resumed.await.map_err(|error| error.to_string())?.map_err(|refusal: Refusal| refusal.0)
+        resumed.await.map_err(|error| error.to_string())?.map_err(|refusal: RpcRefusal| refusal.0)
     }
 
     /// Returns whether a member has a cold store in which it has found no damage.
@@ -107,7 +107,7 @@ impl Engine {
     }
 
     /// Replaces the diverged state with a snapshot, then applies the skipped entries that follow it.
-    pub(super) async fn replace(&self, meta: SnapshotMeta, draft: Box<dyn Draft>) -> Result<(), Refusal> {
+    pub(super) async fn replace(&self, meta: SnapshotMeta, draft: Box<dyn Draft>) -> Result<(), RpcRefusal> {
         let _alone = self.compacting.lock().await;
         let replica = self.replica.clone();
         let log = self.log.clone();
@@ -119,7 +119,7 @@ impl Engine {
             let applied = || position.lock().unwrap_or_else(PoisonError::into_inner);
             // A published state must never be rolled back. While the state is diverged, its position does not move.
             let check = |applied: Option<LogId>| match applied > meta.last_log_id {
-                true => Err(Refusal(format!("this state is older than the one here, at {applied:?}"))),
+                true => Err(RpcRefusal(format!("this state is older than the one here, at {applied:?}"))),
                 false => Ok(()),
             };
             check(applied().applied)?;

@@ -318,14 +318,14 @@ impl Engine {
     }
 
     /// Returns a member's replication progress, or `None` if this node does not replicate to it.
-    pub(crate) fn progress(&self, member: &Member) -> Option<Progress> {
+    pub(crate) fn progress(&self, member: &Member) -> Option<ReplicationProgress> {
         let metrics = self.raft.data_metrics();
         let metrics = metrics.borrow();
         let matched = metrics.replication.as_ref()?.get(member)?.index();
         let last_contact = metrics.heartbeat.as_ref().and_then(|all| all.get(member).copied().flatten());
         let silent = last_contact.map(|last_contact| openraft::Instant::elapsed(&*last_contact));
         let committed = metrics.cluster_committed.index();
-        Some(Progress { caught_up: matched.is_some() && matched >= committed, silent })
+        Some(ReplicationProgress { caught_up: matched.is_some() && matched >= committed, silent })
     }
 
     /// Waits until this leader's replication metrics change, as they do when a member responds, or until `until`.
@@ -369,7 +369,7 @@ impl Engine {
 
 /// The leader's view of a follower's or learner's replication progress.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Progress {
+pub(crate) struct ReplicationProgress {
     /// Whether the member has all committed entries.
     pub(crate) caught_up: bool,
     /// The time since the member last responded to a heartbeat, or `None` if it never has.

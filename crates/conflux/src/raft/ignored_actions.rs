@@ -41,7 +41,7 @@ const FIELDS_MAX: usize = 16;
 
 #[derive(Default)]
 pub(crate) struct IgnoredActions {
-    types: BTreeMap<String, Type>,
+    types: BTreeMap<String, ActionTypeCounts>,
     digested: u64,
 }
 
@@ -59,24 +59,26 @@ pub(crate) struct Ignored {
     pub(crate) tried: u64,
 }
 
+/// The counts for one action type.
 #[derive(Default)]
-struct Type {
-    all: Seen,
+struct ActionTypeCounts {
+    all: ActionCounts,
     digested: u64,
     skipped: u64,
     /// The counts for this action type, by the name and value of each string field. `None` for a field with too many or
     /// too long values.
-    fields: BTreeMap<String, Option<BTreeMap<String, Seen>>>,
+    fields: BTreeMap<String, Option<BTreeMap<String, ActionCounts>>>,
 }
 
+/// The number of actions, and how many of the sampled ones changed the state.
 #[derive(Default)]
-struct Seen {
+struct ActionCounts {
     actions: u64,
     with_change: u64,
     without: u64,
 }
 
-impl Seen {
+impl ActionCounts {
     /// Returns whether the next action of this kind belongs to the sample that is checked for a change. Sampling ends
     /// once one action has changed the state.
     fn is_open(&self) -> bool {
@@ -94,12 +96,12 @@ impl Seen {
     }
 }
 
-impl Type {
+impl ActionTypeCounts {
     fn is_open(&self, texts: &[(String, String)]) -> bool {
         let is_open = |(field, text): &(String, String)| match self.fields.get(field) {
             None => true,
             Some(None) => false,
-            Some(Some(seen)) => seen.get(text).is_none_or(Seen::is_open),
+            Some(Some(seen)) => seen.get(text).is_none_or(ActionCounts::is_open),
         };
         self.all.is_open() || texts.iter().any(is_open)
     }
@@ -122,8 +124,8 @@ impl Type {
 
     /// Yields (field, value, counts) for each string field whose values repeat, and so probably select an operation.
     /// Other fields are assumed to hold names or free text.
-    fn kinds(&self) -> impl Iterator<Item = (&str, &str, &Seen)> {
-        let is_few = |seen: &BTreeMap<String, Seen>| {
+    fn kinds(&self) -> impl Iterator<Item = (&str, &str, &ActionCounts)> {
+        let is_few = |seen: &BTreeMap<String, ActionCounts>| {
             let actions: u64 = seen.values().map(|seen| seen.actions).sum();
             seen.len() > 1 && 2 * seen.len() as u64 <= actions + 1
         };
@@ -189,7 +191,7 @@ impl IgnoredActions {
         other: (&C, &mut C::State),
     ) -> bool {
         let (name, texts) = name_and_fields(&*action.action);
-        let mut untracked = Type { digested: TYPE_BYTES, ..Type::default() };
+        let mut untracked = ActionTypeCounts { digested: TYPE_BYTES, ..ActionTypeCounts::default() };
         let has_capacity = self.types.len() < TYPES_MAX || self.types.contains_key(&name);
         let seen = if has_capacity { self.types.entry(name).or_default() } else { &mut untracked };
         let budget = if seen.is_open(&texts) || seen.all.is_ignored() { TYPE_BYTES } else { KNOWN_TYPE_BYTES };

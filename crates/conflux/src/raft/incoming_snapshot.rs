@@ -16,18 +16,20 @@ pub(super) struct Receiving {
     pub(super) meta: SnapshotMeta,
     pub(super) total: u64,
     pub(super) received: u64,
-    pub(super) stage: Stage,
+    pub(super) stage: ReceivingStage,
 }
 
-pub(super) type Outcome = watch::Receiver<Option<Result<SnapshotResponse, String>>>;
+/// Receives the answer for the leader once the snapshot is installed or refused.
+pub(super) type InstallOutcome = watch::Receiver<Option<Result<SnapshotResponse, String>>>;
 
-pub(super) enum Stage {
+/// How far the transfer of a snapshot is.
+pub(super) enum ReceivingStage {
     /// A piece is being written, to the disk or to memory.
     Writing,
     /// Waiting for the next piece.
     Collecting(Box<dyn Draft>),
     /// All pieces have arrived, and the snapshot is being installed.
-    Installing(JoinHandle<()>, Outcome),
+    Installing(JoinHandle<()>, InstallOutcome),
 }
 
 impl Receiving {
@@ -37,12 +39,12 @@ impl Receiving {
 }
 
 /// How to handle a received piece of a snapshot.
-pub(super) enum Next {
+pub(super) enum PieceHandling {
     /// Append the piece to the partly written snapshot in the first field, or start a new one if that is `None`. The
     /// second field is a superseded transfer, to be dropped.
     Write(Option<Box<dyn Draft>>, Option<Box<Receiving>>),
     /// All pieces are written; wait for the result of installing the snapshot.
-    Wait(Outcome),
+    Wait(InstallOutcome),
 }
 
 #[cfg(test)]
@@ -59,7 +61,8 @@ mod tests {
             Piece { vote, meta: SnapshotMeta::default(), offset: 0, total: 1, bytes: vec![0].into() }
         };
         let Piece { vote, meta, total, .. } = piece(7);
-        let receiving = Receiving { from: from.clone(), vote, meta, total, received: total, stage: Stage::Writing };
+        let receiving =
+            Receiving { from: from.clone(), vote, meta, total, received: total, stage: ReceivingStage::Writing };
         assert!(receiving.is_of(&from, &piece(7)) && !receiving.is_of(&from, &piece(8)));
     }
 }

@@ -58,7 +58,7 @@ impl Default for SnapshotMeters {
 
 #[derive(Clone)]
 pub(super) struct Log {
-    shelf: Arc<Mutex<Shelf>>,
+    shelf: Arc<Mutex<LogInMemory>>,
     pub(super) journal: Arc<dyn Journal>,
     pub(super) snapshot_meters: Arc<SnapshotMeters>,
     /// Retry state for a snapshot that could not be written.
@@ -70,7 +70,7 @@ pub(super) struct Log {
 /// The in-memory log, including changes that are not yet durable. Invariant, for the values known here:
 /// `purged <= snapshot <= applied <= committed <= last`.
 #[derive(Default)]
-struct Shelf {
+struct LogInMemory {
     vote: Option<EngineVote>,
     committed: Option<LogId>,
     purged: Option<LogId>,
@@ -80,7 +80,7 @@ struct Shelf {
     bytes: usize,
 }
 
-impl Shelf {
+impl LogInMemory {
     fn last(&self) -> Option<LogId> {
         self.entries.values().next_back().map(|entry| entry.log_id).or(self.purged)
     }
@@ -168,7 +168,7 @@ impl Log {
         let bytes = entries.values().map(bytes_of).sum();
         let committed = committed.map(log_id);
         let purged = purged.map(log_id);
-        let shelf = Shelf { vote, committed, purged, entries, bytes };
+        let shelf = LogInMemory { vote, committed, purged, entries, bytes };
         Ok(Log {
             shelf: Arc::new(Mutex::new(shelf)),
             journal,
@@ -178,7 +178,7 @@ impl Log {
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Shelf> {
+    fn lock(&self) -> MutexGuard<'_, LogInMemory> {
         self.shelf.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -268,7 +268,7 @@ fn keep_and_flush(journal: &dyn Journal, finished: &dyn Finished, replica: &dyn 
 
 impl RaftStateMachine<Types> for Machine {
     type SnapshotData = SnapshotData;
-    type SnapshotBuilder = Builder;
+    type SnapshotBuilder = EngineSnapshotBuilder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
         let position = self.position.lock().unwrap_or_else(PoisonError::into_inner);
@@ -321,10 +321,10 @@ impl RaftStateMachine<Types> for Machine {
         }
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder {
+    async fn get_snapshot_builder(&mut self) -> EngineSnapshotBuilder {
         // Position and state are taken together, so that the snapshot's index is that of its state.
         let position = self.position.lock().unwrap_or_else(PoisonError::into_inner);
-        Builder {
+        EngineSnapshotBuilder {
             saved: Some(self.replica.save()),
             replica: self.replica.clone(),
             position: position.clone(),
@@ -371,7 +371,8 @@ impl RaftStateMachine<Types> for Machine {
     }
 }
 
-pub(super) struct Builder {
+/// Writes one snapshot for the engine.
+pub(super) struct EngineSnapshotBuilder {
     saved: Option<Saved>,
     replica: Arc<dyn Replica>,
     position: Position,
@@ -381,7 +382,7 @@ pub(super) struct Builder {
 }
 
 #[cfg(feature = "bugs")]
-impl Builder {
+impl EngineSnapshotBuilder {
     /// Injected bugs for testing the simulator: delays the snapshot so that a newer one overtakes it, or labels it with
     /// a later index than that of its state.
     async fn err(&mut self) {
@@ -397,7 +398,7 @@ impl Builder {
     }
 }
 
-impl RaftSnapshotBuilder<Types> for Builder {
+impl RaftSnapshotBuilder<Types> for EngineSnapshotBuilder {
     type SnapshotData = SnapshotData;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {

@@ -26,7 +26,7 @@ use super::machine::off_task;
 use super::pace::ElectionPace;
 use super::rpc::{Addressed, Candidacy, Message, Piece};
 use super::runtime::lengthened;
-use super::seen::Seen;
+use super::seen::AcknowledgedData;
 use super::snapshot_rows::{self, SnapshotRows};
 use super::types::{
     AppendRequest, AppendResponse, AppendResult, EngineVote, LeaderId, LogId, Snapshot, SnapshotData, SnapshotResponse,
@@ -59,13 +59,13 @@ pub(super) struct Peers {
     pub(super) commit_updates: Arc<CommitUpdates>,
     pub(super) pace: Arc<ElectionPace>,
     pub(super) flow: Arc<Flow>,
-    pub(super) seen: Arc<Seen>,
+    pub(super) seen: Arc<AcknowledgedData>,
     pub(super) transfers: Arc<Transfers>,
 }
 
 impl Peers {
-    pub(super) fn link(&self, target: &Member) -> Link {
-        Link { peers: self.clone(), target: target.clone(), beats: None }
+    pub(super) fn link(&self, target: &Member) -> MemberLink {
+        MemberLink { peers: self.clone(), target: target.clone(), beats: None }
     }
 
     /// Sends followers the commit index updates that no regular append has carried, for as long as it is polled.
@@ -80,19 +80,19 @@ impl Peers {
 }
 
 impl RaftNetworkFactory<Types> for Peers {
-    type Network = Link;
+    type Network = MemberLink;
 
-    async fn new_client(&mut self, target: Member, _: &EmptyNode) -> Link {
+    async fn new_client(&mut self, target: Member, _: &EmptyNode) -> MemberLink {
         self.link(&target)
     }
 
-    async fn new_heartbeat_client(&mut self, target: Member, _: &EmptyNode) -> Link {
-        Link { beats: Some(Mutex::default()), ..self.link(&target) }
+    async fn new_heartbeat_client(&mut self, target: Member, _: &EmptyNode) -> MemberLink {
+        MemberLink { beats: Some(Mutex::default()), ..self.link(&target) }
     }
 }
 
 /// An RPC client for one member.
-pub(super) struct Link {
+pub(super) struct MemberLink {
     pub(super) peers: Peers,
     pub(super) target: Member,
     /// The heartbeats that await a response. `None` unless openraft uses this client for heartbeats.
@@ -117,7 +117,7 @@ fn result_of(response: AppendResponse, prev: Option<LogId>, last: Option<LogId>)
     }
 }
 
-impl Link {
+impl MemberLink {
     pub(super) fn head(&self, kind: Kind) -> Head {
         Head { kind, group: 0, cluster: self.peers.cluster.load(Ordering::Relaxed) }
     }
@@ -331,7 +331,7 @@ impl Link {
     }
 }
 
-impl RaftNetworkV2<Types> for Link {
+impl RaftNetworkV2<Types> for MemberLink {
     type SnapshotData = SnapshotData;
 
     async fn append_entries(&mut self, rpc: AppendRequest, option: RPCOption) -> Result<AppendResult, RpcError> {

@@ -1,7 +1,7 @@
 //! Determines the read index for a linearizable read and confirms it with a quorum (Ongaro's thesis, 6.4).
 //!
 //! openraft offers this as [`ReadPolicy::ReadIndex`](openraft::ReadPolicy::ReadIndex), but it relies on the responses to
-//! its heartbeats. This node lets a response to an earlier heartbeat count for a later one (see `Link::beat_on`), so such a
+//! its heartbeats. This node lets a response to an earlier heartbeat count for a later one (see `MemberLink::beat_on`), so such a
 //! response may predate the read, and the follower may since have elected another leader.
 
 use std::collections::BTreeSet;

@@ -9,10 +9,10 @@ use std::time::Duration;
 use conflux_core::Index;
 
 use super::engine::Engine;
-use super::incoming_snapshot::{Next, Outcome, Receiving, Stage};
+use super::incoming_snapshot::{InstallOutcome, PieceHandling, Receiving, ReceivingStage};
 use super::log::head_of;
 use super::machine::off_task;
-use super::rpc::{Piece, Refusal};
+use super::rpc::{Piece, RpcRefusal};
 use super::types::{EngineVote, Snapshot, SnapshotData, SnapshotMeta, SnapshotResponse};
 use crate::base::{process, watch};
 use crate::disk::{DiskError, Draft};
@@ -36,22 +36,22 @@ impl Engine {
         self: &Arc<Self>,
         from: &str,
         piece: Piece,
-    ) -> Result<Option<SnapshotResponse>, Refusal> {
+    ) -> Result<Option<SnapshotResponse>, RpcRefusal> {
         let sender = piece.vote.leader_id.voted_for.clone();
         if &*sender.name != from {
-            return Err(Refusal(format!("{from} sent a snapshot in the name of {sender}")));
+            return Err(RpcRefusal(format!("{from} sent a snapshot in the name of {sender}")));
         }
         let total = piece.total;
         let length = piece.bytes.len();
         if total == 0 || total > SNAPSHOT_BYTES_MAX {
-            return Err(Refusal(format!("a snapshot of {total} bytes: 1 to {SNAPSHOT_BYTES_MAX} are allowed")));
+            return Err(RpcRefusal(format!("a snapshot of {total} bytes: 1 to {SNAPSHOT_BYTES_MAX} are allowed")));
         }
         if length > PIECE_BYTES_MAX {
-            return Err(Refusal(format!("a piece of {length} bytes: at most {PIECE_BYTES_MAX} are allowed")));
+            return Err(RpcRefusal(format!("a piece of {length} bytes: at most {PIECE_BYTES_MAX} are allowed")));
         }
         let outcome = match self.next(&sender, &piece)? {
-            Next::Wait(outcome) => outcome,
-            Next::Write(draft, before) => {
+            PieceHandling::Wait(outcome) => outcome,
+            PieceHandling::Write(draft, before) => {
                 let log = self.log.clone();
                 let meta = piece.meta.clone();
                 let bytes = piece.bytes.clone();
@@ -65,7 +65,7 @@ impl Engine {
                     draft.write(&bytes)?;
                     Ok::<_, DiskError>(draft)
                 });
-                let written = written.await.map_err(Refusal::from).and_then(|written| Ok(written?));
+                let written = written.await.map_err(RpcRefusal::from).and_then(|written| Ok(written?));
                 match self.written(piece, written)? {
                     Some(outcome) => outcome,
                     None => return Ok(None),
@@ -74,35 +74,38 @@ impl Engine {
         };
         match tokio::time::timeout(INSTALL_WAIT, outcome.clone().find(Clone::clone)).await {
             Err(_) => Ok(None),
-            Ok(Ok(outcome)) => outcome.map(Some).map_err(Refusal),
-            Ok(Err(watch::Gone)) => Err(Refusal("the snapshot was not installed".into())),
+            Ok(Ok(outcome)) => outcome.map(Some).map_err(RpcRefusal),
+            Ok(Err(watch::Gone)) => Err(RpcRefusal("the snapshot was not installed".into())),
         }
     }
 
     /// Returns the index from which the leader may send the changes of sleeping rooms. Fails while a snapshot is installed,
     /// because that moves the index, and the leader would prepare its transfer in vain.
-    pub(super) fn cold_index(&self) -> Result<Index, Refusal> {
+    pub(super) fn cold_index(&self) -> Result<Index, RpcRefusal> {
         let receiving = self.receiving.lock().unwrap_or_else(PoisonError::into_inner);
-        if matches!(&*receiving, Some(Receiving { stage: Stage::Installing(task, _), .. }) if !task.is_finished()) {
-            return Err(Refusal(STILL_INSTALLING.into()));
+        if matches!(&*receiving, Some(Receiving { stage: ReceivingStage::Installing(task, _), .. }) if !task.is_finished())
+        {
+            return Err(RpcRefusal(STILL_INSTALLING.into()));
         }
         // A diverged node's rooms may be wrong, too.
         Ok(self.log.journal.cold().filter(|_| !self.is_diverged()).map(|cold| cold.index()).unwrap_or_default())
     }
 
-    /// Decides how to handle a piece. After `Next::Write`, other pieces are refused until [`written`](Self::written).
-    fn next(&self, sender: &Member, piece: &Piece) -> Result<Next, Refusal> {
+    /// Decides how to handle a piece. After `PieceHandling::Write`, other pieces are refused until [`written`](Self::written).
+    fn next(&self, sender: &Member, piece: &Piece) -> Result<PieceHandling, RpcRefusal> {
         let mut receiving = self.receiving.lock().unwrap_or_else(PoisonError::into_inner);
         match receiving.as_ref().map(|current| (current.is_of(sender, piece), &current.stage)) {
-            Some((_, Stage::Writing)) => {
-                return Err(Refusal("an earlier piece of a snapshot is still being written".into()));
+            Some((_, ReceivingStage::Writing)) => {
+                return Err(RpcRefusal("an earlier piece of a snapshot is still being written".into()));
             }
             // This also covers a snapshot that is resent because a response was lost.
-            Some((true, Stage::Installing(task, outcome))) if !task.is_finished() || piece.offset == piece.total => {
-                return Ok(Next::Wait(outcome.clone()));
+            Some((true, ReceivingStage::Installing(task, outcome)))
+                if !task.is_finished() || piece.offset == piece.total =>
+            {
+                return Ok(PieceHandling::Wait(outcome.clone()));
             }
-            Some((false, Stage::Installing(task, _))) if !task.is_finished() => {
-                return Err(Refusal(STILL_INSTALLING.into()));
+            Some((false, ReceivingStage::Installing(task, _))) if !task.is_finished() => {
+                return Err(RpcRefusal(STILL_INSTALLING.into()));
             }
             _ => {}
         }
@@ -110,8 +113,9 @@ impl Engine {
             let from = sender.clone();
             let meta = piece.meta.clone();
             let total = piece.total;
-            let fresh = Receiving { from, vote: piece.vote.clone(), meta, total, received: 0, stage: Stage::Writing };
-            return Ok(Next::Write(None, receiving.replace(fresh).map(Box::new)));
+            let fresh =
+                Receiving { from, vote: piece.vote.clone(), meta, total, received: 0, stage: ReceivingStage::Writing };
+            return Ok(PieceHandling::Write(None, receiving.replace(fresh).map(Box::new)));
         }
         let follows = |current: &Receiving| {
             current.is_of(sender, piece)
@@ -119,11 +123,11 @@ impl Engine {
                 && piece.bytes.len() as u64 <= current.total - current.received
         };
         if let Some(current) = receiving.as_mut().filter(|current| follows(current))
-            && let Stage::Collecting(draft) = std::mem::replace(&mut current.stage, Stage::Writing)
+            && let ReceivingStage::Collecting(draft) = std::mem::replace(&mut current.stage, ReceivingStage::Writing)
         {
-            return Ok(Next::Write(Some(draft), None));
+            return Ok(PieceHandling::Write(Some(draft), None));
         }
-        Err(Refusal(format!("a piece at {} does not start where the last one ended", piece.offset)))
+        Err(RpcRefusal(format!("a piece at {} does not start where the last one ended", piece.offset)))
     }
 
     /// Records the result of writing a snapshot piece. After the last piece, starts installing the snapshot and returns
@@ -131,8 +135,8 @@ impl Engine {
     fn written(
         self: &Arc<Self>,
         piece: Piece,
-        written: Result<Box<dyn Draft>, Refusal>,
-    ) -> Result<Option<Outcome>, Refusal> {
+        written: Result<Box<dyn Draft>, RpcRefusal>,
+    ) -> Result<Option<InstallOutcome>, RpcRefusal> {
         let mut receiving = self.receiving.lock().unwrap_or_else(PoisonError::into_inner);
         let draft = match written {
             Ok(draft) => draft,
@@ -144,7 +148,7 @@ impl Engine {
         let current = receiving.as_mut().expect("a piece is never replaced while it is being written");
         current.received += piece.bytes.len() as u64;
         if current.received < current.total {
-            current.stage = Stage::Collecting(draft);
+            current.stage = ReceivingStage::Collecting(draft);
             return Ok(None);
         }
         let (sender, outcome) = watch::channel(None);
@@ -152,9 +156,9 @@ impl Engine {
         // Use a separate task, because installing may take longer than any response timeout.
         let task = process::spawn(async move {
             let installed = engine.install(piece.vote, piece.meta, draft).await;
-            sender.send(Some(installed.map_err(|Refusal(reason)| reason)));
+            sender.send(Some(installed.map_err(|RpcRefusal(reason)| reason)));
         });
-        current.stage = Stage::Installing(task, outcome.clone());
+        current.stage = ReceivingStage::Installing(task, outcome.clone());
         Ok(Some(outcome))
     }
 
@@ -163,7 +167,7 @@ impl Engine {
         vote: EngineVote,
         meta: SnapshotMeta,
         draft: Box<dyn Draft>,
-    ) -> Result<SnapshotResponse, Refusal> {
+    ) -> Result<SnapshotResponse, RpcRefusal> {
         if self.is_diverged() && self.is_in_log(meta.last_log_id).await {
             self.replace(meta, draft).await?;
             return Ok(SnapshotResponse::new(vote));

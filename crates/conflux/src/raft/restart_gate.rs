@@ -10,7 +10,7 @@ use litemap::LiteMap;
 use tokio::time::Instant;
 
 use super::log::entry_id;
-use super::rpc::Refusal;
+use super::rpc::RpcRefusal;
 use super::types::VoteRequest;
 use crate::base::watch;
 use crate::disk::EntryId;
@@ -29,12 +29,12 @@ pub(super) struct RestartGate {
     /// Peers that run a conflux release too old to confirm that this node's data is complete.
     pub(super) strangers: Mutex<BTreeSet<NodeName>>,
     /// Restrictions on this node's votes, learned from its peers. They apply in addition to Raft's own rules.
-    known: Mutex<Known>,
+    known: Mutex<VoteLimits>,
 }
 
 /// Limits on a restarted node's votes, derived from what its peers reported.
 #[derive(Clone, Copy, Default)]
-struct Known {
+struct VoteLimits {
     /// An entry known to be committed. A candidate without it must not lead.
     committed: Option<EntryId>,
     /// `(a, b)` means that this node may have voted in terms `a + 1..=b`, although its disk has no record of it.
@@ -59,7 +59,7 @@ impl RestartGate {
 
     /// Records a committed entry and the terms in which this node may have voted, as learned from peers.
     pub(super) fn know(&self, committed: Option<EntryId>, forgotten: (u64, u64)) {
-        *self.known.lock().unwrap_or_else(PoisonError::into_inner) = Known { committed, forgotten };
+        *self.known.lock().unwrap_or_else(PoisonError::into_inner) = VoteLimits { committed, forgotten };
     }
 
     /// Lets incoming Raft messages through from now on.
@@ -101,15 +101,15 @@ impl RestartGate {
     /// Refuses a vote in a term in which this node may already have voted, or for a candidate that lacks a committed
     /// entry. A pre-vote (`binds` is `false`) skips the term check: it is not binding, and a candidate needs it to
     /// reach a later term.
-    pub(super) fn may_vote(&self, request: &VoteRequest, binds: bool) -> Result<(), Refusal> {
-        let Known { committed, forgotten } = *self.known.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(super) fn may_vote(&self, request: &VoteRequest, binds: bool) -> Result<(), RpcRefusal> {
+        let VoteLimits { committed, forgotten } = *self.known.lock().unwrap_or_else(PoisonError::into_inner);
         let term = request.vote.leader_id.term;
         if binds && (forgotten.0 + 1..=forgotten.1).contains(&term) {
-            return Err(Refusal(format!("this node restarted, and may have voted in term {term} before")));
+            return Err(RpcRefusal(format!("this node restarted, and may have voted in term {term} before")));
         }
         match committed {
             Some(committed) if request.last_log_id.map(entry_id) < Some(committed) => {
-                Err(Refusal(format!("entry {committed} is committed, and the candidate does not hold it")))
+                Err(RpcRefusal(format!("entry {committed} is committed, and the candidate does not hold it")))
             }
             _ => Ok(()),
         }

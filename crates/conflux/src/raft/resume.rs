@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::engine::Engine;
 use super::log::entry_id;
-use super::network::{Link, RpcError, unreachable};
+use super::network::{MemberLink, RpcError, unreachable};
 use super::seen::MissingData;
 use super::types::{AppendResponse, LogId};
 use crate::disk::EntryId;
@@ -21,7 +21,7 @@ use crate::member::{Member, is_quorum};
 use crate::message::{Extent, Older, Resume};
 use crate::wire::kind;
 
-impl Link {
+impl MemberLink {
     /// Waits for the response to a just-sent append whose entries follow `prev`.
     ///
     /// If the member lacks an entry that it had acknowledged, this notifies the member and hides the conflict from

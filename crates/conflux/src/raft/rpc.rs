@@ -32,11 +32,11 @@ pub(super) trait Message: Sized {
 }
 
 /// The reason why a request was refused.
-pub(super) struct Refusal(pub(super) String);
+pub(super) struct RpcRefusal(pub(super) String);
 
-impl<E: std::error::Error> From<E> for Refusal {
+impl<E: std::error::Error> From<E> for RpcRefusal {
     fn from(error: E) -> Self {
-        Refusal(error.to_string())
+        RpcRefusal(error.to_string())
     }
 }
 

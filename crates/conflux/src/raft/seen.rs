@@ -33,8 +33,9 @@ fn describe_entry(id: Option<EntryId>) -> String {
     id.map_or_else(|| "nothing".to_owned(), |id| format!("entry {id}"))
 }
 
+/// The data that each other member must still have.
 #[derive(Default)]
-pub(super) struct Seen {
+pub(super) struct AcknowledgedData {
     members: Mutex<LiteMap<Member, Data>>,
 }
 
@@ -51,7 +52,7 @@ struct Data {
     is_older: bool,
 }
 
-impl Seen {
+impl AcknowledgedData {
     fn lock(&self) -> MutexGuard<'_, LiteMap<Member, Data>> {
         self.members.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -123,7 +124,7 @@ mod tests {
     #[test]
     fn only_acknowledged_data_can_be_reported_missing() {
         let member = Member { name: "c".into(), incarnation: Incarnation(7) };
-        let seen = Seen::default();
+        let seen = AcknowledgedData::default();
         let compare = |resume| seen.compare(&member, &resume).is_ok();
         assert!(compare(resume(2, 1, 3, id(3, 5))), "nothing is known");
         seen.acknowledged(&member, 4, Some(log_id(id(3, 9))));

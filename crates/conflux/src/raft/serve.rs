@@ -12,7 +12,7 @@ use tokio::task::coop::unconstrained;
 use tokio::time::Instant;
 
 use super::engine::{Engine, NotLeading};
-use super::rpc::{Addressed, Candidacy, Message, Refusal};
+use super::rpc::{Addressed, Candidacy, Message, RpcRefusal};
 use super::types::{AppendRequest, AppendResponse, TransferRequest, VoteRequest};
 use crate::base::responder_pool::{Responder, responding};
 use crate::channel::Name;
@@ -62,7 +62,7 @@ impl Engine {
             }
             Some(reply) => match self.answer(head.kind, &from, &body).await {
                 Ok(body) => reply.send(body),
-                Err(Refusal(reason)) => reply.refuse(&reason),
+                Err(RpcRefusal(reason)) => reply.refuse(&reason),
             },
             // One poll enqueues the commit update. Appends with entries wait for the disk and arrive as requests.
             None if head.kind == kind::APPEND && body.len() <= NEWS_BYTES_MAX => {
@@ -90,7 +90,7 @@ impl Engine {
         self.pace().is_receiving(member);
     }
 
-    async fn answer(self: &Arc<Self>, kind: Kind, from: &str, body: &Bytes) -> Result<Bytes, Refusal> {
+    async fn answer(self: &Arc<Self>, kind: Kind, from: &str, body: &Bytes) -> Result<Bytes, RpcRefusal> {
         match kind {
             kind::APPEND => self.append(body).await,
             // Boxed, so that the future of every append is not as large as that of a snapshot.
@@ -98,7 +98,7 @@ impl Engine {
         }
     }
 
-    async fn append(&self, body: &Bytes) -> Result<Bytes, Refusal> {
+    async fn append(&self, body: &Bytes) -> Result<Bytes, RpcRefusal> {
         let request: AppendRequest = self.addressed(body)?;
         let has_entries = !request.entries.is_empty();
         if has_entries {
@@ -121,7 +121,7 @@ impl Engine {
         Ok(response.encode())
     }
 
-    async fn answer_rare(self: &Arc<Self>, kind: Kind, from: &str, body: &Bytes) -> Result<Bytes, Refusal> {
+    async fn answer_rare(self: &Arc<Self>, kind: Kind, from: &str, body: &Bytes) -> Result<Bytes, RpcRefusal> {
         Ok(match kind {
             kind::VOTE => {
                 let request = self.vote_request(body)?;
@@ -158,26 +158,26 @@ impl Engine {
                 self.cold_index()?.encode()
             }
             kind::READ_INDEX => {
-                let index = self.read_index().await.map_err(|NotLeading(why)| Refusal(why))?;
+                let index = self.read_index().await.map_err(|NotLeading(why)| RpcRefusal(why))?;
                 let mut bytes = Vec::with_capacity(8);
                 bytes.put_u64(index);
                 bytes.into()
             }
-            other => return Err(Refusal(format!("{other:?} is not a message kind of the engine"))),
+            other => return Err(RpcRefusal(format!("{other:?} is not a message kind of the engine"))),
         })
     }
 
-    fn vote_request(&self, body: &Bytes) -> Result<VoteRequest, Refusal> {
+    fn vote_request(&self, body: &Bytes) -> Result<VoteRequest, RpcRefusal> {
         let candidacy: Candidacy = self.addressed(body)?;
         Ok(candidacy.into_request(&self.raft.server_metrics().borrow().vote))
     }
 
     /// Decodes a message and checks that it is addressed to this node's incarnation, an id that changes when the node
     /// loses its data. Such a node must not respond on behalf of its former self.
-    fn addressed<M: Message>(&self, body: &Bytes) -> Result<M, Refusal> {
+    fn addressed<M: Message>(&self, body: &Bytes) -> Result<M, RpcRefusal> {
         let Addressed { to, message } = Addressed::decode(body)?;
         if to != self.me.incarnation {
-            return Err(Refusal(format!("incarnation {to} is gone, this is {}", self.me)));
+            return Err(RpcRefusal(format!("incarnation {to} is gone, this is {}", self.me)));
         }
         Ok(message)
     }
@@ -187,7 +187,7 @@ impl Engine {
 #[cfg(feature = "bugs")]
 impl Engine {
     /// Injected bug: when entries that the log already has are resent, deletes all later entries.
-    async fn truncate_behind(&self, request: &AppendRequest) -> Result<(), Refusal> {
+    async fn truncate_behind(&self, request: &AppendRequest) -> Result<(), RpcRefusal> {
         use openraft::storage::RaftLogStorage;
         if let Some(last) = request.entries.last().map(|entry| entry.log_id)
             && bugs::is(Bug::StaleAppendTruncates)
@@ -200,7 +200,7 @@ impl Engine {
     }
 
     /// Injected bug: applies appended entries before they are committed.
-    fn run_ahead(&self) -> Result<(), Refusal> {
+    fn run_ahead(&self) -> Result<(), RpcRefusal> {
         if bugs::is(Bug::ApplyBeforeCommit) {
             let mut position = self.position.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
             position.run_ahead(&*self.replica, &self.log)?;

@@ -20,13 +20,13 @@ pub(crate) const UNFLUSHED_BYTES_MAX: u64 = 256 << 20;
 pub(super) const KEPT_ROWS_MAX: u64 = 1 << 20;
 
 /// Adapts a snapshot to `Read`. A failure is a [`DiskError`].
-struct Opened {
+struct SnapshotReader {
     bytes: Arc<dyn SnapshotBytes>,
     offset: u64,
     piece: Bytes,
 }
 
-impl Read for Opened {
+impl Read for SnapshotReader {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         if self.piece.is_empty() {
             self.piece = self.bytes.read(self.offset, PIECE_BYTES).map_err(io::Error::other)?;
@@ -40,7 +40,7 @@ impl Read for Opened {
 
 /// Returns the bytes of a snapshot from `offset` on.
 pub(super) fn stream(bytes: &Arc<dyn SnapshotBytes>, offset: u64) -> Stream {
-    let reader = Box::new(Opened { bytes: bytes.clone(), offset, piece: Bytes::new() });
+    let reader = Box::new(SnapshotReader { bytes: bytes.clone(), offset, piece: Bytes::new() });
     Stream { length: bytes.length().saturating_sub(offset), reader }
 }
 

@@ -13,7 +13,7 @@ use super::compaction::Compaction;
 use super::engine::Engine;
 use super::log::entry_id;
 use super::machine::off_task;
-use super::rpc::Refusal;
+use super::rpc::RpcRefusal;
 use super::snapshot_rows::{SnapshotRows, drop_flushed_rows, patch_rows};
 use super::types::LogId;
 use crate::base::watch;
@@ -106,7 +106,7 @@ impl Engine {
 
     /// Fails if this follower must not accept more entries, because its log is far above the limits and cannot be compacted
     /// yet. It then falls behind instead of running out of memory, and the leader later sends it a snapshot.
-    pub(super) fn check_log_space(&self, leader_commit: Option<LogId>) -> Result<(), Refusal> {
+    pub(super) fn check_log_space(&self, leader_commit: Option<LogId>) -> Result<(), RpcRefusal> {
         let waits_for = if self.is_diverged() {
             // A leader that is behind this state cannot replace it, and may need this node's log to commit.
             let can_be_repaired = leader_commit >= self.applied_id();
@@ -124,7 +124,7 @@ impl Engine {
         if !was_full {
             tracing::warn!("{reason}");
         }
-        Err(Refusal(reason))
+        Err(RpcRefusal(reason))
     }
 
     /// Waits until the running compaction has ended, which includes its flush of sleeping rooms.

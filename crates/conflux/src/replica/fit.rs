@@ -120,11 +120,11 @@ impl LostWork {
         let elapsed = store.stamps().elapsed;
         // Rooms that are sorted into kinds may get other names.
         let has_names = !sorts_rooms(&**store.container(), new);
-        let before = Work::of(&**store.container(), state, elapsed, has_names);
+        let before = AskedWork::of(&**store.container(), state, elapsed, has_names);
         if before.effects.is_empty() && before.timers.is_empty() {
             return;
         }
-        let after = Work::of(new, converted, elapsed, has_names);
+        let after = AskedWork::of(new, converted, elapsed, has_names);
         if after.has_failed {
             return;
         }
@@ -154,7 +154,7 @@ impl LostWork {
 
 /// The work that a state asks the leader to do.
 #[derive(Default)]
-struct Work {
+struct AskedWork {
     /// The kind of each open effect, by its room and id.
     effects: BTreeMap<(Option<RoomName>, Arc<str>), Arc<str>>,
     /// The rooms that have a timer.
@@ -162,9 +162,9 @@ struct Work {
     has_failed: bool,
 }
 
-impl Work {
-    fn of<C: Container>(container: &C, state: &C::State, elapsed: Duration, has_names: bool) -> Work {
-        let mut work = Work::default();
+impl AskedWork {
+    fn of<C: Container>(container: &C, state: &C::State, elapsed: Duration, has_names: bool) -> AskedWork {
+        let mut work = AskedWork::default();
         for (room, agenda) in all_agendas(container, state, elapsed) {
             work.has_failed |= agenda.failure().is_some();
             work.timers.extend(agenda.wake.ok().flatten().map(|_| room.clone()));

@@ -30,7 +30,7 @@ pub struct StateChange {
 }
 
 /// A state that would change, as JSON.
-struct Changed {
+struct ChangedState {
     room: Option<String>,
     before: Option<String>,
     after: Option<String>,
@@ -38,7 +38,7 @@ struct Changed {
 
 #[derive(Default)]
 pub(crate) struct StateChanges {
-    by_kind: BTreeMap<String, Vec<Changed>>,
+    by_kind: BTreeMap<String, Vec<ChangedState>>,
     bytes: usize,
     /// The number of rooms that were left out because of their size.
     pub(crate) uncompared: usize,
@@ -79,7 +79,7 @@ impl StateChanges {
         }
         self.bytes += before.map_or(0, str::len) + after.map_or(0, str::len);
         let changed =
-            Changed { room: room.map(Into::into), before: before.map(Into::into), after: after.map(Into::into) };
+            ChangedState { room: room.map(Into::into), before: before.map(Into::into), after: after.map(Into::into) };
         self.by_kind.entry(kind.into()).or_default().push(changed);
     }
 

@@ -13,9 +13,10 @@ use tokio::time::Instant;
 use crate::disk::history::segment::{BatchKey, HistoryPoint};
 
 /// The memory of an entry without its batch.
-const ENTRY_BYTES: usize = size_of::<Entry>() + 32;
+const ENTRY_BYTES: usize = size_of::<UnsentBatch>() + 32;
 
-struct Entry {
+/// An applied batch that may not be in the bucket yet.
+struct UnsentBatch {
     /// The positions before and after the batch.
     from: BatchKey,
     to: HistoryPoint,
@@ -25,10 +26,11 @@ struct Entry {
     applied_at: Instant,
 }
 
+/// The unsent batches, oldest first.
 #[derive(Default)]
-struct Queue {
+struct UnsentQueue {
     /// Consecutive batches. The last one ends at `head`.
-    entries: VecDeque<Entry>,
+    entries: VecDeque<UnsentBatch>,
     bytes: usize,
     /// The position of the replica's state.
     head: BatchKey,
@@ -37,15 +39,15 @@ struct Queue {
     waiting_since: Option<Instant>,
 }
 
-impl Queue {
-    fn pop_while(&mut self, is_dropped: impl Fn(&Entry, usize) -> bool) {
+impl UnsentQueue {
+    fn pop_while(&mut self, is_dropped: impl Fn(&UnsentBatch, usize) -> bool) {
         while let Some(entry) = self.entries.pop_front_if(|entry| is_dropped(entry, self.bytes)) {
             self.bytes -= ENTRY_BYTES + entry.bytes.len();
         }
     }
 
     /// Drops batches that this node is no longer responsible for.
-    fn release(&mut self, is_released: impl Fn(&Entry) -> bool) {
+    fn release(&mut self, is_released: impl Fn(&UnsentBatch) -> bool) {
         self.pop_while(|entry, _| is_released(entry));
         self.waiting_since = self.entries.front().map(|entry| entry.applied_at);
     }
@@ -53,7 +55,7 @@ impl Queue {
 
 /// Consecutive batches for one object.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Run {
+pub(crate) struct UnsentRun {
     pub(crate) batches: Vec<Bytes>,
     pub(crate) first_time_ms: u64,
     pub(crate) to: BatchKey,
@@ -62,7 +64,7 @@ pub(crate) struct Run {
 }
 
 pub(crate) struct Unsent {
-    queue: Mutex<Queue>,
+    queue: Mutex<UnsentQueue>,
     bytes_max: usize,
 }
 
@@ -71,7 +73,7 @@ impl Unsent {
         Unsent { queue: Mutex::default(), bytes_max }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Queue> {
+    fn lock(&self) -> MutexGuard<'_, UnsentQueue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -83,7 +85,7 @@ impl Unsent {
         let mut queue = self.lock();
         let from = std::mem::replace(&mut queue.head, to.key);
         let from_index = std::mem::replace(&mut queue.head_index, to.index);
-        queue.entries.push_back(Entry { from, to, from_index, bytes, applied_at });
+        queue.entries.push_back(UnsentBatch { from, to, from_index, bytes, applied_at });
         queue.bytes += ENTRY_BYTES + batch.len();
         queue.waiting_since.get_or_insert(applied_at);
         queue.pop_while(|_, bytes| bytes > self.bytes_max);
@@ -91,7 +93,7 @@ impl Unsent {
 
     /// Starts again, because a snapshot has replaced the state.
     pub(super) fn reset(&self, head: HistoryPoint) {
-        *self.lock() = Queue { head: head.key, head_index: head.index, ..Queue::default() };
+        *self.lock() = UnsentQueue { head: head.key, head_index: head.index, ..UnsentQueue::default() };
     }
 
     pub(crate) fn head(&self) -> BatchKey {
@@ -122,10 +124,15 @@ impl Unsent {
     }
 
     /// Returns the batches that directly follow `from`, as long as `is_wanted` accepts their positions, up to about `bytes_max`.
-    pub(crate) fn run(&self, from: BatchKey, is_wanted: impl Fn(BatchKey) -> bool, bytes_max: usize) -> Option<Run> {
+    pub(crate) fn run(
+        &self,
+        from: BatchKey,
+        is_wanted: impl Fn(BatchKey) -> bool,
+        bytes_max: usize,
+    ) -> Option<UnsentRun> {
         let queue = self.lock();
         let first = queue.entries.front().filter(|first| first.from == from && is_wanted(first.to.key))?;
-        let mut run = Run { batches: Vec::new(), first_time_ms: first.to.time_ms, to: from, is_cut: false };
+        let mut run = UnsentRun { batches: Vec::new(), first_time_ms: first.to.time_ms, to: from, is_cut: false };
         let mut bytes = 0;
         for entry in &queue.entries {
             run.is_cut = bytes >= bytes_max || !is_wanted(entry.to.key);
@@ -186,7 +193,7 @@ mod tests {
                         let last = position.min(held.end).min(held.start + 3);
                         let batches =
                             Vec::from_iter((held.start + 1..=last).map(|it| it.to_le_bytes().to_vec().into()));
-                        let expected = Run { batches, first_time_ms: 0, to: key(last), is_cut: last < held.end };
+                        let expected = UnsentRun { batches, first_time_ms: 0, to: key(last), is_cut: last < held.end };
                         let run = unsent.run(key(held.start), |to| to <= key(position), 24);
                         assert_eq!(run, (last > held.start).then_some(expected), "seed {seed}");
                     }

@@ -5,7 +5,7 @@ use conflux_core::{
 };
 use serde_json::Value;
 
-use crate::node::effects::{Progress, UNKNOWN_KIND};
+use crate::node::effects::{EffectAttempts, UNKNOWN_KIND};
 use crate::timeline::answer::{Agendas, OpenEffect, RoomAgenda, TimelineError, Timer};
 use crate::timeline::past::{Past, Point};
 use crate::timeline::query::{AgendaQuery, check_limit};
@@ -40,7 +40,7 @@ impl<C: Container> Past<C> {
         let more = page.as_ref().is_some_and(|page| page.more);
         let mut rooms = page.map_or(vec![None], |page| page.rooms.into_iter().map(Some).collect());
         rooms.truncate(limit);
-        let progress = if is_live { self.core.effects.progress(&rooms) } else { Progress::new() };
+        let progress = if is_live { self.core.effects.progress(&rooms) } else { EffectAttempts::new() };
         let is_asleep = |room: &Option<RoomName>| is_live && room.as_ref().is_some_and(|room| !now.is_awake(room));
         let mut listed = Vec::with_capacity(rooms.len());
         while let rest @ [first, ..] = &rooms[listed.len()..] {
@@ -70,7 +70,7 @@ fn describe<M: Payload + 'static>(
     room: &Option<RoomName>,
     agenda: Agenda<M>,
     now: Stamps,
-    progress: &Progress,
+    progress: &EffectAttempts,
 ) -> RoomAgenda {
     let failure = agenda.failure().map(ToString::to_string);
     let timer = |wake: Wake<M>| {

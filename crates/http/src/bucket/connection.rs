@@ -13,8 +13,8 @@ use md5::{Digest, Md5};
 use rusty_s3::Method;
 use ureq::{Agent, Proxy};
 
-use crate::bucket::refusal::Refusal;
-use crate::bucket::settings::Settings;
+use crate::bucket::refusal::S3Refusal;
+use crate::bucket::settings::S3Settings;
 use crate::bucket::xml::Document;
 use crate::tls::authorities::{blocking_client_config, explained};
 
@@ -64,15 +64,16 @@ impl Operation<'_> {
     }
 }
 
-pub(super) struct Connection {
-    pub(super) settings: Settings,
+/// The HTTP client for one bucket.
+pub(super) struct S3Connection {
+    pub(super) settings: S3Settings,
     agent: Agent,
     /// How far the server's clock is ahead of this machine's, in seconds.
     skew_s: AtomicI64,
 }
 
-impl Connection {
-    pub(super) fn new(settings: Settings, stall_time: Duration) -> Connection {
+impl S3Connection {
+    pub(super) fn new(settings: S3Settings, stall_time: Duration) -> S3Connection {
         let is_loopback = matches!(settings.bucket.base_url().host_str(), Some("localhost" | "127.0.0.1" | "[::1]"));
         let config = Agent::config_builder()
             .http_status_as_error(false)
@@ -87,7 +88,7 @@ impl Connection {
             .timeout_per_write(Some(stall_time))
             .timeout_global(Some(ATTEMPT_TIME))
             .user_agent(concat!("conflux/", env!("CARGO_PKG_VERSION")));
-        Connection { settings, agent: config.build().new_agent(), skew_s: AtomicI64::new(0) }
+        S3Connection { settings, agent: config.build().new_agent(), skew_s: AtomicI64::new(0) }
     }
 
     /// Makes a request, and repeats it after a transient failure. Returns `None` if the object does not exist.
@@ -99,7 +100,7 @@ impl Connection {
             let (problem, may_retry) = match self.attempt(operation, skew_s) {
                 Ok(response) if is_success(operation, &response) => return Ok(Some(response)),
                 Ok(response) => {
-                    let refusal = Refusal::of(&response);
+                    let refusal = S3Refusal::of(&response);
                     if refusal.is_about_a_missing_object() && !matches!(operation, Operation::Upload { .. }) {
                         return Ok(None);
                     }
@@ -146,7 +147,7 @@ impl Connection {
 
     /// Returns the method of a request, and its address with a signature.
     fn sign(&self, operation: Operation<'_>, checksum: Option<&str>, skew_s: i64) -> (Method, String) {
-        let Settings { bucket, credentials, .. } = &self.settings;
+        let S3Settings { bucket, credentials, .. } = &self.settings;
         // The signature needs the parameters in the order of their names.
         let (method, key, query) = match operation {
             Operation::Upload { key, .. } => (Method::Put, key, Vec::new()),

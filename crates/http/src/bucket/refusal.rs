@@ -5,7 +5,8 @@ use rusty_s3::Bucket;
 
 use crate::bucket::xml::Document;
 
-pub(super) struct Refusal {
+/// An error answer from S3.
+pub(super) struct S3Refusal {
     status: StatusCode,
     /// The code in the body, such as `NoSuchKey`, or nothing.
     code: String,
@@ -14,12 +15,12 @@ pub(super) struct Refusal {
     region: Option<String>,
 }
 
-impl Refusal {
-    pub(super) fn of(response: &Response<Vec<u8>>) -> Refusal {
+impl S3Refusal {
+    pub(super) fn of(response: &Response<Vec<u8>>) -> S3Refusal {
         let document = Document::parse(response.body()).unwrap_or_default();
         let is_plain = |code: &&str| code.len() <= 64 && code.bytes().all(|byte| byte.is_ascii_alphanumeric());
         let region = response.headers().get("x-amz-bucket-region").and_then(|region| region.to_str().ok());
-        Refusal {
+        S3Refusal {
             status: response.status(),
             code: document.field("Code").filter(is_plain).unwrap_or_default().into(),
             message: document.field("Message").unwrap_or_default().to_lowercase(),

@@ -9,8 +9,8 @@ use std::time::Duration;
 use axum::http::Response;
 use conflux::keep::{Bucket, BucketError};
 
-use crate::bucket::connection::{CONCURRENCY, Connection, Operation, STALL_TIME};
-use crate::bucket::settings::Settings;
+use crate::bucket::connection::{CONCURRENCY, Operation, S3Connection, STALL_TIME};
+use crate::bucket::settings::S3Settings;
 use crate::bucket::xml::Document;
 
 /// The number of consecutive pages without a wanted entry after which a list counts as endless.
@@ -24,7 +24,7 @@ type Query = BTreeMap<&'static str, String>;
 /// A prefix in a bucket of AWS, or of a provider with the same protocol.
 pub struct S3Bucket {
     location: String,
-    connection: Connection,
+    connection: S3Connection,
     /// Whether the bucket has answered a deletion by saying that it only hides the object.
     has_versions: AtomicBool,
     last_deletion: LastRemoval,
@@ -131,10 +131,10 @@ impl S3Bucket {
         variable: &dyn Fn(&str) -> Option<String>,
         stall_time: Duration,
     ) -> Result<S3Bucket, String> {
-        let settings = Settings::new(location, variable).map_err(|error| error.to_string())?;
+        let settings = S3Settings::new(location, variable).map_err(|error| error.to_string())?;
         Ok(S3Bucket {
             location: location.trim_end_matches('/').to_owned(),
-            connection: Connection::new(settings, stall_time),
+            connection: S3Connection::new(settings, stall_time),
             has_versions: AtomicBool::new(false),
             last_deletion: LastRemoval::default(),
             last_erasure: LastRemoval::default(),

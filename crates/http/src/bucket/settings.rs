@@ -25,15 +25,16 @@ pub(super) enum SettingsError {
     Endpoint,
 }
 
-pub(super) struct Settings {
+/// The address and the credentials of a bucket.
+pub(super) struct S3Settings {
     pub(super) bucket: Bucket,
     /// The start of all keys. It is empty, or ends with a slash.
     pub(super) prefix: String,
     pub(super) credentials: Credentials,
 }
 
-impl Settings {
-    pub(super) fn new(location: &str, variable: &dyn Fn(&str) -> Option<String>) -> Result<Settings, SettingsError> {
+impl S3Settings {
+    pub(super) fn new(location: &str, variable: &dyn Fn(&str) -> Option<String>) -> Result<S3Settings, SettingsError> {
         let path = location.strip_prefix("s3://").ok_or(SettingsError::Location)?.trim_end_matches('/');
         let is_plain = |part: &str| {
             !matches!(part, "" | "." | "..")
@@ -68,7 +69,7 @@ impl Settings {
         let url = endpoint.parse().ok().filter(|_| !endpoint.contains(['@', '?', '#']));
         let bucket = url.and_then(|url| Bucket::new(url, style, name.to_owned(), region).ok());
         let bucket = bucket.ok_or(SettingsError::Endpoint)?;
-        Ok(Settings { bucket, prefix, credentials })
+        Ok(S3Settings { bucket, prefix, credentials })
     }
 }
 
@@ -79,7 +80,7 @@ mod tests {
     fn address(location: &str, variables: &[(&str, &str)]) -> Result<String, String> {
         let all = [variables, &[("AWS_ACCESS_KEY_ID", "id"), ("AWS_SECRET_ACCESS_KEY", "secret")]].concat();
         let variable = |name: &str| all.iter().find(|it| it.0 == name).map(|it| it.1.to_owned());
-        let settings = Settings::new(location, &variable).map_err(|error| error.to_string())?;
+        let settings = S3Settings::new(location, &variable).map_err(|error| error.to_string())?;
         Ok(format!("{}{}", settings.bucket.base_url(), settings.prefix))
     }
 

@@ -12,14 +12,14 @@ const KEY_CHARS_MIN: usize = 32;
 
 /// One key, with the public id by which an object names it.
 #[derive(Clone)]
-pub(crate) struct Key {
+pub(crate) struct SealingKey {
     pub(crate) id: [u8; 4],
     pub(crate) secret: [u8; 32],
 }
 
 /// The keys of a continuous backup. The first one seals new objects, and the others only open old ones.
 #[derive(Clone)]
-pub struct Keys(pub(crate) Vec<Key>);
+pub struct Keys(pub(crate) Vec<SealingKey>);
 
 impl Keys {
     /// Parses one key from each line, except from empty lines and those that start with `#`. A key is random text of at
@@ -44,7 +44,7 @@ impl Keys {
             }
             let derive = |purpose: &str| Sha256::new().chain_update(purpose).chain_update(line).finalize();
             let id = derive("conflux keep id\n")[..4].try_into().expect("the slice has four bytes");
-            keys.push(Key { id, secret: derive("conflux keep key\n").into() });
+            keys.push(SealingKey { id, secret: derive("conflux keep key\n").into() });
         }
         if keys.is_empty() { Err(format!("there is no key: {advice}")) } else { Ok(Keys(keys)) }
     }

@@ -61,13 +61,13 @@ impl Drop for Scratch {
 }
 
 /// Counts objects for a [`Progress`].
-pub(super) struct Counter<'a> {
+pub(super) struct ObjectCounter<'a> {
     pub(super) read: u64,
     pub(super) needed: u64,
     pub(super) progress: Progress<'a>,
 }
 
-impl Counter<'_> {
+impl ObjectCounter<'_> {
     fn count(&mut self) {
         self.read += 1;
         (self.progress)(self.read, self.needed);
@@ -75,16 +75,16 @@ impl Counter<'_> {
 }
 
 /// Reads the parts of a base as one stream, and retains the error that ends it.
-struct Parts<'a, 'b> {
+struct BaseReader<'a, 'b> {
     backup: &'a ContinuousBackup,
     base: &'a Base,
     next: u64,
     part: Cursor<Vec<u8>>,
-    counter: &'a mut Counter<'b>,
+    counter: &'a mut ObjectCounter<'b>,
     failed: Option<KeepError>,
 }
 
-impl Read for Parts<'_, '_> {
+impl Read for BaseReader<'_, '_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         if self.part.position() == self.part.get_ref().len() as u64 && self.next < self.base.parts {
             self.part = Cursor::default();
@@ -181,10 +181,10 @@ impl<C: Container> PastState<C> {
         base: &Base,
         container: &Arc<C>,
         scratch: &Arc<Scratch>,
-        counter: &mut Counter<'_>,
+        counter: &mut ObjectCounter<'_>,
     ) -> Result<PastState<C>, KeepError> {
         counter.needed += base.parts;
-        let mut parts = Parts { backup, base, next: 0, part: Cursor::default(), counter, failed: None };
+        let mut parts = BaseReader { backup, base, next: 0, part: Cursor::default(), counter, failed: None };
         let loaded = Self::load(&mut parts, base.place.index, container.clone(), scratch.0.cold());
         // If a part could not be fetched, an error of `load` is only the consequence.
         if let Some(error) = parts.failed {
@@ -228,7 +228,7 @@ impl<C: Container> PastState<C> {
         backup: &ContinuousBackup,
         chain: &[Batches],
         limit: AdvanceLimit,
-        counter: &mut Counter<'_>,
+        counter: &mut ObjectCounter<'_>,
     ) -> Result<bool, KeepError> {
         let needed = chain.partition_point(|object| object.first_time_ms <= limit.time_ms);
         counter.needed += needed as u64;
@@ -314,7 +314,7 @@ impl ContinuousBackup {
         let next_position = next_base.map(|next| next.place.key);
 
         let scratch = Scratch::open(scratch)?;
-        let mut counter = Counter { read: 0, needed: 0, progress };
+        let mut counter = ObjectCounter { read: 0, needed: 0, progress };
         let mut past = self.load_last_intact_base(&bases[..=chosen], &container, &scratch, &mut counter)?;
         let objects = self.batches_after(base.series, past.position(), next_position)?;
         let chain = names::chain(past.position(), &objects);
@@ -347,7 +347,7 @@ impl ContinuousBackup {
         bases: &[Base],
         container: &Arc<C>,
         scratch: &Arc<Scratch>,
-        counter: &mut Counter<'_>,
+        counter: &mut ObjectCounter<'_>,
     ) -> Result<PastState<C>, KeepError> {
         let mut position = bases.len() - 1;
         loop {

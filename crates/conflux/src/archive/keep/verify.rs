@@ -6,7 +6,7 @@ use conflux_core::{Container, Index};
 
 use crate::archive::keep::error::{KeepError, format_time};
 use crate::archive::keep::names::{self, Base};
-use crate::archive::keep::replay::{AdvanceLimit, Counter, PastState, Progress, Scratch};
+use crate::archive::keep::replay::{AdvanceLimit, ObjectCounter, PastState, Progress, Scratch};
 use crate::archive::keep::stream::ContinuousBackup;
 use crate::disk::Disk;
 
@@ -45,7 +45,7 @@ impl ContinuousBackup {
     ) -> Result<Verified<C>, KeepError> {
         let bases = self.bases_without_copies()?;
         let scratch = Scratch::open(scratch)?;
-        let mut counter = Counter { read: 0, needed: 0, progress };
+        let mut counter = ObjectCounter { read: 0, needed: 0, progress };
         let mut compared = Vec::new();
         let mut notes = Vec::new();
         let mut problems = Vec::new();
@@ -106,7 +106,7 @@ impl ContinuousBackup {
         past: &mut PastState<C>,
         base: &Base,
         until: Option<&Base>,
-        counter: &mut Counter<'_>,
+        counter: &mut ObjectCounter<'_>,
     ) -> Result<(), KeepError> {
         let until = until.map(|next| next.place.key);
         let mut objects = self.batches_after(base.series, past.position(), until)?;

@@ -17,7 +17,7 @@ use conflux_core::sleep::{ColdRows, Due, RowChange, RowsHead, Totals, entries};
 use conflux_core::{Index, RoomError, RoomName};
 
 pub(super) use self::tables::Tuning;
-use self::tables::{Fault, RowFile, Summary, Tables, guarded, take_bytes};
+use self::tables::{ColdFault, ColdSummary, ColdTables, RowFile, guarded, take_bytes};
 use super::files::{Files, LEFT_BYTES, Open};
 use crate::base::notice::Notice;
 
@@ -31,7 +31,8 @@ const FILL_BYTES: usize = 64 << 20;
 const SPACE_FACTOR: u64 = 3;
 const SPACE_STEP: u64 = 4 << 20;
 
-type Changes<'a> = &'a mut dyn Iterator<Item = Result<(RoomName, RowChange), Fault>>;
+/// The rows that a flush writes.
+type RowChanges<'a> = &'a mut dyn Iterator<Item = Result<(RoomName, RowChange), ColdFault>>;
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
@@ -42,10 +43,10 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 pub(crate) enum ColdError {
     /// The file must be repaired.
     #[error("{} is damaged: {source}", .file.display())]
-    Damaged { file: PathBuf, source: Fault },
+    Damaged { file: PathBuf, source: ColdFault },
     /// The file may be intact, so a later attempt may succeed.
     #[error("{}: {source}", .file.display())]
-    Failed { file: PathBuf, source: Fault },
+    Failed { file: PathBuf, source: ColdFault },
 }
 
 /// The file of a node's sleeping rooms. Its methods block.
@@ -59,7 +60,7 @@ pub struct ColdStore {
     /// Held while the file is written, opened or replaced. It says whether the file was opened, or found missing.
     writing: Mutex<bool>,
     /// The last commit, if there is a usable file.
-    latest: Mutex<Option<Arc<Tables>>>,
+    latest: Mutex<Option<Arc<ColdTables>>>,
     /// Whether an operation on `latest` has failed, so that the file must be opened again.
     has_failed: AtomicBool,
     is_closed: AtomicBool,
@@ -111,7 +112,11 @@ impl ColdStore {
     /// Returns the rooms as of the last flush. Does not block.
     pub(crate) fn view(self: &Arc<Self>) -> Option<Arc<dyn ColdRows>> {
         let tables = lock(&self.latest).clone()?;
-        Some(Arc::new(View { index: tables.summary.index, tables: Mutex::new(tables), store: Arc::downgrade(self) }))
+        Some(Arc::new(ColdView {
+            index: tables.summary.index,
+            tables: Mutex::new(tables),
+            store: Arc::downgrade(self),
+        }))
     }
 
     /// Opens the file, if that is necessary. [`flush`](Self::flush) reports a file that is needed and missing.
@@ -120,19 +125,19 @@ impl ColdStore {
     }
 
     /// Returns the last commit. After a failure, it opens the file again.
-    fn current(&self, is_opened: &mut bool) -> Result<Option<Arc<Tables>>, Fault> {
+    fn current(&self, is_opened: &mut bool) -> Result<Option<Arc<ColdTables>>, ColdFault> {
         self.check_open()?;
         if !*is_opened || self.has_failed.load(Ordering::Acquire) {
             lock(&self.latest).as_ref().inspect(|tables| tables.file.pages.shut());
             let opened = guarded(|| {
-                let tables = Tables::latest(RowFile::open(self.files.reopen(&self.path)?, self.tuning)?)?;
+                let tables = ColdTables::latest(RowFile::open(self.files.reopen(&self.path)?, self.tuning)?)?;
                 (tables.summary.disk == self.disk)
                     .then_some(tables)
-                    .ok_or(Fault::Damage("it belongs to another data directory".into()))
+                    .ok_or(ColdFault::Damage("it belongs to another data directory".into()))
             });
             *lock(&self.latest) = match opened {
                 Ok(tables) => Some(tables),
-                Err(Fault::Damage(_)) => None,
+                Err(ColdFault::Damage(_)) => None,
                 Err(other) => return Err(other),
             };
             *is_opened = true;
@@ -145,14 +150,14 @@ impl ColdStore {
         self.path.parent().expect("the file is in a data directory")
     }
 
-    fn check_open(&self) -> Result<(), Fault> {
-        if self.is_closed.load(Ordering::Acquire) { Err(Fault::Other("the disk is closed".into())) } else { Ok(()) }
+    fn check_open(&self) -> Result<(), ColdFault> {
+        if self.is_closed.load(Ordering::Acquire) { Err(ColdFault::Other("the disk is closed".into())) } else { Ok(()) }
     }
 
     /// Adds the file's path to a fault, and records it if it is damage.
-    fn report(&self, source: Fault) -> ColdError {
+    fn report(&self, source: ColdFault) -> ColdError {
         let file = self.path.clone();
-        if !matches!(source, Fault::Damage(_)) {
+        if !matches!(source, ColdFault::Damage(_)) {
             return ColdError::Failed { file, source };
         }
         let error = ColdError::Damaged { file, source };
@@ -166,7 +171,7 @@ impl ColdStore {
     /// node's state starts from that snapshot, so that a later file is of no use.
     pub(crate) fn flush(&self, head: &RowsHead, rows: &mut dyn Read, is_base: bool) -> Result<(), ColdError> {
         let mut changes =
-            entries(rows, head.length).map(|entry| entry.map_err(|error| Fault::Other(error.to_string())));
+            entries(rows, head.length).map(|entry| entry.map_err(|error| ColdFault::Other(error.to_string())));
         let flushed = self.try_flush(head, &mut changes, is_base).map_err(|fault| self.report(fault));
         // Damage has a notice of its own.
         let notice = match &flushed {
@@ -183,20 +188,20 @@ impl ColdStore {
         flushed
     }
 
-    fn try_flush(&self, head: &RowsHead, changes: Changes<'_>, is_base: bool) -> Result<(), Fault> {
+    fn try_flush(&self, head: &RowsHead, changes: RowChanges<'_>, is_base: bool) -> Result<(), ColdFault> {
         let mut writing = lock(&self.writing);
         let is_copy = head.since == Index(0) && self.damage.get().is_some();
         let check =
-            |totals: Totals, what: &str| (totals == head.totals).then_some(()).ok_or(Fault::Damage(what.into()));
+            |totals: Totals, what: &str| (totals == head.totals).then_some(()).ok_or(ColdFault::Damage(what.into()));
         let problem = match self.current(&mut writing)?.filter(|_| !is_copy).map(|it| (it.summary, it.file.clone())) {
             Some((summary, _)) if summary.index > head.index && !is_base => return Ok(()),
             Some((summary, _)) if (summary.index, summary.totals) == (head.index, head.totals) => return Ok(()),
             Some((summary, file)) if head.since > Index(0) && (head.since..head.index).contains(&summary.index) => {
-                let mut next = Summary { index: head.index, ..summary };
+                let mut next = ColdSummary { index: head.index, ..summary };
                 let committed = guarded(|| {
                     let check = |totals| check(totals, "its rooms are not those that the log has put to sleep");
                     file.commit(&mut next, &mut self.with_space(changes), check)?;
-                    Tables::latest(file)
+                    ColdTables::latest(file)
                 });
                 *lock(&self.latest) = Some(committed.inspect_err(|_| self.has_failed.store(true, Ordering::Release))?);
                 return Ok(());
@@ -207,7 +212,7 @@ impl ColdStore {
             None => "it is missing or unreadable".into(),
         };
         // The changes may happen to be all rooms.
-        let summary = Summary { disk: self.disk, index: head.index, horizon: head.index, ..Summary::default() };
+        let summary = ColdSummary { disk: self.disk, index: head.index, horizon: head.index, ..ColdSummary::default() };
         let replaced = self.replace(summary, changes, |totals| check(totals, &problem));
         match &replaced {
             Ok(()) if self.damage.set(None) => {
@@ -215,14 +220,14 @@ impl ColdStore {
                 tracing::info!(target: "conflux::sleep", "{} is repaired", self.path.display())
             }
             Ok(()) => {}
-            Err(Fault::Damage(_)) => drop(lock(&self.latest).take()),
-            Err(Fault::Other(_)) => {}
+            Err(ColdFault::Damage(_)) => drop(lock(&self.latest).take()),
+            Err(ColdFault::Other(_)) => {}
         }
         replaced
     }
 
     /// Fails the changes when the disk is nearly full or closed.
-    fn with_space(&self, changes: Changes<'_>) -> impl Iterator<Item = Result<(RoomName, RowChange), Fault>> {
+    fn with_space(&self, changes: RowChanges<'_>) -> impl Iterator<Item = Result<(RoomName, RowChange), ColdFault>> {
         let mut allowed = 0;
         changes.map(move |change| {
             // Each change copies at least one page.
@@ -233,7 +238,7 @@ impl ColdStore {
                 let free = self.files.room(self.directory())?.unwrap_or(u64::MAX);
                 allowed = (free.saturating_sub(LEFT_BYTES) / SPACE_FACTOR).min(SPACE_STEP);
                 if allowed < bytes {
-                    return Err(Fault::Other(format!("the disk has only {free} free bytes")));
+                    return Err(ColdFault::Other(format!("the disk has only {free} free bytes")));
                 }
             }
             allowed -= bytes;
@@ -244,19 +249,19 @@ impl ColdStore {
     /// Writes a new file with the given rows, and puts it in place if `check` accepts their totals.
     fn replace(
         &self,
-        mut summary: Summary,
-        rows: Changes<'_>,
-        check: impl FnOnce(Totals) -> Result<(), Fault>,
-    ) -> Result<(), Fault> {
+        mut summary: ColdSummary,
+        rows: RowChanges<'_>,
+        check: impl FnOnce(Totals) -> Result<(), ColdFault>,
+    ) -> Result<(), ColdFault> {
         let ColdStore { files, temporary, .. } = self;
         let written = guarded(|| {
             let created = files.open(temporary, Open::Create).and_then(|_| files.reopen(temporary));
-            let file = RowFile::open(created.map_err(|it| Fault::Other(it.to_string()))?, self.tuning)?;
+            let file = RowFile::open(created.map_err(|it| ColdFault::Other(it.to_string()))?, self.tuning)?;
             let mut rows = self.with_space(rows).peekable();
             loop {
                 file.commit(&mut summary, &mut take_bytes(&mut rows, FILL_BYTES, 64), |_| Ok(()))?;
                 if rows.peek().is_none() {
-                    return check(summary.totals).and_then(|()| Tables::latest(file));
+                    return check(summary.totals).and_then(|()| ColdTables::latest(file));
                 }
             }
         });
@@ -265,7 +270,7 @@ impl ColdStore {
         let placed = files.rename(temporary, &self.path).and_then(|()| files.sync_directory(self.directory()));
         // After an error, either file may have the name.
         self.has_failed.store(placed.is_err(), Ordering::Release);
-        placed.map_err(|error| Fault::Other(error.to_string()))?;
+        placed.map_err(|error| ColdFault::Other(error.to_string()))?;
         *lock(&self.latest) = Some(tables);
         Ok(())
     }
@@ -275,13 +280,14 @@ impl ColdStore {
         let mut writing = lock(&self.writing);
         let rewritten = self.current(&mut writing).and_then(|tables| match tables {
             Some(tables) if tables.summary.purged_before < before_ms => {
-                let Summary { disk, index, totals, .. } = tables.summary;
-                let summary = Summary { disk, index, horizon: index, purged_before: before_ms, ..Summary::default() };
-                let check = |sum| (sum == totals).then_some(()).ok_or(Fault::Damage("rooms are missing".into()));
+                let ColdSummary { disk, index, totals, .. } = tables.summary;
+                let summary =
+                    ColdSummary { disk, index, horizon: index, purged_before: before_ms, ..ColdSummary::default() };
+                let check = |sum| (sum == totals).then_some(()).ok_or(ColdFault::Damage("rooms are missing".into()));
                 let replaced = guarded(|| self.replace(summary, &mut tables.rows_from("")?, check));
                 replaced.inspect_err(|_| self.has_failed.store(true, Ordering::Release))
             }
-            None if self.damage.get().is_some() => Err(Fault::Other("it must be repaired first".into())),
+            None if self.damage.get().is_some() => Err(ColdFault::Other("it must be repaired first".into())),
             _ => Ok(()),
         });
         rewritten.map_err(|fault| self.report(fault))
@@ -289,15 +295,15 @@ impl ColdStore {
 }
 
 /// The rooms as of one flush.
-struct View {
+struct ColdView {
     index: Index,
-    tables: Mutex<Arc<Tables>>,
+    tables: Mutex<Arc<ColdTables>>,
     store: Weak<ColdStore>,
 }
 
-impl View {
+impl ColdView {
     /// Runs `read`. After a failure, it continues with the reopened file, if that still has this index.
-    fn read<T>(&self, read: impl FnOnce(&Tables) -> Result<T, Fault>) -> Result<T, RoomError> {
+    fn read<T>(&self, read: impl FnOnce(&ColdTables) -> Result<T, ColdFault>) -> Result<T, RoomError> {
         let store = self.store.upgrade().ok_or_else(|| RoomError("the disk is closed".into()))?;
         if store.has_failed.load(Ordering::Acquire) {
             store.open();
@@ -321,9 +327,9 @@ impl View {
 }
 
 fn visit_all<K, V>(
-    items: impl Iterator<Item = Result<(K, V), Fault>>,
+    items: impl Iterator<Item = Result<(K, V), ColdFault>>,
     visit: &mut dyn FnMut(K, V) -> bool,
-) -> Result<(), Fault> {
+) -> Result<(), ColdFault> {
     for item in items {
         let (key, value) = item?;
         if !visit(key, value) {
@@ -333,7 +339,7 @@ fn visit_all<K, V>(
     Ok(())
 }
 
-impl ColdRows for View {
+impl ColdRows for ColdView {
     fn index(&self) -> Index {
         self.index
     }

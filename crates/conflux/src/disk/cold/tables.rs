@@ -51,7 +51,8 @@ impl Tuning {
     pub(crate) const SIMULATED: Tuning = Tuning { part_bytes: 48 << 10, readers: 0 };
 }
 
-type Change = (RoomName, RowChange);
+/// A room, and the change of its row.
+type NamedRowChange = (RoomName, RowChange);
 
 /// The table of changes keeps about this many names. A follower that has missed more receives all rooms.
 const CHANGED_NAMES_MAX: u64 = 1_000_000;
@@ -59,7 +60,7 @@ const NAMES_BYTES: usize = 60_000;
 
 /// The reason why an operation on the file failed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Fault {
+pub(crate) enum ColdFault {
     /// The file does not hold what was written.
     #[error("{0}")]
     Damage(String),
@@ -67,38 +68,38 @@ pub(crate) enum Fault {
     Other(String),
 }
 
-impl From<redb::Error> for Fault {
-    fn from(error: redb::Error) -> Fault {
+impl From<redb::Error> for ColdFault {
+    fn from(error: redb::Error) -> ColdFault {
         match error {
             redb::Error::Io(error) => error.into(),
             // These describe this process. Every other error describes the file, such as its version or a table's type.
             redb::Error::PreviousIo | redb::Error::DatabaseClosed | redb::Error::LockPoisoned(_) => {
-                Fault::Other(error.to_string())
+                ColdFault::Other(error.to_string())
             }
-            other => Fault::Damage(other.to_string()),
+            other => ColdFault::Damage(other.to_string()),
         }
     }
 }
 
-impl From<io::Error> for Fault {
-    fn from(error: io::Error) -> Fault {
+impl From<io::Error> for ColdFault {
+    fn from(error: io::Error) -> ColdFault {
         match error.kind() {
-            io::ErrorKind::InvalidData | io::ErrorKind::NotFound => Fault::Damage(error.to_string()),
-            _ => Fault::Other(error.to_string()),
+            io::ErrorKind::InvalidData | io::ErrorKind::NotFound => ColdFault::Damage(error.to_string()),
+            _ => ColdFault::Other(error.to_string()),
         }
     }
 }
 
-impl From<CodecError> for Fault {
-    fn from(error: CodecError) -> Fault {
-        Fault::Damage(error.to_string())
+impl From<CodecError> for ColdFault {
+    fn from(error: CodecError) -> ColdFault {
+        ColdFault::Damage(error.to_string())
     }
 }
 
 macro_rules! convert_redb_errors {
     ($($error:ident),+) => {$(
-        impl From<redb::$error> for Fault {
-            fn from(error: redb::$error) -> Fault {
+        impl From<redb::$error> for ColdFault {
+            fn from(error: redb::$error) -> ColdFault {
                 redb::Error::from(error).into()
             }
         }
@@ -107,12 +108,13 @@ macro_rules! convert_redb_errors {
 convert_redb_errors!(CommitError, DatabaseError, SetDurabilityError, StorageError, TableError, TransactionError);
 
 /// Runs `work`, and turns a panic into a fault, because redb asserts some properties of its file.
-pub(super) fn guarded<T>(work: impl FnOnce() -> Result<T, Fault>) -> Result<T, Fault> {
-    panics::caught("redb", work).unwrap_or_else(|failure| Err(Fault::Damage(failure.to_string())))
+pub(super) fn guarded<T>(work: impl FnOnce() -> Result<T, ColdFault>) -> Result<T, ColdFault> {
+    panics::caught("redb", work).unwrap_or_else(|failure| Err(ColdFault::Damage(failure.to_string())))
 }
 
+/// The metadata of the file, which each commit writes.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Summary {
+pub(super) struct ColdSummary {
     pub(super) disk: u128,
     pub(super) index: Index,
     pub(super) totals: Totals,
@@ -124,7 +126,7 @@ pub(super) struct Summary {
     pub(super) purged_before: u64,
 }
 
-impl Summary {
+impl ColdSummary {
     fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         bytes.put_digest(Digest(self.disk));
@@ -135,11 +137,11 @@ impl Summary {
         bytes
     }
 
-    fn decode(reader: &mut Reader<'_>) -> Result<Summary, CodecError> {
+    fn decode(reader: &mut Reader<'_>) -> Result<ColdSummary, CodecError> {
         let disk = reader.digest("a disk's id")?.0;
         let totals = Totals::decode(reader)?;
         let mut next = || reader.u64("the summary");
-        Ok(Summary {
+        Ok(ColdSummary {
             disk,
             totals,
             index: Index(next()?),
@@ -167,20 +169,20 @@ fn timer_key<'a>(row: &Row, room: &'a str) -> Option<(u8, u64, &'a str)> {
     row.alarms.timer.map(|due| (due.clock as u8, due.at_ms, room))
 }
 
-fn name_of(text: &str) -> Result<RoomName, Fault> {
-    RoomName::new(text).map_err(|error| Fault::Damage(error.to_string()))
+fn name_of(text: &str) -> Result<RoomName, ColdFault> {
+    RoomName::new(text).map_err(|error| ColdFault::Damage(error.to_string()))
 }
 
 fn row_of(
     entry: redb::Result<(AccessGuard<'_, &'static str>, AccessGuard<'_, &'static [u8]>)>,
-) -> Result<Change, Fault> {
+) -> Result<NamedRowChange, ColdFault> {
     let (room, bytes) = entry?;
     Ok((name_of(room.value())?, RowChange::decode(bytes.value())?))
 }
 
 impl RowFile {
     /// Opens a file, or initializes an empty one.
-    pub(super) fn open(handle: Arc<dyn FileHandle>, tuning: Tuning) -> Result<Arc<RowFile>, Fault> {
+    pub(super) fn open(handle: Arc<dyn FileHandle>, tuning: Tuning) -> Result<Arc<RowFile>, ColdFault> {
         let pages = Pages::new(handle)?;
         let database = redb::Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(pages.clone())?;
         Ok(Arc::new(RowFile { pages, database, tuning }))
@@ -192,10 +194,10 @@ impl RowFile {
     /// After an error, the file must be opened again, which discards the parts that were applied.
     pub(super) fn commit(
         &self,
-        summary: &mut Summary,
-        changes: &mut dyn Iterator<Item = Result<Change, Fault>>,
-        check: impl FnOnce(Totals) -> Result<(), Fault>,
-    ) -> Result<(), Fault> {
+        summary: &mut ColdSummary,
+        changes: &mut dyn Iterator<Item = Result<NamedRowChange, ColdFault>>,
+        check: impl FnOnce(Totals) -> Result<(), ColdFault>,
+    ) -> Result<(), ColdFault> {
         let mut changes = changes.peekable();
         let mut names = vec![Vec::new()];
         let mut transaction = loop {
@@ -228,7 +230,7 @@ impl RowFile {
 
     /// Reads the pages that `part` changes into the cache.
     #[expect(clippy::disallowed_methods, reason = "simulated files have no readers")]
-    fn read_ahead(&self, part: &[Change]) -> Result<(), Fault> {
+    fn read_ahead(&self, part: &[NamedRowChange]) -> Result<(), ColdFault> {
         let readers = self.tuning.readers.min(part.len() / READER_CHANGES);
         if readers < 2 {
             return Ok(());
@@ -237,24 +239,25 @@ impl RowFile {
             Err(redb::TableError::TableDoesNotExist(_)) => return Ok(()),
             rows => rows?,
         };
-        let read =
-            |share: &[Change]| guarded(|| share.iter().try_for_each(|(room, _)| Ok(rows.get(&**room).map(drop)?)));
+        let read = |share: &[NamedRowChange]| {
+            guarded(|| share.iter().try_for_each(|(room, _)| Ok(rows.get(&**room).map(drop)?)))
+        };
         std::thread::scope(|scope| {
             let spawn = |share| std::thread::Builder::new().spawn_scoped(scope, move || read(share)).ok();
             let threads = Vec::from_iter(part.chunks(part.len().div_ceil(readers)).filter_map(spawn));
             let faults = threads.into_iter().filter_map(|thread| thread.join().ok()?.err());
             // After one read has failed, redb fails the others without the cause.
-            faults.max_by_key(|fault| matches!(fault, Fault::Damage(_))).map_or(Ok(()), Err)
+            faults.max_by_key(|fault| matches!(fault, ColdFault::Damage(_))).map_or(Ok(()), Err)
         })
     }
 }
 
 /// Returns the next changes, up to `bytes_max`. Each counts as its row's size plus `overhead`.
 pub(super) fn take_bytes(
-    changes: &mut Peekable<impl Iterator<Item = Result<Change, Fault>>>,
+    changes: &mut Peekable<impl Iterator<Item = Result<NamedRowChange, ColdFault>>>,
     bytes_max: usize,
     overhead: usize,
-) -> impl Iterator<Item = Result<Change, Fault>> {
+) -> impl Iterator<Item = Result<NamedRowChange, ColdFault>> {
     let mut bytes = 0;
     std::iter::from_fn(move || {
         let next = changes.next_if(|_| bytes < bytes_max)?;
@@ -264,7 +267,7 @@ pub(super) fn take_bytes(
 }
 
 /// Changes rows and their timers.
-fn apply(transaction: &WriteTransaction, changes: &[Change], totals: &mut Totals) -> Result<(), Fault> {
+fn apply(transaction: &WriteTransaction, changes: &[NamedRowChange], totals: &mut Totals) -> Result<(), ColdFault> {
     let mut rows = transaction.open_table(ROWS)?;
     let mut timers = transaction.open_table(TIMERS)?;
     let mut bytes = Vec::new();
@@ -286,7 +289,7 @@ fn apply(transaction: &WriteTransaction, changes: &[Change], totals: &mut Totals
 }
 
 /// Adds lists of names to the table of changes, and removes the oldest ones.
-fn record_names(transaction: &WriteTransaction, names: &[Vec<u8>], summary: &mut Summary) -> Result<(), Fault> {
+fn record_names(transaction: &WriteTransaction, names: &[Vec<u8>], summary: &mut ColdSummary) -> Result<(), ColdFault> {
     let mut log = transaction.open_table(CHANGES)?;
     for (number, names) in (0..).zip(names).filter(|(_, names)| !names.is_empty()) {
         log.insert((summary.index.0, number), &**names)?;
@@ -306,40 +309,40 @@ fn read_names(bytes: &[u8]) -> Result<Vec<RoomName>, CodecError> {
 }
 
 /// The tables as of one commit. While this value exists, redb reuses none of their pages.
-pub(super) struct Tables {
-    pub(super) summary: Summary,
+pub(super) struct ColdTables {
+    pub(super) summary: ColdSummary,
     rows: ReadOnlyTable<&'static str, &'static [u8]>,
     timers: ReadOnlyTable<TimerKey, ()>,
     changes: ReadOnlyTable<(u64, u64), &'static [u8]>,
     pub(super) file: Arc<RowFile>,
 }
 
-impl Tables {
-    pub(super) fn latest(file: Arc<RowFile>) -> Result<Arc<Tables>, Fault> {
+impl ColdTables {
+    pub(super) fn latest(file: Arc<RowFile>) -> Result<Arc<ColdTables>, ColdFault> {
         let transaction = file.database.begin_read()?;
         let summary = transaction.open_table(SUMMARY)?;
-        let bytes = summary.get(())?.ok_or_else(|| Fault::Damage("it has no summary".into()))?;
-        let summary = Summary::decode(&mut Reader::new(bytes.value()))?;
+        let bytes = summary.get(())?.ok_or_else(|| ColdFault::Damage("it has no summary".into()))?;
+        let summary = ColdSummary::decode(&mut Reader::new(bytes.value()))?;
         let rows = transaction.open_table(ROWS)?;
         let timers = transaction.open_table(TIMERS)?;
-        Ok(Arc::new(Tables { summary, rows, timers, changes: transaction.open_table(CHANGES)?, file }))
+        Ok(Arc::new(ColdTables { summary, rows, timers, changes: transaction.open_table(CHANGES)?, file }))
     }
 
-    pub(super) fn get(&self, room: &str) -> Result<Option<RowChange>, Fault> {
+    pub(super) fn get(&self, room: &str) -> Result<Option<RowChange>, ColdFault> {
         Ok(self.rows.get(room)?.map(|bytes| RowChange::decode(bytes.value())).transpose()?)
     }
 
     pub(super) fn rows_from(
         &self,
         from: &str,
-    ) -> Result<impl Iterator<Item = Result<(RoomName, RowChange), Fault>>, Fault> {
+    ) -> Result<impl Iterator<Item = Result<(RoomName, RowChange), ColdFault>>, ColdFault> {
         Ok(self.rows.range(from..)?.map(row_of))
     }
 
     pub(super) fn rows_before(
         &self,
         end: Option<&str>,
-    ) -> Result<impl Iterator<Item = Result<(RoomName, RowChange), Fault>>, Fault> {
+    ) -> Result<impl Iterator<Item = Result<(RoomName, RowChange), ColdFault>>, ColdFault> {
         Ok(match end {
             Some(end) => self.rows.range(..end)?,
             None => self.rows.range(..)?,
@@ -351,7 +354,7 @@ impl Tables {
     pub(super) fn timers_from(
         &self,
         (due, room): (Due, &str),
-    ) -> Result<impl Iterator<Item = Result<(Due, RoomName), Fault>>, Fault> {
+    ) -> Result<impl Iterator<Item = Result<(Due, RoomName), ColdFault>>, ColdFault> {
         Ok(self.timers.range((due.clock as u8, due.at_ms, room)..)?.map(|entry| {
             let key = entry?.0;
             let (clock, at_ms, room) = key.value();
@@ -360,7 +363,7 @@ impl Tables {
         }))
     }
 
-    pub(super) fn changed_since(&self, since: Index) -> Result<Option<Vec<RoomName>>, Fault> {
+    pub(super) fn changed_since(&self, since: Index) -> Result<Option<Vec<RoomName>>, ColdFault> {
         if since < self.summary.horizon {
             return Ok(None);
         }

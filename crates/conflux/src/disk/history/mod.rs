@@ -44,7 +44,8 @@ const RESERVE_BYTES: u64 = 256 << 20;
 type Save = Box<dyn FnOnce(&mut dyn Write) -> Result<(), PayloadError> + Send>;
 type Encode = Box<dyn FnOnce(&mut Vec<u8>) -> Result<(), PayloadError> + Send>;
 
-enum Job {
+/// A request to the thread that writes the segments.
+enum HistoryJob {
     Start(Head, Option<Arc<[u8]>>, Save),
     Append(HistoryPoint, usize, Encode),
     Flush(bool, Sender<()>),
@@ -73,7 +74,7 @@ pub(crate) struct ForgetHistoryError {
 }
 
 /// The part that the writer shares with the node.
-struct Shared {
+struct SharedHistory {
     directory: PathBuf,
     limit: HistoryLimit,
     segments: Mutex<Vec<Segment>>,
@@ -90,7 +91,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Shared {
+impl SharedHistory {
     fn file(&self, number: u64) -> PathBuf {
         self.directory.join(format!("{PREFIX}{number:016}"))
     }
@@ -108,8 +109,8 @@ impl Shared {
 
 /// An open history directory.
 pub(crate) struct HistoryFiles {
-    shared: Arc<Shared>,
-    jobs: Sender<Job>,
+    shared: Arc<SharedHistory>,
+    jobs: Sender<HistoryJob>,
     writer: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -119,7 +120,7 @@ impl HistoryFiles {
         RealFiles.create_directory(directory).map_err(DiskError::io("create", directory))?;
         let locked = RealFiles.lock(&directory.join("lock")).map_err(DiskError::io("lock", directory))?;
         let locked = locked.ok_or_else(|| DiskError::InUse { disk: directory.into(), by: String::new() })?;
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(SharedHistory {
             directory: directory.into(),
             limit,
             segments: Mutex::default(),
@@ -129,7 +130,7 @@ impl HistoryFiles {
             queued_bytes: AtomicUsize::new(0),
             queued_states: AtomicUsize::new(0),
         });
-        let mut writer = Writer { shared: shared.clone(), clock, newest: None, last_number: 0, _locked: locked };
+        let mut writer = HistoryWriter { shared: shared.clone(), clock, newest: None, last_number: 0, _locked: locked };
         let batch_bytes = writer.load().map_err(DiskError::io("read", directory))?;
         let (jobs, received) = mpsc::channel();
         #[expect(clippy::disallowed_methods, reason = "it writes real files, which no simulation has")]
@@ -165,7 +166,7 @@ impl HistoryFiles {
 
     /// Returns whether the queue can take another batch and, with `needs_state`, another state.
     pub(crate) fn has_capacity(&self, needs_state: bool) -> bool {
-        let Shared { queued_bytes, queued_states, .. } = &*self.shared;
+        let SharedHistory { queued_bytes, queued_states, .. } = &*self.shared;
         let has_capacity = queued_bytes.load(Ordering::Relaxed) < QUEUED_BYTES_MAX
             && (!needs_state || queued_states.load(Ordering::Relaxed) < QUEUED_STATES_MAX);
         if !has_capacity {
@@ -183,20 +184,20 @@ impl HistoryFiles {
     pub(crate) fn start(&self, head: Head, edition: Option<Arc<[u8]>>, save: Save) {
         self.shared.queued_states.fetch_add(1, Ordering::Relaxed);
         self.shared.is_broken.store(false, Ordering::Relaxed);
-        let _ = self.jobs.send(Job::Start(head, edition, save));
+        let _ = self.jobs.send(HistoryJob::Start(head, edition, save));
     }
 
     /// Queues a batch of about `bytes` bytes. Never blocks.
     pub(crate) fn append(&self, place: HistoryPoint, bytes: usize, encode: Encode) {
         self.shared.queued_bytes.fetch_add(bytes, Ordering::Relaxed);
-        let _ = self.jobs.send(Job::Append(place, bytes, encode));
+        let _ = self.jobs.send(HistoryJob::Append(place, bytes, encode));
     }
 
     /// Makes everything that was queued visible to readers and, with `sync`, durable. Returns a function that waits for
     /// that, with a timeout.
     pub(crate) fn flush(&self, sync: bool) -> impl FnOnce() + Send + Sync + use<> {
         let (done, flushed) = mpsc::channel();
-        let _ = self.jobs.send(Job::Flush(sync, done));
+        let _ = self.jobs.send(HistoryJob::Flush(sync, done));
         if let Some(writer) = lock(&self.writer).as_ref() {
             writer.thread().unpark();
         }
@@ -209,7 +210,7 @@ impl HistoryFiles {
     /// Removes the segments that have started before `before_ms`, once everything that was queued is written. Blocks.
     pub(crate) fn forget_before(&self, lineage: Lineage, before_ms: u64) -> Result<(), ForgetHistoryError> {
         let (done, forgotten) = mpsc::channel();
-        let _ = self.jobs.send(Job::Forget(lineage, before_ms, done));
+        let _ = self.jobs.send(HistoryJob::Forget(lineage, before_ms, done));
         if let Some(writer) = lock(&self.writer).as_ref() {
             writer.thread().unpark();
         }
@@ -219,7 +220,7 @@ impl HistoryFiles {
 
     /// Writes everything that was queued, and releases the directory. Blocks.
     pub(crate) fn close(&self) {
-        let _ = self.jobs.send(Job::Close);
+        let _ = self.jobs.send(HistoryJob::Close);
         let writer = lock(&self.writer).take();
         if let Some(writer) = writer {
             writer.thread().unpark();
@@ -249,8 +250,9 @@ impl HistoryFiles {
     }
 }
 
-struct Writer {
-    shared: Arc<Shared>,
+/// The state of the thread that writes the segments.
+struct HistoryWriter {
+    shared: Arc<SharedHistory>,
     clock: WallClock,
     /// The segment that takes batches, including those that are still buffered.
     newest: Option<(Segment, BufWriter<File>)>,
@@ -259,7 +261,7 @@ struct Writer {
     _locked: Exclusive,
 }
 
-impl Writer {
+impl HistoryWriter {
     /// Lists the segments, and reopens the newest one after its last whole batch. Returns the size of its batches.
     fn load(&mut self) -> io::Result<u64> {
         let shared = &self.shared;
@@ -312,29 +314,31 @@ impl Writer {
         Ok(batch_bytes)
     }
 
-    fn run(mut self, jobs: &Receiver<Job>) {
+    fn run(mut self, jobs: &Receiver<HistoryJob>) {
         loop {
             let first = match jobs.recv_timeout(IDLE_PAUSE) {
-                Err(RecvTimeoutError::Disconnected) => Some(Job::Close),
+                Err(RecvTimeoutError::Disconnected) => Some(HistoryJob::Close),
                 first => first.ok(),
             };
             for job in first.into_iter().chain(jobs.try_iter()) {
                 match job {
-                    Job::Start(head, edition, save) => {
+                    HistoryJob::Start(head, edition, save) => {
                         self.attempt(|writer| writer.start(head, edition.as_deref().unwrap_or_default(), save));
                         self.shared.queued_states.fetch_sub(1, Ordering::Relaxed);
                         self.trim();
                     }
-                    Job::Append(place, bytes, encode) => {
+                    HistoryJob::Append(place, bytes, encode) => {
                         self.attempt(|writer| writer.append(place, encode));
                         self.shared.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
                     }
-                    Job::Flush(sync, done) => {
+                    HistoryJob::Flush(sync, done) => {
                         self.attempt(|writer| writer.publish(sync));
                         let _ = done.send(());
                     }
-                    Job::Forget(lineage, before_ms, done) => drop(done.send(self.forget_before(lineage, before_ms))),
-                    Job::Close => return self.attempt(|writer| writer.publish(true)),
+                    HistoryJob::Forget(lineage, before_ms, done) => {
+                        drop(done.send(self.forget_before(lineage, before_ms)))
+                    }
+                    HistoryJob::Close => return self.attempt(|writer| writer.publish(true)),
                 }
             }
             self.attempt(|writer| writer.publish(false));
@@ -345,7 +349,7 @@ impl Writer {
     }
 
     /// Runs `work`. After an error or a panic in the user's `Serialize`, batches are dropped until a new segment starts.
-    fn attempt(&mut self, work: impl FnOnce(&mut Writer) -> io::Result<()>) {
+    fn attempt(&mut self, work: impl FnOnce(&mut HistoryWriter) -> io::Result<()>) {
         let done = conflux_core::panics::caught("saving", || work(self)).map_err(io::Error::other).flatten();
         if let Err(error) = done {
             self.newest = None;

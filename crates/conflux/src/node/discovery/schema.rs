@@ -30,22 +30,23 @@ const UNKNOWN: u32 = 1;
 
 /// The structure of this node's container types, and the peers whose types are known to differ.
 pub(crate) struct Shapes {
-    mine: Marked,
+    mine: MarkedShape,
     /// The type structure of the container's other version, if the program has two.
-    other: Option<Marked>,
+    other: Option<MarkedShape>,
     unlike: Mutex<LiteMap<NodeName, Unlike>>,
 }
 
-pub(crate) struct Marked {
+/// The shape of one version's types, and the mark by which messages name it.
+pub(crate) struct MarkedShape {
     version: u32,
     pub(crate) shape: Shape,
     pub(crate) mark: u32,
 }
 
-impl Marked {
-    fn of<C: Container>(container: &C) -> Marked {
+impl MarkedShape {
+    fn of<C: Container>(container: &C) -> MarkedShape {
         let shape = container.runtime().shape();
-        Marked { version: container.version(), mark: shape.mark().max(UNKNOWN), shape }
+        MarkedShape { version: container.version(), mark: shape.mark().max(UNKNOWN), shape }
     }
 }
 
@@ -58,13 +59,13 @@ struct Unlike {
 
 impl Shapes {
     pub(crate) fn of<C: Container>(container: &C) -> Shapes {
-        let mine = Marked::of(container);
-        let other = container.other_version().map(|other| Marked::of(&other));
+        let mine = MarkedShape::of(container);
+        let other = container.other_version().map(|other| MarkedShape::of(&other));
         Shapes { mine, other, unlike: Mutex::default() }
     }
 
     /// Returns the type structure and its hash for the given container version.
-    pub(crate) fn of_version(&self, version: u32) -> &Marked {
+    pub(crate) fn of_version(&self, version: u32) -> &MarkedShape {
         self.other.as_ref().filter(|other| other.version == version).unwrap_or(&self.mine)
     }
 

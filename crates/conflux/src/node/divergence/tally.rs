@@ -31,7 +31,7 @@ const SILENT_DIGESTS: u32 = 4;
 
 #[derive(Default)]
 pub(crate) struct Comparison {
-    known: Mutex<Known>,
+    known: Mutex<KnownDigests>,
     /// Notified when a member reports a digest.
     pub(crate) wake: Notify,
     /// Set while a past state is rebuilt for another member. Only one such request runs at a time.
@@ -44,8 +44,9 @@ pub(crate) struct Comparison {
     pub(crate) reshaped: AtomicBool,
 }
 
+/// The digests of this replica and of the other voters.
 #[derive(Default)]
-pub(crate) struct Known {
+pub(crate) struct KnownDigests {
     pub(crate) mine: VecDeque<(Checkpoint, Digest)>,
     /// How often the state had been replaced as a whole when the digests in `mine` were computed: see
     /// [`Sample::resets`].
@@ -106,12 +107,12 @@ impl Comparison {
         self.wanted.store(false, Ordering::Relaxed);
     }
 
-    pub(crate) fn lock(&self) -> std::sync::MutexGuard<'_, Known> {
+    pub(crate) fn lock(&self) -> std::sync::MutexGuard<'_, KnownDigests> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Known {
+impl KnownDigests {
     pub(crate) fn replaced(&mut self, resets: u64) {
         if self.resets != resets {
             self.mine.clear();
@@ -206,7 +207,7 @@ mod tests {
 
     /// Returns the finding of `a`, whose digest is 1, given the others' digests.
     fn judged(reported: &[(&str, u128)], voters: &[&str]) -> Finding {
-        let mut known = Known::default();
+        let mut known = KnownDigests::default();
         for (name, digest) in reported {
             keep(known.others.entry(member(name)).or_default(), place(1), Digest(*digest));
         }
@@ -237,14 +238,14 @@ mod tests {
     async fn after_a_change_of_shape_the_leader_counts_only_without_a_majority() {
         let [a, b, c] = ["a", "b", "c"].map(member);
         let voters = BTreeSet::from([a.clone(), b.clone(), c.clone()]);
-        let report = |known: &mut Known, from: &Member, digest| {
+        let report = |known: &mut KnownDigests, from: &Member, digest| {
             keep(known.others.entry(from.clone()).or_default(), place(1), Digest(digest));
         };
         // This node is `a` with digest 1, and hears from the leader first.
-        let judge = |known: &mut Known| known.judge_reshaped(place(1), Digest(1), &a, &voters, Some(&b));
+        let judge = |known: &mut KnownDigests| known.judge_reshaped(place(1), Digest(1), &a, &voters, Some(&b));
         let leaders = || Finding::Diverged { expected: Digest(2), witness: b.clone() };
         let begin = || {
-            let mut known = Known::default();
+            let mut known = KnownDigests::default();
             report(&mut known, &b, 2);
             assert_eq!(judge(&mut known), Finding::Open, "c has not told yet");
             known
@@ -271,7 +272,7 @@ mod tests {
 
     #[test]
     fn a_member_is_accused_once_per_retained_position() {
-        let mut known = Known::default();
+        let mut known = KnownDigests::default();
         for counter in 1..=9 {
             let reported = known.others.entry(member("b")).or_default();
             keep(reported, place(counter), Digest(2));

@@ -29,11 +29,11 @@ use crate::base::test_clock::Idle;
 use crate::node::effect_call::{
     EFFECT_ATTEMPT_MAX, EFFECT_TIMEOUT_MAX, EffectCall, EffectError, EffectMetrics, ROOM_EFFECT, Runner,
 };
-use crate::node::effects::queue::{Queue, StartedAttempt};
+use crate::node::effects::queue::{EffectQueue, StartedAttempt};
 use crate::node::handle::Handle;
 use crate::signals::Publisher;
 
-pub(crate) use queue::{Finished, Progress};
+pub(crate) use queue::{EffectAttempts, Finished};
 pub(crate) use turns::Ticket;
 
 /// The kind under which the metrics count an effect without a valid kind, and a list of effects that cannot be read.
@@ -44,7 +44,7 @@ const NOTICE_PAUSE: Duration = Duration::from_millis(250);
 
 pub(crate) struct EffectRunner {
     node: Arc<Handle>,
-    queue: Mutex<Queue>,
+    queue: Mutex<EffectQueue>,
     changed: Notify,
     /// Set when a term as the leader has begun or ended, so that the attempts from before are aborted.
     is_reset: AtomicBool,
@@ -107,7 +107,7 @@ impl Drop for Attempt {
 
 impl EffectRunner {
     pub(crate) fn new(node: Arc<Handle>) -> EffectRunner {
-        let mut queue = Queue::default();
+        let mut queue = EffectQueue::default();
         queue.running_max = node.options.settings.effects_running_max();
         for (kind, runner) in node.options.effects.iter() {
             queue.register(kind, runner.clone());
@@ -128,11 +128,11 @@ impl EffectRunner {
         self.node.options.test_clock.as_ref().map_or_else(Instant::now, |clock| clock.instant())
     }
 
-    fn lock(&self) -> MutexGuard<'_, Queue> {
+    fn lock(&self) -> MutexGuard<'_, EffectQueue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn change<R>(&self, change: impl FnOnce(&mut Queue) -> R) -> R {
+    fn change<R>(&self, change: impl FnOnce(&mut EffectQueue) -> R) -> R {
         let mut queue = self.lock();
         let result = change(&mut queue);
         self.set_next_work(None);
@@ -212,7 +212,7 @@ impl EffectRunner {
         std::mem::take(&mut self.lock().finished)
     }
 
-    pub(crate) fn progress(&self, rooms: &[Option<RoomName>]) -> Progress {
+    pub(crate) fn progress(&self, rooms: &[Option<RoomName>]) -> EffectAttempts {
         self.lock().progress(rooms)
     }
 

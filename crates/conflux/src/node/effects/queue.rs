@@ -10,7 +10,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::node::effect_call::{EffectCall, EffectError, EffectMetrics, ROOM_EFFECT, Runner};
-use crate::node::effects::turns::{AttemptSlot, Occupancy, Ticket, Turns};
+use crate::node::effects::turns::{AttemptSlot, EffectTurns, Occupancy, Ticket};
 
 /// The pause after the first failed attempt. It doubles each time, up to `PAUSE_MAX`, and is shortened at random by up
 /// to a half.
@@ -35,9 +35,10 @@ pub(crate) struct Finished {
 }
 
 /// The number of attempts of each open effect, and why it is stuck, by room and id.
-pub(crate) type Progress = BTreeMap<(Option<RoomName>, Arc<str>), (u32, Option<String>)>;
+pub(crate) type EffectAttempts = BTreeMap<(Option<RoomName>, Arc<str>), (u32, Option<String>)>;
 
-struct Entry {
+/// An open effect in the queue.
+struct QueuedEffect {
     call: EffectCall,
     opened: Instant,
     until: Option<Instant>,
@@ -49,14 +50,15 @@ struct Entry {
     is_blocked: bool,
 }
 
+/// The runner and the open effects of one kind.
 #[derive(Default)]
-struct Kind {
+struct KindQueue {
     runner: Option<Runner>,
     open: BTreeSet<Ticket>,
     blocked: BTreeSet<Ticket>,
     /// The effects whose next attempt is not due yet.
     backing_off: BTreeSet<(Instant, Ticket)>,
-    turns: Turns,
+    turns: EffectTurns,
     running: Occupancy,
     /// The receiver has asked for no attempts before this time.
     paused_until: Option<Instant>,
@@ -68,15 +70,16 @@ struct Kind {
     metrics: EffectMetrics,
 }
 
+/// The open effects that this node runs.
 #[derive(Default)]
-pub(super) struct Queue {
+pub(super) struct EffectQueue {
     /// The maximum number of attempts in progress for each kind.
     pub(super) running_max: usize,
     /// The generation of a restored or recovered cluster whose effects were not released.
     pub(super) held: Option<u64>,
     pub(super) finished: Vec<Finished>,
-    kinds: BTreeMap<Arc<str>, Kind>,
-    entries: BTreeMap<Ticket, Entry>,
+    kinds: BTreeMap<Arc<str>, KindQueue>,
+    entries: BTreeMap<Ticket, QueuedEffect>,
     deadlines: BTreeSet<(Instant, Ticket)>,
     last_ticket: Ticket,
 }
@@ -86,7 +89,7 @@ fn is_held(held: Option<u64>, kind: &str) -> bool {
     held.is_some() && kind != ROOM_EFFECT
 }
 
-impl Queue {
+impl EffectQueue {
     pub(super) fn register(&mut self, kind: &str, runner: Runner) {
         self.kinds.entry(kind.into()).or_default().runner = Some(runner);
     }
@@ -95,7 +98,8 @@ impl Queue {
         let (ticket, kind) = self.open(&call.kind);
         kind.turns.open(&call.room, ticket);
         self.deadlines.extend(until.filter(|_| !is_held(self.held, &call.kind)).map(|until| (until, ticket)));
-        self.entries.insert(ticket, Entry { call, opened: now, until, due: now, last_error: None, is_blocked: false });
+        self.entries
+            .insert(ticket, QueuedEffect { call, opened: now, until, due: now, last_error: None, is_blocked: false });
         ticket
     }
 
@@ -112,12 +116,12 @@ impl Queue {
         let (ticket, kind) = self.open(&call.kind);
         kind.blocked.insert(ticket);
         kind.metrics.stuck += 1;
-        let entry = Entry { call, opened: now, until: None, due: now, last_error: Some(why), is_blocked: true };
+        let entry = QueuedEffect { call, opened: now, until: None, due: now, last_error: Some(why), is_blocked: true };
         self.entries.insert(ticket, entry);
         ticket
     }
 
-    fn open(&mut self, kind: &Arc<str>) -> (Ticket, &mut Kind) {
+    fn open(&mut self, kind: &Arc<str>) -> (Ticket, &mut KindQueue) {
         self.last_ticket += 1;
         let kind = self.kinds.entry(kind.clone()).or_default();
         kind.open.insert(self.last_ticket);
@@ -126,7 +130,7 @@ impl Queue {
 
     /// Removes an effect. An attempt in progress continues, and its result is dropped.
     pub(super) fn remove(&mut self, ticket: Ticket) -> Option<EffectCall> {
-        let Entry { call, until, due, last_error, is_blocked, .. } = self.entries.remove(&ticket)?;
+        let QueuedEffect { call, until, due, last_error, is_blocked, .. } = self.entries.remove(&ticket)?;
         if let Some(until) = until {
             self.deadlines.remove(&(until, ticket));
         }
@@ -250,8 +254,8 @@ impl Queue {
     }
 
     /// Returns the progress of the open effects in the given rooms, which must be sorted.
-    pub(super) fn progress(&self, rooms: &[Option<RoomName>]) -> Progress {
-        let progress = |Entry { call, last_error, is_blocked, .. }: &Entry| {
+    pub(super) fn progress(&self, rooms: &[Option<RoomName>]) -> EffectAttempts {
+        let progress = |QueuedEffect { call, last_error, is_blocked, .. }: &QueuedEffect| {
             let problem = self.obstacle(&call.kind).filter(|_| !is_blocked).or_else(|| last_error.clone());
             ((call.room.clone(), call.id.clone()), (call.attempt, problem))
         };
@@ -278,7 +282,7 @@ impl Queue {
     }
 
     pub(super) fn metrics(&self, now: Instant) -> Vec<EffectMetrics> {
-        let metrics = |(name, kind): (&Arc<str>, &Kind)| {
+        let metrics = |(name, kind): (&Arc<str>, &KindQueue)| {
             let obstacle = self.obstacle(name).filter(|_| kind.open.len() > kind.blocked.len());
             let blocked = || self.entries[kind.blocked.first()?].last_error.clone();
             let stuck = if obstacle.is_some() { kind.open.len() } else { kind.metrics.stuck };

@@ -58,7 +58,7 @@ impl Occupancy {
 
 /// The effects of one room that are due.
 #[derive(Default)]
-struct Due {
+struct DueEffects {
     first_attempts: BTreeSet<Ticket>,
     retries: BTreeSet<(Instant, Ticket)>,
     /// First attempts and retries alternate.
@@ -69,17 +69,18 @@ struct Due {
     has_failed: bool,
 }
 
+/// The order in which the rooms start their due effects.
 #[derive(Default)]
-pub(super) struct Turns {
-    rooms: BTreeMap<Room, Due>,
+pub(super) struct EffectTurns {
+    rooms: BTreeMap<Room, DueEffects>,
     /// The rooms with a due effect, by the [`AttemptSlot`] that they may take.
     queues: [FairQueue<Room>; 2],
     /// The two queues alternate.
     was_reserved_last: bool,
 }
 
-impl Turns {
-    fn change<R>(&mut self, room: &Room, change: impl FnOnce(&mut Due) -> R) -> R {
+impl EffectTurns {
+    fn change<R>(&mut self, room: &Room, change: impl FnOnce(&mut DueEffects) -> R) -> R {
         let due = self.rooms.entry(room.clone()).or_default();
         let result = change(due);
         let is_waiting = !due.first_attempts.is_empty() || !due.retries.is_empty();

@@ -25,7 +25,7 @@ use futures_util::future::join;
 use tokio::time::{sleep, timeout};
 
 pub use self::orders::BaseRequest;
-use self::term::Term;
+use self::term::UploadTerm;
 use self::upkeep::Upkeep;
 use self::uploader::{LAST_UPLOAD_MAX, POLL};
 pub(crate) use self::uploader::{NoBackup, Uploader};
@@ -47,7 +47,7 @@ impl Uploader {
         loop {
             if let Some(number) = self.node.engine.leading() {
                 self.is_active.store(true, Ordering::Relaxed);
-                let term = Term::new(self, number);
+                let term = UploadTerm::new(self, number);
                 let ends = async {
                     while self.node.engine.leading() == Some(number) {
                         sleep(POLL).await;

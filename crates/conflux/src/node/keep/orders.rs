@@ -45,21 +45,22 @@ impl Order {
 }
 
 /// The answer to an order.
-pub(super) type Outcome = Result<(), OrderError>;
+pub(super) type OrderOutcome = Result<(), OrderError>;
 
-type Queue = VecDeque<(Order, Option<Outcome>)>;
+/// Each order, with its outcome once it has one.
+type OrderQueue = VecDeque<(Order, Option<OrderOutcome>)>;
 
 /// The orders of one term, oldest first. They are carried out in that order.
 #[derive(Default)]
-pub(super) struct Orders(Mutex<Queue>);
+pub(super) struct Orders(Mutex<OrderQueue>);
 
 impl Orders {
-    fn queue(&self) -> MutexGuard<'_, Queue> {
+    fn queue(&self) -> MutexGuard<'_, OrderQueue> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Adds an order unless it is known. Returns its outcome once it has one.
-    pub(super) fn place(&self, order: Order) -> Option<Outcome> {
+    pub(super) fn place(&self, order: Order) -> Option<OrderOutcome> {
         let mut queue = self.queue();
         if let Some((_, outcome)) = queue.iter().find(|(known, _)| *known == order) {
             return outcome.clone();
@@ -76,7 +77,7 @@ impl Orders {
         self.queue().iter().find(|(_, outcome)| outcome.is_none()).map(|(order, _)| *order)
     }
 
-    pub(super) fn finish(&self, order: Order, outcome: Outcome) {
+    pub(super) fn finish(&self, order: Order, outcome: OrderOutcome) {
         if let Some((_, slot)) = self.queue().iter_mut().find(|(known, _)| *known == order) {
             *slot = Some(outcome);
         }

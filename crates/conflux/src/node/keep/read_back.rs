@@ -28,16 +28,16 @@ fn missing_batches(after: BatchKey, base: &Base) -> KeepError {
 
 /// A place among the objects, in the order in which a restore reads them.
 #[derive(Clone, Copy)]
-struct Walk {
+struct ReadBackCursor {
     base: Base,
     /// The number of objects of the base that were read: first its marker, and then its parts.
     read_of_base: u64,
     position: BatchKey,
 }
 
-impl Walk {
-    fn new(base: Base) -> Walk {
-        Walk { base, read_of_base: 0, position: base.place.key }
+impl ReadBackCursor {
+    fn new(base: Base) -> ReadBackCursor {
+        ReadBackCursor { base, read_of_base: 0, position: base.place.key }
     }
 
     fn has_reached(&self, goal: BatchKey) -> bool {
@@ -97,7 +97,7 @@ fn read(backup: &ContinuousBackup, name: &str) -> Result<usize, KeepError> {
 
 /// The result of a step that has found no damage.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Read {
+pub(super) enum ReadBackResult {
     /// The round needs further steps.
     More,
     /// Everything up to the goal has been read at least once.
@@ -109,8 +109,8 @@ pub(super) enum Read {
 /// The progress in reading one base and the batches after it.
 #[derive(Clone, Copy)]
 pub(super) struct ReadBack {
-    first: Walk,
-    again: Walk,
+    first: ReadBackCursor,
+    again: ReadBackCursor,
     /// The size by which `again` has exceeded its allowance.
     reread_debt: usize,
     rounds: u64,
@@ -119,7 +119,13 @@ pub(super) struct ReadBack {
 
 impl ReadBack {
     pub(super) fn new(base: Base) -> ReadBack {
-        ReadBack { first: Walk::new(base), again: Walk::new(base), reread_debt: 0, rounds: 0, is_in_round: false }
+        ReadBack {
+            first: ReadBackCursor::new(base),
+            again: ReadBackCursor::new(base),
+            reread_debt: 0,
+            rounds: 0,
+            is_in_round: false,
+        }
     }
 
     pub(super) fn base(&self) -> &Base {
@@ -132,10 +138,10 @@ impl ReadBack {
         backup: &ContinuousBackup,
         goal: BatchKey,
         is_new_round: bool,
-    ) -> Result<Read, KeepError> {
+    ) -> Result<ReadBackResult, KeepError> {
         if is_new_round || !self.is_in_round {
             if self.has_later_base(backup)? {
-                return Ok(Read::LaterBase);
+                return Ok(ReadBackResult::LaterBase);
             }
             if self.rounds > 0 && !self.is_in_round {
                 self.read_again(backup, goal)?;
@@ -144,7 +150,7 @@ impl ReadBack {
         }
         self.first.step(backup, goal, backup.part_bytes)?;
         self.is_in_round = !self.first.has_reached(goal);
-        Ok(if self.is_in_round { Read::More } else { Read::All })
+        Ok(if self.is_in_round { ReadBackResult::More } else { ReadBackResult::All })
     }
 
     /// Fails if the base is gone, and no other has taken its place.
@@ -166,7 +172,7 @@ impl ReadBack {
             let goal = self.first.position;
             self.reread_debt += self.again.step(backup, goal, REREAD_BYTES)?;
             if self.again.has_reached(goal) {
-                self.again = Walk::new(*self.base());
+                self.again = ReadBackCursor::new(*self.base());
             }
         }
         self.reread_debt = self.reread_debt.saturating_sub(REREAD_BYTES);

@@ -33,7 +33,7 @@ pub(crate) struct BucketPurge {
 
 /// The tasks that fail independently.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Task {
+pub(super) enum UploadTask {
     Batches,
     Listing,
     Bases,
@@ -41,18 +41,19 @@ pub(super) enum Task {
     Pruning,
 }
 
-impl Task {
-    pub(super) const COUNT: usize = Task::ALL.len();
+impl UploadTask {
+    pub(super) const COUNT: usize = UploadTask::ALL.len();
 
     /// The tasks, from the one whose failure matters most.
-    const ALL: [Task; 5] = [Task::Batches, Task::Listing, Task::Bases, Task::Reading, Task::Pruning];
+    const ALL: [UploadTask; 5] =
+        [UploadTask::Batches, UploadTask::Listing, UploadTask::Bases, UploadTask::Reading, UploadTask::Pruning];
 
     /// Says what a failure of the task means for the backup.
     fn consequence(self) -> &'static str {
         match self {
-            Task::Batches | Task::Listing | Task::Bases => "fails",
-            Task::Reading => "is unverified, because it cannot be read back",
-            Task::Pruning => "keeps what should be deleted",
+            UploadTask::Batches | UploadTask::Listing | UploadTask::Bases => "fails",
+            UploadTask::Reading => "is unverified, because it cannot be read back",
+            UploadTask::Pruning => "keeps what should be deleted",
         }
     }
 }
@@ -75,11 +76,11 @@ pub(super) struct Damage {
 
 /// The facts that last for one term.
 #[derive(Default)]
-pub(super) struct Facts {
+pub(super) struct UploadFacts {
     /// Why this cluster must not write to the bucket.
     pub(super) refusal: Option<WriteRefusal>,
-    /// The condition of each [`Task`].
-    failing: [Option<Failing>; Task::COUNT],
+    /// The condition of each [`UploadTask`].
+    failing: [Option<Failing>; UploadTask::COUNT],
     /// The damage remains after the repair, until an operator has seen it: some times are lost, and the cause may persist.
     pub(super) damage: Option<Damage>,
     /// The start of the running step of reading back.
@@ -93,11 +94,12 @@ pub(super) struct Facts {
     pub(super) purged_before: u64,
 }
 
-pub(crate) struct Report {
+/// The condition of the backup, for the status, the metrics and purges.
+pub(crate) struct UploadReport {
     node: Arc<Handle>,
     unsent: Arc<Unsent>,
     every: Duration,
-    facts: Mutex<Facts>,
+    facts: Mutex<UploadFacts>,
     counters: Mutex<BackupMetrics>,
     /// The status warning while the backup has a trouble.
     pub(crate) notice: Notice,
@@ -107,18 +109,18 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Report {
-    pub(super) fn new(node: Arc<Handle>, backup: &ContinuousBackup, unsent: Arc<Unsent>) -> Report {
+impl UploadReport {
+    pub(super) fn new(node: Arc<Handle>, backup: &ContinuousBackup, unsent: Arc<Unsent>) -> UploadReport {
         let counters = Mutex::new(BackupMetrics { location: backup.location(), ..BackupMetrics::default() });
-        Report { node, unsent, every: backup.every, facts: Mutex::default(), counters, notice: Notice::default() }
+        UploadReport { node, unsent, every: backup.every, facts: Mutex::default(), counters, notice: Notice::default() }
     }
 
-    pub(super) fn facts(&self) -> MutexGuard<'_, Facts> {
+    pub(super) fn facts(&self) -> MutexGuard<'_, UploadFacts> {
         lock(&self.facts)
     }
 
     pub(super) fn end_term(&self) {
-        *self.facts() = Facts::default();
+        *self.facts() = UploadFacts::default();
         self.notice.set(None);
     }
 
@@ -129,7 +131,7 @@ impl Report {
     }
 
     /// Records the error of a task's latest attempt, or that the attempt has succeeded.
-    pub(super) fn set_failure(&self, task: Task, error: Option<UploadError>) {
+    pub(super) fn set_failure(&self, task: UploadTask, error: Option<UploadError>) {
         lock(&self.counters).failures += u64::from(error.is_some());
         let failing = &mut self.facts().failing[task as usize];
         let at = Instant::now();
@@ -137,22 +139,22 @@ impl Report {
         *failing = error.map(|why| Failing { since, at, why });
     }
 
-    pub(super) fn is_failing(&self, task: Task) -> bool {
+    pub(super) fn is_failing(&self, task: UploadTask) -> bool {
         self.facts().failing[task as usize].is_some()
     }
 
     /// Returns the failures of a task that has been failing for too long to be a transient failure of the bucket.
-    pub(super) fn lasting_failure(&self, task: Task) -> Option<Failing> {
+    pub(super) fn lasting_failure(&self, task: UploadTask) -> Option<Failing> {
         self.facts().failing[task as usize].clone().filter(|failing| failing.since.elapsed() >= FAILURE_TIME)
     }
 
     /// Records that this cluster must not write to the bucket. Whatever else was known about it no longer matters.
     pub(super) fn refuse(&self, why: WriteRefusal) {
         let facts = &mut *self.facts();
-        *facts = Facts {
+        *facts = UploadFacts {
             refusal: Some(why),
             gap_since: facts.gap_since.or_else(|| Some(Instant::now())),
-            ..Facts::default()
+            ..UploadFacts::default()
         };
     }
 
@@ -181,10 +183,10 @@ impl Report {
 
     /// Describes the worst trouble. The text has no changing figure, because each change is logged.
     fn problem(&self, location: &str) -> Option<String> {
-        let failure = |task: &Task| {
+        let failure = |task: &UploadTask| {
             Some(format!("the backup in {location} {}: {}", task.consequence(), self.lasting_failure(*task)?.why))
         };
-        let failure = Task::ALL.iter().find_map(failure);
+        let failure = UploadTask::ALL.iter().find_map(failure);
         let is_late = self.lag() > LAG_MAX + self.every;
         let facts = self.facts();
         if let Some(why) = &facts.refusal {
@@ -227,7 +229,7 @@ impl Report {
 
     pub(crate) fn metrics(&self) -> BackupMetrics {
         let lag_ms = self.node.engine.leading().map(|_| self.lag().as_micros().div_ceil(1000) as u64);
-        let Facts { base_ms, read_back_ms, gap_since, .. } = *self.facts();
+        let UploadFacts { base_ms, read_back_ms, gap_since, .. } = *self.facts();
         let is_unbroken = base_ms.is_some() && gap_since.is_none() && !self.is_damaged();
         BackupMetrics {
             lag_ms,
@@ -244,7 +246,7 @@ impl Report {
         let before_ms = self.facts().purged_before;
         // Damage that was repaired is still a trouble, but does not hold up a purge.
         let is_refused = self.facts().refusal.is_some();
-        let is_stuck = is_refused || Task::ALL.iter().any(|task| self.lasting_failure(*task).is_some());
+        let is_stuck = is_refused || UploadTask::ALL.iter().any(|task| self.lasting_failure(*task).is_some());
         let problem = self.problem(&location).filter(|_| is_stuck);
         BucketPurge { location, before_ms, problem }
     }

@@ -6,7 +6,7 @@ use conflux_core::bugs::{self, Bug};
 use tokio::time::sleep;
 
 use super::error::{UploadError, UploadStep, WriteRefusal};
-use super::term::Term;
+use super::term::UploadTerm;
 use super::uploader::Uploader;
 use crate::archive::keep::names::{self, Base, Series};
 use crate::archive::keep::{BucketError, ContinuousBackup, KeepError, objects};
@@ -55,7 +55,7 @@ pub(super) enum SurveyError {
 
 /// The right of this cluster to replace the backup of its original, or of a copy.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Claim {
+pub(super) enum LocationClaim {
     /// A restored cluster may replace a backup that no longer grows.
     #[default]
     IfQuiet,
@@ -66,7 +66,7 @@ pub(super) enum Claim {
 }
 
 /// Lists the bases, and makes the term continue after the last uploaded batch.
-pub(super) async fn survey(term: &Term<'_>, claim: &mut Claim) -> Result<Survey, SurveyError> {
+pub(super) async fn survey(term: &UploadTerm<'_>, claim: &mut LocationClaim) -> Result<Survey, SurveyError> {
     let uploader = term.uploader;
     let Uploader { node, backup, .. } = uploader;
     uploader.catch_up().await?;
@@ -102,7 +102,7 @@ pub(super) async fn survey(term: &Term<'_>, claim: &mut Claim) -> Result<Survey,
         None => false,
     };
     if own.is_some() {
-        *claim = Claim::IfQuiet;
+        *claim = LocationClaim::IfQuiet;
     }
     Ok(Survey {
         bases,
@@ -127,7 +127,7 @@ async fn check_succession(
     lineage: Lineage,
     last: Base,
     marker_error: Option<KeepError>,
-    claim: &mut Claim,
+    claim: &mut LocationClaim,
 ) -> Result<(), SurveyError> {
     let other = last.series.cluster;
 
@@ -136,7 +136,7 @@ async fn check_succession(
     let all_series = uploader.request(UploadStep::ListSeries, ContinuousBackup::series).await?;
     let own_position = all_series.iter().position(is_earlier);
     let is_replaced = own_position.is_some();
-    if let Some(own_position) = own_position.filter(|_| *claim != Claim::Ordered) {
+    if let Some(own_position) = own_position.filter(|_| *claim != LocationClaim::Ordered) {
         let is_other_older = all_series[..own_position].iter().any(|it| it.lineage() == last.series.lineage());
         let refusal =
             if is_other_older { WriteRefusal::TakenBack { other } } else { WriteRefusal::TakenOver { other } };
@@ -148,10 +148,10 @@ async fn check_succession(
     if let Some(error) = marker_error.filter(|_| !is_replaced) {
         return Err(WriteRefusal::OtherApplication(Box::new(error)).into());
     }
-    if *claim == Claim::IfQuiet && is_lost(uploader, lineage, last).await? {
-        *claim = Claim::Lost;
+    if *claim == LocationClaim::IfQuiet && is_lost(uploader, lineage, last).await? {
+        *claim = LocationClaim::Lost;
     }
-    if *claim == Claim::Lost {
+    if *claim == LocationClaim::Lost {
         return Err(WriteRefusal::StillWriting { other }.into());
     }
     Ok(())

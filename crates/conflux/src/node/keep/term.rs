@@ -12,7 +12,7 @@ use futures_util::future::join;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::error::{UploadError, UploadStep};
-use super::report::Task;
+use super::report::UploadTask;
 use super::uploader::{POLL, Uploader};
 use crate::archive::backup::BackupReader;
 use crate::archive::keep::names::{self, Base, Batches, Series};
@@ -30,8 +30,9 @@ const ATTEMPTS: u32 = 3;
 /// Each object weighs `1 / OBJECTS_PER_PART` of a part more than its content, for the request that a restore needs.
 const OBJECTS_PER_PART: u64 = 256;
 
+/// How far the uploads of a term have come.
 #[derive(Default)]
-struct Cursor {
+struct UploadCursor {
     /// `None` until the bucket has been listed, and while this cluster must not write to it.
     series: Option<Series>,
     /// The position up to which batches are uploaded. `None` from a gap until the next base begins.
@@ -42,18 +43,19 @@ struct Cursor {
     weight: u64,
 }
 
-pub(super) struct Term<'a> {
+/// The uploads of one term as the leader.
+pub(super) struct UploadTerm<'a> {
     pub(super) uploader: &'a Uploader,
     number: u64,
-    cursor: Mutex<Cursor>,
+    cursor: Mutex<UploadCursor>,
 }
 
-impl<'a> Term<'a> {
-    pub(super) fn new(uploader: &'a Uploader, number: u64) -> Term<'a> {
-        Term { uploader, number, cursor: Mutex::default() }
+impl<'a> UploadTerm<'a> {
+    pub(super) fn new(uploader: &'a Uploader, number: u64) -> UploadTerm<'a> {
+        UploadTerm { uploader, number, cursor: Mutex::default() }
     }
 
-    fn cursor(&self) -> MutexGuard<'_, Cursor> {
+    fn cursor(&self) -> MutexGuard<'_, UploadCursor> {
         self.cursor.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -74,7 +76,7 @@ impl<'a> Term<'a> {
 
     /// Stops the uploads until the next [`resume`](Self::resume).
     pub(super) fn stop(&self) {
-        *self.cursor() = Cursor::default();
+        *self.cursor() = UploadCursor::default();
     }
 
     /// Uploads the batches until it is dropped.
@@ -84,7 +86,7 @@ impl<'a> Term<'a> {
             loop {
                 report.update_notice();
                 // A long interval between uploads must not overflow the queue.
-                if unsent.bytes() >= backup.part_bytes && !report.is_failing(Task::Batches) {
+                if unsent.bytes() >= backup.part_bytes && !report.is_failing(UploadTask::Batches) {
                     hurry.notify_one();
                 }
                 sleep(POLL).await;
@@ -99,7 +101,7 @@ impl<'a> Term<'a> {
         loop {
             let next = Instant::now() + backup.every;
             let error = self.send_all().await.err();
-            report.set_failure(Task::Batches, error.clone());
+            report.set_failure(UploadTask::Batches, error.clone());
             pause = if error.is_some() { (2 * pause).min(SEND_PAUSE_MAX) } else { POLL };
             tokio::select! {
                 biased;
@@ -110,7 +112,7 @@ impl<'a> Term<'a> {
     }
 
     /// Returns the position after which the queue continues the bucket. Records a gap if it no longer does.
-    fn check_gap(&self, cursor: &mut Cursor) -> Option<BatchKey> {
+    fn check_gap(&self, cursor: &mut UploadCursor) -> Option<BatchKey> {
         let Uploader { unsent, report, .. } = self.uploader;
         let waiting_since = unsent.waiting_since();
         cursor.sent.take_if(|sent| !unsent.continue_after(*sent));
@@ -150,7 +152,7 @@ impl<'a> Term<'a> {
 
     /// Continues after the last batch that follows `base`. Returns `false` if the bucket is ahead of the cluster.
     pub(super) async fn resume(&self, series: Series, base: Option<Base>) -> Result<bool, UploadError> {
-        let mut cursor = Cursor { series: Some(series), ..Cursor::default() };
+        let mut cursor = UploadCursor { series: Some(series), ..UploadCursor::default() };
         if let Some(start) = base.map(|base| base.place.key) {
             let list = move |backup: &ContinuousBackup| backup.batches_after(series, start, None);
             let objects = self.uploader.request(UploadStep::ListBatches, list).await?;
@@ -228,7 +230,8 @@ impl<'a> Term<'a> {
         let begun = Instant::now();
         self.uploader.hurry.notify_one();
         while self.sent().is_some_and(|sent| sent < position) {
-            if let Some(failing) = self.uploader.report.lasting_failure(Task::Batches).filter(|it| it.at > begun) {
+            if let Some(failing) = self.uploader.report.lasting_failure(UploadTask::Batches).filter(|it| it.at > begun)
+            {
                 return Err(failing.why);
             }
             sleep(POLL / 10).await;

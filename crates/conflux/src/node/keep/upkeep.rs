@@ -8,12 +8,12 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::error::{OrderError, UploadError, UploadStep};
-use super::orders::{BaseRequest, Order, Outcome};
+use super::orders::{BaseRequest, Order, OrderOutcome};
 use super::prune::{self, Horizon, Pruned};
-use super::read_back::{ROUND_PERIOD, Read, ReadBack};
-use super::report::{Damage, Task};
-use super::survey::{Claim, Survey, SurveyError, survey};
-use super::term::Term;
+use super::read_back::{ROUND_PERIOD, ReadBack, ReadBackResult};
+use super::report::{Damage, UploadTask};
+use super::survey::{LocationClaim, Survey, SurveyError, survey};
+use super::term::UploadTerm;
 use super::uploader::{POLL, RETRY_PAUSE_MAX, Uploader};
 use crate::archive::keep::names::Base;
 use crate::archive::keep::{ContinuousBackup, KeepError};
@@ -59,7 +59,7 @@ struct Begun {
 
 /// A round of reading back.
 #[derive(Clone, Copy)]
-struct Round {
+struct ReadBackRound {
     at: Instant,
     /// The wall-clock time up to which `goal` has every batch.
     time_ms: u64,
@@ -68,13 +68,13 @@ struct Round {
 }
 
 pub(super) struct Upkeep<'a> {
-    term: &'a Term<'a>,
+    term: &'a UploadTerm<'a>,
     uploader: &'a Uploader,
     /// The code of the last base that this process has taken.
     based_code: &'a mut Option<RunningCode>,
     /// `None` if the bucket must be listed first.
     survey: Option<Survey>,
-    claim: Claim,
+    claim: LocationClaim,
     is_refused_for_good: bool,
     /// Whether a base was uploaded since the last list.
     has_new_base: bool,
@@ -84,21 +84,21 @@ pub(super) struct Upkeep<'a> {
     lacks_clean_base: bool,
     read_back: Option<ReadBack>,
     /// The latest round, and whether it needs further steps.
-    round: Option<Round>,
+    round: Option<ReadBackRound>,
     is_reading: bool,
-    backoffs: [Backoff; Task::COUNT],
+    backoffs: [Backoff; UploadTask::COUNT],
     repairs: Backoff,
     begun: Option<Begun>,
 }
 
 impl<'a> Upkeep<'a> {
-    pub(super) fn new(term: &'a Term<'a>, based_code: &'a mut Option<RunningCode>) -> Upkeep<'a> {
+    pub(super) fn new(term: &'a UploadTerm<'a>, based_code: &'a mut Option<RunningCode>) -> Upkeep<'a> {
         Upkeep {
             term,
             uploader: term.uploader,
             based_code,
             survey: None,
-            claim: Claim::default(),
+            claim: LocationClaim::default(),
             is_refused_for_good: false,
             has_new_base: false,
             is_pruned: false,
@@ -131,8 +131,8 @@ impl<'a> Upkeep<'a> {
         }
         if !self.needs_base() {
             // A base whose upload seemed to fail may have arrived.
-            self.note_success(Task::Bases);
-        } else if self.may_try(Task::Bases) {
+            self.note_success(UploadTask::Bases);
+        } else if self.may_try(UploadTask::Bases) {
             self.take_base().await;
             return true;
         }
@@ -147,18 +147,18 @@ impl<'a> Upkeep<'a> {
         self.prune().await || (self.is_reading && self.read(false).await)
     }
 
-    fn may_try(&self, task: Task) -> bool {
+    fn may_try(&self, task: UploadTask) -> bool {
         self.backoffs[task as usize].is_over()
     }
 
-    fn note_success(&mut self, task: Task) {
+    fn note_success(&mut self, task: UploadTask) {
         self.backoffs[task as usize] = Backoff::default();
         self.uploader.report.set_failure(task, None);
     }
 
-    fn note_failure(&mut self, task: Task, why: UploadError) {
+    fn note_failure(&mut self, task: UploadTask, why: UploadError) {
         self.backoffs[task as usize].lengthen(2 * POLL, RETRY_PAUSE_MAX);
-        if task != Task::Pruning {
+        if task != UploadTask::Pruning {
             self.finish_order(Err(OrderError::Failed(why.clone())));
         }
         self.uploader.report.set_failure(task, Some(why));
@@ -168,7 +168,7 @@ impl<'a> Upkeep<'a> {
         let Some(order) = self.uploader.orders.next().filter(|_| self.begun.is_none()) else { return };
         self.begun = Some(Begun { order, has_base: false });
         if order.request == BaseRequest::TakeOver {
-            self.claim = Claim::Ordered;
+            self.claim = LocationClaim::Ordered;
         }
         // The operator has probably just removed the cause of a failure, so everything is tried again at once.
         self.backoffs = Default::default();
@@ -178,13 +178,13 @@ impl<'a> Upkeep<'a> {
         self.read_back = None;
     }
 
-    fn finish_order(&mut self, outcome: Outcome) {
+    fn finish_order(&mut self, outcome: OrderOutcome) {
         let Some(Begun { order, .. }) = self.begun.take() else { return };
         if outcome.is_ok() && order.request != BaseRequest::IfDamaged {
             self.uploader.report.facts().damage = None;
         }
-        if self.claim == Claim::Ordered {
-            self.claim = Claim::Lost;
+        if self.claim == LocationClaim::Ordered {
+            self.claim = LocationClaim::Lost;
         }
         // The operator's next command must see the result.
         self.uploader.report.update_notice();
@@ -197,17 +197,17 @@ impl<'a> Upkeep<'a> {
         if report.facts().refusal.is_some() {
             self.uploader.trim();
         }
-        if self.is_refused_for_good || !self.may_try(Task::Listing) {
+        if self.is_refused_for_good || !self.may_try(UploadTask::Listing) {
             return false;
         }
         match survey(self.term, &mut self.claim).await {
             Ok(survey) => self.adopt(survey),
-            Err(SurveyError::Failed(why)) => self.note_failure(Task::Listing, why),
+            Err(SurveyError::Failed(why)) => self.note_failure(UploadTask::Listing, why),
             Err(SurveyError::Refused(why)) => {
                 self.term.stop();
                 report.refuse(why.clone());
                 self.is_refused_for_good = why.is_final();
-                self.backoffs[Task::Listing as usize].lengthen(RETRY_PAUSE_MAX, RETRY_PAUSE_MAX);
+                self.backoffs[UploadTask::Listing as usize].lengthen(RETRY_PAUSE_MAX, RETRY_PAUSE_MAX);
                 self.finish_order(Err(OrderError::Refused(why)));
             }
         }
@@ -215,16 +215,16 @@ impl<'a> Upkeep<'a> {
     }
 
     fn adopt(&mut self, survey: Survey) {
-        self.note_success(Task::Listing);
+        self.note_success(UploadTask::Listing);
         let report = &self.uploader.report;
         report.facts().refusal = None;
         report.facts().base_ms = survey.whole_base.map(|base| base.place.time_ms);
         if std::mem::take(&mut self.has_new_base) {
             if survey.whole_base.is_some() && survey.has_current_key {
-                self.note_success(Task::Bases);
+                self.note_success(UploadTask::Bases);
                 report.note_repair();
             } else {
-                self.note_failure(Task::Bases, UploadError::IncompleteBase);
+                self.note_failure(UploadTask::Bases, UploadError::IncompleteBase);
             }
         } else if let Some(base) = survey.own_base().filter(|_| survey.whole_base.is_none() && !report.is_damaged()) {
             let problem = format!("a part of {} is missing", base.name());
@@ -280,7 +280,7 @@ impl<'a> Upkeep<'a> {
         let taken = self.term.take_base(series, is_first).await;
         report.facts().is_taking_base = false;
         if let Err(why) = taken {
-            return self.note_failure(Task::Bases, why);
+            return self.note_failure(UploadTask::Bases, why);
         }
         *self.based_code = Some(code);
         self.has_new_base = true;
@@ -297,7 +297,7 @@ impl<'a> Upkeep<'a> {
         let Uploader { node, backup, report, .. } = self.uploader;
         // The earlier bases may be all that can be restored.
         let is_last_base_good = self.survey.as_ref().is_some_and(|it| it.whole_base.is_some()) && !report.is_damaged();
-        let is_allowed = is_last_base_good && self.may_try(Task::Pruning);
+        let is_allowed = is_last_base_good && self.may_try(UploadTask::Pruning);
         let Some(survey) = self.survey.as_mut().filter(|_| is_allowed) else { return false };
         let period_ms = backup.period.as_millis().try_into().unwrap_or(u64::MAX);
         let horizon = Horizon {
@@ -320,28 +320,28 @@ impl<'a> Upkeep<'a> {
             Ok(Pruned::More(count)) => {
                 survey.bases.drain(..count);
                 // A base that did not fit may fit now.
-                self.backoffs[Task::Bases as usize].until = None;
+                self.backoffs[UploadTask::Bases as usize].until = None;
             }
             Ok(Pruned::NeedsBase) => self.lacks_clean_base = true,
             Err(why) => {
                 // Some of the bases may be gone.
                 self.survey = None;
-                self.note_failure(Task::Pruning, why);
+                self.note_failure(UploadTask::Pruning, why);
                 return true;
             }
         }
-        self.note_success(Task::Pruning);
+        self.note_success(UploadTask::Pruning);
         true
     }
 
     /// Takes a step of reading back, unless that must wait. Returns whether it did.
     async fn read(&mut self, is_new_round: bool) -> bool {
         let Uploader { node, report, .. } = self.uploader;
-        let Some(mut read_back) = self.read_back.filter(|_| self.may_try(Task::Reading)) else { return false };
+        let Some(mut read_back) = self.read_back.filter(|_| self.may_try(UploadTask::Reading)) else { return false };
         // Until a base has closed a gap or replaced the damage, it only matters whether another cluster has taken over.
         let sent = self.term.sent().filter(|_| report.facts().gap_since.is_none() && !report.is_damaged());
         let lag_ms = report.lags_since().map_or(0, |since| since.elapsed().as_millis() as u64);
-        let round = self.round.filter(|_| !is_new_round).unwrap_or_else(|| Round {
+        let round = self.round.filter(|_| !is_new_round).unwrap_or_else(|| ReadBackRound {
             at: Instant::now(),
             time_ms: node.options.wall_clock.now_ms().saturating_sub(lag_ms),
             goal: sent.unwrap_or_default(),
@@ -349,7 +349,9 @@ impl<'a> Upkeep<'a> {
         let step = move |backup: &ContinuousBackup| {
             let read = match sent {
                 Some(_) => read_back.step(backup, round.goal, is_new_round).map(Some),
-                None => read_back.has_later_base(backup).map(|has_later| has_later.then_some(Read::LaterBase)),
+                None => {
+                    read_back.has_later_base(backup).map(|has_later| has_later.then_some(ReadBackResult::LaterBase))
+                }
             };
             match read {
                 Err(KeepError::Bucket(error)) => Err(error),
@@ -361,24 +363,24 @@ impl<'a> Upkeep<'a> {
         let result = self.uploader.request(UploadStep::ReadBack, step).await;
         report.facts().reading_since = None;
         match result {
-            Err(why) => self.note_failure(Task::Reading, why),
+            Err(why) => self.note_failure(UploadTask::Reading, why),
             Ok((read_back, read)) => {
-                self.note_success(Task::Reading);
+                self.note_success(UploadTask::Reading);
                 self.read_back = Some(read_back);
                 self.round = Some(round);
-                self.is_reading = read == Ok(Some(Read::More));
+                self.is_reading = read == Ok(Some(ReadBackResult::More));
                 self.note_read(read, round);
             }
         }
         true
     }
 
-    fn note_read(&mut self, read: Result<Option<Read>, KeepError>, round: Round) {
+    fn note_read(&mut self, read: Result<Option<ReadBackResult>, KeepError>, round: ReadBackRound) {
         let report = &self.uploader.report;
         match read {
-            Ok(None | Some(Read::More)) => {}
-            Ok(Some(Read::LaterBase)) => self.survey = None,
-            Ok(Some(Read::All)) => {
+            Ok(None | Some(ReadBackResult::More)) => {}
+            Ok(Some(ReadBackResult::LaterBase)) => self.survey = None,
+            Ok(Some(ReadBackResult::All)) => {
                 report.facts().read_back_ms = Some(round.time_ms);
                 if self.begun.as_ref().is_some_and(|it| it.has_base || it.order.request == BaseRequest::IfDamaged) {
                     self.finish_order(Ok(()));

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::error::{UploadError, UploadStep};
 use super::orders::{BaseRequest, Order, Orders};
-use super::report::Report;
+use super::report::UploadReport;
 use crate::archive::keep::{BucketError, ContinuousBackup};
 use crate::base::process;
 use crate::node::handle::Handle;
@@ -42,7 +42,7 @@ pub(crate) struct Uploader {
     pub(super) mailbox: Arc<Mailbox>,
     pub(super) backup: ContinuousBackup,
     pub(super) unsent: Arc<Unsent>,
-    pub(crate) report: Report,
+    pub(crate) report: UploadReport,
     pub(super) orders: Orders,
     /// Triggers an upload before the interval has passed.
     pub(super) hurry: Notify,
@@ -54,7 +54,7 @@ impl Uploader {
     /// Returns `None` if the node has no continuous backup.
     pub(crate) fn new(node: Arc<Handle>, reader: Arc<Reader>, mailbox: Arc<Mailbox>) -> Option<Uploader> {
         let (backup, unsent) = node.options.keep.clone().zip(node.unsent.clone())?;
-        let report = Report::new(node.clone(), &backup, unsent.clone());
+        let report = UploadReport::new(node.clone(), &backup, unsent.clone());
         node.founding_obstacle.set(Some(format!("checking that {} has no backup yet", backup.location())));
         let hurry = Notify::new();
         let is_active = AtomicBool::new(false);

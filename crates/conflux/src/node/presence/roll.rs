@@ -36,7 +36,8 @@ struct NodeList {
     visits: BTreeSet<Visit>,
 }
 
-struct Seen {
+/// The evidence that one user is present in a room.
+struct ListedUser {
     /// The number of nodes that list the user.
     nodes: usize,
     /// The end of the grace period, which counts only while `nodes` is 0.
@@ -46,7 +47,7 @@ struct Seen {
 #[derive(Default)]
 pub(super) struct Roll {
     nodes: BTreeMap<NodeName, NodeList>,
-    rooms: BTreeMap<Option<RoomName>, BTreeMap<Arc<str>, Seen>>,
+    rooms: BTreeMap<Option<RoomName>, BTreeMap<Arc<str>, ListedUser>>,
     leaving: BTreeSet<(Instant, Visit)>,
     /// The rooms whose users have changed.
     pub(super) changed: BTreeSet<Option<RoomName>>,
@@ -117,7 +118,8 @@ impl Roll {
             self.subtract(visit, now + GRACE);
         }
         for (room, user) in present.into_iter().filter(|visit| visits.insert(visit.clone())) {
-            let seen = self.rooms.entry(room.clone()).or_default().entry(user).or_insert(Seen { nodes: 0, until: now });
+            let seen =
+                self.rooms.entry(room.clone()).or_default().entry(user).or_insert(ListedUser { nodes: 0, until: now });
             seen.nodes += 1;
             if seen.nodes == 1 {
                 self.changed.insert(room);

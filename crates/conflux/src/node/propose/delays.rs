@@ -17,13 +17,14 @@ struct DelayedCalls {
     logged_at: Option<Instant>,
 }
 
-type Counts = [DelayedCalls; Delay::ALL.len()];
+/// The delayed calls, by the reason for the delay.
+type DelayCounts = [DelayedCalls; Delay::ALL.len()];
 
 #[derive(Default)]
-pub(crate) struct Delays(Mutex<Counts>);
+pub(crate) struct Delays(Mutex<DelayCounts>);
 
 impl Delays {
-    fn lock(&self) -> MutexGuard<'_, Counts> {
+    fn lock(&self) -> MutexGuard<'_, DelayCounts> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -68,7 +68,7 @@ pub(super) struct Work<'a, C: Container> {
 }
 
 /// The result of deciding calls.
-pub(super) struct Decided<C: Container> {
+pub(super) struct DecidedBatch<C: Container> {
     pub(super) tried: Tried<C>,
     pub(super) times: BatchTimes,
     /// The lines that the calls have logged, each with the position of its call.
@@ -252,7 +252,7 @@ impl<'a, C: Container> Leadership<'a, C> {
 
     /// Runs the methods of `work`. If that gives a batch, it must be [submitted](Self::submit) next, because the fork has
     /// applied it.
-    pub(super) fn decide(&mut self, work: Work<'_, C>, stamps: Stamps) -> Result<Decided<C>, Stop> {
+    pub(super) fn decide(&mut self, work: Work<'_, C>, stamps: Stamps) -> Result<DecidedBatch<C>, Stop> {
         let Work { mut requests, first_tries, user_calls, is_timed, trial_state, draw, accepts } = work;
         let proposer = self.proposer;
         let compare = self.is_comparison_due();
@@ -291,7 +291,7 @@ impl<'a, C: Container> Leadership<'a, C> {
             Some(stopwatch) if took > BATCH_TIME_MAX => stopwatch.stalled(),
             _ => Duration::ZERO,
         };
-        Ok(Decided { tried: tried?, times: BatchTimes { took, stalled, laps }, lines })
+        Ok(DecidedBatch { tried: tried?, times: BatchTimes { took, stalled, laps }, lines })
     }
 
     /// Returns whether the next batch is to make the replicas compare their state digests.
@@ -318,7 +318,7 @@ impl<'a, C: Container> Leadership<'a, C> {
         }
         proposer.meters.batch_calls.record(calls as u64);
         proposer.meters.decide_time.record_time(took);
-        let decided = trace::Decided::of(&proposer.node.me().name, self.fork.term(), &batch, self.fork.store());
+        let decided = trace::DecideSpans::of(&proposer.node.me().name, self.fork.term(), &batch, self.fork.store());
         self.hand_in(batch, calls, move |proposed| decided.end(proposed)).await
     }
 

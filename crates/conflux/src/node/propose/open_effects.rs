@@ -16,7 +16,8 @@ use crate::node::propose::timer_budget::{Try, next_pause, no_effect};
 /// With this many open effects, the work for one listing can delay heartbeats.
 const BACKLOG: usize = 4096;
 
-enum Stage {
+/// How far the leader is with an open effect.
+enum EffectStage {
     /// The effect waits for the commit of the state that lists it.
     Uncommitted,
     Running(Ticket),
@@ -30,7 +31,7 @@ enum Stage {
 
 struct OpenEffect<M> {
     /// `None` if the effect is invalid.
-    valid: Option<(Effect<M>, Stage)>,
+    valid: Option<(Effect<M>, EffectStage)>,
     /// The runner's entry that reports the effect as stuck, because it is invalid or its outcome cannot be recorded.
     stuck: Option<Ticket>,
     /// The value of `OpenEffects::pass` when the effect was last listed.
@@ -91,7 +92,7 @@ impl<M> OpenEffects<M> {
     /// Starts on a new fork, which may lack the effects that were not committed.
     pub(super) fn restart(&mut self) {
         self.bookmark = None;
-        self.open.retain(|_, open| !matches!(open.valid, Some((_, Stage::Uncommitted))));
+        self.open.retain(|_, open| !matches!(open.valid, Some((_, EffectStage::Uncommitted))));
     }
 
     fn call(&self, id: &Arc<str>, kind: &Arc<str>, arguments: &str) -> EffectCall {
@@ -118,7 +119,7 @@ impl<M> OpenEffects<M> {
 
     /// Forgets an effect, and cancels its attempts.
     fn close(&mut self, id: &Arc<str>) {
-        let is_running = |open: &OpenEffect<M>| matches!(open.valid, Some((_, Stage::Running(_))));
+        let is_running = |open: &OpenEffect<M>| matches!(open.valid, Some((_, EffectStage::Running(_))));
         if bugs::is(Bug::ClosedEffectRecorded) && self.open.get(id).is_some_and(is_running) {
             return;
         }
@@ -127,8 +128,8 @@ impl<M> OpenEffects<M> {
             self.runner.cancel(ticket);
         }
         match valid {
-            Some((_, Stage::Running(ticket))) => self.runner.cancel(ticket),
-            Some((_, Stage::Finished { at, .. })) => {
+            Some((_, EffectStage::Running(ticket))) => self.runner.cancel(ticket),
+            Some((_, EffectStage::Finished { at, .. })) => {
                 self.outcomes.remove(&(at, id.clone()));
             }
             _ => {}
@@ -200,7 +201,7 @@ impl<M> OpenEffects<M> {
             Some(open) if open.pass == self.pass && !is_change => return None,
             Some(OpenEffect { valid: Some((old, stage)), pass, .. })
                 if (&old.kind, &old.arguments, old.until) == (&effect.kind, &effect.arguments, effect.until)
-                    || matches!(stage, Stage::Finished { .. }) =>
+                    || matches!(stage, EffectStage::Finished { .. }) =>
             {
                 *old = effect;
                 *pass = self.pass;
@@ -210,7 +211,7 @@ impl<M> OpenEffects<M> {
             None => {}
         }
         let new = NewEffect { call: self.call(&effect.id, &effect.kind, &effect.arguments), until: effect.until };
-        let open = OpenEffect { valid: Some((effect, Stage::Uncommitted)), stuck: None, pass: self.pass };
+        let open = OpenEffect { valid: Some((effect, EffectStage::Uncommitted)), stuck: None, pass: self.pass };
         self.open.insert(new.call.id.clone(), open);
         Some(new)
     }
@@ -219,7 +220,7 @@ impl<M> OpenEffects<M> {
     fn retry_outcomes(&mut self, now: Instant) {
         for (id, tried) in std::mem::take(&mut self.tried) {
             let Some(OpenEffect { valid, stuck, .. }) = self.open.get_mut(&id) else { continue };
-            let Some((effect, Stage::Finished { at, pause, .. })) = valid else { continue };
+            let Some((effect, EffectStage::Finished { at, pause, .. })) = valid else { continue };
             self.outcomes.remove(&(*at, id.clone()));
             let backoff = next_pause(*pause);
             *pause = Some(backoff);
@@ -235,19 +236,20 @@ impl<M> OpenEffects<M> {
     /// Runs an effect whose listing is committed. If it has changed since then, it waits for a later commit.
     pub(super) fn start(&mut self, new: NewEffect, elapsed: Duration) {
         let NewEffect { call, until } = new;
-        if let Some(OpenEffect { valid: Some((effect, stage @ Stage::Uncommitted)), .. }) = self.open.get_mut(&call.id)
+        if let Some(OpenEffect { valid: Some((effect, stage @ EffectStage::Uncommitted)), .. }) =
+            self.open.get_mut(&call.id)
             && (&effect.kind, &*effect.arguments, effect.until) == (&call.kind, &*call.arguments, until)
         {
-            *stage = Stage::Running(self.runner.add(call, until.map(|until| until.saturating_sub(elapsed))));
+            *stage = EffectStage::Running(self.runner.add(call, until.map(|until| until.saturating_sub(elapsed))));
         }
     }
 
     /// Takes in an outcome from the runner. Returns `false` if the effect was closed or changed meanwhile.
     pub(super) fn finish(&mut self, ticket: Ticket, id: Arc<str>, outcome: EffectOutcome, now: Instant) -> bool {
         let Some(OpenEffect { valid: Some((_, stage)), .. }) = self.open.get_mut(&id) else { return false };
-        let is_running = matches!(stage, Stage::Running(running) if *running == ticket);
+        let is_running = matches!(stage, EffectStage::Running(running) if *running == ticket);
         if is_running {
-            *stage = Stage::Finished { outcome, at: now, pause: None };
+            *stage = EffectStage::Finished { outcome, at: now, pause: None };
             self.outcomes.insert((now, id));
         }
         is_running
@@ -261,14 +263,16 @@ impl<M> OpenEffects<M> {
     /// Builds the calls that record the outcomes that are due, each with its effect's id.
     pub(super) fn due_outcomes(&self, now: Instant) -> impl Iterator<Item = (Arc<str>, Result<M, Failure>)> {
         self.outcomes.iter().take_while(move |(at, _)| *at <= now).filter_map(|(_, id)| {
-            let (effect, Stage::Finished { outcome, .. }) = self.open.get(id)?.valid.as_ref()? else { return None };
+            let (effect, EffectStage::Finished { outcome, .. }) = self.open.get(id)?.valid.as_ref()? else {
+                return None;
+            };
             Some((id.clone(), panics::caught("building the call", || (effect.method)(outcome.clone()))))
         })
     }
 
     /// Records that the call for an outcome was decided. The next listing shows whether it has closed the effect.
     pub(super) fn record_try(&mut self, id: Arc<str>, tried: Try) {
-        if let Some(OpenEffect { valid: Some((_, Stage::Finished { at, .. })), .. }) = self.open.get(&id) {
+        if let Some(OpenEffect { valid: Some((_, EffectStage::Finished { at, .. })), .. }) = self.open.get(&id) {
             self.outcomes.remove(&(*at, id.clone()));
             self.tried.push((id, tried));
         }

@@ -9,7 +9,7 @@ use conflux_core::{
 };
 
 use crate::node::propose::leadership::Leadership;
-use crate::node::propose::plan::{Job, Now};
+use crate::node::propose::plan::{Now, OwnCallJob};
 use crate::node::propose::planner::{OwnCall, Room};
 use crate::node::propose::sleep::is_disk_full;
 use crate::node::propose::term::{BatchRun, BatchSummary, Term};
@@ -216,8 +216,8 @@ impl<C: Container> Term<C> {
         for (number, OwnCall { room, job, method }) in (first.0..).map(CallNumber).zip(calls) {
             let trial = room.as_ref().and_then(|room| self.trials.unpark(room, method, None));
             let requester = match job {
-                Job::Outcome(id) => Requester::Effect(id.clone()),
-                Job::Timer(_) | Job::Upkeep(_) => Requester::Operator,
+                OwnCallJob::Outcome(id) => Requester::Effect(id.clone()),
+                OwnCallJob::Timer(_) | OwnCallJob::Upkeep(_) => Requester::Operator,
             };
             if trial.is_some() || requester != Requester::Operator {
                 self.intake.user_calls.insert((session, number), UserCall { requester, trial, ..UserCall::default() });
@@ -249,7 +249,7 @@ impl<C: Container> Term<C> {
             awaited.rooms.extend(rooms);
             awaited.rooms.sort_unstable();
             awaited.rooms.dedup();
-            awaited.is_timer |= matches!(call.job, Job::Timer(_));
+            awaited.is_timer |= matches!(call.job, OwnCallJob::Timer(_));
         }
     }
 }

@@ -10,7 +10,7 @@ use conflux_core::{Digest, Failure, Payload, Presence, Stamps, Wake};
 use tokio::time::Instant;
 
 use crate::node::propose::open_effects::OpenEffects;
-use crate::node::propose::timer_budget::{Key, TOO_MANY, Try, Waking, key, no_effect};
+use crate::node::propose::timer_budget::{TOO_MANY, TimerCallKey, Try, Waking, key, no_effect};
 
 /// A presence call names at most this many users who arrived, and as many who left.
 const USERS_PER_CALL_MAX: usize = 1000;
@@ -46,12 +46,12 @@ pub(super) struct Now {
 }
 
 /// The purpose of a call that the leader makes by itself.
-pub(super) enum Job {
-    Timer(Key),
+pub(super) enum OwnCallJob {
+    Timer(TimerCallKey),
     /// Records the outcome of the effect with this id.
     Outcome(Arc<str>),
     /// Updates the present users, or removes the room.
-    Upkeep(Key),
+    Upkeep(TimerCallKey),
 }
 
 /// A kind of call that is repeated until it changes the state, with its rate limit and backoff.
@@ -59,12 +59,12 @@ pub(super) enum Job {
 pub(super) struct Repeated {
     pub(super) waking: Waking,
     /// The call that was made last, until the room's next agenda shows whether it had an effect.
-    pub(super) tried: Option<(Key, Try)>,
+    pub(super) tried: Option<(TimerCallKey, Try)>,
 }
 
 impl Repeated {
     /// Backs off if the state still asks for the call that was tried last.
-    fn settle(&mut self, wanted: Option<Key>, requester: &str, now: Instant) {
+    fn settle(&mut self, wanted: Option<TimerCallKey>, requester: &str, now: Instant) {
         match self.tried.take() {
             Some((key, tried)) if wanted == Some(key) => {
                 self.waking.record_stall(key, now, no_effect(tried, requester))
@@ -201,7 +201,7 @@ impl<M: Payload + Clone> Plan<M> {
 
     /// Identifies the removal or presence call that the state asks for. Such a call has no time, so only its users tell it
     /// from the next one.
-    pub(super) fn wanted_upkeep(&self, now: Instant) -> Option<Key> {
+    pub(super) fn wanted_upkeep(&self, now: Instant) -> Option<TimerCallKey> {
         if !self.is_listed {
             return None;
         }

@@ -18,7 +18,7 @@ use crate::base::usage::Usage;
 use crate::node::effects::{EffectRunner, Finished};
 use crate::node::presence::Attendance;
 use crate::node::propose::open_effects::{NewEffect, OpenEffects};
-use crate::node::propose::plan::{Job, Now, Outlook, Plan, Repeated};
+use crate::node::propose::plan::{Now, Outlook, OwnCallJob, Plan, Repeated};
 use crate::node::propose::timer_budget::{Try, key};
 use crate::node::propose::timing::{self, HookTimes, SlowHooks};
 use crate::node::scheduler::BATCH_TIME_MAX;
@@ -31,7 +31,7 @@ const BACKGROUND_ROOMS: usize = 128;
 /// A call that the leader makes by itself.
 pub(super) struct OwnCall<M> {
     pub(super) room: Room,
-    pub(super) job: Job,
+    pub(super) job: OwnCallJob,
     pub(super) method: M,
 }
 
@@ -517,42 +517,42 @@ impl<M: Payload + Clone> Planner<M> {
         room: &Room,
         now: Now,
         most: usize,
-    ) -> Vec<(Job, Result<M, Failure>)> {
+    ) -> Vec<(OwnCallJob, Result<M, Failure>)> {
         let Some(plan) = self.plans.get(room) else { return Vec::new() };
         if let Some(wake) = plan.due_timer(now) {
-            return vec![(Job::Timer(key(wake)), Ok(wake.method.clone()))];
+            return vec![(OwnCallJob::Timer(key(wake)), Ok(wake.method.clone()))];
         }
         // Presence goes before the outcomes, because those may never run out.
         let upkeep = plan.wanted_upkeep(now.instant);
         let Some(key) = upkeep.filter(|key| plan.upkeep.waking.waits(*key, now.instant).is_none()) else {
             let outcomes = plan.effects.due_outcomes(now.instant).take(most);
-            return outcomes.map(|(id, method)| (Job::Outcome(id), method)).collect();
+            return outcomes.map(|(id, method)| (OwnCallJob::Outcome(id), method)).collect();
         };
         if plan.wants_removal(now.instant)
             && let Some((rooms, room)) = store.container().rooms().zip(room.as_ref())
         {
-            return vec![(Job::Upkeep(key), Ok(rooms.removal(room)))];
+            return vec![(OwnCallJob::Upkeep(key), Ok(rooms.removal(room)))];
         }
         let Some(presence) = &plan.presence else { return Vec::new() };
         let (arrived, left) = plan.presence_change();
         let method = panics::caught("building the call", || (presence.method)(arrived.to_vec(), left.to_vec()));
-        vec![(Job::Upkeep(key), method)]
+        vec![(OwnCallJob::Upkeep(key), method)]
     }
 
     /// Records that a call was decided. The room's next agenda shows whether it had an effect.
-    pub(super) fn record_try(&mut self, room: Room, job: Job, tried: Try) {
+    pub(super) fn record_try(&mut self, room: Room, job: OwnCallJob, tried: Try) {
         let Some(plan) = self.plans.get_mut(&room) else { return };
         let now = Instant::now();
         match job {
-            Job::Timer(key) => {
+            OwnCallJob::Timer(key) => {
                 plan.timer.waking.spend(now);
                 plan.timer.tried = Some((key, tried));
             }
-            Job::Upkeep(key) => {
+            OwnCallJob::Upkeep(key) => {
                 plan.upkeep.waking.spend(now);
                 plan.upkeep.tried = Some((key, tried));
             }
-            Job::Outcome(id) => plan.effects.record_try(id, tried),
+            OwnCallJob::Outcome(id) => plan.effects.record_try(id, tried),
         }
         plan.is_listed = false;
         self.changed.insert(room);

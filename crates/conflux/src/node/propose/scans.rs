@@ -24,7 +24,7 @@ pub(super) const AWAKE_AT_UPGRADE: usize = 256;
 type Rows = Vec<(RoomName, RowChange)>;
 
 /// The result of one step.
-pub(super) enum Step {
+pub(super) enum ScanStep {
     Swept {
         to_load: Vec<RoomName>,
         covered: Covered,
@@ -52,13 +52,13 @@ impl Covered {
 
 /// Where a pass continues, and how many rooms it has read.
 #[derive(Default)]
-pub(super) struct Cursor {
+pub(super) struct ScanCursor {
     pub(super) from: String,
     pub(super) done: usize,
     pub(super) is_over: bool,
 }
 
-impl Cursor {
+impl ScanCursor {
     pub(super) fn advance(&mut self, covered: Covered) {
         self.is_over = covered.last.is_none();
         self.from = covered.last.map(|room| after(&room)).unwrap_or_default();
@@ -78,23 +78,23 @@ pub(super) struct TrialKey {
 }
 
 /// The pass that tries the code of an upgrade on all sleeping rooms.
-pub(super) struct UpgradeTrial<C: Container> {
+pub(super) struct UpgradeScan<C: Container> {
     pub(super) key: TrialKey,
     pub(super) next: Arc<C>,
     /// The sweep that the upgrade would leave.
     pub(super) sweep: Option<Sweep<C>>,
-    pub(super) cursor: Cursor,
+    pub(super) cursor: ScanCursor,
     /// The rooms that have gone to sleep since the trial began, and may lie behind the cursor.
     pub(super) again: BTreeSet<RoomName>,
     /// Those of them that the running step has taken.
     pub(super) taken: Vec<RoomName>,
     pub(super) asked_at: Instant,
     pub(super) refusal: Option<String>,
-    pub(super) closing: Option<Closing>,
+    pub(super) closing: Option<TrialClosing>,
 }
 
 /// The last phase of a trial, in which its requester waits on the leader.
-pub(super) struct Closing {
+pub(super) struct TrialClosing {
     pub(super) ready: ReadyUpgrade,
     /// Counts down the steps after the cursor has passed the last room. At 0, no further room goes to sleep, because a
     /// busy cluster could otherwise prolong the trial forever.
@@ -102,17 +102,17 @@ pub(super) struct Closing {
 }
 
 pub(super) struct Scans<C: Container> {
-    pub(super) sweep: Cursor,
+    pub(super) sweep: ScanCursor,
     /// Whether the present sweep could not load a room, and must be repeated.
     pub(super) has_missed: bool,
     /// Whether the last step only waited for a flush.
     pub(super) has_waited: bool,
-    pub(super) trial: Option<UpgradeTrial<C>>,
+    pub(super) trial: Option<UpgradeScan<C>>,
 }
 
 impl<C: Container> Default for Scans<C> {
     fn default() -> Self {
-        Scans { sweep: Cursor::default(), has_missed: false, has_waited: false, trial: None }
+        Scans { sweep: ScanCursor::default(), has_missed: false, has_waited: false, trial: None }
     }
 }
 
@@ -131,7 +131,7 @@ impl<C: Container> Scans<C> {
     /// Adjusts the number of rooms that may be awake. `None` stops all sleeps.
     pub(super) fn limit(&self, limit: usize) -> Option<usize> {
         match self.trial.as_ref().and_then(|trial| trial.closing.as_ref()) {
-            Some(Closing { steps_left: 0, .. }) => None,
+            Some(TrialClosing { steps_left: 0, .. }) => None,
             Some(_) => Some(limit.min(AWAKE_AT_UPGRADE)),
             None => Some(limit),
         }

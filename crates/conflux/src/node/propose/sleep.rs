@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::base::settings::Settings;
 use crate::node::propose::plan::Now;
-use crate::node::propose::scans::{Scans, Step};
+use crate::node::propose::scans::{ScanStep, Scans};
 use crate::node::scheduler::{Cause, ReadResult, Rooms, Scheduler, Unloaded};
 use crate::raft::UNFLUSHED_BYTES_MAX;
 
@@ -81,7 +81,7 @@ pub(super) struct Sleep<C: Container> {
     pub(super) uncalled_reads: usize,
     pub(super) timer_reads: usize,
     /// The running step of a pass over the sleeping rooms.
-    pub(super) step: Option<BoxFuture<'static, Step>>,
+    pub(super) step: Option<BoxFuture<'static, ScanStep>>,
     pub(super) failure: Option<ReadFailure>,
     /// The last room that could not be written.
     pub(super) unsaved: Option<(RoomName, Failure)>,

@@ -16,7 +16,7 @@ use crate::node::handle::Handle;
 use crate::node::mailbox::marks::Mark;
 use crate::node::mailbox::{AFTER_REPAIR, ReadyUpgrade, UpgradeAnswer};
 use crate::node::propose::scans::{
-    AWAKE_AT_UPGRADE, Closing, Covered, Cursor, Step, TrialKey, UpgradeTrial, outdated, try_rooms,
+    AWAKE_AT_UPGRADE, Covered, ScanCursor, ScanStep, TrialClosing, TrialKey, UpgradeScan, outdated, try_rooms,
 };
 use crate::node::propose::sleep::{Sleep, is_disk_full};
 use crate::node::scheduler::{Cause, Rooms, Unloaded};
@@ -34,16 +34,16 @@ const TRIED_AT: Index = Index(u64::MAX);
 enum Admission {
     /// The upgrade needs no trial.
     Now,
-    /// The leader keeps the request until the trial ends. See [`Closing::steps_left`].
+    /// The leader keeps the request until the trial ends. See [`TrialClosing::steps_left`].
     AfterTrial { steps_left: usize },
     /// The upgrade is refused, or must be requested again.
     Answer(UpgradeAnswer),
 }
 
-fn spawn(step: impl FnOnce() -> Result<Step, RoomError> + Send + 'static) -> BoxFuture<'static, Step> {
+fn spawn(step: impl FnOnce() -> Result<ScanStep, RoomError> + Send + 'static) -> BoxFuture<'static, ScanStep> {
     // The task starts now, although the sequencer may not poll for a while.
-    let task = process::spawn(process::off_task(move || on_copy::run(step).unwrap_or_else(Step::Unreadable)));
-    task.map(|done| done.flatten().unwrap_or_else(|error| Step::Unreadable(RoomError(error.to_string())))).boxed()
+    let task = process::spawn(process::off_task(move || on_copy::run(step).unwrap_or_else(ScanStep::Unreadable)));
+    task.map(|done| done.flatten().unwrap_or_else(|error| ScanStep::Unreadable(RoomError(error.to_string())))).boxed()
 }
 
 /// Returns whether the cluster has purged while sleeping rooms still had the state from before an upgrade. That purge has
@@ -62,7 +62,7 @@ impl<C: Container> Sleep<C> {
             Admission::Now => return Some(ready),
             Admission::AfterTrial { steps_left } => {
                 let trial = self.scans.trial.as_mut().expect("the upgrade waits for a trial");
-                trial.closing = Some(Closing { ready, steps_left });
+                trial.closing = Some(TrialClosing { ready, steps_left });
             }
             Admission::Answer(answer) => {
                 // The requester may have timed out.
@@ -125,11 +125,11 @@ impl<C: Container> Sleep<C> {
 
         // The result of a running step would be taken for this trial's.
         self.step = None;
-        self.scans.trial = Some(UpgradeTrial {
+        self.scans.trial = Some(UpgradeScan {
             key,
             next,
             sweep: Some(Sweep { since: TRIED_AT, earlier }),
-            cursor: Cursor::default(),
+            cursor: ScanCursor::default(),
             again: BTreeSet::new(),
             taken: Vec::new(),
             asked_at: Instant::now(),
@@ -181,7 +181,7 @@ impl<C: Container> Sleep<C> {
 }
 
 /// Starts a step that tries the next rooms in order or, after the last one, some that have gone to sleep meanwhile.
-fn trial_step<C: Container>(trial: &mut UpgradeTrial<C>, store: &Store<C>) -> BoxFuture<'static, Step> {
+fn trial_step<C: Container>(trial: &mut UpgradeScan<C>, store: &Store<C>) -> BoxFuture<'static, ScanStep> {
     let all = AllRooms { container: trial.next.clone(), sweep: trial.sweep.clone(), ..store.all_rooms() };
     let is_careful = trial.key.is_careful;
     if !trial.cursor.is_over {
@@ -189,7 +189,7 @@ fn trial_step<C: Container>(trial: &mut UpgradeTrial<C>, store: &Store<C>) -> Bo
         let from = trial.cursor.from.clone();
         return spawn(move || {
             let rows = all.sleeping.rows_from(&from, STEP)?;
-            Ok(Step::Tried(try_rooms(&all, &rows, is_careful).map(|()| Covered::by(&rows))))
+            Ok(ScanStep::Tried(try_rooms(&all, &rows, is_careful).map(|()| Covered::by(&rows))))
         });
     }
     trial.taken = std::iter::from_fn(|| trial.again.pop_first()).take(STEP_ROOMS).collect();
@@ -202,7 +202,7 @@ fn trial_step<C: Container>(trial: &mut UpgradeTrial<C>, store: &Store<C>) -> Bo
                 rows.push((room, stored));
             }
         }
-        Ok(Step::Tried(try_rooms(&all, &rows, is_careful).map(|()| Covered::default())))
+        Ok(ScanStep::Tried(try_rooms(&all, &rows, is_careful).map(|()| Covered::default())))
     })
 }
 
@@ -225,7 +225,7 @@ impl<C: Container> Sleep<C> {
         let scans = &mut self.scans;
         if scans.sweep.is_over {
             let has_missed = std::mem::take(&mut scans.has_missed);
-            scans.sweep = Cursor::default();
+            scans.sweep = ScanCursor::default();
             if !has_missed && store.sweep().is_some() {
                 return Some(Mark { ends_sweep: true, purges: has_purged_early(store), ..Mark::default() });
             }
@@ -236,7 +236,7 @@ impl<C: Container> Sleep<C> {
         if !has_waited && node.engine.backlog() > 1.0 {
             let node = node.clone();
             let flushed = process::spawn(async move { node.engine.await_compaction().await });
-            self.step = Some(flushed.map(|_| Step::Waited).boxed());
+            self.step = Some(flushed.map(|_| ScanStep::Waited).boxed());
         } else {
             self.step = Some(sweep_step(store, scans.sweep.from.clone(), wakes_all));
         }
@@ -244,25 +244,25 @@ impl<C: Container> Sleep<C> {
     }
 
     /// Applies the result of the running step.
-    pub(super) fn end_step(&mut self, step: Step, rooms: &mut Rooms, now: Instant) {
+    pub(super) fn end_step(&mut self, step: ScanStep, rooms: &mut Rooms, now: Instant) {
         self.step = None;
         match step {
-            Step::Waited => self.scans.has_waited = true,
-            Step::Swept { to_load, covered } => {
+            ScanStep::Waited => self.scans.has_waited = true,
+            ScanStep::Swept { to_load, covered } => {
                 self.scans.sweep.advance(covered);
                 for room in &to_load {
                     rooms.want(room, Cause::Sweep);
                 }
             }
-            Step::Tried(Ok(covered)) => {
+            ScanStep::Tried(Ok(covered)) => {
                 let Some(trial) = &mut self.scans.trial else { return };
                 if !trial.cursor.is_over {
                     trial.cursor.advance(covered);
                 }
                 trial.taken.clear();
             }
-            Step::Tried(Err(why)) => self.refuse_upgrade(why),
-            Step::Unreadable(error) => {
+            ScanStep::Tried(Err(why)) => self.refuse_upgrade(why),
+            ScanStep::Unreadable(error) => {
                 self.fail(Unloaded::of_disk(error.clone()), now);
                 self.refuse_upgrade(format!("{error}. {AFTER_REPAIR}"));
             }
@@ -283,7 +283,7 @@ impl<C: Container> Sleep<C> {
 }
 
 /// Starts a step that selects the rooms to load among the next ones, beginning at the name `from`.
-fn sweep_step<C: Container>(store: &Store<C>, from: String, wakes_all: bool) -> BoxFuture<'static, Step> {
+fn sweep_step<C: Container>(store: &Store<C>, from: String, wakes_all: bool) -> BoxFuture<'static, ScanStep> {
     let all = store.all_rooms();
     let elapsed = store.stamps().elapsed;
     spawn(move || {
@@ -293,9 +293,9 @@ fn sweep_step<C: Container>(store: &Store<C>, from: String, wakes_all: bool) -> 
             rows.retain(|(_, stored)| all.sweep.as_ref().is_some_and(|sweep| stored.index < sweep.since));
             // After a failure, all rooms are selected, because loading them one by one finds the cause.
             if let Ok(to_load) = outdated(&all, &rows, elapsed) {
-                return Ok(Step::Swept { to_load, covered });
+                return Ok(ScanStep::Swept { to_load, covered });
             }
         }
-        Ok(Step::Swept { to_load: rows.into_iter().map(|(room, _)| room).collect(), covered })
+        Ok(ScanStep::Swept { to_load: rows.into_iter().map(|(room, _)| room).collect(), covered })
     })
 }

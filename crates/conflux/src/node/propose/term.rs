@@ -11,7 +11,7 @@ use conflux_core::{Batch, Container, Record, Request, RoomName, Stamps, Store, V
 
 use crate::node::propose::Proposer;
 use crate::node::propose::intake::{Intake, Selected, WAITING_MAX, call_of, encoded_length, payer_of, room_of};
-use crate::node::propose::leadership::{Decided, Draw, Leadership, Work};
+use crate::node::propose::leadership::{DecidedBatch, Draw, Leadership, Work};
 use crate::node::propose::plan::Now;
 use crate::node::propose::planner::Planner;
 use crate::node::propose::room_sizes::{Measuring, json_length};
@@ -161,7 +161,7 @@ impl<C: Container> Term<C> {
         &mut self,
         leadership: &mut Leadership<'_, C>,
         run: BatchRun<'_, C>,
-    ) -> Result<(Decided<C>, Vec<Reviewed>), Stop> {
+    ) -> Result<(DecidedBatch<C>, Vec<Reviewed>), Stop> {
         let BatchRun { requests, origin, loads, trial_state, draw, stamps } = run;
         let proposer = leadership.proposer;
         let Intake { first_tries, user_calls, .. } = &self.intake;
@@ -202,10 +202,10 @@ impl<C: Container> Term<C> {
     pub(super) async fn submit(
         &mut self,
         leadership: &mut Leadership<'_, C>,
-        decided: Decided<C>,
+        decided: DecidedBatch<C>,
         summary: BatchSummary,
     ) -> Result<(), Stop> {
-        let Decided { tried, times, lines } = decided;
+        let DecidedBatch { tried, times, lines } = decided;
         let batch = match tried {
             Tried::Batch(Some(batch)) => batch,
             // This batch has no calls. It has expired sessions on the fork, so the log must have it, too.

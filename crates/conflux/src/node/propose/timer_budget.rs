@@ -25,9 +25,9 @@ pub(crate) const TOO_MANY: &str = "`wake` asks for more calls than the leader pe
 pub(crate) const TICK: Duration = Duration::from_secs(10);
 
 /// Identifies a timer call by its due time and the digest of its method.
-pub(crate) type Key = (Duration, Option<Digest>);
+pub(crate) type TimerCallKey = (Duration, Option<Digest>);
 
-pub(crate) fn key<M: Payload>(wake: &Wake<M>) -> Key {
+pub(crate) fn key<M: Payload>(wake: &Wake<M>) -> TimerCallKey {
     (wake.at, wake.method.digest().ok())
 }
 
@@ -58,7 +58,7 @@ pub(crate) struct Waking {
 
 /// The last timer call that failed or was still due after it ran. Its backoff delays no other call.
 struct Stuck {
-    key: Key,
+    key: TimerCallKey,
     pause: Duration,
     again: Instant,
     why: String,
@@ -74,7 +74,7 @@ pub(crate) struct Holdup<'a> {
 
 impl Waking {
     /// Returns how long a call must wait and why, or `None` if it may run now.
-    pub(crate) fn waits(&self, key: Key, now: Instant) -> Option<Holdup<'_>> {
+    pub(crate) fn waits(&self, key: TimerCallKey, now: Instant) -> Option<Holdup<'_>> {
         if let Some(stuck) = self.stuck.as_ref().filter(|stuck| stuck.key == key && stuck.again > now) {
             return Some(Holdup { time: stuck.again - now, failure: Some(&stuck.why) });
         }
@@ -94,12 +94,12 @@ impl Waking {
     }
 
     /// Clears the backoff of a timer call that made progress: the container no longer schedules it.
-    pub(crate) fn record_progress(&mut self, key: Key) {
+    pub(crate) fn record_progress(&mut self, key: TimerCallKey) {
         self.stuck.take_if(|stuck| stuck.key == key);
     }
 
     /// Delays a timer call that failed or is still due after it ran. The delay doubles with each repeat.
-    pub(crate) fn record_stall(&mut self, key: Key, now: Instant, why: String) {
+    pub(crate) fn record_stall(&mut self, key: TimerCallKey, now: Instant, why: String) {
         let before = self.stuck.take().filter(|stuck| stuck.key == key);
         let pause = next_pause(before.map(|stuck| stuck.pause));
         self.stuck = Some(Stuck { key, pause, again: now + pause, why });
@@ -110,7 +110,7 @@ impl Waking {
 mod tests {
     use super::*;
 
-    const CALL: Key = (Duration::ZERO, None);
+    const CALL: TimerCallKey = (Duration::ZERO, None);
 
     #[test]
     fn only_the_failing_call_backs_off() {

@@ -49,7 +49,7 @@ const SETTLED_FILES: &str = "this node was started with files that the cluster d
 
 /// The progress of a rolling deploy, as tracked by a node that was started with the new code.
 #[derive(Default)]
-struct Seen {
+struct DeployProgress {
     /// Why the automatic upgrade was refused, and when.
     refused: Option<(Objection, Instant)>,
     /// The time until a passing refusal is tried again. It grows, because each try may delay calls.
@@ -62,7 +62,7 @@ struct Seen {
 
 impl Upgrades {
     pub(crate) async fn follow_deploys(self: Arc<Self>) {
-        let mut seen = Seen::default();
+        let mut seen = DeployProgress::default();
         loop {
             sleep(POLL_INTERVAL).await;
             if self.node.cluster() == 0 {
@@ -93,7 +93,7 @@ impl Upgrades {
     }
 
     /// Decides whether it needs a person that this node was started with other code than the cluster runs.
-    fn judge_code(&self, seen: &mut Seen) -> Option<TroubleKind> {
+    fn judge_code(&self, seen: &mut DeployProgress) -> Option<TroubleKind> {
         let program = &self.node.program;
         let running = self.node.source();
         let is_same = running == program.own_source() || (program.follows && program.codes.contains(&running.code));
@@ -134,7 +134,7 @@ impl Upgrades {
 
     /// Advances the rolling deploy, if this node was started with new code. Returns the text about deploys for the
     /// status.
-    async fn poll_deploy(&self, seen: &mut Seen) -> Option<String> {
+    async fn poll_deploy(&self, seen: &mut DeployProgress) -> Option<String> {
         if self.node.program.edition.is_none() || self.node.source() == self.node.program.own_source() {
             return self.reported_deploy();
         }
@@ -171,7 +171,7 @@ impl Upgrades {
     }
 
     /// Advances a deploy of this node's new code. Returns what prevents the upgrade, as far as this node knows.
-    async fn advance_deploy(&self, from: Source, seen: &mut Seen) -> Option<String> {
+    async fn advance_deploy(&self, from: Source, seen: &mut DeployProgress) -> Option<String> {
         let (what, command) = match self.node.program.follows {
             true => ("new files", ", or now with `conflux upgrade APP.js`"),
             false => ("a new program", "; `conflux upgrade --without ID` does not wait for a node that is gone"),

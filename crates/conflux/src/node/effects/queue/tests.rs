@@ -7,8 +7,8 @@ fn call(kind: &str, room: Option<&str>) -> EffectCall {
     EffectCall { attempt: 0, ..EffectCall::new("id", kind, room, &Value::Null) }
 }
 
-fn queue(running_max: usize, effects: &[&str], now: Instant) -> Queue {
-    let mut queue = Queue { running_max, ..Queue::default() };
+fn queue(running_max: usize, effects: &[&str], now: Instant) -> EffectQueue {
+    let mut queue = EffectQueue { running_max, ..EffectQueue::default() };
     for kind in ["mail", "push"] {
         queue.register(kind, Arc::new(|_| Box::pin(std::future::pending())));
     }
@@ -18,7 +18,7 @@ fn queue(running_max: usize, effects: &[&str], now: Instant) -> Queue {
     queue
 }
 
-fn begin(queue: &mut Queue, now: Instant) -> Vec<StartedAttempt> {
+fn begin(queue: &mut EffectQueue, now: Instant) -> Vec<StartedAttempt> {
     let mut attempts = Vec::new();
     queue.advance(now, |begun, _, _| attempts.push(begun));
     attempts
