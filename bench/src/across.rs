@@ -62,7 +62,8 @@ pub(crate) fn compare(options: &Options) -> Result<(), String> {
 /// Measures one row on new servers. Fails if a balance is wrong afterwards.
 async fn measure(subject: Subject, options: &Options) -> Result<Value, String> {
     let Bank { accounts, seconds } = options.bank;
-    let (length, hot) = (Length { warm_up: seconds / 4, measured: seconds }, accounts / 10);
+    let length = Length { warm_up: seconds / 4, measured: seconds };
+    let hot = accounts / 10;
     let work = Arc::new(Workload::drawn(accounts, |random| match (subject, random.random_range(0..accounts)) {
         (Subject::Pairs, from) => (from, from ^ 1),
         (Subject::Asleep, from) if random.random_ratio(1, 10) => (from % hot, random.random_range(hot..accounts)),
@@ -124,10 +125,13 @@ async fn perform_all(
 /// Runs the transfers among rooms of `size` accounts.
 async fn transfers((cluster, sockets): (&Cluster, &[Caller]), work: &Arc<Workload>, size: u32, length: Length) -> Row {
     load(CALLERS, length, &cluster.pids(), |caller| {
-        let (socket, work) = (sockets[caller / WINDOW].clone(), work.clone());
+        let socket = sockets[caller / WINDOW].clone();
+        let work = work.clone();
         let mut transfers = work.transfers(caller, CALLERS);
         move || {
-            let (work, socket, transfer) = (work.clone(), socket.clone(), transfers());
+            let work = work.clone();
+            let socket = socket.clone();
+            let transfer = transfers();
             async move {
                 let Transfer { from, to, amount } = transfer;
                 let (method, args) = match size {

@@ -82,10 +82,13 @@ where
     A: Future<Output = bool> + Send,
 {
     let phase = Arc::new(AtomicU8::new(WARM_UP));
-    let (latencies, failed) = (Arc::new(Latencies::new()), Arc::new(AtomicU64::new(0)));
+    let latencies = Arc::new(Latencies::new());
+    let failed = Arc::new(AtomicU64::new(0));
     let mut tasks = JoinSet::new();
     for caller in 0..callers {
-        let (phase, latencies, failed) = (phase.clone(), latencies.clone(), failed.clone());
+        let phase = phase.clone();
+        let latencies = latencies.clone();
+        let failed = failed.clone();
         let mut ask = ask(caller);
         tasks.spawn(async move {
             loop {
@@ -106,7 +109,8 @@ where
         });
     }
     tokio::time::sleep(length.warm_up).await;
-    let (begun, cpu) = (Instant::now(), busy(others));
+    let begun = Instant::now();
+    let cpu = busy(others);
     phase.store(MEASURING, Ordering::Relaxed);
     tokio::time::sleep(length.measured).await;
     phase.store(OVER, Ordering::Relaxed);

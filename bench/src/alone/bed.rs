@@ -76,7 +76,8 @@ impl<C: Container> Bed<C> {
     ) -> Row {
         let node = self.leader().clone();
         asking(callers, seconds, move |caller| {
-            let (node, method) = (node.clone(), method.clone());
+            let node = node.clone();
+            let method = method.clone();
             move || {
                 let performed = node.perform(method(caller));
                 async move { performed.await.is_ok() }

@@ -35,7 +35,8 @@ pub(super) async fn measure(options: &AloneOptions) -> Result<String, String> {
             }
             left -= at_once;
         }
-        let (there, was) = (bed.leader().state().index(), away.state().index());
+        let there = bed.leader().state().index();
+        let was = away.state().index();
         if away.state().index().0 + missed > there.0 {
             return Err("the node was not cut off".into());
         }

@@ -33,7 +33,8 @@ pub(super) async fn measure(options: &AloneOptions) -> Result<String, String> {
         introduce(&mut members, nth)?;
     }
     expect(&mut members[0], "perform", "performed")?;
-    let (mut waits, mut returns) = (Vec::new(), Vec::new());
+    let mut waits = Vec::new();
+    let mut returns = Vec::new();
     for _ in 0..kills {
         let leader = leader(&mut members)?;
         let other = (leader + 1) % members.len();

@@ -26,7 +26,8 @@ pub(super) async fn measure(options: &AloneOptions) -> Result<String, String> {
         let missing = wanted.saturating_sub(bed.leader().state().index().0);
         let begun = Arc::new(AtomicU64::new(0));
         let callers = (0..CALLERS).map(|_| {
-            let (node, begun) = (bed.leader().clone(), begun.clone());
+            let node = bed.leader().clone();
+            let begun = begun.clone();
             tokio::spawn(async move {
                 while begun.fetch_add(1, Ordering::Relaxed) < missing {
                     node.perform(1).await.map_err(|error| error.to_string())?;

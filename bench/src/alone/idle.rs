@@ -44,7 +44,8 @@ pub(super) fn measure(options: &AloneOptions) -> Result<String, String> {
         }
         let status = std::fs::read_to_string(format!("/proc/{}/status", node.0.id()));
         let shares = std::fs::read_to_string(format!("/proc/{}/smaps_rollup", node.0.id()));
-        let (status, shares) = (status.unwrap_or_default(), shares.unwrap_or_default());
+        let status = status.unwrap_or_default();
+        let shares = shares.unwrap_or_default();
         let of = |text: &str, what: &str| kilobytes(text, what).map_or_else(|| "-".to_owned(), |kb| bytes(kb * 1024));
         table.row(&[
             (*name).to_owned(),

@@ -58,9 +58,12 @@ pub(super) async fn measure(options: &AloneOptions) -> Result<String, String> {
 
 /// How often a second something can be done by one thread.
 fn rate(seconds: Duration, mut read: impl FnMut()) -> f64 {
-    let (begun, mut reads) = (Instant::now(), 0u64);
+    let begun = Instant::now();
+    let mut reads = 0u64;
     while begun.elapsed() < seconds {
-        (0..AT_ONCE).for_each(|_| read());
+        for _ in 0..AT_ONCE {
+            read();
+        }
         reads += u64::from(AT_ONCE);
     }
     reads as f64 / begun.elapsed().as_secs_f64()

@@ -75,7 +75,8 @@ pub(super) async fn measure(options: &AloneOptions) -> Result<String, String> {
         let bed = Bed::open(3, || Pieces { initial: pieces.clone() }).await?;
         let method = |caller: usize| caller as u64 * 7_919;
         let row = bed.perform(CALLERS, options.seconds, method).await;
-        let (node, seconds) = (bed.leader().clone(), options.seconds.max(Duration::from_secs(1)));
+        let node = bed.leader().clone();
+        let seconds = options.seconds.max(Duration::from_secs(1));
         let snapshot = tokio::spawn(async move {
             // When the callers are warm.
             tokio::time::sleep(seconds / 4).await;

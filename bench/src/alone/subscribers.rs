@@ -33,7 +33,8 @@ pub(super) async fn measure(options: &AloneOptions) -> Result<String, String> {
         let received = Arc::new(Received::default());
         let tasks: Vec<_> = (0..subscribers)
             .map(|_| {
-                let (mut subscription, received) = (bed.leader().subscribe(), received.clone());
+                let mut subscription = bed.leader().subscribe();
+                let received = received.clone();
                 tokio::spawn(async move {
                     while let Some(event) = subscription.next().await {
                         if received.counts.load(Ordering::Relaxed) {

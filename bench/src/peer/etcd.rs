@@ -33,7 +33,8 @@ pub(crate) async fn measure(callers: usize, length: Length) -> Result<Row, Strin
         let client = clients[caller % clients.len()].kv_client();
         let key = format!("caller-{caller:08}");
         move || {
-            let (mut client, key) = (client.clone(), key.clone());
+            let mut client = client.clone();
+            let key = key.clone();
             async move { client.put(key, [0x5a; 16], None).await.is_ok() }
         }
     });

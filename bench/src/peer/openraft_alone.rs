@@ -281,7 +281,9 @@ impl RaftStateMachine<Types> for Machine {
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMetaOf<Types>, count: u64) -> Result<(), io::Error> {
-        (self.applied, self.membership, self.count) = (meta.last_log_id, meta.last_membership.clone(), count);
+        self.applied = meta.last_log_id;
+        self.membership = meta.last_membership.clone();
+        self.count = count;
         Ok(())
     }
 

@@ -54,7 +54,8 @@ async fn measure<C: Container>(
     let row = load(callers, length, &processes, |caller| {
         let (node, work, mut transfers) = (node.clone(), work.clone(), work.transfers(caller, callers));
         move || {
-            let (work, transfer) = (work.clone(), transfers());
+            let work = work.clone();
+            let transfer = transfers();
             let performed = node.perform(method(&transfer));
             async move {
                 let answer = match performed.await {

@@ -69,9 +69,12 @@ pub(crate) async fn measure(
         let client = clients[caller % clients.len()].clone();
         let (work, mut transfers) = (work.clone(), work.transfers(caller, callers));
         move || {
-            let (work, client, transfer) = (work.clone(), client.clone(), transfers());
+            let work = work.clone();
+            let client = client.clone();
+            let transfer = transfers();
             async move {
-                let (from, to) = (transfer.from as i32, transfer.to as i32);
+                let from = transfer.from as i32;
+                let to = transfer.to as i32;
                 let answer = client.0.query_one(&client.1, &[&from, &to, &transfer.amount]).await;
                 work.note(&transfer, answer.map(|row| row.get(0)).map_err(error_message))
             }

@@ -50,7 +50,8 @@ impl Workload {
 
     /// Draws the two accounts of each transfer by `draw`.
     pub(crate) fn drawn(accounts: u32, draw: impl Fn(&mut StdRng) -> (u32, u32)) -> Workload {
-        let (mut random, mut pairs) = (StdRng::seed_from_u64(SEED), Vec::with_capacity(PAIRS));
+        let mut random = StdRng::seed_from_u64(SEED);
+        let mut pairs = Vec::with_capacity(PAIRS);
         while pairs.len() < PAIRS {
             let (from, to) = draw(&mut random);
             if from != to {

@@ -42,7 +42,8 @@ pub(super) async fn measure(cluster: &Cluster, sockets: u32) -> Result<Broadcast
     let (arrived, mut arrivals) = mpsc::unbounded_channel();
     let watchers = stream::iter(0..sockets).map(|user| watch(cluster.port_of(user), user, arrived.clone()));
     watchers.buffer_unordered(CONNECTING).try_collect::<Vec<()>>().await?;
-    let (mut halves, mut alls) = (Vec::new(), Vec::new());
+    let mut halves = Vec::new();
+    let mut alls = Vec::new();
     for notice in 1..=CHANGES {
         sleep(PAUSE).await;
         let begun = Instant::now();

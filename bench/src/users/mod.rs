@@ -104,7 +104,9 @@ async fn transfer_by_sockets(cluster: &Cluster, work: &Arc<Workload>, length: Le
         let socket = sockets[caller / WINDOW].clone();
         let (work, mut transfers) = (work.clone(), work.transfers(caller, CALLERS));
         move || {
-            let (work, socket, transfer) = (work.clone(), socket.clone(), transfers());
+            let work = work.clone();
+            let socket = socket.clone();
+            let transfer = transfers();
             async move {
                 let Transfer { from, to, amount } = transfer;
                 let answer = socket.perform(None, "transfer", format!("[{from},{to},{amount}]")).await;

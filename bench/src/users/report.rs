@@ -32,7 +32,8 @@ pub(super) fn sockets(rows: &BTreeMap<Subject, Vec<Broadcast>>, options: &Option
     for (subject, rounds) in rows {
         let cell = |of: fn(&Broadcast) -> f64, show: fn(f64) -> String| {
             let all = || rounds.iter().map(of);
-            let (least, greatest) = (all().fold(f64::MAX, f64::min), all().fold(f64::MIN, f64::max));
+            let least = all().fold(f64::MAX, f64::min);
+            let greatest = all().fold(f64::MIN, f64::max);
             format!("{} ({} to {})", show(median(all())), show(least), show(greatest))
         };
         let _ = writeln!(

@@ -116,7 +116,8 @@ impl Socket {
     async fn serve(mut self, calls: &mut mpsc::UnboundedReceiver<Call>) -> Result<(), String> {
         // The unanswered calls by number, each with the time at which it was first sent.
         let mut open: BTreeMap<u64, (Call, String)> = BTreeMap::new();
-        let (mut next, mut taken) = (1_u64, Vec::new());
+        let mut next = 1_u64;
+        let mut taken = Vec::new();
         loop {
             let oldest = open.keys().next().copied().unwrap_or(next);
             let room = WINDOW - (next - oldest) as usize;
