@@ -1,8 +1,8 @@
 /** Measures conflux alone with many rooms: the cost of an action, memory, snapshots, failover, timers and webhooks. */
 import { createServer } from 'node:http'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { startCluster } from './cluster.js'
-import { cpuOf, fail, kill, listen, memoryOf, ofServers, until } from './processes.js'
+import { startCluster } from '../launcher/cluster.js'
+import { cpuOf, fail, kill, listen, memoryOf, ofServers, until } from '../launcher/processes.js'
 
 /** @typedef {import('./options.js').Job} Job */
 
@@ -31,7 +31,7 @@ export const nameOf = (nth) => `room-${nth}`
 export async function prepare(job, flags = [], ids, memoryBytes) {
   const cluster = await startCluster(
     job,
-    'limits.js',
+    new URL('containers/limits.js', import.meta.url),
     ['--rooms-max', `${job.rooms * 2}`, ...flags],
     ids,
     memoryBytes,

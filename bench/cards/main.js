@@ -2,8 +2,9 @@
 import { fork } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, writeFileSync } from 'node:fs'
+import { shown } from '../launcher/figures.js'
 import { HELP, parseOptions } from './options.js'
-import { report, sections, shown } from './report.js'
+import { report, sections } from './report.js'
 
 /** @param {string} message @returns {never} */
 function refuse(message) {

@@ -9,8 +9,8 @@ const SETUP_SECONDS_MAX = 600
 const finish = (result) => process.send?.(result, () => process.exit())
 
 process.on('uncaughtException', (error) => finish({ error: error.message || String(error) }))
-// Exiting ends the servers; the default action of a signal would leave them running.
-for (const event of ['SIGINT', 'SIGTERM', 'SIGHUP', 'disconnect']) process.on(event, () => process.exit(1))
+// Exiting ends the servers.
+process.on('disconnect', () => process.exit(1))
 
 /** @type {import('./options.js').Job} */
 const job = JSON.parse(process.argv[2])

@@ -1,8 +1,7 @@
 /** The command line, and the jobs that it selects. */
-import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
+import { built, integer, names } from '../launcher/options.js'
 
 /**
  * @typedef {object} Job one measurement of one subject, on new servers
@@ -40,20 +39,6 @@ export const HELP = `Usage: node bench/cards/main.js [OPTIONS]
 
 A run without --only, --subjects, --connections and --rooms writes bench/CARDS.md.`
 
-/** @param {string} option @param {string} text @param {number} least @param {number} greatest */
-function integer(option, text, least, greatest) {
-  if (/^\d+$/.test(text) && Number(text) >= least && Number(text) <= greatest) return Number(text)
-  throw new Error(`${option} must be a whole number from ${least} to ${greatest}, got "${text}"`)
-}
-
-/** @param {string} option @param {string | undefined} text @param {string[]} known */
-function names(option, text, known) {
-  const given = text?.split(',') ?? known
-  const unknown = given.find((name) => !known.includes(name))
-  if (unknown !== undefined) throw new Error(`${option} has no "${unknown}"; choose from ${known.join(', ')}`)
-  return known.filter((name) => given.includes(name))
-}
-
 /** @param {string} text `N` or `N:ACTIVE` */
 function sizeOf(text) {
   const [first, ...rest] = text.split(':')
@@ -66,9 +51,6 @@ function sizeOf(text) {
     }
   return { connections, active: connections === 3000 ? 100 : Math.ceil(connections / 20) }
 }
-
-/** @param {string} path */
-const built = (path) => fileURLToPath(new URL(`../../target/dist/${path}`, import.meta.url))
 
 /** Parses the command line. The jobs are in the order of their turns. */
 export function parseOptions() {
@@ -147,37 +129,4 @@ export function parseOptions() {
     (value) => value === undefined,
   )
   return { jobs, skipped, isFull, isCheck: values.check, isHelp: values.help }
-}
-
-/** @typedef {{ conflux: string, rounds: number, scale: number }} Run the settings of a benchmark that measures only conflux */
-
-/**
- * Parses the command line of such a benchmark. Exits if it is invalid, or has `--check`.
- *
- * @template {string} Section
- * @param {string} benchmark @param {readonly Section[]} sections @returns {Run & { chosen: Section[] }}
- */
-export function parseRun(benchmark, sections) {
-  try {
-    const text = /** @type {const} */ ({ type: 'string' })
-    const { values } = parseArgs({
-      options: { conflux: text, rounds: text, only: text, scale: text, check: { type: 'boolean' } },
-    })
-    const rounds = integer('--rounds', values.rounds ?? '3', 1, 1000)
-    const scale = Number(values.scale ?? 1)
-    if (!(scale >= 0.01 && scale <= 10))
-      throw new Error(`--scale must be from 0.01 to 10, got "${values.scale}"`)
-    const chosen = /** @type {Section[]} */ (names('--only', values.only, [...sections]))
-    if (values.check) process.exit()
-    const conflux = resolve(values.conflux ?? built('conflux'))
-    if (!existsSync(conflux)) throw new Error(`${conflux} does not exist; build it, or pass --conflux PATH`)
-    // Exiting ends the servers; the default action of a signal would leave them running.
-    for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => process.exit(1))
-    return { conflux, rounds, scale, chosen }
-  } catch (error) {
-    console.error(
-      `bench ${benchmark}: ${/** @type {Error} */ (error).message} (see \`cargo xtask bench --help\`)`,
-    )
-    return process.exit(2)
-  }
 }

@@ -1,8 +1,8 @@
 /** The workload: four players at each table, where the next player moves on seeing the previous move. */
 import { setTimeout as sleep } from 'node:timers/promises'
+import { percentiles } from '../launcher/figures.js'
+import { cpuOf, fail, memoryOf, ofServers, until } from '../launcher/processes.js'
 import { SEATS, handAfter, played } from './cards.js'
-import { cpuOf, fail, memoryOf, ofServers, until } from './processes.js'
-import { percentiles } from './report.js'
 import { subjects } from './subjects.js'
 
 /** The number of tables that connect at the same time. */

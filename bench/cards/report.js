@@ -1,5 +1,6 @@
 /** Formats the results as bench/CARDS.md. */
 import { availableParallelism, cpus, release } from 'node:os'
+import { shown, spread, table } from '../launcher/figures.js'
 
 /** @typedef {{ job: import('./options.js').Job, figures?: Record<string, number>, error?: string }} Result */
 
@@ -32,41 +33,6 @@ const PLAY = [
   ['generatorCpu', 'generator CPU a move', 'us'],
   ['merged', 'merged', '%'],
 ]
-
-/** @param {number} value */
-export const shown = (value) =>
-  value.toLocaleString(
-    'en-US',
-    Math.abs(value) >= 100 ? { maximumFractionDigits: 0 } : { maximumSignificantDigits: 3 },
-  )
-
-/** @param {number[]} values */
-export function median(values) {
-  const sorted = values.toSorted((one, other) => one - other)
-  const middle = (sorted.length - 1) / 2
-  return (sorted[Math.floor(middle)] + sorted[Math.ceil(middle)]) / 2
-}
-
-/** @param {number[]} latencies */
-export function percentiles(latencies) {
-  const sorted = Float64Array.from(latencies).toSorted()
-  return { p50: sorted[Math.floor(sorted.length * 0.5)], p99: sorted[Math.floor(sorted.length * 0.99)] }
-}
-
-/** Shows the median, and the range if the values differ. @param {number[]} values */
-export function spread(values, unit = '') {
-  if (values.length === 0) return '-'
-  const middle = `${shown(median(values))} ${unit}`.trim()
-  const [least, greatest] = [Math.min(...values), Math.max(...values)].map(shown)
-  return least === greatest ? middle : `${middle} (${least} to ${greatest})`
-}
-
-/** @param {string[]} head @param {string[][]} rows */
-export function table(head, rows) {
-  if (rows.length === 0) return ''
-  const [first, ...rest] = [head, ...rows].map((cells) => `| ${cells.join(' | ')} |\n`)
-  return `\n${first}|${'-|'.repeat(head.length)}\n${rest.join('')}`
-}
 
 /** Shows one row for each subject that has the first column's figure. @param {Result[]} results @param {Columns} columns */
 function bySubject(results, columns) {
@@ -121,12 +87,13 @@ Every update is checked for its order and its top card. At the end, every player
 a player the newest view, which may contain several moves: *merged* is the share of moves that reached a player only as part of a later one.
 `
 
+/** @param {import('./options.js').Job} job */
+const sizeOf = (job) => `${shown(job.connections)} connections, ${shown(job.active)} active rooms`
+
 /** @param {Result[]} results */
 export function sections(results) {
   /** @param {string} kind */
   const of = (kind) => results.filter(({ job }) => job.kind === kind)
-  /** @param {import('./options.js').Job} job */
-  const sizeOf = (job) => `${shown(job.connections)} connections, ${shown(job.active)} active rooms`
   const [rooms, tenth] = [results[0].job.rooms, Math.floor(results[0].job.rooms / 10)].map(shown)
   /** @type {[title: string, text: string, tables: string][]} */
   const parts = []

@@ -3,9 +3,9 @@ import { once } from 'node:events'
 import { createRequire } from 'node:module'
 import { fileURLToPath } from 'node:url'
 import { WebSocket } from 'ws'
-import { startCluster } from './cluster.js'
+import { startCluster } from '../launcher/cluster.js'
+import { directory, fail, freePorts, responds, start, succeeds, until } from '../launcher/processes.js'
 import { ONE_NODE } from './options.js'
-import { directory, fail, freePorts, start, until } from './processes.js'
 
 /**
  * @typedef {object} Player
@@ -22,12 +22,7 @@ export async function startNode(file) {
     fileURLToPath(new URL(`servers/${file}`, import.meta.url)),
     `${port}`,
   ])
-  await until(file, () =>
-    fetch(`http://127.0.0.1:${port}/matchmake/`, { method: 'OPTIONS' }).then(
-      () => true,
-      () => false,
-    ),
-  )
+  await until(file, () => responds(`http://127.0.0.1:${port}/matchmake/`, { method: 'OPTIONS' }))
   console.log(`  process id: ${pid}; generator ${process.pid}`)
   return { url: `ws://127.0.0.1:${port}`, pid }
 }
@@ -52,12 +47,7 @@ async function objects() {
     `--socket-addr=http=127.0.0.1:${port}`,
     `--directory-path=disk=${directory}`,
   ])
-  await until('workerd', () =>
-    fetch(`http://127.0.0.1:${port}/`).then(
-      ({ ok }) => ok,
-      () => false,
-    ),
-  )
+  await until('workerd', () => succeeds(`http://127.0.0.1:${port}/`))
   console.log(`  process id: ${pid}; generator ${process.pid}`)
   return joinPlain(`ws://127.0.0.1:${port}`)
 }
@@ -98,7 +88,12 @@ async function colyseus() {
 
 /** @param {import('./options.js').Job} job @returns {Promise<Join>} */
 async function conflux(job) {
-  const cluster = await startCluster(job, 'table.js', [], ONE_NODE.includes(job.subject) ? ['n0'] : undefined)
+  const cluster = await startCluster(
+    job,
+    new URL('containers/table.js', import.meta.url),
+    [],
+    ONE_NODE.includes(job.subject) ? ['n0'] : undefined,
+  )
   return joinAs(() => cluster.signIn())
 }
 

@@ -1,6 +1,6 @@
 /** Measures the devtools page, and its cost to a node. `cargo xtask bench devtools` builds the program and runs this. */
-import { parseRun } from '../cards/options.js'
-import { spread, table } from '../cards/report.js'
+import { spread, table } from '../launcher/figures.js'
+import { parseRun } from '../launcher/options.js'
 
 const { conflux, rounds, scale, chosen } = parseRun(
   'devtools',

@@ -1,7 +1,7 @@
 /** One synced node with its callers, and the devtools page in Chromium. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { startCluster } from '../cards/cluster.js'
-import { cpuOf, kill } from '../cards/processes.js'
+import { startCluster } from '../launcher/cluster.js'
+import { cpuOf, kill } from '../launcher/processes.js'
 
 /** The helpers of the page's tests. They are not type-checked, so the compiler must not follow this import. */
 export const browsing = await import(
@@ -18,7 +18,12 @@ export async function startNode(conflux, items, flags = ['--audit', '--history',
     nodes: [{ pid, http }],
     ask,
     signIn,
-  } = await startCluster(job, 'items.js', ['--cluster-size', '1', ...flags], [`d${started++}`])
+  } = await startCluster(
+    job,
+    new URL('containers/items.js', import.meta.url),
+    ['--cluster-size', '1', ...flags],
+    [`d${started++}`],
+  )
   const clients = await Promise.all(Array.from({ length: SOCKETS }, () => signIn()))
   for (let left = Math.ceil(items); left > 0; left -= ITEMS_PER_FILL)
     await ask('/perform', { method: 'fill', args: [Math.min(left, ITEMS_PER_FILL)] })

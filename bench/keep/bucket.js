@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { directory, freePorts, start, until } from '../cards/processes.js'
+import { directory, freePorts, start, succeeds, until } from '../launcher/processes.js'
 
 const PROGRAM = fileURLToPath(new URL('../../target/cross/seaweedfs/bin/weed', import.meta.url))
 const PORTS = ['s3', 'master', 'volume', 'filer'].flatMap((part) => [`-${part}.port`, `-${part}.port.grpc`])
@@ -34,12 +34,7 @@ export const bucket = await start(PROGRAM, [
   ...flags,
 ])
 for (const path of ['/bench', '/bench/first'])
-  await until('the bucket', () =>
-    fetch(endpoint + path, { method: 'PUT', body: '' }).then(
-      ({ ok }) => ok,
-      () => false,
-    ),
-  )
+  await until('the bucket', () => succeeds(endpoint + path, { method: 'PUT', body: '' }))
 
 Object.assign(process.env, {
   AWS_ENDPOINT_URL: endpoint,

@@ -1,6 +1,6 @@
 /** Measures the continuous backup, with a bucket in SeaweedFS. `cargo xtask bench keep` builds the program and runs this. */
-import { parseRun } from '../cards/options.js'
-import { table } from '../cards/report.js'
+import { table } from '../launcher/figures.js'
+import { parseRun } from '../launcher/options.js'
 
 const { chosen, ...run } = parseRun('keep', ['calls', 'loss', 'outage', 'restore'])
 

@@ -6,11 +6,11 @@ import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { prepare } from '../cards/limits.js'
-import { directory, fail, kill, memoryOf, until } from '../cards/processes.js'
-import { percentiles, shown, spread } from '../cards/report.js'
+import { percentiles, shown, spread } from '../launcher/figures.js'
+import { directory, fail, kill, killAtExit, memoryOf, until } from '../launcher/processes.js'
 import { KEY_FILE, bucket } from './bucket.js'
 
-/** @typedef {import('../cards/options.js').Run} Run */
+/** @typedef {import('../launcher/options.js').Run} Run */
 /** @typedef {Awaited<ReturnType<typeof startNodes>>} Cluster */
 
 /** The number of rooms that are called, and of those that stay awake in a large cluster. */
@@ -74,6 +74,7 @@ async function restoreOnce({ conflux }, { source }) {
   const child = spawn(conflux, ['restore', ...source, '--id', 'a', '--data', data], {
     stdio: ['ignore', 'pipe', 'inherit'],
   })
+  killAtExit(child)
   let bytes = 0
   const watch = setInterval(() => {
     bytes = (child.exitCode === null && memoryOf(Number(child.pid), 'VmHWM')) || bytes

@@ -1,12 +1,12 @@
 /** Compares the cost of a post in a small and in a large room. `cargo xtask bench large` builds the program and runs this. */
-import { parseRun } from '../cards/options.js'
-import { cpuOf, fail } from '../cards/processes.js'
-import { shown, spread, table } from '../cards/report.js'
+import { shown, spread, table } from '../launcher/figures.js'
+import { parseRun } from '../launcher/options.js'
+import { cpuOf, fail } from '../launcher/processes.js'
 
 const { conflux, rounds, scale } = parseRun('large', ['posts'])
 
 // `--check` runs before the dependencies of this module are installed.
-const { startCluster } = await import('../cards/cluster.js')
+const { startCluster } = await import('../launcher/cluster.js')
 
 const SIZES = [200, Math.round(200_000 * scale)]
 const VIEWERS = 300
@@ -22,7 +22,7 @@ const FILL = 10_000
 async function prepare(size) {
   const { ask, nodes, signIn } = await startCluster(
     { subject: 'script', conflux, server: '' },
-    'chat.js',
+    new URL('containers/chat.js', import.meta.url),
     [],
     [0, 1, 2].map((nth) => `n${size}-${nth}`),
   )

@@ -1,6 +1,6 @@
 /** Drains an outbox that grew while its receiver was down, and kills the leader halfway. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { fail, kill, memoryOf, until } from '../cards/processes.js'
+import { fail, kill, memoryOf, until } from '../launcher/processes.js'
 import { scaled, turnMs } from './report.js'
 import { startRooms } from './rooms.js'
 
@@ -12,7 +12,7 @@ async function reach(what, count, goal) {
     await until(`more than ${last} of ${goal} ${what}`, () => count() > last)
 }
 
-/** @param {import('../cards/options.js').Run} run @returns {Promise<import('./report.js').Backlog>} */
+/** @param {import('../launcher/options.js').Run} run @returns {Promise<import('./report.js').Backlog>} */
 export async function drainBacklog({ conflux, scale }) {
   const rooms = await startRooms(conflux)
   try {

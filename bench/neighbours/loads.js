@@ -1,6 +1,6 @@
 /** The ways in which the busy room saturates a cluster, and the rounds that compare each with the quiet cluster. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { cpuOf, until } from '../cards/processes.js'
+import { cpuOf, until } from '../launcher/processes.js'
 import { scaled, turnMs } from './report.js'
 import { startRooms } from './rooms.js'
 
@@ -169,7 +169,7 @@ export const LOADS = [
 /**
  * Measures the quiet room without and with a load, in turns, because the speed of a machine can change by half within seconds.
  *
- * @param {import('../cards/options.js').Run} run @param {Load} load
+ * @param {import('../launcher/options.js').Run} run @param {Load} load
  */
 export async function measureLoad({ conflux, rounds, scale }, load) {
   const rooms = await startRooms(conflux, load.flags)

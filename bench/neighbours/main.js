@@ -1,6 +1,6 @@
 /** Measures how much one busy room delays another. `cargo xtask bench neighbours` builds the program and runs this. */
-import { parseRun } from '../cards/options.js'
-import { table } from '../cards/report.js'
+import { table } from '../launcher/figures.js'
+import { parseRun } from '../launcher/options.js'
 import { BACKLOG_HEAD, LEGEND, LOAD_HEAD, backlogRows, loadRow } from './report.js'
 
 const SECTIONS = /** @type {const} */ (['methods', 'views', 'effects', 'payers', 'tables', 'backlog'])

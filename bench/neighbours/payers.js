@@ -2,7 +2,7 @@
 import { get } from 'node:http'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { until } from '../cards/processes.js'
+import { until } from '../launcher/processes.js'
 import { METHOD_MS, WINDOW, calibrate, repeating, viewing } from './loads.js'
 import { scaled } from './report.js'
 
@@ -10,10 +10,7 @@ import { scaled } from './report.js'
 /** @typedef {import('./rooms.js').Rooms} Rooms */
 
 const SLEEP = ['--rooms-awake', '50']
-const SERVER = [
-  '--server',
-  fileURLToPath(new URL('../cards/containers/neighbours-server.js', import.meta.url)),
-]
+const SERVER = ['--server', fileURLToPath(new URL('containers/server.js', import.meta.url))]
 
 const [STRANGER, OFFICE] = ['127.2.0.1', '127.2.0.2']
 

@@ -1,5 +1,5 @@
 /** The sizes of a run, its targets, and the rows of its tables. */
-import { median, shown, spread } from '../cards/report.js'
+import { median, shown, spread } from '../launcher/figures.js'
 
 /** @typedef {{ calls: number[], starts: number[], failures: number }} Turn the quiet room's latencies of calls and of effects, in milliseconds */
 

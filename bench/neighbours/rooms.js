@@ -2,8 +2,8 @@
 import { createServer } from 'node:http'
 import { json } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { startCluster } from '../cards/cluster.js'
-import { kill, listen } from '../cards/processes.js'
+import { startCluster } from '../launcher/cluster.js'
+import { kill, listen } from '../launcher/processes.js'
 import { EFFECT_WAIT_MS } from './report.js'
 
 /** @typedef {import('./report.js').Turn} Turn */
@@ -48,7 +48,7 @@ export async function startRooms(conflux, moreFlags = []) {
   const prefix = `c${started++}`
   const cluster = await startCluster(
     { subject: 'script', conflux, server: '' },
-    'neighbours.js',
+    new URL('containers/rooms.js', import.meta.url),
     flags,
     ['a', 'b', 'c'].map((id) => prefix + id),
   )

@@ -2,13 +2,13 @@
 import { request } from 'node:http'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { startCluster } from '../cards/cluster.js'
-import { fail, kill, until } from '../cards/processes.js'
-import { median, spread } from '../cards/report.js'
+import { startCluster } from '../launcher/cluster.js'
+import { median, spread } from '../launcher/figures.js'
+import { fail, kill, until } from '../launcher/processes.js'
 import { repeating } from './loads.js'
 import { scaled, turnMs } from './report.js'
 
-const SERVER = fileURLToPath(new URL('../cards/containers/neighbours-accounts.js', import.meta.url))
+const SERVER = fileURLToPath(new URL('containers/accounts.js', import.meta.url))
 const [QUIET, STRANGER] = ['127.3.0.1', '127.3.0.2']
 const TARGET_MS = { median: 25, p99: 150 }
 
@@ -28,7 +28,7 @@ async function startSite(conflux) {
   const job = { subject: 'script', conflux, server: '' }
   const cluster = await startCluster(
     job,
-    'neighbours-tables.js',
+    new URL('containers/tables.js', import.meta.url),
     ['--server', SERVER],
     [`tables${clusters++}`],
   )
@@ -172,7 +172,7 @@ export const TABLE_HEAD = [
   'targets',
 ]
 
-/** Returns the row of one load. @param {import('../cards/options.js').Run} run @param {TableLoad} load */
+/** Returns the row of one load. @param {import('../launcher/options.js').Run} run @param {TableLoad} load */
 export async function measureTableLoad({ conflux, rounds, scale }, load) {
   const site = await startSite(conflux)
   try {

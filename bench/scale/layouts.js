@@ -1,12 +1,12 @@
 /** The arrangements of nodes, and one measurement of each. */
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { limitCpu } from '../cards/cgroups.js'
-import { startCluster } from '../cards/cluster.js'
 import { openTables } from '../cards/play.js'
-import { cpuOf, directory, fail, freePorts, kill, start, until } from '../cards/processes.js'
-import { percentiles } from '../cards/report.js'
 import { joinAs } from '../cards/subjects.js'
+import { limitCpu } from '../launcher/cgroups.js'
+import { startCluster } from '../launcher/cluster.js'
+import { percentiles } from '../launcher/figures.js'
+import { cpuOf, directory, fail, freePorts, kill, responds, start, until } from '../launcher/processes.js'
 
 export const CORES = 0.15
 export const P99_MS = 500
@@ -73,16 +73,11 @@ async function startForwarder(id, targets) {
     `daemon off; master_process off; pid pid; events { worker_connections 4096; } http { access_log off; ${temporary} ${servers.join(' ')} }`,
   )
   const pid = await start('nginx', ['-p', prefix, '-c', 'nginx.conf', '-e', 'stderr'])
-  await until('nginx', () =>
-    fetch(`http://127.0.0.1:${ports[0]}/`).then(
-      () => true,
-      () => false,
-    ),
-  )
+  await until('nginx', () => responds(`http://127.0.0.1:${ports[0]}/`))
   return { pid, addresses: ports.map((port) => `127.0.0.1:${port}`) }
 }
 
-/** @param {import('../cards/options.js').Run} run @param {Layout} layout @param {'cards' | 'calls'} workload */
+/** @param {import('../launcher/options.js').Run} run @param {Layout} layout @param {'cards' | 'calls'} workload */
 export async function measure({ conflux, scale }, { logs, nodes: size, entry }, workload) {
   const idsOf = () => Array.from({ length: size }, () => `n${started++}`)
   const script = workload === 'cards' ? 'table.js' : 'limits.js'
@@ -92,7 +87,7 @@ export async function measure({ conflux, scale }, { logs, nodes: size, entry }, 
     clusters.push(
       await startCluster(
         { subject: 'script', conflux, server: '' },
-        script,
+        new URL(`../cards/containers/${script}`, import.meta.url),
         ['--address-sockets', '10000'],
         idsOf(),
       ),

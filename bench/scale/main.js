@@ -2,8 +2,8 @@
  * Compares one log with learners to several logs, on nodes that each have the same share of a core. `cargo xtask bench scale` builds
  * the program and runs this.
  */
-import { parseRun } from '../cards/options.js'
-import { shown, spread, table } from '../cards/report.js'
+import { shown, spread, table } from '../launcher/figures.js'
+import { parseRun } from '../launcher/options.js'
 
 const { chosen, ...run } = parseRun('scale', ['cards', 'calls'])
 

@@ -2,10 +2,10 @@
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { fileURLToPath } from 'node:url'
-import { startCluster } from '../cards/cluster.js'
-import { fail, until } from '../cards/processes.js'
-import { median, spread } from '../cards/report.js'
 import { startNode } from '../cards/subjects.js'
+import { startCluster } from '../launcher/cluster.js'
+import { median, spread } from '../launcher/figures.js'
+import { fail, until } from '../launcher/processes.js'
 
 const CONNECTIONS = 64
 const HELLO = /\r\n\r\n\{"hello":"anna"\}$|"anna"\}\r\n0\r\n\r\n$/
@@ -55,13 +55,13 @@ async function measure(address, scale) {
   return { rate, ms: median(delays) }
 }
 
-/** @param {import('../cards/options.js').Run} run */
+/** @param {import('../launcher/options.js').Run} run */
 export async function routes({ conflux, rounds, scale }) {
   const {
     nodes: [{ users }],
   } = await startCluster(
     { subject: 'script', conflux, server: '' },
-    'functions.js',
+    new URL('containers/functions.js', import.meta.url),
     [...SERVER, '--cluster-size', '1'],
     ['r0'],
   )
@@ -99,11 +99,11 @@ export async function routes({ conflux, rounds, scale }) {
   ]
 }
 
-/** Opens effects in 20 rooms of three synced nodes, and waits until all outcomes are recorded. @param {import('../cards/options.js').Run} run */
+/** Opens effects in 20 rooms of three synced nodes, and waits until all outcomes are recorded. @param {import('../launcher/options.js').Run} run */
 export async function effects({ conflux, rounds, scale }) {
   const { ask, nodes } = await startCluster(
     { subject: 'script', conflux, server: '' },
-    'functions.js',
+    new URL('containers/functions.js', import.meta.url),
     SERVER,
     ['e0', 'e1', 'e2'],
   )

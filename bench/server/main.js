@@ -1,6 +1,6 @@
 /** Measures signals and server functions. `cargo xtask bench server` builds the program and runs this. */
-import { parseRun } from '../cards/options.js'
-import { table } from '../cards/report.js'
+import { table } from '../launcher/figures.js'
+import { parseRun } from '../launcher/options.js'
 
 const run = parseRun('server', ['signals', 'routes', 'effects'])
 

@@ -1,9 +1,9 @@
 /** Cursors in rooms of ten users: signals on three nodes, beside `broadcast` of one Colyseus process. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { startCluster } from '../cards/cluster.js'
-import { cpuOf, fail, kill, until } from '../cards/processes.js'
-import { spread } from '../cards/report.js'
 import { startColyseus } from '../cards/subjects.js'
+import { startCluster } from '../launcher/cluster.js'
+import { spread } from '../launcher/figures.js'
+import { cpuOf, fail, kill, until } from '../launcher/processes.js'
 
 const USERS = 10
 const SECONDS = 4
@@ -21,7 +21,7 @@ const LOADS = [
 async function withSignals(conflux) {
   const { nodes, signIn } = await startCluster(
     { subject: 'script', conflux, server: '' },
-    'functions.js',
+    new URL('containers/functions.js', import.meta.url),
     [],
     ['s0', 's1', 's2'],
   )
@@ -110,7 +110,7 @@ async function prepare({ pids, join }, rooms) {
   }
 }
 
-/** @param {import('../cards/options.js').Run} run */
+/** @param {import('../launcher/options.js').Run} run */
 export async function signals({ conflux, rounds, scale }) {
   const rooms = Math.ceil(100 * scale)
   const subjects = [await withSignals(conflux), await withBroadcast()]

@@ -1,6 +1,6 @@
 /** Measures a cluster whose rooms do not fit into memory. `cargo xtask bench sleep` builds the program and runs this. */
-import { parseRun } from '../cards/options.js'
-import { table } from '../cards/report.js'
+import { table } from '../launcher/figures.js'
+import { parseRun } from '../launcher/options.js'
 
 const { chosen, ...run } = parseRun('sleep', ['calls', 'restart', 'away', 'repair', 'upgrade', 'small'])
 

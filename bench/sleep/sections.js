@@ -3,10 +3,10 @@ import { readFileSync, rmSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { nameOf, prepare } from '../cards/limits.js'
-import { directory, fail, kill, logOf, memoryOf, until } from '../cards/processes.js'
-import { median, percentiles, shown, spread } from '../cards/report.js'
+import { median, percentiles, shown, spread } from '../launcher/figures.js'
+import { directory, fail, kill, logOf, memoryOf, until } from '../launcher/processes.js'
 
-/** @typedef {import('../cards/options.js').Run} Run */
+/** @typedef {import('../launcher/options.js').Run} Run */
 /** @typedef {Awaited<ReturnType<typeof startRooms>>} Cluster */
 
 const MEMORY_BYTES = 512_000_000

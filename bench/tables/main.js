@@ -1,7 +1,7 @@
 /** Measures tables and selects with a million issues, beside PostgreSQL. `cargo xtask bench tables` builds the program and runs this. */
-import { parseRun } from '../cards/options.js'
-import { kill } from '../cards/processes.js'
-import { percentiles, spread, table } from '../cards/report.js'
+import { percentiles, spread, table } from '../launcher/figures.js'
+import { parseRun } from '../launcher/options.js'
+import { kill } from '../launcher/processes.js'
 
 const run = parseRun('tables', ['boards', 'page', 'search', 'live', 'calls', 'import', 'rebuild'])
 const { conflux, rounds, scale, chosen } = run

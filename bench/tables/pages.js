@@ -1,6 +1,6 @@
 /** The measurements that run against both subjects. Each returns its latencies in milliseconds. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { fail, until } from '../cards/processes.js'
+import { fail, until } from '../launcher/processes.js'
 import { FILTERS, PROJECTS_PER_ORG, STATUSES, issueOf } from './issues.js'
 
 /** @typedef {(subject: import('./subjects.js').Subject, projects: import('./subjects.js').Project[], scale: number) => Promise<number[]>} Measurement */

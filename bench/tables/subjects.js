@@ -3,12 +3,12 @@ import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
 import { chmodSync, readFileSync, readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
+import { fileURLToPath, pathToFileURL } from 'node:url'
 import pg from 'pg'
 // @ts-expect-error The package has no types.
 import { WebSocket } from 'ws'
-import { startCluster } from '../cards/cluster.js'
-import { directory, fail, freePorts, start, until } from '../cards/processes.js'
+import { startCluster } from '../launcher/cluster.js'
+import { directory, fail, freePorts, responds, start, until } from '../launcher/processes.js'
 import { INDEXES, PROJECTS_PER_ORG, issueOf } from './issues.js'
 
 /**
@@ -41,7 +41,7 @@ export async function startConflux(conflux, projects, { size = 1, hasTables = tr
   writeFileSync(script, hasTables ? source : source.slice(0, source.indexOf('// The subject without tables')))
   const cluster = await startCluster(
     { subject: 'script', conflux, server: '' },
-    script,
+    pathToFileURL(script),
     [],
     Array.from({ length: size }, (_, nth) => `n${clusters}-${nth}`),
   )
@@ -158,7 +158,7 @@ export async function startPeer(projects) {
 
   const [port] = await freePorts(1)
   await start(process.execPath, [here('peer.js'), String(port), String(databasePort)])
-  await until('the peer', () => fetch(`http://127.0.0.1:${port}`).catch(() => false))
+  await until('the peer', () => responds(`http://127.0.0.1:${port}`))
   let users = 0
 
   /** @returns {Promise<User>} */

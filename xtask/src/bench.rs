@@ -190,6 +190,7 @@ fn cards(root: &Path, words: &[&str]) -> Result<(), Failure> {
     let line = |more: &str| format!("node bench/cards/main.js {more}{}", words.join(" "));
     // Report invalid options before the long build.
     run(root, line("--check ").trim_end(), &[])?;
+    run(root, "npm install --no-package-lock --prefix bench/launcher", &[])?;
     run(root, "npm install --no-package-lock --prefix bench/cards", &[])?;
     run(root, BUILD_SERVERS, &[])?;
     run(root, line("").trim_end(), &[])
@@ -206,6 +207,7 @@ fn of_scripts(
     // Report invalid options before the long build.
     run(root, line("--check ").trim_end(), &[])?;
     install()?;
+    run(root, "npm install --no-package-lock --prefix bench/launcher", &[])?;
     run(root, "npm install --no-package-lock --prefix bench/cards", &[])?;
     if !words.iter().any(|word| word.starts_with("--conflux")) {
         run(root, "cargo build --profile dist -p conflux-cli --bin conflux", &[])?;

@@ -31,6 +31,7 @@ pub(super) fn applies(platform: Platform) -> bool {
 pub(super) fn profile(root: &Path, mut cargo: Command, program: &Path) -> Result<PathBuf, Failure> {
     let llvm = toolchain::llvm(root)?;
     let counts = scratch(root, "counts")?;
+    run(root, "npm install --no-package-lock --ignore-scripts --prefix bench/launcher", &[])?;
     run(root, "npm install --no-package-lock --ignore-scripts --prefix bench/cards", &[])?;
     // Zig cannot link the profiler.
     execute(cargo.args(["--bin", "conflux"]).env("CARGO_ENCODED_RUSTFLAGS", "-Cprofile-generate\x1f-Clinker=cc"))?;

@@ -1,11 +1,17 @@
 /** Conflux nodes, and users who connect to them with the real client. */
 import { randomBytes } from 'node:crypto'
-import { resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { WebSocket } from 'ws'
 import { connect } from '../../packages/conflux/browser/users.js'
 import { limitMemory } from './cgroups.js'
-import { fail, freePorts, start, until } from './processes.js'
+import { fail, freePorts, start, succeeds, until } from './processes.js'
+
+/**
+ * @typedef {object} Programs
+ * @property {string} subject `script` and `one` run a script; `rust` and `single` run the Rust container, `single` without a disk
+ * @property {string} conflux the program that runs scripts
+ * @property {string} server the program with the Rust container
+ */
 
 let sockets = 0
 
@@ -31,8 +37,8 @@ const socketsFrom = (localAddress) =>
   }
 
 /**
- * @param {Pick<import('./options.js').Job, 'subject' | 'conflux' | 'server'>} job
- * @param {string} script a path from containers/, if the subject is a script
+ * @param {Programs} programs
+ * @param {URL} script the container, if the subject is a script
  * @param {string[]} [flags]
  * @param {string[]} [ids] the ids of the nodes, which also name their data directories. Those after the third are learners
  * @param {number} [memoryBytes] the limit for each node
@@ -50,7 +56,7 @@ export async function startCluster(
     .map((id, nth) => `${id}=${addresses[3 * nth]}`)
     .join()
   const isScript = subject === 'script' || subject === 'one'
-  const container = !isScript ? [] : [resolve(fileURLToPath(new URL('containers', import.meta.url)), script)]
+  const container = isScript ? [fileURLToPath(script)] : []
   const variables = {
     BENCH_CONTAINER: 'table',
     ...(flags.includes('--effect') && {
@@ -85,15 +91,7 @@ export async function startCluster(
       variables,
     )
     if (memoryBytes !== undefined) limitMemory(id, node.pid, memoryBytes)
-    await until(
-      `node ${id}`,
-      () =>
-        fetch(`http://${http}/readyz`).then(
-          ({ ok }) => ok,
-          () => false,
-        ),
-      1800,
-    )
+    await until(`node ${id}`, () => succeeds(`http://${http}/readyz`), 1800)
   }
   await Promise.all(nodes.map(launch))
 

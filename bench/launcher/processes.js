@@ -7,10 +7,12 @@ import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 
-/** The servers' working directory. */
-export const directory = mkdtempSync(join(tmpdir(), 'cards-'))
+/** @typedef {import('node:child_process').ChildProcess} ChildProcess */
 
-/** The running servers, by process id. @type {Map<number, import('node:child_process').ChildProcess>} */
+/** The servers' working directory. */
+export const directory = mkdtempSync(join(tmpdir(), 'conflux-bench-'))
+
+/** The running servers, by process id. @type {Map<number, ChildProcess>} */
 const servers = new Map()
 
 /** The log file of each server that was started, by process id. @type {Map<number, string>} */
@@ -35,6 +37,9 @@ process.on('exit', () => {
   rmSync(directory, { recursive: true, force: true, maxRetries: 10 })
 })
 
+// Exiting ends the servers; the default action of a signal would leave them running.
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => process.exit(1))
+
 /** @param {unknown} why @returns {never} */
 export function fail(why) {
   throw why instanceof Error ? why : new Error(String(why))
@@ -43,7 +48,7 @@ export function fail(why) {
 /**
  * Starts a server, and returns its process id. The measurement fails if the server ends by itself.
  *
- * @param {string} program @param {string[]} args @param {Record<string, string>} [variables]
+ * @param {string} program @param {string[]} args @param {NodeJS.ProcessEnv} [variables]
  */
 export async function start(program, args, variables) {
   const log = join(directory, `${started++}.log`)
@@ -63,6 +68,14 @@ export async function start(program, args, variables) {
   return pid
 }
 
+/** Kills a child that may end by itself, if it still runs when this process exits. @param {ChildProcess} child */
+export function killAtExit(child) {
+  const end = () => child.kill('SIGKILL')
+  // The child must end before the directory is removed.
+  process.prependListener('exit', end)
+  child.once('exit', () => process.off('exit', end))
+}
+
 /** Returns all that a server has printed. @param {number} pid */
 export const logOf = (pid) => readFileSync(logs.get(pid) ?? fail(`${pid} is no server`), 'utf8')
 
@@ -70,6 +83,16 @@ export const logOf = (pid) => readFileSync(logs.get(pid) ?? fail(`${pid} is no s
 export function kill(pid) {
   servers.get(pid)?.kill('SIGKILL')
   servers.delete(pid)
+}
+
+/** Sends a signal to a server, and waits until the server has ended. @param {number} pid @param {NodeJS.Signals} signal */
+export async function stop(pid, signal) {
+  const server = servers.get(pid)
+  if (server === undefined) return
+  servers.delete(pid)
+  killAtExit(server)
+  server.kill(signal)
+  await once(server, 'exit')
 }
 
 /** Listens on a free port of loopback, and returns it. @param {import('node:net').Server} server */
@@ -94,6 +117,20 @@ export async function until(what, test, seconds = 60) {
     await sleep(10)
   }
 }
+
+/** Returns whether a request gets a response with any status. @param {string} url @param {RequestInit} [request] */
+export const responds = (url, request) =>
+  fetch(url, request).then(
+    () => true,
+    () => false,
+  )
+
+/** Returns whether a request succeeds. @param {string} url @param {RequestInit} [request] */
+export const succeeds = (url, request) =>
+  fetch(url, request).then(
+    ({ ok }) => ok,
+    () => false,
+  )
 
 /** Returns the CPU time of a process in microseconds, with a resolution of 10 ms. @param {number} pid */
 export function cpuOf(pid) {
