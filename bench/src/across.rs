@@ -84,7 +84,9 @@ async fn measure(subject: Subject, options: &Options) -> Result<Value, String> {
         }
     };
     let mut flags = vec![format!("--rooms-max={accounts}")];
-    flags.extend((subject == Subject::Asleep).then(|| format!("--rooms-awake={}", 2 * hot)));
+    if subject == Subject::Asleep {
+        flags.push(format!("--rooms-awake={}", 2 * hot));
+    }
     let cluster = Cluster::of(&options.conflux, Some(include_str!("across.js")), &flags).await?;
     let mut sockets = Vec::new();
     for user in 0..SOCKETS {
@@ -98,7 +100,7 @@ async fn measure(subject: Subject, options: &Options) -> Result<Value, String> {
             tokio::time::sleep(seconds / 10).await;
         }
     }
-    let row = transfers((&cluster, &sockets), &work, size, length).await;
+    let row = transfers(&cluster, &sockets, &work, size, length).await;
     let expected = work.expected();
     let holds = |(account, balance): (u32, &i64)| (account / size, format!("[{},{balance}]", account % size));
     work.check(&expected)?;
@@ -123,7 +125,7 @@ async fn perform_all(
 }
 
 /// Runs the transfers among rooms of `size` accounts.
-async fn transfers((cluster, sockets): (&Cluster, &[Caller]), work: &Arc<Workload>, size: u32, length: Length) -> Row {
+async fn transfers(cluster: &Cluster, sockets: &[Caller], work: &Arc<Workload>, size: u32, length: Length) -> Row {
     load(CALLERS, length, &cluster.pids(), |caller| {
         let socket = sockets[caller / WINDOW].clone();
         let work = work.clone();

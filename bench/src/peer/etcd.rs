@@ -52,7 +52,8 @@ struct Cluster {
 impl Cluster {
     fn start() -> Result<Cluster, String> {
         let data = tempfile::Builder::new().prefix("etcd-").tempdir().map_err(|error| error.to_string())?;
-        let [peers, clients]: [[u16; 3]; 2] = [free_ports()?, free_ports()?];
+        let peers = free_ports::<3>()?;
+        let clients = free_ports::<3>()?;
         let url = |port: &u16| format!("http://127.0.0.1:{port}");
         let all: Vec<String> = peers.iter().enumerate().map(|(nth, port)| format!("n{nth}={}", url(port))).collect();
         let mut servers = Vec::new();

@@ -52,7 +52,9 @@ async fn measure<C: Container>(
     lead(&node).await?;
     let processes: Vec<u32> = followers.iter().map(Member::process_id).collect();
     let row = load(callers, length, &processes, |caller| {
-        let (node, work, mut transfers) = (node.clone(), work.clone(), work.transfers(caller, callers));
+        let node = node.clone();
+        let work = work.clone();
+        let mut transfers = work.transfers(caller, callers);
         move || {
             let work = work.clone();
             let transfer = transfers();

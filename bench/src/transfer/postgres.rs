@@ -67,7 +67,8 @@ pub(crate) async fn measure(
     let pids: Vec<u32> = pids.iter().map(|row| row.get::<_, i32>(0) as u32).chain([server.process.id()]).collect();
     let row = load(callers, length, &pids, |caller| {
         let client = clients[caller % clients.len()].clone();
-        let (work, mut transfers) = (work.clone(), work.transfers(caller, callers));
+        let work = work.clone();
+        let mut transfers = work.transfers(caller, callers);
         move || {
             let work = work.clone();
             let client = client.clone();

@@ -36,7 +36,9 @@ impl Cluster {
     pub(crate) async fn of(program: &Path, script: Option<&str>, more: &[String]) -> Result<Cluster, String> {
         let failed = |error: std::io::Error| format!("cannot create the nodes' files: {error}");
         let directory = tempfile::Builder::new().prefix("users-").tempdir().map_err(failed)?;
-        script.iter().try_for_each(|text| fs::write(directory.path().join("bank.js"), text)).map_err(failed)?;
+        if let Some(text) = script {
+            fs::write(directory.path().join("bank.js"), text).map_err(failed)?;
+        }
         let cannot_run = |error: std::io::Error| format!("cannot run {}: {error}", program.display());
         let program = program.canonicalize().map_err(cannot_run)?;
         let [a, b, c, d, e, f, g, h, i] = free_ports::<9>()?;

@@ -102,7 +102,8 @@ async fn transfer_by_sockets(cluster: &Cluster, work: &Arc<Workload>, length: Le
     let pids = cluster.pids();
     let row = load(CALLERS, length, &pids, |caller| {
         let socket = sockets[caller / WINDOW].clone();
-        let (work, mut transfers) = (work.clone(), work.transfers(caller, CALLERS));
+        let work = work.clone();
+        let mut transfers = work.transfers(caller, CALLERS);
         move || {
             let work = work.clone();
             let socket = socket.clone();
