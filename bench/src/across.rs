@@ -7,10 +7,11 @@ use futures::{StreamExt, TryStreamExt, stream};
 use rand::RngExt;
 use serde_json::Value;
 
+use crate::accounts::Transfer;
 use crate::figures::{Figures, Measured, machine, rounded};
 use crate::load::{Length, Row, load};
 use crate::transfer::subject::{Bank, Options};
-use crate::transfer::{Transfer, Workload, postgres};
+use crate::transfer::{Workload, postgres};
 use crate::turns::{in_turns, write};
 use crate::users::cluster::Cluster;
 use crate::users::socket::{Caller, Socket, WINDOW};

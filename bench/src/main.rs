@@ -1,8 +1,10 @@
 //! Measures conflux beside its peers. `cargo xtask bench` builds and runs it.
 
+mod accounts;
 mod across;
 mod alone;
 mod compare;
+mod counter;
 mod figures;
 // Both count in the same way, so that it costs all the same.
 #[path = "../../crates/commands/src/commands/bench/latencies.rs"]

@@ -20,9 +20,9 @@ use clap::{Args, ValueEnum};
 use conflux::channel::tcp::{TcpChannel, TcpOptions};
 use conflux::{Container, FileDisk, Node};
 
-use crate::alone::bed::Counter;
+use crate::accounts::{Accounts, Transfer, script, script_method};
+use crate::counter::Counter;
 use crate::server::Server;
-use crate::transfer::{Accounts, Transfer, script, script_method};
 
 const LISTENS: &str = "listens at ";
 

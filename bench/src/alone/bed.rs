@@ -3,32 +3,10 @@
 use std::future::Future;
 use std::time::Duration;
 
-use conflux::{Container, Context, MemoryChannel, Never, Node};
+use conflux::{Container, MemoryChannel, Node};
 use futures::future;
 
 use crate::load::{Length, Row, load};
-
-/// The least a container can do: it adds.
-pub(crate) struct Counter;
-
-impl Container for Counter {
-    type State = u64;
-    type Method = u64;
-    type Action = u64;
-    type Rejection = Never;
-
-    fn initial(&self) -> u64 {
-        0
-    }
-
-    fn decide(&self, _: &u64, number: u64, _: &Context<'_>) -> Result<Option<u64>, Never> {
-        Ok(Some(number))
-    }
-
-    fn reduce(&self, count: &mut u64, number: &u64, _: &Context<'_>) {
-        *count = count.wrapping_add(*number);
-    }
-}
 
 /// Waits until the cluster has a leader, and has the node become it.
 pub(crate) async fn lead<C: Container>(node: &Node<C>) -> Result<(), String> {

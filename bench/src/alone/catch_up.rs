@@ -4,8 +4,9 @@ use std::time::{Duration, Instant};
 
 use futures::future;
 
-use super::bed::{Bed, Counter};
+use super::bed::Bed;
 use super::table::Table;
+use crate::counter::Counter;
 use crate::figures::{rounded, time};
 use crate::options::AloneOptions;
 

@@ -5,8 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::future;
 
-use super::bed::{Bed, Counter};
+use super::bed::Bed;
 use super::table::Table;
+use crate::counter::Counter;
 use crate::figures::{bytes, rounded, time};
 use crate::options::AloneOptions;
 use crate::usage::resident_bytes;

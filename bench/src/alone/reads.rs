@@ -3,8 +3,9 @@
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
-use super::bed::{Bed, Counter, asking};
+use super::bed::{Bed, asking};
 use super::table::Table;
+use crate::counter::Counter;
 use crate::figures::{rounded, time};
 use crate::options::AloneOptions;
 

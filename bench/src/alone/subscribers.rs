@@ -6,8 +6,9 @@ use std::time::Instant;
 
 use conflux::Event;
 
-use super::bed::{Bed, Counter};
+use super::bed::Bed;
 use super::table::Table;
+use crate::counter::Counter;
 use crate::figures::{rounded, time};
 use crate::options::AloneOptions;
 

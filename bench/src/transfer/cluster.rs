@@ -6,7 +6,7 @@ use conflux::channel::tcp::{TcpChannel, TcpOptions};
 use conflux::{Container, FileDisk, Node, PerformError};
 
 use super::workload::Workload;
-use super::{Accounts, Transfer, accounts};
+use crate::accounts::{self, Accounts, Transfer};
 use crate::alone::bed::lead;
 use crate::load::{Length, Row, load};
 use crate::member::{Kind, Member};

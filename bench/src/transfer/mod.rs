@@ -1,6 +1,5 @@
 //! The transfer of money between accounts, by which databases are often compared: conflux beside PostgreSQL.
 
-mod accounts;
 mod cluster;
 pub(crate) mod postgres;
 mod report;
@@ -13,7 +12,6 @@ use std::sync::Arc;
 use clap::ValueEnum;
 use serde_json::Value;
 
-pub(crate) use self::accounts::{Accounts, Transfer, script, script_method};
 use self::subject::{Bank, Choice, Options, RowOptions, Store, Subject};
 pub(crate) use self::workload::Workload;
 use crate::load::Length;

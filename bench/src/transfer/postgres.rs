@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use tokio_postgres::{Client, NoTls};
 
-use super::accounts::BALANCE;
 use super::workload::Workload;
+use crate::accounts::BALANCE;
 use crate::load::{Length, Row, load};
 
 /// How many connections there are at most. More callers share them.

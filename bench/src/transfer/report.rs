@@ -2,10 +2,10 @@
 
 use std::fmt::Write;
 
-use super::accounts::BALANCE;
 use super::postgres::{CONNECTIONS_MAX, SETTINGS};
 use super::subject::{Choice, Options, Store, Subject};
 use super::workload::{EXPONENT, SHORT_EVERY};
+use crate::accounts::BALANCE;
 use crate::figures::{Figures, Measured, machine, rounded};
 
 impl Store {

@@ -6,8 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::Transfer;
-use super::accounts::BALANCE;
+use crate::accounts::{BALANCE, Transfer};
 
 /// The exponent of the Zipf distribution.
 pub(super) const EXPONENT: f64 = 1.5;

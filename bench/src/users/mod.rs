@@ -16,9 +16,10 @@ use self::broadcast::Broadcast;
 use self::cluster::Cluster;
 use self::options::{Options, Section, Subject};
 use self::socket::{Socket, WINDOW};
+use crate::accounts::Transfer;
 use crate::figures::time;
 use crate::load::{Length, Row, load};
-use crate::transfer::{Transfer, Workload, postgres};
+use crate::transfer::{Workload, postgres};
 use crate::turns::{in_turns, write};
 
 /// Both containers have this number of accounts.
