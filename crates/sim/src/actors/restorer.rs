@@ -42,7 +42,7 @@ fn read(world: &World, bucket: &SimulatedBucket, time_ms: Option<u64>) -> Result
     let mut program = container(world).program;
     loop {
         let container = Arc::new(Observed { program, ..container(world) });
-        match (bucket.backup().read(container, time_ms, &scratch(), &mut |_, _| {}), &mut program) {
+        match (bucket.backup().rebuild(container, time_ms, &scratch(), &mut |_, _| {}), &mut program) {
             (Err(KeepError::Rebuild(_)), NodeProgram::Rust { runs: runs @ 1.., .. }) if time_ms.is_some() => *runs -= 1,
             (result, _) => return result,
         }

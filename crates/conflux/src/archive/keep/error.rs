@@ -45,16 +45,26 @@ pub enum KeepError {
     /// None of the keys has sealed an object.
     #[error("the backup was sealed with the key {0}, which the key file lacks: pass the file that the nodes had")]
     Key(String),
-    /// This build cannot read any backup, because it lacks the feature `keep`. If the container cannot load a base or
-    /// apply a batch, the error is [`Rebuild`](Self::Rebuild).
+    /// The container cannot load a base or apply a batch, or this build lacks the feature `keep`.
     #[error("this code cannot read the backup: {0}. Use the code that the cluster ran at that time")]
     Code(String),
     /// The scratch disk cannot be used.
     #[error("the scratch directory cannot be used: {0}")]
     Scratch(String),
-    /// The objects are intact, but this program cannot turn them into a state.
+    /// The objects are intact, but this program cannot turn them into a state. Only
+    /// [`rebuild`](super::ContinuousBackup::rebuild) returns this. Other functions return its text as [`Code`](Self::Code).
     #[error("this code cannot read the backup: {0}. Use the code that the cluster ran at that time")]
     Rebuild(#[from] RebuildError),
+}
+
+impl KeepError {
+    /// Turns `Rebuild` into `Code`, which the callers of released functions expect. The message stays the same.
+    pub(super) fn without_source(self) -> KeepError {
+        match self {
+            KeepError::Rebuild(error) => KeepError::Code(error.to_string()),
+            other => other,
+        }
+    }
 }
 
 /// The step that failed while a state was rebuilt from intact objects.

@@ -302,6 +302,21 @@ impl ContinuousBackup {
         scratch: &dyn Disk,
         progress: Progress<'_>,
     ) -> Result<PastState<C>, KeepError> {
+        self.rebuild(container, time_ms, scratch, progress).map_err(KeepError::without_source)
+    }
+
+    /// Like [`read`](Self::read), but reports a failure of the container as [`KeepError::Rebuild`], which has the failed step
+    /// and its source.
+    ///
+    /// # Errors
+    /// Fails in the same cases as `read`.
+    pub fn rebuild<C: Container>(
+        &self,
+        container: Arc<C>,
+        time_ms: Option<u64>,
+        scratch: &dyn Disk,
+        progress: Progress<'_>,
+    ) -> Result<PastState<C>, KeepError> {
         let bases = self.bases_without_copies()?;
         let time_ms = time_ms.unwrap_or(u64::MAX);
         let Some(chosen) = bases.iter().rposition(|base| base.place.time_ms <= time_ms) else {

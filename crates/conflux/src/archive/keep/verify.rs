@@ -43,6 +43,16 @@ impl ContinuousBackup {
         scratch: &dyn Disk,
         progress: Progress<'_>,
     ) -> Result<Verified<C>, KeepError> {
+        self.replay_and_compare(container, all, scratch, progress).map_err(KeepError::without_source)
+    }
+
+    fn replay_and_compare<C: Container>(
+        &self,
+        container: &Arc<C>,
+        all: bool,
+        scratch: &dyn Disk,
+        progress: Progress<'_>,
+    ) -> Result<Verified<C>, KeepError> {
         let bases = self.bases_without_copies()?;
         let scratch = Scratch::open(scratch)?;
         let mut counter = ObjectCounter { read: 0, needed: 0, progress };
