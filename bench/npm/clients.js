@@ -1,47 +1,30 @@
 #!/usr/bin/env node
-'use strict'
 // 256 clients perform at full speed on three nodes, of which one is killed every 30 s. Checks that no call is refused, that each takes
 // effect once, and that memory stays flat. Linux only.
 // Usage: node bench/npm/clients.js PROGRAM [MINUTES]
 
-const assert = require('node:assert/strict')
-const { spawn } = require('node:child_process')
-const { once } = require('node:events')
-const fs = require('node:fs')
-const os = require('node:os')
-const path = require('node:path')
-const { setTimeout: sleep } = require('node:timers/promises')
+import assert from 'node:assert/strict'
+import fs from 'node:fs'
+import path from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { directory, freePorts, memoryOf, start, stop } from '../launcher/processes.js'
 
 const [CLIENTS, KILL_MS, IDS] = [256, 30_000, ['a', 'b', 'c']]
 const [program, minutes = '10'] = process.argv.slice(2)
-const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-clients-'))
-const urls = IDS.map((_, nth) => `http://127.0.0.1:${21_720 + nth}`)
+const addresses = (await freePorts(2 * IDS.length)).map((port) => `127.0.0.1:${port}`)
+const urls = IDS.map((_, nth) => `http://${addresses[IDS.length + nth]}`)
 
 /** @param {number} nth */
-function start(nth) {
-  const peers = IDS.map((id, other) => `${id}=127.0.0.1:${21_710 + other}`).join(',')
+function startNode(nth) {
+  const peers = IDS.map((id, other) => `${id}=${addresses[other]}`).join(',')
+  const own = ['--id', IDS[nth], '--data', IDS[nth], '--listen', addresses[nth], '--http', urls[nth].slice(7)]
   // The table has room for few more ids than there are clients, so growth with the calls would show at once.
-  const flags = [
-    '--id',
-    IDS[nth],
-    '--data',
-    IDS[nth],
-    '--listen',
-    `127.0.0.1:${21_710 + nth}`,
-    '--peers',
-    peers,
-    '--request-ids-max',
-    '1000',
-  ]
-  return spawn(path.resolve(program), ['node', 'app.js', ...flags, '--http', urls[nth].slice(7)], {
-    cwd: directory,
-    stdio: 'ignore',
-  })
+  const shared = ['--peers', peers, '--request-ids-max', '1000']
+  return start(path.resolve(program), ['node', 'app.js', ...own, ...shared])
 }
 
-/** @param {{ pid?: number }} node */
-const megabytesOf = ({ pid }) =>
-  Math.round(Number(/VmRSS:\s+(\d+)/.exec(fs.readFileSync(`/proc/${pid}/status`, 'latin1'))?.[1]) / 1024)
+/** @param {number} pid */
+const megabytesOf = (pid) => Math.round(memoryOf(pid) / 2 ** 20)
 
 async function main() {
   fs.writeFileSync(
@@ -51,11 +34,7 @@ async function main() {
     export function reduce(counts, { client }) { counts[client] += 1 }`,
   )
   const conflux = (await import('../../packages/conflux/browser/client.js')).default
-  const nodes = IDS.map((_, nth) => start(nth))
-  process.on('exit', () => {
-    for (const node of nodes) node.kill('SIGKILL')
-    fs.rmSync(directory, { recursive: true, maxRetries: 5 })
-  })
+  const nodes = await Promise.all(IDS.map((_, nth) => startNode(nth)))
   const counts = Array.from({ length: CLIENTS }, () => 0)
   const end = Date.now() + 60_000 * Number(minutes)
   const load = Promise.all(
@@ -70,9 +49,8 @@ async function main() {
       `${counts.reduce((sum, count) => sum + count)} calls; MB: ${nodes.map(megabytesOf).join(', ')}`,
     )
     // The last node is never killed, so its memory shows the trend.
-    nodes[round % 2].kill('SIGKILL')
-    await once(nodes[round % 2], 'exit')
-    nodes[round % 2] = start(round % 2)
+    await stop(nodes[round % 2], 'SIGKILL')
+    nodes[round % 2] = await startNode(round % 2)
   }
   await load
   assert.deepEqual((await (await fetch(`${urls[2]}/state?linearizable=true`)).json()).state, counts)

@@ -1,24 +1,24 @@
 #!/usr/bin/env node
-'use strict'
 // Measures the npm package beside version 1.1.8 of 2016, and writes `bench/NPM.md`.
 
-const { execFileSync, fork, spawn } = require('node:child_process')
-const { once } = require('node:events')
-const fs = require('node:fs')
-const net = require('node:net')
-const os = require('node:os')
-const path = require('node:path')
-const { setTimeout: sleep } = require('node:timers/promises')
-const { parseArgs } = require('node:util')
-const { report } = require('./report')
+import { execFileSync, fork } from 'node:child_process'
+import { once } from 'node:events'
+import fs from 'node:fs'
+import net from 'node:net'
+import path from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { parseArgs } from 'node:util'
+import { directory, freePorts, killAtExit, start, until } from '../launcher/processes.js'
+import { report } from './report.js'
 
-/** @typedef {import('./load').Load} Load */
-/** @typedef {import('./load').Figures} Figures */
+/** @typedef {import('./load.cjs').Load} Load */
+/** @typedef {import('./load.cjs').Figures} Figures */
 /** @typedef {{ name: string, file: string, heartbeatInterval?: number, hasDisk: boolean }} Subject */
 /** @typedef {{ channel: 'memory' | 'redis', callers: number, parts: number }} Row */
 
-const REPORT = path.join(__dirname, '..', 'NPM.md')
-const BUILT = path.join(__dirname, '..', '..', 'packages', 'conflux')
+const HERE = fileURLToPath(new URL('.', import.meta.url))
+const REPORT = path.join(HERE, '..', 'NPM.md')
+const BUILT = path.join(HERE, '..', '..', 'packages', 'conflux')
 
 const HELP = `Measures the npm package conflux beside version 1.1.8 of 2016, and writes bench/NPM.md
 
@@ -48,18 +48,6 @@ const GRACE_MS = 30_000
 
 /** Version 1 may lose its leader on a busy machine, and then commits nothing for seconds. */
 const ATTEMPTS_MAX = 3
-
-/** @type {Set<import('node:child_process').ChildProcess>} */
-const running = new Set()
-
-/** What the nodes and the package manager write. */
-const temporary = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-bench-'))
-
-process.on('exit', () => {
-  for (const child of running) child.kill('SIGKILL')
-  fs.rmSync(temporary, { recursive: true, force: true })
-})
-for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1))
 
 /** An error that the user can correct. */
 class UsageError extends Error {}
@@ -100,19 +88,19 @@ function options() {
   return { rounds, seconds: positive('seconds', values.seconds), given }
 }
 
-/** The directory of the new package. @param {string} given */
+/** Returns the directory of the new package. @param {string} given */
 function installed(given) {
   if (!given.endsWith('.tgz')) return given
-  const words = ['install', '--silent', '--no-audit', '--no-fund', '--prefix', temporary, given]
+  const words = ['install', '--silent', '--no-audit', '--no-fund', '--prefix', directory, given]
   execFileSync('npm', words, { stdio: ['ignore', 'ignore', 'inherit'] })
-  return path.join(temporary, 'node_modules', 'conflux')
+  return path.join(directory, 'node_modules', 'conflux')
 }
 
 /** @param {string} given @returns {Subject[]} */
 function subjects(given) {
   const file = installed(given)
   const { version } = JSON.parse(fs.readFileSync(path.join(file, 'package.json'), 'utf8'))
-  const first = path.join(__dirname, 'node_modules', 'conflux-1')
+  const first = path.join(HERE, 'node_modules', 'conflux-1')
   if (!fs.existsSync(first))
     throw new UsageError('conflux 1.1.8 is not installed: run `npm install --prefix bench/npm`')
   return [
@@ -124,31 +112,21 @@ function subjects(given) {
 
 /** Starts a Redis server that saves nothing; gives its address. */
 async function startRedis() {
-  const probe = net.createServer().listen(0, '127.0.0.1')
-  await once(probe, 'listening')
-  const { port } = /** @type {net.AddressInfo} */ (probe.address())
-  probe.close()
-  await once(probe, 'close')
-  const redis = spawn(
-    'redis-server',
-    ['--port', `${port}`, '--bind', '127.0.0.1', '--save', '', '--dir', temporary],
-    { stdio: 'ignore' },
-  )
-  running.add(redis)
-  await once(redis, 'spawn').catch((error) => {
+  const [port] = await freePorts(1)
+  const flags = ['--port', `${port}`, '--bind', '127.0.0.1', '--save', '', '--dir', directory]
+  await start('redis-server', flags).catch((error) => {
     throw new UsageError(`cannot start redis-server: ${error.message}; install Redis`)
   })
-  for (;;) {
-    if (redis.exitCode !== null) throw new Error(`redis-server ended with exit code ${redis.exitCode}`)
+  await until('redis-server', async () => {
     const socket = net.connect(port, '127.0.0.1')
     const isThere = await once(socket, 'connect').then(
       () => true,
       () => false,
     )
     socket.destroy()
-    if (isThere) return `redis://127.0.0.1:${port}`
-    await sleep(10)
-  }
+    return isThere
+  })
+  return `redis://127.0.0.1:${port}`
 }
 
 let measurements = 0
@@ -161,7 +139,7 @@ let measurements = 0
  */
 async function measured({ file, heartbeatInterval, hasDisk }, { channel, callers, parts }, seconds, redis) {
   measurements += 1
-  const disk = path.join(temporary, `disks-${measurements}`)
+  const disk = path.join(directory, `disks-${measurements}`)
   /** @type {Load} */
   const load = {
     file,
@@ -176,12 +154,12 @@ async function measured({ file, heartbeatInterval, hasDisk }, { channel, callers
     ...(channel === 'redis' && hasDisk ? { disk } : {}),
   }
   // Version 1 adds a listener for each call, and Node warns of that.
-  const child = fork(path.join(__dirname, 'load.js'), {
+  const child = fork(path.join(HERE, 'load.cjs'), {
     execArgv: ['--no-warnings'],
     env: { ...process.env, NODE_ENV: 'production' },
     stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
   })
-  running.add(child)
+  killAtExit(child)
   let said = ''
   child.stderr?.on('data', (text) => {
     said = `${said}${text}`.slice(-2000)
@@ -208,7 +186,6 @@ async function measured({ file, heartbeatInterval, hasDisk }, { channel, callers
       child.kill('SIGKILL')
       await once(child, 'exit')
     }
-    running.delete(child)
     fs.rmSync(disk, { recursive: true, force: true })
   }
 }
@@ -217,7 +194,7 @@ async function main() {
   const { rounds, seconds, given } = options()
   const compared = subjects(given)
   const redis = await startRedis()
-  /** @type {import('./report').Result[]} */
+  /** @type {import('./report.js').Result[]} */
   const results = []
   /** @type {string[]} */
   const failures = []

@@ -1,16 +1,24 @@
 #!/usr/bin/env node
-'use strict'
 // Measures what one changed field among 100,000 entries costs a node, and when a store sees it. Linux only.
 // Usage: node bench/npm/follow.js PACKAGE_DIRECTORY...   The packages take turns, for three rounds.
 
-const { spawn } = require('node:child_process')
-const { once } = require('node:events')
-const fs = require('node:fs')
-const os = require('node:os')
-const path = require('node:path')
-const { setTimeout: sleep } = require('node:timers/promises')
+import fs from 'node:fs'
+import { createRequire } from 'node:module'
+import path from 'node:path'
+import {
+  cpuOf,
+  directory as workingDirectory,
+  freePorts,
+  start,
+  stop,
+  succeeds,
+  until,
+} from '../launcher/processes.js'
 
-const [ENTRIES, ROUNDS, PHASE_MS, ADDRESS] = [100_000, 3, 1500, '127.0.0.1:21700']
+const [ENTRIES, ROUNDS, PHASE_MS] = [100_000, 3, 1500]
+const [PORT] = await freePorts(1)
+const ADDRESS = `127.0.0.1:${PORT}`
+const require = createRequire(import.meta.url)
 
 /** @param {string} items the JSON of an empty object or list */
 const container = (items) => `'use strict'
@@ -25,7 +33,7 @@ module.exports = {
 }`
 
 /** @param {string} host @param {string} directory @param {string} file */
-function start(host, directory, file) {
+function startNode(host, directory, file) {
   const flags = [
     '--id',
     'a',
@@ -39,12 +47,12 @@ function start(host, directory, file) {
     `${file}.data`,
   ]
   if (host === 'script')
-    return spawn(require(`${directory}/lib/native`).built('conflux'), ['node', file, ...flags], {
-      stdio: 'ignore',
-    })
+    return start(require(`${directory}/lib/native`).built('conflux'), ['node', file, ...flags])
   const program = `const [, directory, file, port] = process.argv
     require(directory)({ ...require(file), id: 'a', clusterSize: 1, channel: { name: 'memory' }, disk: file + '.data', check: false }).listen({ port: +port })`
-  return spawn(process.execPath, ['-e', program, directory, file, ADDRESS.split(':')[1]], { stdio: 'ignore' })
+  // The launcher's default is `production`. This node runs in the mode of the shell.
+  const variables = { NODE_ENV: process.env.NODE_ENV }
+  return start(process.execPath, ['-e', program, directory, file, String(PORT)], variables)
 }
 
 /** @param {string} method @param {number[]} args */
@@ -59,39 +67,31 @@ async function perform(method, ...args) {
   if (!answer.ok) throw new Error(text)
 }
 
-/** The processor time of all threads of a process, in milliseconds. @param {number | undefined} pid */
-function cpuOf(pid) {
-  const fields = fs.readFileSync(`/proc/${pid}/stat`, 'latin1').split(') ')[1].split(' ')
-  return 10 * (Number(fields[11]) + Number(fields[12]))
-}
-
-/** Repeats a step for a while. Returns the mean processor time of the node and the mean duration. @param {number | undefined} pid @param {() => any} step */
+/** Repeats a step for a while. Returns the mean processor time of the node and the mean duration, in milliseconds. @param {number} pid @param {() => any} step */
 async function repeated(pid, step) {
   for (let i = 0; i < 3; i++) await step()
   const [cpu, begun] = [cpuOf(pid), performance.now()]
   let count = 0
   for (; performance.now() - begun < PHASE_MS; count++) await step()
-  return [(cpuOf(pid) - cpu) / count, (performance.now() - begun) / count]
+  return [(cpuOf(pid) - cpu) / 1000 / count, (performance.now() - begun) / count]
 }
 
 /** @param {string} host @param {string} items @param {string} directory @returns {Promise<number[]>} */
 async function measured(host, items, directory) {
-  const temporary = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-follow-'))
+  const temporary = fs.mkdtempSync(path.join(workingDirectory, 'follow-'))
   const file = path.join(temporary, 'app.cjs')
   fs.writeFileSync(file, container(items))
-  const node = start(host, directory, file)
-  const ended = once(node, 'exit')
+  const pid = await startNode(host, directory, file)
   try {
-    while (node.exitCode === null && !(await fetch(`http://${ADDRESS}/readyz`).catch(() => null))?.ok)
-      await sleep(20)
+    await until('the node', () => succeeds(`http://${ADDRESS}/readyz`))
     for (let from = 0; from < ENTRIES; from += 5000) await perform('fill', from, from + 5000)
     let value = 0
-    const [alone] = await repeated(node.pid, () => perform('touch', (value += 1)))
+    const [alone] = await repeated(pid, () => perform('touch', (value += 1)))
     // A store in this process would compete with the node for the processor.
     const stream = /** @type {ReadableStream<Uint8Array>} */ (
       (await fetch(`http://${ADDRESS}/follow`)).body
     ).getReader()
-    const [followed] = await repeated(node.pid, async () => {
+    const [followed] = await repeated(pid, async () => {
       await perform('touch', (value += 1))
       for (
         let text = '';
@@ -105,7 +105,7 @@ async function measured(host, items, directory) {
       timeout: 60_000,
     })
     await store.ready()
-    const [, seen] = await repeated(node.pid, () =>
+    const [, seen] = await repeated(pid, () =>
       Promise.all([
         perform('touch', (value += 1)),
         new Promise((resolve) => {
@@ -116,12 +116,11 @@ async function measured(host, items, directory) {
       ]),
     )
     const all = store.getState().items
-    const [, copy] = await repeated(node.pid, () => (Array.isArray(all) ? [...all] : { ...all }))
+    const [, copy] = await repeated(pid, () => (Array.isArray(all) ? [...all] : { ...all }))
     await store.close()
     return [alone, followed, seen, copy]
   } finally {
-    node.kill('SIGKILL')
-    await ended
+    await stop(pid, 'SIGKILL')
     fs.rmSync(temporary, { recursive: true })
   }
 }

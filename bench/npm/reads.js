@@ -1,19 +1,18 @@
 #!/usr/bin/env node
-'use strict'
 // Measures what reading a whole state costs a node, beside a backup of it. Each read gets a newly started node. Linux only.
 // Usage: node bench/npm/reads.js PROGRAM
 
-const assert = require('node:assert/strict')
-const { execFileSync, spawn } = require('node:child_process')
-const { once } = require('node:events')
-const fs = require('node:fs')
-const os = require('node:os')
-const path = require('node:path')
-const { setTimeout: sleep } = require('node:timers/promises')
+import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
+import fs from 'node:fs'
+import path from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { directory, freePorts, memoryOf, start, stop, succeeds, until } from '../launcher/processes.js'
 
-const [ENTRIES, STEP, ROUNDS, AT] = [100_000, 2500, 5, 'http://127.0.0.1:21730']
+const [ENTRIES, STEP, ROUNDS] = [100_000, 2500, 5]
+const [HTTP_PORT, PEER_PORT] = await freePorts(2)
+const AT = `http://127.0.0.1:${HTTP_PORT}`
 const program = path.resolve(process.argv[2])
-const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-reads-'))
 const APP = `export const initialState = { items: {} }
 export const methods = { fill: (context, from) => ({ from }) }
 export function reduce({ items }, { from }) {
@@ -53,37 +52,29 @@ async function withNode(work) {
     '--cluster-size',
     '1',
     '--listen',
-    '127.0.0.1:21731',
+    `127.0.0.1:${PEER_PORT}`,
     '--http',
     AT.slice(7),
   ]
-  const node = spawn(program, ['node', 'app.js', ...flags], { cwd: directory, stdio: 'ignore' })
+  const pid = await start(program, ['node', 'app.js', ...flags])
   try {
-    while (
-      node.exitCode === null &&
-      !(await fetch(`${AT}/readyz`).then(
-        ({ ok }) => ok,
-        () => false,
-      ))
-    )
-      await sleep(100)
+    await until('the node', () => succeeds(`${AT}/readyz`))
     await sleep(1000)
-    return await work(Number(node.pid))
+    return await work(pid)
   } finally {
-    if (node.kill()) await once(node, 'exit')
+    await stop(pid, 'SIGTERM')
   }
 }
 
 /** Returns the time of a read in milliseconds, and the growth of the node's peak memory in MB. @param {() => Promise<unknown>} read */
 const measure = (read) =>
   withNode(async (pid) => {
-    const peak = () =>
-      Number(/VmHWM:\s+(\d+)/.exec(fs.readFileSync(`/proc/${pid}/status`, 'latin1'))?.[1]) / 1024
+    const peak = () => memoryOf(pid, 'VmHWM') / 2 ** 20
     // This resets the peak to the present size.
     fs.writeFileSync(`/proc/${pid}/clear_refs`, '5')
-    const [before, start] = [peak(), performance.now()]
+    const [before, begun] = [peak(), performance.now()]
     await read()
-    return [performance.now() - start, peak() - before]
+    return [performance.now() - begun, peak() - before]
   })
 
 /** @param {number[]} values */
@@ -113,4 +104,4 @@ async function main() {
   }
 }
 
-main().finally(() => fs.rmSync(directory, { recursive: true }))
+await main()

@@ -1,9 +1,8 @@
-'use strict'
 // The report that shows the figures.
 
-const os = require('node:os')
+import os from 'node:os'
 
-/** @typedef {import('./load').Figures} Figures */
+/** @typedef {import('./load.cjs').Figures} Figures */
 /** @typedef {{ channel: string, callers: number, parts: number }} Row */
 /** @typedef {{ row: Row, subject: string, figures: Figures }} Result */
 /** @typedef {{ rounds: number, seconds: number, rows: Row[], subjects: string[] }} Run the first subject is compared with the others */
@@ -29,7 +28,7 @@ const spread = (ratios) =>
 const load = ({ channel, callers }) => `${channel} | ${callers}`
 
 /** @param {Result[]} results @param {string[]} failures @param {Run} run */
-function report(results, failures, { rounds, seconds, rows, subjects }) {
+export function report(results, failures, { rounds, seconds, rows, subjects }) {
   const [one] = subjects
 
   /** The figures of each round. @param {Row} row @param {string} subject */
@@ -124,5 +123,3 @@ ${failures.length === 0 ? '' : `\n## Failures\n\nThese rows were measured again.
 - The Redis server runs on the same machine and saves nothing.
 `
 }
-
-module.exports = { report }
