@@ -4,9 +4,9 @@
 use std::process::Command;
 
 use crate::figures;
+use crate::launcher::{Server, free_ports};
 use crate::options::{CompareOptions, LoadOptions};
 use crate::plot;
-use crate::server::{Server, free_ports};
 use crate::subject::{Programs, Subject, measure};
 use crate::turns::{in_turns, write};
 

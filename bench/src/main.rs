@@ -9,12 +9,12 @@ mod figures;
 // Both count in the same way, so that it costs all the same.
 #[path = "../../crates/commands/src/commands/bench/latencies.rs"]
 mod latencies;
+mod launcher;
 mod load;
 mod member;
 mod options;
 mod peer;
 mod plot;
-mod server;
 mod subject;
 mod transfer;
 mod turns;

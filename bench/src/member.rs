@@ -14,7 +14,7 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
-use std::process::{ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{ChildStdin, ChildStdout, Command};
 
 use clap::{Args, ValueEnum};
 use conflux::channel::tcp::{TcpChannel, TcpOptions};
@@ -22,7 +22,7 @@ use conflux::{Container, FileDisk, Node};
 
 use crate::accounts::{Accounts, Transfer, script, script_method};
 use crate::counter::Counter;
-use crate::server::Server;
+use crate::launcher::Server;
 
 const LISTENS: &str = "listens at ";
 
@@ -56,21 +56,11 @@ pub(crate) struct Member {
 impl Member {
     pub(crate) fn start(kind: Kind, accounts: u32, name: &'static str, directory: &Path) -> Result<Member, String> {
         let failed = |error: std::io::Error| format!("node {name}: {error}");
-        let mut process = Command::new(std::env::current_exe().map_err(failed)?)
-            .args([
-                "member",
-                kind.to_possible_value().expect("no variant is hidden").get_name(),
-                &accounts.to_string(),
-                name,
-            ])
-            .arg(directory)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .map_err(failed)?;
-        let input = process.stdin.take().expect("the stream is piped");
-        let output = BufReader::new(process.stdout.take().expect("the stream is piped"));
-        let process = Server(process);
+        let kind = kind.to_possible_value().expect("no variant is hidden");
+        let mut command = Command::new(std::env::current_exe().map_err(failed)?);
+        command.args(["member", kind.get_name(), &accounts.to_string(), name]).arg(directory);
+        let (process, input, output) = Server::start_piped(&mut command).map_err(failed)?;
+        let output = BufReader::new(output);
         let mut member = Member { name, address: String::new(), process, input, output };
         let line = member.answer()?;
         let address =
@@ -100,7 +90,7 @@ impl Member {
     }
 
     pub(crate) fn process_id(&self) -> u32 {
-        self.process.0.id()
+        self.process.id()
     }
 }
 

@@ -6,21 +6,8 @@ use std::time::Duration;
 use conflux::{Container, MemoryChannel, Node};
 use futures::future;
 
+use crate::launcher::lead;
 use crate::load::{Length, Row, load};
-
-/// Waits until the cluster has a leader, and has the node become it.
-pub(crate) async fn lead<C: Container>(node: &Node<C>) -> Result<(), String> {
-    loop {
-        let leader = node.watch_status().find(|status| status.leader.clone()).await.ok_or("it was closed")?;
-        if *leader == **node.id() {
-            return Ok(());
-        }
-        // It may have to catch up first.
-        if node.transfer_leadership(Some(node.id())).await.is_err() {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    }
-}
 
 /// A cluster with a leader.
 pub(super) struct Bed<C: Container> {

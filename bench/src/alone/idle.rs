@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::table::Table;
 use crate::figures::bytes;
+use crate::launcher::{Server, free_ports};
 use crate::options::AloneOptions;
-use crate::server::{Server, free_ports};
 
 /// Nothing to hold.
 const NOTHING: &str = "
@@ -39,11 +39,11 @@ pub(super) fn measure(options: &AloneOptions) -> Result<String, String> {
     }
     std::thread::sleep(REST);
     for (name, node) in ["a", "b", "c"].iter().zip(&mut nodes) {
-        if node.0.try_wait().map_err(|error| error.to_string())?.is_some() {
+        if !node.is_running() {
             return Err(format!("node {name} has ended"));
         }
-        let status = std::fs::read_to_string(format!("/proc/{}/status", node.0.id()));
-        let shares = std::fs::read_to_string(format!("/proc/{}/smaps_rollup", node.0.id()));
+        let status = std::fs::read_to_string(format!("/proc/{}/status", node.id()));
+        let shares = std::fs::read_to_string(format!("/proc/{}/smaps_rollup", node.id()));
         let status = status.unwrap_or_default();
         let shares = shares.unwrap_or_default();
         let of = |text: &str, what: &str| kilobytes(text, what).map_or_else(|| "-".to_owned(), |kb| bytes(kb * 1024));

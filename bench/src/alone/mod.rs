@@ -2,7 +2,7 @@
 //! process of its own, which says a piece of the report.
 
 mod actions;
-pub(crate) mod bed;
+mod bed;
 mod catch_up;
 mod failover;
 mod growth;

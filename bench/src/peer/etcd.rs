@@ -3,19 +3,12 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use etcd_client::Client;
 use tempfile::TempDir;
 
+use crate::launcher::{START_WAIT, Server, Startup, free_ports};
 use crate::load::{Length, Row, load};
-use crate::server::{Server, free_ports};
-
-/// How long the cluster may take until it serves.
-const START_WAIT: Duration = Duration::from_secs(30);
-
-/// Before a cluster that does not serve yet is asked again.
-const ASK_AGAIN: Duration = Duration::from_millis(100);
 
 /// How many callers share a connection.
 const CALLERS_A_CONNECTION: usize = 64;
@@ -28,7 +21,7 @@ pub(crate) async fn measure(callers: usize, length: Length) -> Result<Row, Strin
     for _ in 0..callers.div_ceil(CALLERS_A_CONNECTION) {
         clients.push(Client::connect([leader.as_str()], None).await.map_err(|error| error.to_string())?);
     }
-    let servers: Vec<u32> = cluster.servers.iter().map(|server| server.0.id()).collect();
+    let servers: Vec<u32> = cluster.servers.iter().map(Server::id).collect();
     let row = load(callers, length, &servers, |caller| {
         let client = clients[caller % clients.len()].kv_client();
         let key = format!("caller-{caller:08}");
@@ -66,7 +59,7 @@ impl Cluster {
 
     /// Waits for the leader. The address of it.
     async fn leader(&self) -> Result<String, String> {
-        let begun = Instant::now();
+        let startup = Startup::begin();
         loop {
             for address in &self.addresses {
                 if let Ok(mut client) = Client::connect([address], None).await
@@ -77,10 +70,7 @@ impl Cluster {
                     return Ok(address.clone());
                 }
             }
-            if begun.elapsed() > START_WAIT {
-                return Err(format!("etcd has no leader after {} s", START_WAIT.as_secs()));
-            }
-            tokio::time::sleep(ASK_AGAIN).await;
+            startup.pause_or(|| format!("etcd has no leader after {} s", START_WAIT.as_secs())).await?;
         }
     }
 }

@@ -7,7 +7,7 @@ use conflux::{Container, FileDisk, Node, PerformError};
 
 use super::workload::Workload;
 use crate::accounts::{self, Accounts, Transfer};
-use crate::alone::bed::lead;
+use crate::launcher::lead;
 use crate::load::{Length, Row, load};
 use crate::member::{Kind, Member};
 

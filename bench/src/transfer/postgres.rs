@@ -4,15 +4,15 @@
 use std::os::unix::fs::{MetadataExt, chown};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 use tokio_postgres::{Client, NoTls};
 
 use super::workload::Workload;
 use crate::accounts::BALANCE;
+use crate::launcher::{Server, Startup};
 use crate::load::{Length, Row, load};
 
 /// How many connections there are at most. More callers share them.
@@ -20,12 +20,6 @@ pub(super) const CONNECTIONS_MAX: usize = 64;
 
 /// What differs from the defaults of the package.
 pub(super) const SETTINGS: [(&str, &str); 2] = [("shared_buffers", "1GB"), ("max_wal_size", "4GB")];
-
-/// How long the server may take until it serves.
-const START_WAIT: Duration = Duration::from_secs(30);
-
-/// Before a server that does not serve yet is asked again.
-const ASK_AGAIN: Duration = Duration::from_millis(50);
 
 /// Both rows are locked in the order of their ids, so that no two transfers wait for each other.
 const SCHEMA: &str = "
@@ -47,7 +41,7 @@ pub(crate) async fn measure(
     connections: usize,
     length: Length,
 ) -> Result<(Row, Vec<i64>), String> {
-    let server = Server::start(connections + 10)?;
+    let server = Database::start(connections + 10)?;
     let control = server.connect().await?;
     control.batch_execute(SCHEMA).await.map_err(error_message)?;
     let fill = "INSERT INTO accounts SELECT id, $2 FROM generate_series(0, $1 - 1) AS id";
@@ -87,16 +81,16 @@ pub(crate) async fn measure(
 }
 
 /// Ends with its handle.
-struct Server {
-    process: Child,
+struct Database {
+    process: Server,
     programs: PathBuf,
     user: Option<(u32, u32)>,
     /// Goes when the server has ended.
     directory: TempDir,
 }
 
-impl Server {
-    fn start(connections: usize) -> Result<Server, String> {
+impl Database {
+    fn start(connections: usize) -> Result<Database, String> {
         let failed = |error: std::io::Error| format!("cannot run PostgreSQL: {error}");
         let programs = programs().ok_or("PostgreSQL is missing: `sudo apt-get install postgresql`")?;
         let directory = tempfile::Builder::new().prefix("postgres-").tempdir().map_err(failed)?;
@@ -121,13 +115,13 @@ impl Server {
         for (name, value) in SETTINGS {
             postgres.args(["-c", &format!("{name}={value}")]);
         }
-        let process = postgres.stdout(Stdio::null()).stderr(Stdio::null()).spawn().map_err(failed)?;
-        Ok(Server { process, programs, user, directory })
+        let process = Server::start(&mut postgres).map_err(failed)?;
+        Ok(Database { process, programs, user, directory })
     }
 
     /// Connects by the server's socket, as soon as it serves.
     async fn connect(&self) -> Result<Client, String> {
-        let begun = Instant::now();
+        let startup = Startup::begin();
         let address = format!("host={} user=postgres dbname=postgres", self.directory.path().display());
         loop {
             match tokio_postgres::connect(&address, NoTls).await {
@@ -135,24 +129,19 @@ impl Server {
                     tokio::spawn(connection);
                     return Ok(client);
                 }
-                Err(error) if begun.elapsed() > START_WAIT => {
-                    return Err(format!("PostgreSQL is not ready: {error}"));
-                }
-                Err(_) => tokio::time::sleep(ASK_AGAIN).await,
+                Err(error) => startup.pause_or(|| format!("PostgreSQL is not ready: {error}")).await?,
             }
         }
     }
 }
 
-impl Drop for Server {
+impl Drop for Database {
     fn drop(&mut self) {
         // `pg_ctl` has the server end its own processes. A kill would leave them to themselves.
         let mut stop = command(&self.programs.join("pg_ctl"), self.user, self.directory.path());
-        let stopped = stop.args(["stop", "-m", "immediate", "-D"]).arg(self.directory.path().join("data")).output();
-        if !stopped.is_ok_and(|output| output.status.success()) {
-            let _ = self.process.kill();
-        }
-        let _ = self.process.wait();
+        stop.args(["stop", "-m", "immediate", "-D"]).arg(self.directory.path().join("data"));
+        // If `pg_ctl` fails, the drop of `process` kills the server.
+        let _ = stop.output();
     }
 }
 

@@ -2,8 +2,7 @@
 
 use std::fs::{self, File};
 use std::path::Path;
-use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -11,9 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::options::{Language, Options};
-use crate::server::{Server, free_ports};
-
-const START_WAIT: Duration = Duration::from_secs(30);
+use crate::launcher::{Server, Startup, free_ports};
 
 /// The nodes end when this is dropped.
 pub(crate) struct Cluster {
@@ -53,20 +50,20 @@ impl Cluster {
             let mut command = Command::new(&program);
             command.arg("node").args(script.map(|_| "bank.js")).args(flags.split(' ')).args(more);
             command.env("BENCH_CONTAINER", "bank").current_dir(cluster.directory.path());
-            let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn().map_err(cannot_run)?;
-            cluster.nodes.push(Server(child));
+            cluster.nodes.push(Server::start_logged(&mut command, log).map_err(cannot_run)?);
         }
-        let begun = Instant::now();
+        let startup = Startup::begin();
         for (nth, port) in cluster.http.into_iter().enumerate() {
             while let Err(why) = get(port, "/readyz").await {
-                if begun.elapsed() > START_WAIT || !matches!(cluster.nodes[nth].0.try_wait(), Ok(None)) {
-                    let log = fs::read_to_string(cluster.directory.path().join(format!("n{nth}.log")));
-                    return Err(format!(
-                        "node n{nth} is not ready: {why}; its log: {}",
-                        log.unwrap_or_default().trim()
-                    ));
+                let log = cluster.directory.path().join(format!("n{nth}.log"));
+                let failure = || {
+                    let text = fs::read_to_string(&log).unwrap_or_default();
+                    format!("node n{nth} is not ready: {why}; its log: {}", text.trim())
+                };
+                if !cluster.nodes[nth].is_running() {
+                    return Err(failure());
                 }
-                tokio::time::sleep(Duration::from_millis(50)).await;
+                startup.pause_or(failure).await?;
             }
         }
         let leader = cluster.json("/status").await?["leader"].take();
@@ -75,7 +72,7 @@ impl Cluster {
     }
 
     pub(crate) fn pids(&self) -> Vec<u32> {
-        self.nodes.iter().map(|node| node.0.id()).collect()
+        self.nodes.iter().map(Server::id).collect()
     }
 
     /// Returns the port for a user. Users are spread evenly over the nodes.
