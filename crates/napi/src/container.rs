@@ -156,7 +156,10 @@ impl JsContainer {
                     ViewError::failed(format!("the rejection cannot be read back as it was written: {error}"))
                 }
             }),
-            Some((_, json)) => Err(ViewError::Failed(failure(json))),
+            Some((_, json)) => {
+                viewer.record_reason(conflux::reason::Reason::in_json(json));
+                Err(ViewError::Failed(failure(json)))
+            }
             None => Err(ViewError::failed("the reducer failed here")),
         }
     }

@@ -3,12 +3,14 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
+use conflux_core::reason::Reason;
 use conflux_core::runtime::{Reader, Reads, ViewValue};
 use conflux_core::{Caller, Failure, Random, RoomName, Users, ViewError, Viewer};
 use serde_json::Value;
 
 use crate::base::argument;
 use crate::base::call::Method;
+use crate::base::error::ScriptError;
 use crate::base::options::Options;
 use crate::runtime::exports::{Script, ScriptKind, failure, placed};
 use crate::runtime::host::{HeapPurpose, Streams};
@@ -90,12 +92,12 @@ fn of_kind(kind: &ScriptKind, heap: &Arc<ViewHeap>) -> Users<ScriptState, Method
 impl ViewHeap {
     /// Returns the heap for views, loading it on first use. A failed load is retried next time, because loading can
     /// exceed its time limit on a busy machine.
-    fn engine(&self) -> Result<&SharedHeap, Failure> {
+    fn engine(&self) -> Result<&SharedHeap, ScriptError> {
         if let Some(engine) = self.engine.get() {
             return Ok(engine);
         }
-        let loaded = SharedHeap::load(&Arc::new(self.sources.copy()), &self.options, &str::to_owned, HeapPurpose::Node);
-        let engine = loaded.map_err(|error| Failure { message: error.to_string(), at: None })?;
+        let engine =
+            SharedHeap::load(&Arc::new(self.sources.copy()), &self.options, &str::to_owned, HeapPurpose::Node)?;
         Ok(self.engine.get_or_init(|| engine))
     }
 
@@ -145,7 +147,10 @@ impl ViewHeap {
         viewer: &Viewer<'_>,
         arguments: &[Value],
     ) -> Result<ViewValue, ViewError> {
-        let engine = self.engine().map_err(ViewError::Failed)?;
+        let engine = self.engine().map_err(|error| {
+            viewer.record_reason(matches!(error, ScriptError::Limit { .. }).then_some(Reason::Limit));
+            ViewError::failed(error.to_string())
+        })?;
         let room = viewer.room();
         let kind = engine.script.kind(viewer.room());
         let (reader, name) = &kind.readers[nth];
@@ -162,12 +167,16 @@ impl ViewHeap {
         if !matches!(result, Ok(Viewed { was_user_read: false, .. })) {
             let _ = viewer.caller();
         }
-        let failed = |failure| ViewError::Failed(placed(failure, place));
-        let viewed =
-            result.map_err(|cut| failed(cut.into_failure(format!("the {reader} {name}").trim_end(), &self.options)))?;
+        let failed = |reason, failure| {
+            viewer.record_reason(reason);
+            ViewError::Failed(placed(failure, place))
+        };
+        let viewed = result.map_err(|cut| {
+            failed(cut.reason(), cut.into_failure(format!("the {reader} {name}").trim_end(), &self.options))
+        })?;
         let value = viewed.value.map_err(|line| match line.strip_prefix('R').map(conflux_core::plain_json::from_str) {
             Some(Ok(rejection)) => ViewError::Rejected(rejection),
-            _ => failed(failure(&line)),
+            _ => failed(Reason::in_json(line.trim_start_matches('F')), failure(&line)),
         });
         if let Some(reads) = viewed.reads {
             let repeat = self.options.check.then(|| {
@@ -192,7 +201,7 @@ impl ViewHeap {
         caller: &Caller,
         random: &mut Random,
     ) -> Result<ScriptState, Failure> {
-        let engine = self.engine()?;
+        let engine = self.engine().map_err(|error| Failure { message: error.to_string(), at: None })?;
         let disguised = engine.script.try_map(state.tree(), |room, own| {
             let kind = engine.script.kind_named(room);
             if kind.nth != nth {

@@ -103,11 +103,11 @@ function violationOf(invariant, state) {
     : 'it returned a value that is not true, false, a string or an Error'
 }
 
-/** A failure as Rust reads it. @param {string} message @param {unknown} [error] */
-function failed(message, error) {
+/** A failure as Rust reads it. @param {string} message @param {unknown} [error] @param {'limit'} [reason] */
+function failed(message, error, reason) {
   const text = message.length > MESSAGE_MAX ? `${message.slice(0, MESSAGE_MAX)}…` : message
   return {
-    line: `F${JSON.stringify({ message: text.toWellFormed(), at: placeOf(error)?.toWellFormed() ?? null })}`,
+    line: `F${JSON.stringify({ message: text.toWellFormed(), at: placeOf(error)?.toWellFormed() ?? null, reason })}`,
   }
 }
 
@@ -435,6 +435,8 @@ class Container {
     if (text.length <= LENGTH_MAX) return { line: `R${text}` }
     return failed(
       `${name} rejected with ${text.length} characters of JSON; at most ${LENGTH_MAX} are allowed`,
+      undefined,
+      'limit',
     )
   }
 

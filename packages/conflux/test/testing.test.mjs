@@ -170,6 +170,25 @@ for (const [form, formOf] of Object.entries({
     })
   })
 
+test('the reason of a failed view does not depend on its message', async (t) => {
+  const views = `export const views = {
+    spin() { for (;;); },
+    wordy() { throw new Error('x'.repeat(2 << 20)) },
+    pretend() { throw new TypeError('it ran longer than 500ms and was stopped') },
+  }`
+  const site = await start(fileOf(t, FRAGILE + views))
+  t.after(site.close)
+  const reasonOf = (name) =>
+    site
+      .as('anna')
+      .query(name)
+      .catch(({ code, reason }) => [code, reason])
+  assert.deepEqual(await reasonOf('spin'), ['failed', 'limit'])
+  assert.deepEqual(await reasonOf('wordy'), ['failed', 'limit'])
+  assert.deepEqual(await reasonOf('pretend'), ['failed', undefined])
+  assert.deepEqual(await reasonOf('missing'), ['failed', 'unknown_view'])
+})
+
 test('a script has its limits, and an error in it is explained', async (t) => {
   const site = await start(fileOf(t, FRAGILE))
   t.after(site.close)

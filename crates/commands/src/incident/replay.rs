@@ -251,7 +251,7 @@ enum Why {
 }
 
 /// The action of a batch at which the reducer has failed.
-struct FailedAction<C: Container> {
+struct FailedReduction<C: Container> {
     /// The actions of the same batch that were applied before the failing one.
     passed: Vec<Committed<C>>,
     action: Committed<C>,
@@ -363,7 +363,7 @@ impl<F: Factory, W: Write> IncidentReplay<'_, F, W> {
         }
     }
 
-    fn again(&self, at: EntryId) -> Option<Box<FailedAction<CheckedContainer<F>>>> {
+    fn again(&self, at: EntryId) -> Option<Box<FailedReduction<CheckedContainer<F>>>> {
         let container = Arc::new(self.factory.make().ok()?);
         let mut store = self.incident.store_by(container, self.code).ok()?;
         for (id, bytes) in self.incident.batches() {
@@ -382,7 +382,7 @@ impl<F: Factory, W: Write> IncidentReplay<'_, F, W> {
     fn broken_at(
         &mut self,
         id: EntryId,
-        broken: FailedAction<CheckedContainer<F>>,
+        broken: FailedReduction<CheckedContainer<F>>,
         known: bool,
     ) -> Result<ReplayEnd<F>, Refusal> {
         self.show(&broken.passed, known)?;
@@ -610,7 +610,7 @@ impl<F: Factory, W: Write> IncidentReplay<'_, F, W> {
 fn through<C: Container>(
     store: &Store<C>,
     mut actions: Vec<Committed<C>>,
-) -> Result<(Vec<Committed<C>>, C::State), Box<FailedAction<C>>> {
+) -> Result<(Vec<Committed<C>>, C::State), Box<FailedReduction<C>>> {
     let reduce = |state: &mut C::State, actions: &[Committed<C>]| {
         let failed =
             |(nth, action): (usize, &Committed<C>)| Some((nth, action.reduce(store.container(), state).err()?));
@@ -623,7 +623,7 @@ fn through<C: Container>(
     let is_before = reduce(&mut before, &actions[..nth]).is_none();
     actions.truncate(nth + 1);
     let action = actions.pop().expect("this is the action that failed");
-    Err(Box::new(FailedAction { passed: actions, action, failure, before: is_before.then(|| Arc::new(before)) }))
+    Err(Box::new(FailedReduction { passed: actions, action, failure, before: is_before.then(|| Arc::new(before)) }))
 }
 
 /// Shortens external text and replaces its control characters, so that it fits on one line.

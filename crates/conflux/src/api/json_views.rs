@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 use conflux_core::addressing::kinds;
-use conflux_core::reason::BEHIND;
+use conflux_core::reason::Reason;
 use conflux_core::runtime::{LiveRun, Liveness, Reader, Trace, ViewValue};
 use conflux_core::sleep::AllRooms;
 use conflux_core::{Caller, Container, RoomError, RoomName, Users, ViewError};
@@ -20,7 +20,7 @@ use crate::base::process;
 use crate::base::usage::{Usage, WorkStopwatch};
 use crate::replica::rooms::rooms_sleep;
 use crate::replica::viewing::Viewing;
-use crate::tables::{Reading, SelectRequest};
+use crate::tables::{BEHIND, Reading, SelectRequest};
 
 /// Runs the views and selects of one state.
 pub(super) struct StateViews<C: Container> {
@@ -50,14 +50,24 @@ impl<C: Container> StateViews<C> {
         arguments: &[Value],
     ) -> LiveRun {
         let Some(tables) = &self.tables else {
-            return ViewError::failed(format!("{BEHIND}: this node has not written its newest changes to them")).into();
+            let message = format!("{BEHIND}: this node has not written its newest changes to them");
+            return LiveRun::failed(Reason::Behind, message);
         };
         let mut run = self.users.run_live(room, (Reader::Select, name), state, caller, arguments, Liveness::Once);
         if let Ok(params) = &run.value {
             let request = SelectRequest { room, name, caller, params: &params.json() };
             let selected = tables.borrow_mut().select(request, self.source);
-            run.is_shared &= selected.as_ref().is_ok_and(|selected| selected.is_shared);
-            run.value = selected.map(|selected| ViewValue::Text(selected.json));
+            match selected {
+                Ok(selected) => {
+                    run.is_shared &= selected.is_shared;
+                    run.value = Ok(ViewValue::Text(selected.json));
+                }
+                Err(fault) => {
+                    run.is_shared = false;
+                    run.reason = fault.reason();
+                    run.value = Err(ViewError::failed(fault));
+                }
+            }
         }
         LiveRun { trace: None, ..run }
     }

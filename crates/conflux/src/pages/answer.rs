@@ -1,7 +1,6 @@
 //! The answers to a page's calls, and how much of a failure each kind of page learns.
 
 use conflux_core::reason::Reason;
-use conflux_core::room_kind::NO_KIND;
 use conflux_core::{CallError, Failure, ViewError};
 use serde_json::{Value, json};
 
@@ -34,7 +33,7 @@ pub(super) fn explained(mut fields: Value, reason: Option<Reason>, revealed: Opt
 }
 
 /// Returns what a user learns of the error of a view, a signal or the audience.
-pub(super) fn refusal(error: ViewError, reveals_errors: bool) -> Value {
+pub(super) fn refusal(error: ViewError, reason: Option<Reason>, reveals_errors: bool) -> Value {
     match error {
         ViewError::Rejected(rejection) => {
             let mut error = json!({"code": "rejected", "message": rejection.message});
@@ -43,9 +42,7 @@ pub(super) fn refusal(error: ViewError, reveals_errors: bool) -> Value {
             }
             error
         }
-        ViewError::Failed(failure) => {
-            explained(json!({"code": "failed"}), Reason::of(&failure.message), reveals_errors.then_some(&failure))
-        }
+        ViewError::Failed(failure) => explained(json!({"code": "failed"}), reason, reveals_errors.then_some(&failure)),
         _ => json!({"code": "failed"}),
     }
 }
@@ -54,12 +51,17 @@ pub(super) fn answer(number: u64, outcome: &str) -> String {
     [r#"{"number":"#, itoa::Buffer::new().format(number), r#","outcome":""#, outcome, "\"}"].concat()
 }
 
-/// Returns the answer to a call that could not be queued.
-pub(super) fn invalid_call(number: u64, is_repeat: bool, error: &CallError, audience: Audience) -> String {
+/// Returns the answer to a call that could not be queued. `has_no_kind` says whether its room has an unknown kind.
+pub(super) fn invalid_call(
+    number: u64,
+    is_repeat: bool,
+    error: &CallError,
+    has_no_kind: bool,
+    audience: Audience,
+) -> String {
     let outcome = if is_repeat { "unknown" } else { "failed" };
     if let Audience::User { reveals_errors, misplaced } = audience {
         // Wrong arguments have the same reason, because only a method that exists can have them.
-        let has_no_kind = matches!(error, CallError::Arguments { message, .. } if message.starts_with(NO_KIND));
         let reason = misplaced.or(Some(if has_no_kind { Reason::UnknownKind } else { Reason::UnknownMethod }));
         let failure = Failure { message: error.to_string(), at: None };
         return explained(json!({"number": number, "outcome": outcome}), reason, reveals_errors.then_some(&failure))
@@ -99,7 +101,7 @@ pub(super) fn answer_of(number: u64, outcome: JsonOutcome, audience: Audience) -
         JsonOutcome::Failed(failure) => match audience {
             Audience::Operator => explained(json!({"outcome": "failed"}), None, Some(&failure)),
             Audience::User { reveals_errors, misplaced } => {
-                let reason = misplaced.or_else(|| Reason::of(&failure.message));
+                let reason = misplaced.or_else(|| Reason::of_logged(&failure.message));
                 explained(json!({"outcome": "failed"}), reason, reveals_errors.then_some(&failure))
             }
         },

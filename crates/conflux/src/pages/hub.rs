@@ -637,7 +637,10 @@ impl Hub {
                     self.unfinished.push(*id);
                 }
                 run => {
-                    let _ = run.map(|run| open.result.send(run.value));
+                    if let Some(run) = run {
+                        // The caller may have given up meanwhile.
+                        let _ = open.result.send(run);
+                    }
                     self.close(*id);
                 }
             }

@@ -26,8 +26,8 @@ use std::time::Duration;
 use conflux_core::bugs::{self, Bug};
 use conflux_core::ids::PageCall;
 use conflux_core::reason::Reason;
-use conflux_core::runtime::ViewValue;
-use conflux_core::{Caller, RoomName, ViewError};
+use conflux_core::runtime::LiveRun;
+use conflux_core::{Caller, RoomName, room_kind};
 use futures_util::FutureExt;
 use serde_json::Value;
 use tokio::sync::mpsc::UnboundedSender;
@@ -145,27 +145,20 @@ impl Pages {
     /// Runs a query on a state that includes every call that has ended at any node. It takes its turn as a page's view does.
     ///
     /// # Errors
-    /// The outer error says why the node cannot run the query now.
-    pub async fn query(&self, query: Query, account: Arc<dyn Account>) -> Result<Result<ViewValue, ViewError>, String> {
+    /// The error says why the node cannot run the query now.
+    pub async fn query(&self, query: Query, account: Arc<dyn Account>) -> Result<LiveRun, String> {
         self.node.linearizable_index().await.map_err(|error| error.to_string())?;
         let until = Instant::now() + CATCH_UP_TIME;
         loop {
-            match self.query_once(query.clone(), account.clone()).await? {
-                Err(ViewError::Failed(failure))
-                    if Reason::of(&failure.message) == Some(Reason::Behind) && Instant::now() < until =>
-                {
-                    tokio::time::sleep(CATCH_UP_TIME / 50).await;
-                }
-                result => return Ok(result),
+            let run = self.query_once(query.clone(), account.clone()).await?;
+            if run.reason != Some(Reason::Behind) || Instant::now() >= until {
+                return Ok(run);
             }
+            tokio::time::sleep(CATCH_UP_TIME / 50).await;
         }
     }
 
-    async fn query_once(
-        &self,
-        query: Query,
-        account: Arc<dyn Account>,
-    ) -> Result<Result<ViewValue, ViewError>, String> {
+    async fn query_once(&self, query: Query, account: Arc<dyn Account>) -> Result<LiveRun, String> {
         let id = self.last_id.fetch_add(1, Ordering::Relaxed);
         let link = Arc::new(PageLink::new(0, account.source(), 0, account));
         let (sender, result) = oneshot::channel();
@@ -298,8 +291,9 @@ impl Page {
             Err(error) => {
                 self.link.lock().open_calls.remove(&number);
                 self.link.account.charge_failure(&error.to_string(), Duration::ZERO);
+                let has_no_kind = room_kind::is_unknown(&self.node.kinds(), room.as_ref());
                 // An earlier copy may have taken effect before an upgrade removed the method.
-                refuse(invalid_call(number, again, &error, audience))
+                refuse(invalid_call(number, again, &error, has_no_kind, audience))
             }
         }
     }

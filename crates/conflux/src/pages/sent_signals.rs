@@ -74,7 +74,7 @@ impl SentSignals {
         account: &dyn Account,
     ) -> Option<String> {
         let Signal { room, name, args, .. } = self.waiting.first()?;
-        let LiveRun { value, rooms, is_trial, .. } =
+        let LiveRun { value, reason, rooms, is_trial, .. } =
             state.run_live((room.as_ref(), Some(&self.reads)), (Reader::Signal, name), caller, args, Liveness::Once);
         self.reads = rooms;
         let signal = (!is_trial).then(|| self.waiting.remove(0))?;
@@ -89,7 +89,7 @@ impl SentSignals {
                 if let ViewError::Failed(failure) = &error {
                     account.log("user_signal", &format!("the signal {name:?} failed: {failure}"));
                 }
-                Some(signal.refused(refusal(error, account.reveals_errors())))
+                Some(signal.refused(refusal(error, reason, account.reveals_errors())))
             }
         }
     }

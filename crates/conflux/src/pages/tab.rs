@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 use std::time::Duration;
 
-use conflux_core::runtime::{Reader, ViewValue};
-use conflux_core::{Caller, RoomName, ViewError};
+use conflux_core::runtime::{LiveRun, Reader};
+use conflux_core::{Caller, RoomName};
 use serde_json::Value;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -36,7 +36,7 @@ pub struct Query {
 /// A query that waits for its turn.
 pub(super) struct OpenQuery {
     pub(super) query: Query,
-    pub(super) result: oneshot::Sender<Result<ViewValue, ViewError>>,
+    pub(super) result: oneshot::Sender<LiveRun>,
     /// The other rooms that its last trial has read.
     pub(super) reads: Vec<RoomName>,
 }

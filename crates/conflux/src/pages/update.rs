@@ -88,10 +88,17 @@ pub(super) type Relink = (u32, Box<[RoomName]>);
 enum ViewContent {
     /// The value of a user's view.
     Value(ViewValue),
-    /// The JSON of the error.
-    Error(String),
+    /// The JSON of the error, and its cause.
+    Error(String, ErrorCause),
     /// The state itself, for an operator.
     State(Arc<dyn JsonState>),
+}
+
+/// The reason why a view has no value.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ErrorCause {
+    Rejected,
+    Failed(Option<Reason>),
 }
 
 impl Rendered {
@@ -108,22 +115,17 @@ impl Rendered {
     }
 
     fn is_failed(&self) -> bool {
-        self.is_error(r#"{"code":"failed""#)
+        matches!(self.content, ViewContent::Error(_, ErrorCause::Failed(_)))
     }
 
-    fn has_hit_limit(&self) -> bool {
-        self.is_error(r#"{"code":"failed","reason":"limit""#)
-    }
-
-    /// Returns whether the result is an error whose JSON begins with `start`.
-    fn is_error(&self, start: &str) -> bool {
-        matches!(&self.content, ViewContent::Error(error) if error.starts_with(start))
+    fn has_failed_for(&self, reason: Reason) -> bool {
+        matches!(self.content, ViewContent::Error(_, cause) if cause == ErrorCause::Failed(Some(reason)))
     }
 
     fn bytes(&self) -> usize {
         match &self.content {
             ViewContent::Value(value) => value.bytes(),
-            ViewContent::Error(text) => text.len(),
+            ViewContent::Error(text, _) => text.len(),
             ViewContent::State(_) => 0,
         }
     }
@@ -207,7 +209,7 @@ impl OpenView {
 
     /// Returns whether a select has failed because its tables could not answer.
     pub(super) fn is_behind(&self) -> bool {
-        self.sent.as_ref().is_some_and(|sent| sent.is_error(r#"{"code":"failed","reason":"behind""#))
+        self.sent.as_ref().is_some_and(|sent| sent.has_failed_for(Reason::Behind))
     }
 
     fn bytes(&self) -> usize {
@@ -300,7 +302,7 @@ pub(super) struct ViewRound<'a> {
 }
 
 fn failed(reason: Option<Reason>, revealed: Option<&Failure>) -> ViewContent {
-    ViewContent::Error(explained(json!({"code": "failed"}), reason, revealed).to_string())
+    ViewContent::Error(explained(json!({"code": "failed"}), reason, revealed).to_string(), ErrorCause::Failed(reason))
 }
 
 impl<'a> ViewRound<'a> {
@@ -405,8 +407,10 @@ impl<'a> ViewRound<'a> {
             let is_unreadable =
                 || view.room().into_iter().chain(&view.reads).any(|it| self.state.is_unreadable(Some(it)));
             // A select fails at once during the pause that follows an overrun of its user.
-            let may_be_paused =
-                || now.has_hit_limit() && view.name().is_some_and(|name| self.state.is_select(view.room(), name));
+            let may_be_paused = || {
+                now.has_failed_for(Reason::Limit)
+                    && view.name().is_some_and(|name| self.state.is_select(view.room(), name))
+            };
             view.is_late =
                 now.is_failed() && (begun.used() > LATE || is_unreadable() || view.is_behind() || may_be_paused());
             let is_granted = view.watch == Watch::Present && now.value().is_some() && self.has_room(view.room());
@@ -532,12 +536,17 @@ impl<'a> ViewRound<'a> {
         let (room, name, arguments, reader) = &*key.0;
         Ok(match (principal, conflux_core::plain_json::from_str::<Vec<Value>>(arguments)) {
             (Principal::User(caller), Ok(arguments)) => {
-                let LiveRun { value, is_shared, trace, rooms, is_trial } =
+                let LiveRun { value, reason, is_shared, trace, rooms, is_trial } =
                     self.state.run_live((room.as_ref(), Some(ahead)), (*reader, name), caller, &arguments, liveness);
                 if is_trial {
                     return Err(VoidReads(rooms.into()));
                 }
-                Rendered { content: render(*reader, name, value, account), is_shared, trace, reads: rooms.into() }
+                Rendered {
+                    content: render(*reader, name, value, reason, account),
+                    is_shared,
+                    trace,
+                    reads: rooms.into(),
+                }
             }
             (Principal::Operator, _) if name == "state" && *reader == Reader::View => {
                 Rendered::of(ViewContent::State(self.state.state(room.as_ref())), true)
@@ -547,21 +556,30 @@ impl<'a> ViewRound<'a> {
     }
 }
 
-fn render(reader: Reader, name: &str, value: Result<ViewValue, ViewError>, account: &dyn Account) -> ViewContent {
-    if let Err(ViewError::Failed(failure)) = &value {
+/// Turns the result of a run into what its page gets, and logs a failure.
+fn render(
+    reader: Reader,
+    name: &str,
+    value: Result<ViewValue, ViewError>,
+    reason: Option<Reason>,
+    account: &dyn Account,
+) -> ViewContent {
+    let error = match value {
+        Ok(value) => return ViewContent::Value(value),
+        Err(error) => error,
+    };
+    if let ViewError::Failed(failure) = &error {
         account.log("user_view", &format!("the {reader} {name:?} failed: {failure}"));
     }
-    value.map_or_else(
-        |error| ViewContent::Error(refusal(error, account.reveals_errors()).to_string()),
-        ViewContent::Value,
-    )
+    let cause = if matches!(error, ViewError::Rejected(_)) { ErrorCause::Rejected } else { ErrorCause::Failed(reason) };
+    ViewContent::Error(refusal(error, reason, account.reveals_errors()).to_string(), cause)
 }
 
 fn change<'a>(before: Option<&Rendered>, now: &'a Rendered) -> ViewChange<'a> {
     let text = |json: Vec<u8>| Cow::Owned(String::from_utf8_lossy(&json).into_owned());
     let patch = match (before.map(|before| &before.content), &now.content) {
         (Some(ViewContent::Value(ViewValue::Text(old))), ViewContent::Value(ViewValue::Text(new)))
-        | (Some(ViewContent::Error(old)), ViewContent::Error(new))
+        | (Some(ViewContent::Error(old, _)), ViewContent::Error(new, _))
             if old == new =>
         {
             return None;
@@ -581,7 +599,7 @@ fn change<'a>(before: Option<&Rendered>, now: &'a Rendered) -> ViewChange<'a> {
     match (patch, &now.content) {
         (Some(patch), _) => Some(("patch", text(patch))),
         (None, ViewContent::Value(value)) => Some(("value", value.json())),
-        (None, ViewContent::Error(error)) => Some(("error", error.into())),
+        (None, ViewContent::Error(error, _)) => Some(("error", error.into())),
         (None, ViewContent::State(state)) => {
             let mut json = Vec::new();
             state.write(&mut json);

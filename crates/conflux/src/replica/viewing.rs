@@ -81,10 +81,11 @@ impl<C: Container> Viewing<C> {
         (room, ahead): (Option<&RoomName>, Option<&[RoomName]>),
         run: impl Fn(&C::State) -> LiveRun,
     ) -> LiveRun {
-        let own =
-            check_room(&*self.all.container, room).and_then(|()| self.state_with(room).map_err(|it| it.to_string()));
-        if let Err(why) = own {
-            return ViewError::failed(why).into();
+        if let Err(error) = check_room(&*self.all.container, room) {
+            return LiveRun::failed(error.reason(), error.to_string());
+        }
+        if let Err(error) = self.state_with(room) {
+            return ViewError::failed(error.to_string()).into();
         }
         for room in ahead.into_iter().flatten() {
             _ = self.add(room);

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use conflux_core::bugs::{self, Bug};
-use conflux_core::reason::BEHIND;
 use conflux_core::{RoomName, VIEW_BYTES_MAX};
 use serde_json::Value;
 use tokio::time::Instant;
@@ -14,7 +13,7 @@ use tokio::time::Instant;
 use crate::base::process;
 use crate::tables::moment::{Capture, Versions};
 use crate::tables::overruns::{Overruns, Payer};
-use crate::tables::results::{TableFault, TableFaultKind};
+use crate::tables::results::{BEHIND, TableFault, TableFaultKind};
 use crate::tables::run::{SelectRequest, SelectRun};
 use crate::tables::runner::{SelectOutcome, SelectRunner, Took};
 use crate::tables::schema::{SELECT_TIME, TableSet, positions};
@@ -178,8 +177,8 @@ impl Copy {
         path: Option<&Path>,
     ) -> Result<Selected, TableFault> {
         let schema = self.versions.schema.clone();
-        let (select, run) = SelectRun::of(&schema, request).map_err(TableFault::other)?;
-        self.check_built(run.statement.tables).map_err(TableFault::other)?;
+        let (select, run) = SelectRun::of(&schema, request)?;
+        self.check_built(run.statement.tables).map_err(TableFault::behind)?;
         // Only the changes of its own room make a page forget a shared result.
         let is_shared = !select.sees_all_rooms && run.statement.parameters.iter().all(|name| name != "caller");
         let key = Results::key_of(&run);
@@ -189,7 +188,7 @@ impl Copy {
 
         let payer = Payer::of(request.caller, source);
         let begun = Instant::now();
-        self.overruns.admit(&run.statement, &payer, begun).map_err(TableFault::other)?;
+        self.overruns.admit(&run.statement, &payer, begun)?;
         let (result, abandoned) = self.run(&run, path);
         select.runs.fetch_add(1, Ordering::Relaxed);
         select.micros.fetch_add(begun.elapsed().as_micros() as u64, Ordering::Relaxed);
@@ -205,7 +204,7 @@ impl Copy {
 
     /// Returns the JSON of a run's rows. If the run was abandoned, it also returns the cell for the run's duration.
     fn run(&mut self, run: &SelectRun, path: Option<&Path>) -> (Result<String, TableFault>, Option<Took>) {
-        let Some(database) = self.database.take() else { return (Err(BEHIND.to_owned().into()), None) };
+        let Some(database) = self.database.take() else { return (Err(TableFault::behind(BEHIND)), None) };
         // Waking another thread takes about as long as a simple select. Tables in memory have no second connection.
         let Some(path) = path.filter(|_| run.statement.has_long_steps && process::has_threads()) else {
             return (self.database.insert(database).select(run), None);

@@ -29,6 +29,7 @@ pub use conflux_core::tables::*;
 pub(crate) use copy::Pass;
 pub(crate) use moment::{Capture, TablesOrigin, Versions, value_key};
 pub(crate) use overruns::Payer;
+pub(crate) use results::BEHIND;
 pub use results::{SqlError, SqlRows};
 pub(crate) use run::SelectRequest;
 pub(crate) use scratch::changes_sql;

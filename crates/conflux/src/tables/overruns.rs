@@ -5,9 +5,10 @@
 use std::sync::atomic::Ordering;
 
 use conflux_core::Caller;
-use conflux_core::reason::{BEHIND, STOPPED};
+use conflux_core::reason::STOPPED;
 use tokio::time::Instant;
 
+use crate::tables::results::{BEHIND, TableFault};
 use crate::tables::runner::Took;
 use crate::tables::schema::Statement;
 
@@ -45,6 +46,15 @@ pub(super) enum OverrunRefusal {
     /// The node cannot afford to abandon another run.
     #[error("{BEHIND}: {ABANDONED_MAX} selects have exceeded their time limit, and still run")]
     TooManyAbandoned,
+}
+
+impl From<OverrunRefusal> for TableFault {
+    fn from(refusal: OverrunRefusal) -> TableFault {
+        match refusal {
+            OverrunRefusal::Paused => TableFault::limit(refusal),
+            OverrunRefusal::TooManyAbandoned => TableFault::behind(refusal),
+        }
+    }
 }
 
 struct Overrun {
@@ -94,7 +104,7 @@ mod tests {
     }
 
     fn refusal(overruns: &mut Overruns, statement: &Statement, id: &str, now: Instant) -> Option<Reason> {
-        overruns.admit(statement, &payer(id, 1), now).err().map(|refusal| Reason::of(&refusal.to_string()).unwrap())
+        overruns.admit(statement, &payer(id, 1), now).err().map(|refusal| TableFault::from(refusal).reason().unwrap())
     }
 
     #[test]

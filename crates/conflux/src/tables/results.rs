@@ -4,9 +4,12 @@ use std::error::Error;
 use std::time::Duration;
 
 use conflux_core::Index;
-use conflux_core::reason::STOPPED;
+use conflux_core::reason::{Reason, STOPPED};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+
+/// Begins the message of a statement whose tables lag, or are being built.
+pub(crate) const BEHIND: &str = "the tables are behind";
 
 /// The result of [`Node::sql`](crate::Node::sql).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -35,7 +38,7 @@ pub enum SqlError {
 /// A failure of SQLite, or of reading the rooms.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
-pub(super) struct TableFault {
+pub(crate) struct TableFault {
     pub(super) message: String,
     pub(super) kind: TableFaultKind,
 }
@@ -47,6 +50,10 @@ pub(super) enum TableFaultKind {
     Damage,
     /// A statement has exceeded its time limit.
     Overrun,
+    /// A result is too large, or its user must pause.
+    Limit,
+    /// The tables cannot answer now, but will later.
+    Behind,
     /// SQLite has reported any other error.
     Sql,
     Other,
@@ -57,9 +64,26 @@ impl TableFault {
         TableFault { message, kind: TableFaultKind::Damage }
     }
 
-    /// Wraps an error that is neither damage, nor an overrun, nor one of SQLite.
+    pub(super) fn behind(message: impl ToString) -> TableFault {
+        TableFault { message: message.to_string(), kind: TableFaultKind::Behind }
+    }
+
+    pub(super) fn limit(error: impl Error) -> TableFault {
+        TableFault { message: error.to_string(), kind: TableFaultKind::Limit }
+    }
+
+    /// Wraps an error to which the node does not react.
     pub(super) fn other(error: impl Error) -> TableFault {
         TableFault { message: error.to_string(), kind: TableFaultKind::Other }
+    }
+
+    /// Returns the reason that the user of a select learns.
+    pub(crate) fn reason(&self) -> Option<Reason> {
+        match self.kind {
+            TableFaultKind::Overrun | TableFaultKind::Limit => Some(Reason::Limit),
+            TableFaultKind::Behind => Some(Reason::Behind),
+            TableFaultKind::Damage | TableFaultKind::Sql | TableFaultKind::Other => None,
+        }
     }
 
     pub(super) fn overrun(limit: Duration) -> TableFault {

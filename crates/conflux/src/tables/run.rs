@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use conflux_core::reason::BEHIND;
 use conflux_core::{Caller, RoomName};
 use serde_json::Value;
 
 use crate::tables::parameters::{ParameterError, bind, statement_of};
+use crate::tables::results::{BEHIND, TableFault};
 use crate::tables::schema::{Integers, Prepared, Schema, Statement};
 
 /// A user's request for the rows of a select.
@@ -31,6 +31,15 @@ pub(super) enum SelectRequestError {
     /// The result of the select's function does not fit the SQL.
     #[error(transparent)]
     Parameter(#[from] ParameterError),
+}
+
+impl From<SelectRequestError> for TableFault {
+    fn from(error: SelectRequestError) -> TableFault {
+        match error {
+            SelectRequestError::UnknownSelect => TableFault::behind(error),
+            SelectRequestError::Json(_) | SelectRequestError::Parameter(_) => TableFault::other(error),
+        }
+    }
 }
 
 /// Everything but the rows that decides the result of a select.

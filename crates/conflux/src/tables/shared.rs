@@ -7,8 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use conflux_core::reason::BEHIND;
-use conflux_core::{Index, RoomName, ViewError, panics};
+use conflux_core::{Index, RoomName, panics};
 use serde_json::{Map, Value, json};
 use tokio::sync::{Notify, OwnedMutexGuard, Semaphore};
 use tokio::time::{Instant, timeout};
@@ -17,7 +16,7 @@ use crate::base::{process, watch};
 use crate::tables::condition::Condition;
 use crate::tables::copy::{Copy, Pass, Selected};
 use crate::tables::moment::{TablesOrigin, Versions};
-use crate::tables::results::{SqlError, SqlRows, TableFault, TableFaultKind};
+use crate::tables::results::{BEHIND, SqlError, SqlRows, TableFault, TableFaultKind};
 use crate::tables::run::SelectRequest;
 use crate::tables::schema::{Schema, TableSet};
 use crate::tables::sqlite::{Database, missing_file};
@@ -372,19 +371,19 @@ impl Tables {
             .await
         };
         done.map_err(|error| SqlError::Unavailable(error.to_string()))?.map_err(|fault| match self.noted(fault) {
-            message if message.starts_with(BEHIND) => SqlError::Unavailable(message),
-            message => SqlError::Invalid(message),
+            TableFault { message, kind: TableFaultKind::Behind } => SqlError::Unavailable(message),
+            TableFault { message, .. } => SqlError::Invalid(message),
         })
     }
 
-    /// Starts a rebuild if a fault is damage. Returns the message for the reader.
-    fn noted(&self, TableFault { message, kind }: TableFault) -> String {
-        if kind != TableFaultKind::Damage {
-            return message;
+    /// Starts a rebuild if a fault is damage. Returns the fault to report to the reader.
+    fn noted(&self, fault: TableFault) -> TableFault {
+        if fault.kind != TableFaultKind::Damage {
+            return fault;
         }
-        *lock(&self.damage) = Some(message.clone());
+        *lock(&self.damage) = Some(fault.message.clone());
         self.request();
-        format!("{BEHIND}: their file is damaged, and is being built again: {message}")
+        TableFault::behind(format!("{BEHIND}: their file is damaged, and is being built again: {fault}"))
     }
 
     /// Runs an operator's statement on rows that are at least as new as this node's state.
@@ -486,7 +485,7 @@ impl Tables {
             let schema = copy.versions.schema.clone();
             let purged = copy.database.as_mut().map_or(Ok(()), |database| database.purge(&schema, before_ms));
             *lock(&tables.busy_since) = None;
-            purged.map_err(|fault| SqlError::Unavailable(tables.noted(fault)))
+            purged.map_err(|fault| SqlError::Unavailable(tables.noted(fault).message))
         });
         purged.await.map_err(|error| SqlError::Unavailable(error.to_string()))?
     }
@@ -559,7 +558,7 @@ impl Reading {
         let Reading { tables, mut copy } = self;
         let inspected = Inspected::of(&copy).expect("only tables with a state can be read");
         let Some(path) = &tables.path else {
-            return work(copy.database.as_mut().ok_or_else(|| BEHIND.to_owned())?, &inspected);
+            return work(copy.database.as_mut().ok_or_else(|| TableFault::behind(BEHIND))?, &inspected);
         };
         let mut reader = Database::snapshot(path)?;
         drop(copy);
@@ -567,12 +566,12 @@ impl Reading {
     }
 
     /// Runs the SQL of a select. `source` is the hash of the user's address, or 0.
-    pub(crate) fn select(&mut self, request: SelectRequest<'_>, source: u64) -> Result<Selected, ViewError> {
+    pub(crate) fn select(&mut self, request: SelectRequest<'_>, source: u64) -> Result<Selected, TableFault> {
         let selected = self.copy.select(request, source, self.tables.path.as_deref());
         if self.copy.database.is_none() {
             // The file could not be opened again after an abandoned run.
             self.tables.request();
         }
-        selected.map_err(|fault| ViewError::failed(self.tables.noted(fault)))
+        selected.map_err(|fault| self.tables.noted(fault))
     }
 }

@@ -245,7 +245,7 @@ async fn an_address_in_debt_gets_answers_while_its_queries_wait() {
         account.0.store(false, Ordering::Relaxed);
     };
     let (value, ()) = tokio::join!(port.query(query, account.clone()), calls);
-    assert!(value.unwrap().is_ok() && sleeper.runs() == 1);
+    assert!(value.unwrap().value.is_ok() && sleeper.runs() == 1);
     close(&nodes).await;
 }
 

@@ -3,10 +3,11 @@
 use serde_json::Value;
 
 use crate::api::container::Container;
+use crate::api::reason::Reason;
 use crate::api::room_access::{HAS_NO_ROOMS, NEEDS_ROOM};
 use crate::api::room_kind::{self, RoomKind};
 use crate::base::failure::Failure;
-use crate::base::room::RoomName;
+use crate::base::room::{RoomName, UnknownKind};
 use crate::reflect::call::CallError;
 
 /// Returns a container's kinds of room. Empty unless it has rooms of several containers.
@@ -14,15 +15,44 @@ pub fn kinds<C: Container>(container: &C) -> &[RoomKind] {
     container.rooms().map_or(&[], |rooms| rooms.kinds())
 }
 
+/// The room of a call or a view does not fit the container.
+#[derive(Debug, thiserror::Error)]
+pub enum RoomAddressError {
+    /// The container has rooms, and no room is named.
+    #[error("{NEEDS_ROOM}")]
+    RoomRequired,
+    /// A room is named, and the container has none.
+    #[error("{HAS_NO_ROOMS}")]
+    NoRooms,
+    /// The room's name selects none of the container's kinds.
+    #[error(transparent)]
+    UnknownKind(#[from] UnknownKind),
+}
+
+impl RoomAddressError {
+    /// Returns the reason that a user learns.
+    #[must_use]
+    pub fn reason(&self) -> Reason {
+        match self {
+            RoomAddressError::RoomRequired => Reason::RoomRequired,
+            RoomAddressError::NoRooms => Reason::NoRooms,
+            RoomAddressError::UnknownKind(_) => Reason::UnknownKind,
+        }
+    }
+}
+
 /// Checks that a room is named if, and only if, the container has rooms, and that it has a kind if it needs one.
 ///
 /// # Errors
-/// Returns a message for the caller.
-pub fn check_room<C: Container>(container: &C, room: Option<&RoomName>) -> Result<(), String> {
+/// The error's text is meant for the caller.
+pub fn check_room<C: Container>(container: &C, room: Option<&RoomName>) -> Result<(), RoomAddressError> {
     match (container.rooms(), room) {
-        (Some(_), None) => Err(NEEDS_ROOM.into()),
-        (None, Some(_)) => Err(HAS_NO_ROOMS.into()),
-        (Some(rooms), Some(room)) if !rooms.kinds().is_empty() => room_kind::position(rooms.kinds(), room).map(drop),
+        (Some(_), None) => Err(RoomAddressError::RoomRequired),
+        (None, Some(_)) => Err(RoomAddressError::NoRooms),
+        (Some(rooms), Some(room)) if !rooms.kinds().is_empty() => {
+            room_kind::locate(rooms.kinds(), room)?;
+            Ok(())
+        }
         _ => Ok(()),
     }
 }
@@ -42,7 +72,8 @@ pub fn method_in<C: Container>(
         return rooms.method_of_kind(room, name, arguments);
     }
     let method = container.method(name, arguments)?;
-    check_room(container, room).map_err(|message| CallError::Arguments { name: name.into(), message })?;
+    check_room(container, room)
+        .map_err(|error| CallError::Arguments { name: name.into(), message: error.to_string() })?;
     Ok(match rooms {
         Some((rooms, room)) => rooms.in_room(room, method),
         None => method,

@@ -1,7 +1,9 @@
 //! The kinds of failure that a user may learn.
 //!
-//! [`Failure`](crate::Failure) and the public enums that contain it are exhaustive, so they cannot gain a field for the
-//! [`Reason`]. [`Reason::of`] reads it from the text, and the code that writes such a text uses the constants of this module.
+//! The code that fails a view, a select or a signal states the [`Reason`], and the [run](crate::runtime::LiveRun) carries it.
+//!
+//! The failure of a call reaches its node through the log, whose released formats store only a message and a location.
+//! [`Reason::of_logged`] therefore reads the reason from that message, which is written with the constants of this module.
 
 use crate::api::room_access::{HAS_NO_ROOMS, NEEDS_ROOM};
 use crate::api::room_kind::NO_KIND;
@@ -16,18 +18,14 @@ pub const STOPPED: &str = "and was stopped";
 pub const PAUSED: &str = "the call did not run, because its method pauses";
 /// Is part of the failure of a method whose action is too large.
 pub const ACTION_TOO_LARGE: &str = "characters of JSON; at most";
-/// Begins the failure of a select whose tables lag, or are being built.
-pub const BEHIND: &str = "the tables are behind";
-/// Ends the failure of a view whose value is too large.
+/// Ends the failure of a view or a select whose value is too large.
 pub const VIEW_TOO_LARGE: &str = "let it return one page of the data";
 /// The failure of a user's call of an internal method.
 pub const INTERNAL: &str = "this method is internal, so it cannot be performed with a caller";
-pub(crate) const NO_VIEW: &str = "there is no view";
-pub(crate) const NO_SIGNAL: &str = "there is no signal";
 const NO_METHOD: &str = "there is no method \"";
 
 /// The kind of a failure. It is serialized as the `reason` that pages and server functions get.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Reason {
     /// The container has rooms, and the call names none.
@@ -53,20 +51,27 @@ pub enum Reason {
 }
 
 impl Reason {
-    /// Returns the kind of the failure with this text, or `None` for a bug in the container.
+    /// Returns the `reason` that the JavaScript of a runtime has written into the JSON of a failure, if any.
     #[must_use]
-    pub fn of(message: &str) -> Option<Reason> {
-        let is_limit = || [STOPPED, ACTION_TOO_LARGE, VIEW_TOO_LARGE].iter().any(|part| message.contains(part));
+    pub fn in_json(failure: &str) -> Option<Reason> {
+        #[derive(serde::Deserialize)]
+        struct Written {
+            reason: Option<Reason>,
+        }
+        crate::base::plain_json::from_str::<Written>(failure).ok()?.reason
+    }
+
+    /// Returns the reason of a call that has failed with this message, or `None` for a bug in the container.
+    #[must_use]
+    pub fn of_logged(message: &str) -> Option<Reason> {
+        let is_limit = || [STOPPED, ACTION_TOO_LARGE].iter().any(|part| message.contains(part));
         Some(match message {
             NEEDS_ROOM => Reason::RoomRequired,
             HAS_NO_ROOMS => Reason::NoRooms,
             INTERNAL => Reason::UnknownMethod,
             _ if message.starts_with(NO_METHOD) => Reason::UnknownMethod,
             _ if message.starts_with(NO_KIND) => Reason::UnknownKind,
-            _ if message.starts_with(NO_VIEW) => Reason::UnknownView,
-            _ if message.starts_with(NO_SIGNAL) => Reason::UnknownSignal,
             _ if message.starts_with(TOO_MANY_ROOMS) => Reason::TooManyRooms,
-            _ if message.starts_with(BEHIND) => Reason::Behind,
             _ if message.ends_with(ROOM_FULL) => Reason::RoomFull,
             _ if message.starts_with(PAUSED) || is_limit() => Reason::Limit,
             _ => return None,

@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::base::random::Random;
-pub use crate::base::room::{NO_KIND, kind_name};
-use crate::base::room::{RoomName, UnknownKind};
+use crate::base::room::RoomName;
+pub use crate::base::room::{NO_KIND, UnknownKind, kind_name};
 use crate::reflect::call::CallError;
 
 /// The description of one kind of room.
@@ -67,6 +67,12 @@ pub(crate) fn locate(kinds: &[RoomKind], room: &str) -> Result<usize, UnknownKin
     let name = kind_name(room);
     let unknown = || UnknownKind { name: name.to_owned(), kinds: kinds.iter().map(|kind| kind.name.clone()).collect() };
     kinds.iter().position(|kind| kind.name == name).ok_or_else(unknown)
+}
+
+/// Returns whether there are kinds, and `room` has none of them.
+#[must_use]
+pub fn is_unknown(kinds: &[RoomKind], room: Option<&RoomName>) -> bool {
+    room.is_some() && !kinds.is_empty() && find(kinds, room).is_none()
 }
 
 /// Returns the kind of a room, if there is a room and it has one.

@@ -10,7 +10,7 @@ use smol_str::SmolStr;
 
 use crate::api::live_view::{Liveness, Reads, ViewValue};
 use crate::api::reach::{Find, Others};
-use crate::api::reason::{INTERNAL, NO_SIGNAL, NO_VIEW, VIEW_TOO_LARGE};
+use crate::api::reason::{INTERNAL, Reason, VIEW_TOO_LARGE};
 use crate::api::reject::Reject;
 use crate::api::room_access::NEEDS_ROOM;
 use crate::api::room_kind::{self, RoomKind};
@@ -112,6 +112,8 @@ impl From<ViewError> for ViewRun {
 pub struct LiveRun {
     /// The value.
     pub value: Result<ViewValue, ViewError>,
+    /// The reason why the run has failed. It is `None` for a bug in the container, and for a run that has not failed.
+    pub reason: Option<Reason>,
     /// See [`ViewRun::is_shared`].
     pub is_shared: bool,
     /// The inputs of the run, if the runtime records them. A failed run has none.
@@ -122,9 +124,16 @@ pub struct LiveRun {
     pub is_trial: bool,
 }
 
+impl LiveRun {
+    /// Returns a run that has failed for a reason that its user may learn.
+    pub fn failed(reason: Reason, message: impl Into<String>) -> LiveRun {
+        LiveRun { reason: Some(reason), ..ViewError::failed(message).into() }
+    }
+}
+
 impl From<ViewError> for LiveRun {
     fn from(error: ViewError) -> LiveRun {
-        LiveRun { value: Err(error), is_shared: false, trace: None, rooms: Vec::new(), is_trial: false }
+        LiveRun { value: Err(error), reason: None, is_shared: false, trace: None, rooms: Vec::new(), is_trial: false }
     }
 }
 
@@ -445,26 +454,33 @@ impl<S: 'static, M: 'static> Users<S, M> {
             Some(read) => panics::caught(reader.subject(), || read(state, &viewer, arguments))
                 .unwrap_or_else(|failure| Err(ViewError::Failed(failure))),
             None if self.readers.is_empty() => Err(ViewError::failed("the container has no views")),
-            None => Err(self.unknown(reader, name)),
+            None => Err(self.unknown(reader, name, &viewer)),
         };
         let value = match reader {
             Reader::View => run(name, arguments).and_then(|value| match value.bytes() {
                 ..=VIEW_BYTES_MAX => Ok(value),
-                bytes => Err(ViewError::failed(format!(
-                    "the view {name:?} has {bytes} bytes; at most {VIEW_BYTES_MAX} are allowed: {VIEW_TOO_LARGE}"
-                ))),
+                bytes => {
+                    viewer.record_reason(Some(Reason::Limit));
+                    Err(ViewError::failed(format!(
+                        "the view {name:?} has {bytes} bytes; at most {VIEW_BYTES_MAX} are allowed: {VIEW_TOO_LARGE}"
+                    )))
+                }
             }),
             Reader::Signal | Reader::Select => run(name, arguments),
             Reader::Audience if self.has_signal(room, name) => run("", &[name.into()]).and_then(|value| {
                 signals::is_included(&value.json(), name).map_err(ViewError::failed)?.map_err(ViewError::Rejected)?;
                 Ok(value)
             }),
-            Reader::Audience => Err(ViewError::failed(format!("{NO_SIGNAL} {name:?} in this room"))),
+            Reader::Audience => {
+                viewer.record_reason(Some(Reason::UnknownSignal));
+                Err(ViewError::failed(format!("there is no signal {name:?} in this room")))
+            }
         };
         let is_shared = !viewer.was_read.get();
         let reads = viewer.reads.take().filter(|_| !matches!(value, Err(ViewError::Failed(_))));
         LiveRun {
             value,
+            reason: viewer.reason.get(),
             is_shared,
             trace: reads.map(|reads| Trace { reads, caller: (!is_shared).then(|| caller.clone()) }),
             rooms: viewer.reached.take(),
@@ -472,17 +488,19 @@ impl<S: 'static, M: 'static> Users<S, M> {
         }
     }
 
-    fn unknown(&self, reader: Reader, name: &str) -> ViewError {
-        let missing = match reader {
+    /// Returns the error for a name that does not exist, and records its reason.
+    fn unknown(&self, reader: Reader, name: &str, viewer: &Viewer<'_>) -> ViewError {
+        let (reason, missing) = match reader {
             Reader::View if self.find(Reader::Select, name).is_some() => {
                 return ViewError::failed(format!(
                     "{name:?} is a select, which needs a node's current tables: open it in a page, or run it as a query"
                 ));
             }
-            Reader::View | Reader::Select => NO_VIEW,
-            Reader::Signal => NO_SIGNAL,
+            Reader::View | Reader::Select => (Reason::UnknownView, "there is no view"),
+            Reader::Signal => (Reason::UnknownSignal, "there is no signal"),
             Reader::Audience => return ViewError::failed("no user receives signals, because there is no `audience`"),
         };
+        viewer.record_reason(Some(reason));
         let known: Vec<_> = match reader {
             Reader::View => self.views_and_selects().collect(),
             _ => self.names(reader).collect(),
@@ -512,7 +530,7 @@ impl<S: 'static, M: 'static> Users<S, M> {
             let own = name.clone();
             users = users.reader(reader, name, move |state, viewer, arguments| {
                 let rules = all.of(viewer.room)?;
-                rules.find(reader, &own).ok_or_else(|| rules.unknown(reader, &own))?(state, viewer, arguments)
+                rules.find(reader, &own).ok_or_else(|| rules.unknown(reader, &own, viewer))?(state, viewer, arguments)
             });
         }
         for (kind, rules) in kinds.iter().zip(&all.rules) {

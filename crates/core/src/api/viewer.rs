@@ -5,6 +5,7 @@ use std::panic::{AssertUnwindSafe, UnwindSafe, catch_unwind, resume_unwind};
 
 use crate::api::live_view::{Liveness, Reads};
 use crate::api::reach::{self, Others};
+use crate::api::reason::Reason;
 use crate::base::caller::Caller;
 use crate::base::reach::OtherRooms;
 use crate::base::room::RoomName;
@@ -19,6 +20,8 @@ pub struct Viewer<'a> {
     others: Option<&'a dyn OtherRooms>,
     /// The other rooms that the view has read.
     pub(super) reached: Cell<Vec<RoomName>>,
+    /// The reason why the run fails, if the user may learn it.
+    pub(super) reason: Cell<Option<Reason>>,
 }
 
 // Released programs may rely on this. A panic cannot leave the fields half changed.
@@ -34,6 +37,7 @@ impl<'a> Viewer<'a> {
             reads: Default::default(),
             others: None,
             reached: Default::default(),
+            reason: Default::default(),
         }
     }
 
@@ -48,6 +52,7 @@ impl<'a> Viewer<'a> {
         let result = catch_unwind(AssertUnwindSafe(|| run(&inner)));
         self.was_read.set(inner.was_read.get());
         self.reads.set(inner.reads.take());
+        self.reason.set(inner.reason.get());
         self.record_rooms(others.take_reached());
         result.unwrap_or_else(|panic| resume_unwind(panic))
     }
@@ -82,6 +87,12 @@ impl<'a> Viewer<'a> {
     #[doc(hidden)]
     pub fn record_rooms(&self, rooms: Vec<RoomName>) {
         self.reached.set(rooms);
+    }
+
+    /// Records the reason of the failure that this run is about to return.
+    #[doc(hidden)]
+    pub fn record_reason(&self, reason: Option<Reason>) {
+        self.reason.set(reason);
     }
 
     /// Returns the user without recording the access. A script runtime that uses this must call

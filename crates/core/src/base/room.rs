@@ -35,7 +35,7 @@ pub struct RoomNameError(String);
     kinds.join(", "),
     kinds.first().map_or("KIND", String::as_str)
 )]
-pub(crate) struct UnknownKind {
+pub struct UnknownKind {
     /// The part of the room's name that selects a kind.
     pub(crate) name: String,
     /// The names of the container's kinds.

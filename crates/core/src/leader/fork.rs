@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::api::addressing::method_in;
+use crate::api::addressing::{kinds, method_in};
 use crate::api::calls::Submission;
 use crate::api::container::{BatchContext, Container, Decided, Decision};
 use crate::api::hints;
 use crate::api::room_access::changed_rooms;
-use crate::api::room_kind::NO_KIND;
+use crate::api::room_kind;
 use crate::api::users::Users;
 use crate::api::wake::Wake;
 use crate::base::bugs::{self, Bug};
@@ -615,7 +615,9 @@ impl<C: Container> Fork<C> {
                     Ok(Ok(Err(error @ CallError::UnknownMethod { .. }))) => {
                         Failure { message: error.to_string(), at: None }
                     }
-                    Ok(Ok(Err(CallError::Arguments { message, .. }))) if message.starts_with(NO_KIND) => {
+                    Ok(Ok(Err(CallError::Arguments { message, .. })))
+                        if room_kind::is_unknown(kinds(container), room) =>
+                    {
                         Failure { message, at: None }
                     }
                     _ => refused,

@@ -10,8 +10,8 @@ use conflux::activity::EventKind;
 use conflux::pages::{Account, Pages, Query, Unlimited};
 use conflux::reason::Reason;
 use conflux::room_access::{HAS_NO_ROOMS, NEEDS_ROOM};
-use conflux::room_kind::NO_KIND;
-use conflux::runtime::{Reader, ViewValue};
+use conflux::room_kind;
+use conflux::runtime::{LiveRun, Reader};
 use conflux::tables::SqlLane;
 use conflux::{
     CallError, Caller, EffectCall, EffectError, JsonNode, JsonOutcome, JsonPerform, Publisher, RoomName, SIGNAL_LIFE,
@@ -184,10 +184,11 @@ fn invalid(error: impl ToString) -> String {
     failure("invalid", &error.to_string())
 }
 
-fn invalid_call(error: &CallError) -> String {
+/// `has_no_kind` says whether the room of the call has an unknown kind.
+fn invalid_call(error: &CallError, has_no_kind: bool) -> String {
     match error {
         CallError::UnknownMethod { .. } => failure("unknown_method", &error.to_string()),
-        CallError::Arguments { message, .. } if message.starts_with(NO_KIND) => {
+        _ if has_no_kind => {
             json!({"code": "invalid", "message": error.to_string(), "reason": Reason::UnknownKind}).to_string()
         }
         _ => invalid(error),
@@ -265,8 +266,10 @@ impl Operations {
                 };
                 let options = JsonPerform { timeout: time, request_id };
                 let source = payers.zip(address).map(|(payers, address)| payers.source(address));
-                let outcome = node.unordered(source).unwrap_or(node).perform(&name, args, options);
-                Ok(outcome.map_err(|error| invalid_call(&error))?.map(answer_of).boxed())
+                let node = node.unordered(source).unwrap_or(node);
+                let outcome = node.perform(&name, args, options);
+                let has_no_kind = || room_kind::is_unknown(&node.kinds(), room.as_ref());
+                Ok(outcome.map_err(|error| invalid_call(&error, has_no_kind()))?.map(answer_of).boxed())
             }
             Verb::Query | Verb::Signal | Verb::Audience => {
                 let reader = match verb {
@@ -359,18 +362,18 @@ fn read(
     answer.map(|answer| answer.unwrap_or_else(|why| failure("unavailable", &why))).boxed()
 }
 
-fn answer_of_query(result: Result<ViewValue, ViewError>) -> String {
-    match result {
+fn answer_of_query(run: LiveRun) -> String {
+    match run.value {
         Ok(result) => value(&result.json()),
         Err(ViewError::Rejected(rejection)) => rejected(&rejection.message, rejection.data.as_ref()),
-        Err(ViewError::Failed(error)) => failed(&error),
+        Err(ViewError::Failed(error)) => failed(&error, run.reason),
         Err(error) => failure("failed", &error.to_string()),
     }
 }
 
-fn failed(error: &conflux::Failure) -> String {
+fn failed(error: &conflux::Failure, reason: Option<Reason>) -> String {
     let mut answer = json!({"code": "failed", "message": error.to_string()});
-    if let Some(reason) = Reason::of(&error.message) {
+    if let Some(reason) = reason {
         answer["reason"] = json!(reason);
     }
     answer.to_string()
@@ -387,7 +390,7 @@ fn answer_of(outcome: JsonOutcome) -> String {
     match outcome {
         JsonOutcome::Committed { .. } => value("null"),
         JsonOutcome::Rejected { message, rejection, .. } => rejected(&message, rejection.get("data")),
-        JsonOutcome::Failed(error) => failed(&error),
+        JsonOutcome::Failed(error) => failed(&error, Reason::of_logged(&error.message)),
         JsonOutcome::NeverProposed(why) => failure("never_proposed", &format!("the call was not performed: {why}")),
         JsonOutcome::Conflict { .. } => failure("conflict", "the request id was already used for a different call"),
         JsonOutcome::Forgotten => {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use conflux_core::reason::STOPPED;
+use conflux_core::reason::{Reason, STOPPED};
 use conflux_core::runtime::Reader;
 use conflux_core::tables::Declared;
 use conflux_core::{Failure, RoomKind};
@@ -195,6 +195,11 @@ impl Cut {
         match self {
             Cut::Limit(_, at) | Cut::Other(Failure { at, .. }) => at,
         }
+    }
+
+    /// Returns the reason that a user learns. Too deep a recursion is a bug in the script, whatever the limit is.
+    pub(crate) fn reason(&self) -> Option<Reason> {
+        matches!(self, Cut::Limit(ResourceLimit::Time | ResourceLimit::Memory, _)).then_some(Reason::Limit)
     }
 
     /// Converts to a failure. `who` names the code that was stopped.

@@ -35,7 +35,7 @@ const String_slice = String.prototype.slice;
 const shortened = (text) => (text.length > MESSAGE_MAX[1] ? apply(String_slice, text, MESSAGE_MAX) + '…' : text);
 
 // A failure as Rust reads it: kind F, and JSON. Rust knows where the function in hand begins.
-const failed = (message, at) => 'F' + stringify({ message: shortened(message).toWellFormed(), at });
+const failed = (message, at, reason) => 'F' + stringify({ message: shortened(message).toWellFormed(), at, reason });
 
 function thrownText(error) {
   if (error instanceof Error) return String(error.name) + ': ' + String(error.message);
@@ -69,7 +69,7 @@ function rejection(name, message, data, strict) {
   const json = stringify({ message, data });
   // What is logged is bounded, whatever it says.
   if (json.length > lengthMax) {
-    return failed(name + ' rejected with ' + json.length + ' characters of JSON; at most ' + lengthMax + ' are allowed');
+    return failed(name + ' rejected with ' + json.length + ' characters of JSON; at most ' + lengthMax + ' are allowed', undefined, 'limit');
   }
   return 'R' + json;
 }

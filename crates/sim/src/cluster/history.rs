@@ -653,7 +653,7 @@ impl CommittedHistory {
 
 /// Returns whether the leader has failed a call because of one of its limits. That is no result of the container.
 fn is_refusal(failure: &Failure) -> bool {
-    failure.message == PARTS_NEED_LEVEL || Reason::of(&failure.message) == Some(Reason::RoomFull)
+    failure.message == PARTS_NEED_LEVEL || Reason::of_logged(&failure.message) == Some(Reason::RoomFull)
 }
 
 fn outcome_kind(outcome: &Outcome<Observed>) -> Option<(OutcomeKind, u64)> {

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use conflux_core::addressing::{check_room, kinds, method_in};
+use conflux_core::addressing::{RoomAddressError, check_room, kinds, method_in};
 use conflux_core::container::holds;
 use conflux_core::difference::{LISTED_MAX, excerpts, paths_that_differ};
 use conflux_core::runtime::Submission;
@@ -162,7 +162,7 @@ impl<'a, F: Factory> DoubleRun<'a, F> {
     }
 
     /// Selects the room of later calls and views, or returns why the container cannot have it.
-    pub(crate) fn select_room(&mut self, room: RoomName) -> Result<(), String> {
+    pub(crate) fn select_room(&mut self, room: RoomName) -> Result<(), RoomAddressError> {
         check_room(&self.container, Some(&room))?;
         self.room = Some(room);
         Ok(())

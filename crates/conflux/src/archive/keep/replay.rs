@@ -156,7 +156,7 @@ impl<C: Container> PastState<C> {
             }
             return Ok((all.state.to_json().map_err(|error| error.to_string())?, container.version()));
         };
-        check_room(container, Some(room))?;
+        check_room(container, Some(room)).map_err(|error| error.to_string())?;
         let state = all.state_with(Some(room)).map_err(|error| error.to_string())?;
         let mut text = Vec::new();
         let rooms = container.rooms().filter(|rooms| rooms.contains(&state, room));

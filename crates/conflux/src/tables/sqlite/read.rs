@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use conflux_core::VIEW_BYTES_MAX;
-use conflux_core::reason::{BEHIND, VIEW_TOO_LARGE};
+use conflux_core::reason::VIEW_TOO_LARGE;
 use rusqlite::params_from_iter;
 use serde_json::{Map, Value};
 
 use crate::tables::parameters::check_lists;
-use crate::tables::results::{TableFault, TableFaultKind};
+use crate::tables::results::{BEHIND, TableFault, TableFaultKind};
 use crate::tables::run::SelectRun;
 use crate::tables::schema::{Integers, SELECT_TIME, Schema, TableSet, positions};
 use crate::tables::sqlite::database::Database;
@@ -99,7 +99,9 @@ impl Database {
             && let Some(nth) = positions(self.tables_read_by(&program, schema)? & building).next()
         {
             let name = &schema.tables[nth].name;
-            return Err(format!("{BEHIND}: the table {name} is being built, as `conflux status` shows").into());
+            return Err(TableFault::behind(format!(
+                "{BEHIND}: the table {name} is being built, as `conflux status` shows"
+            )));
         }
 
         let names = compiled.parameters().map_err(TableFault::other)?;
@@ -146,7 +148,7 @@ fn each_row(
             let value = row.get_ref_unwrap(nth);
             (values::result(value, declared.as_deref(), integers), value.as_bytes().map_or(0, <[u8]>::len))
         });
-        visit(&mut cells).map_err(TableFault::other)?;
+        visit(&mut cells).map_err(TableFault::limit)?;
     }
     Ok(())
 }

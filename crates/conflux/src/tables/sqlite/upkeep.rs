@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use conflux_core::Index;
 use conflux_core::bugs::{self, Bug};
-use conflux_core::reason::BEHIND;
 
-use crate::tables::results::TableFault;
+use crate::tables::results::{BEHIND, TableFault};
 use crate::tables::schema::{Schema, TableSet};
 use crate::tables::sqlite::database::Database;
 use crate::tables::sqlite::layout::all_columns;
@@ -25,7 +24,7 @@ impl Database {
         index: Index,
     ) -> Result<Vec<u8>, TableFault> {
         if building != 0 {
-            return Err(format!("{BEHIND}: some are being built, as `conflux status` shows").into());
+            return Err(TableFault::behind(format!("{BEHIND}: some are being built, as `conflux status` shows")));
         }
         self.connection.execute_batch("attach ':memory:' as export")?;
         let mut sql =
