@@ -98,7 +98,7 @@ pub(super) struct Hub {
     signalling: Vec<PageId>,
     signals_at: Instant,
     backlog: Backlog,
-    /// The pages that need another turn, because their present one has found that a room must be read first.
+    /// The pages that need another turn, because a room must be read first, or their present turn was slow.
     unfinished: Vec<PageId>,
     caches: Caches,
     /// The number of pages that the last round served.
@@ -713,7 +713,8 @@ impl Hub {
             }
         }
         let has_views = tab.views.values().any(|view| view.is_stale);
-        let is_whole = round.changes(&tab.principal, &mut tab.views, &*tab.link.account, begun);
+        let is_whole =
+            round.changes(&tab.principal, &mut tab.views, !tab.answers.is_empty(), &*tab.link.account, begun);
         for (number, earlier) in round.relinks.drain(..) {
             let view = &tab.views[&number];
             let dropped = earlier.iter().filter(|room| !view.reads.contains(room));
@@ -735,8 +736,10 @@ impl Hub {
             tab.served = Some((begun.at, took));
             tab.quickness.note_update(took);
         }
-        if !is_whole {
+        if tab.views.values().any(|view| view.is_stale) {
             self.unfinished.push(id);
+        }
+        if !is_whole {
             return ended;
         }
         if !tab.views.values().any(|view| view.is_late) {

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use crate::tables::Payer;
 
 /// A turn that takes less than this causes no pause.
-const SLOW_TURN: Duration = Duration::from_millis(10);
+pub(super) const SLOW_TURN: Duration = Duration::from_millis(10);
 
 /// The ends of the current pauses. Turns follow each other, so there are few.
 #[derive(Default)]

@@ -16,6 +16,7 @@ use crate::api::json::{JsonState, JsonUsers, JsonViews, Principal};
 use crate::base::usage::WorkStopwatch;
 use crate::pages::account::Account;
 use crate::pages::answer::{explained, refusal};
+use crate::pages::pauses::SLOW_TURN;
 
 /// The maximum total size of one page's view results. The node keeps their last values to compute patches.
 const PAGE_BYTES_MAX: usize = 4 * VIEW_BYTES_MAX;
@@ -284,7 +285,8 @@ impl PageTime {
 pub(super) struct ViewRound<'a> {
     pub(super) state: Box<dyn JsonViews>,
     pub(super) has_selects: bool,
-    page_time_max: Duration,
+    /// Whether the round reads the tables. Their writer and all other selects then wait for each page.
+    holds_tables: bool,
     users: &'a dyn JsonUsers,
     caches: Caches,
     /// The changes of the current page. All pages use one buffer.
@@ -310,13 +312,13 @@ impl<'a> ViewRound<'a> {
         state: Box<dyn JsonViews>,
         users: &'a dyn JsonUsers,
         caches: Caches,
-        has_tables: bool,
+        holds_tables: bool,
     ) -> ViewRound<'a> {
         let items = String::with_capacity(SHORT_VALUE);
         let time = Duration::ZERO;
         ViewRound {
             has_selects: state.has_selects(),
-            page_time_max: if has_tables { SELECTS_TIME_MAX } else { PAGE_TIME_MAX },
+            holds_tables,
             state,
             users,
             caches,
@@ -345,21 +347,24 @@ impl<'a> ViewRound<'a> {
 
     /// Runs the stale views, stores their results, and writes the JSON `items` for those that changed. Returns `false` if a view
     /// needs a room from the disk. All of them then stay stale, because an update shows one state.
+    ///
+    /// A slow turn on the tables leaves the views that have never run stale, for the page's next turn.
     pub(super) fn changes(
         &mut self,
         principal: &Principal,
         views: &mut OpenViews,
+        has_answers: bool,
         account: &dyn Account,
         begun: WorkStopwatch,
     ) -> bool {
         self.items.clear();
         self.relinks.clear();
-        let is_whole = self.run_stale(principal, views, account, begun);
+        let is_whole = self.run_stale(principal, views, has_answers, account, begun);
         self.shared_time = self.shared_time.max(std::mem::take(&mut self.page_shared_time));
         for (id, before) in self.replaced.drain(..).filter(|_| !is_whole) {
             views.entry(id).and_modify(|view| (view.sent, view.is_stale) = (before, true));
         }
-        views.retain(|_, view| view.watch != Watch::Once || !is_whole);
+        views.retain(|_, view| view.watch != Watch::Once || view.is_stale);
         is_whole
     }
 
@@ -368,14 +373,24 @@ impl<'a> ViewRound<'a> {
         &mut self,
         principal: &Principal,
         views: &mut OpenViews,
+        has_answers: bool,
         account: &dyn Account,
         begun: WorkStopwatch,
     ) -> bool {
         let mut is_whole = true;
+        // Each turn runs at least one new view. Otherwise a slow view that keeps changing would starve them all.
+        let mut has_run_new_view = false;
         let mut time = PageTime::default();
+        let time_max = if self.holds_tables { SELECTS_TIME_MAX } else { PAGE_TIME_MAX };
         let mut bytes: usize = views.values().filter(|view| !view.is_stale).map(|view| view.bytes()).sum();
         for (nth, (id, view)) in views.iter_mut().filter(|(_, view)| view.is_stale).enumerate() {
-            let is_over = bytes > PAGE_BYTES_MAX || (nth > 0 && time.after_view(begun.used()) > self.page_time_max);
+            // A view without a value cannot contradict the others. An open one must show the effect of an answered call, though.
+            let may_wait = view.is_new() && (view.watch == Watch::Once || !has_answers);
+            if self.holds_tables && may_wait && has_run_new_view && begun.used() >= SLOW_TURN {
+                continue;
+            }
+            has_run_new_view |= view.is_new();
+            let is_over = bytes > PAGE_BYTES_MAX || (nth > 0 && time.after_view(begun.used()) > time_max);
             let result = if is_over { Ok(None) } else { self.next_result(view, principal, account) };
             let (result, reads) = match result {
                 Ok(result) => {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conflux::disk::SimulatedFiles;
-use conflux::pages::{Call, Page, Pages};
+use conflux::pages::{Call, Page, Pages, Watch};
 use conflux::process::Process;
 use conflux::tables::SqlLane;
 use conflux::{
@@ -78,6 +78,10 @@ impl Container for Board {
             .view("length", |items: &Items, _, (): ()| Ok([json!({"n": items.len()})]))
             .select("own", count("items"), |_, _, (): ()| Ok(()))
             .select("slow", Select::new(SLOW), |_, _, (length,): (u32,)| Ok(json!({"length": length})))
+            .select("costly", count("items where value <> :user"), |_, viewer, (): ()| {
+                conflux::long::pretend(Duration::from_millis(20));
+                Ok(json!({"user": viewer.caller().id()}))
+            })
             .select("all", count("items").of_all_rooms(), |_, _, (): ()| Ok(()))
             .select("mine", count("items where value = :caller").of_all_rooms(), |_, _, (): ()| Ok(()));
         if self.0 == 3 { users.select("boards", count("boards").of_all_rooms(), |_, _, (): ()| Ok(())) } else { users }
@@ -542,6 +546,33 @@ async fn each_update_shows_one_state() -> Checked {
     change(&node, &mut Model::new(), "a", Method::Remove(1)).await;
     anna.next().await;
     expect(anna.values()[0], 19)
+}
+
+#[tokio::test]
+async fn each_slow_first_result_takes_a_turn_of_its_own() {
+    let node = builder(Rooms::new(Board(1)), MemoryDisk::new()).open().await.unwrap();
+    let pages = Pages::new(Arc::new(node.clone()));
+    let mut anna = Counts::open(&pages, 1, "anna", &[]).await;
+    for (view, watch) in (0..).zip([Watch::Present, Watch::Once, Watch::Once, Watch::Present]) {
+        assert!(anna.0.watch_view(view, Some(room("a")), "costly".into(), Vec::new(), watch));
+    }
+    for view in 0..4 {
+        assert_eq!(anna.next().await["views"], json!([{"id": view, "value": [{"n": 0}]}]));
+    }
+
+    // The views that stay open still change together.
+    change(&node, &mut Model::new(), "a", Method::Put(1, "w0".into())).await;
+    anna.next().await;
+    assert_eq!(anna.values(), [1, 0, 0, 1]);
+
+    // They do not take the turn of a new query.
+    change(&node, &mut Model::new(), "a", Method::Put(2, "w0".into())).await;
+    rows(&node, "select 1").await;
+    assert!(anna.0.watch_view(4, Some(room("a")), "costly".into(), Vec::new(), Watch::Once));
+    sleep(Duration::from_millis(200)).await;
+    anna.next().await;
+    assert_eq!(anna.values(), [2, 0, 0, 2, 2]);
+    node.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
