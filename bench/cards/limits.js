@@ -237,7 +237,8 @@ export async function webhooks(job) {
     }),
   )
   const cluster = await prepare(job, ['--effect', `hook=http://127.0.0.1:${port}/hook`])
-  const [begun, cpu] = [performance.now(), ofServers(cpuOf)]
+  const begun = performance.now()
+  const cpu = ofServers(cpuOf)
   await cluster.perform(
     (nth) => nth < count,
     (nth) => [nth, 'send'],

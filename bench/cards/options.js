@@ -54,7 +54,8 @@ function sizeOf(text) {
 
 /** Parses the command line. The jobs are in the order of their turns. */
 export function parseOptions() {
-  const [text, flag] = /** @type {const} */ ([{ type: 'string' }, { type: 'boolean' }])
+  const text = /** @type {const} */ ({ type: 'string' })
+  const flag = /** @type {const} */ ({ type: 'boolean' })
   const { values } = parseArgs({
     options: {
       only: text,
@@ -77,10 +78,8 @@ export function parseOptions() {
   const rounds = values.rounds === undefined ? undefined : integer('--rounds', values.rounds, 1, 1000)
   const sizes = (values.connections ?? '3000,10000').split(',').map(sizeOf)
   const rooms = integer('--rooms', values.rooms ?? '100000', 200, 10_000_000)
-  const [conflux, server] = [
-    resolve(values.conflux ?? built('conflux')),
-    resolve(values.server ?? built('examples/bench_server')),
-  ]
+  const conflux = resolve(values.conflux ?? built('conflux'))
+  const server = resolve(values.server ?? built('examples/bench_server'))
 
   /** @type {Job[]} */
   const jobs = []

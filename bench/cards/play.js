@@ -32,7 +32,9 @@ export async function openTables(join, count, mayMerge) {
   }))
   /** @type {number[]} */
   let latencies = []
-  let [updates, merged, isPlaying] = [0, 0, false]
+  let updates = 0
+  let merged = 0
+  let isPlaying = false
 
   /** @param {Table} table @param {number} seat @param {number} counter @param {number} top */
   function see(table, seat, counter, top) {
@@ -70,7 +72,8 @@ export async function openTables(join, count, mayMerge) {
     await sleep(Math.min(2, seconds / 2) * 1000)
     latencies = []
     updates = merged = 0
-    const [begun, before] = [performance.now(), usage()]
+    const begun = performance.now()
+    const before = usage()
     await sleep(seconds * 1000)
     isPlaying = false
     const moves = latencies.length || fail(`no move was made in ${seconds} s`)
@@ -85,7 +88,8 @@ export async function openTables(join, count, mayMerge) {
     )
     for (const [room, table] of tables.entries()) {
       for (const seat of SEATS) {
-        const [cards, expected] = [table.players[seat].cards().join(), handAfter(seat, table.moves).join()]
+        const cards = table.players[seat].cards().join()
+        const expected = handAfter(seat, table.moves).join()
         if (cards !== expected)
           fail(`seat ${seat} at table ${room} sees the cards ${cards} instead of ${expected}`)
       }

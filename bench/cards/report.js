@@ -94,7 +94,8 @@ const sizeOf = (job) => `${shown(job.connections)} connections, ${shown(job.acti
 export function sections(results) {
   /** @param {string} kind */
   const of = (kind) => results.filter(({ job }) => job.kind === kind)
-  const [rooms, tenth] = [results[0].job.rooms, Math.floor(results[0].job.rooms / 10)].map(shown)
+  const rooms = shown(results[0].job.rooms)
+  const tenth = shown(Math.floor(results[0].job.rooms / 10))
   /** @type {[title: string, text: string, tables: string][]} */
   const parts = []
   for (const size of new Set(of('load').map(({ job }) => sizeOf(job)))) {

@@ -36,10 +36,8 @@ export async function startColyseus() {
 const ws = async () => joinPlain((await startNode('ws.js')).url)
 
 async function objects() {
-  const [[port], config] = [
-    await freePorts(1),
-    fileURLToPath(new URL('servers/objects.capnp', import.meta.url)),
-  ]
+  const [port] = await freePorts(1)
+  const config = fileURLToPath(new URL('servers/objects.capnp', import.meta.url))
   const workerd = createRequire(import.meta.url)('workerd').default
   const pid = await start(workerd, [
     'serve',

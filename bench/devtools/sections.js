@@ -21,7 +21,8 @@ const timed = (work, begun = performance.now()) => work().then(() => performance
 /** Gives a section a node with `itemsOf(scale)` items, and Chromium.
  * @param {(scale: number) => number} itemsOf @param {(run: Run, node: Awaited<ReturnType<typeof startNode>>, browser: import('puppeteer-core').Browser) => Promise<void>} measure */
 const section = (itemsOf, measure) => async (/** @type {Run} */ run) => {
-  const [node, browser] = [await startNode(run.conflux, itemsOf(run.scale)), await launchBrowser()]
+  const node = await startNode(run.conflux, itemsOf(run.scale))
+  const browser = await launchBrowser()
   await measure(run, node, browser).finally(() => browser.close().finally(node.stop))
 }
 
@@ -95,7 +96,8 @@ export async function audit({ conflux, rounds, scale, record }) {
       .finally(node.stop)
   }
   for (let round = 0; round < rounds; round++) {
-    const [plain, audited] = [await turn([]), await turn()]
+    const plain = await turn([])
+    const audited = await turn()
     record('without options: node CPU for each action, µs', plain.cpu)
     record('`--audit --history`: node CPU for each action, relative', audited.cpu / plain.cpu)
     record('`--audit --history`: actions/s, relative', audited.rate / plain.rate)
@@ -144,7 +146,8 @@ export const history = section(
 export const past = section(
   (scale) => 100_000 * scale,
   async ({ rounds, scale, record }, node) => {
-    const [{ last: filled }, actions] = [await node.ask('/inspect/history'), Math.ceil(100_000 * scale)]
+    const { last: filled } = await node.ask('/inspect/history')
+    const actions = Math.ceil(100_000 * scale)
     // The newest 16,384 actions may be in memory.
     await node.perform((calls) => calls < actions + 16_384)
     record('state, MB', (await node.ask('/inspect/tree', {})).value.bytes / 1e6)
@@ -199,7 +202,8 @@ export const large = section(
       record('longest frame gap, ms', (await figures()).longest)
       // The page rests in proportion to the node's work, so only whole cycles of rest and refresh give its share.
       async function cycle() {
-        const [index, isPatient] = [await shownIndex(page), during(300)]
+        const index = await shownIndex(page)
+        const isPatient = during(300)
         while ((await shownIndex(page)) === index)
           await sleep(250).then(() => assert(isPatient(), 'State did not refresh within 300 s'))
       }

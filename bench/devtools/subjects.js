@@ -8,7 +8,9 @@ export const browsing = await import(
   new URL('../../packages/conflux/test/devtools.mjs', import.meta.url).href
 )
 
-const [SOCKETS, WINDOW, ITEMS_PER_FILL] = [24, 16, 5000]
+const SOCKETS = 24
+const WINDOW = 16
+const ITEMS_PER_FILL = 5000
 let started = 0
 
 /** Starts a node whose state has `items` items. @param {string} conflux @param {number} items */
@@ -30,8 +32,10 @@ export async function startNode(conflux, items, flags = ['--audit', '--history',
 
   /** Performs calls while `hasMore` holds, at most `rate` a second. @param {(calls: number) => boolean} hasMore */
   async function perform(hasMore, rate = Infinity) {
-    const [begun, cpu] = [performance.now(), cpuOf(pid)]
-    let [calls, longest] = [0, 0]
+    const begun = performance.now()
+    const cpu = cpuOf(pid)
+    let calls = 0
+    let longest = 0
     // A caller reserves its next turn, so their number bounds the time by which a paced run overshoots its end.
     await Promise.all(
       Array.from({ length: Math.min(SOCKETS * WINDOW, Math.ceil(rate / 10)) }, async (_, caller) => {
@@ -45,7 +49,8 @@ export async function startNode(conflux, items, flags = ['--audit', '--history',
         }
       }),
     )
-    const [ms, micros] = [performance.now() - begun, cpuOf(pid) - cpu]
+    const ms = performance.now() - begun
+    const micros = cpuOf(pid) - cpu
     return { rate: (calls / ms) * 1000, cpu: micros / calls, percent: micros / ms / 10, longest }
   }
 
@@ -59,7 +64,10 @@ export async function startNode(conflux, items, flags = ['--audit', '--history',
 
 /** Runs in the page. Records the gaps between frames, and the work that the node reports for the page's requests. */
 function observe() {
-  let [gaps, work, frame, since] = [/** @type {number[]} */ ([]), 0, 0, 0]
+  let gaps = /** @type {number[]} */ ([])
+  let work = 0
+  let frame = 0
+  let since = 0
   requestAnimationFrame(function next() {
     if (frame > 0) gaps.push(performance.now() - frame)
     frame = performance.now()
@@ -77,7 +85,9 @@ function observe() {
         p99: sorted[Math.floor(sorted.length * 0.99)],
         work: (100 * work) / (performance.now() - since),
       }
-      ;[gaps, work, since] = [[], 0, performance.now()]
+      gaps = []
+      work = 0
+      since = performance.now()
       return { ...figures, elements: document.querySelectorAll('*').length }
     },
   })

@@ -70,7 +70,8 @@ async function startNodes({ conflux }, size, keeps, rooms = ROOMS) {
 
 /** Restores a cluster's backup. @param {Run} run @param {Cluster} cluster */
 async function restoreOnce({ conflux }, { source }) {
-  const [data, begun] = [join(directory, 'restored'), performance.now()]
+  const data = join(directory, 'restored')
+  const begun = performance.now()
   const child = spawn(conflux, ['restore', ...source, '--id', 'a', '--data', data], {
     stdio: ['ignore', 'pipe', 'inherit'],
   })
@@ -172,7 +173,8 @@ async function outage(run) {
     await Promise.all(pair.map((cluster) => cluster.load(TURN_SECONDS)))
   const rounds = []
   for (let round = 0; round < run.rounds; round++) rounds.push(await compare(pair, async () => {}))
-  const [[kept, plain], back] = [pair.map(({ leader }) => memoryOf(leader.pid) / 1e6), performance.now()]
+  const [kept, plain] = pair.map(({ leader }) => memoryOf(leader.pid) / 1e6)
+  const back = performance.now()
   process.kill(bucket, 'SIGCONT')
   await pair[0].uploaded()
   const seconds = (performance.now() - back) / 1000

@@ -53,7 +53,8 @@ async function prepare(size) {
 
   /** Posts messages, each once all viewers have the last one. Returns the nodes' CPU time and the duration, in milliseconds for each post. */
   async function turn() {
-    const [begun, cpuBefore] = [performance.now(), cpu()]
+    const begun = performance.now()
+    const cpuBefore = cpu()
     for (let nth = 0; nth < POSTS; nth++) {
       const text = `post ${(posted += 1)} `.padEnd(80, '.')
       const seen = new Promise((done) => {

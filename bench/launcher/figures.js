@@ -24,7 +24,8 @@ export function percentiles(latencies) {
 export function spread(values, unit = '') {
   if (values.length === 0) return '-'
   const middle = `${shown(median(values))} ${unit}`.trim()
-  const [least, greatest] = [Math.min(...values), Math.max(...values)].map(shown)
+  const least = shown(Math.min(...values))
+  const greatest = shown(Math.max(...values))
   return least === greatest ? middle : `${middle} (${least} to ${greatest})`
 }
 

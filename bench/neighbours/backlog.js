@@ -31,11 +31,14 @@ export async function drainBacklog({ conflux, scale }) {
     if (leader !== first.leader) console.log('  the leader changed meanwhile')
     rooms.closePages()
     const measure = await rooms.openQuietRoom(rooms.nodes.filter((node) => node !== leader))
-    const [page, leaderBytes] = [await rooms.open('busy', follower), memoryOf(leader.pid)]
+    const page = await rooms.open('busy', follower)
+    const leaderBytes = memoryOf(leader.pid)
     const welcomed = page.view('welcomed', [])
     await welcomed.ready()
     const keys = new Set()
-    let [requests, pauseMs, lastRequestAt] = [0, 0, 0]
+    let requests = 0
+    let pauseMs = 0
+    let lastRequestAt = 0
     rooms.receiver.answer = (response, key) => {
       if (requests++ > 0) pauseMs = Math.max(pauseMs, performance.now() - lastRequestAt)
       lastRequestAt = performance.now()
@@ -45,7 +48,8 @@ export async function drainBacklog({ conflux, scale }) {
 
     /** Measures the quiet room until `goal` outcomes are committed. @param {number} goal */
     async function drainTo(goal) {
-      const [begun, before] = [performance.now(), welcomed.get()]
+      const begun = performance.now()
+      const before = welcomed.get()
       const rate = reach('outcomes', () => welcomed.get(), goal).then(
         () => ((welcomed.get() - before) / (performance.now() - begun)) * 1000,
       )
@@ -57,7 +61,8 @@ export async function drainBacklog({ conflux, scale }) {
     const before = await drainTo(count / 2)
     // The calls that are in flight would otherwise count the election.
     await Promise.race([before.turn, sleep(200)])
-    const [killedAt, openAtKill] = [performance.now(), count - welcomed.get()]
+    const killedAt = performance.now()
+    const openAtKill = count - welcomed.get()
     kill(leader.pid)
     await (await rooms.open('quiet', follower)).perform('count', [])
     const failoverMs = performance.now() - killedAt

@@ -24,7 +24,11 @@ export const METHOD_MS = 10
 /** The number of calls that a page may have in flight. */
 export const WINDOW = 16
 
-const [PAGES, HTTP_CALLERS, VIEWERS, MESSAGES, EFFECTS] = [30, 64, 300, 10_000, 5000]
+const PAGES = 30
+const HTTP_CALLERS = 64
+const VIEWERS = 300
+const MESSAGES = 10_000
+const EFFECTS = 5000
 
 /** Repeats each of `calls`, one at a time. @param {(() => Promise<unknown>)[]} calls @returns {Start} */
 export const repeating = (calls) => async () => {
@@ -46,7 +50,8 @@ export async function calibrate({ roles, perform }) {
   const { leader } = await roles()
   /** Returns the leader's CPU for one call, in milliseconds. @param {number} steps */
   async function msOf(steps) {
-    const [calls, cpu] = [30, cpuOf(leader.pid)]
+    const calls = 30
+    const cpu = cpuOf(leader.pid)
     for (let nth = 0; nth < calls; nth++) await perform('work', [steps], leader)
     return (cpuOf(leader.pid) - cpu) / calls / 1000
   }
@@ -66,7 +71,8 @@ async function openPages({ open }, count, address) {
 
 /** @param {(scale: number) => number} pagesOf @returns {Load['prepare']} */
 const callingPages = (pagesOf) => async (rooms, scale, count) => {
-  const [steps, pages] = [await calibrate(rooms), await openPages(rooms, pagesOf(scale))]
+  const steps = await calibrate(rooms)
+  const pages = await openPages(rooms, pagesOf(scale))
   return repeating(
     pages.flatMap((page) =>
       Array.from({ length: WINDOW }, () => () => page.perform('work', [steps]).then(count)),
@@ -137,7 +143,8 @@ export const LOADS = [
     title: (scale) => `${scaled(HTTP_CALLERS, scale)} HTTP callers, on all nodes`,
     unit: 'calls',
     async prepare(rooms, scale, count) {
-      const [{ nodes, perform }, steps] = [rooms, await calibrate(rooms)]
+      const { nodes, perform } = rooms
+      const steps = await calibrate(rooms)
       return repeating(
         Array.from(
           { length: scaled(HTTP_CALLERS, scale) },
@@ -175,12 +182,10 @@ export async function measureLoad({ conflux, rounds, scale }, load) {
   const rooms = await startRooms(conflux, load.flags)
   try {
     let work = 0
-    const [measure, start] = [
-      await rooms.openQuietRoom(rooms.nodes, load.quiet),
-      await load.prepare(rooms, scale, () => {
-        work += 1
-      }),
-    ]
+    const measure = await rooms.openQuietRoom(rooms.nodes, load.quiet)
+    const start = await load.prepare(rooms, scale, () => {
+      work += 1
+    })
     /** @type {import('./report.js').Round[]} */
     const results = []
     while (results.length < rounds) {
@@ -188,7 +193,8 @@ export async function measureLoad({ conflux, rounds, scale }, load) {
       const quiet = await measure(sleep(turnMs(scale)))
       const stop = await start()
       await sleep(turnMs(scale) / 5)
-      const [before, begun] = [work, performance.now()]
+      const before = work
+      const begun = performance.now()
       const rate = sleep(turnMs(scale) * (load.turns ?? 1)).then(
         () => ((work - before) / (performance.now() - begun)) * 1000,
       )

@@ -12,15 +12,22 @@ import { scaled } from './report.js'
 const SLEEP = ['--rooms-awake', '50']
 const SERVER = ['--server', fileURLToPath(new URL('containers/server.js', import.meta.url))]
 
-const [STRANGER, OFFICE] = ['127.2.0.1', '127.2.0.2']
+const STRANGER = '127.2.0.1'
+const OFFICE = '127.2.0.2'
 
 /** The quiet pages call so many rooms in turn that each call finds its room asleep. */
 const HOMES = { homes: 300 }
 
-const [LARGE_ROOMS, LARGE_MESSAGES, MESSAGES] = [300, 2000, 10_000]
-const [TIMERS, STUCK_ROOMS, REQUESTS, STREAMS, COLLEAGUES, SIGNAL_PAGES, SLOW_MS] = [
-  6000, 1000, 40, 4096, 300, 20, 300,
-]
+const LARGE_ROOMS = 300
+const LARGE_MESSAGES = 2000
+const MESSAGES = 10_000
+const TIMERS = 6000
+const STUCK_ROOMS = 1000
+const REQUESTS = 40
+const STREAMS = 4096
+const COLLEAGUES = 300
+const SIGNAL_PAGES = 20
+const SLOW_MS = 300
 
 /** Calls a method in the rooms `busy-0` and following. @param {Rooms} rooms @param {number} count @param {string} method @param {unknown[]} args */
 async function inEach({ ask }, count, method, args) {
@@ -40,7 +47,8 @@ const countRejection = (count) => (error) => {
 
 /** @param {string} method @param {unknown[]} args @returns {Load['prepare']} */
 const inLargeRooms = (method, args) => async (rooms, scale, count) => {
-  const [total, guest] = [scaled(LARGE_ROOMS, scale), await rooms.guest()]
+  const total = scaled(LARGE_ROOMS, scale)
+  const guest = await rooms.guest()
   await inEach(rooms, total, 'say', [LARGE_MESSAGES])
   let calls = 0
   return repeating(
@@ -87,7 +95,8 @@ const loads = [
     flags: SLEEP,
     quiet: HOMES,
     prepare: async (rooms, scale, count) => async () => {
-      const [total, keys] = [scaled(TIMERS, scale), new Set()]
+      const total = scaled(TIMERS, scale)
+      const keys = new Set()
       rooms.receiver.answer = (response, key) => {
         keys.add(key)
         count()
@@ -121,7 +130,8 @@ const loads = [
     unit: 'rejections',
     turns: 13,
     async prepare(rooms, _, count) {
-      const [steps, page] = [((await calibrate(rooms)) * SLOW_MS) / METHOD_MS, await rooms.open('busy')]
+      const steps = ((await calibrate(rooms)) * SLOW_MS) / METHOD_MS
+      const page = await rooms.open('busy')
       return repeating([() => page.perform('refuse', [steps]).catch(countRejection(count))])
     },
   },

@@ -78,7 +78,8 @@ export async function startRooms(conflux, moreFlags = []) {
 
   /** Returns the time from the call that opens an effect until its first attempt. @param {Awaited<ReturnType<typeof open>>} page */
   async function timeEffect(page) {
-    const [address, begun] = [`user-${effects++}@example.com`, performance.now()]
+    const address = `user-${effects++}@example.com`
+    const begun = performance.now()
     const attempted = new Promise((resolve) => {
       awaited.set(address, () => resolve(performance.now() - begun))
     })
@@ -103,10 +104,14 @@ export async function startRooms(conflux, moreFlags = []) {
 
     /** @param {Promise<unknown>} ended @returns {Promise<Turn>} */
     return async (ended) => {
-      const [calls, starts] = /** @type {Promise<number>[][]} */ ([[], []])
+      /** @type {Promise<number>[]} */
+      const calls = []
+      /** @type {Promise<number>[]} */
+      const starts = []
       let failures = 0
       const timer = setInterval(() => {
-        const [page, begun] = [pages[calls.length % pages.length], performance.now()]
+        const page = pages[calls.length % pages.length]
+        const begun = performance.now()
         if (calls.length % CALLS_PER_EFFECT === 0) starts.push(timeEffect(page))
         const room = homes ? guests[calls.length % pages.length].room(`home-${visits++ % homes}`) : page
         calls.push(

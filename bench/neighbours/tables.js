@@ -9,7 +9,8 @@ import { repeating } from './loads.js'
 import { scaled, turnMs } from './report.js'
 
 const SERVER = fileURLToPath(new URL('containers/accounts.js', import.meta.url))
-const [QUIET, STRANGER] = ['127.3.0.1', '127.3.0.2']
+const QUIET = '127.3.0.1'
+const STRANGER = '127.3.0.2'
 const TARGET_MS = { median: 25, p99: 150 }
 
 /** The quiet user starts a select, and asks for a token, after these pauses. */

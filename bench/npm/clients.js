@@ -9,7 +9,9 @@ import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { directory, freePorts, memoryOf, start, stop } from '../launcher/processes.js'
 
-const [CLIENTS, KILL_MS, IDS] = [256, 30_000, ['a', 'b', 'c']]
+const CLIENTS = 256
+const KILL_MS = 30_000
+const IDS = ['a', 'b', 'c']
 const [program, minutes = '10'] = process.argv.slice(2)
 const addresses = (await freePorts(2 * IDS.length)).map((port) => `127.0.0.1:${port}`)
 const urls = IDS.map((_, nth) => `http://${addresses[IDS.length + nth]}`)

@@ -15,7 +15,9 @@ import {
   until,
 } from '../launcher/processes.js'
 
-const [ENTRIES, ROUNDS, PHASE_MS] = [100_000, 3, 1500]
+const ENTRIES = 100_000
+const ROUNDS = 3
+const PHASE_MS = 1500
 const [PORT] = await freePorts(1)
 const ADDRESS = `127.0.0.1:${PORT}`
 const require = createRequire(import.meta.url)
@@ -70,7 +72,8 @@ async function perform(method, ...args) {
 /** Repeats a step for a while. Returns the mean processor time of the node and the mean duration, in milliseconds. @param {number} pid @param {() => any} step */
 async function repeated(pid, step) {
   for (let i = 0; i < 3; i++) await step()
-  const [cpu, begun] = [cpuOf(pid), performance.now()]
+  const cpu = cpuOf(pid)
+  const begun = performance.now()
   let count = 0
   for (; performance.now() - begun < PHASE_MS; count++) await step()
   return [(cpuOf(pid) - cpu) / 1000 / count, (performance.now() - begun) / count]

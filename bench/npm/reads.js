@@ -9,7 +9,9 @@ import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { directory, freePorts, memoryOf, start, stop, succeeds, until } from '../launcher/processes.js'
 
-const [ENTRIES, STEP, ROUNDS] = [100_000, 2500, 5]
+const ENTRIES = 100_000
+const STEP = 2500
+const ROUNDS = 5
 const [HTTP_PORT, PEER_PORT] = await freePorts(2)
 const AT = `http://127.0.0.1:${HTTP_PORT}`
 const program = path.resolve(process.argv[2])
@@ -72,7 +74,8 @@ const measure = (read) =>
     const peak = () => memoryOf(pid, 'VmHWM') / 2 ** 20
     // This resets the peak to the present size.
     fs.writeFileSync(`/proc/${pid}/clear_refs`, '5')
-    const [before, begun] = [peak(), performance.now()]
+    const before = peak()
+    const begun = performance.now()
     await read()
     return [performance.now() - begun, peak() - before]
   })

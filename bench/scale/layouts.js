@@ -57,7 +57,8 @@ let started = 0
 
 /** Starts nginx, which forwards sockets to each of `targets`. Returns its addresses for them. @param {string} id @param {string[]} targets */
 async function startForwarder(id, targets) {
-  const [ports, prefix] = [await freePorts(targets.length), join(directory, `${id}-nginx`)]
+  const ports = await freePorts(targets.length)
+  const prefix = join(directory, `${id}-nginx`)
   const headers =
     'proxy_http_version 1.1; proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection upgrade; proxy_set_header Host $http_host;'
   const servers = targets.map(
@@ -117,7 +118,8 @@ export async function measure({ conflux, scale }, { logs, nodes: size, entry }, 
   const entries = clusters.map((_, log) =>
     machines.filter(({ addresses, takesUsers }) => takesUsers && addresses[log]),
   )
-  const [turns, clients] = [clusters.map(() => 0), /** @type {{ close: () => void }[]} */ ([])]
+  const turns = clusters.map(() => 0)
+  const clients = /** @type {{ close: () => void }[]} */ ([])
   let forwarded = 0
 
   /** @param {number} room */
@@ -183,7 +185,8 @@ async function openCallers(signIn, count) {
   return async (active, seconds, usage) => {
     /** @type {number[]} */
     const latencies = []
-    const [begun, before] = [performance.now(), usage()]
+    const begun = performance.now()
+    const before = usage()
     await Promise.all(
       Array.from({ length: active }, async (_, caller) => {
         for (let now = begun; now < begun + seconds * 1000; now = performance.now()) {

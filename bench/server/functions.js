@@ -37,7 +37,8 @@ async function open(address) {
 /** Returns the requests a second, and the median time until the first part of a stream. @param {string} address @param {number} scale */
 async function measure(address, scale) {
   const clients = await Promise.all(Array.from({ length: CONNECTIONS }, () => open(address)))
-  const [begun, ms] = [performance.now(), 3000 * scale]
+  const begun = performance.now()
+  const ms = 3000 * scale
   let count = 0
   await Promise.all(
     clients.map(async ({ get }) => {
@@ -109,7 +110,8 @@ export async function effects({ conflux, rounds, scale }) {
   )
   for (const { users } of nodes)
     await until('the server functions', async () => (await fetch(`http://${users}/api/hello`)).ok)
-  const [rooms, count] = [Array.from({ length: 20 }, (_, nth) => `room-${nth}`), Math.ceil(1000 * scale)]
+  const rooms = Array.from({ length: 20 }, (_, nth) => `room-${nth}`)
+  const count = Math.ceil(1000 * scale)
   const rates = []
   for (let round = 0; round <= rounds; round++) {
     const begun = performance.now()

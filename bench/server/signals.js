@@ -87,7 +87,9 @@ async function prepare({ pids, join }, rooms) {
 
   return async (/** @type {typeof LOADS[0]} */ { rate, share }) => {
     const active = order.filter(({ room }) => room < rooms * share)
-    const [begun, cpuBefore, count] = [performance.now(), cpu(), active.length * rate * SECONDS]
+    const begun = performance.now()
+    const cpuBefore = cpu()
+    const count = active.length * rate * SECONDS
     latencies = []
     for (let nth = 0; nth < count; await sleep(1)) {
       for (

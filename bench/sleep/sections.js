@@ -231,11 +231,9 @@ function transfersTo(full, follower, before) {
 
 /** @param {Run} run @param {Cluster} full */
 async function away(run, full) {
-  const [follower, before, seconds] = [
-    await full.killFollower(),
-    logsOf(full),
-    Math.max(10, 60 * Math.min(1, run.scale)),
-  ]
+  const follower = await full.killFollower()
+  const before = logsOf(full)
+  const seconds = Math.max(10, 60 * Math.min(1, run.scale))
   const { rate } = await full.load(10, seconds)
   const catchingUp = timed(async () => {
     await full.launch(follower)
@@ -252,7 +250,8 @@ async function away(run, full) {
 
 /** Deletes a follower's file, and calls until it has caught up again. @param {Run} _run @param {Cluster} full */
 async function repair(_run, full) {
-  const [follower, before] = [await full.killFollower(), logsOf(full)]
+  const follower = await full.killFollower()
+  const before = logsOf(full)
   rmSync(join(directory, follower.id, 'rooms'))
   let isRepaired = false
   const repairing = timed(async () => {
@@ -292,7 +291,8 @@ async function upgrade(run, full) {
   const next =
     'export const version = 2\nexport const migrate = (state) => ({ ...state, chat: state.chat.toReversed(), top: 1 })'
   const files = { 'limits.js': `${read('limits.js')}\n${next}\n`, 'table.js': read('table.js') }
-  let [slowest, isCalling] = [0, true]
+  let slowest = 0
+  let isCalling = true
   const calling = (async () => {
     // oxlint-disable-next-line no-unmodified-loop-condition
     for (; isCalling; await sleep(10))
@@ -310,7 +310,8 @@ async function upgrade(run, full) {
       3600,
     ),
   )
-  const [{ index }, seconds] = [await full.ask('/status'), 15]
+  const { index } = await full.ask('/status')
+  const seconds = 15
   await sleep(seconds * 1000)
   const swept = ((await full.ask('/status')).index - index) / 2 / seconds
   isCalling = false

@@ -50,15 +50,14 @@ export async function calls({ conflux, rounds }) {
 
 /** Imports a CSV file into five projects, until the tables of all nodes have its issues. @param {Run} run */
 export async function imports({ conflux, rounds, scale }) {
-  const [count, seconds] = [Math.round(50_000 * scale), /** @type {number[]} */ ([])]
+  const count = Math.round(50_000 * scale)
+  const seconds = /** @type {number[]} */ ([])
   const lines = Array.from({ length: count }, (_, nth) => issueOf('import', nth)).map(
     ({ title, status, priority }, nth) => `${nth % 5},${title},${status},${priority}\n`,
   )
   for (let round = 0; round < rounds; round++) {
-    const [file, subject] = [
-      join(directory, `issues${round}.csv`),
-      await startConflux(conflux, [], { size: 3 }),
-    ]
+    const file = join(directory, `issues${round}.csv`)
+    const subject = await startConflux(conflux, [], { size: 3 })
     writeFileSync(file, `project,title,status,priority\n${lines.join('')}`)
     const begun = performance.now()
     await promisify(execFile)(conflux, [
@@ -80,7 +79,8 @@ export async function imports({ conflux, rounds, scale }) {
 
 /** Restarts a node without its tables, and makes calls until it has rebuilt them. @param {Started} subject @param {import('./subjects.js').Project[]} projects @param {number} rounds */
 export async function rebuild({ cluster, untilRows }, projects, rounds) {
-  const [[node], rows] = [cluster.nodes, projects.reduce((sum, { size }) => sum + size, 0)]
+  const [node] = cluster.nodes
+  const rows = projects.reduce((sum, { size }) => sum + size, 0)
   const results = []
   for (let round = 0; round < rounds; round++) {
     kill(node.pid)
@@ -88,11 +88,9 @@ export async function rebuild({ cluster, untilRows }, projects, rounds) {
     for (const name of readdirSync(join(directory, node.id)))
       if (name.startsWith('tables')) rmSync(join(directory, node.id, name))
     await cluster.launch(node)
-    const [begun, before, latencies] = [
-      performance.now(),
-      memoryOf(node.pid, 'RssAnon'),
-      /** @type {number[]} */ ([]),
-    ]
+    const begun = performance.now()
+    const before = memoryOf(node.pid, 'RssAnon')
+    const latencies = /** @type {number[]} */ ([])
     const build = { isDone: false, peak: before }
     untilRows(rows).then(() => {
       build.isDone = true

@@ -8,7 +8,8 @@ const { conflux, rounds, scale, chosen } = run
 
 // `--check` runs before the dependencies of these modules are installed.
 const { projectsOf, startConflux, startPeer } = await import('./subjects.js')
-const [pages, costs] = [await import('./pages.js'), await import('./costs.js')]
+const pages = await import('./pages.js')
+const costs = await import('./costs.js')
 
 const TITLES = {
   boards: 'an edit reaches 20 filtered boards',
@@ -19,7 +20,8 @@ const TITLES = {
 const report = (/** @type {string} */ step) => console.log(`${step}, after ${Math.round(process.uptime())} s`)
 const sizeOf = (/** @type {number} */ projects) => projectsOf(10 * Math.ceil((projects * scale) / 10))
 
-const [compared, alone] = [/** @type {string[][]} */ ([]), /** @type {string[][]} */ ([])]
+const compared = /** @type {string[][]} */ ([])
+const alone = /** @type {string[][]} */ ([])
 if (chosen.includes('calls')) alone.push(...(await costs.calls(run)))
 if (chosen.includes('import')) alone.push(...(await costs.imports(run)))
 if (chosen.includes('rebuild')) {

@@ -93,7 +93,8 @@ export async function live({ signIn }, projects, scale) {
       if (unseen.has(title)) latencies.push(performance.now() - Number(unseen.get(title)))
       unseen.delete(title)
     })
-  const [users, issues] = [[await signIn()], /** @type {{ room: string, id: number }[]} */ ([])]
+  const users = [await signIn()]
+  const issues = /** @type {{ room: string, id: number }[]} */ ([])
   while (users.length <= 2500 * scale) {
     await Promise.all(
       Array.from({ length: 25 }, async () => {
@@ -114,13 +115,15 @@ export async function live({ signIn }, projects, scale) {
     )
   }
   const editors = await Promise.all(Array.from({ length: 20 }, signIn))
-  const [begun, count] = [performance.now(), Math.min(issues.length, 10 * CHANGES_PER_SECOND)]
+  const begun = performance.now()
+  const count = Math.min(issues.length, 10 * CHANGES_PER_SECOND)
   const calls = []
   for (let nth = 0; nth < count; nth++) {
     const due = begun + (nth * 1000) / CHANGES_PER_SECOND
     if (due > performance.now()) await sleep(due - performance.now())
     // The stride is a prime, so no issue is edited twice.
-    const [{ room, id }, title] = [issues[(nth * 7919) % issues.length], `edit ${(edits += 1)}`]
+    const { room, id } = issues[(nth * 7919) % issues.length]
+    const title = `edit ${(edits += 1)}`
     unseen.set(title, due)
     calls.push(editors[nth % editors.length].edit(room, id, { title }))
   }

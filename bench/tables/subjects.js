@@ -163,7 +163,8 @@ export async function startPeer(projects) {
 
   /** @returns {Promise<User>} */
   async function signIn() {
-    const [socket, caller] = [new WebSocket(`ws://127.0.0.1:${port}`), `guest${(users += 1)}`]
+    const socket = new WebSocket(`ws://127.0.0.1:${port}`)
+    const caller = `guest${(users += 1)}`
     /** @type {((rows: any[]) => void)[]} */
     const listeners = []
     socket.on('message', (/** @type {Buffer} */ data) => {

@@ -18,7 +18,8 @@ export class Table extends DurableObject {
 
   /** @param {WebSocket} socket @param {string} text */
   webSocketMessage(socket, text) {
-    const [table, seat] = [this.table, socket.deserializeAttachment()]
+    const table = this.table
+    const seat = socket.deserializeAttachment()
     if (table.counter % 4 !== seat) return
     const [slot, card] = JSON.parse(text)
     const update = [++table.counter, table.hands[seat][slot]]
