@@ -24,7 +24,7 @@ impl Store {
                  syncs each batch before it is answered. The balances are in an `imbl::Vector`. Callers are in the leader's process"
                 .to_owned(),
             Store::ConfluxScript => "the same cluster with a container in JavaScript, \
-                 [accounts.js](src/transfer/accounts.js)"
+                 [accounts.js](src/accounts.js)"
                 .to_owned(),
             Store::Postgres => {
                 let settings: Vec<String> = SETTINGS.iter().map(|(name, value)| format!("`{name}={value}`")).collect();
