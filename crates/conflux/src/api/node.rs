@@ -148,6 +148,11 @@ impl<C: Container> Node<C> {
         &self.handle.instance.core
     }
 
+    #[cfg(test)]
+    pub(crate) fn instance(&self) -> &Instance<C> {
+        &self.handle.instance
+    }
+
     pub(crate) fn local(&self) -> &Arc<Local<C>> {
         &self.handle.instance.local
     }

@@ -18,6 +18,7 @@ use conflux_core::{
     Addendum, Batch, CallNumber, Container, FirstTries, Fork, Halt, Index, RandomKey, Record, Request, Requester,
     RoomName, SessionId, SessionKey, Stamps, Store, audit,
 };
+use futures_core::future::BoxFuture;
 use futures_util::stream::FuturesOrdered;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -32,7 +33,7 @@ use crate::node::propose::Proposer;
 use crate::node::propose::plan::Now;
 use crate::node::propose::timing::{self, BatchTimes};
 use crate::node::scheduler::BATCH_TIME_MAX;
-use crate::raft::{Proposal, Proposed};
+use crate::raft::{Engine, Proposal, Proposed};
 use crate::replica::local::{Local, Precomputed};
 use crate::stop::Stop;
 use crate::wire::kind;
@@ -46,6 +47,18 @@ const BATCH_CALLS_MIN: usize = 16;
 pub(super) const QUICK_COMMIT: Duration = Duration::from_millis(1);
 
 type Ticket = Pin<Box<dyn Future<Output = Proposed> + Send>>;
+
+/// The destination of a fork's batches. It is Raft, except in tests that decide the fate of each batch.
+pub(super) trait BatchLog: Sync {
+    /// Proposes a batch. The first future returns whether the batch was queued, and the second returns its result.
+    fn propose(&self, term: u64, proposal: Proposal) -> (BoxFuture<'_, bool>, BoxFuture<'static, Proposed>);
+}
+
+impl BatchLog for Engine {
+    fn propose(&self, term: u64, proposal: Proposal) -> (BoxFuture<'_, bool>, BoxFuture<'static, Proposed>) {
+        Engine::propose(self, term, proposal)
+    }
+}
 
 /// The source of the random numbers of a batch's calls. A batch that is decided again uses the same.
 pub(super) struct Draw {
@@ -95,6 +108,7 @@ pub(super) struct Leadership<'a, C: Container> {
     pub(super) proposer: &'a Proposer,
     pub(super) local: &'a Local<C>,
     pub(super) calls: &'a CallQueue<C>,
+    log: &'a dyn BatchLog,
     pub(super) fork: Fork<C>,
     /// How often the replica's state had been replaced as a whole when `fork` was copied from it.
     resets: u64,
@@ -137,6 +151,7 @@ impl<'a, C: Container> Leadership<'a, C> {
         proposer: &'a Proposer,
         local: &'a Local<C>,
         calls: &'a CallQueue<C>,
+        log: &'a dyn BatchLog,
         term: u64,
         compare_after: u64,
     ) -> Self {
@@ -154,6 +169,7 @@ impl<'a, C: Container> Leadership<'a, C> {
             proposer,
             local,
             calls,
+            log,
             fork: Fork::new(store, term, proposer.node.me().incarnation, proposer.node.options.retention),
             resets,
             since,
@@ -383,7 +399,6 @@ impl<'a, C: Container> Leadership<'a, C> {
         calls: usize,
         over: impl FnOnce(Proposed) + Send + 'static,
     ) -> Result<(), Stop> {
-        let proposer = self.proposer;
         let meters = self.proposer.meters.clone();
         let bytes = Bytes::from(batch.encode()?);
         // The replica can take the state that the fork has made, instead of reducing the actions again. It must have that
@@ -393,7 +408,7 @@ impl<'a, C: Container> Leadership<'a, C> {
         }
         let proposal = Proposal::with_decoded(bytes, Arc::new(batch));
         let created_at = Instant::now();
-        let (queued, proposed) = proposer.node.engine.propose(self.fork.term(), proposal);
+        let (queued, proposed) = self.log.propose(self.fork.term(), proposal);
         // Waiting for the engine to queue each batch keeps the batches in order.
         let queued = queued.await;
         meters.in_flight.store(self.in_flight.len() + 1, Ordering::Relaxed);

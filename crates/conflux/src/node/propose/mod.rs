@@ -20,6 +20,8 @@
 //! 6. `leadership` proposes the batch to Raft.
 //!
 //! Between batches, `background` does the work that no call waits for, and `upgrading` proposes new code.
+//!
+//! The tests in `stories` show the batches that these steps produce.
 
 mod background;
 mod delays;
@@ -38,6 +40,8 @@ mod scans;
 pub(crate) mod sequencer;
 mod serving;
 mod sleep;
+#[cfg(test)]
+mod stories;
 mod sweep;
 mod term;
 mod timer_budget;

@@ -111,7 +111,8 @@ impl<C: Container> Sequencer<C> {
         self.proposer.meters.forks.fetch_add(1, Ordering::Relaxed);
         self.proposer.meters.in_flight.store(0, Ordering::Relaxed);
         let term = inherited.term.get_or_insert_with(|| Term::new(number, &self.proposer));
-        let mut leadership = Leadership::new(&self.proposer, &self.local, &self.calls, number, self.compare_after());
+        let mut leadership =
+            Leadership::new(&self.proposer, &self.local, &self.calls, &*node.engine, number, self.compare_after());
         term.begin_fork(&leadership);
         leadership.first_level = first_level;
         if inherited.was_damaged {

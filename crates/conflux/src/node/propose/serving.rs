@@ -49,8 +49,8 @@ impl AfterFork {
 }
 
 /// The reason why the sequencer proposes no further batch of calls for now.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Lull {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Lull {
     /// A batch in flight must end first.
     Blocked,
     /// No call can run.
@@ -181,7 +181,7 @@ impl<'a, C: Container> Serving<'a, C> {
     }
 
     /// Proposes batches of the nodes' calls for as long as possible, and returns why it has stopped.
-    async fn propose_calls(&mut self) -> Result<Lull, Stop> {
+    pub(super) async fn propose_calls(&mut self) -> Result<Lull, Stop> {
         while self.may_propose() && self.leadership.in_flight.len() < IN_FLIGHT_MAX {
             // The `select!` of a busy leader may always have another event first.
             while let Some(Some(read)) = self.term.sleep.reads.next().now_or_never() {
@@ -213,7 +213,7 @@ impl<'a, C: Container> Serving<'a, C> {
     }
 
     /// Proposes what is due without a call of any node: the leader's own calls, sleeps and loads, expiry, or a comparison.
-    async fn propose_own_work(&mut self) -> Result<(), Stop> {
+    pub(super) async fn propose_own_work(&mut self) -> Result<(), Stop> {
         self.term.propose(&mut self.leadership, Selected::of(Vec::new())).await?;
         Ok(())
     }
@@ -233,7 +233,7 @@ impl<'a, C: Container> Serving<'a, C> {
     }
 
     /// Takes in the result of the oldest batch in flight.
-    fn end_flight(&mut self, proposed: Proposed) {
+    pub(super) fn end_flight(&mut self, proposed: Proposed) {
         let took = self.leadership.end_flight();
         self.term.scheduler.observe_commit(took);
         // The later batches build on a failed one, so every store skips them.
