@@ -7,7 +7,8 @@ import { ROOT } from '../packages/conflux/scripts/markdown.js'
 import { BASE } from './contents.js'
 
 const SITE = path.join(ROOT, 'target/site')
-const [HOST, PORT] = ['127.0.0.1', Number(process.env.PORT ?? 4173)]
+const HOST = '127.0.0.1'
+const PORT = Number(process.env.PORT ?? 4173)
 
 /** The types that are not plain text. @type {Record<string, string>} */
 const TYPES = {

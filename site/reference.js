@@ -135,7 +135,8 @@ function readPages(folder) {
   /** @type {Map<string, string>} */
   const anchors = new Map()
   const pages = MODULES.map(({ file, page }) => {
-    const [name, slugger] = [path.posix.basename(page), new Slugger()]
+    const name = path.posix.basename(page)
+    const slugger = new Slugger()
     const text = fs.readFileSync(path.join(folder, name), 'utf8').replace(/^#+ Call Signature\n\n/gm, '')
     return {
       file,

@@ -400,10 +400,8 @@ export function invariant(state: State) {
 export function sample({ random }: { random: () => number }) {
   const pick = <Item>(items: readonly Item[]) => items[Math.floor(random() * items.length)]
   if (random() < 0.03) return ['leave']
-  const [sit, play] = [
-    ['sit', pick(['Anna', 'Ben', 'Cleo'])],
-    ['play', pick(DECK), pick(SUITS)],
-  ]
+  const sit = ['sit', pick(['Anna', 'Ben', 'Cleo'])]
+  const play = ['play', pick(DECK), pick(SUITS)]
   return pick([sit, sit, ['addBot'], ['deal'], ['deal'], play, play, ['draw'], ['pass']])
 }
 

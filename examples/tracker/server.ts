@@ -44,11 +44,9 @@ export const routes: Routes = {
 export const effects: Effects<typeof app> = { erase: ({ file }: { file: string }) => store.remove(file) }
 
 async function upload(request: Request, { caller, asUser, asOperator }: SignedIn, room: Room, id: number) {
-  const [file, name, bytes] = [
-    crypto.randomUUID(),
-    new URL(request.url).searchParams.get('name'),
-    Number(request.headers.get('content-length')),
-  ]
+  const file = crypto.randomUUID()
+  const name = new URL(request.url).searchParams.get('name')
+  const bytes = Number(request.headers.get('content-length'))
   if (!name || name.length > 255) return refuse(400, 'A file needs a name of up to 255 characters.')
   if (!(bytes > 0)) return refuse(411, 'The file is empty.')
   // The id is recorded first, so that a crash leaves no bytes that the state does not know.

@@ -124,8 +124,10 @@ api.all('/api/auth/*', async (c) => {
 
 api.post('/api/files/:slug', async (c) => {
   const { caller, asUser, asOperator } = c.env
-  const [id, room] = [crypto.randomUUID(), workspaceRoom(c.req.param('slug'))]
-  const [type = '', bytes] = [c.req.header('content-type'), Number(c.req.header('content-length'))]
+  const id = crypto.randomUUID()
+  const room = workspaceRoom(c.req.param('slug'))
+  const type = c.req.header('content-type') ?? ''
+  const bytes = Number(c.req.header('content-length'))
   if (caller === null) refuse(401, 'Sign in first.')
   if (!IMAGE_TYPES.includes(type)) refuse(415, 'Choose a PNG, JPEG, GIF or WebP image.')
   if (!(bytes > 0)) refuse(411, 'The image is empty.')

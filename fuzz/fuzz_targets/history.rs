@@ -33,6 +33,8 @@ fuzz_target!(|bytes: &[u8]| {
     for batch in fuzz_history(bytes).iter().map(Vec::as_slice).chain([bytes]) {
         let Ok(changes) = Changes::<Words>::decode(batch) else { continue };
         assert!(changes.iter().count() <= changes.len());
-        changes.calls().filter_map(|call| call.audit).for_each(|audit| drop(AuditRecord::<String>::decode(audit)));
+        for audit in changes.calls().filter_map(|call| call.audit) {
+            drop(AuditRecord::<String>::decode(audit));
+        }
     }
 });

@@ -30,13 +30,17 @@ fn read_incident(bytes: Vec<u8>) {
 fuzz_target!(|data: &[u8]| {
     read_incident(data.to_vec());
     // The first byte of each stretch says what part it is and how long; the end is as it has to be.
-    let (mut file, mut digests, mut count, mut data) = (BEGIN.to_vec(), Vec::new(), 0_u64, data);
+    let mut file = BEGIN.to_vec();
+    let mut digests = Vec::new();
+    let mut count = 0_u64;
+    let mut data = data;
     while let [kind, length, rest @ ..] = data {
         let (content, rest) = rest.split_at(rest.len().min(usize::from(*length)));
         let part = part(kind % 6, content);
         digests.extend_from_slice(&part[9..25]);
         file.extend(part);
-        (count, data) = (count + 1, rest);
+        count += 1;
+        data = rest;
     }
     let mut end = count.to_le_bytes().to_vec();
     end.extend(Digest::of_bytes(&digests).0.to_le_bytes());

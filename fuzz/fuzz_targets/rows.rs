@@ -24,7 +24,8 @@ fuzz_target!(|bytes: &[u8]| {
         assert_eq!(InRoom::<u64>::decode(&again).expect("it was just written").to_json().ok(), action.to_json().ok());
     }
     if let Ok(sleeping) = Sleeping::read(Index(0), Default::default(), &mut &*bytes, bytes.len() as u64) {
-        let (mut export, mut again) = (sleeping.export(Index(0)).expect("all rows are in memory").1, Vec::new());
+        let mut export = sleeping.export(Index(0)).expect("all rows are in memory").1;
+        let mut again = Vec::new();
         export.reader.read_to_end(&mut again).expect("all rows are in memory");
         let copy = Sleeping::read(Index(0), Default::default(), &mut &*again, again.len() as u64);
         assert_eq!(all_rows(&copy.expect("it was just written")), all_rows(&sleeping));

@@ -46,7 +46,8 @@ fuzz_target!(|input: &[u8]| {
 
 /// One byte says how, one from whom, two how long.
 fn next_message(input: &mut &[u8]) -> Option<Message> {
-    let (how, from) = (input.try_get_u8().ok()?, peer_name(input.try_get_u8().ok()? % 12));
+    let how = input.try_get_u8().ok()?;
+    let from = peer_name(input.try_get_u8().ok()? % 12);
     let frame = if how & 1 == 0 {
         let len = usize::from(input.try_get_u16_le().ok()?).min(input.len());
         input.copy_to_bytes(len)

@@ -134,7 +134,8 @@ impl Cache {
 
     pub(crate) fn claim(&mut self, key: &str, claim: u64, now: Moment) {
         self.change(key, now, |entry| {
-            (entry.claim, entry.blocked_until_ms) = (claim, now.elapsed_ms + CLAIM_MS);
+            entry.claim = claim;
+            entry.blocked_until_ms = now.elapsed_ms + CLAIM_MS;
             // Without data to show, visitors should wait for this attempt.
             if entry.found.is_none() {
                 entry.failure = None;
@@ -148,7 +149,9 @@ impl Cache {
             if let Some(found) = found {
                 entry.found = Some(found.clone());
             }
-            (entry.fetched_ms, entry.blocked_until_ms, entry.failure) = (now.time_ms, 0, None);
+            entry.fetched_ms = now.time_ms;
+            entry.blocked_until_ms = 0;
+            entry.failure = None;
         });
     }
 
@@ -200,7 +203,8 @@ mod tests {
 
     #[test]
     fn a_fetch_claim_is_exclusive_until_it_expires() {
-        let (key, name) = (Key::Package("react".into()), "package:react");
+        let key = Key::Package("react".into());
+        let name = "package:react";
         let mut cache = Cache::default();
         assert!(cache.may_fetch(&key, now(0)));
         cache.claim(name, 7, now(0));
@@ -217,7 +221,8 @@ mod tests {
 
     #[test]
     fn a_failure_is_cached_and_pauses_one_server() {
-        let (key, name) = (Key::Downloads("react".into()), "downloads:react".to_owned());
+        let key = Key::Downloads("react".into());
+        let name = "downloads:react".to_owned();
         let mut cache = Cache::default();
         cache.claim(&name, 1, now(0));
         cache.fail(std::slice::from_ref(&name), "it is busy", 30_000, now(0));
@@ -241,7 +246,8 @@ mod tests {
             cache.keep("downloads:react", Some(&found), moment(1));
             cache
         };
-        let (yesterday, before) = (counted(19_999), counted(19_998));
+        let yesterday = counted(19_999);
+        let before = counted(19_998);
         assert!(yesterday.is_settled(&key, moment(23)) && !yesterday.may_fetch(&key, moment(23)));
         // The next day the counts are stale, and the first visitor waits for new ones.
         assert!(!yesterday.is_settled(&key, moment(32)) && yesterday.may_fetch(&key, moment(32)));

@@ -18,7 +18,8 @@ fn weeks(downloads: &Downloads) -> Vec<u64> {
 
 /// Returns an SVG path for the values, scaled to a box of this size.
 fn line(values: &[u64], width: usize, height: usize) -> String {
-    let (most, steps) = (values.iter().copied().max().unwrap_or(0).max(1), (values.len() - 1).max(1));
+    let most = values.iter().copied().max().unwrap_or(0).max(1);
+    let steps = (values.len() - 1).max(1);
     let mut path = String::new();
     for (place, value) in values.iter().enumerate() {
         let y = height - usize::try_from(value * height as u64 / most).unwrap_or(height);
@@ -94,12 +95,14 @@ pub(crate) fn table(downloads: &Downloads) -> Vec<(String, u64)> {
 
 /// Returns the change from the previous four weeks to the last four, in percent.
 pub(crate) fn trend(downloads: &Downloads) -> Option<i64> {
-    let (last, both) = (downloads.of_last(28), downloads.of_last(56));
+    let last = downloads.of_last(28);
+    let both = downloads.of_last(56);
     let before = both - last;
     if downloads.daily.len() < 56 || before == 0 {
         return None;
     }
-    let (last, before) = (i64::try_from(last).ok()?, i64::try_from(before).ok()?);
+    let last = i64::try_from(last).ok()?;
+    let before = i64::try_from(before).ok()?;
     Some((last - before) * 100 / before)
 }
 

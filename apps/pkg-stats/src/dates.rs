@@ -18,8 +18,9 @@ fn epoch() -> Date {
 /// Parses a date such as `2026-01-31` into days since 1970.
 pub(crate) fn day_of_date(text: &str) -> Option<u32> {
     let mut parts = text.split('-');
-    let (year, month, day) =
-        (parts.next()?.parse().ok()?, parts.next()?.parse::<u8>().ok()?, parts.next()?.parse().ok()?);
+    let year = parts.next()?.parse().ok()?;
+    let month = parts.next()?.parse::<u8>().ok()?;
+    let day = parts.next()?.parse().ok()?;
     let date = Date::from_calendar_date(year, month.try_into().ok()?, day).ok()?;
     u32::try_from((date - epoch()).whole_days()).ok()
 }
@@ -56,8 +57,11 @@ pub(crate) fn date_name(time_ms: u64) -> String {
 
 /// Formats a timestamp like `2026-01-31T12:00:00Z`.
 pub(crate) fn timestamp(time_ms: u64) -> String {
-    let (date, seconds) = (date_of(u32::try_from(time_ms / DAY_MS).unwrap_or(u32::MAX)), time_ms % DAY_MS / 1000);
-    let (hours, minutes, seconds) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
+    let date = date_of(u32::try_from(time_ms / DAY_MS).unwrap_or(u32::MAX));
+    let seconds = time_ms % DAY_MS / 1000;
+    let hours = seconds / 3600;
+    let minutes = seconds / 60 % 60;
+    let seconds = seconds % 60;
     format!("{:04}-{:02}-{:02}T{hours:02}:{minutes:02}:{seconds:02}Z", date.year(), date.month() as u8, date.day())
 }
 

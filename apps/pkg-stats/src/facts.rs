@@ -143,7 +143,9 @@ mod tests {
     #[test]
     fn sums_align_downloads_by_day() {
         let of = |last_day, daily: &[u32]| Downloads { last_day, daily: daily.to_vec() };
-        let (new, late, gone) = (of(100, &[1, 2, 3, 4]), of(99, &[10, 20, 30, 40]), of(50, &[100, 100]));
+        let new = of(100, &[1, 2, 3, 4]);
+        let late = of(99, &[10, 20, 30, 40]);
+        let gone = of(50, &[100, 100]);
         assert_eq!(Downloads::sum(&[&new, &late]), of(99, &[10, 21, 32, 43]));
         assert_eq!(Downloads::sum(&[&new, &gone, &Downloads::default()]), of(100, &[1, 2, 3, 4]));
         assert_eq!(Downloads::sum(&[]), Downloads::default());

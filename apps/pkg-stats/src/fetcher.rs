@@ -117,7 +117,8 @@ impl Fetcher {
 
     /// Starts fetching the keys that are missing or stale, unless they are already being fetched.
     pub(crate) fn begin(self: &Arc<Self>, keys: &[Key]) {
-        let (state, now) = (self.node.state(), self.now());
+        let state = self.node.state();
+        let now = self.now();
         let wanted = keys.iter().filter(|key| state.cache.may_fetch(key, now)).cloned();
         let (downloads, mut wanted): (Vec<Key>, Vec<Key>) = wanted.partition(Key::is_downloads);
         self.want_downloads(names(&downloads));
@@ -142,7 +143,8 @@ impl Fetcher {
         }
         // Put unscoped names first, because one request can cover many of them.
         names.sort_by_key(|name| name.starts_with('@'));
-        let (mut waiting, mut seen) = (self.uncounted(), HashSet::new());
+        let mut waiting = self.uncounted();
+        let mut seen = HashSet::new();
         let all = names.into_iter().chain(std::mem::take(&mut *waiting));
         *waiting = all.filter(|name| seen.insert(name.clone())).take(WAITING_MAX).collect();
         self.has_uncounted.notify_one();
@@ -152,7 +154,9 @@ impl Fetcher {
     pub(crate) async fn fetch_downloads(self: Arc<Self>) {
         loop {
             let (part, may_count) = {
-                let (state, now, mut waiting) = (self.node.state(), self.now(), self.uncounted());
+                let state = self.node.state();
+                let now = self.now();
+                let mut waiting = self.uncounted();
                 waiting.retain(|name| state.cache.may_fetch(&Key::Downloads(name.clone()), now));
                 let is_alone = waiting.front().is_some_and(|name| name.starts_with('@'));
                 let part = waiting.iter().filter(|name| is_alone || !name.starts_with('@'));
@@ -177,7 +181,8 @@ impl Fetcher {
             Err(trouble) if trouble.is_refusal && names.len() > 1 => {}
             answer => return answer,
         }
-        let (mut counted, mut refused) = (Vec::new(), names);
+        let mut counted = Vec::new();
+        let mut refused = names;
         while refused.len() > 1 {
             let (first, second) = refused.split_at(refused.len() / 2);
             refused = &[];

@@ -77,7 +77,8 @@ async fn run(options: Options) -> Result<(), String> {
     let app = Arc::new(App::new(node.clone(), registry));
     println!("http://{address} shows the packages of {}", app.fetcher.registry().address());
     let counted = {
-        let (app, node) = (app.clone(), node.clone());
+        let app = app.clone();
+        let node = node.clone();
         tokio::spawn(async move { app.counter.run(&node).await })
     };
     let fetching = tokio::spawn(app.fetcher.clone().fetch_downloads());
@@ -105,7 +106,8 @@ async fn run(options: Options) -> Result<(), String> {
 
 /// Logs what the node is waiting for, such as other nodes, and when it recovers.
 async fn tell_notices(node: Node<Site>) {
-    let (mut statuses, mut last) = (node.watch_status(), None);
+    let mut statuses = node.watch_status();
+    let mut last = None;
     while let Some(status) = statuses.next().await {
         if status.notice != last {
             eprintln!("pkg-stats: {}", status.notice.as_deref().unwrap_or("the cluster is available again"));

@@ -10,7 +10,8 @@ impl Npmrc {
     /// Reads the user's file, the project's file and the variables `npm_config_*`. Later ones win.
     pub(crate) fn load() -> Npmrc {
         let of_variable = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
-            let (name, value) = (name.into_string().ok()?, value.into_string().ok().filter(|it| !it.is_empty())?);
+            let name = name.into_string().ok()?;
+            let value = value.into_string().ok().filter(|it| !it.is_empty())?;
             let name = name.split_at_checked(11).filter(|(start, _)| start.eq_ignore_ascii_case("npm_config_"))?.1;
             Some((if name.starts_with("//") { name.into() } else { name.to_lowercase().replace('_', "-") }, value))
         };
@@ -48,7 +49,8 @@ fn unquoted(text: &str) -> String {
     if let Some(inner) = ['"', '\''].iter().find_map(|quote| text.strip_prefix(*quote)?.strip_suffix(*quote)) {
         return serde_json::from_str(text).unwrap_or_else(|_| inner.into());
     }
-    let (mut plain, mut rest) = (String::new(), text.chars().peekable());
+    let mut plain = String::new();
+    let mut rest = text.chars().peekable();
     while let Some(next) = rest.next().filter(|next| !matches!(next, ';' | '#')) {
         plain.push(rest.next_if(|escaped| next == '\\' && matches!(escaped, ';' | '#' | '\\')).unwrap_or(next));
     }

@@ -85,7 +85,8 @@ impl Container for Site {
     }
 
     fn decide(&self, state: &State, method: Method, context: &Context<'_>) -> Result<Option<Action>, Reject> {
-        let (cache, now) = (&state.cache, Moment::from(context));
+        let cache = &state.cache;
+        let now = Moment::from(context);
         Ok(match method {
             Method::Claim(mut keys) => {
                 let may_count = cache.may_count(now);
@@ -124,11 +125,24 @@ impl Container for Site {
     }
 
     fn reduce(&self, state: &mut State, action: &Action, context: &Context<'_>) {
-        let (cache, now) = (&mut state.cache, Moment::from(context));
+        let cache = &mut state.cache;
+        let now = Moment::from(context);
         match action {
-            Action::Claimed(keys) => keys.iter().for_each(|key| cache.claim(key, context.index().0, now)),
-            Action::Kept(found) => found.iter().for_each(|(key, found)| cache.keep(key, Some(found), now)),
-            Action::Confirmed(keys) => keys.iter().for_each(|key| cache.keep(key, None, now)),
+            Action::Claimed(keys) => {
+                for key in keys.iter() {
+                    cache.claim(key, context.index().0, now);
+                }
+            }
+            Action::Kept(found) => {
+                for (key, found) in found.iter() {
+                    cache.keep(key, Some(found), now);
+                }
+            }
+            Action::Confirmed(keys) => {
+                for key in keys.iter() {
+                    cache.keep(key, None, now);
+                }
+            }
             Action::Failed { keys, why, pause_ms } => cache.fail(keys, why, *pause_ms, now),
             Action::Counted { views, searches } => state.views.add(now.day(), views, *searches),
             Action::Watched { list, package } => state.lists.watch(list, package, now.day()),

@@ -92,7 +92,8 @@ fn directory() -> tempfile::TempDir {
 
 #[test]
 fn every_page_renders_with_its_text_escaped() {
-    let (registry, data) = (Registry::new(), directory());
+    let registry = Registry::new();
+    let data = directory();
     let site = Site::start(registry.start(), data.path(), &[]);
     for (path, status, part) in [
         ("/", 200, "How are your npm packages doing?"),
@@ -150,7 +151,8 @@ fn every_page_renders_with_its_text_escaped() {
 
 #[test]
 fn a_thousand_visitors_cause_one_request() {
-    let (registry, data) = (Registry::new(), directory());
+    let registry = Registry::new();
+    let data = directory();
     registry.set_slow("", Duration::from_millis(300));
     let site = Site::start(registry.start(), data.path(), &[]);
     std::thread::scope(|scope| {
@@ -164,7 +166,8 @@ fn a_thousand_visitors_cause_one_request() {
 
 #[test]
 fn cached_data_survives_registry_outages_and_restarts() {
-    let (registry, data) = (Registry::new(), directory());
+    let registry = Registry::new();
+    let data = directory();
     let address = registry.start();
     let site = Site::start(address, data.path(), &[]);
     assert_eq!(site.get("/pkg:react").status, 200);
@@ -190,7 +193,8 @@ fn cached_data_survives_registry_outages_and_restarts() {
 
 #[test]
 fn a_pause_requested_by_the_registry_is_honored() {
-    let (registry, data) = (Registry::new(), directory());
+    let registry = Registry::new();
+    let data = directory();
     registry.set_busy("", 3600);
     let site = Site::start(registry.start(), data.path(), &[]);
     assert!(site.get("/pkg:react").body.contains("Try again in 3600 s"));
@@ -203,7 +207,8 @@ fn a_pause_requested_by_the_registry_is_honored() {
 
 #[test]
 fn requests_for_downloads_are_few_and_paced() {
-    let (registry, data) = (Registry::new(), directory());
+    let registry = Registry::new();
+    let data = directory();
     let site = Site::start(registry.start(), data.path(), &[]);
     for sort in ["relevance", "downloads", "date"] {
         let page = site.get(&format!("/search?q=scoper&sort={sort}")).body;
@@ -219,7 +224,8 @@ fn requests_for_downloads_are_few_and_paced() {
 
 #[test]
 fn a_rate_limited_search_does_not_pause_packages() {
-    let (registry, data) = (Registry::new(), directory());
+    let registry = Registry::new();
+    let data = directory();
     registry.set_busy("/search", 0);
     let site = Site::start(registry.start(), data.path(), &[]);
     for text in ["react", "redux"] {
@@ -230,7 +236,8 @@ fn a_rate_limited_search_does_not_pause_packages() {
 
 #[test]
 fn one_refused_name_does_not_hide_the_downloads_of_others() {
-    let (registry, data) = (Registry::new(), directory());
+    let registry = Registry::new();
+    let data = directory();
     let site = Site::start(registry.start(), data.path(), &[]);
     assert!(!site.get("/@blocker").body.contains("1970"));
     site.shows("/pkg:allowed", "Last seven days");
@@ -238,7 +245,9 @@ fn one_refused_name_does_not_hide_the_downloads_of_others() {
 
 #[test]
 fn a_private_name_reaches_only_the_registry_of_its_scope() {
-    let (public, private, data) = (Registry::new(), Registry::new(), directory());
+    let public = Registry::new();
+    let private = Registry::new();
+    let data = directory();
     std::fs::write(data.path().join(".npmrc"), format!("@scoped:registry=http://{}/", private.start()))
         .expect("there is room");
     let address = format!("http://made:hidden@{}", public.start());
@@ -258,14 +267,16 @@ fn a_private_name_reaches_only_the_registry_of_its_scope() {
 
 #[test]
 fn a_package_page_renders_without_download_counts() {
-    let (registry, data) = (Registry::new(), directory());
+    let registry = Registry::new();
+    let data = directory();
     registry.set_slow("/downloads/", PATIENCE);
     let site = Site::start(registry.start(), data.path(), &[]);
     let begun = Instant::now();
     assert!(site.get("/pkg:react").body.contains("The download counts are still loading"));
     assert!(begun.elapsed() < Duration::from_secs(7), "it took {:?}", begun.elapsed());
 
-    let (registry, data) = (Registry::new(), directory());
+    let registry = Registry::new();
+    let data = directory();
     registry.set_busy("/downloads/", 3600);
     let site = Site::start(registry.start(), data.path(), &[]);
     assert!(site.get("/pkg:react").body.contains("The downloads are missing: it is busy"));
@@ -275,7 +286,8 @@ fn a_package_page_renders_without_download_counts() {
 
 #[test]
 fn editing_another_list_does_not_replace_ones_own() {
-    let (registry, data) = (Registry::new(), directory());
+    let registry = Registry::new();
+    let data = directory();
     let site = Site::start(registry.start(), data.path(), &[]);
     let begin = |name: &str| {
         let begun = site.post("/watch", &[("package", name)], &[]);
@@ -283,7 +295,8 @@ fn editing_another_list_does_not_replace_ones_own() {
             begun.headers["set-cookie"].to_str().expect("it is text").split(';').next().unwrap_or_default().to_owned();
         (begun.headers["location"].to_str().expect("it is text").to_owned(), cookie)
     };
-    let ((own, cookie), (other, _)) = (begin("react"), begin("redux"));
+    let (own, cookie) = begin("react");
+    let (other, _) = begin("redux");
     let list = other.trim_start_matches("/watch/");
     // Adding to another user's list does not replace one's own.
     let added = site.post("/watch", &[("package", " npm install ky "), ("list", list)], &[("cookie", &cookie)]);
@@ -299,7 +312,8 @@ fn editing_another_list_does_not_replace_ones_own() {
 
 #[test]
 fn cross_site_forms_change_nothing() {
-    let (registry, data) = (Registry::new(), directory());
+    let registry = Registry::new();
+    let data = directory();
     let site = Site::start(registry.start(), data.path(), &[]);
     let list = "0123456789abcdef0123456789abcdef";
     let fields = [("package", "react"), ("list", list)];
@@ -319,7 +333,8 @@ fn three_nodes_share_fetches_and_survive_one_crash() {
     let data = directory();
     let mut sites: Vec<Site> = std::thread::scope(|scope| {
         let starting = ["a", "b", "c"].map(|id| {
-            let (peers, data) = (&peers, data.path().join(id));
+            let peers = &peers;
+            let data = data.path().join(id);
             scope.spawn(move || Site::start(address, &data, &["--id", id, "--peers", peers]))
         });
         starting.into_iter().map(|site| site.join().expect("it starts")).collect()
@@ -340,7 +355,8 @@ fn three_nodes_share_fetches_and_survive_one_crash() {
 
 #[test]
 fn the_registry_defaults_to_the_npm_configuration() {
-    let (registry, data) = (Registry::new(), directory());
+    let registry = Registry::new();
+    let data = directory();
     let mut command = program();
     command.args(["--listen", "127.0.0.1:0"]).arg("--data").arg(data.path());
     command.env("npm_config_registry", format!("http://{}/", registry.start()));
@@ -351,7 +367,8 @@ fn the_registry_defaults_to_the_npm_configuration() {
 
 #[test]
 fn data_of_a_released_version_opens() {
-    let (registry, place) = (Registry::new(), directory());
+    let registry = Registry::new();
+    let place = directory();
     let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/b5819b3/pkg-stats-data.tar.gz");
     let unpacked = Command::new("tar").args(["-xzf", archive, "-C"]).arg(place.path()).status();
     assert!(unpacked.expect("tar runs").success());

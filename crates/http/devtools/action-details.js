@@ -98,7 +98,8 @@ function editor(call) {
   const { index } = call
   const edit = () => app.edits.find((one) => one.index === index)
   const text = h('textarea', { rows: 6, spellcheck: 'false' })
-  const [problem, state] = [h('div'), h('div')]
+  const problem = h('div')
+  const state = h('div')
   /** @param {boolean} isOpen */
   function setOpen(isOpen) {
     editing.hidden = !isOpen
@@ -179,13 +180,11 @@ export function mountDetails(root, close) {
   let noted = null
 
   const title = h('h2', { class: 'row grow' })
-  const [errors, top, run, diff, rest] = [
-    h('div'),
-    h('div', { class: 'stack' }),
-    h('div'),
-    h('div', { class: 'stack' }),
-    h('div', { class: 'stack' }),
-  ]
+  const errors = h('div')
+  const top = h('div', { class: 'stack' })
+  const run = h('div')
+  const diff = h('div', { class: 'stack' })
+  const rest = h('div', { class: 'stack' })
   const trees = ['State before', 'State after'].map((label) => createTree(label, () => refresh()))
   const states = h(
     'div',

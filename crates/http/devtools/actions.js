@@ -64,10 +64,14 @@ export function mount(root) {
   let ceiling = null
   /** @type {string | null} */
   let chosen = null
-  let [version, unrecorded, rate] = [0, 0, 0]
+  let version = 0
+  let unrecorded = 0
+  let rate = 0
   /** Positive for a few refreshes after one that skipped calls, so that the note does not flicker. */
   let sampling = 0
-  let [isPaused, isLoaded, missed] = [false, false, false]
+  let isPaused = false
+  let isLoaded = false
+  let missed = false
   let counted = { index: 0, ms: 0 }
 
   const typed = debounce(reload, 200)
@@ -104,7 +108,9 @@ export function mount(root) {
     h('div', { role: 'rowgroup', class: 'head' }, h('div', { role: 'row' }, cells('columnheader', COLUMNS))),
     body,
   )
-  const [errors, nothing, status] = [h('div', { class: 'errors' }), h('div'), h('div', { class: 'grow' })]
+  const errors = h('div', { class: 'errors' })
+  const nothing = h('div')
+  const status = h('div', { class: 'grow' })
   const scroller = h('div', { class: 'scroll grow' }, grid, nothing)
   const pager = [
     button('Newest', () => turn([]), { class: 'small' }),
@@ -228,12 +234,14 @@ export function mount(root) {
   /** @param {import('./api.js').Api} api */
   async function load(api) {
     if (end !== null && (isPaused || turned.length > 0)) return
-    const [started, after] = [version, end]
+    const started = version
+    const after = end
     const query = { ...filters(), index: ceiling, after, before: turned.at(-1), limit: PAGE }
     let page = await api.get('/inspect/log', { query })
     const newEnd = page.end
     const found = page.calls.toReversed()
-    let [skipped, hasHole] = [page.unrecorded, page.missed]
+    let skipped = page.unrecorded
+    let hasHole = page.missed
     // A search ends early at the node's time limit. The user has just asked for it, so continue a few times.
     for (let rounds = after === null ? 8 : 0; rounds > 0 && page.more && found.length < PAGE; rounds -= 1) {
       if (started !== version) return

@@ -63,7 +63,8 @@ const rowOf = ({ time_ms: time, node, kind, text, duration_us: took, failed }) =
 
 /** @param {HTMLElement} root */
 export function mount(root) {
-  const [errors, content] = [h('div'), h('div', { class: 'stack activity' })]
+  const errors = h('div')
+  const content = h('div', { class: 'stack activity' })
   /** @type {{signals: Signal[], hasMore: boolean, events: ServerEvent[]} | null} */
   let known = null
   let filter = 'All'

@@ -10,10 +10,8 @@ import { count, dateTime } from './values.js'
 /** Returns the first and last retained index from `from` to `to`, if there is one. @param {number} from @param {number} to */
 function retained(from, to) {
   if (!app.reach) return null
-  const [low, high] = [
-    outsideGaps(Math.max(from, app.reach.first), 1),
-    outsideGaps(Math.min(to, app.reach.last), -1),
-  ]
+  const low = outsideGaps(Math.max(from, app.reach.first), 1)
+  const high = outsideGaps(Math.min(to, app.reach.last), -1)
   return low <= high ? [low, high] : null
 }
 
@@ -78,7 +76,8 @@ function entry({ code: digest, version, index, time_ms: time, by, note, converte
 
 /** @param {HTMLElement} root */
 export function mount(root) {
-  const [errors, content] = [h('div'), h('div', { class: 'stack' })]
+  const errors = h('div')
+  const content = h('div', { class: 'stack' })
   /** @type {{editions: Edition[], can_upgrade: boolean} | null} */
   let answer = null
 

@@ -78,10 +78,13 @@ export function mountStrip(root) {
 
 /** @param {HTMLElement} root */
 export function mount(root) {
-  const [past, problem, picture] = [h('div'), h('div'), h('div', { class: 'picture' })]
+  const past = h('div')
+  const problem = h('div')
+  const picture = h('div', { class: 'picture' })
   const headline = h('div', { role: 'status' })
   const list = h('ul', { class: 'node-list', 'aria-label': 'Nodes' })
-  const [limits, usage] = [h('div'), h('div', { class: 'stack' })]
+  const limits = h('div')
+  const usage = h('div', { class: 'stack' })
   const charts = h('div', { class: 'plots' })
   /** The node whose wipe awaits a second click. */
   let wiping = ''

@@ -77,24 +77,22 @@ function dryResult(
 
 /** @param {HTMLElement} root */
 export function mount(root) {
-  const [method, node] = [h('select', { class: 'mono' }), h('select')]
+  const method = h('select', { class: 'mono' })
+  const node = h('select')
   const args = h('textarea', {
     rows: 2,
     spellcheck: 'false',
     autocapitalize: 'off',
     placeholder: '"text", 1, { key: true }',
   })
-  const [room, caller, claims] = [
-    input(),
-    input({ placeholder: 'none: an operator' }),
-    input({ class: 'mono', placeholder: '{ role: "admin" }' }),
-  ]
-  const [roomField, nodeField, claimsField] = [
-    field('Room', room),
-    field('Send to node', node),
-    field('Claims', claims),
-  ]
-  const [errors, when] = [h('div'), h('div')]
+  const room = input()
+  const caller = input({ placeholder: 'none: an operator' })
+  const claims = input({ class: 'mono', placeholder: '{ role: "admin" }' })
+  const roomField = field('Room', room)
+  const nodeField = field('Send to node', node)
+  const claimsField = field('Claims', claims)
+  const errors = h('div')
+  const when = h('div')
   const preview = h('div', { class: 'block preview' })
   const result = h('div', { 'aria-live': 'polite' })
   const latest = h('div', { 'aria-live': 'polite' })

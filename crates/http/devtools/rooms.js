@@ -149,7 +149,9 @@ export function mount(root) {
   let trail = []
   /** The `after` of the next page, once the current one has loaded. @type {string | null} */
   let next = null
-  const [errors, title, content] = [h('div'), h('div', { class: 'row grow' }), h('div', { class: 'stack' })]
+  const errors = h('div')
+  const title = h('div', { class: 'row grow' })
+  const content = h('div', { class: 'stack' })
   const prefix = input({
     type: 'search',
     placeholder: 'Name starts with…',
@@ -182,7 +184,8 @@ export function mount(root) {
   const refresh = poll(
     root,
     async ({ get, post }) => {
-      const [asked, live] = [query(), isLive()]
+      const asked = query()
+      const live = isLive()
       const node = (live && app.cluster && leader()) || app.node
       /** @type {[Agendas, import('./app.js').Status | null]} */
       const [answer, status] = await Promise.all([

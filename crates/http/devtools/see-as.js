@@ -29,12 +29,10 @@ export function mount(root) {
   const claims = h('textarea', { rows: 2, placeholder: '{}', spellcheck: 'false', oninput: typed })
   const room = roomInput('see-as-rooms', 'choose a room')
   const roomField = field('Room', room.control)
-  const [errors, recent, result, none] = [
-    h('div'),
-    h('div', { class: 'row' }),
-    h('div', { class: 'stack' }),
-    h('div'),
-  ]
+  const errors = h('div')
+  const recent = h('div', { class: 'row' })
+  const result = h('div', { class: 'stack' })
+  const none = h('div')
   const layout = h(
     'div',
     { class: 'see-as', hidden: true },

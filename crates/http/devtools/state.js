@@ -31,7 +31,8 @@ async function copy(text, what) {
   )
   if (!isCopied) {
     // A page on plain HTTP has no `navigator.clipboard`, except on this machine.
-    const [focused, area] = [document.activeElement, h('textarea', { class: 'sr-only' }, text)]
+    const focused = document.activeElement
+    const area = h('textarea', { class: 'sr-only' }, text)
     document.body.append(area)
     area.select()
     isCopied = document.execCommand('copy')
@@ -84,17 +85,13 @@ export function mount(root) {
     'aria-label': 'Search the state',
     oninput: debounce(loadMore, 250),
   })
-  const [errors, matches, where] = [
-    h('div', { class: 'errors' }),
-    h('div', { class: 'matches' }),
-    h('span', { class: 'muted' }),
-  ]
-  const [title, tools, value, watches] = [
-    h('h2'),
-    h('div', { class: 'row' }),
-    h('div', { class: 'stack' }),
-    h('div', { class: 'stack' }),
-  ]
+  const errors = h('div', { class: 'errors' })
+  const matches = h('div', { class: 'matches' })
+  const where = h('span', { class: 'muted' })
+  const title = h('h2')
+  const tools = h('div', { class: 'row' })
+  const value = h('div', { class: 'stack' })
+  const watches = h('div', { class: 'stack' })
   const start = input({ type: 'number', min: 0, required: true, class: 'mono position' })
   const paging = form(
     { class: 'row', hidden: true },
@@ -195,7 +192,9 @@ export function mount(root) {
 
   /** @param {import('./api.js').Api} api */
   async function load(api) {
-    const [text, path, at] = [search.value.trim(), selected, moment()]
+    const text = search.value.trim()
+    const path = selected
+    const at = moment()
     // The live state has no fixed index, because a busy node may forget an index before the request arrives.
     const last = answers.values().next().value?.index
     const isLive = at.index === null
@@ -206,7 +205,8 @@ export function mount(root) {
       at.index = last ?? null
     keepsIndex = false
     const stamp = () => JSON.stringify([app.node, app.epoch, at])
-    const [previous, current] = [stamp() === answered ? answers : null, new Map()]
+    const previous = stamp() === answered ? answers : null
+    const current = new Map()
     /** @param {string} route @param {object} query */
     async function ask(route, query) {
       const key = JSON.stringify(query)
@@ -228,7 +228,8 @@ export function mount(root) {
       if (!app.offline) tree.element.hidden = matches.hidden = inspector.hidden = where.hidden = true
       throw error
     }
-    ;[answers, answered] = [current, stamp()]
+    answers = current
+    answered = stamp()
     tree.element.hidden = text !== ''
     matches.hidden = text === ''
     inspector.hidden = where.hidden = false

@@ -108,12 +108,10 @@ function selectCard(selects) {
 
 /** @param {HTMLElement} root */
 export function mount(root) {
-  const [errors, past, result, content] = [
-    h('div'),
-    h('div'),
-    h('div', { id: 'sql-result', class: 'stack' }),
-    h('div', { class: 'stack' }),
-  ]
+  const errors = h('div')
+  const past = h('div')
+  const result = h('div', { id: 'sql-result', class: 'stack' })
+  const content = h('div', { class: 'stack' })
   const statement = h('textarea', { rows: 3, required: true, spellcheck: 'false', onkeydown })
   const prompt = card(
     'SQL',

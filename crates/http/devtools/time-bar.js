@@ -113,7 +113,8 @@ export function mount(root) {
   })
   const room = roomInput('bar-rooms', 'all rooms')
   const roomLabel = h('label', { class: 'row muted room' }, 'Room', room.control)
-  const [extent, position] = [h('span'), h('span')]
+  const extent = h('span')
+  const position = h('span')
   const hint = h('span', { class: 'hint' })
 
   function jumpTo() {
@@ -126,7 +127,8 @@ export function mount(root) {
 
   /** @param {string} kind @param {number} from @param {number} to @param {string} title */
   function mark(kind, from, to, title) {
-    const [min, span] = [Number(slider.min), Math.max(1, Number(slider.max) - Number(slider.min))]
+    const min = Number(slider.min)
+    const span = Math.max(1, Number(slider.max) - Number(slider.min))
     const element = h('i', { class: kind, title })
     element.style.left = `${(100 * (from - min)) / span}%`
     element.style.width = `${(100 * (to - from)) / span}%`
@@ -151,7 +153,8 @@ export function mount(root) {
     if (!reach) return
     // The scale stays fixed during a drag, or the thumb would slip under the pointer.
     if (!isDragging) Object.assign(slider, { min: reach.first, max: reach.last, value: shownIndex() })
-    const [min, max] = [Number(slider.min), Number(slider.max)]
+    const min = Number(slider.min)
+    const max = Number(slider.max)
     slider.style.setProperty('--at', String(max > min ? (slider.valueAsNumber - min) / (max - min) : 0))
     slider.ariaValueText = index === null ? 'live' : `index ${index}`
     if (document.activeElement !== jump) jump.value = String(shownIndex())

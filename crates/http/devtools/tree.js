@@ -109,7 +109,8 @@ export function createTree(label, reload, onSelect) {
 
     /** @param {string[]} path @param {Outline} [known] @param {[number, number]} [position] */
     async function visit(path, known, position) {
-      const [id, level] = [idOf(path), path.length + 1]
+      const id = idOf(path)
+      const level = path.length + 1
       const isOpen = open.has(id)
       const branch =
         !known || (isOpen && canOpen(known)) ? await branchAt(path, open.get(id) ?? 0, known) : undefined
@@ -137,7 +138,9 @@ export function createTree(label, reload, onSelect) {
     }
 
     await visit([])
-    ;[cache, cached, items] = [used, stamp(), found]
+    cache = used
+    cached = stamp()
+    items = found
     show()
     return /** @type {number} */ (at.index)
   }
@@ -233,7 +236,9 @@ export function createTree(label, reload, onSelect) {
   function reveal(path) {
     for (const depth of path.keys())
       if (!open.has(idOf(path.slice(0, depth)))) open.set(idOf(path.slice(0, depth)), 0)
-    ;[revealed, active, wantsFocus] = [path, idOf(path), true]
+    revealed = path
+    active = idOf(path)
+    wantsFocus = true
     onSelect?.(path)
     reload()
   }

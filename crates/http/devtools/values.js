@@ -189,7 +189,8 @@ export const jsonBlock = (value) => h('pre', { class: 'block' }, jsonText(clip(p
 /** Replaces the long start and end that two texts share with an ellipsis. @param {string} a @param {string} b */
 function abridged(a, b) {
   const shortest = Math.min(a.length, b.length)
-  let [head, tail] = [0, 0]
+  let head = 0
+  let tail = 0
   while (head < shortest && a[head] === b[head]) head += 1
   while (head + tail < shortest && a.at(-1 - tail) === b.at(-1 - tail)) tail += 1
   if (a === b) return [a, b]

@@ -55,7 +55,8 @@ async function compareAcross(api, { room, path }, [start, end]) {
   const valueAt = async (index) =>
     (await api.post('/inspect/tree', { at: { index, room }, path, limit: 0 })).value
   const until = end + 1
-  const [old, now] = [await valueAt(start - 1), await valueAt(until)]
+  const old = await valueAt(start - 1)
+  const now = await valueAt(until)
   const differs = old?.text !== now?.text || old?.bytes !== now?.bytes
   const [before, after] = [old, now].map((value) => value && clip(value.text, 400))
   const gap = `${differs ? 'Changed' : 'Too large to compare'} in the gap from ${start} to ${until}`

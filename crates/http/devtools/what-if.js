@@ -86,7 +86,8 @@ export function mountOffer(root) {
 /** @param {HTMLElement} root */
 export function mount(root) {
   const edits = h('div', { class: 'row grow' })
-  const [errors, remedy] = [h('div'), h('div')]
+  const errors = h('div')
+  const remedy = h('div')
   const summary = h('summary')
   const result = h('div', {
     class: 'stack scroll',

@@ -195,7 +195,8 @@ function partsOf(source, host) {
     if (source[name] !== undefined) host.warn(`"${name}" is ignored: ${why}`)
     return undefined
   }
-  const [tables, selects] = [declarationsOf(source, 'tables', host), declarationsOf(source, 'selects', host)]
+  const tables = declarationsOf(source, 'tables', host)
+  const selects = declarationsOf(source, 'selects', host)
   const hasSelects = keys(selects).length > 0
   const obstacle =
     isTableOfFunctions(views) && (keys(views).length > 0 || hasSelects)

@@ -10,7 +10,8 @@ export const nameOf = (card: Card) =>
   `${RANK_NAMES[rankOf(card)] ?? rankOf(card)} of ${SUIT_NAMES[suitOf(card)]}`
 
 export function Face({ card }: { card: Card }) {
-  const [rank, symbol] = [rankOf(card), SYMBOLS[suitOf(card)]]
+  const rank = rankOf(card)
+  const symbol = SYMBOLS[suitOf(card)]
   return (
     <span className="card" role="img" aria-label={nameOf(card)} data-suit={suitOf(card)} data-rank={rank}>
       <span className="corner">

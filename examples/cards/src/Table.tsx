@@ -185,7 +185,8 @@ function Hand({
   onPlay: (card: Card, suit: Suit) => void
 }) {
   const [eight, setEight] = useState<Card | null>(null)
-  const [dialog, cards] = [useRef<HTMLDialogElement>(null), useRef<HTMLDivElement>(null)]
+  const dialog = useRef<HTMLDialogElement>(null)
+  const cards = useRef<HTMLDivElement>(null)
   const isPlayable = (card: Card) => hasTurn && fits(card, game.top, game.suit)
 
   useEffect(() => {

@@ -20,7 +20,8 @@ export async function createCluster({ hook, secret, app = 'app.ts' }) {
   const peers = ['a', 'b', 'c'].map((id, i) => `${id}=${addresses[i]}`).join(',')
 
   const nodes = ['a', 'b', 'c'].map((id, i) => {
-    const [users, http] = [addresses[3 + i], addresses[6 + i]]
+    const users = addresses[3 + i]
+    const http = addresses[6 + i]
     /** @type {import('conflux/testing').Program | undefined} */
     let program
     const status = () =>

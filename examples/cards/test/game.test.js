@@ -149,7 +149,8 @@ test('a game and its webhook survive two killed leaders', async (t) => {
   // The leader dies while the receiver holds the webhook. The next leader sends it again.
   await until('the webhook', () => hooks.length > 0)
   await shows(cleo, 'Saving the result')
-  const [leader, held] = [await cluster.leader(), hooks.length]
+  const leader = await cluster.leader()
+  const held = hooks.length
   await leader.kill()
   await until('the repeated webhook', () => hooks.length > held)
   const witness = cluster.nodes.findIndex((node) => node !== leader)

@@ -46,10 +46,8 @@ export const text = (max: number) =>
     v.nonEmpty('Write some text.'),
     v.maxLength(max, `Write up to ${max} characters.`),
   )
-const [Grantable, Key] = [
-  v.picklist(['viewer', 'member', 'admin']),
-  v.pipe(v.string(), v.regex(KEY, 'A key has 2 to 6 capital letters or digits.')),
-]
+const Grantable = v.picklist(['viewer', 'member', 'admin'])
+const Key = v.pipe(v.string(), v.regex(KEY, 'A key has 2 to 6 capital letters or digits.'))
 export const memberOf = ({ members }: State, user: string | null) =>
   user !== null && Object.hasOwn(members, user) ? members[user] : null
 

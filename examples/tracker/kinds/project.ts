@@ -16,7 +16,9 @@ import {
 } from '../rules.ts'
 import { type State as Org, memberOf, requireRole, text } from './org.ts'
 
-const [Id, Column, Priority] = [v.pipe(v.number(), v.integer()), v.picklist(STATUSES), v.picklist(PRIORITIES)]
+const Id = v.pipe(v.number(), v.integer())
+const Column = v.picklist(STATUSES)
+const Priority = v.picklist(PRIORITIES)
 const Fields = v.object({
   title: text(200),
   body: v.pipe(v.string(), v.maxLength(10_000)),

@@ -3,10 +3,8 @@ import { spawn } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import { createServer } from 'vite'
 
-const [usersPort, operatorsPort] = [
-  Number(process.env.USERS_PORT ?? 3000),
-  Number(process.env.NODES_PORT ?? 8001),
-]
+const usersPort = Number(process.env.USERS_PORT ?? 3000)
+const operatorsPort = Number(process.env.NODES_PORT ?? 8001)
 const sites = [0, 1, 2].map((nth) => `http://127.0.0.1:${usersPort + nth}`)
 process.env.VITE_NODES = sites.join(',')
 

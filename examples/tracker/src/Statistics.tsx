@@ -10,7 +10,8 @@ function Days() {
   if (!days.value) return <Pending of={days} />
   if (days.value.length === 0) return <p className="note">There are no issues yet.</p>
   const counts = new Map(days.value.map(({ day, issues }) => [day, issues]))
-  const [first, most] = [Math.max(...counts.keys()) - 29, Math.max(...counts.values())]
+  const first = Math.max(...counts.keys()) - 29
+  const most = Math.max(...counts.values())
   return (
     <>
       <div className="chart">

@@ -90,7 +90,8 @@ function Toast() {
 
 function Page() {
   const [slug, page, id] = usePath()
-  const [{ data: session, isPending }, caller] = [auth.useSession(), useCaller()]
+  const { data: session, isPending } = auth.useSession()
+  const caller = useCaller()
   // A missing session is pending again at each check, which must not clear the form.
   const [isKnown, setKnown] = useState(false)
   if (!isPending && !isKnown) setKnown(true)

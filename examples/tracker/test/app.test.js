@@ -5,8 +5,11 @@ import assert from 'node:assert/strict'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { test } from 'node:test'
 
-const [ORG, WEB, APP] = ['org/acme', 'project/acme/WEB', 'project/acme/APP']
-const [DAY, INVITATION_DAYS] = [86_400_000, 7]
+const ORG = 'org/acme'
+const WEB = 'project/acme/WEB'
+const APP = 'project/acme/APP'
+const DAY = 86_400_000
+const INVITATION_DAYS = 7
 const ACCESS = new URL('access.txt', import.meta.url)
 const PAGE = { limit: 50, after: null }
 const namesOf = (rows) => rows.map(({ key, id }) => `${key}-${id}`)

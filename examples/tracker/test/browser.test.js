@@ -10,10 +10,8 @@ import { until } from 'conflux/testing'
 import puppeteer from 'puppeteer-core'
 import { createCluster } from './cluster.js'
 
-const [WIDE, NARROW] = [
-  { width: 1280, height: 760 },
-  { width: 390, height: 760 },
-]
+const WIDE = { width: 1280, height: 760 }
+const NARROW = { width: 390, height: 760 }
 const TITLE = 'Login fails for zebras'
 
 const textOf = (page, selector = 'body') =>
@@ -158,10 +156,8 @@ test('a team works while nodes fail', async (t) => {
   })
 
   await t.test('an attachment reaches a user of another node', async () => {
-    const [file, saved] = [
-      path.join(cluster.directory, 'trace.txt'),
-      path.join(cluster.directory, 'downloads', 'trace.txt'),
-    ]
+    const file = path.join(cluster.directory, 'trace.txt')
+    const saved = path.join(cluster.directory, 'downloads', 'trace.txt')
     writeFileSync(file, 'stripes')
     for (const page of [anna, ben]) await go(page, '/acme/WEB/1')
     await (await anna.waitForSelector('[type=file]')).uploadFile(file)

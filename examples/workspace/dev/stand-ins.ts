@@ -76,7 +76,8 @@ export async function startStandIns({ webhook, onMail, beforeWord = () => setTim
   )
 
   api.post('/pay/:id', (c) => {
-    const [id, checkout] = [c.req.param('id'), checkouts.get(c.req.param('id'))]
+    const id = c.req.param('id')
+    const checkout = checkouts.get(c.req.param('id'))
     if (!checkout) return c.notFound()
     const metadata = Object.fromEntries(
       ['product', 'slug', 'workspace'].map((name) => [name, checkout[`metadata[${name}]`]]),

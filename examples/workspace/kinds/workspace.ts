@@ -159,7 +159,8 @@ export const methods = {
       const earlier = state.posts[user]?.at(-POSTS_A_MINUTE)
       if (earlier !== undefined && state.messages[earlier].time > time - 60_000)
         return reject(`You can post ${POSTS_A_MINUTE} messages a minute. Wait a moment.`)
-      const [asksBot, limit] = [/(^|\s)@bot\b/i.test(text), QUESTIONS_A_DAY[planOf(call)]]
+      const asksBot = /(^|\s)@bot\b/i.test(text)
+      const limit = QUESTIONS_A_DAY[planOf(call)]
       if (asksBot && state.questions.day === Math.floor(time / DAY) && state.questions.count >= limit)
         return reject(`On this plan, the bot answers ${limit} questions a day.`)
       if (asksBot && planOf(call) === 'free') call.also(accountRoom(user), 'ask')
@@ -248,7 +249,8 @@ export const views = {
   search: checked([v.string(), v.nullish(Count)], (viewer: Viewer, text, before) => {
     allow(viewer)
     const { messages } = viewer.state
-    const [wanted, found] = [text.toLowerCase(), [] as Message[]]
+    const wanted = text.toLowerCase()
+    const found = [] as Message[]
     let id = Math.min(before ?? Infinity, messages.length)
     for (const end = Math.max(0, id - SEARCHED_AT_ONCE); id > end && found.length < 20;) {
       if (messages[--id].text.toLowerCase().includes(wanted)) found.push(messages[id])

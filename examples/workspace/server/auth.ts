@@ -10,7 +10,8 @@ import { sendMail } from './mail.ts'
 
 type Link = { id: string; identifier: string; expiresAt: Date; createdAt: Date }
 
-const [baseURL, secret] = [env('SITE'), env('BETTER_AUTH_SECRET')]
+const baseURL = env('SITE')
+const secret = env('BETTER_AUTH_SECRET')
 const HIDDEN = { required: false, input: false, returned: false } as const
 const additionalFields = {
   nameKey: { type: 'string', unique: true, ...HIDDEN },

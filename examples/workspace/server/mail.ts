@@ -2,7 +2,9 @@
 
 import { env } from './env.ts'
 
-const [url, apiKey, from] = [env('RESEND_URL', 'https://api.resend.com'), env('RESEND_KEY'), env('MAIL_FROM')]
+const url = env('RESEND_URL', 'https://api.resend.com')
+const apiKey = env('RESEND_KEY')
+const from = env('MAIL_FROM')
 
 /** Of several mails with the same `key`, Resend sends one. */
 export async function sendMail(

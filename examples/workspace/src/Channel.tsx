@@ -16,7 +16,9 @@ function onVisibilityChange(listener: () => void) {
 
 export function Channel(props: Props) {
   const { slug, channel, count, unread, role } = props
-  const [client, caller, room] = [useClient(), useCaller(), workspaceRoom(slug)]
+  const client = useClient()
+  const caller = useCaller()
+  const room = workspaceRoom(slug)
   const newest = Math.floor(count / PAGE_SIZE)
   /** The oldest page that the user has asked for. */
   const [asked, setAsked] = useState<number | null>(null)
@@ -148,7 +150,9 @@ function Reply({ slug, id }: { slug: string; id: number }) {
 }
 
 function Composer({ slug, channel, count, name }: Props) {
-  const [client, post, room] = [useClient(), usePost(), workspaceRoom(slug)]
+  const client = useClient()
+  const post = usePost()
+  const room = workspaceRoom(slug)
   const setTyping = useSignal('typing', { room, ttl: 4000 })
   const [text, setText] = useState('')
   const [file, setFile] = useState<File>()

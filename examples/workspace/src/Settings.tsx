@@ -4,12 +4,14 @@ import { PUBLIC_CHANNEL, QUESTIONS_A_DAY, workspaceRoom } from '../rules.ts'
 import { Avatar, useAttempt, usePost } from './parts.tsx'
 
 export function Settings({ slug, caller, role }: { slug: string; caller: string; role: Role }) {
-  const [room, post] = [useClient().room(workspaceRoom(slug)), usePost()]
+  const room = useClient().room(workspaceRoom(slug))
+  const post = usePost()
   const { value: members } = useView('members', [], { room: workspaceRoom(slug) })
   const { value: settings } = useView('settings', [], { room: workspaceRoom(slug) })
   const { attempt, alert } = useAttempt()
   if (!members || !settings) return null
-  const [isOwner, isPro] = [role === 'owner', settings.proUntil > Date.now()]
+  const isOwner = role === 'owner'
+  const isPro = settings.proUntil > Date.now()
   const pay = async () => location.assign((await post<{ url: string }>(`/api/checkout/${slug}`)).url)
 
   async function leave() {

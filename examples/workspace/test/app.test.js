@@ -31,7 +31,8 @@ Object.assign(process.env, ...standIns.settings, {
   BETTER_AUTH_SECRET: 'only for tests: 8f1c2b7e6d0a49358c41',
   FILES_DIRECTORY: files,
 })
-const [server, { auth }] = [await import('../server.ts'), await import('../server/auth.ts')]
+const server = await import('../server.ts')
+const { auth } = await import('../server/auth.ts')
 
 /** Starts the workspace `acme`, which Anna owns and Ben is a member of. */
 async function acme(t, options) {
@@ -365,7 +366,8 @@ async function withAccounts(t, container = APP) {
 
 test('the accounts of version 0.1.11 move to their new rooms, and keep their passwords and sessions', async (t) => {
   const then = new Date(Date.now() - 30 * DAY).toISOString()
-  const [times, password] = [{ createdAt: then, updatedAt: then }, await hashPassword('correct horse')]
+  const times = { createdAt: then, updatedAt: then }
+  const password = await hashPassword('correct horse')
   const rows = Object.fromEntries(
     ['Jose', 'Ben', 'Cleo'].flatMap((name, id) => [
       [`user ${id}`, { id: `${id}`, name, email: `${id}@example.com`, emailVerified: false, ...times }],

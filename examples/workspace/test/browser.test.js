@@ -13,10 +13,8 @@ import { startStandIns } from '../dev/stand-ins.ts'
 import { ROOT, createCluster } from './cluster.js'
 
 const PASSWORD = 'correct horse'
-const [WIDE, NARROW] = [
-  { width: 1100, height: 720 },
-  { width: 390, height: 760 },
-]
+const WIDE = { width: 1100, height: 720 }
+const NARROW = { width: 390, height: 760 }
 
 const textOf = (page, selector = 'body') =>
   page.evaluate((one) => document.querySelector(one)?.textContent ?? '', selector).catch(() => '')
@@ -213,7 +211,8 @@ test('a team works through two killed leaders, and a deleted account leaves no t
   })
 
   await step('an image of 50 MB reaches members only', async () => {
-    const [bytes, file] = [await largeImage(cleo), path.join(cluster.directory, 'chart.png')]
+    const bytes = await largeImage(cleo)
+    const file = path.join(cluster.directory, 'chart.png')
     writeFileSync(file, bytes)
     await (await cleo.$('[type=file]')).uploadFile(file)
     await shows(cleo, 'chart.png')

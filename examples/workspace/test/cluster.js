@@ -17,7 +17,8 @@ export async function createCluster(settings) {
   const peers = ['a', 'b', 'c'].map((id, i) => `${id}=${addresses[i]}`).join(',')
 
   const nodes = ['a', 'b', 'c'].map((id, i) => {
-    const [users, http] = [addresses[3 + i], addresses[6 + i]]
+    const users = addresses[3 + i]
+    const http = addresses[6 + i]
     const site = `http://${users}`
     let program
     async function start() {

@@ -48,10 +48,8 @@ async function startBucket(t) {
   ]
   const weed = launch(args, { program: 'weed', cwd: directory })
   t.after(() => weed.stop().then(() => rmSync(directory, { recursive: true })))
-  const [url, s3] = [
-    `http://127.0.0.1:${ports['s3.port']}/files`,
-    new AwsClient({ ...KEYS, service: 's3', retries: 0 }),
-  ]
+  const url = `http://127.0.0.1:${ports['s3.port']}/files`
+  const s3 = new AwsClient({ ...KEYS, service: 's3', retries: 0 })
   await weed.until('the bucket', () =>
     s3.fetch(url, { method: 'PUT' }).then(
       (response) => response.ok,

@@ -20,7 +20,9 @@ const addition = (name) =>
 
 /** Returns the keys of `GLOBALS` whose globals a bundle uses. esbuild lets no variable share the name of a global that is used. @param {any} tree */
 function usedGlobals(tree) {
-  const [used, declared, properties] = [new Set(), new Set(), new Set()]
+  const used = new Set()
+  const declared = new Set()
+  const properties = new Set()
   const names = new Set(Object.values(GLOBALS).flat())
   /** The properties of patterns that take the global object apart. */
   const isFromGlobal = new Set()

@@ -134,8 +134,10 @@ async function bundle(file) {
         inputs.includes(commented ?? quoted) ? (comment ?? quote) + portable(commented ?? quoted) : all,
       )
     })
-  const [code, sourceMap] = [lines.join('\n'), JSON.parse(map)]
-  const [tree, places] = [parsed(code, format), placesOf(lines, sourceMap)]
+  const code = lines.join('\n')
+  const sourceMap = JSON.parse(map)
+  const tree = parsed(code, format)
+  const places = placesOf(lines, sourceMap)
   const added = additionsTo(tree, code, ({ loc }) => sections[loc.start.line - 1].startsWith('node_modules/'))
   // A directive must stay the first statement.
   const front =

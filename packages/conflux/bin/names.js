@@ -68,7 +68,9 @@ function withInsertions(code, insertions) {
 
 /** Returns the function that finds the name which an identifier has in the source, if that is another one. @param {any} map a source map with contents */
 function originalNames(map) {
-  const [entries, lines] = [new SourceMap(map), /** @type {Map<string, string[]>} */ (new Map())]
+  const entries = new SourceMap(map)
+  /** @type {Map<string, string[]>} */
+  const lines = new Map()
   return (/** @type {any} */ { type, name, loc }) => {
     if (type !== 'Identifier' || !/^_|\d$|_default$/.test(name)) return undefined
     const {

@@ -138,7 +138,8 @@ function* translated(files, format) {
 function withVariables(source) {
   if (!/\b(?:require|__filename|__dirname)\b/.test(source)) return source
   const { declaredBy, parsed, walk } = require('./names')
-  const [tree, used] = [parsed(source, 'esm'), new Set()]
+  const tree = parsed(source, 'esm')
+  const used = new Set()
   // A file that only asks whether it is CommonJS gets the answer of Node.
   walk(
     tree,

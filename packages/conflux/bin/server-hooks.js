@@ -69,10 +69,8 @@ function load(url, context, next) {
   if (file.format === 'module') return { format: 'module', source: file.source, shortCircuit: true }
   if (url.endsWith(UNNAMED) || (file.source === undefined && file.names?.length === 0 && !file.hasDefault))
     return next(url, { ...context, format: 'commonjs' })
-  const [name, names] = [
-    JSON.stringify(url.replace(/[?#].*/, '')),
-    [...new Set(file.names)].filter((its) => its !== 'default'),
-  ]
+  const name = JSON.stringify(url.replace(/[?#].*/, ''))
+  const names = [...new Set(file.names)].filter((its) => its !== 'default')
   // Node cannot look for the exports of a file that needs a translation.
   const lines =
     file.source === undefined
@@ -130,7 +128,8 @@ function hookRequire() {
 
 /** Installs the hooks. @param {ServerFiles} known @param {(file: string) => void} onFile gets the application's other files, as they are loaded */
 function register(known, onFile) {
-  ;[files, report] = [known, onFile]
+  files = known
+  report = onFile
   hookRequire()
   const { registerHooks } = /** @type {any} */ (Module)
   if (registerHooks) return void registerHooks({ resolve, load })

@@ -41,7 +41,10 @@ function commit(call, writes, onWrite) {
   const changes = new Map()
   const add = (/** @type {string} */ key, /** @type {Change} */ change) =>
     changes.set(roomOf(call, key), [...(changes.get(roomOf(call, key)) ?? []), change])
-  const [released, wanted] = [/** @type {Set<string>} */ (new Set()), /** @type {string[]} */ ([])]
+  /** @type {Set<string>} */
+  const released = new Set()
+  /** @type {string[]} */
+  const wanted = []
 
   for (const { model, id, expected, patch, unique = [], expiresBy, mayBeGone } of writes) {
     if (typeof id !== 'string' || [model, id].includes('__proto__'))
@@ -96,7 +99,8 @@ function commit(call, writes, onWrite) {
 
 /** @param {State} state @param {Stored} stored */
 function store(state, { model, id, record, claims, removeAt }) {
-  const [name, { records, notes }] = [JSON.stringify([model, id]), state]
+  const name = JSON.stringify([model, id])
+  const { records, notes } = state
   state.size += Number(record !== null) - Number(Object.hasOwn(notes, name))
   if (!Object.hasOwn(records, model)) records[model] = {}
   if (record) {

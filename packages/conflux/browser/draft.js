@@ -332,7 +332,8 @@ for (const name of [
         if (!(draft instanceof ArrayDraft)) return native.apply(this, args)
         if (mutates) draft.scope.checkWritable()
         const items = draft.allItems()
-        const [length, unsorted] = [items.length, name === 'sort' ? [...items] : null]
+        const length = items.length
+        const unsorted = name === 'sort' ? [...items] : null
         const result = native.apply(items, args)
         if (mutates && hasWritten(name, length, unsorted, items)) draft.markChanged()
         return result === items ? this : result
@@ -444,7 +445,8 @@ function undrafted(value, seen) {
 /** @param {any} state @param {(state: any) => any} reduce @param {Scope} scope */
 function onDraft(state, reduce, scope) {
   const proxy = proxyOf(state, scope, 0)
-  const [clone, { freeze, isFrozen }] = [globalThis.structuredClone, Object]
+  const clone = globalThis.structuredClone
+  const { freeze, isFrozen } = Object
   // The native function refuses proxies.
   if (clone)
     Reflect.set(globalThis, 'structuredClone', (/** @type {any} */ value) =>

@@ -19,7 +19,8 @@ export function reusing(last, next) {
 
 /** @param {any} last @param {any} next @returns {any} */
 function reusingMembers(last, next) {
-  const [lastNames, names] = [Object.keys(last), Object.keys(next)]
+  const lastNames = Object.keys(last)
+  const names = Object.keys(next)
   let isSame = names.length === lastNames.length
   let copy = null
   for (let i = 0; i < names.length; i++) {
@@ -105,7 +106,8 @@ function isEqual(one, other) {
     for (let i = 0; i < one.length; i++) if (!isEqual(one[i], other[i])) return false
     return true
   }
-  const [names, otherNames] = [Object.keys(one), Object.keys(other)]
+  const names = Object.keys(one)
+  const otherNames = Object.keys(other)
   return (
     names.length === otherNames.length &&
     names.every((name, i) => name === otherNames[i] && isEqual(one[name], other[name]))

@@ -72,7 +72,8 @@ function isAlike(one, other) {
   if (Array.isArray(one) && Array.isArray(other))
     return one.length === other.length && one.every((item, i) => Object.is(item, other[i]))
   if (!isPlain(one) || !isPlain(other)) return false
-  const [names, otherNames] = [Object.keys(one), Object.keys(other)]
+  const names = Object.keys(one)
+  const otherNames = Object.keys(other)
   return (
     names.length === otherNames.length &&
     names.every((name, i) => name === otherNames[i] && Object.is(one[name], other[name]))

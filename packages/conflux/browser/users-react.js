@@ -158,7 +158,8 @@ export function usePages(name, args = [], { size = 50, ...options } = {}) {
  * @returns {Snapshot & { refresh: () => void }}
  */
 export function useQuery(name, args = [], { enabled = true, ...options } = {}) {
-  const [client, caller] = [useClient(), useCaller()]
+  const client = useClient()
+  const caller = useCaller()
   const [json, problem] = textOf(name, args, options)
   const [runs, setRuns] = useState(0)
   const refresh = useCallback(() => setRuns((count) => count + 1), [])
@@ -253,7 +254,8 @@ export function usePerform(name, options = {}) {
  * @param {{ room?: string }} [options]
  */
 export function useSignals(name, options = {}) {
-  const [client, json] = [useClient(), JSON.stringify(options)]
+  const client = useClient()
+  const json = JSON.stringify(options)
   const { subscribe, get } = useMemo(() => {
     /** @type {ReturnType<Client['signals']> | undefined} */
     let signals
@@ -280,7 +282,8 @@ export function useSignals(name, options = {}) {
  * @returns {(...args: any[]) => void}
  */
 export function useSignal(name, options = {}) {
-  const [client, json] = [useClient(), JSON.stringify(options)]
+  const client = useClient()
+  const json = JSON.stringify(options)
   return useCallback((...args) => client.signal(name, args, JSON.parse(json)), [client, name, json])
 }
 

@@ -155,11 +155,9 @@ class Client {
    */
   query = async (name, args = [], options = {}) => {
     checkOptions('query', options, ['room', 'timeout'])
-    const [room, copy, timeout] = [
-      roomOf(options),
-      checkedArguments('query', name, args),
-      checkedTimeout(options.timeout ?? this.#timeout),
-    ]
+    const room = roomOf(options)
+    const copy = checkedArguments('query', name, args)
+    const timeout = checkedTimeout(options.timeout ?? this.#timeout)
     const { caller } = this
     /** @type {ReturnType<typeof setTimeout> | undefined} */
     let timer
@@ -229,7 +227,8 @@ class Client {
     // The token must not reach another host.
     if (typeof path !== 'string' || !path.startsWith('/'))
       throw invalid(`fetch takes a path such as /api/files, got ${JSON.stringify(path)}`)
-    const [{ url, header }, headers] = [await this.#session.authorization(), new Headers(init?.headers)]
+    const { url, header } = await this.#session.authorization()
+    const headers = new Headers(init?.headers)
     headers.set('authorization', header)
     return globalThis.fetch(url.replace(/^ws/, 'http').replace(/\/socket(\?.*)?$/, '') + path, {
       ...init,

@@ -20,8 +20,11 @@ const CONFIG = {
   supportsNumericIds: false,
 }
 
-/** `updateMany` and `deleteMany` read this many records at a time, and change this many at a time. */
-const [PAGE, PARALLEL] = [1000, 8]
+/** `updateMany` and `deleteMany` read this many records at a time. */
+const PAGE = 1000
+
+/** They change this many records at a time. */
+const PARALLEL = 8
 
 /** @param {string} field @param {unknown} value @returns {Condition} */
 const condition = (field, value, operator = 'eq') =>
@@ -145,7 +148,8 @@ function operations(helpers, transact) {
 
   /** Changes or removes all records that match, and counts them. @param {Transact} each @param {string} model @param {Condition[]} where @param {object | null} update */
   async function changeAll(each, model, where, update) {
-    let [count, last] = [0, '']
+    let count = 0
+    let last = ''
     for (;;) {
       const query = {
         model,

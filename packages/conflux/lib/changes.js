@@ -97,7 +97,8 @@ const isIndex = (key) => String(Number(key) >>> 0) === key && key !== '429496729
 
 /** @param {any} before @param {any} after @returns {Keys} */
 function scannedKeys(before, after) {
-  const [oldNames, names] = [Object.keys(before), Object.keys(after)]
+  const oldNames = Object.keys(before)
+  const names = Object.keys(after)
   /** @type {Keys} */
   const keys = new Map()
   let at = 0
@@ -163,7 +164,8 @@ class Patch {
     for (const [key, isAdded] of changedKeys(before, after)) {
       if (this.isTooLarge) return
       const path = `${parent}/${key.replaceAll('~', '~0').replaceAll('/', '~1')}`
-      const [old, value] = [own(before, key), own(after, key)]
+      const old = own(before, key)
+      const value = own(after, key)
       if (old !== undefined && value !== undefined && isAdded === false) {
         this.compare(old, value, path)
         continue
@@ -182,7 +184,10 @@ class Patch {
   /** @param {any[]} before @param {any[]} after @param {string} path */
   #items(before, after, path) {
     const [start, stop] = changedRange(before, after)
-    let [i, j, oldEnd, end] = [start, start, Math.min(before.length, stop), Math.min(after.length, stop)]
+    let i = start
+    let j = start
+    let oldEnd = Math.min(before.length, stop)
+    let end = Math.min(after.length, stop)
     for (; i < oldEnd && j < end && isSame(before[i], after[j]); j++) i++
     for (; i < oldEnd && j < end && isSame(before[oldEnd - 1], after[end - 1]); end--) oldEnd--
     const matches = (/** @type {number} */ old, /** @type {number} */ now) =>
@@ -191,7 +196,8 @@ class Patch {
       isSame(before[old], after[now]) &&
       isSame(before[old + 1], after[now + 1])
     while ((i < oldEnd || j < end) && !this.isTooLarge) {
-      let [removed, added] = [Number(j === end), Number(i === oldEnd)]
+      let removed = Number(j === end)
+      let added = Number(i === oldEnd)
       const isReplaced = removed + added === 0 && (isSame(before[i], after[j]) || matches(i + 1, j + 1))
       for (let run = 1, last = isReplaced ? 0 : RUN_MAX; run <= last && removed + added === 0; run++) {
         if (matches(i + run, j)) removed = run

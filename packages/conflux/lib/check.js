@@ -99,7 +99,8 @@ class Check {
     const ms = performance.now() - begun
     this.#reducedMs += ms
     this.#checkCost(ms)
-    const [old, kind] = [kindOf(before), kindOf(next)]
+    const old = kindOf(before)
+    const kind = kindOf(next)
     if (old !== kind && old !== 'null' && kind !== 'null') {
       this.#report(
         'kind',

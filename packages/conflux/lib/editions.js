@@ -182,7 +182,8 @@ class Editions {
     if (isOwnOnly) return
     const containers = [this.own]
     for (let { previous } = options; previous !== undefined; previous = previous.previous) {
-      const [later, container] = [containers[containers.length - 1], containerOf(previous)]
+      const later = containers[containers.length - 1]
+      const container = containerOf(previous)
       if (container.version >= later.version) {
         wrong(
           'version',

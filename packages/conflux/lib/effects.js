@@ -106,8 +106,10 @@ class Attempts {
    * @param {InstanceType<typeof import('./server-context').Operator>} operator
    */
   run(number, run, args, context, operator) {
-    const [controller, own] = [new AbortController(), newContext()]
-    const [{ signal }, { publish, sent }] = [controller, operator.publisherOf(number, context.room)]
+    const controller = new AbortController()
+    const own = newContext()
+    const { signal } = controller
+    const { publish, sent } = operator.publisherOf(number, context.room)
     this.#running.set(number, () => own.runInAsyncScope(() => controller.abort()))
     // Leave the job first: it may run in the middle of the application's call of `getProvisionalState`.
     const attempt = Promise.resolve().then(() => {

@@ -91,11 +91,13 @@ const streamOf = (file) =>
 function directoryStore(directory) {
   if (typeof directory !== 'string' || directory === '')
     wrong('directoryStore', `takes the path of a directory, not ${shown('directory', directory)}`)
-  const [whole, partial] = [path.resolve(directory), path.resolve(directory, '.partial')]
+  const whole = path.resolve(directory)
+  const partial = path.resolve(directory, '.partial')
   return {
     async write(id, body, bytes) {
       // Two writes of one id must not share a file.
-      const [target, source] = [path.join(whole, checkedId(id)), path.join(partial, `${id}+${randomUUID()}`)]
+      const target = path.join(whole, checkedId(id))
+      const source = path.join(partial, `${id}+${randomUUID()}`)
       const checked = ofLength(body, bytes)
       try {
         await fs.mkdir(partial, { recursive: true })
@@ -202,7 +204,8 @@ function s3Store(bucketUrl, options) {
 
   return {
     async write(id, body, bytes) {
-      const [name, checked] = [checkedId(id), ofLength(body, bytes)]
+      const name = checkedId(id)
+      const checked = ofLength(body, bytes)
       // A request without bytes is complete at once, so the body must end before it.
       if (bytes === 0) await new Response(checked).arrayBuffer()
       await (

@@ -284,11 +284,13 @@ class ConfluxNode {
   #send() {
     const calls = this.#written
     this.#written = ''
-    let [code, message] = ['closed', 'the node is closed']
+    let code = 'closed'
+    let message = 'the node is closed'
     try {
       if (calls === '' || realm.native.perform(this.#number, calls)) return
     } catch (panic) {
-      ;[code, message] = ['unknown', `internal error: ${panic}`]
+      code = 'unknown'
+      message = `internal error: ${panic}`
     }
     for (const [head] of calls.matchAll(/^\d+(?= \d)/gm)) {
       this.#calls.get(Number(head))?.reject(failure(code, message))
@@ -684,7 +686,8 @@ class ConfluxNode {
   /** @param {any[]} answers call, index and action, one after the other; or call, error and null */
   answered(answers) {
     for (let i = 0; i < answers.length; i += 3) {
-      const [call, index] = [answers[i], answers[i + 1]]
+      const call = answers[i]
+      const index = answers[i + 1]
       const waiting = this.#calls.get(call)
       this.#calls.delete(call)
       if (typeof index === 'number' && this.#failure !== null) {

@@ -61,7 +61,8 @@ function keyed(key, stream) {
   const bytes = Buffer.concat([Buffer.from('expand 32-byte k'), Buffer.from(key, 'hex'), Buffer.alloc(16)])
   const input = Uint32Array.from({ length: 16 }, (_, i) => bytes.readUInt32LE(4 * i))
   input[14] = stream
-  let [words, at] = [input, 16]
+  let words = input
+  let at = 16
   return () => {
     if (at === 16) {
       words = block(input)

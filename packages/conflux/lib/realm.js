@@ -332,7 +332,8 @@ class Realm {
 
     /** Adds the rooms of one state to a copy of another. @param {number} from @param {number} more @param {number} to */
     merge: (from, more, to) => {
-      const [moment, added] = [this.#moment(from), this.#moment(more)]
+      const moment = this.#moment(from)
+      const added = this.#moment(more)
       const merged = () =>
         added.state
           .names()

@@ -200,10 +200,12 @@ class Replica {
    */
   migrate(edition, { state: whole, isBroken }, earlier, version, isTrial) {
     if (isBroken) throw new Broken('the reducer failed before')
-    /** @type {[Edition, Edition | undefined]} */
-    const [to, before] = [this.editions.all[edition], this.editions.all[earlier]]
+    const to = this.editions.all[edition]
+    /** @type {Edition | undefined} */
+    const before = this.editions.all[earlier]
     const migrated = (/** @type {any} */ state, /** @type {Room} */ room) => {
-      const [own, old] = [to.in(room), before?.in(room)]
+      const own = to.in(room)
+      const old = before?.in(room)
       const from = {
         version: old?.container.version ?? (to.container instanceof Kinds ? own.container.version : version),
         initial: old?.initial,
@@ -268,10 +270,8 @@ class Replica {
 
   /** Like `shown`, for one room. A room that does not exist has the initial state. @param {Pick<Moment, 'edition' | 'state'>} moment @param {Room} room */
   shownIn({ edition, state: whole }, room) {
-    const [state, current] = [
-      stateIn(whole, room),
-      roomMismatch(this.editions.own, room) === undefined ? this.editions.all[0] : edition,
-    ]
+    const state = stateIn(whole, room)
+    const current = roomMismatch(this.editions.own, room) === undefined ? this.editions.all[0] : edition
     return state === undefined ? current.in(room).initial : this.#shown(edition, state, room)
   }
 
@@ -300,7 +300,8 @@ class Replica {
   /** A room whose name has no kind yet is shown unchanged. @param {Edition} edition @param {any} state @param {Room} room */
   #shown(edition, state, room) {
     if (edition === this.editions.all[0] || roomMismatch(this.editions.own, room) !== undefined) return state
-    const [{ container, initial, missing }, own] = [edition.in(room), this.editions.all[0].in(room)]
+    const { container, initial, missing } = edition.in(room)
+    const own = this.editions.all[0].in(room)
     if (container === own.container && missing.length === 0) return state
     try {
       return this.editions.converted(state, { version: container.version, initial }, own)
@@ -337,17 +338,16 @@ class Replica {
     const check = isCopy ? null : this.#check
     /** @type {string[]} */
     const lines = []
-    let [length, last] = [0, performance.now()]
+    let length = 0
+    let last = performance.now()
     const until = last + BATCH_MS
     const withoutRooms = new Reach(edition, null, null)
     this.judged = () => plain(moment.state, (state, room) => edition.in(room).completed(state))
     for (let nth = 0, index = base + 1; 4 * nth < calls.length; nth++) {
-      const [origin, room, name, args] = [
-        calls[4 * nth],
-        calls[4 * nth + 1],
-        calls[4 * nth + 2],
-        calls[4 * nth + 3],
-      ]
+      const origin = calls[4 * nth]
+      const room = calls[4 * nth + 1]
+      const name = calls[4 * nth + 2]
+      const args = calls[4 * nth + 3]
       const requester = requesters[nth] ?? null
       const reach = room === null ? withoutRooms : new Reach(edition, moment.state, room)
       const call = { origin, room, name, args, user: typeof requester === 'string' ? null : requester, reach }
@@ -474,7 +474,8 @@ class Replica {
    * @returns {Decision | undefined}
    */
   #withoutMethod(edition, whole, room, name, requester) {
-    const [{ container }, { own }] = [edition, this.editions]
+    const { container } = edition
+    const { own } = this.editions
     const why = roomMismatch(container, room)
     if (why !== undefined) return failed(why)
     if (name === null) return stateIn(whole, room) === undefined ? { line: 'N' } : { line: 'X', action: null }
@@ -574,14 +575,12 @@ class Replica {
   reduce(which, moment, batch, actions) {
     const edition = this.editions.all[which]
     for (let i = 0; i < actions.length; i += 6) {
-      const [index, nth, origin, changeHash, room, action] = [
-        actions[i],
-        actions[i + 1],
-        actions[i + 2],
-        actions[i + 3],
-        actions[i + 4],
-        actions[i + 5],
-      ]
+      const index = actions[i]
+      const nth = actions[i + 1]
+      const origin = actions[i + 2]
+      const changeHash = actions[i + 3]
+      const room = actions[i + 4]
+      const action = actions[i + 5]
       /** @type {Step} */
       const step = {
         state: undefined,
@@ -711,7 +710,8 @@ class Replica {
 
   /** Makes a state the committed one, and returns the events for subscribers. @param {Moment} moment @param {number} index @returns {Iterable<object>} */
   commit(moment, index) {
-    const [before, known] = [this.committed, this.index]
+    const before = this.committed
+    const known = this.index
     if (moment === before) return []
     this.committed = moment
     this.index = index

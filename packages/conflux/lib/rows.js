@@ -40,10 +40,8 @@ function replacementsOf(table, step, keys, earlier, value) {
   const part = table[0][step]
   if (earlier === value) return []
   if (part === undefined || !hasEntries(earlier) || !hasEntries(value)) {
-    const [before, rows] = [
-      part === undefined ? rowsOf(table, step, keys, earlier) : [],
-      rowsOf(table, step, keys, value),
-    ]
+    const before = part === undefined ? rowsOf(table, step, keys, earlier) : []
+    const rows = rowsOf(table, step, keys, value)
     const isUnchanged =
       before.length === 1 &&
       rows.length === 1 &&
@@ -71,7 +69,8 @@ function stateOf(moment, room) {
 function rowsJson(earlier, moment, rooms, tables) {
   return JSON.stringify(
     rooms.flatMap((room) => {
-      const [before, state] = [stateOf(earlier, room), stateOf(moment, room)]
+      const before = stateOf(earlier, room)
+      const state = stateOf(moment, room)
       return tables.map((table) =>
         before === undefined
           ? [[[], rowsOf(table, 0, [], state)]]

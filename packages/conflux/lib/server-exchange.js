@@ -175,7 +175,8 @@ class Exchange {
 
   /** Sends the head and the part that waits with it, unless that has happened. @param {boolean} hasBody */
   #begin(hasBody) {
-    const [head, first] = [this.#head, this.#first]
+    const head = this.#head
+    const first = this.#first
     if (head === undefined) return
     this.#head = this.#first = undefined
     this.#hasBegun = true

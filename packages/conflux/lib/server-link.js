@@ -39,7 +39,8 @@ class Link {
     this.#socket.write(invitation.slice(0, SECRET_LENGTH))
     /** @type {Buffer[]} */
     let parts = []
-    let [length, needed] = [0, HEAD_BYTES]
+    let length = 0
+    let needed = HEAD_BYTES
     this.#socket.on('data', (/** @type {Buffer} */ part) => {
       parts.push(part)
       length += part.length

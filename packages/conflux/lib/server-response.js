@@ -26,7 +26,9 @@ function checkedResponse(response) {
 /** @param {Response} response @param {string[]} [omitted] the names of headers @returns {Head} */
 function headOf({ status, headers: given }, omitted) {
   const headers = []
-  let [size, length] = [0, /** @type {string | undefined} */ (undefined)]
+  let size = 0
+  /** @type {string | undefined} */
+  let length
   for (const header of given) {
     if (omitted?.includes(header[0])) continue
     if (header[0] === 'content-length') length = header[1]

@@ -102,7 +102,8 @@ function connectToNode(invitation, onClose) {
   /** @type {Map<number, { resolve: (answer: any) => void, reject: (error: Error) => void }>} */
   const operations = new Map()
   const attempts = new Attempts()
-  let [lastOperation, isClosed] = [0, false]
+  let lastOperation = 0
+  let isClosed = false
   /** @type {Server} */
   let server
 

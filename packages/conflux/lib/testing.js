@@ -35,7 +35,8 @@ function start(app, options = {}) {
 
 /** Opens a node in this process, for a container that runs inside Node. @param {any} app @param {Settings} settings @returns {Promise<TestNode>} */
 async function openInNode(app, settings) {
-  const [{ ConfluxNode }, { OF_CONTAINER }] = [require('./node'), require('./options')]
+  const { ConfluxNode } = require('./node')
+  const { OF_CONTAINER } = require('./options')
   const source = app?.methods === undefined && app?.rooms === undefined ? (app?.default ?? {}) : app
   // A module may export helpers, too.
   const container = Object.fromEntries(
@@ -120,10 +121,8 @@ class Test {
   /** Calls a server function. It does real work, so its time limit is real, too. @param {string} kind @param {any} args @param {any} context */
   #runOnServer(kind, args, context) {
     const { effects, effectTimeouts } = /** @type {import('./server').Server} */ (this.#server)
-    const [controller, ms] = [
-      new AbortController(),
-      Object.hasOwn(effectTimeouts, kind) ? effectTimeouts[kind] : ATTEMPT_MS,
-    ]
+    const controller = new AbortController()
+    const ms = Object.hasOwn(effectTimeouts, kind) ? effectTimeouts[kind] : ATTEMPT_MS
     const timer = setTimeout(() => controller.abort(new Error(`no answer within ${ms} ms`)), ms).unref()
     context.signal.addEventListener('abort', () => controller.abort(context.signal.reason))
     const running = new Promise((resolve, reject) => {
@@ -199,7 +198,8 @@ class Test {
 
   /** Throws the problems that are new in a report. @param {Report} report */
   #check(report) {
-    const [before, { violation, failure: failing }] = [this.#report, report]
+    const before = this.#report
+    const { violation, failure: failing } = report
     this.#report = report
     const problems =
       violation !== null && violation !== before?.violation
@@ -237,7 +237,8 @@ class Test {
   /** Returns the function `fetch` of a handle. @param {User | null} user */
   #fetcher(user) {
     return this.#settled(async (/** @type {string} */ path, /** @type {RequestInit | undefined} */ init) => {
-      const [server, request] = [this.#server, new Request(new URL(path, 'http://localhost'), init)]
+      const server = this.#server
+      const request = new Request(new URL(path, 'http://localhost'), init)
       if (server?.fetch === undefined)
         throw failure(
           'invalid',

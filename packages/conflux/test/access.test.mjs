@@ -43,7 +43,8 @@ export const rooms = { office }`
 const fileOf = (t, source) => path.join(new Programs(t, { 'app.js': source }).directory, 'app.js')
 
 async function playClub(site) {
-  const [anna, ben] = [site.room('chess').as('anna'), site.room('chess').as('ben')]
+  const anna = site.room('chess').as('anna')
+  const ben = site.room('chess').as('ben')
   await anna.perform('found')
   await anna.perform('admit', ['ben'])
   await ben.query('summary')

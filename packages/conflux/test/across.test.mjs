@@ -95,7 +95,8 @@ test('a node tells of one change with all parts, and replays it after a restart'
   const programs = new Programs(t)
   const options = { disk: path.join(programs.directory, 'data') }
   const node = await nodeOf(t, programs, options)
-  const [[web, app], anna] = [PROJECTS, { caller: 'anna' }]
+  const [web, app] = PROJECTS
+  const anna = { caller: 'anna' }
   await node.room('org/acme').perform('create', [], anna)
   const { issue } = await node.room(web).perform('add', ['tea'], anna)
   const dry = await node.dryRun('move', [issue.id, 'app'], { ...anna, room: web })
@@ -108,10 +109,8 @@ test('a node tells of one change with all parts, and replays it after a restart'
   )
   const changes = []
   node.subscribe((change) => change.parts && changes.push(change))
-  const [left, added] = [
-    { type: 'LEFT', id: issue.id },
-    { type: 'ADDED', issue },
-  ]
+  const left = { type: 'LEFT', id: issue.id }
+  const added = { type: 'ADDED', issue }
   assert.deepEqual(await node.room(web).perform('move', [issue.id, 'app'], anna), left)
   await programs.until(() => changes.length > 0)
   const parts = [

@@ -134,9 +134,12 @@ test('localeCompare orders generated Latin texts as Node does', () => {
   let state = 1
   const pick = (items) => items[(state = (state * 48_271) % 2_147_483_647) % items.length]
   for (let round = 0; round < 30_000; round++) {
-    const [alphabet, option] = [pick(alphabets), pick(options)]
+    const alphabet = pick(alphabets)
+    const option = pick(options)
     const textOf = () => Array.from({ length: pick([0, 1, 1, 2, 3]) }, () => pick(alphabet)).join('')
-    const [shared, one, other] = [textOf(), textOf(), textOf()]
+    const shared = textOf()
+    const one = textOf()
+    const other = textOf()
     assert.equal(
       compare(shared + one, shared + other, option) + 0,
       (shared + one).localeCompare(shared + other, 'en', option),

@@ -143,15 +143,15 @@ test('seeded work runs in order, and within the width of its queue', async () =>
   let seed = 3
   const draw = (below) => (seed = (seed * 48_271) % 2_147_483_647) % below
   const inTurn = turns(2)
-  const [running, asked, begun, widest] = [
-    [0, 0],
-    [[], []],
-    [[], []],
-    [0, 0],
-  ]
+  const running = [0, 0]
+  const asked = [[], []]
+  const begun = [[], []]
+  const widest = [0, 0]
   const all = []
   for (let nth = 0; nth < 300; nth++) {
-    const [key, ticks, fails] = [draw(2), draw(5), draw(4) === 0]
+    const key = draw(2)
+    const ticks = draw(5)
+    const fails = draw(4) === 0
     asked[key].push(nth)
     const work = async () => {
       begun[key].push(nth)

@@ -27,7 +27,8 @@ async function open(t, options = OPTIONS) {
 
 test('seeded writes keep addresses unique, and leave no room behind', async (t) => {
   const { site, records } = await open(t)
-  let [seed, model] = [7, new Map()]
+  let seed = 7
+  let model = new Map()
   const draw = (below) => (seed = (seed * 48_271) % 2_147_483_647) % below
   for (let round = 0; round < 60; round++) {
     const steps = Array.from({ length: 1 + draw(3) }, () => ({
@@ -86,7 +87,8 @@ test('concurrent writes take an address once, count exactly, and consume once', 
 
 test('a removed user takes more sessions along than one call reaches, and other sessions expire', async (t) => {
   const { site, records, create } = await open(t)
-  const [anna, ben] = [await create('a@example.com'), await create('b@example.com')]
+  const anna = await create('a@example.com')
+  const ben = await create('b@example.com')
   const signIn = ({ id }, nth) =>
     records.create({
       model: 'session',

@@ -46,7 +46,10 @@ export function reduce(state, action) {
 }`
 
 const MARKUP = '<img src=x>'
-const [TAB, NODES, ROOMS, GO] = ['[role=tab]', '#panel-nodes', '#panel-rooms', '#tour [data-key=go]']
+const TAB = '[role=tab]'
+const NODES = '#panel-nodes'
+const ROOMS = '#panel-rooms'
+const GO = '#tour [data-key=go]'
 
 let browser
 before(async () => (browser = await launchBrowser()))

@@ -31,7 +31,9 @@ export function reduce(state, { type, name, amount }) {
   else state.accounts[name].balance += amount
 }`
 
-const [ROW, ITEM, TAB] = ['.call', '#panel-state [role=treeitem]', '[role=tab]']
+const ROW = '.call'
+const ITEM = '#panel-state [role=treeitem]'
+const TAB = '[role=tab]'
 
 let browser
 before(async () => (browser = await launchBrowser()))
@@ -304,8 +306,10 @@ test('a person reads the tables with SQL', async (t) => {
 })
 
 test('the role read gets no arguments, edits or Perform', async (t) => {
-  const [reader, admin] = ['reader-0123456789abcdef', 'admin-0123456789abcdef']
-  const [listen, http] = [`127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`]
+  const reader = 'reader-0123456789abcdef'
+  const admin = 'admin-0123456789abcdef'
+  const listen = `127.0.0.1:${await freePort()}`
+  const http = `127.0.0.1:${await freePort()}`
   startProgram(t, { 'app.js': BANK, tokens: `read ${reader}\nadmin ${admin}\n` }, [
     'node',
     'app.js',

@@ -24,7 +24,8 @@ function directory(t) {
 
 /** A bucket in memory. It answers with the statuses in `errors` first, and closes the connection for 0. */
 async function bucket(t) {
-  const [objects, errors] = [new Map(), []]
+  const objects = new Map()
+  const errors = []
   const server = http
     .createServer(async (request, response) => {
       const refuse = (status, code) =>

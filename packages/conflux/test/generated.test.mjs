@@ -70,7 +70,8 @@ function compareRun(below, first, count, { onDraft, onPlain, period, snapshotPer
 /** Makes a few small changes, so that `changes.js` remembers them for a wide object and a long list. */
 function changeLittle({ object, list }, numbers) {
   for (const number of numbers) {
-    const [key, at] = [number % 3 === 0 ? `${number % 400}` : `k${number % 400}`, number % (list.length + 1)]
+    const key = number % 3 === 0 ? `${number % 400}` : `k${number % 400}`
+    const at = number % (list.length + 1)
     const changes = [
       () => {
         object[key] = { n: number }

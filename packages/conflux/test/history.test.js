@@ -153,7 +153,8 @@ test('a reducer that fails on a copy does not affect the node', async (t) => {
   const printed = t.mock.method(console, 'error', () => {})
   let forced
   const node = single({ check: false, reduce: (state, { by }) => till.reduce(state, { by: forced ?? by }) })
-  const [address, heard] = [await addressOf(node), []]
+  const address = await addressOf(node)
+  const heard = []
   node.subscribe(({ index }) => heard.push(index))
   for (const by of [5, -4, 2, 1, 1]) await node.perform('add', [by])
 

@@ -75,7 +75,8 @@ async function booked(name, container = v1) {
 }
 
 test('a rolling restart under load loses nothing, and a page of the old version shows the new state', async (t) => {
-  const [open, ids] = [onDisks('rolling', 3), ['a', 'b', 'c']]
+  const open = onDisks('rolling', 3)
+  const ids = ['a', 'b', 'c']
   const nodes = ids.map((id) => open(v1, id))
   const ports = await Promise.all(nodes.map(async (node) => (await node.listen()).port))
   // A restarted node refuses a retry whose first try was before the oldest request id in its snapshot: see decision 31.
@@ -86,7 +87,8 @@ test('a rolling restart under load loses nothing, and a page of the old version 
     { ...v1, timeout: 60_000, onError() {} },
   )
   const acknowledged = { first: 1 }
-  let [count, isLoading] = [0, true]
+  let count = 0
+  let isLoading = true
   t.after(() => store.close())
   const load = (async () => {
     // oxlint-disable-next-line no-unmodified-loop-condition
@@ -227,7 +229,9 @@ const adding = (step) => ({
 test('a node reopens a log in which a faulty leader has recorded other effects', async (t) => {
   t.mock.method(console, 'error', () => {})
   const open = onDisks('faulty leader', 3)
-  const [a, b, c] = [open(adding(1), 'a'), open(adding(1), 'b'), open(adding(2), 'c')]
+  const a = open(adding(1), 'a')
+  const b = open(adding(1), 'b')
+  const c = open(adding(2), 'c')
   await firstSnapshot(a, open.disk())
   await until(
     async () =>
@@ -272,7 +276,8 @@ test('wake performs a call that is overdue by the wall clock at once', async () 
 test('the client and the store need one request id for each concurrent call', async (t) => {
   const node = onDisks('numbered')({ ...adding(1), requestIdsMax: 5 })
   const url = `http://127.0.0.1:${(await node.listen()).port}`
-  const [client, store] = [(await import('../browser/client.js')).default(url), connect(url)]
+  const client = (await import('../browser/client.js')).default(url)
+  const store = connect(url)
   t.after(() => Promise.all([client.close(), store.close()]))
   await node.perform('add')
   assert.deepEqual([(await node.status()).formatLevel, await node.raiseFormatLevel()], [5, 5])
@@ -285,7 +290,8 @@ test('the client and the store need one request id for each concurrent call', as
 })
 
 test('a copied directory opens only with moved', async () => {
-  const [open, copy] = [await booked('original'), onDisks('copy')]
+  const open = await booked('original')
+  const copy = onDisks('copy')
   fs.cpSync(open.disk(), copy.disk(), { recursive: true })
   await assert.rejects(copy(v1).ready(), /pass moved: true/)
   const moved = copy({ ...v1, moved: true })
@@ -297,7 +303,8 @@ test('a copied directory opens only with moved', async () => {
 })
 
 test('a backup is restored, also by a later version', async () => {
-  const [node, backup] = [(await booked('backed up'))(v1), path.join(root, 'backup')]
+  const node = (await booked('backed up'))(v1)
+  const backup = path.join(root, 'backup')
   await node.linearizableState()
   assert.deepEqual(await node.backup(backup), { index: 3 })
   for (const [name, container, state] of [

@@ -59,7 +59,8 @@ test('a panic fails one call or request, and the node serves', async () => {
       ),
   }
   for (const [place, request] of Object.entries(requests)) {
-    const [before, expected] = [node.getState().n, planted(place)]
+    const before = node.getState().n
+    const expected = planted(place)
     await assert.rejects(request(), expected)
     await node.perform('add')
     assert.equal(node.getState().n, before + 1, place)

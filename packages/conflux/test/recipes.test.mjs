@@ -149,7 +149,8 @@ test('paging shows each message once, also beside new posts', async (t) => {
   const { programs, anna, ben } = await start(t, heading)
   const page = /```js\n(export function follow.*?)```/s.exec(manualPage('guide/recipes.md'))[1]
   const { follow } = await load(page)
-  let [posted, shown] = [0, []]
+  let posted = 0
+  let shown = []
   const post = (count) =>
     Promise.all(Array.from({ length: count }, () => anna.perform('post', [`${posted++}`])))
   await post(180)

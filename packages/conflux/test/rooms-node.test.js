@@ -115,7 +115,8 @@ test('rooms have their own states, views, timers and ends on every node', async 
 })
 
 test('wrong rooms and options are refused', async () => {
-  const [node, plain] = [single({ roomsMax: 1 }), single({ rooms: false, ended: undefined })]
+  const node = single({ roomsMax: 1 })
+  const plain = single({ rooms: false, ended: undefined })
   await assert.rejects(node.perform('add', [1]), { code: 'invalid', message: /has rooms, so name one/ })
   await assert.rejects(plain.perform('add', [1], { room: 'x' }), { code: 'invalid', message: /has no rooms/ })
   await assert.rejects(node.room('x').perform('add', [1], { room: 'y' }), /"room" is not an option/)
@@ -246,7 +247,8 @@ test('the outcome of a closed effect runs no method', () => {
 })
 
 test('a backup keeps rooms, and its effects wait until they are released', async () => {
-  const [node, backup] = [single({}), path.join(root, 'backup')]
+  const node = single({})
+  const backup = path.join(root, 'backup')
   for (const room of ['b', '10', '__proto__', '9']) await node.room(room).perform('add', [1])
   await node.room('b').perform('send', ['mail'])
   await node.backup(backup)
@@ -341,10 +343,8 @@ test('upgrades sort rooms into kinds, and migrate only a kind with a new version
 })
 
 test('a restore with changed kinds migrates them, or asks for their earlier code', async () => {
-  const [backup, previous] = [
-    path.join(root, 'kinds.backup'),
-    { rooms: { notes, table: { ...tables, version: 3 } } },
-  ]
+  const backup = path.join(root, 'kinds.backup')
+  const previous = { rooms: { notes, table: { ...tables, version: 3 } } }
   const first = opened({ ...previous, ...place('before restore'), timeout })
   await first.room('notes').perform('note', ['a'])
   await first.backup(backup)
@@ -394,7 +394,8 @@ test('the status and the metrics name the busiest room, method and view, and fai
     internal: { ...tables.internal, presence: ({ reject }) => reject('not now') },
     views: { slow: ({ state }) => state.n + burn() },
   })
-  const [room, operators] = ['a"} 1 \\', `http://127.0.0.1:${(await node.listen()).port}`]
+  const room = 'a"} 1 \\'
+  const operators = `http://127.0.0.1:${(await node.listen()).port}`
   await node.room(room).perform('work', [])
   assert.equal((await node.status()).presenceFailing, false)
   const { port } = await node.listenForUsers({ authenticate: (caller) => ({ caller }) })
@@ -415,7 +416,8 @@ test('the status and the metrics name the busiest room, method and view, and fai
     const metrics = await (await fetch(`${operators}/metrics`)).text()
     return samples.every((sample) => metrics.includes(`\n${sample}`))
   })
-  const [own, served] = [await node.status(), await (await fetch(`${operators}/status`)).json()]
+  const own = await node.status()
+  const served = await (await fetch(`${operators}/status`)).json()
   assert.deepEqual([own.presenceFailing, served.presence_failing], [true, true])
   for (const { rooms, methods, views } of [own.busiest, served.busiest]) {
     assert.deepEqual(

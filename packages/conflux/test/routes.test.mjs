@@ -33,10 +33,9 @@ function planOf(seed) {
     method === 'HEAD'
       ? null
       : pick(null, null, null, null, null, 'waiting', 'download', upload > 1 ? 'upload' : null)
-  const [status, failure] = [
-    pick(200, 200, 200, 201, 204, 304, 302, 401, 404, 503),
-    abort || method === 'HEAD' ? null : pick(null, null, null, pick(...Object.keys(server.FAILURES))),
-  ]
+  const status = pick(200, 200, 200, 201, 204, 304, 302, 401, 404, 503)
+  const failure =
+    abort || method === 'HEAD' ? null : pick(null, null, null, pick(...Object.keys(server.FAILURES)))
   const reads = abort
     ? 'all'
     : pick('all', 'all', 'none', 'a part', 'and cancels', upload <= 1000 ? 'afterwards' : 'none')

@@ -233,7 +233,8 @@ for (const [host, start] of Object.entries(HOSTS))
     })
 
     await t.test('effects publish, end, and are aborted at their timeout', async () => {
-      const [results, progress] = [anna.view('results'), ben.signals('progress')]
+      const results = anna.view('results')
+      const progress = ben.signals('progress')
       await anna.perform('ask', ['count', { to: 1000 }])
       await programs.until(() => progress.get()[0]?.value === 1000)
       assert.equal(progress.get()[0].caller, null)
@@ -256,7 +257,8 @@ for (const [host, start] of Object.entries(HOSTS))
       const eve = programs
         .connect(users, { token: tokenOf(claimsOf('eve')), onError: (error) => errors.push(error) })
         .room('r')
-      const [cursors, spied] = [ben.signals('cursor'), eve.signals('cursor')]
+      const cursors = ben.signals('cursor')
+      const spied = eve.signals('cursor')
       await assert.rejects(spied.ready(), { code: 'rejected' })
       await assert.rejects(ben.signals('typo').ready(), { reason: 'unknown_signal' })
       eve.signal('cursor', [1])

@@ -70,7 +70,8 @@ for (const [form, formOf] of Object.entries({
   describe(form, () => {
     test("the guide's selects show each user only the rows of their rooms", async (t) => {
       const site = await started(t, formOf, GUIDE)
-      const [anna, ben] = [site.room('web').as('anna'), site.room('web/secret').as('ben')]
+      const anna = site.room('web').as('anna')
+      const ben = site.room('web/secret').as('ben')
       for (const user of [anna, ben]) await user.perform('join')
       for (let nth = 1; nth <= 10; nth++)
         await anna.perform('add', [nth === 10 ? 'Crème in C++' : `Login page ${nth}`])
@@ -138,7 +139,8 @@ for (const [form, formOf] of Object.entries({
           'text',
         )
       for (let step = 0; step < 120; step++) {
-        const [name, position] = [pick('a', 'b', 'length'), pick(0, 1, 2, 100, 'key')]
+        const name = pick('a', 'b', 'length')
+        const position = pick(0, 1, 2, 100, 'key')
         const [method, ...args] = pick(
           ['set', ['lists', name], list()],
           ['set', ['lists', name, position], item()],
@@ -149,10 +151,10 @@ for (const [form, formOf] of Object.entries({
           ['remove', ['lists', pick(name, 'c')]],
         )
         await site.perform(method, args)
-        const [state, rows] = [
-          await site.state(),
-          await site.sql('select list, cast(position as text) as position, n, done, tags, value from items'),
-        ]
+        const state = await site.state()
+        const rows = await site.sql(
+          'select list, cast(position as text) as position, n, done, tags, value from items',
+        )
         assert.deepEqual(
           rows.map((row) => JSON.stringify(Object.values(row))).toSorted(),
           itemsOf(state),
@@ -266,7 +268,8 @@ for (const [form, formOf] of Object.entries({
 
 /** Starts a node with a data directory. `run` resolves with the exit status and the output of a command that asks it. */
 async function operated(t, files) {
-  const [programs, operator] = [new Programs(t, files), `127.0.0.1:${await freePort()}`]
+  const programs = new Programs(t, files)
+  const operator = `127.0.0.1:${await freePort()}`
   const node = await programs.node(['--guests', '--http', operator, '--data', 'data'])
   await programs.until(() =>
     fetch(`http://${operator}/readyz`).then(

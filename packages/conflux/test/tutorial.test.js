@@ -158,10 +158,8 @@ const callDirectly = (page, calls) =>
         ),
       ),
     )
-    const [outcomes, messages] = [
-      errors.map((error) => error?.code ?? 'accepted'),
-      errors.map((error) => error?.message),
-    ]
+    const outcomes = errors.map((error) => error?.code ?? 'accepted')
+    const messages = errors.map((error) => error?.message)
     return { outcomes, messages, seats: await show.view('seats', []).ready().finally(client.close) }
   }, calls)
 

@@ -79,12 +79,14 @@ test('the page books two seats, and a query finds them', async (t) => {
 
 for (const [name, startProxy] of Object.entries(PROXIES)) {
   test(`behind ${name}, a guest books and no page is blank during a rolling deploy`, async (t) => {
-    const [programs, free] = [new Programs(t, { 'app.js': blockOf(PAGE, 'js') }), new Set()]
+    const programs = new Programs(t, { 'app.js': blockOf(PAGE, 'js') })
+    const free = new Set()
     while (free.size < 7) free.add(await freePort())
     const [front, ...ports] = free
     const peers = IDS.map((id, i) => `${id}=127.0.0.1:${ports[3 + i]}`).join()
     async function deploy(i, build) {
-      const [www, script] = [`www-${i}`, `/assets/index-BxK3_aZ${build}.js`]
+      const www = `www-${i}`
+      const script = `/assets/index-BxK3_aZ${build}.js`
       fs.rmSync(path.join(programs.directory, www), { recursive: true, force: true })
       programs.write({ [`${www}/index.html`]: script, [www + script]: `// ${script}` })
       const flags = [
@@ -121,10 +123,8 @@ for (const [name, startProxy] of Object.entries(PROXIES)) {
       recipe.replace(/10\.0\.0\.(\d):3000/g, (_, host) => `127.0.0.1:${ports[host - 1]}`),
     )
 
-    const [origin, tls] = [
-      `https://127.0.0.1:${front}`,
-      { ca: programs.read('ca.pem'), servername: 'shop.example' },
-    ]
+    const origin = `https://127.0.0.1:${front}`
+    const tls = { ca: programs.read('ca.pem'), servername: 'shop.example' }
     /** Returns the body, or the status of an error. */
     async function get(target) {
       const [response] = await once(https.get(origin + target, { ...tls, agent: false }), 'response')

@@ -210,7 +210,9 @@ test('the previous edition keeps its views and internal methods until the upgrad
 
 test('listenForUsers refuses unknown and contradictory options', async () => {
   const node = single(seats)
-  const [guests, issuer, audience] = [true, LOGIN.url, 'shop']
+  const guests = true
+  const issuer = LOGIN.url
+  const audience = 'shop'
   for (const [options, why] of [
     [undefined, /needs a way to sign in/],
     [3000, /takes an object/],

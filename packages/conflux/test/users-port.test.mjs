@@ -79,15 +79,15 @@ const errorOf = (promise) =>
 
 describe("the users' port", { concurrency: 2 }, () => {
   test('a page that has not taken an update gets only the newest state after it', async (t) => {
-    const [programs, link] = [new Programs(t, { 'app.js': APP }), tapped()]
+    const programs = new Programs(t, { 'app.js': APP })
+    const link = tapped()
     const { users } = await programs.node(UNLIMITED)
-    const [slow, other] = [
-      programs.connect(users, { WebSocket: link.WebSocket }),
-      programs.connect(users).room('a'),
-    ]
+    const slow = programs.connect(users, { WebSocket: link.WebSocket })
+    const other = programs.connect(users).room('a')
     await slow.ready()
     link.isHeld = true
-    const [count, shown] = [slow.room('a').view('count'), []]
+    const count = slow.room('a').view('count')
+    const shown = []
     count.subscribe(() => shown.push(count.get()))
     await programs.until(() => link.count('update') === 1)
     for (let i = 0; i < 20; i++) await other.perform('add')
@@ -99,10 +99,8 @@ describe("the users' port", { concurrency: 2 }, () => {
 
   test('a large view arrives in confirmed parts, compressed if the page can read that', async (t) => {
     const programs = new Programs(t, { 'app.js': APP })
-    const [{ users }, text] = [
-      await programs.node(UNLIMITED),
-      `${randomBytes(20_000).toString('hex')}${'😀"é'.repeat(2000)}`,
-    ]
+    const { users } = await programs.node(UNLIMITED)
+    const text = `${randomBytes(20_000).toString('hex')}${'😀"é'.repeat(2000)}`
     await programs.connect(users).room('a').perform('add', [text])
     for (const [type, link] of [
       ['binary', tapped()],
@@ -152,7 +150,8 @@ describe("the users' port", { concurrency: 2 }, () => {
 
   for (const audit of [[], ['--audit']]) {
     test(`each kind of failure has a reason that reveals no secret ${audit}`, async (t) => {
-      const [programs, link] = [new Programs(t, { 'app.js': APP }), tapped()]
+      const programs = new Programs(t, { 'app.js': APP })
+      const link = tapped()
       const { users } = await programs.node([
         ...UNLIMITED,
         '--rooms-max',
@@ -234,7 +233,8 @@ describe("the users' port", { concurrency: 2 }, () => {
   })
 
   test('inside Node, errors are revealed only on request', async (t) => {
-    const [programs, [node]] = [new Programs(t), cluster(NATIVE, ['a'])]
+    const programs = new Programs(t)
+    const [node] = cluster(NATIVE, ['a'])
     for (const revealErrors of [false, true]) {
       const client = programs.connect(
         `http://127.0.0.1:${(await node.listenForUsers({ guests: true, revealErrors })).port}`,
@@ -307,8 +307,10 @@ describe("the users' port", { concurrency: 2 }, () => {
       cert: programs.read('mail.invalid.pem'),
       key: programs.read('mail.invalid-key.pem'),
     })
-    const [port, proxy] = [await programs.listen(receiver), http.createServer()]
-    const [tunnel, received] = [once(proxy, 'connect'), once(receiver, 'request')]
+    const port = await programs.listen(receiver)
+    const proxy = http.createServer()
+    const tunnel = once(proxy, 'connect')
+    const received = once(receiver, 'request')
     proxy.on('connect', (_, socket) => {
       socket.on('error', () => {}).write('HTTP/1.1 200 OK\r\n\r\n')
       socket.pipe(net.connect(port, '127.0.0.1').on('error', () => {})).pipe(socket)

@@ -129,7 +129,8 @@ async function signIn(programs, address, token) {
 
 test("each provider's line admits its tokens, and not those of another application", async (t) => {
   assert.deepEqual([...LINES.keys()], Object.keys(PROVIDERS))
-  const [programs, documents] = [new Programs(t), new Map()]
+  const programs = new Programs(t)
+  const documents = new Map()
   const origin = `http://127.0.0.1:${await programs.listen(
     http.createServer(({ url }, response) => {
       response

@@ -266,7 +266,8 @@ test('reconnects back off, and an outage is reported once', async (t) => {
 
 test('all views change before any listener runs or any call settles', async (t) => {
   const { client, errors, accept } = scripted(t)
-  const [one, other] = [client.view('one'), client.view('other')]
+  const one = client.view('one')
+  const other = client.view('other')
   const socket = await accept()
   /** @type {unknown[]} */
   const seen = []
@@ -379,7 +380,8 @@ test('a refused view has no value, and may get one later', async (t) => {
 test('equal views share an id until the last one closes', async (t) => {
   const { client, accept } = scripted(t)
   const socket = await accept()
-  const [one, other] = [client.view('list', [{ a: 1 }]), client.view('list', [{ a: 1 }])]
+  const one = client.view('list', [{ a: 1 }])
+  const other = client.view('list', [{ a: 1 }])
   const waiting = outcomeOf(one.ready())
   one.close()
   one.close()
@@ -896,7 +898,9 @@ test('views are offline while an update takes long, and its socket stays', async
   let now = Date.now()
   t.mock.method(Date, 'now', () => now)
   const { client, accept, pass } = scripted(t)
-  const [small, large, socket] = [client.view('small'), client.view('large'), await accept()]
+  const small = client.view('small')
+  const large = client.view('large')
+  const socket = await accept()
   socket.update({ views: [{ id: 1, value: 1 }] })
   const statuses = []
   for (const text of JSON.stringify({ type: 'update', views: [{ id: 2, value: 2 }] })) {

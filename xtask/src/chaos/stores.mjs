@@ -58,7 +58,10 @@ async function run(caller) {
   }
 
   const store = await start()
-  let [shownCount, lastIndex, lastEdition, number] = [0, 0, 0, 0]
+  let shownCount = 0
+  let lastIndex = 0
+  let lastEdition = 0
+  let number = 0
   const broken = (/** @type {string} */ what) => report({ broken: `store ${caller} ${what}` })
 
   store.subscribe(() => {

@@ -73,13 +73,16 @@ async function run(page) {
   // The client may be in a long pause between attempts when the cluster has healed.
   ending.signal.addEventListener('abort', () => client.status() === 'ready' || client.reconnect())
 
-  const [tail, mine] = [client.view('tail'), client.view('mine')]
+  const tail = client.view('tail')
+  const mine = client.view('mine')
   /** Returns the index of the state that each view shows. */
   const indexes = () => [
     tail.get() ? tail.get().dropped + tail.get().entries.length : 0,
     mine.get()?.place ?? 0,
   ]
-  let [shownCount, lastShown, number] = [0, '', 0]
+  let shownCount = 0
+  let lastShown = ''
+  let number = 0
 
   function onChange() {
     const error = tail.error() ?? mine.error()

@@ -44,7 +44,8 @@ impl From<&Downloads> for Counts {
 impl Counts {
     /// The sum of several packages.
     pub(super) fn of_all<'a>(state: &State, names: impl Iterator<Item = &'a str>) -> Counts {
-        let (mut known, mut missing) = (Vec::new(), 0);
+        let mut known = Vec::new();
+        let mut missing = 0;
         for name in names {
             match downloads(state, name) {
                 Some(counted) => known.push(counted),

@@ -39,7 +39,8 @@ struct Atom<'a> {
 
 /// `GET /popular.atom`, `/newest.json`, `/random.atom` and so on.
 pub(super) fn named_feed(app: &Arc<App>, headers: &HeaderMap, (name, kind): (&str, &str)) -> Response {
-    let (known, state) = (app.known(), app.node.state());
+    let known = app.known();
+    let state = app.node.state();
     let (title, packages) = match name {
         "popular" => ("Popular packages", known.popular.clone()),
         "newest" => ("New versions of packages", known.newest.clone()),

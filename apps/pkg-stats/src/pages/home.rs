@@ -27,7 +27,8 @@ struct Home {
 
 /// `GET /`.
 pub(super) async fn home(State(app): State<Arc<App>>, headers: HeaderMap) -> Response {
-    let (known, state) = (app.known(), app.node.state());
+    let known = app.known();
+    let state = app.node.state();
     let rows = |summaries: &[Summary]| summaries.iter().map(|summary| Row::new(&state, summary)).collect();
     let random = known.names.choose(&mut rand::rng()).and_then(|name| package(&state, name));
     let home = Home {
@@ -57,7 +58,9 @@ struct About<'a> {
 
 /// `GET /about`.
 pub(super) async fn about(State(app): State<Arc<App>>, headers: HeaderMap) -> Response {
-    let (known, state, now) = (app.known(), app.node.state(), app.fetcher.now());
+    let known = app.known();
+    let state = app.node.state();
+    let now = app.fetcher.now();
     let (views, searches) = state.views.totals(now.day());
     let about = About {
         query: "",

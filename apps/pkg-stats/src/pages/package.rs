@@ -131,8 +131,8 @@ pub(super) async fn page(app: &Arc<App>, headers: &HeaderMap, name: &str) -> Res
         Some((entry, Found::Package(package))) => {
             app.counter.view(name);
             let is_watched = own_list(headers).is_some_and(|list| state.lists.get(&list).iter().any(|it| it == name));
-            let (variant, stamp) =
-                (format!("{} {is_watched}", address(name)), state.cache.stamp(&keys) ^ u64::from(is_watched));
+            let variant = format!("{} {is_watched}", address(name));
+            let stamp = state.cache.stamp(&keys) ^ u64::from(is_watched);
             app.cache
                 .answer(headers, variant, stamp, || rendered(&PackagePage::new(&state, package, entry, is_watched)))
         }

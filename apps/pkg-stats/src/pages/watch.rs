@@ -155,7 +155,8 @@ pub(super) async fn list(State(app): State<Arc<App>>, headers: HeaderMap, Path(p
     }
     let state = app.node.state();
     if state.lists.is_unused_today(list, app.fetcher.now().day()) {
-        let (node, list) = (app.node.clone(), list.to_owned());
+        let node = app.node.clone();
+        let list = list.to_owned();
         tokio::spawn(async move { node.perform(Method::Use(list)).await });
     }
     let watched = state.lists.get(list);

@@ -97,7 +97,8 @@ impl<'a> Written<'a> {
 
 /// Returns whether so many tags are unclosed that parsing would be slow.
 pub(super) fn is_overgrown<'a>(events: impl Iterator<Item = &'a Event<'a>>) -> bool {
-    let (mut opened, mut closed) = (0, 0);
+    let mut opened = 0;
+    let mut closed = 0;
     for event in events {
         let (Event::Html(text) | Event::InlineHtml(text)) = event else { continue };
         for markup in Markup::of(text) {

@@ -152,7 +152,9 @@ impl Registry {
 
     /// Fetches the packages of a maintainer.
     pub(crate) async fn user(&self, name: &str) -> Result<Results, Trouble> {
-        let (mut all, mut read, mut names) = (Results::default(), 0, HashSet::new());
+        let mut all = Results::default();
+        let mut read = 0;
+        let mut names = HashSet::new();
         loop {
             let more = self.search(&format!("maintainer:{name}"), read).await?;
             read += u32::try_from(more.packages.len()).unwrap_or(u32::MAX);

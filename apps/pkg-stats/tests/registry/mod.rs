@@ -182,7 +182,8 @@ impl Registry {
             .map(|(name, value)| (name, value.replace("%20", " ").replace("%3A", ":").replace("%40", "@")))
             .collect();
         let number = |name: &str| asked.get(name).and_then(|text| text.parse::<usize>().ok());
-        let (size, from) = (number("size").unwrap_or(20), number("from").unwrap_or(0));
+        let size = number("size").unwrap_or(20);
+        let from = number("from").unwrap_or(0);
         if size > 250 {
             return json_of(StatusCode::BAD_REQUEST, &json!({"error": "size must be at most 250"}));
         }
@@ -250,7 +251,8 @@ fn range_of(name: &str) -> Value {
 /// The date of a day counted from 1970, by Howard Hinnant's algorithm.
 fn date_of(day: u64) -> String {
     let day = day + 719_468;
-    let (era, of_era) = (day / 146_097, day % 146_097);
+    let era = day / 146_097;
+    let of_era = day % 146_097;
     let year = (of_era - of_era / 1_460 + of_era / 36_524 - of_era / 146_096) / 365;
     let of_year = of_era - (365 * year + year / 4 - year / 100);
     let shifted = (5 * of_year + 2) / 153;

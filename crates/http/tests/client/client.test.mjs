@@ -194,7 +194,8 @@ test('an invalid perform fails with a reason', async () => {
 
 test('a subscriber receives new actions in order until it unsubscribes', async () => {
   const client = connect()
-  const [first, second] = [new Heard(), new Heard()]
+  const first = new Heard()
+  const second = new Heard()
   const unsubscribe = client.subscribe(first.hear)
   client.subscribe(second.hear)
   const words = Array.from({ length: 50 }, (_, n) => `heard ${n}`)
@@ -434,7 +435,8 @@ test('a committed outcome overrides answers from other nodes', async () => {
     [401, 'unauthorized'],
     [422, 'bad_body'],
   ]) {
-    const [behind, other] = [await scripted(() => NOT_VISIBLE), await scripted(() => [status, refusal(code)])]
+    const behind = await scripted(() => NOT_VISIBLE)
+    const other = await scripted(() => [status, refusal(code)])
     await assert.rejects(
       connect([behind.url, other.url]).perform('pay', [1], 1500),
       { code: 'not_visible' },

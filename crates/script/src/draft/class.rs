@@ -129,7 +129,9 @@ unsafe extern "C" fn get_own_property(
     // SAFETY: the arguments are valid during the call. The engine takes ownership of the values written to `found`.
     unsafe {
         exotic(context, Callback::Get, |engine| {
-            let (object, view, name) = (engine.hold(object), view_of(object), engine.atom(name));
+            let view = view_of(object);
+            let object = engine.hold(object);
+            let name = engine.atom(name);
             if found.is_null() {
                 return answer(view.has(engine, &name));
             }

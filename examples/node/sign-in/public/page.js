@@ -84,8 +84,12 @@ function heldSeats() {
 
 function show() {
   showConnection()
-  /** @type {[Rows | undefined, Mine | undefined, Booking[] | undefined]} */
-  const [rows, own, bookings] = [seats.get(), mine.get(), all.get()]
+  /** @type {Rows | undefined} */
+  const rows = seats.get()
+  /** @type {Mine | undefined} */
+  const own = mine.get()
+  /** @type {Booking[] | undefined} */
+  const bookings = all.get()
   element('#all').hidden = !bookings
   showBookings(element('#all'), bookings ?? [], 'No seat is taken.')
   if (!rows || !own) return

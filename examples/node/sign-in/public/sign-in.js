@@ -13,7 +13,8 @@ let renewal = null
 /** Leaves for the provider, which returns to this page with a code. */
 export async function signIn() {
   const { authorization_endpoint } = await discover()
-  const [state, verifier] = [randomText(), randomText()]
+  const state = randomText()
+  const verifier = randomText()
   sessionStorage.setItem('attempt', JSON.stringify({ state, verifier }))
   const challenge = base64url(await crypto.subtle.digest('SHA-256', new TextEncoder().encode(verifier)))
   leaveFor(authorization_endpoint, {
@@ -87,7 +88,9 @@ async function requestTokens(grant) {
     method: 'POST',
     body: new URLSearchParams({ ...grant, client_id: clientId }),
   })
-  const [old, now, lifeMs] = [stored('session'), Date.now(), tokens.expires_in * 1000]
+  const old = stored('session')
+  const now = Date.now()
+  const lifeMs = tokens.expires_in * 1000
   /** @type {Session} */
   const session = {
     access: tokens.access_token,

@@ -20,7 +20,9 @@ import { AUDIENCE, startProvider } from '../dev/provider.js'
 /** @typedef {import('node:test').TestContext} TestContext */
 
 const PATIENCE_MS = 30_000
-const [ANNA, BEN, OLGA] = ['Anna Berg', 'Ben Okafor', 'Olga Marin (administrator)']
+const ANNA = 'Anna Berg'
+const BEN = 'Ben Okafor'
+const OLGA = 'Olga Marin (administrator)'
 
 const port = await freePort()
 const operatorPort = await freePort()

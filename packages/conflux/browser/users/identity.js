@@ -120,7 +120,8 @@ export class Identity {
 export function compare(one, other) {
   if (one === other) return 'same'
   if (typeof one !== 'string' || other === null) return 'other'
-  const [subject, otherSubject] = [subjectOf(one), subjectOf(other)]
+  const subject = subjectOf(one)
+  const otherSubject = subjectOf(other)
   if (subject === null || otherSubject === null) return 'unknown'
   return subject === otherSubject ? 'same' : 'other'
 }

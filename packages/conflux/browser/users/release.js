@@ -17,7 +17,9 @@ export class Release {
 
   /** Takes in a node's release, and returns whether `isOutdated` has changed. @param {string} release */
   update(release) {
-    const [container, build, was] = [release.slice(0, 8), release.slice(8), this.isOutdated]
+    const container = release.slice(0, 8)
+    const build = release.slice(8)
+    const was = this.isOutdated
     const isOtherBuild = build !== NO_BUILD && build !== (this.#build ??= build)
     this.isOutdated = container !== (this.#container ??= container) || isOtherBuild
     return this.isOutdated !== was

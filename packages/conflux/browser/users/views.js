@@ -165,7 +165,9 @@ export class Views {
   /** Sends all changes now, even without credit. */
   #flush() {
     if (!this.#isLive || this.#closed.length + this.#unsent.size === 0) return
-    const [closed, opened] = [this.#closed.splice(0), /** @type {Opening[]} */ ([])]
+    const closed = this.#closed.splice(0)
+    /** @type {Opening[]} */
+    const opened = []
     let hasChanged = false
     for (const view of this.#unsent) {
       if (view.handles === 0) continue
@@ -199,19 +201,15 @@ export class Views {
     const unanswered = this.#unanswered
     // The node may close that view before it has run.
     if (closed.includes(unanswered.id)) unanswered.bytes = 0
-    const [changes, bytesMax] = [
-      [...closed, ...opened],
-      this.#connection.limits.messageBytes - ENVELOPE_BYTES,
-    ]
+    const changes = [...closed, ...opened]
+    const bytesMax = this.#connection.limits.messageBytes - ENVELOPE_BYTES
     const sizes = changes.map((change) => bytesOf(JSON.stringify(change)) + 1)
     for (let start = 0, end = 0; start < changes.length; start = end) {
       let bytes = sizes[end++]
       while (end < changes.length && bytes + sizes[end] <= bytesMax) bytes += sizes[end++]
       const some = changes.slice(start, end)
-      const [close, open] = [
-        some.filter((it) => typeof it === 'number'),
-        some.filter((it) => typeof it === 'object'),
-      ]
+      const close = some.filter((it) => typeof it === 'number')
+      const open = some.filter((it) => typeof it === 'object')
       this.#send({ type: 'views', close, open }, 1 + Math.floor(bytes / MESSAGE_BYTES))
       if (open.length > 0)
         Object.assign(unanswered, { bytes: unanswered.bytes + bytes, id: open[open.length - 1].id })

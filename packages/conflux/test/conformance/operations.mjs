@@ -5,7 +5,8 @@
 // scalars or small collections of scalars, so no program makes a cycle or an unbounded state.
 
 /** The largest size of an outer collection, unless a call gives another, and of a nested one. */
-const [OUTER_MAX, NESTED_MAX] = [6000, 40]
+const OUTER_MAX = 6000
+const NESTED_MAX = 40
 
 /** Sizes of bulk operations, around the thresholds of `crates/script/src/tree`. */
 const COUNTS = [
@@ -249,7 +250,9 @@ function decode(s, held, sizeMax, [kind, target, high, low, size, variant]) {
     [Math.min(low % 70, length), Math.max(length - (low % 70), 0), number % (length + 1)][(high >> 5) % 3]
   const part = (outer) => (Array.isArray(outer) ? within(outer) : keyOf(low % 40))
 
-  let [place, other, destination] = [placeOf(target), valueAt(placeOf(target >> 2)), placeOf(target >> 4)]
+  let place = placeOf(target)
+  let other = valueAt(placeOf(target >> 2))
+  let destination = placeOf(target >> 4)
   const outer = valueAt(placeOf(target, Boolean(target & 4)))
   const nested = target >> 6 === 3 ? outer[part(outer)] : undefined
   const isNested = isCollection(nested) && Array.isArray(nested) === isList

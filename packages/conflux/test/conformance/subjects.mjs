@@ -135,7 +135,8 @@ export async function script(file, flags, command, data) {
 /** A script that takes a snapshot and restarts before every 25th call. */
 export async function restarting(_, file) {
   const open = () => script(file, undefined, undefined, `${file}.data-restarting`)
-  let [node, calls] = [await open(), 0]
+  let node = await open()
+  let calls = 0
   async function perform(method, args) {
     if ((calls += 1) % 25 === 0) {
       const answer = await fetch(`${node.url}/snapshot`, {

@@ -203,7 +203,8 @@ export async function conformUsers({
       subject: value ?? assert.ifError(reason),
       receiver: receivers[nth],
     }))
-    const [container, references] = [containerOf(file), []]
+    const container = containerOf(file)
+    const references = []
     for (const step of stepsOf(container)) {
       const results = await Promise.all(
         subjects.map(async (one) =>

@@ -93,7 +93,8 @@ async function until(condition) {
 export async function fetch(request, { address }) {
   const url = new URL(request.url)
   if (url.pathname === '/api/record') {
-    const [id, isAborted] = [url.searchParams.get('id'), url.searchParams.has('aborted')]
+    const id = url.searchParams.get('id')
+    const isAborted = url.searchParams.has('aborted')
     await until(() => records.get(id)?.body !== undefined && (!isAborted || records.get(id).signal.aborted))
     await records.get(id).ended
     return Response.json({ ...records.get(id), signal: records.get(id).signal.aborted, ended: undefined })

@@ -7,7 +7,8 @@ const HOSTS = ['a', 'b']
 const STEPS = 120
 
 /** The client needs this long to notice a sleep, and to give up on a token function after `reconnect`. */
-const [WAKE_MS, RECONNECT_MS] = [2000, 100]
+const WAKE_MS = 2000
+const RECONNECT_MS = 100
 
 /** A ping's interval, the silence that ends a socket, the longest latency, and a sleep that is too short to notice. */
 const AGE_MS_MAX = 5000 + 15_000 + 2000 + 15_000

@@ -7,7 +7,9 @@ import { count, counts, expectEqual, fail, shown } from './report.mjs'
 
 const pages = await Promise.all(range(6).map(() => openPage()))
 let payments = new Outcomes()
-let [number, firstGroup, nextGroup] = [0, 0, 0]
+let number = 0
+let firstGroup = 0
+let nextGroup = 0
 
 /** @param {number[]} amounts */
 const sum = (amounts) => amounts.reduce((total, amount) => total + amount, 0)
@@ -27,10 +29,8 @@ function follow() {
         fail(`a view shows half of a payment: ${shown(view.get())}`)
       count('updates added up')
     })
-    const [group, select] = [
-      firstGroup + nth,
-      nth % 2 === 0 ? client.view('books', [], { room: `${firstGroup + nth}-0` }) : null,
-    ]
+    const group = firstGroup + nth
+    const select = nth % 2 === 0 ? client.view('books', [], { room: `${firstGroup + nth}-0` }) : null
     for (const open of select ? [view, select] : []) {
       open.subscribe(() => {
         if (view.status() !== 'ready' || select.status() !== 'ready') return
@@ -70,7 +70,8 @@ export const sizeOf = (rooms) => Object.keys(rooms).length
 /** @param {number} size */
 export const grow = (size) =>
   forEach(range(Math.ceil(size / 4)), () => {
-    const [group, old] = [nextGroup++, firstGroup + Math.floor(Math.random() * (nextGroup - firstGroup))]
+    const group = nextGroup++
+    const old = firstGroup + Math.floor(Math.random() * (nextGroup - firstGroup))
     return Promise.all([
       pay(group, 0, [1, 2, 3]),
       pay(old, number % 4, [(number + 1) % 4]),
@@ -137,7 +138,8 @@ export const healed = () =>
 
 /** Pays a room until it is full, and adds up its group at each of the last indexes. */
 export async function atPeak() {
-  const [full, refusals] = [`${firstGroup}-1`, counts.room_full ?? 0]
+  const full = `${firstGroup}-1`
+  const refusals = counts.room_full ?? 0
   await until('a full room has failed a call', async () => {
     await operate('fill', [200_000], full)
     await pay(firstGroup, 0, [2, 1])

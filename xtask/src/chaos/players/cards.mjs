@@ -20,7 +20,8 @@ const receiver = await receive(() => 204)
 const pages = await Promise.all(range(6).map(() => openPage()))
 pages[0].client.view('lobby', [], { room: LOBBY })
 let seats = new Outcomes()
-let [number, begun] = [0, performance.now()]
+let number = 0
+let begun = performance.now()
 
 export const method = 'sit'
 
@@ -30,7 +31,8 @@ export const sizeOf = (rooms) => Object.keys(rooms).length
 /** @param {number} tables */
 export const grow = (tables) =>
   forEach(range(tables), () => {
-    const [page, room] = [pages[(number += 1) % pages.length], `${PREFIX}table-${number}`]
+    const page = pages[(number += 1) % pages.length]
+    const room = `${PREFIX}table-${number}`
     return seats.add(`${room} ${page.caller}`, page.perform('sit', [`Player ${number % pages.length}`], room))
   })
 

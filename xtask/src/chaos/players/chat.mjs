@@ -22,7 +22,8 @@ const QUIET_MEDIAN_MAX_MS = 2000
 /** The texts of a round contain its marker. They are erased when the round ends. @param {number} round */
 const markerOf = (round) => `secret of round ${round}.`
 
-let [round, number] = [1, 0]
+let round = 1
+let number = 0
 let posts = new Outcomes()
 /** The users of this round. @type {Map<number, Promise<import('./cluster.mjs').Page>>} */
 const owners = new Map()
@@ -50,7 +51,8 @@ const percentile = (part) =>
 async function postQuietly() {
   // oxlint-disable-next-line no-unmodified-loop-condition
   while (!isEnding) {
-    const [text, begun] = [`quiet ${quietTimes.length}`, performance.now()]
+    const text = `quiet ${quietTimes.length}`
+    const begun = performance.now()
     await quietPosts.add(text, quiet.perform('post', [CHANNEL, text], QUIET_ROOM))
     quietTimes.push(performance.now() - begun)
     await sleep(200)
@@ -92,11 +94,9 @@ export const grow = (length) =>
     const user = Math.floor(nth / WORKSPACES_OF_USER)
     const owner = owners.get(user) ?? openPage(`user-${round}-${user}`)
     owners.set(user, owner)
-    const [page, room, text] = [
-      await owner,
-      `workspace/w${nth}`,
-      `${nth % ASKS_EVERY === 0 ? '@bot ' : ''}${markerOf(round)} ${nth}`,
-    ]
+    const page = await owner
+    const room = `workspace/w${nth}`
+    const text = `${nth % ASKS_EVERY === 0 ? '@bot ' : ''}${markerOf(round)} ${nth}`
     await page.perform('create', [`Team ${nth}`], room)
     await posts.add(`${room} ${text}`, page.perform('post', [CHANNEL, text], room))
   })

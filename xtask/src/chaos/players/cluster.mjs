@@ -178,7 +178,8 @@ export async function openPage(user) {
     caller: /** @type {string} */ (client.caller),
     /** @param {string} method @param {unknown[]} args @param {string} [room] @param {string} [reason] one for which it may fail */
     async perform(method, args, room, reason) {
-      const [isDurable, begun] = [durability(), performance.now()]
+      const isDurable = durability()
+      const begun = performance.now()
       const error = await client.perform(method, args, { room }).catch((/** @type {any} */ thrown) => thrown)
       if (error === undefined) return counted('kept', isDurable)
       if (reason !== undefined && error.reason === reason) count(reason)

@@ -16,7 +16,9 @@ export async function receive(statusOf) {
   /** The effects by id. `status` is the final answer, once it was given. @type {Map<string, { key: string, data: any, status?: number }>} */
   const effects = new Map()
   const keys = new Set()
-  let [opened, open] = [Promise.resolve(), () => {}]
+  let opened = Promise.resolve()
+  /** @type {(() => void) | undefined} */
+  let open
 
   const server = createServer(async (request, response) => {
     // The leader may die while it sends.
@@ -56,6 +58,6 @@ export async function receive(statusOf) {
         open = resolve
       })
     },
-    release: () => open(),
+    release: () => open?.(),
   }
 }

@@ -22,7 +22,9 @@ export const sizeOf = (rooms) => Object.keys(rooms).length
 /** @param {number} count */
 export const grow = (count) =>
   forEach(range(count), () => {
-    const [page, room, text] = [pages[(number += 1) % pages.length], `room-${number}`, `hello ${number} 👋`]
+    const page = pages[(number += 1) % pages.length]
+    const room = `room-${number}`
+    const text = `hello ${number} 👋`
     return messages.add(`${room} ${page.caller} ${text}`, page.perform('say', [text], room))
   })
 

@@ -83,7 +83,8 @@ impl Figures {
         }
         say!("{:<36}  {:>10}", "memory copied per second", memory(Some(limits.copied_per_second())))?;
         let each = |times: &Histogram<u64>| format!("{} ns", times.value_at_quantile(0.5) / Baselines::TIMES);
-        let [encode, decode] = [each(&limits.encode), each(&limits.decode)];
+        let encode = each(&limits.encode);
+        let decode = each(&limits.decode);
         say!("{:<36}  {encode:>10}  {decode:>10}", "method encode, decode")?;
         let Some(row) = self.rows.iter().find(|row| row.callers == 1) else { return Ok(()) };
         let [p50, ..] = quantiles(&row.latency);

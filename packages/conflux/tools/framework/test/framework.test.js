@@ -47,7 +47,8 @@ test('React Router renders, streams, hydrates and posts through a node', async (
     args: ['--disable-background-networking', ...(process.getuid?.() === 0 ? ['--no-sandbox'] : [])],
   })
   t.after(() => browser.close())
-  const [page, errors] = [await browser.newPage(), []]
+  const page = await browser.newPage()
+  const errors = []
   page.on('pageerror', (error) => errors.push(error.message))
   await page.goto(url)
   await (await page.waitForSelector('button:enabled')).click()

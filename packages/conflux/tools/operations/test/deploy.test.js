@@ -219,7 +219,8 @@ step('a lost machine is replaced', async () => {
 })
 
 step('a restore beside the running application is refused', async () => {
-  const [settings, spare] = [read('deploy.json'), await createMachine()]
+  const settings = read('deploy.json')
+  const spare = await createMachine()
   write('deploy.json', JSON.stringify({ ...JSON.parse(settings), machines: { a: spare.ssh } }))
   assert.match(
     await whileUsed(machines[0], () => deploy(1, 'restore')),

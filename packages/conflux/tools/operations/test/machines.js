@@ -67,7 +67,8 @@ let created = 0
 /** Boots a new machine, and waits for its sshd. */
 export async function createMachine() {
   created += 1
-  const [name, address] = [`m${created}`, `10.77.0.${created}`]
+  const name = `m${created}`
+  const address = `10.77.0.${created}`
   const layer = path.join(layers, name)
   shell(`
     mkdir ${layer}; ip netns add ${name}; ip link add ${name} type veth peer name eth0 netns ${name}; ip link set ${name} master hub up

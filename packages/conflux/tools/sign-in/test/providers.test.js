@@ -21,7 +21,8 @@ async function serve(t, handlerAt) {
   const server = createServer().listen(0, '127.0.0.1')
   await once(server, 'listening')
   t.after(() => server.close().closeAllConnections())
-  const [origin, cookies] = [`http://127.0.0.1:${server.address().port}`, new Map()]
+  const origin = `http://127.0.0.1:${server.address().port}`
+  const cookies = new Map()
   server.on('request', handlerAt(origin))
   return [
     origin,
@@ -93,7 +94,8 @@ test('a user of oidc-provider signs in', async (t) => {
   )
   const follow = async (path, form) =>
     (await ask(path, form && new URLSearchParams(form))).headers.get('location')
-  const [client, verifier] = [{ client_id: 'shop', redirect_uri: `${origin}/callback` }, secret()]
+  const client = { client_id: 'shop', redirect_uri: `${origin}/callback` }
+  const verifier = secret()
   const challenge = {
     code_challenge: createHash('sha256').update(verifier).digest('base64url'),
     code_challenge_method: 'S256',
