@@ -47,7 +47,7 @@ const SHOWN: [(&str, &str); 7] = [
     ("docs/how-it-works.md", "examples/words/input.lines"),
     ("docs/how-it-works.md", "examples/words/output.expected"),
     ("docs/guide/scripts.md", "examples/conflux-2016/app.js"),
-    ("docs/guide/scripts.md", "examples/time/lock.js"),
+    ("docs/guide/scripts.md", "examples/lease/app.js"),
 ];
 
 /// The file that includes the pages as doctests.

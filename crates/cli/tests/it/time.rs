@@ -6,7 +6,7 @@ use crate::common::{Node, within};
 
 #[test]
 fn reminders_fire_on_time() {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/time/reminders.js");
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/alarms/app.js");
     let node = Node::start(script.to_str().expect("it is text"), &[]);
     for (method, text, when) in
         [("remind", "\"later\"", "3600000"), ("daily", "\"stand-up\"", "9"), ("remind", "\"tea\"", "50")]
@@ -36,7 +36,7 @@ fn reminders_fire_on_time() {
 
 #[test]
 fn a_lock_passes_on_when_its_lease_ends() {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/time/lock.js");
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/lease/app.js");
     let node = Node::start(script.to_str().expect("it is text"), &[]);
     for (owner, ms) in [("\"ann\"", "3600000"), ("\"bob\"", "50"), ("\"cy\"", "3600000")] {
         node.ask(&["perform", "acquire", owner, ms, "--timeout", "10s"]).ended_with(0);
