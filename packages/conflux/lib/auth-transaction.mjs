@@ -82,6 +82,7 @@ export class Transaction {
       this.isOver = true
     })
     for (const writes of this.#steps()) {
+      await giveWay()
       await this.#site.operator.room(this.#site.kind).perform('write', [writes])
       this.#hasCommittedStep = true
     }

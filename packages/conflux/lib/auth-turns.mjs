@@ -48,8 +48,9 @@ export const clientNetwork = new AsyncLocalStorage()
 /** A client that has more requests running is *busy*. */
 const BUSY_ABOVE = 8
 
-/** A busy client pauses this long before a read, which is the time of about two requests. */
-const GIVE_WAY_MS = 40
+/** A busy client pauses for at most this long before a step, and looks at this interval whether it may continue. */
+const GIVE_WAY_MS_MAX = 100
+const GIVE_WAY_STEP_MS = 5
 
 /** The number of running requests of each network that has any. @type {Map<string, number>} */
 const requestCounts = new Map()
@@ -61,9 +62,11 @@ export async function asClient(network, request) {
   const count = (requestCounts.get(network) ?? 0) + 1
   requestCounts.set(network, count)
   try {
-    // A burst of requests would otherwise occupy the thread until all of them have started.
-    if (count > BUSY_ABOVE) await inTurnOfStarts(network, nextIteration)
-    return await clientNetwork.run(network, request)
+    return await clientNetwork.run(network, async () => {
+      // A burst of requests would otherwise occupy the thread until all of them have started.
+      if (count > BUSY_ABOVE) await inTurnOfStarts(network, () => nextIteration().then(giveWay))
+      return request()
+    })
   } finally {
     const left = Number(requestCounts.get(network)) - 1
     if (left > 0) requestCounts.set(network, left)
@@ -72,15 +75,21 @@ export async function asClient(network, request) {
 }
 
 /**
- * Pauses a busy client, or work in the background, while a client that is not busy has a request running. All requests share one thread,
- * and each needs it once for every read. Turns alone would thus delay a request several times.
+ * Pauses a busy client, or work in the background, while a client that is not busy has a request running. It is called before each start,
+ * read and write. All requests share one thread, and each needs it once for every step, so turns alone would delay a request several times.
  */
 export async function giveWay() {
   const network = clientNetwork.getStore()
   if (network === undefined || (requestCounts.get(network) ?? Infinity) <= BUSY_ABOVE) return
+  const end = performance.now() + GIVE_WAY_MS_MAX
+  while (hasQuietRequest() && performance.now() < end) await sleep(GIVE_WAY_STEP_MS)
+}
+
+function hasQuietRequest() {
   for (const count of requestCounts.values()) {
-    if (count <= BUSY_ABOVE) return sleep(GIVE_WAY_MS)
+    if (count <= BUSY_ABOVE) return true
   }
+  return false
 }
 
 /** Returns an IPv4 address, or the first half of an IPv6 address, because one client can have all that share it. @param {string} address */

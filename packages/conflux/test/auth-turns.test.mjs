@@ -191,6 +191,17 @@ test('a busy client pauses only while a quiet client has a request running', asy
   await Promise.all(requests)
 })
 
+test('a quiet request that never ends does not stop a busy client', async () => {
+  let release
+  const released = new Promise((resolve) => void (release = resolve))
+  const requests = [asClient('quiet', () => released)]
+  requests.push(...Array.from({ length: 8 }, () => asClient('busy', () => released)))
+
+  assert.equal(await asClient('busy', async () => 'done'), 'done')
+  release()
+  await Promise.all(requests)
+})
+
 test('the addresses of one IPv6 network are one client', () => {
   const addresses = [
     '2001:db8::1',
