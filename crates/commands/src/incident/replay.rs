@@ -14,7 +14,8 @@ use conflux::sleep::AllRooms;
 use conflux_core::container::holds;
 use conflux_core::room_access::HAS_NO_ROOMS;
 use conflux_core::{
-    Applied, Batch, Code, Committed, Container, Digest, Failure, Halt, Index, Origins, Payload, RestoreError, Store,
+    Applied, Batch, Code, Committed, Container, Digest, Failure, Halt, Index, Origins, Payload, PayloadError,
+    RestoreError, RoomName, Store,
 };
 use serde_json::Value;
 use time::OffsetDateTime;
@@ -222,7 +223,7 @@ struct IncidentReplay<'a, F: Factory, W: Write> {
     skipped: u64,
     /// The index and state hash that the replay reached where the node had stopped applying, to compare with the hash
     /// that the node recorded.
-    compared: Option<(Index, Result<Digest, String>)>,
+    compared: Option<(Index, Result<Digest, ReplayDigestError>)>,
     /// Descriptions of the first invariant violations.
     violations: Vec<String>,
     violation_count: usize,
@@ -248,6 +249,31 @@ enum Why {
     Asked,
     Interrupted,
     Stopped(String),
+}
+
+/// The reason why a replayed state has no digest.
+#[derive(Clone, Debug, thiserror::Error)]
+enum ReplayDigestError {
+    /// The store's current state cannot be serialized.
+    #[error(transparent)]
+    Store(Box<Halt>),
+    /// The state at which the replay ended cannot be serialized.
+    #[error(transparent)]
+    State(PayloadError),
+}
+
+/// The reason why a replayed state cannot be shown as JSON.
+#[derive(Debug, thiserror::Error)]
+enum StateJsonError {
+    /// The state or the room cannot be serialized.
+    #[error(transparent)]
+    Serialize(#[from] PayloadError),
+    /// The room cannot be read from the incident.
+    #[error("room {room:?} is not awake, and an incident lacks most of the rooms that sleep")]
+    Asleep { room: RoomName },
+    /// The room's text cannot be parsed.
+    #[error(transparent)]
+    Parse(#[from] serde_json::Error),
 }
 
 /// The action of a batch at which the reducer has failed.
@@ -465,7 +491,7 @@ impl<F: Factory, W: Write> IncidentReplay<'_, F, W> {
     /// applied everything that the node had applied.
     fn compare_here(&mut self) {
         if self.compared.is_none() && self.is_comparable() {
-            let digest = self.store.digest().map_err(|halt| halt.to_string());
+            let digest = self.store.digest().map_err(|halt| ReplayDigestError::Store(Box::new(halt)));
             self.compared = Some((self.store.index(), digest));
         }
     }
@@ -493,7 +519,7 @@ impl<F: Factory, W: Write> IncidentReplay<'_, F, W> {
         if let Some(from) = self.options.from.filter(|from| *from >= end.index.0) {
             tell!("--from {from} leaves nothing to print: the replay ends at index {}", end.index);
         }
-        let digest = end.state.as_deref().map(|state| state.digest().map_err(|error| error.to_string()));
+        let digest = end.state.as_deref().map(|state| state.digest().map_err(ReplayDigestError::State));
         if let (Why::Asked, true, Some(digest)) = (&end.why, self.is_comparable(), &digest)
             && end.index == self.incident.index
         {
@@ -543,19 +569,19 @@ impl<F: Factory, W: Write> IncidentReplay<'_, F, W> {
     }
 
     /// Converts a state to JSON: all of it, or the room that `--room` names.
-    fn state_value(&self, state: &State<F>) -> Result<Value, String> {
+    fn state_value(&self, state: &State<F>) -> Result<Value, StateJsonError> {
         let Some((rooms, room)) = self.store.container().rooms().zip(self.options.room.as_ref()) else {
-            return state.to_json().map_err(|error| error.to_string());
+            return Ok(state.to_json()?);
         };
         let mut text = Vec::new();
         let mut asleep = None;
         if !rooms.contains(state, room) && self.store.sleeping().count() > 0 {
             let all = AllRooms { state: Arc::new(state.clone()), ..self.store.all_rooms() };
-            let unknown = |_| format!("room {room:?} is not awake, and an incident lacks most of the rooms that sleep");
+            let unknown = |_| StateJsonError::Asleep { room: room.clone() };
             asleep = Some(all.state_with(Some(room)).map_err(unknown)?);
         }
-        rooms.write_room(asleep.as_deref().unwrap_or(state), room, &mut text).map_err(|error| error.to_string())?;
-        conflux::plain_json::from_slice(&text).map_err(|error| error.to_string())
+        rooms.write_room(asleep.as_deref().unwrap_or(state), room, &mut text)?;
+        Ok(conflux::plain_json::from_slice(&text)?)
     }
 
     fn not_reached(&self, to: u64, reached: Index) -> Refusal {
@@ -590,7 +616,7 @@ impl<F: Factory, W: Write> IncidentReplay<'_, F, W> {
     }
 
     /// Prints the final index and state hash, and why that hash was not compared with the recorded one.
-    fn print_position(&self, end: &ReplayEnd<F>, digest: Option<Result<Digest, String>>) {
+    fn print_position(&self, end: &ReplayEnd<F>, digest: Option<Result<Digest, ReplayDigestError>>) {
         let digest = match digest {
             Some(Ok(digest)) => format!("the state has digest {digest}"),
             Some(Err(error)) => format!("the state has no digest ({error})"),

@@ -1,5 +1,6 @@
 //! Saves a file that a node sends.
 
+use std::error::Error;
 use std::fs::File;
 use std::io;
 use std::path::Path;
@@ -14,11 +15,11 @@ use crate::ui::progress::waiting;
 
 /// Downloads a file from a node. Writes it under a temporary name first, so that `path` is never incomplete. `validate`
 /// checks the file and describes it.
-pub(super) fn keep(
+pub(super) fn keep<E: Error>(
     client: &Client,
     path: &Path,
     download: impl FnOnce(&Client, &File) -> Result<io::Result<()>, ClientError>,
-    validate: impl FnOnce(&Path) -> io::Result<Result<String, String>>,
+    validate: impl FnOnce(&Path) -> io::Result<Result<String, E>>,
 ) -> Result<Exit, RemoteError> {
     let refused = |problem: &str| Err(Refusal::new(format!("{}: {problem}", path.display())).into());
     if path.as_os_str() == "-" {
@@ -46,9 +47,9 @@ pub(super) fn keep(
     with_progress(progress, || download(client, part.as_file()))?.map_err(of_file)?;
     let bytes = length();
     // Do not keep a damaged download.
-    let summary = waiting("checking the file", || validate(part.path())).map_err(of_file)?.map_err(|problem| {
+    let summary = waiting("checking the file", || validate(part.path())).map_err(of_file)?.map_err(|error| {
         let address = client.addresses().next().unwrap_or_default().to_owned();
-        ClientError::BadAnswer { address, problem }
+        ClientError::BadAnswer { address, problem: error.to_string() }
     })?;
     part.as_file().sync_all().map_err(of_file)?;
     part.persist_noclobber(path).map_err(|kept| of_file(kept.error))?;

@@ -210,7 +210,7 @@ fn backup(client: &Client, path: &Path, skips_damaged: bool) -> Result<Exit, Rem
         let code = if backup.carries_code() { "" } else { ", without the code that `restore` will need" };
         format!("{content} up to {}{code}", backup.index)
     };
-    keep(client, path, download, |part| Ok(BackupFile::open(part)?.map(describe).map_err(|error| error.to_string())))
+    keep(client, path, download, |part| Ok(BackupFile::open(part)?.map(describe)))
 }
 
 /// Downloads a node's incident file (its snapshot, log and status), validates it and saves it at `path`.
@@ -223,7 +223,7 @@ fn incident(client: &Client, path: &Path) -> Result<Exit, RemoteError> {
             let snapshot = if incident.snapshot.is_some() { "a snapshot" } else { "no snapshot" };
             format!("{} at index {}, {snapshot}, {} log entries", incident.node, incident.index, incident.entries.len())
         };
-        Ok(Incident::decode(&std::fs::read(part)?.into()).map(describe).map_err(|error| error.to_string()))
+        Ok(Incident::decode(&std::fs::read(part)?.into()).map(describe))
     })
 }
 

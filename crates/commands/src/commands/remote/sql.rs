@@ -115,6 +115,11 @@ fn export(client: &Client, path: &Path) -> Result<Exit, RemoteError> {
     keep(client, path, download, |part| {
         let mut start = Vec::new();
         File::open(part)?.take(16).read_to_end(&mut start)?;
-        Ok(if start == b"SQLite format 3\0" { Ok("all tables".into()) } else { Err("it is not an SQLite file".into()) })
+        Ok(if start == b"SQLite format 3\0" { Ok("all tables".into()) } else { Err(NotSqlite) })
     })
 }
+
+/// A download that does not begin with SQLite's header.
+#[derive(Debug, thiserror::Error)]
+#[error("it is not an SQLite file")]
+struct NotSqlite;
