@@ -1,6 +1,7 @@
 //! Signs requests to S3, sends them, and repeats them after transient failures.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -64,6 +65,19 @@ impl Operation<'_> {
     }
 }
 
+/// An attempt that got no complete answer. It has neither `Debug` nor a source, which could show the signature.
+struct S3AttemptError {
+    error: ureq::Error,
+    /// The query of the request's address. It has the signature, so no message may quote it.
+    query: String,
+}
+
+impl fmt::Display for S3AttemptError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&explained(&self.error).replace(self.query.as_str(), ""))
+    }
+}
+
 /// The HTTP client for one bucket.
 pub(super) struct S3Connection {
     pub(super) settings: S3Settings,
@@ -109,7 +123,7 @@ impl S3Connection {
                         && (self.correct_clock(&response) || self.skew_s.load(Ordering::Relaxed).abs_diff(skew_s) > 1);
                     (refusal.describe(&self.settings.bucket), was_skewed || refusal.is_transient())
                 }
-                Err(problem) => (problem, true),
+                Err(error) => (error.to_string(), true),
             };
             if !may_retry || attempt == attempts {
                 let host = self.settings.bucket.base_url().host_str().unwrap_or_default();
@@ -120,7 +134,7 @@ impl S3Connection {
         }
     }
 
-    fn attempt(&self, operation: Operation<'_>, skew_s: i64) -> Result<Response<Vec<u8>>, String> {
+    fn attempt(&self, operation: Operation<'_>, skew_s: i64) -> Result<Response<Vec<u8>>, S3AttemptError> {
         // A bucket with Object Lock demands a checksum, and this is the only kind that all providers accept.
         let checksum = match operation {
             Operation::Upload { bytes, .. } => Some(STANDARD.encode(Md5::digest(bytes))),
@@ -140,9 +154,8 @@ impl S3Connection {
                 if matches!(operation, Operation::Download { .. }) { OBJECT_BYTES_MAX } else { XML_BYTES_MAX };
             Ok::<_, ureq::Error>(Response::from_parts(head, body.with_config().limit(bytes_max).read_to_vec()?))
         };
-        // The query has the signature, so no message may quote it.
         let query = url.split_once('?').map_or("?", |(_, query)| query);
-        send().map_err(|error| explained(error).replace(query, ""))
+        send().map_err(|error| S3AttemptError { error, query: query.to_owned() })
     }
 
     /// Returns the method of a request, and its address with a signature.

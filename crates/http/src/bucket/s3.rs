@@ -10,7 +10,7 @@ use axum::http::Response;
 use conflux::keep::{Bucket, BucketError};
 
 use crate::bucket::connection::{CONCURRENCY, Operation, S3Connection, STALL_TIME};
-use crate::bucket::settings::S3Settings;
+use crate::bucket::settings::{S3Settings, SettingsError};
 use crate::bucket::xml::Document;
 
 /// The number of consecutive pages without a wanted entry after which a list counts as endless.
@@ -123,15 +123,15 @@ impl S3Bucket {
     /// # Errors
     /// Fails if the location or a variable is invalid.
     pub fn new(location: &str, variable: &dyn Fn(&str) -> Option<String>) -> Result<S3Bucket, String> {
-        S3Bucket::with_stall_time(location, variable, STALL_TIME)
+        S3Bucket::with_stall_time(location, variable, STALL_TIME).map_err(|error| error.to_string())
     }
 
     pub(super) fn with_stall_time(
         location: &str,
         variable: &dyn Fn(&str) -> Option<String>,
         stall_time: Duration,
-    ) -> Result<S3Bucket, String> {
-        let settings = S3Settings::new(location, variable).map_err(|error| error.to_string())?;
+    ) -> Result<S3Bucket, SettingsError> {
+        let settings = S3Settings::new(location, variable)?;
         Ok(S3Bucket {
             location: location.trim_end_matches('/').to_owned(),
             connection: S3Connection::new(settings, stall_time),

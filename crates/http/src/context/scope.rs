@@ -19,16 +19,27 @@ impl Scope {
     pub(crate) fn new(node: &Arc<dyn JsonNode>, room: Option<&str>) -> Result<Scope, Refused> {
         let Some(room) = room else { return Ok(Scope { node: node.clone(), is_room: false }) };
         let room = RoomName::new(room).map_err(|error| Refused::bad("bad_room", error.to_string()))?;
-        let node = in_room(&**node, &room).map_err(|why| Refused::bad("bad_room", why))?;
+        let node = in_room(&**node, &room).map_err(|error| Refused::bad("bad_room", error.to_string()))?;
         Ok(Scope { node, is_room: true })
     }
 }
 
+/// The reason why a container cannot have a room.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RoomScopeError {
+    /// The room has none of the container's kinds. The text comes from [`conflux::room_kind::position`].
+    #[error("{0}")]
+    UnknownKind(String),
+    /// The container has no rooms.
+    #[error("{}", HAS_NO_ROOMS)]
+    NoRooms,
+}
+
 /// Restricts `node` to a room, or returns why its container cannot have that room.
-pub(crate) fn in_room(node: &dyn JsonNode, room: &RoomName) -> Result<Arc<dyn JsonNode>, String> {
+pub(crate) fn in_room(node: &dyn JsonNode, room: &RoomName) -> Result<Arc<dyn JsonNode>, RoomScopeError> {
     let kinds = node.kinds();
     if !kinds.is_empty() {
-        conflux::room_kind::position(&kinds, room)?;
+        conflux::room_kind::position(&kinds, room).map_err(RoomScopeError::UnknownKind)?;
     }
-    node.in_room(room).ok_or_else(|| HAS_NO_ROOMS.into())
+    node.in_room(room).ok_or(RoomScopeError::NoRooms)
 }

@@ -217,7 +217,9 @@ impl Visitor for OperatorSocket {
     }
 
     fn check_room(&self, room: &RoomName) -> Result<(), SocketEnd> {
-        crate::context::scope::in_room(&*self.app.node, room).map(drop).map_err(SocketEnd::bad_message)
+        crate::context::scope::in_room(&*self.app.node, room)
+            .map(drop)
+            .map_err(|error| SocketEnd::bad_message(error.to_string()))
     }
 
     fn call(&mut self, page: &mut Page, call: Call) -> Option<String> {
