@@ -36,6 +36,7 @@ use tokio::time::Instant;
 
 use crate::api::json::{JsonNode, PageOrder};
 use crate::calls::cluster_time::ClusterTime;
+use crate::node::read::ReadError;
 use crate::pages::answer::{Audience, answer, invalid_call};
 use crate::pages::command::{HubCommand, PageAnswer};
 use crate::pages::hub::Hub;
@@ -104,6 +105,17 @@ pub struct Page {
     has_update_out: bool,
 }
 
+/// The reason why a node cannot run a query now.
+#[derive(Debug, thiserror::Error)]
+pub enum PageQueryError {
+    /// The node could not catch up with the leader.
+    #[error(transparent)]
+    CatchUp(#[from] ReadError),
+    /// The task that computes updates has dropped the query, with the reason that it gives to pages.
+    #[error("{0}")]
+    Ended(&'static str),
+}
+
 impl Pages {
     /// Creates an empty set of pages. This needs no runtime.
     #[must_use]
@@ -146,8 +158,8 @@ impl Pages {
     ///
     /// # Errors
     /// The error says why the node cannot run the query now.
-    pub async fn query(&self, query: Query, account: Arc<dyn Account>) -> Result<LiveRun, String> {
-        self.node.linearizable_index().await.map_err(|error| error.to_string())?;
+    pub async fn query(&self, query: Query, account: Arc<dyn Account>) -> Result<LiveRun, PageQueryError> {
+        self.node.linearizable_index().await?;
         let until = Instant::now() + CATCH_UP_TIME;
         loop {
             let run = self.query_once(query.clone(), account.clone()).await?;
@@ -158,7 +170,7 @@ impl Pages {
         }
     }
 
-    async fn query_once(&self, query: Query, account: Arc<dyn Account>) -> Result<LiveRun, String> {
+    async fn query_once(&self, query: Query, account: Arc<dyn Account>) -> Result<LiveRun, PageQueryError> {
         let id = self.last_id.fetch_add(1, Ordering::Relaxed);
         let link = Arc::new(PageLink::new(0, account.source(), 0, account));
         let (sender, result) = oneshot::channel();
@@ -169,7 +181,7 @@ impl Pages {
             link: link.clone(),
             query: Box::new(OpenQuery { query, result: sender, reads: Vec::new() }),
         });
-        result.await.map_err(|_| link.lock().end.unwrap_or(hub::NO_LEADER).into())
+        result.await.map_err(|_| PageQueryError::Ended(link.lock().end.unwrap_or(hub::NO_LEADER)))
     }
 
     /// Returns the queue of the task that computes updates, and starts that task if necessary.

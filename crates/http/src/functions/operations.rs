@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use conflux::activity::EventKind;
-use conflux::pages::{Account, Pages, Query, Unlimited};
+use conflux::pages::{Account, PageQueryError, Pages, Query, Unlimited};
 use conflux::reason::Reason;
 use conflux::room_access::{HAS_NO_ROOMS, NEEDS_ROOM};
 use conflux::room_kind;
@@ -281,8 +281,9 @@ impl Operations {
                 let account = payers.clone().map(|payers| payers.account(address, caller.clone()));
                 let pages = self.pages(node, payers.as_deref());
                 let account = account.unwrap_or(Arc::new(Unlimited));
+                let unavailable = |error: PageQueryError| failure("unavailable", &error.to_string());
                 let result = async move { pages.query(Query { room, reader, name, caller, args }, account).await };
-                Ok(result.map(|result| result.map_or_else(|why| failure("unavailable", &why), answer_of_query)).boxed())
+                Ok(result.map(move |result| result.map_or_else(unavailable, answer_of_query)).boxed())
             }
             Verb::Try => {
                 let caller = caller.ok_or_else(|| invalid("a trial needs a user"))?;
