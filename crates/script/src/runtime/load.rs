@@ -57,7 +57,7 @@ pub(crate) fn load_script(
     drafts.immer.configure(sources.have_immer_rules(), sources.have_mangled_immer());
     let adopted = adopt(ctx, drafts, sources, exports, is_commonjs).catch(ctx).map_err(threw)?;
     let mut script =
-        adopted.map_err(|problem| ScriptError::Shape { file: shown(entry), message: explain(&problem) })?;
+        adopted.map_err(|problem| ScriptError::Shape { file: shown(entry), message: explain(&problem.to_string()) })?;
     sources.set_has_rooms(script.has_rooms);
     let places = script.kinds.iter_mut().flat_map(|kind| {
         let ScriptKind {
@@ -82,18 +82,29 @@ pub(crate) fn load_script(
     Ok(script)
 }
 
-/// Validates a script's exports. Returns the script, or a description of the problem.
+/// The part of a script's exports that is invalid. The texts come from JavaScript, or from the parser of tables.
+#[derive(Debug, thiserror::Error)]
+enum ExportsError {
+    /// The container as a whole.
+    #[error("{0}")]
+    Container(String),
+    /// One of its kinds of rooms.
+    #[error("the kind {name:?}: {problem}")]
+    Kind { name: String, problem: String },
+}
+
+/// Validates a script's exports. Returns the script, or the problem.
 fn adopt<'js>(
     ctx: &Ctx<'js>,
     drafts: &Arc<Drafts>,
     sources: &Sources,
     exports: Value<'js>,
     is_commonjs: bool,
-) -> rquickjs::Result<Result<Script, String>> {
+) -> rquickjs::Result<Result<Script, ExportsError>> {
     let arguments = (exports, is_commonjs, sources.may_have_accessors(), sources.may_have_rooms());
     let adopted: Object<'js> = function(ctx, "adopt")?.call(arguments)?;
     if let Some(problem) = adopted.get("problem")? {
-        return Ok(Err(problem));
+        return Ok(Err(ExportsError::Container(problem)));
     }
     let mut kinds = Vec::new();
     let mut named_kinds = Vec::new();
@@ -101,8 +112,8 @@ fn adopt<'js>(
         let name: Option<String> = described.get("name")?;
         let kind = match (adopt_kind(ctx, drafts, &described, name.as_ref().map(|_| kinds.len()))?, &name) {
             (Ok(kind), _) => kind,
-            (Err(problem), Some(name)) => return Ok(Err(format!("the kind {name:?}: {problem}"))),
-            (Err(problem), None) => return Ok(Err(problem)),
+            (Err(problem), Some(name)) => return Ok(Err(ExportsError::Kind { name: name.clone(), problem })),
+            (Err(problem), None) => return Ok(Err(ExportsError::Container(problem))),
         };
         named_kinds
             .extend(name.map(|name| RoomKind::new(name, kind.version, kind.methods.clone(), kind.views.clone())));
