@@ -244,7 +244,7 @@ impl UpgradeOperator {
         let answer = self.ask(NewEdition::new([number].into())).await;
         let checked = match answer {
             Some(Ok(index)) => self.world.known().history.editions.reported_done(index, number),
-            Some(Err(why)) => self.world.known().history.editions.reported_refused(number, &why),
+            Some(Err(why)) => self.world.known().history.editions.reported_refused(number, &why.to_string()),
             None => Ok(()),
         };
         self.world.check(checked);
@@ -252,7 +252,7 @@ impl UpgradeOperator {
 
     /// Requests an upgrade on a random node. Returns the upgrade's history index or the reason for refusal, or `None`
     /// if no answer arrives.
-    async fn ask(&mut self, edition: NewEdition) -> Option<Result<u64, String>> {
+    async fn ask(&mut self, edition: NewEdition) -> Option<Result<u64, UpgradeError>> {
         let world = &self.world;
         let open = self.world.open_nodes();
         let at = (!open.is_empty()).then(|| pick(&mut self.random, &open))?;
@@ -272,7 +272,7 @@ impl UpgradeOperator {
                 world.count("upgrade");
                 Some(Ok(edition.index.0))
             }
-            Some(Err(UpgradeError::Refused(why))) => {
+            Some(Err(why @ UpgradeError::Refused(_))) => {
                 world.log_line(TraceLane::World, format_args!("the upgrade is refused: {why}"));
                 world.count("upgrade refused");
                 Some(Err(why))
