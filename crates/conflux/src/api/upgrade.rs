@@ -6,7 +6,7 @@ use std::time::Duration;
 use conflux_core::addressing::methods_beyond;
 use conflux_core::difference::Difference;
 use conflux_core::edition::EDITION_BYTES_MAX;
-use conflux_core::{Container, Digest, Edition, Index, NodeName, on_copy};
+use conflux_core::{Container, Digest, Edition, Failure, Index, NodeName, on_copy};
 use tokio::time::Instant;
 
 use crate::api::node::Node;
@@ -16,7 +16,7 @@ use crate::node::read::ReadError;
 use crate::node::upgrade::UpgradeError;
 use crate::node::upgrade::objection::Objection;
 use crate::node::upgrade::request::UpgradeWanted;
-use crate::replica::examination::examine;
+use crate::replica::examination::{ExaminationError, examine};
 use crate::replica::fit;
 use crate::replica::state_changes::StateChange;
 use crate::timeline::rehearsal;
@@ -220,10 +220,13 @@ impl<C: Container> Node<C> {
         let bytes = code.clone();
         let loaded = process::off_task(move || {
             let new = load::<C>(&container, &bytes)?;
-            Ok((Source { version: new.version(), code: new.code() }, fit::added_features(&*container, &new)))
+            Ok::<_, CodeLoadError>((
+                Source { version: new.version(), code: new.code() },
+                fit::added_features(&*container, &new),
+            ))
         });
-        let (to, features) = loaded.await.map_err(|_| UpgradeError::Closed)?.map_err(UpgradeError::Refused)?;
-        self.core().upgrades.check_for_earlier_leader(&features, &without).await.map_err(UpgradeError::Refused)?;
+        let (to, features) = loaded.await.map_err(|_| UpgradeError::Closed)?.map_err(refused)?;
+        self.core().upgrades.check_for_earlier_leader(&features, &without).await.map_err(refused)?;
         let from = Source { code: tested_on.unwrap_or(running.source.code), ..running.source };
         let id = self.core().node.next_batch().1;
         let since = since.unwrap_or_else(|| running.since());
@@ -242,7 +245,7 @@ impl<C: Container> Node<C> {
         let code = self.code_of(&edition)?;
         let node = self.clone();
         let tried = process::off_task(move || node.tried(&code, DRY_RUN_TIME)).await;
-        let trial = tried.map_err(|_| UpgradeError::Closed)?.map_err(UpgradeError::Refused)?;
+        let trial = tried.map_err(|_| UpgradeError::Closed)?.map_err(refused)?;
         let to = Source { version: trial.version, code: trial.code };
         let obstacle = self.core().upgrades.upgrade_obstacle(to, &trial.newer_features, &edition.without).await;
         Ok(UpgradeTrial { obstacle, ..trial })
@@ -254,7 +257,7 @@ impl<C: Container> Node<C> {
         self.core().upgrades.examine_by(Arc::new(move |code| {
             match node().map(|node| node.tried(code, Duration::MAX)) {
                 Some(Ok(trial)) => trial.objection(),
-                Some(Err(why)) => Some(Objection::to_failure(why)),
+                Some(Err(why)) => Some(Objection::to_failure(why.to_string())),
                 None => Some(Objection::passing("the node is closing")),
             }
         }));
@@ -311,15 +314,15 @@ impl<C: Container> Node<C> {
         code.ok_or_else(|| UpgradeError::Refused(none.into()))
     }
 
-    fn tried(&self, code: &[u8], time_max: Duration) -> Result<UpgradeTrial, String> {
+    fn tried(&self, code: &[u8], time_max: Duration) -> Result<UpgradeTrial, DryRunError> {
         let _shown_in_status = self.core().upgrades.trials.begin();
         let store = self.local().store().clone();
         let running = store.container();
         let begun = Instant::now();
         let new = load::<C>(running, code)?;
         let loading = begun.elapsed();
-        crate::tables::check(&new)?;
-        let converted = store.taken_up_by(&new, true).map_err(|failure| failure.to_string())?;
+        crate::tables::check(&new).map_err(DryRunError::Tables)?;
+        let converted = store.taken_up_by(&new, true)?;
         let converting = begun.elapsed().saturating_sub(loading);
         // The leader loads the code in advance, then converts the state. Followers then do both, and their callers wait
         // for that too.
@@ -369,17 +372,44 @@ impl<C: Container> Node<C> {
     }
 }
 
+fn refused(why: impl std::error::Error) -> UpgradeError {
+    UpgradeError::Refused(why.to_string())
+}
+
+/// Why the dry run of an upgrade failed.
+#[derive(Debug, thiserror::Error)]
+enum DryRunError {
+    #[error(transparent)]
+    Load(#[from] CodeLoadError),
+    /// The new code's tables or selects are invalid, in the words of [`crate::tables::check`].
+    #[error("{0}")]
+    Tables(String),
+    /// The new code cannot convert the state that is in memory.
+    #[error(transparent)]
+    Conversion(#[from] Failure),
+    #[error(transparent)]
+    Examination(#[from] ExaminationError),
+}
+
+/// Why the code of an upgrade cannot be used.
+#[derive(Debug, thiserror::Error)]
+enum CodeLoadError {
+    /// The container's own reason, from [`Container::of_edition`].
+    #[error("{0}")]
+    Rejected(String),
+    /// The code has none of the running container's `methods`.
+    #[error("it has none of the cluster's methods ({}): is it for another application?", .methods.join(", "))]
+    OtherApplication { methods: Vec<String> },
+}
+
 /// Builds a container from `code`. Fails if it has none of the methods of `running`, which suggests a different
 /// application.
-fn load<C: Container>(running: &C, code: &[u8]) -> Result<C, String> {
-    let new = running.of_edition(code)?;
+fn load<C: Container>(running: &C, code: &[u8]) -> Result<C, CodeLoadError> {
+    let new = running.of_edition(code).map_err(CodeLoadError::Rejected)?;
     let before = running.methods();
     let after = new.methods();
     if !before.is_empty() && !after.iter().any(|method| before.contains(method)) {
-        return Err(format!(
-            "it has none of the cluster's methods ({}): is it for another application?",
-            before.join(", ")
-        ));
+        return Err(CodeLoadError::OtherApplication { methods: before });
     }
     Ok(new)
 }

@@ -19,7 +19,7 @@ use crate::calls::cluster_time::ClusterTime;
 use crate::calls::held::Group;
 use crate::calls::outcome::{Answers, CallAnswer, Numbers, PerformError, Prediction, prediction, request_id};
 use crate::calls::trace;
-use crate::calls::window::{PendingCall, Window, send};
+use crate::calls::window::{MethodEncodingError, PendingCall, Window, send};
 use crate::message::Calls;
 
 const MESSAGE_CALLS_MAX: usize = 256;
@@ -414,11 +414,11 @@ impl<C: Container> AnyCalls for CallQueue<C> {
 }
 
 /// Encodes a method. Fails if it exceeds the size limit for actions.
-fn encode(method: &impl Payload) -> Result<Bytes, String> {
+fn encode(method: &impl Payload) -> Result<Bytes, MethodEncodingError> {
     let mut bytes = Vec::with_capacity(32);
-    encode_foreign(method, &mut bytes).map_err(|error| format!("the method cannot be serialized: {error}"))?;
+    encode_foreign(method, &mut bytes)?;
     if bytes.len() > ACTION_BYTES_MAX {
-        return Err(format!("the method has {} bytes, more than the {ACTION_BYTES_MAX} allowed", bytes.len()));
+        return Err(MethodEncodingError::TooLarge { bytes: bytes.len() });
     }
     Ok(bytes.into())
 }

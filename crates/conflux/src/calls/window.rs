@@ -4,8 +4,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use conflux_core::container::ACTION_BYTES_MAX;
 use conflux_core::{
-    CallNumber, ChosenId, Container, Found, Index, Outcome, RequestId, SessionId, Sessions, Store, UserCall,
+    CallNumber, ChosenId, Container, Found, Index, Outcome, PayloadError, RequestId, SessionId, Sessions, Store,
+    UserCall,
 };
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -31,6 +33,15 @@ const SESSION_OVER: &str = "this node was cut off for so long that its session e
 
 /// An answer, and the sender that delivers it to the caller.
 pub(super) type PendingAnswer<C> = (oneshot::Sender<CallAnswer<C>>, CallAnswer<C>);
+
+/// Why a call's method cannot be sent to the leader.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum MethodEncodingError {
+    #[error("the method cannot be serialized: {0}")]
+    Unserializable(#[from] PayloadError),
+    #[error("the method has {bytes} bytes, more than the {ACTION_BYTES_MAX} allowed")]
+    TooLarge { bytes: usize },
+}
 
 /// This node's pending calls, numbered `first..first + pending.len()`. The log decides them in this order, so they are
 /// answered from the front.
@@ -170,7 +181,7 @@ impl<C: Container> Window<C> {
         max: usize,
         as_of: Duration,
         cluster: u64,
-        prepare: impl Fn(&C::Method) -> Result<(M, usize), String>,
+        prepare: impl Fn(&C::Method) -> Result<(M, usize), MethodEncodingError>,
     ) -> Option<Calls<M>> {
         let from = self.position(self.cursor)?;
         let mut calls = Vec::with_capacity(max.min(self.pending.len() - from));
@@ -192,7 +203,8 @@ impl<C: Container> Window<C> {
                     }
                 }
                 // The call cannot be encoded, so it never takes effect. A void keeps the numbers contiguous.
-                Some(Err(reason)) => {
+                Some(Err(error)) => {
+                    let reason = error.to_string();
                     pending.answer_caller(&mut self.answers, Err(PerformError::NeverProposed { reason }));
                     pending.method = None;
                     SentCall::Void

@@ -19,7 +19,7 @@ use crate::base::process;
 use crate::disk::ColdStore;
 use crate::member::Member;
 use crate::node::handle::Handle;
-use crate::raft::{UNFLUSHED_BYTES_MAX, View, off_task};
+use crate::raft::{ColdRepairError, UNFLUSHED_BYTES_MAX, View, off_task};
 use crate::wire::{Arrival, kind};
 
 /// A node that waits for a whole state continues without it after this many checks have found no voter that has one.
@@ -85,16 +85,26 @@ const MORE: u8 = 0;
 const COMPLETE: u8 = 1;
 const UNREADABLE: u8 = 2;
 
+/// Why a member's request for rows is refused.
+#[derive(Debug, thiserror::Error)]
+enum RowsRequestError {
+    #[error(transparent)]
+    Malformed(#[from] CodecError),
+    /// This node's rows are older than the flush that the member names.
+    #[error("this node has not reached index {since}")]
+    Behind { since: Index },
+}
+
 /// Answers a request for the rows in a gap, from the sleeping rooms at `index`. Blocks.
-fn rows_in(sleeping: &Sleeping, request: &[u8], index: Index) -> Result<Vec<u8>, String> {
+fn rows_in(sleeping: &Sleeping, request: &[u8], index: Index) -> Result<Vec<u8>, RowsRequestError> {
     let mut reader = Reader::new(request);
     let mut read = || {
         let since = Index(reader.u64("the index of a flush")?);
         Ok::<_, CodecError>((since, reader.text("a name", NAME_BYTES_MAX)?, reader.text("a name", NAME_BYTES_MAX)?))
     };
-    let (since, from, end) = read().map_err(|error| error.to_string())?;
+    let (since, from, end) = read()?;
     if index < since {
-        return Err(format!("this node has not reached index {since}"));
+        return Err(RowsRequestError::Behind { since });
     }
     let mut answer = vec![MORE];
     let mut from = from.to_owned();
@@ -124,7 +134,7 @@ pub(super) fn answer_rows(node: &Arc<Handle>, arrival: Arrival) {
         let sleeping = node.replica.sleeping();
         match process::off_task(move || rows_in(&sleeping, &request, index)).await {
             Ok(Ok(answer)) => reply.send(answer.into()),
-            Ok(Err(why)) => reply.refuse(&why),
+            Ok(Err(why)) => reply.refuse(&why.to_string()),
             Err(error) => reply.refuse(&error.to_string()),
         }
     });
@@ -169,15 +179,13 @@ async fn fill(node: &Handle, members: &[NodeName], gap: &Gap, since: Index, patc
 
 /// Replaces the file by one with the rows that this node can read, and those that other members supply. `gaps` keeps the
 /// result of reading the file for as long as no member can fill them.
-async fn patch_file(node: &Handle, cold: &ColdStore, gaps: &mut Option<Vec<Gap>>) -> Result<(), String> {
+async fn patch_file(node: &Handle, cold: &ColdStore, gaps: &mut Option<Vec<Gap>>) -> Result<(), ColdRepairError> {
     let sleeping = node.replica.sleeping();
     let is_repeat = gaps.is_some();
     let since = sleeping.since();
     let known_gaps = match gaps.take() {
         Some(gaps) => gaps,
-        None => {
-            off_task(node.keeper.journal(), move || sleeping.gaps().gaps).await.map_err(|error| error.to_string())?
-        }
+        None => off_task(node.keeper.journal(), move || sleeping.gaps().gaps).await?,
     };
     let mut patch = Patch { gaps: known_gaps, ..Patch::default() };
     let View { voters, learners, .. } = node.engine.view();
@@ -195,7 +203,7 @@ async fn patch_file(node: &Handle, cold: &ColdStore, gaps: &mut Option<Vec<Gap>>
     }
     // A gap may have only rooms that have changed since, so an incomplete patch is worth trying, too.
     if (open.gaps.is_empty() || !is_repeat || (is_lost && cold.lost.get().is_none()))
-        && let Err(count) = node.engine.patch_rows(patch).await.map_err(|stop| stop.to_string())?
+        && let Err(count) = node.engine.patch_rows(patch).await?
         && !open.gaps.is_empty()
         && is_lost
         && cold.lost.set(Some(open.describe(count)))

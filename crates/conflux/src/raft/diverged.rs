@@ -4,6 +4,7 @@
 //! The repair bypasses openraft, which would reject a snapshot of entries that it already has. The member's log is
 //! still valid, so it keeps replicating and counts towards the quorum, until that log is full.
 
+use std::io;
 use std::sync::PoisonError;
 use std::time::Duration;
 
@@ -18,6 +19,18 @@ use super::types::{LogId, Snapshot, SnapshotData, SnapshotMeta};
 use crate::base::watch;
 use crate::disk::Draft;
 use crate::member::Member;
+use crate::stop::Stop;
+
+/// Why a step in the repair of the cold store failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ColdRepairError {
+    /// The blocking task did not finish.
+    #[error(transparent)]
+    Task(#[from] io::Error),
+    /// The skipped entries could not be applied, or the rows could not be replaced.
+    #[error(transparent)]
+    Stop(#[from] Stop),
+}
 
 /// The timeout for the response to one snapshot piece.
 const ANSWER_WAIT: Duration = Duration::from_secs(10);
@@ -39,7 +52,7 @@ impl Engine {
     }
 
     /// Undoes [`diverge`](Self::diverge) for a replica whose state is right, and applies the entries that it has skipped.
-    pub(crate) async fn resume(&self) -> Result<(), String> {
+    pub(crate) async fn resume(&self) -> Result<(), ColdRepairError> {
         let _alone = self.compacting.lock().await;
         let replica = self.replica.clone();
         let log = self.log.clone();
@@ -54,7 +67,7 @@ impl Engine {
                 }
             }
         });
-        resumed.await.map_err(|error| error.to_string())?.map_err(|refusal: RpcRefusal| refusal.0)
+        resumed.await?
     }
 
     /// Returns whether a member has a cold store in which it has found no damage.

@@ -2,7 +2,7 @@
 
 use tokio::task::JoinHandle;
 
-use super::rpc::Piece;
+use super::rpc::{Piece, RpcRefusal};
 use super::types::{EngineVote, SnapshotMeta, SnapshotResponse};
 use crate::base::watch;
 use crate::disk::Draft;
@@ -20,7 +20,7 @@ pub(super) struct Receiving {
 }
 
 /// Receives the answer for the leader once the snapshot is installed or refused.
-pub(super) type InstallOutcome = watch::Receiver<Option<Result<SnapshotResponse, String>>>;
+pub(super) type InstallOutcome = watch::Receiver<Option<Result<SnapshotResponse, RpcRefusal>>>;
 
 /// How far the transfer of a snapshot is.
 pub(super) enum ReceivingStage {

@@ -34,6 +34,7 @@ mod votes;
 
 pub(crate) use self::bootstrap::{DiskImage, Unfit, begin, beginning};
 pub(crate) use self::compaction::Compaction;
+pub(crate) use self::diverged::ColdRepairError;
 pub(crate) use self::engine::{Engine, NotLeading, Proposed, Recorded, ReplicationProgress};
 pub use self::followers::FollowerMetrics;
 pub(crate) use self::ignored_actions::{Ignored, IgnoredActions};

@@ -74,7 +74,7 @@ impl Engine {
         };
         match tokio::time::timeout(INSTALL_WAIT, outcome.clone().find(Clone::clone)).await {
             Err(_) => Ok(None),
-            Ok(Ok(outcome)) => outcome.map(Some).map_err(RpcRefusal),
+            Ok(Ok(outcome)) => outcome.map(Some),
             Ok(Err(watch::Gone)) => Err(RpcRefusal("the snapshot was not installed".into())),
         }
     }
@@ -156,7 +156,7 @@ impl Engine {
         // Use a separate task, because installing may take longer than any response timeout.
         let task = process::spawn(async move {
             let installed = engine.install(piece.vote, piece.meta, draft).await;
-            sender.send(Some(installed.map_err(|RpcRefusal(reason)| reason)));
+            sender.send(Some(installed));
         });
         current.stage = ReceivingStage::Installing(task, outcome.clone());
         Ok(Some(outcome))

@@ -32,6 +32,7 @@ pub(super) trait Message: Sized {
 }
 
 /// The reason why a request was refused.
+#[derive(Clone)]
 pub(super) struct RpcRefusal(pub(super) String);
 
 impl<E: std::error::Error> From<E> for RpcRefusal {

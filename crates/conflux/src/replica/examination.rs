@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use conflux_core::container::holds;
 use conflux_core::sleep::{NEEDS_VERSION, converts};
-use conflux_core::{Container, Store, check_agendas, hints};
+use conflux_core::{Container, Failure, Store, check_agendas, hints};
 use tokio::time::Instant;
 
 use crate::replica::fit::{self, LostWork};
@@ -30,6 +30,17 @@ pub(crate) struct Examination {
     pub(crate) unreadable: Option<String>,
 }
 
+/// Why the sleeping rooms rule out an upgrade.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ExaminationError {
+    /// The new code cannot convert a room.
+    #[error(transparent)]
+    Conversion(#[from] Failure),
+    /// The new code changes a room without a new version.
+    #[error("{NEEDS_VERSION}")]
+    NeedsVersion,
+}
+
 /// Examines an upgrade to `new`, under which the rooms that are awake are `converted`. No further sleeping rooms are tried
 /// after `time_max`. Blocks.
 ///
@@ -39,7 +50,7 @@ pub(crate) fn examine<C: Container>(
     store: &Store<C>,
     (new, converted): (&C, &C::State),
     time_max: Duration,
-) -> Result<Examination, String> {
+) -> Result<Examination, ExaminationError> {
     let all = store.all_rooms();
     let running = &**store.container();
     let elapsed = store.stamps().elapsed;
@@ -53,11 +64,11 @@ pub(crate) fn examine<C: Container>(
         if nth > 0 {
             let own = own.insert(C::State::clone(&state));
             if !store.goes_back_to(new) {
-                new.take_over(running, own, true).map_err(|failure| failure.to_string())?;
+                new.take_over(running, own, true)?;
             }
             let is_unchanged = || hints::extends(new, &state, own) && hints::extends(new, own, &state);
             if !is_converting && !is_unchanged() {
-                return Err(NEEDS_VERSION.into());
+                return Err(ExaminationError::NeedsVersion);
             }
             found.sleeping_tried += running.rooms().map_or(0, |rooms| rooms.count(&state)) as u64;
         }

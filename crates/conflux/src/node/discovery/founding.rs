@@ -26,6 +26,16 @@ use crate::node::upgrade::request::Offer;
 use crate::stop::Stop;
 use crate::wire::{Arrival, Head, RequestError, kind};
 
+/// Another node runs a different container than this one.
+#[derive(Debug, thiserror::Error)]
+#[error("refused: {peer} runs {theirs} of the container, {me} runs {mine}; start both with the same source")]
+pub(crate) struct SourceMismatch {
+    peer: NodeName,
+    theirs: Source,
+    me: NodeName,
+    mine: Source,
+}
+
 /// The reason why this node does not join a cluster that runs different code.
 #[derive(Debug, thiserror::Error)]
 enum ApplicationError {
@@ -436,7 +446,7 @@ impl Discovery {
                 || (self.node.cluster() == 0 && !(hello.cluster != 0 && discovered.may_be(hello.cluster)))
             {
                 drop(discovered);
-                return self.meeting.refuse(&arrival.from, refusal);
+                return self.meeting.refuse(&arrival.from, refusal.to_string());
             }
             // A node may join with different files. The joining node checks whether the application is the same.
             if self.node.cluster() == 0 {
@@ -509,7 +519,7 @@ impl Discovery {
         } else if propose.founders.first().is_none_or(|first| first.name != arrival.from) {
             Some("only the founder with the lowest name may propose".to_owned())
         } else if let Err(refusal) = self.same_source(&arrival.from, propose.source) {
-            Some(refusal)
+            Some(refusal.to_string())
         } else if !propose.founders.contains(self.node.me()) {
             Some(format!("it is {}, which is not among the founders", self.node.me()))
         } else if let Founders::Named(names) = &self.meeting.founders
@@ -543,15 +553,14 @@ impl Discovery {
 
     /// Fails if the node `from` runs a different container than this node; `got` is the version and code digest that
     /// it sent. If the two worked together, the first batch would stop one of them.
-    pub(crate) fn same_source(&self, from: &NodeName, got: Source) -> Result<(), String> {
+    pub(crate) fn same_source(&self, from: &NodeName, got: Source) -> Result<(), SourceMismatch> {
         let is = self.node.source();
         // An earlier release knows the same code by another digest.
         let is_known = |code| self.node.program.codes.contains(code);
         if got.version == is.version && (got.code == is.code || is_known(&got.code) && is_known(&is.code)) {
             return Ok(());
         }
-        let me = &self.node.me().name;
-        Err(format!("refused: {from} runs {got} of the container, {me} runs {is}; start both with the same source"))
+        Err(SourceMismatch { peer: from.clone(), theirs: got, me: self.node.me().name.clone(), mine: is })
     }
 
     fn standing(&self, id: u64) -> Standing {
@@ -579,7 +588,7 @@ impl Discovery {
             return reply.refuse("this node is not the leader");
         }
         if let Err(refusal) = self.same_source(&arrival.from, join.source) {
-            return reply.refuse(&refusal);
+            return reply.refuse(&refusal.to_string());
         }
         match self.membership.admit(Member { name: arrival.from, incarnation: join.incarnation }) {
             Ok(true) => reply.send(Welcome::In(cluster).encode()),

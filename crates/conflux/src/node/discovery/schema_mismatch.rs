@@ -26,7 +26,7 @@ impl Discovery {
         // A different version or code is the more useful reason to report.
         let hello = Hello::decode(body).ok().filter(|_| head.kind == kind::HELLO);
         match hello.map(|hello| self.same_source(from, hello.source)) {
-            Some(Err(refusal)) => self.meeting.refuse(from, refusal),
+            Some(Err(refusal)) => self.meeting.refuse(from, refusal.to_string()),
             _ => self.send_shape(from),
         }
         false
@@ -49,7 +49,7 @@ impl Discovery {
         }
         let Ok(TheirShape { source, shape }) = TheirShape::decode(body) else { return };
         if let Err(refusal) = self.same_source(from, source) {
-            return self.meeting.refuse(from, refusal);
+            return self.meeting.refuse(from, refusal.to_string());
         }
         let me = &self.node.me().name;
         let shape = Some(shape).filter(|shape| shape.len() <= SHAPE_BYTES_MAX);

@@ -23,6 +23,23 @@ use crate::raft::{NotLeading, Role, View};
 use crate::stop::Stop;
 use crate::wire::{Kind, kind};
 
+/// After a change of members, too few of the remaining `voters` would be up.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{} would be left to vote (unreachable: {}), so nothing could be committed; start or remove the \
+     unreachable voters first",
+    names_or(.voters, "nobody"),
+    names_or(.silent, "none")
+)]
+struct NoMajorityLeft {
+    voters: Vec<NodeName>,
+    silent: Vec<NodeName>,
+}
+
+fn names_or(names: &[NodeName], if_empty: &str) -> String {
+    if names.is_empty() { if_empty.to_owned() } else { names.join(", ") }
+}
+
 /// A member of the cluster, as one node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberStatus {
@@ -262,7 +279,7 @@ impl Membership {
                 Ok(next) => {
                     if let Err(why) = self.leaves_a_majority(&next, &view) {
                         if Instant::now() >= contact_deadline {
-                            return LeaderReply::Refused(why);
+                            return LeaderReply::Refused(why.to_string());
                         }
                         if self.node.engine.progressed(contact_deadline).await.is_err()
                             || self.node.engine.leading().is_none()
@@ -285,23 +302,17 @@ impl Membership {
 
     /// Checks that a majority of the remaining voters is up. A change that waits for a node that is down blocks all
     /// commits.
-    fn leaves_a_majority(&self, next: &Roster, view: &View) -> Result<(), String> {
+    fn leaves_a_majority(&self, next: &Roster, view: &View) -> Result<(), NoMajorityLeft> {
         let stay = view.voters.iter().filter(|voter| {
             !next.is_removed(&voter.name, voter.incarnation) && seats(next, view).contains(&voter.name)
         });
         let stay: Vec<&Member> = stay.collect();
-        let silent: Vec<&str> =
-            stay.iter().filter(|voter| !self.node.is_responsive(voter)).map(|voter| &*voter.name).collect();
+        let silent: Vec<NodeName> =
+            stay.iter().filter(|voter| !self.node.is_responsive(voter)).map(|voter| voter.name.clone()).collect();
         if stay.len() - silent.len() > stay.len() / 2 || stay.len() == view.voters.len() {
             return Ok(());
         }
-        let stay: Vec<&str> = stay.iter().map(|voter| &*voter.name).collect();
-        Err(format!(
-            "{} would be left to vote (unreachable: {}), so nothing could be committed; start or remove the \
-             unreachable voters first",
-            if stay.is_empty() { "nobody".to_owned() } else { stay.join(", ") },
-            if silent.is_empty() { "none".to_owned() } else { silent.join(", ") },
-        ))
+        Err(NoMajorityLeft { voters: stay.iter().map(|voter| voter.name.clone()).collect(), silent })
     }
 
     async fn hand_over_to(&self, name: Option<&str>) -> LeaderReply {

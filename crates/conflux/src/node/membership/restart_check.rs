@@ -18,6 +18,15 @@ use crate::node::membership::Membership;
 use crate::stop::Stop;
 use crate::wire::{Arrival, kind};
 
+/// A member's report that this node lacks votes or entries that it acknowledged.
+#[derive(Debug, thiserror::Error)]
+#[error("{reporter} reports: {why}")]
+struct OutdatedDataReport {
+    reporter: NodeName,
+    /// What this node lacks, as the member has sent it.
+    why: String,
+}
+
 impl Membership {
     /// The task that checks after a restart that this node's data are not outdated, and then lets it take part in Raft.
     pub(crate) async fn resume(self: Arc<Self>) {
@@ -27,7 +36,7 @@ impl Membership {
                     self.node.engine.take_part(term, committed);
                     self.node.engine.stand().await;
                 }
-                Err(why) => self.renounce(&why),
+                Err(report) => self.renounce(&report.to_string()),
             }
         }
         // A task that returns would stop the node.
@@ -36,7 +45,7 @@ impl Membership {
 
     /// Asks the other voters whether this node lacks votes or entries that it acknowledged, until enough have answered.
     /// Returns the highest term and log positions that they report; the error describes what this node lacks.
-    async fn ask_about_data(&self) -> Result<Extent, String> {
+    async fn ask_about_data(&self) -> Result<Extent, OutdatedDataReport> {
         let timing = &self.node.options.timing;
         // Running nodes answer within this time. The cluster cannot wait for nodes that are down.
         let patience = timing.election_timeout_max * 2;
@@ -67,7 +76,7 @@ impl Membership {
                 if let Ok(Ok(body)) = answer.await {
                     match Resumed::decode(&body) {
                         Ok(Resumed::Complete(extent)) => drop(answered.insert(name, extent)),
-                        Ok(Resumed::Older(why)) => return Err(format!("{name} reports: {why}")),
+                        Ok(Resumed::Older(why)) => return Err(OutdatedDataReport { reporter: name, why }),
                         Err(error) => tracing::debug!("cannot decode the response from {name}: {error}"),
                     }
                 }
@@ -121,7 +130,7 @@ impl Membership {
     pub(crate) fn on_outdated(&self, arrival: &Arrival) {
         match Older::decode(&arrival.body) {
             Ok(Older { incarnation, why }) if incarnation == self.node.identity().incarnation => {
-                self.renounce(&format!("{} reports: {why}", arrival.from));
+                self.renounce(&OutdatedDataReport { reporter: arrival.from.clone(), why }.to_string());
             }
             // The report is for an incarnation that has already given up its vote.
             Ok(_) => {}

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conflux_core::addressing::check_room;
+use conflux_core::addressing::{RoomAddressError, check_room};
 use conflux_core::container::holds;
 use conflux_core::sleep::{
     Alarms, AllRooms, NEEDS_VERSION, Part, RowChange, Sweep, after, has_same_versions, save_room, state_of,
@@ -30,7 +30,7 @@ pub(super) enum ScanStep {
         covered: Covered,
     },
     /// The error says why the upgrade is refused.
-    Tried(Result<Covered, String>),
+    Tried(Result<Covered, RoomTrialError>),
     Unreadable(RoomError),
     /// The step only waited for a flush.
     Waited,
@@ -189,18 +189,43 @@ fn alarms_if_idle<M: 'static>(mut agenda: Agenda<M>) -> Option<Alarms> {
     (agenda.is_empty() && !has_users).then(|| alarms(wake.as_ref(), presence.as_ref()))
 }
 
+const IF_INTENDED: &str = "If that is intended, upgrade with `conflux upgrade APP.js`";
+
+/// Why the leader refuses an upgrade after trying it on sleeping rooms.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RoomTrialError {
+    /// The new code does not accept the room's name.
+    #[error("the sleeping room {room:?} would be lost: {why}")]
+    RoomLost {
+        room: RoomName,
+        #[source]
+        why: RoomAddressError,
+    },
+    /// A room cannot be read, converted or saved again.
+    #[error(transparent)]
+    Failed(#[from] Failure),
+    /// The new code changes a room without a new version.
+    #[error("{NEEDS_VERSION}")]
+    NeedsVersion,
+    /// A new version changes a room in an upgrade that must lose nothing.
+    #[error("`migrate` changes what is in the state. {IF_INTENDED}")]
+    MigrationChangesState,
+    /// A converted room breaks the invariant, whose own message this is.
+    #[error("the invariant would not hold: {0}. {IF_INTENDED}")]
+    InvariantBroken(String),
+}
+
 /// Checks that the code of `all` can continue with `rows`. With `is_careful`, it must also lose nothing. The error is the
 /// refusal for the operator.
-pub(super) fn try_rooms<C: Container>(all: &AllRooms<C>, rows: &Rows, is_careful: bool) -> Result<(), String> {
-    const IF_INTENDED: &str = "If that is intended, upgrade with `conflux upgrade APP.js`";
+pub(super) fn try_rooms<C: Container>(all: &AllRooms<C>, rows: &Rows, is_careful: bool) -> Result<(), RoomTrialError> {
     let next = &*all.container;
     for (room, _) in rows {
-        check_room(next, Some(room)).map_err(|why| format!("the sleeping room {room:?} would be lost: {why}"))?;
+        check_room(next, Some(room)).map_err(|why| RoomTrialError::RoomLost { room: room.clone(), why })?;
     }
-    for Part { before, saved, state } in all.parts(rows, true).map_err(|failure| failure.to_string())? {
+    for Part { before, saved, state } in all.parts(rows, true)? {
         // A converted room must be able to sleep again.
         for (room, _) in &saved {
-            save_room(next, &state, room).map_err(|failure| failure.to_string())?;
+            save_room(next, &state, room)?;
         }
 
         // Only a new version that an operator has asked for may change what the rooms hold.
@@ -209,16 +234,16 @@ pub(super) fn try_rooms<C: Container>(all: &AllRooms<C>, rows: &Rows, is_careful
         if !is_careful && !is_same_version {
             continue;
         }
-        let old = state_of(&*before, &all.state, &saved).map_err(|failure| failure.to_string())?;
+        let old = state_of(&*before, &all.state, &saved)?;
         if !hints::extends(next, &old, &state) {
             return Err(if is_same_version {
-                NEEDS_VERSION.into()
+                RoomTrialError::NeedsVersion
             } else {
-                format!("`migrate` changes what is in the state. {IF_INTENDED}")
+                RoomTrialError::MigrationChangesState
             });
         }
         if is_careful {
-            holds(next, &state).map_err(|broken| format!("the invariant would not hold: {broken}. {IF_INTENDED}"))?;
+            holds(next, &state).map_err(RoomTrialError::InvariantBroken)?;
         }
     }
     Ok(())

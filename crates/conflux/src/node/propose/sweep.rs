@@ -261,7 +261,7 @@ impl<C: Container> Sleep<C> {
                 }
                 trial.taken.clear();
             }
-            ScanStep::Tried(Err(why)) => self.refuse_upgrade(why),
+            ScanStep::Tried(Err(why)) => self.refuse_upgrade(why.to_string()),
             ScanStep::Unreadable(error) => {
                 self.fail(Unloaded::of_disk(error.clone()), now);
                 self.refuse_upgrade(format!("{error}. {AFTER_REPAIR}"));

@@ -3,8 +3,8 @@
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use conflux_core::FORMAT_LEVEL;
 use conflux_core::level::{FORMAT_LEVEL_MIN, SLEEP_LEVEL, USERS_LEVEL};
+use conflux_core::{FORMAT_LEVEL, NodeName};
 use tokio::time::Instant;
 
 use crate::node::leader_requests::{LeaderReply, MemberError};
@@ -14,9 +14,9 @@ use crate::node::upgrade::{Offers, Upgrades};
 use crate::wire::kind;
 
 /// Returns the names of the members that are down or do not support a level.
-fn lacking(offers: &Offers, level: u8) -> String {
+fn lacking(offers: &Offers, level: u8) -> Vec<NodeName> {
     let lacking = offers.iter().filter(|(_, offer)| offer.as_ref().is_none_or(|offer| offer.level < level));
-    Vec::from_iter(lacking.map(|(member, _)| &*member.name)).join(", ")
+    Vec::from_iter(lacking.map(|(member, _)| member.name.clone()))
 }
 
 /// Returns whether a member has answered, and does not support a level.
@@ -24,16 +24,24 @@ fn has_earlier(offers: &Offers, level: u8) -> bool {
     offers.iter().filter_map(|(_, offer)| offer.as_ref()).any(|offer| offer.level < level)
 }
 
+/// Some members are not known to support a higher format level.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "cannot raise the format level while members are down or run an earlier release of conflux: {}. Start them \
+     with this release, or remove them",
+    .members.join(", ")
+)]
+struct MembersLackLevel {
+    members: Vec<NodeName>,
+}
+
 /// Returns the level to which a request raises a cluster that has `level`. Level 4 is left out, because it only serves
 /// `--rooms-awake`.
-fn next_level(offers: &Offers, level: Option<u8>) -> Result<u8, String> {
-    match &*lacking(offers, FORMAT_LEVEL) {
-        "" => Ok(FORMAT_LEVEL),
+fn next_level(offers: &Offers, level: Option<u8>) -> Result<u8, MembersLackLevel> {
+    match lacking(offers, FORMAT_LEVEL) {
+        members if members.is_empty() => Ok(FORMAT_LEVEL),
         _ if level < Some(USERS_LEVEL) && lacking(offers, USERS_LEVEL).is_empty() => Ok(USERS_LEVEL),
-        names => Err(format!(
-            "cannot raise the format level while members are down or run an earlier release of conflux: {names}. Start them with this \
-             release, or remove them"
-        )),
+        members => Err(MembersLackLevel { members }),
     }
 }
 
@@ -82,7 +90,7 @@ impl Upgrades {
         );
         let sleep = if level == USERS_LEVEL { self.allow_sleep().await } else { None };
         let offers = self.offers(&[]).await;
-        let behind = lacking(&offers, FORMAT_LEVEL);
+        let behind = lacking(&offers, FORMAT_LEVEL).join(", ");
         if !behind.is_empty() {
             way_back.one_is_silent(Instant::now());
             if has_earlier(&offers, FORMAT_LEVEL) {
@@ -104,7 +112,7 @@ impl Upgrades {
         self.node.options.settings.rooms_awake().and(self.node.published.news_now().rooms)?;
         let term = self.node.engine.leading()?;
         let _voters_stay = self.membership.lock_voters().await;
-        let behind = lacking(&self.offers(&[]).await, SLEEP_LEVEL);
+        let behind = lacking(&self.offers(&[]).await, SLEEP_LEVEL).join(", ");
         if !behind.is_empty() {
             return Some(format!(
                 "--rooms-awake has no effect until all members support format level {SLEEP_LEVEL} (down, or not on this \
@@ -127,7 +135,8 @@ impl Upgrades {
             return Ok(());
         }
         // A leader of an earlier release would not answer.
-        next_level(&self.offers(&[]).await, self.node.published.news_now().level).map_err(MemberError::Refused)?;
+        next_level(&self.offers(&[]).await, self.node.published.news_now().level)
+            .map_err(|why| MemberError::Refused(why.to_string()))?;
         let patience = self.node.options.deadline;
         let answer_time = self.node.options.timing.election_timeout_max * 4;
         self.requests.ask(self, kind::LEVEL, Bytes::new(), Instant::now() + patience, patience, answer_time).await
@@ -146,7 +155,7 @@ impl Upgrades {
         let before = self.node.published.news_now().level;
         let level = match next_level(&offers, before) {
             Ok(level) => level,
-            Err(why) => return LeaderReply::Refused(why),
+            Err(why) => return LeaderReply::Refused(why.to_string()),
         };
         // An upgrade below level 3 could not record the files that it superseded.
         let others = offers.iter().filter_map(|(_, offer)| offer.as_ref()).map(|it| (it.is_fresh, it.source.code));

@@ -325,13 +325,17 @@ impl Upgrades {
     }
 
     /// Makes the leader's check of `features` on this node, because a leader of an earlier release does not know all of them.
-    pub(crate) async fn check_for_earlier_leader(&self, features: &[&str], without: &[NodeName]) -> Result<(), String> {
+    pub(crate) async fn check_for_earlier_leader(
+        &self,
+        features: &[&str],
+        without: &[NodeName],
+    ) -> Result<(), UpgradeObstacle> {
         if features.is_empty() || self.node.engine.leading().is_some() {
             return Ok(());
         }
         let offers = self.offers(without).await;
         let raises_level = without.is_empty() && behind(&offers).is_empty();
-        self.check_features(features, raises_level, &offers).map_err(|why| why.to_string())
+        self.check_features(features, raises_level, &offers)
     }
 
     /// Checks that an upgrade introduces no `features` while nodes that lack them may serve, now or after a rollback.

@@ -6,7 +6,7 @@ use crate::message::Source;
 
 /// A reason to refuse an upgrade that depends on the members, and not on the state.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum UpgradeObstacle {
+pub(crate) enum UpgradeObstacle {
     /// `--without` has an unknown name.
     #[error("--without names {name:?}, which is not a member; the members are {}", .members.join(", "))]
     NotAMember { name: NodeName, members: Vec<NodeName> },
