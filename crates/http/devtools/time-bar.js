@@ -54,6 +54,8 @@ function step(direction) {
       const reach = await get('/inspect/history')
       const from = Math.min(index ?? reach.last, reach.last)
       const to = room === null ? from + direction : await neighbour(room, from, direction)
+      // Drop the step if the user has moved on, or if the indexes now belong to another history. `epoch` counts the changes
+      // of history that the page has noticed. The fresh `generation` reveals one that the page has not polled yet.
       if (
         room === app.room &&
         index === app.index &&

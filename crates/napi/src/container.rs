@@ -507,6 +507,7 @@ impl Container for JsContainer {
     /// # Panics
     /// Panics if the method fails. [`decide_batch`](Container::decide_batch) returns a failure instead.
     fn decide(&self, state: &JsState, method: Method, context: &Context<'_>) -> Result<Option<Action>, Reject> {
+        // The call runs as a batch of one with a fixed seed, so it does not draw from the randomness of `context`.
         let batch = BatchContext {
             base: Index(context.index().0 - 1),
             stamps: conflux::Stamps { time_ms: context.time_ms(), elapsed: context.elapsed() },

@@ -27,6 +27,7 @@ function roomOf({ room }, key) {
 
 /**
  * Checks writes against the rooms, and queues their changes. Returns the changes of the call's own room.
+ * Each write sees the records from before the call, without the earlier writes of the list.
  *
  * @param {Call} call @param {Write[]} writes @param {import('../types/auth-kind.js').AuthKindOptions['onWrite']} onWrite
  */

@@ -92,7 +92,8 @@ struct Queued<C: Container> {
 /// A call's requester. With `turn`, the call may wait for its turn, and later calls of this node may pass it.
 pub(crate) struct Sender {
     pub(crate) user: UserCall,
-    /// The call's room, and its place among the calls of a page.
+    /// The group in which the call waits, and its place among the calls of a page. The group is the call's room. For a call
+    /// without a room, it is the client's address or the user.
     pub(crate) turn: Option<(Group, Option<PageCall>)>,
 }
 
@@ -122,6 +123,8 @@ impl<C: Container> CallQueue<C> {
 
     /// Assigns the call its number and queues it. A call that waits for its turn gets another number later, so the
     /// returned one does not identify it.
+    ///
+    /// `first_try` is when the caller first used the id in `chosen`. It shows whether the cluster may have forgotten that id.
     pub(crate) fn begin(
         &self,
         method: C::Method,

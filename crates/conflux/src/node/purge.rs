@@ -338,6 +338,7 @@ impl Purges {
 }
 
 impl LeaderService for Purges {
+    /// Commits a purge of all earlier batches. `Done` means only that it is committed: each node erases in `follow_purges`.
     fn answer<'a>(&'a self, _: Kind, _: &'a [u8]) -> BoxFuture<'a, LeaderReply> {
         async move {
             let not_done = || LeaderReply::NotLeading("the leader could not commit the purge".into());

@@ -570,6 +570,7 @@ impl Hub {
                 now = self.serve_page(planned, &mut round, now);
                 count += 1;
                 let elapsed = begun.passed(now);
+                // `shared_time` counts twice: once because `elapsed` includes it, and once as further time for the pages.
                 // The writer of the tables waits for a round of the second task, so that gets no further time.
                 is_over = elapsed > time_max + u32::from(self.selects.is_none()) * 2 * round.shared_time;
                 if elapsed > SHORT_ROUND {

@@ -441,7 +441,7 @@ impl<C: Container> Fork<C> {
 
     /// Runs the calls, or a prefix of them, on the working copy of the state.
     fn decide(&mut self, context: &BatchContext, mut calls: Vec<Submission<C::Method>>) -> Decided<C> {
-        // The remaining calls will be resent.
+        // The limit matters only while the fork isolates a call that damaged the state. The remaining calls will be resent.
         calls.truncate(self.nesting.calls_max());
         let is_one = calls.len() == 1;
         let state = Arc::make_mut(&mut self.store.state);
@@ -501,6 +501,7 @@ impl<C: Container> Fork<C> {
                     if let Some((_, last, next)) = last {
                         nexts.insert(last, next);
                     }
+                    // A session is full if its node has left too many outcomes unacknowledged.
                     let session = sessions.get(key).filter(|known| !known.is_full())?;
                     (session, nexts.get(&key).copied().unwrap_or_else(|| session.next()))
                 }
@@ -556,6 +557,7 @@ impl<C: Container> Fork<C> {
                             let is_full = remembered + reserved >= self.retention.chosen_ids_max;
                             let oldest_open =
                                 user.and_then(|user| user.oldest_open).filter(|_| !bugs::is(Bug::PageCallsOutOfOrder));
+                            // A page's calls run in the order of their numbers. It has given up calls below `oldest_open`.
                             let is_early = oldest_open
                                 .is_some_and(|oldest| !sessions.chosen.is_next(&chosen_here, &chosen.id, oldest));
                             if is_forgotten
@@ -638,7 +640,7 @@ struct Admitted<C: Container> {
     roster: Option<Roster>,
     opens: Vec<SessionId>,
     calls: Vec<Submission<C::Method>>,
-    /// The seeds of the calls that have had a trial, each with its position in `calls`.
+    /// The seeds of the calls that have had a trial (a run that the leader discarded), each with its position in `calls`.
     seeds: Vec<(usize, MethodSeed)>,
     /// For each entry of `calls`, the position of its record, whose verdict is still a placeholder.
     open: Vec<usize>,

@@ -391,6 +391,7 @@ impl<C: Container> Record<C> {
                 put_elapsed(bytes, *sessions_before);
                 put_elapsed(bytes, *ids_before);
             }
+            // A `Roster` holds exactly one of the three. New variants of `Record` would break programs that match on it.
             Record::Roster(roster) => match (roster.upgrade(), roster.addendum()) {
                 (Some(upgrade), _) => {
                     bytes.put_u8(UPGRADE);

@@ -18,7 +18,7 @@ use crate::tree::{Name, Tree};
 /// An object with at most this many effects is always listed whole.
 const SHORT_LIST: usize = 16;
 
-/// The maximum number of effects in one listing of changes.
+/// One listing of changes has at most this many newly changed effects, and at most as many from the backlog.
 const PART_MAX: usize = 512;
 
 /// How far an object of effects has been listed.
@@ -65,6 +65,8 @@ fn read(reader: &mut EffectReader<'_>, id: &str, effect: &Tree) {
     reader.read(id, &String::from_utf8_lossy(&effect.to_json()));
 }
 
+/// Lists the next part of the effects that were added, changed or removed after `since`, or of all effects without `since`.
+/// `reader` receives the open effects. The result names the closed ones, and its bookmark holds the remaining ids.
 fn list_changes(all: Tree, since: Option<&ListingProgress>, reader: &mut EffectReader<'_>) -> Listing {
     let mut changed = Vector::new();
     all.each_change(since.map_or(&Tree::Null, |it| &it.seen), |id| {

@@ -55,7 +55,7 @@ pub(crate) enum ScriptEditionError {
 
 /// The reason that the import of `specifier` in the file `base` cannot be resolved. `command` bundles that file.
 ///
-/// The error passes through QuickJS as an exception, so `load_error` recognizes it by the prefix "cannot import ".
+/// The error passes through QuickJS as an exception, so only its text reaches `load_error`.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ResolveError {
     /// The module is for servers, and has a counterpart for containers.

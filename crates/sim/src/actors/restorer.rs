@@ -49,6 +49,7 @@ fn read(world: &World, bucket: &SimulatedBucket, time_ms: Option<u64>) -> Result
     }
 }
 
+/// Waits for the continuous backup to catch up, and checks that it restores the committed states. A base is a whole state.
 pub(crate) async fn check_all(world: &World) -> Checked {
     let Some(bucket) = &world.bucket else { return Ok(()) };
     let early_base = bucket.contents().early_base.clone();
@@ -79,6 +80,7 @@ pub(crate) async fn check_all(world: &World) -> Checked {
     check_times(world, &copy, reached)?;
     let verified =
         copy.backup().verify(&Arc::new(container(world)), true, &scratch(), &mut |_, _| {}).map_err(broken)?;
+    // A late base was completed after a newer one. Its parts may have been pruned by then, which `verify` reports.
     hold!(Backup, verified.problems.is_empty() || bucket.contents().has_late_base, "{:?}", verified.problems)?;
     world.known().tally.add_times("base compared", verified.compared.len() as u64);
     world.known().tally.add_times(

@@ -80,7 +80,8 @@ impl Cluster {
         }
     }
 
-    /// Compares the backup's latest state with the cluster. Returns whether no problem was found.
+    /// Compares the backup's latest state with the cluster. Returns whether no problem was found. If uploaded calls are
+    /// missing, it also asks the leader to check its backup, and to upload a new base if the backup is damaged.
     fn compare<C: Container>(&self, latest: &PastState<C>) -> Result<bool, RemoteError> {
         let index = latest.index();
         let mut problems = Vec::new();

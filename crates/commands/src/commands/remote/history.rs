@@ -66,7 +66,8 @@ pub(super) fn show_state_at(client: &Client, index: Index) -> Result<Exit, Remot
     Ok(Exit::Good)
 }
 
-/// Prints how far back the history reaches to standard error.
+/// Prints how far back the history reaches to standard error. A gap includes both of its bounds. A warning follows if the
+/// history on disk is incomplete.
 pub(super) fn print_reach(reach: &Reach) {
     let Reach { first, last, calls_first, .. } = reach;
     let gaps: Vec<String> = reach.gaps.iter().map(|(first, last)| format!("{first} to {last}")).collect();

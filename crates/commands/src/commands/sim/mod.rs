@@ -251,6 +251,7 @@ fn refuse_impossible(faults: &[FaultKind], nodes: Option<usize>) -> Result<(), R
     }
 }
 
+/// Reads the calls in the file of `--calls`. `Line::parse` itself refuses a line with `as USER`.
 fn calls_of<C: Container>(container: &C, file: &Path) -> Result<Vec<C::Method>, Refusal> {
     let text = reader::text_of(file, CALLS_BYTES_MAX)?;
     let mut calls = Vec::new();

@@ -41,6 +41,7 @@ pub(super) struct Endpoint {
     deliver: Deliver,
     keep: Keep,
     peers: RwLock<LiteMap<Name, Arc<Peer>>>,
+    /// The runtime in which the endpoint was created. It runs the tasks that dial peers, whichever thread adds a peer.
     runtime: Handle,
     /// True once detached. Changed under the write lock of `peers`, so that no peer is added afterwards.
     closing: watch::Sender<bool>,

@@ -275,7 +275,8 @@ impl ColdStore {
         Ok(())
     }
 
-    /// Rewrites the file without the remains of earlier rows, unless that was done for this purge.
+    /// Rewrites the file without the remains of earlier rows, unless that was done for this purge. `before_ms` is the purge's
+    /// cutoff time. It selects no rows: all current rows are copied.
     pub(crate) fn erase(&self, before_ms: u64) -> Result<(), ColdError> {
         let mut writing = lock(&self.writing);
         let rewritten = self.current(&mut writing).and_then(|tables| match tables {

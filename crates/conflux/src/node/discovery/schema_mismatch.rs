@@ -19,7 +19,7 @@ impl Discovery {
             self.on_shape(from, *head, body);
             return false;
         }
-        // The check for complete data does not depend on the program.
+        // With `RESUME`, a restarted node asks the voters whether its data are complete. That does not depend on the program.
         if self.shapes.is_like(*head) || head.kind == kind::RESUME {
             return true;
         }
@@ -32,6 +32,7 @@ impl Discovery {
         false
     }
 
+    /// Sends this node's type description to an incompatible node, unless it was sent to that node recently.
     fn send_shape(&self, to: &NodeName) {
         if self.shapes.record_contact(to) {
             let source = self.node.source();

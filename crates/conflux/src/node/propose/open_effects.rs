@@ -117,7 +117,7 @@ impl<M> OpenEffects<M> {
         self.runner.block(known, self.call(id, &kind, ""), one_line(&why).into_owned())
     }
 
-    /// Forgets an effect, and cancels its attempts.
+    /// Forgets an effect, and cancels its further attempts. An attempt in progress continues, and its result is dropped.
     fn close(&mut self, id: &Arc<str>) {
         let is_running = |open: &OpenEffect<M>| matches!(open.valid, Some((_, EffectStage::Running(_))));
         if bugs::is(Bug::ClosedEffectRecorded) && self.open.get(id).is_some_and(is_running) {

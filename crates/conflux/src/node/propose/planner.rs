@@ -539,7 +539,8 @@ impl<M: Payload + Clone> Planner<M> {
         vec![(OwnCallJob::Upkeep(key), method)]
     }
 
-    /// Records that a call was decided. The room's next agenda shows whether it had an effect.
+    /// Records that a call was decided. The room's next agenda shows whether it had an effect. If it had none, `tried`
+    /// supplies the call and the reason for the report.
     pub(super) fn record_try(&mut self, room: Room, job: OwnCallJob, tried: Try) {
         let Some(plan) = self.plans.get_mut(&room) else { return };
         let now = Instant::now();
