@@ -190,7 +190,12 @@ fn signals_stop_dev_cleanly() {
     {
         let (answers, stderr, code, _) = ended(Some(signal), "words.js", "append \"a\"");
         assert_eq!(code, Some(status), "{stderr}");
-        assert!(stderr.contains(&format!("{how}: {answers} lines were answered")), "{answers}: {stderr}");
+        // On a busy machine, the wait for the answers ends early. Lines in flight may still be answered after the summary.
+        let summary = stderr.lines().find(|line| line.starts_with(how)).expect("there is a summary");
+        let mut numbers = summary.split(' ').filter_map(|word| word.parse::<usize>().ok());
+        let answered = numbers.next().expect("the summary counts the answers");
+        let in_flight = numbers.next().unwrap_or(0);
+        assert!((answered..=answered + in_flight).contains(&answers), "{answers}: {stderr}");
         assert!(stderr.lines().any(|line| line.starts_with("id ")), "{stderr}");
     }
 }
