@@ -15,6 +15,9 @@ const ROOMS_MAX = 15
 /** A transaction runs again after a conflict, and a read waits for tables that are being built, for this long. */
 const PATIENCE_MS = 10_000
 
+/** A transaction gets at least this many attempts. In a crowd or on a busy machine, the first alone can use up the time. */
+const ATTEMPTS_MIN = 5
+
 /** Turns dates into text, and replaces lone surrogates, which a call refuses. @type {<Value>(value: Value) => Value} */
 export const plain = (value) =>
   JSON.parse(JSON.stringify(value, (_, each) => (typeof each === 'string' ? each.toWellFormed() : each)))
@@ -57,6 +60,7 @@ export class Transaction {
     /** @type {string[]} */
     let contested = []
     let duplicates = 0
+    let attempts = 0
     // The time in the queue does not count, because it grows with the number of transactions that succeed.
     for (let spentMs = 0; ; await pause(10)) {
       const transaction = new Transaction(site)
@@ -69,7 +73,9 @@ export class Transaction {
         })
       } catch (/** @type {any} */ error) {
         const isConflict = error?.data === 'changed' || (error?.data?.taken && duplicates++ === 0)
-        if (!isConflict || transaction.#hasCommittedStep || spentMs > PATIENCE_MS) throw error
+        attempts += 1
+        const isExhausted = attempts >= ATTEMPTS_MIN && spentMs > PATIENCE_MS
+        if (!isConflict || transaction.#hasCommittedStep || isExhausted) throw error
         // Transactions that change the same record would keep making each other run again, so they now take turns.
         contested = [...transaction.#written].filter(([, { write }]) => write.expected).map(([name]) => name)
       }

@@ -8,6 +8,7 @@ import { organization } from 'better-auth/plugins/organization'
 import { authServer, confluxAdapter } from 'conflux/better-auth'
 import { authKind } from 'conflux/better-auth/kind'
 import { start, until } from 'conflux/testing'
+import { Transaction } from '../lib/auth-transaction.mjs'
 import { asClient, giveWay, networkOf, turns } from '../lib/auth-turns.mjs'
 
 const OPTIONS = {
@@ -131,6 +132,19 @@ test('many people join one team at once', async (t) => {
   const { memberCount } = await adapter.findOne({ model: 'team', where: [{ field: 'id', value: team.id }] })
   const members = await adapter.count({ model: 'teamMember', where: [{ field: 'teamId', value: team.id }] })
   assert.deepEqual([memberCount, members], [50, 50])
+})
+
+test('a slow transaction that conflicts gets five attempts', async (t) => {
+  let now = 0
+  t.mock.method(performance, 'now', () => now)
+  let attempts = 0
+  const conflict = async () => {
+    attempts += 1
+    now += 60_000
+    throw Object.assign(new Error('it has changed'), { data: 'changed' })
+  }
+  await assert.rejects(Transaction.run({}, conflict), { data: 'changed' })
+  assert.equal(attempts, 5)
 })
 
 test('a container without tables is named as the cause', async (t) => {
