@@ -30,7 +30,7 @@ const STEP_ROOMS: usize = STEP.0;
 /// The index of an upgrade that is only being tried. Every row precedes it.
 const TRIED_AT: Index = Index(u64::MAX);
 
-/// What becomes of the request for an upgrade.
+/// The leader's decision about a request for an upgrade.
 enum Admission {
     /// The upgrade needs no trial.
     Now,

@@ -20,7 +20,7 @@ pub(super) const READ_TIME_MAX: Duration = Duration::from_secs(10);
 /// The rows of a batch's sleeping rooms are parsed on the leader's task. No further row is added beyond this size.
 const BATCH_ROW_BYTES_MAX: usize = 1 << 20;
 
-/// What the scheduler has found out about a call so far. Later passes may replace it.
+/// The scheduler's finding about a call so far. Later passes may replace it.
 pub(super) enum CallFinding {
     Ready,
     Delayed(Delay),

@@ -69,7 +69,7 @@ pub(crate) enum Payer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct MethodUse(pub(crate) u64);
 
-/// What the leader has done with the row of a sleeping room.
+/// The use that the leader has made of the row of a sleeping room.
 #[derive(Clone, Copy)]
 pub(super) enum RowUse {
     Read,
