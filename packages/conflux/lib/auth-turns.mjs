@@ -52,6 +52,12 @@ const BUSY_ABOVE = 8
 const GIVE_WAY_MS_MAX = 100
 const GIVE_WAY_STEP_MS = 5
 
+/** After a pause of full length, no client pauses for this long. A request that stays open thus leaves the busy clients a fifth of the time. */
+const RESPITE_MS = 25
+
+/** The end of the latest respite. */
+let respiteEnd = 0
+
 /** The number of running requests of each network that has any. @type {Map<string, number>} */
 const requestCounts = new Map()
 
@@ -82,7 +88,10 @@ export async function giveWay() {
   const network = clientNetwork.getStore()
   if (network === undefined || (requestCounts.get(network) ?? Infinity) <= BUSY_ABOVE) return
   const end = performance.now() + GIVE_WAY_MS_MAX
-  while (hasQuietRequest() && performance.now() < end) await sleep(GIVE_WAY_STEP_MS)
+  while (hasQuietRequest() && performance.now() >= respiteEnd) {
+    if (performance.now() < end) await sleep(GIVE_WAY_STEP_MS)
+    else respiteEnd = performance.now() + RESPITE_MS
+  }
 }
 
 function hasQuietRequest() {

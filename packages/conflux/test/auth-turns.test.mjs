@@ -189,29 +189,39 @@ test('seeded work runs in order, and within the width of its queue', async () =>
 })
 
 // The race takes the first promise if both are already resolved.
-const hasPaused = (network) =>
-  asClient(network, async () => (await Promise.race([giveWay(), Promise.resolve('paused')])) === 'paused')
+const pauses = async () => (await Promise.race([giveWay(), Promise.resolve('paused')])) === 'paused'
 
-test('a busy client pauses only while a quiet client has a request running', async () => {
+test('a busy client pauses only while a quiet client has a request running', async (t) => {
+  // The respite after a pause in an earlier test has ended by then.
+  const now = performance.now.bind(performance)
+  t.mock.method(performance, 'now', () => now() + 1000)
   let release
   const released = new Promise((resolve) => void (release = resolve))
   const requests = Array.from({ length: 8 }, () => asClient('busy', () => released))
 
-  assert.equal(await hasPaused('busy'), false)
-  requests.push(asClient('quiet', () => released))
-  assert.equal(await hasPaused('busy'), true)
-  assert.equal(await hasPaused('quiet'), false)
+  await asClient('busy', async () => {
+    assert.equal(await pauses(), false)
+    requests.push(asClient('quiet', () => released))
+    assert.equal(await pauses(), true)
+    assert.equal(await asClient('quiet', pauses), false)
+  })
   release()
   await Promise.all(requests)
 })
 
-test('a quiet request that never ends does not stop a busy client', async () => {
+test('a quiet request that never ends costs a burst of a busy client one pause', async (t) => {
+  // The clock advances only while the first request of the burst pauses.
+  let now = performance.now() + 2000
+  let isPausing = true
+  t.mock.method(performance, 'now', () => (isPausing ? (now += 5) : now))
   let release
   const released = new Promise((resolve) => void (release = resolve))
   const requests = [asClient('quiet', () => released)]
   requests.push(...Array.from({ length: 8 }, () => asClient('busy', () => released)))
 
-  assert.equal(await asClient('busy', async () => 'done'), 'done')
+  const burst = Array.from({ length: 50 }, () => asClient('busy', async () => void (isPausing = false)))
+  await Promise.all(burst)
+  assert.equal(await asClient('busy', pauses), false)
   release()
   await Promise.all(requests)
 })
