@@ -8,6 +8,7 @@ const path = require('node:path')
 const { around, declaredBy, walk } = require('./names')
 
 /** @typedef {import('./names').Insertion} Insertion */
+/** @typedef {(node: any) => string} FileOf returns the source file of a node of the bundle's tree */
 
 /** The globals that each file of `additions/` defines. `globals_lint.rs` has the same names. */
 const GLOBALS = { encoding: ['TextEncoder', 'TextDecoder'], url: ['URL', 'URLSearchParams'] }
@@ -104,18 +105,53 @@ function packageMarks(tree, code, isOfPackage) {
   return isNeeded ? marks : []
 }
 
+/** These packages write `new Date()` only for an object whose time they then overwrite. */
+const HAS_SCRATCH_DATES = /^node_modules\/(?:@date-fns\/tz|@js-temporal\/polyfill)\//
+
+/**
+ * Returns the insertions that remove the needless reads of the clock from libraries for time zones, so that reducers and views can use them.
+ *
+ * @param {any} tree @param {FileOf} fileOf
+ */
+function zoneMarks(tree, fileOf) {
+  /** @type {Insertion[]} */
+  const marks = []
+  walk(tree, (node) => {
+    const hasNoArguments = node.arguments?.length === 0
+    if (hasNoArguments && node.callee.name === 'Date' && HAS_SCRATCH_DATES.test(fileOf(node)))
+      marks.push(around(node, '(new Date(0) ?? ', ')'))
+
+    // `TZDate` extends `Date`, and sets its own time after this call.
+    if (
+      hasNoArguments &&
+      node.callee.type === 'Super' &&
+      fileOf(node).startsWith('node_modules/@date-fns/tz/')
+    )
+      marks.push(around(node, '(super(0) ?? ', ')'))
+
+    // Luxon reads the clock once for a first guess of offsets, and keeps the value. A reducer would succeed on the leader, whose method
+    // has filled that cache, and stop the followers.
+    const isGuess = /^zoneOffsetTs\d*$/.test(node.left?.name) && node.right.callee?.property?.name === 'now'
+    if (isGuess && fileOf(node).startsWith('node_modules/luxon/')) marks.push(around(node.right, '0 ?? '))
+  })
+  return marks
+}
+
 /**
  * Returns the text that goes in front of a bundle, and the insertions into it.
  *
- * @param {any} tree @param {string} code @param {(node: any) => boolean} isOfPackage
+ * @param {any} tree @param {string} code
+ * @param {{ fileOf: FileOf, hasZones: boolean }} bundle `hasZones` is whether any file imports `conflux/zones`
  */
-function additionsTo(tree, code, isOfPackage) {
-  const insertions = packageMarks(tree, code, isOfPackage)
+function additionsTo(tree, code, { fileOf, hasZones }) {
+  const insertions = packageMarks(tree, code, (node) => fileOf(node).startsWith('node_modules/'))
   const names = [
     ...usedGlobals(tree),
     ...(/[."]localeCompare\b/.test(code) ? ['collation'] : []),
+    ...(hasZones ? ['zones'] : []),
     ...(insertions.length > 0 ? ['packages'] : []),
   ]
+  if (hasZones) insertions.push(...zoneMarks(tree, fileOf))
   return { front: names.map(addition).join(''), insertions }
 }
 

@@ -13,6 +13,7 @@ const { namesOf, parsed, withInsertions } = require('./names')
 /** The parts of this package that a container may import, with their files in `browser`. */
 const PARTS = new Map([
   ['conflux/checked', 'checked.js'],
+  ['conflux/zones', 'zones.js'],
   ['conflux/better-auth/kind', 'auth-kind.js'],
 ])
 
@@ -138,7 +139,9 @@ async function bundle(file) {
   const sourceMap = JSON.parse(map)
   const tree = parsed(code, format)
   const places = placesOf(lines, sourceMap)
-  const added = additionsTo(tree, code, ({ loc }) => sections[loc.start.line - 1].startsWith('node_modules/'))
+  const fileOf = (/** @type {any} */ { loc }) => sections[loc.start.line - 1]
+  const hasZones = inputs.includes('conflux:node_modules/conflux/zones.js')
+  const added = additionsTo(tree, code, { fileOf, hasZones })
   // A directive must stay the first statement.
   const front =
     added.front && (tree.body[0]?.directive === 'use strict' ? '"use strict";\n' : '') + added.front

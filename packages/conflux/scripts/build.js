@@ -6,6 +6,7 @@ const fs = require('node:fs')
 const path = require('node:path')
 const vm = require('node:vm')
 const { buildSync, transformSync } = require('esbuild')
+const { zoneData } = require('./zone-data')
 
 /** esbuild exports by getters, which are slow in the path of each action. */
 const PLAIN_EXPORTS =
@@ -64,11 +65,16 @@ const STANDARD = [...Object.getOwnPropertyNames(vm.runInNewContext('globalThis')
 const NO_SHARED_BUFFERS =
   'class SharedArrayBuffer{get byteLength(){throw new TypeError("not shared")}get growable(){return false}}'
 
+const zones = zoneData()
+fs.writeFileSync('cjs/zone-data.json', JSON.stringify(zones))
+const ZONES_CREDIT = `// The time zones are release ${zones.version} of the IANA database, which is in the public domain, as moment-timezone compiles it.\n`
+
 fs.mkdirSync('cjs/additions', { recursive: true })
 for (const [name, added = []] of Object.entries({
   ...GLOBALS,
   collation: ['localeCompare'],
   packages: undefined,
+  zones: ['Intl'],
 })) {
   const { outputFiles = [], metafile } = buildSync({
     entryPoints: [`additions/${name}.js`],
@@ -92,5 +98,9 @@ for (const [name, added = []] of Object.entries({
   // A variable of the bundle may hide a global, as `Set` does in lodash.
   const used = STANDARD.filter((global) => new RegExp(`\\b${global}\\b`).test(text))
   const code = `(({ ${used.join(', ')} }) => { (() => { "use strict"; ${name === 'url' ? NO_SHARED_BUFFERS : ''} ${text.trim()} })() })(globalThis);\n`
-  fs.writeFileSync(`cjs/additions/${name}.js`, notes + licensesOf(Object.keys(metafile?.inputs ?? {})) + code)
+  const credits =
+    name === 'zones'
+      ? ZONES_CREDIT + licensesOf(['node_modules/cldr-bcp47', 'node_modules/moment-timezone'])
+      : licensesOf(Object.keys(metafile?.inputs ?? {}))
+  fs.writeFileSync(`cjs/additions/${name}.js`, notes + credits + code)
 }

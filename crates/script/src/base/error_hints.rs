@@ -9,7 +9,7 @@ const ABSENT: &[(&str, &str)] = &[
     ("Buffer", "it belongs to Node.js; state and actions are JSON"),
     ("EventSource", FETCH),
     ("FinalizationRegistry", COLLECTED),
-    ("Intl", "its data would differ between nodes; store the plain value, and format it in the page"),
+    ("Intl", "for time zones, import 'conflux/zones'; for languages, store the plain value, and format it in the page"),
     ("SharedArrayBuffer", "nothing runs beside a container"),
     ("TextDecoder", BUNDLED),
     ("TextEncoder", BUNDLED),

@@ -48,7 +48,9 @@ pub(super) fn uses(text: &str) -> Vec<(usize, &'static Missing)> {
         };
         let line = 1 + text.lines().position(is_use)?;
         let is_tested = !missing.is_in_bundles() && text.contains(&format!("typeof {}", missing.name));
-        (!is_tested && !declares(text, missing.name)).then_some((line, missing))
+        // Time zones have no fallback. Luxon tests for `Intl`, and then takes every zone for invalid.
+        let needs_zones = missing.name == "Intl" && text.contains("timeZone");
+        ((!is_tested || needs_zones) && !declares(text, missing.name)).then_some((line, missing))
     };
     FEATURES.iter().filter_map(first_use).collect()
 }
@@ -86,5 +88,12 @@ mod tests {
     fn comments_and_uses_with_a_fallback_are_ignored() {
         assert_eq!(uses("a.localeCompare(b)\nnew Intl.Collator()"), [(1, "localeCompare"), (2, "Intl")]);
         assert_eq!(uses("// a.localeCompare(b)\ntypeof Intl === 'object' && new Intl.Collator()"), []);
+    }
+
+    #[test]
+    fn time_zones_need_their_addition_despite_a_test() {
+        let text = "typeof Intl === 'object' && new Intl.DateTimeFormat('en', { timeZone })";
+        assert_eq!(uses(text), [(1, "Intl")]);
+        assert_eq!(uses(&format!("// conflux adds Intl, which scripts lack.\n{text}")), []);
     }
 }

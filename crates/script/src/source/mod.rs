@@ -243,7 +243,7 @@ impl Sources {
         if specifier == "conflux/better-auth" {
             return Err(ResolveError::ForServers { base: base.into(), specifier: specifier.into() });
         }
-        let is_bundled = ["conflux/checked", "conflux/better-auth/kind"].contains(&specifier);
+        let is_bundled = ["conflux/checked", "conflux/zones", "conflux/better-auth/kind"].contains(&specifier);
         if specifier == "conflux" || (specifier.starts_with("conflux/") && !is_bundled) {
             return Err(ResolveError::NeedsNode { base: base.into() });
         }

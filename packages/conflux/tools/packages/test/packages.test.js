@@ -52,3 +52,21 @@ for (const file of fs.readdirSync(path.join(root, 'cases')).filter((name) => nam
       'the script has warnings',
     )
   })
+
+test('the time zones of dayjs throw, because they would be wrong', async (t) => {
+  const app = path.join(root, 'app-dayjs-zones.js')
+  fs.writeFileSync(
+    app,
+    `import 'conflux/zones'
+    import dayjs from 'dayjs'
+    import timezone from 'dayjs/plugin/timezone.js'
+    import utc from 'dayjs/plugin/utc.js'
+    for (const plugin of [utc, timezone]) dayjs.extend(plugin)
+    export const initialState = null
+    export const methods = { show: () => dayjs(0).tz('Europe/Berlin').format() }
+    export const reduce = (_, text) => text`,
+  )
+  const site = await start(app)
+  t.after(site.close)
+  await assert.rejects(site.perform('show'), /toLocaleString cannot show the time zone/)
+})
