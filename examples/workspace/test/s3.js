@@ -129,6 +129,12 @@ test('an image passes through a bucket from one node to another, and is removed 
   assert.equal((await fetch(`${b.site}/api/files/acme/${id}`)).status, 401)
   assert.equal((await fetch(`${bucket}/${id}`)).status, 403)
 
+  assert.deepEqual([await store.size(id), await store.size('missing')], [image.length, null])
+  const part = await new Response(await store.readRange(id, 49_999_000, 60_000_000)).arrayBuffer()
+  assert.equal(hashOf(part), hashOf(image.subarray(49_999_000)))
+  await store.write('empty', null, 0)
+  assert.equal(await store.size('empty'), 0)
+
   await a.start()
   assert.equal((await post('delete-user', cookie)).status, 200)
   await until('the removal', () => store.read(id).then((body) => body?.cancel().then(() => false) ?? true))

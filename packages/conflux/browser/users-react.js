@@ -158,38 +158,82 @@ export function usePages(name, args = [], { size = 50, ...options } = {}) {
  * @returns {Snapshot & { refresh: () => void }}
  */
 export function useQuery(name, args = [], { enabled = true, ...options } = {}) {
+  const [json, problem] = textOf(name, args, options)
+  const query = (/** @type {Client} */ client) => client.query(name, ...JSON.parse(json))
+  const answer = useAnswer(JSON.stringify([name, json]), enabled && !problem ? query : null)
+  return useMemo(
+    () => (problem ? { ...answer, ...refused(new ConfluxError(problem, 'invalid')) } : answer),
+    [answer, problem],
+  )
+}
+
+/**
+ * Asks a route for the signed link to a file, and again whenever the path or the user changes, or `refresh` is called.
+ *
+ * @param {string} path
+ * @returns {Snapshot & { refresh: () => void }}
+ */
+export function useLink(path) {
+  return useAnswer(path, (client) => linkAt(client, path))
+}
+
+/** Resolves with the whole URL of the link that a route returns. @param {Client} client @param {string} path */
+async function linkAt(client, path) {
+  let response
+  let text
+  try {
+    response = await client.fetch(path, { cache: 'no-store' })
+    text = await response.text()
+  } catch (error) {
+    if (error instanceof ConfluxError) throw error
+    throw new ConfluxError(
+      `${path} cannot be reached: ${/** @type {Error} */ (error).message}`,
+      'unreachable',
+    )
+  }
+
+  const { ok, status } = response
+  if (!ok) {
+    const isRefusal = status >= 400 && status < 500 && status !== 429
+    throw new ConfluxError(text || `${path} has answered with ${status}`, isRefusal ? 'rejected' : 'failed')
+  }
+  if (!/^\/[^\s/\\]\S*$/.test(text))
+    throw new ConfluxError(`${path} has not returned a link: return new Response(links.sign(id))`, 'failed')
+  // The page may come from another origin than the node.
+  return new URL(text, response.url).href
+}
+
+/**
+ * Calls `ask` once the user is signed in, and again whenever the key or the user changes, or `refresh` is called.
+ *
+ * @param {string} key identifies the request @param {((client: Client) => Promise<any>) | null} ask with `null`, the status stays `loading`
+ * @returns {Snapshot & { refresh: () => void }}
+ */
+function useAnswer(key, ask) {
   const client = useClient()
   const caller = useCaller()
-  const [json, problem] = textOf(name, args, options)
+  const isEnabled = ask !== null
   const [runs, setRuns] = useState(0)
   const refresh = useCallback(() => setRuns((count) => count + 1), [])
-  // A result is shown only while this object is the current one, so never for other arguments or another user.
-  const request = useMemo(
-    () => ({ client, caller, name, json, problem, enabled }),
-    [client, caller, name, json, problem, enabled],
-  )
+  // A result is shown only while this object is the current one, so never for another key or another user.
+  const request = useMemo(() => ({ client, caller, key, isEnabled }), [client, caller, key, isEnabled])
   const [result, setResult] = useState({ request, snapshot: LOADING })
   useEffect(() => {
-    if (!enabled || problem) return undefined
+    if (ask === null) return undefined
     let isCurrent = true
     const show = (/** @type {Snapshot} */ snapshot) => isCurrent && setResult({ request, snapshot })
-    // The sign-in changes the request, so a query before it would run twice.
+    // The sign-in changes the request, so a request before it would run twice.
     const answer =
       caller === null
         ? client.ready().then(() => LOADING)
-        : client
-            .query(name, ...JSON.parse(json))
-            .then((value) => /** @type {Snapshot} */ ({ value, status: 'ready', error: null }))
+        : ask(client).then((value) => /** @type {Snapshot} */ ({ value, status: 'ready', error: null }))
     answer.then(show, (error) => show(refused(error)))
     return () => {
       isCurrent = false
     }
   }, [request, runs])
   const current = result.request === request ? result.snapshot : LOADING
-  return useMemo(
-    () => ({ ...(problem ? refused(new ConfluxError(problem, 'invalid')) : current), refresh }),
-    [current, problem, refresh],
-  )
+  return useMemo(() => ({ ...current, refresh }), [current, refresh])
 }
 
 /** Returns the JSON of arguments and options, or else why they are not JSON. @param {string} name @param {any[]} args @param {object} options */

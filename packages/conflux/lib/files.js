@@ -7,12 +7,11 @@ const path = require('node:path')
 const { clearTimeout, setTimeout } = require('node:timers')
 const { setTimeout: sleep } = require('node:timers/promises')
 const { AwsClient } = require('aws4fetch')
-const { checkNames, failure, shown, wrong } = require('./error')
+const { checkNames, shown, wrong } = require('./error')
+const { checkRange, checkedId, ofLength } = require('./file-checks')
+const { signedLinks } = require('./file-links')
 
-/** @typedef {import('../types/files').FileStore} FileStore */
-
-/** Such an id needs no escaping in a path or a URL. */
-const ID = /^\w(?:[\w.-]{0,198}[\w-])?$/
+/** @typedef {import('../types/files').SeekableFileStore} SeekableFileStore */
 
 /** S3 asks its clients to repeat a request after these statuses. */
 const TRANSIENT = new Set([429, 500, 502, 503, 504])
@@ -23,44 +22,6 @@ const ANSWER_MS = 10_000
 
 const CHUNK_BYTES = 64 << 10
 
-/** @param {unknown} id */
-const checkedId = (id) =>
-  typeof id === 'string' && ID.test(id)
-    ? id
-    : wrong(
-        'id',
-        `must be 1 to 200 letters, digits, "_", "-" and inner dots, such as a UUID, not ${shown('id', id).slice(0, 80)}`,
-      )
-
-/** Passes on a body, and fails before its last bytes if it has another length. @param {unknown} body @param {unknown} bytes */
-function ofLength(body, bytes) {
-  // A request without bytes has no body.
-  body ??= new Blob([]).stream()
-  if (!(body instanceof ReadableStream))
-    return wrong('body', 'must be a ReadableStream, such as request.body or blob.stream()')
-  if (typeof bytes !== 'number' || !Number.isSafeInteger(bytes) || bytes < 0)
-    return wrong('bytes', `must be the length of the body, not ${String(bytes)}`)
-  let count = 0
-  /** @type {Uint8Array | undefined} */
-  let last
-  return body.pipeThrough(
-    new TransformStream({
-      transform(chunk, output) {
-        if (!(chunk instanceof Uint8Array)) wrong('body', `must yield bytes, not a ${typeof chunk}`)
-        count += chunk.length
-        if (count > bytes) throw failure('invalid', `the body has more than the announced ${bytes} bytes`)
-        // S3 stores the object as soon as it has the announced bytes.
-        if (count < bytes) output.enqueue(chunk)
-        else last ??= chunk
-      },
-      flush(output) {
-        if (count < bytes) throw failure('invalid', `the body has ended after ${count} of ${bytes} bytes`)
-        if (last) output.enqueue(last)
-      },
-    }),
-  )
-}
-
 /** @param {any} error */
 const unlessMissing = (error) => (error.code === 'ENOENT' ? null : Promise.reject(error))
 
@@ -70,13 +31,20 @@ async function sync(directory) {
   await handle?.sync().finally(() => handle.close())
 }
 
-/** `Readable.toWeb` would end the process if its reader cancelled during a read. @param {fs.FileHandle} file @returns {ReadableStream<Uint8Array>} */
-const streamOf = (file) =>
-  new ReadableStream({
+/**
+ * Returns the bytes of a file from `start` to before `end`. `Readable.toWeb` would end the process if its reader cancelled during a read.
+ *
+ * @param {fs.FileHandle} file @returns {ReadableStream<Uint8Array>}
+ */
+function streamOf(file, start = 0, end = Infinity) {
+  let position = start
+  return new ReadableStream({
     async pull(output) {
+      const length = Math.min(CHUNK_BYTES, end - position)
       const { buffer, bytesRead } = await file
-        .read(Buffer.allocUnsafe(CHUNK_BYTES), 0, CHUNK_BYTES, null)
+        .read(Buffer.allocUnsafe(CHUNK_BYTES), 0, length, position)
         .catch((error) => file.close().then(() => Promise.reject(error)))
+      position += bytesRead
       if (bytesRead > 0)
         return output.enqueue(
           bytesRead === CHUNK_BYTES ? buffer : new Uint8Array(buffer.subarray(0, bytesRead)),
@@ -86,8 +54,9 @@ const streamOf = (file) =>
     },
     cancel: () => file.close(),
   })
+}
 
-/** @param {string} directory @returns {FileStore} */
+/** @param {string} directory @returns {SeekableFileStore} */
 function directoryStore(directory) {
   if (typeof directory !== 'string' || directory === '')
     wrong('directoryStore', `takes the path of a directory, not ${shown('directory', directory)}`)
@@ -118,6 +87,15 @@ function directoryStore(directory) {
       const file = await fs.open(path.join(whole, checkedId(id))).catch(unlessMissing)
       return file && streamOf(file)
     },
+    async readRange(id, start, end) {
+      checkRange(start, end)
+      const file = await fs.open(path.join(whole, checkedId(id))).catch(unlessMissing)
+      return file && streamOf(file, start, end)
+    },
+    async size(id) {
+      const stats = await fs.stat(path.join(whole, checkedId(id))).catch(unlessMissing)
+      return stats && stats.size
+    },
     async remove(id) {
       const start = `${checkedId(id)}+`
       const parts = ((await fs.readdir(partial).catch(unlessMissing)) ?? []).filter((name) =>
@@ -130,7 +108,7 @@ function directoryStore(directory) {
   }
 }
 
-/** @param {string} bucketUrl @param {import('../types/files').S3Options} options @returns {FileStore} */
+/** @param {string} bucketUrl @param {import('../types/files').S3Options} options @returns {SeekableFileStore} */
 function s3Store(bucketUrl, options) {
   const bucket = URL.canParse(bucketUrl) ? new URL(bucketUrl) : null
   if (
@@ -154,7 +132,11 @@ function s3Store(bucketUrl, options) {
   // In a path, some providers take a plus for a space, and others do not.
   const base = bucket.href.replace(/\/+$/, '').replaceAll('+', '%2B')
 
-  /** @param {string} method @param {string} id @param {{ headers?: HeadersInit, body?: ReadableStream }} init @returns {Promise<ReadableStream | null>} */
+  /**
+   * Resolves with `null` if there is no such file. For a range beyond the file's end, the response has the status 416 and no body.
+   *
+   * @param {string} method @param {string} id @param {{ headers?: HeadersInit, body?: ReadableStream }} init @returns {Promise<Response | null>}
+   */
   async function request(method, id, init = {}, [pause, ...pauses] = PAUSES_MS) {
     const { url, headers } = await s3.sign(`${base}/${id}`, {
       method,
@@ -190,8 +172,9 @@ function s3Store(bucketUrl, options) {
         { cause: error },
       )
     })
-    if (response?.ok) return response.body
+    if (response?.ok) return response
     const text = (await response?.text()) ?? ''
+    if (response?.status === 416 && headers.has('range')) return new Response(null, { status: 416 })
     if (!response || (mayRepeat && TRANSIENT.has(response.status)))
       return sleep(pause).then(() => request(method, id, init, pauses))
     // The rest of the answer may have the signed headers.
@@ -208,17 +191,47 @@ function s3Store(bucketUrl, options) {
       const checked = ofLength(body, bytes)
       // A request without bytes is complete at once, so the body must end before it.
       if (bytes === 0) await new Response(checked).arrayBuffer()
-      await (
-        await request(
-          'PUT',
-          name,
-          bytes === 0 ? {} : { body: checked, headers: { 'content-length': String(bytes) } },
-        )
-      )?.cancel()
+      const init = bytes === 0 ? {} : { body: checked, headers: { 'content-length': String(bytes) } }
+      const response = await request('PUT', name, init)
+      await response?.body?.cancel()
     },
-    read: async (id) => request('GET', checkedId(id)),
-    remove: async (id) => (await request('DELETE', checkedId(id)))?.cancel(),
+    async read(id) {
+      const response = await request('GET', checkedId(id))
+      return response && response.body
+    },
+    async readRange(id, start, end) {
+      checkRange(start, end)
+      const response = await request('GET', checkedId(id), {
+        headers: { range: `bytes=${start}-${end - 1}` },
+      })
+      if (response === null) return null
+      // Some services ignore a range that covers the whole file.
+      const isWhole = start === 0 && Number(response.headers.get('content-length') ?? Infinity) <= end
+      if (response.status === 200 && !isWhole) {
+        await response.body?.cancel()
+        throw new Error(`S3 at ${bucket.origin} has ignored the range in GET of ${id}`)
+      }
+      return response.body ?? new Blob([]).stream()
+    },
+    async size(id) {
+      // The answer to HEAD has no body, so it would not tell a missing file from a missing bucket.
+      const response = await request('GET', checkedId(id), { headers: { range: 'bytes=0-0' } })
+      if (response === null) return null
+      // Cancelling would close the connection.
+      await (response.status === 206 ? response.arrayBuffer() : response.body?.cancel())
+      if (response.status === 416) return 0
+      const { headers, status } = response
+      const size =
+        status === 206 ? headers.get('content-range')?.split('/')[1] : headers.get('content-length')
+      if (!/^\d{1,15}$/.test(size ?? ''))
+        throw new Error(`S3 at ${bucket.origin} has not named the size of ${id}`)
+      return Number(size)
+    },
+    async remove(id) {
+      const response = await request('DELETE', checkedId(id))
+      await response?.body?.cancel()
+    },
   }
 }
 
-module.exports = { directoryStore, s3Store }
+module.exports = { directoryStore, s3Store, signedLinks }

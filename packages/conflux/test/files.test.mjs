@@ -7,12 +7,14 @@ import os from 'node:os'
 import path from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import { describe, test } from 'node:test'
-import { directoryStore, s3Store } from 'conflux/files'
-import { blockOf, manualPage } from './programs.mjs'
+import { directoryStore, s3Store, signedLinks } from 'conflux/files'
 
 const KEYS = { accessKeyId: 'key', secretAccessKey: 'secret' }
+const secret = 's'.repeat(32)
 const bodyOf = (...parts) => ReadableStream.from(parts.map((part) => Buffer.from(part)))
 const textOf = async (store, id) => store.read(id).then((body) => body && new Response(body).text())
+
+const follow = (links, link, init) => links.fetch(new Request(`http://localhost${link}`, init))
 
 function directory(t) {
   const root = fs.mkdtempSync(path.join(os.tmpdir(), 'files-'))
@@ -32,6 +34,14 @@ async function bucket(t) {
         response
           .writeHead(status)
           .end(`<Error><Code>${code}</Code><Message>No.</Message><Token>private</Token></Error>`)
+      function send(bytes) {
+        const [, first, last] = /^bytes=(\d+)-(\d+)$/.exec(request.headers.range)?.map(Number) ?? []
+        if (first === undefined) return response.end(bytes)
+        if (first >= bytes.length) return refuse(416, 'InvalidRange')
+        const part = bytes.subarray(first, last + 1)
+        const range = `bytes ${first}-${first + part.length - 1}/${bytes.length}`
+        return response.writeHead(206, { 'content-range': range }).end(part)
+      }
       const body = await buffer(request).catch(() => null)
       if (!body || errors[0] === 0) return errors.splice(0, 1) && request.socket.destroy()
       if (errors.length > 0) return refuse(errors.shift(), 'Planted')
@@ -43,7 +53,7 @@ async function bucket(t) {
       if (request.method === 'PUT' && !request.headers['content-length'])
         return refuse(411, 'MissingContentLength')
       if (request.method === 'GET')
-        return objects.has(request.url) ? response.end(objects.get(request.url)) : refuse(404, 'NoSuchKey')
+        return objects.has(request.url) ? send(objects.get(request.url)) : refuse(404, 'NoSuchKey')
       if (request.method === 'PUT') objects.set(request.url, body)
       else objects.delete(request.url)
       return response.end()
@@ -98,6 +108,63 @@ for (const open of [directory, bucket])
       assert.deepEqual([await textOf(store, 'a'), count()], ['old', 1])
     })
 
+    test('gives the sizes and the ranges that a buffer has', async (t) => {
+      const { store } = await open(t)
+      assert.deepEqual([await store.size('a'), await store.readRange('a', 0, 1)], [null, null])
+      const places = [0, 1, 65_535, 65_536, 65_537, 131_072, 150_000, 150_001]
+      for (const size of [0, 1, 65_536, 150_000]) {
+        const bytes = Buffer.from(Array.from({ length: size }, (_, nth) => nth % 251))
+        await store.write('a', bodyOf(bytes), size)
+        assert.equal(await store.size('a'), size)
+        for (const start of places) {
+          for (const end of places.filter((place) => place > start)) {
+            const part = await buffer(await store.readRange('a', start, end))
+            assert.ok(part.equals(bytes.subarray(start, end)), `${start} to ${end} of ${size}`)
+          }
+        }
+      }
+      for (const range of [[1, 1], [-1, 1], [0, 0.5], [0], ['0', '1']])
+        await assert.rejects(store.readRange('a', ...range), { code: 'invalid' })
+    })
+
+    test('answers each kind of range in the request for a link', async (t) => {
+      const { store } = await open(t)
+      const links = signedLinks(store, { secret })
+      await store.write('a', bodyOf('0123456789'), 10)
+      await store.write('empty', null, 0)
+      const whole = [200, null, '0123456789']
+      const beyond = [416, 'bytes */10', 'The file has 10 bytes.']
+      for (const [id, headers, expected] of [
+        ['a', {}, whole],
+        ['a', { range: 'bytes=0-1' }, [206, 'bytes 0-1/10', '01']],
+        ['a', { range: 'bytes=0-' }, [206, 'bytes 0-9/10', '0123456789']],
+        ['a', { range: `bytes=9-${'9'.repeat(400)}` }, [206, 'bytes 9-9/10', '9']],
+        ['a', { range: 'bytes=-3' }, [206, 'bytes 7-9/10', '789']],
+        ['a', { range: 'bytes=-30' }, [206, 'bytes 0-9/10', '0123456789']],
+        ['a', { range: 'bytes=10-' }, beyond],
+        ['a', { range: 'bytes=-0' }, beyond],
+        ['a', { range: 'bytes=3-2' }, whole],
+        ['a', { range: 'bytes=0-1,3-4' }, whole],
+        ['a', { range: 'lines=0-1' }, whole],
+        ['a', { range: 'bytes=0-1', 'if-range': '"other"' }, whole],
+        ['empty', {}, [200, null, '']],
+        ['empty', { range: 'bytes=0-' }, [416, 'bytes */0', 'The file has 0 bytes.']],
+        ['empty', { range: 'bytes=-5' }, [200, null, '']],
+        ['missing', {}, [404, null, 'There is no such file.']],
+      ]) {
+        const response = await follow(links, links.sign(id), { headers })
+        const text = await response.text()
+        assert.deepEqual(
+          [response.status, response.headers.get('content-range'), text],
+          expected,
+          headers.range,
+        )
+        if (response.ok) assert.equal(response.headers.get('content-length'), String(text.length))
+      }
+      const head = await follow(links, links.sign('a'), { method: 'HEAD' })
+      assert.deepEqual([head.headers.get('content-length'), head.body], ['10', null])
+    })
+
     test('lets a reader cancel at any time', async (t) => {
       const { store } = await open(t)
       await store.write('a', bodyOf('x'.repeat(300_000)), 300_000)
@@ -131,7 +198,7 @@ for (const open of [directory, bucket])
         7,
         undefined,
       ]) {
-        for (const act of [store.read, store.remove, store.write])
+        for (const act of [store.read, store.size, store.remove, store.write])
           await assert.rejects(act(id, bodyOf('x'), 1), { code: 'invalid' })
       }
     })
@@ -183,17 +250,67 @@ test('a plus in the prefix is escaped, and an unanswered download is repeated', 
   const store = s3Store(`http://127.0.0.1:${server.address().port}/bucket/a+b`, KEYS)
   assert.equal(await textOf(store, 'c'), 'whole')
   assert.deepEqual(new Set(paths), new Set(['/bucket/a%2Bb/c']))
+  // This server ignores ranges.
+  assert.equal(await store.size('c'), 5)
+  await assert.rejects(store.readRange('c', 1, 3), /has ignored the range/)
 })
 
-test("the guide's functions upload and download", async (t) => {
-  const source = blockOf(manualPage('guide/files.md'), 'js')
-    .replace('conflux/files', import.meta.resolve('conflux/files'))
-    .replace("'uploads'", JSON.stringify(directory(t).root))
-  const { upload, download } = await import(`data:text/javascript,${encodeURIComponent(source)}`)
-  const post = (body, headers) => upload(new Request('http://localhost', { method: 'POST', body, headers }))
-  for (const body of ['text', null]) {
-    const { id } = await (await post(body, { 'content-length': String(body?.length ?? 0) })).json()
-    assert.equal(await (await download(id)).text(), body ?? '')
+test('a link opens only what was signed', async (t) => {
+  const { store } = directory(t)
+  const links = signedLinks(store, { secret })
+  for (const id of ['a', 'b']) await store.write(id, bodyOf(id), 1)
+  const link = links.sign('a', { type: 'image/png', name: 'cat.png' })
+  const statusOf = async (changed, init) => (await follow(links, changed, { method: 'HEAD', ...init })).status
+  assert.equal(await statusOf(link), 200)
+  for (let place = links.path.length; place < link.length; place++) {
+    for (const letter of ['b', '9', '%', '']) {
+      const changed = link.slice(0, place) + letter + link.slice(place + 1)
+      if (changed !== link) assert.equal(await statusOf(changed), 403, changed)
+    }
   }
-  assert.deepEqual([(await post('text')).status, (await download('none')).status], [411, 404])
+  const ofOtherStore = signedLinks(store, { secret, path: '/api/other/' }).sign('a')
+  assert.equal(await statusOf(ofOtherStore.replace('other', 'links')), 403)
+  assert.equal(await statusOf(signedLinks(store, { secret: `${secret}x` }).sign('a')), 403)
+  assert.equal(await statusOf(link, { method: 'POST' }), 405)
+})
+
+test('a link lasts from three quarters of its time to all of it', async (t) => {
+  const { store } = directory(t)
+  const links = signedLinks(store, { secret })
+  await store.write('a', null, 0)
+  let now = 1_800_000_000_000
+  t.mock.method(Date, 'now', () => now)
+  assert.equal(links.sign('a'), ((now += 600_000), links.sign('a')))
+  for (const ttl of [4000, 4001, 7999, 61_234, 3_600_000, 604_800_000]) {
+    for (let round = 0; round < 10; round++) {
+      const start = (now += 123_457)
+      const link = links.sign('a', { ttl })
+      now = start + ttl * 0.75
+      const { status, headers } = await follow(links, link)
+      assert.equal(status, 200)
+      assert.ok(Number(/^private, max-age=(\d+)$/.exec(headers.get('cache-control'))[1]) <= ttl / 4000)
+      now = start + ttl
+      assert.equal(await (await follow(links, link)).text(), 'The link has expired.')
+    }
+  }
+})
+
+test("a file's name and type stay text, and wrong options are refused", async (t) => {
+  const { store } = directory(t)
+  const links = signedLinks(store, { secret })
+  await store.write('a', null, 0)
+  const { headers } = await follow(
+    links,
+    links.sign('a', { type: 'text/html', name: 'é"\r\n;\'\ud83c.html' }),
+  )
+  assert.equal(
+    headers.get('content-disposition'),
+    `attachment; filename="_______.html"; filename*=UTF-8''%C3%A9%22%0D%0A%3B%27%EF%BF%BD.html`,
+  )
+  for (const options of [{ type: 'image/png, text/html' }, { type: 'a/b\r\n' }, { ttl: 60 }, { expires: 1 }])
+    assert.throws(() => links.sign('a', options), { code: 'invalid' })
+  assert.throws(() => links.sign('../a'), { code: 'invalid' })
+  for (const options of [undefined, { secret: 'short' }, { secret, path: '//other.example/' }])
+    assert.throws(() => signedLinks(store, options), { code: 'invalid' })
+  assert.throws(() => signedLinks({ read: store.read }, { secret }), /readRange/)
 })

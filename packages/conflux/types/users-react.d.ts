@@ -94,6 +94,15 @@ export function useQuery<Name extends ViewName<ContainerOf<App>>, In extends str
 }
 
 /**
+ * Requests a route as the page's user, and returns the signed link that the route answers with, as a whole URL. It asks again whenever the
+ * path or the user changes, or `refresh` is called. The error has the code `rejected` if the route refuses the request, `failed` if the
+ * route or the node cannot serve it, and `unreachable` if there is no answer.
+ */
+export function useLink(path: string): Exclude<ViewSnapshot<string>, { status: 'offline' }> & {
+  refresh: () => void
+}
+
+/**
  * Returns a function that performs a method with its arguments. `predict` and `predictIn` get the same arguments, and return the client's
  * options of the same names. The function changes only with the room.
  */
