@@ -132,7 +132,7 @@ impl JsContainer {
         let name = format!("{reader} {name}");
         let call = Method::from_call(name.trim_end(), arguments.to_vec())
             .map_err(|error| ViewError::failed(error.to_string()))?;
-        let room = room_json(viewer.room());
+        let room = room_json(viewer.room_or_stand_in());
         let name = quoted(name.trim_end());
         let user = user_json(viewer.peek());
         let begun = Instant::now();

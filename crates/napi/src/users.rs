@@ -4,7 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use conflux::{Caller, CallerError, Node, RoomName, ViewError};
+use conflux::room_access::NEEDS_ROOM;
+use conflux::{Caller, CallerError, JsonNode, Node, RoomName, ViewError};
 use conflux_http::users::{Certificate, Jwt, SignInError, SignedIn, UserLimits, UserOptions};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -36,7 +37,9 @@ pub(crate) async fn view(
     user: &User,
     arguments: &[Value],
 ) -> String {
+    let lacks_room = room.is_none() && JsonNode::users(node).is_some_and(|users| users.needs_room(name));
     let result = match user.caller() {
+        Ok(_) if lacks_room => Err(format!("{NEEDS_ROOM}: pass {{ room }}, or use node.room(name)")),
         Ok(caller) => Ok(node.query(room, name, &caller, arguments).await),
         Err(error) => Err(error.to_string()),
     };

@@ -151,8 +151,8 @@ impl ViewHeap {
             viewer.record_reason(matches!(error, ScriptError::Limit { .. }).then_some(Reason::Limit));
             ViewError::failed(error.to_string())
         })?;
-        let room = viewer.room();
-        let kind = engine.script.kind(viewer.room());
+        let room = viewer.room_or_stand_in();
+        let kind = engine.script.kind(room);
         let (reader, name) = &kind.readers[nth];
         let place = &kind.view_places[nth];
         // A script without rooms does get one inside `Rooms`.

@@ -10,7 +10,7 @@ async function create({ name, orgName, slug }: Record<string, string>) {
 }
 
 export function Home({ name: userName }: { name: string }) {
-  const orgs = useView('myOrgs', [], { room: 'site' })
+  const orgs = useView('myOrgs')
   return (
     <main className="centre">
       <h1>Tracker</h1>

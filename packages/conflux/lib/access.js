@@ -89,7 +89,7 @@ class AccessTable {
     }
 
     const text = this.#format(untested)
-    this.#checkOutsiders(open, text)
+    this.#checkOutsiders(open, kinds, text)
     return text
   }
 
@@ -110,7 +110,12 @@ class AccessTable {
     if (![...this.#requests.values()].some(isIt)) {
       for (const room of rooms) await this.#tryAsAll({ isCall, room, name, args: [] })
     }
-    return ![...this.#lines.values()].some(({ request, line }) => isIt(request) && line.admitsAnybody())
+    // A query without a room succeeds only if no other kind has a view of that name.
+    const isItWithoutRoom = (/** @type {Request} */ request) =>
+      request.name === name && !request.isCall && !isCall && request.room === undefined
+    return ![...this.#lines.values()].some(
+      ({ request, line }) => (isIt(request) || isItWithoutRoom(request)) && line.admitsAnybody(),
+    )
   }
 
   /** @param {Request} request */
@@ -174,10 +179,12 @@ class AccessTable {
     return lines.join('\n')
   }
 
-  /** Fails if an outsider has got through a name that is not open. @param {string[]} open @param {string} text */
-  #checkOutsiders(open, text) {
-    const isOpen = (/** @type {Request} */ { room, name }) =>
-      open.includes(name) || open.includes(`${room?.split('/')[0]}.${name}`)
+  /** Fails if an outsider has got through a name that is not open. @param {string[]} open @param {Names[]} kinds @param {string} text */
+  #checkOutsiders(open, kinds, text) {
+    const kindOf = (/** @type {Request} */ { room, name }) =>
+      room?.split('/')[0] ?? kinds.find(({ views }) => views.includes(name))?.kind
+    const isOpen = (/** @type {Request} */ request) =>
+      open.includes(request.name) || open.includes(`${kindOf(request)}.${request.name}`)
     const leaks = [...this.#lines].filter(
       ([, { request, line }]) => line.admitsOutsider() && !isOpen(request),
     )

@@ -103,7 +103,7 @@ function violationOf(invariant, state) {
     : 'it returned a value that is not true, false, a string or an Error'
 }
 
-/** A failure as Rust reads it. @param {string} message @param {unknown} [error] @param {'limit'} [reason] */
+/** A failure as Rust reads it. @param {string} message @param {unknown} [error] @param {'limit' | 'room_required'} [reason] */
 function failed(message, error, reason) {
   const text = message.length > MESSAGE_MAX ? `${message.slice(0, MESSAGE_MAX)}…` : message
   return {
@@ -378,17 +378,28 @@ class Container {
   /**
    * Runs a function of `#views`. Returns 1 or 0 for whether it read the user, then V and the value's JSON, or a rejection or a failure.
    *
-   * @param {any} state @param {string | null} room @param {string} name @param {any[]} args @param {User} user @param {Reach} reach
+   * @param {{ state: any, room: string | null } | null} place `null` for a select whose request names no room
+   * @param {string} name @param {any[]} args @param {User} user @param {Reach} reach
    */
-  view(state, room, name, args, user, reach) {
+  view(place, name, args, user, reach) {
     let wasRead = false
     const read = () => {
       wasRead = true
       return user
     }
+    let wasMissingRoomRead = false
+    const requirePlace = () => {
+      if (place !== null) return place
+      wasMissingRoomRead = true
+      throw new TypeError('the request names no room')
+    }
     const context = Object.freeze({
-      state,
-      room,
+      get state() {
+        return requirePlace().state
+      },
+      get room() {
+        return requirePlace().room
+      },
       get caller() {
         return read().caller
       },
@@ -413,6 +424,11 @@ class Container {
           ? failed(`the ${name} returned ${error.message}`)
           : this.#refused(`the ${name}`, error)
       ).line
+    }
+    // The select fails even if it has caught the error.
+    if (wasMissingRoomRead) {
+      const message = `the ${name} reads the state or the name of its room, so name one`
+      line = failed(message, undefined, 'room_required').line
     }
     return `${wasRead ? 1 : 0}${line}`
   }

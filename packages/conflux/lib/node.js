@@ -377,7 +377,8 @@ class ConfluxNode {
   async #view(room, name, args, options) {
     const user = checkedUser(options ?? {})
     checkNames('view', options, ['caller', 'claims', ...(room === null ? ['room'] : [])])
-    room ??= checkedRoom(this.#replica.editions.own, options.room)
+    // Rust knows which selects need no room.
+    if ((options.room ?? null) !== null) room = checkedRoom(this.#replica.editions.own, options.room)
     const view = {
       room,
       name: text('view', 'the name of a view', name),

@@ -15,7 +15,16 @@ const { atTime, withoutClock } = require('./other-world')
 const { positionOf } = require('./random')
 const { Reach } = require('./reach')
 const { RoomMap } = require('./room-map')
-const { fromPlain, inRoom, mapStates, roomMismatch, plain, stateIn, withState } = require('./rooms')
+const {
+  fromPlain,
+  inRoom,
+  isStandIn,
+  mapStates,
+  roomMismatch,
+  plain,
+  stateIn,
+  withState,
+} = require('./rooms')
 
 /** @typedef {import('./container').Batch} Batch */
 /** @typedef {import('./container').Call} Call */
@@ -530,8 +539,8 @@ class Replica {
     if (why !== undefined) return `0${failed(why).line}`
     const own = edition.in(room)
     const reach = new Reach(edition, state, room)
-    const run = () =>
-      own.container.view(own.completed(stateIn(state, room, own.initial)), room, name, args, user, reach)
+    const place = isStandIn(room) ? null : { state: own.completed(stateIn(state, room, own.initial)), room }
+    const run = () => own.container.view(place, name, args, user, reach)
     const answer = this.#check === null ? run() : withoutClock(run)
     reach.end()
     return [answer, ...reach.rooms].join('\n')

@@ -22,6 +22,9 @@ const isRoomName = (room) =>
   /^(?!\$serde_json::)[^\p{Cc}\p{Cs}]+$/u.test(room) &&
   Buffer.byteLength(room) <= NAME_BYTES_MAX
 
+/** Returns whether a name stands in for the room that a request has left out, as `RoomName::is_stand_in` does. @param {Room} room */
+const isStandIn = (room) => room !== null && room.endsWith('\x1f')
+
 /** Returns why a call or view in `room` does not fit a container, or `undefined` if it fits. @param {Application} container @param {unknown} room */
 function roomMismatch({ hasRooms, kinds }, room) {
   if (hasRooms !== (room !== null))
@@ -101,6 +104,7 @@ function fromPlain(value, hasRooms) {
 
 module.exports = {
   checkedRoom,
+  isStandIn,
   fromPlain,
   inRoom,
   isRoomName,

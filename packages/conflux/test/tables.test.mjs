@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import fs from 'node:fs'
 import path from 'node:path'
 import { describe, test } from 'node:test'
+import conflux from 'conflux'
 import { freePort, start } from 'conflux/testing'
 import { load } from './chat.mjs'
 import { Programs, blockOf, manualPage } from './programs.mjs'
@@ -28,6 +29,30 @@ export const tables = {
   items: { from: 'lists.$list.$position', columns: { position: 'integer', n: 'real', done: 'boolean', tags: 'json', value: 'text' } },
   whole: { from: '', columns: { name: 'text' } },
 }`
+
+/** Selects that a request without a room may and may not run. */
+const ROOMLESS = `
+const ofAll = (sql, params = () => ({})) => ({ sql, params, rooms: 'all' })
+const list = {
+  initialState: { owners: [] },
+  methods: { add: ({ caller }) => caller },
+  reduce: (state, owner) => ({ owners: [...state.owners, owner] }),
+  tables: { owners: { from: 'owners.$position', columns: { value: 'text' } } },
+  views: { view: () => 1 },
+  selects: {
+    mine: ofAll('select room from owners where value = :caller order by room'),
+    ofOther: ofAll('select :rooms as n', ({ read }, room) => ({ rooms: read(room).owners.length })),
+    own: { sql: 'select value from owners', public: true },
+    beside: ofAll('select room from owners where room <> :room'),
+    byState: ofAll('select :n as n', ({ state }) => ({ n: state.owners.length })),
+    byName: ofAll('select :name as name', ({ room }) => ({ name: room })),
+    caught: ofAll('select 1 as n', (viewer) => { try { viewer.state } catch {} return {} }),
+    twice: ofAll('select 1'),
+    shadowed: ofAll('select 1'),
+  },
+}
+const first = { initialState: 0, methods: { go: () => 1 }, reduce: () => 1, views: { shadowed: () => 1 }, selects: { twice: ofAll('select 2') } }
+export const rooms = { first, list }`
 
 const withSelect = (select) => `${ANY}\nexport const selects = { it: ${select} }`
 const withTable = (table) => ANY.replace('whole: {', `it: ${table}, whole: {`)
@@ -114,6 +139,23 @@ for (const [form, formOf] of Object.entries({
         await site.sql('select count(*) as n from issues where assignee = :user', { user: 'anna' }),
         [{ n: 10 }],
       )
+    })
+
+    test('a select over all rooms needs a room only if it uses one', async (t) => {
+      const site = await started(t, formOf, ROOMLESS)
+      const anna = site.as('anna')
+      for (const room of ['list/a', 'list/b']) await anna.room(room).perform('add')
+      assert.deepEqual(await anna.query('mine'), [{ room: 'list/a' }, { room: 'list/b' }])
+      assert.deepEqual(await site.as('ben').query('mine'), [])
+      assert.deepEqual(await anna.query('ofOther', ['list/a']), [{ n: 1 }])
+      for (const name of ['own', 'beside', 'twice', 'shadowed', 'view', 'unknown'])
+        await assert.rejects(anna.query(name), { code: 'invalid', message: /so name one/ }, name)
+      for (const name of ['byState', 'byName', 'caught']) {
+        await assert.rejects(anna.query(name), { reason: 'room_required' }, name)
+        assert.equal((await anna.room('list/a').query(name)).length, 1)
+      }
+      await assert.rejects(anna.room('list/\x1f').perform('add'), { code: 'invalid' })
+      assert.deepEqual(await site.rooms(), ['list/a', 'list/b'])
     })
 
     test('the rows equal those of the state after seeded changes', async (t) => {
@@ -297,7 +339,7 @@ test('the commands query, export and feed an import, and an upgrade changes a li
     'wrong.js': GUIDE.replace('order by rank', 'order by rang'),
   })
   const client = programs.connect(node.users)
-  const mine = client.view('mine', ['open'], { room: 'elsewhere' })
+  const mine = client.view('mine', ['open'])
   await client.perform('join', [], { room: 'web' })
   await client.perform('add', ['=1+1, "quoted"'], { room: 'web' })
   assert.deepEqual(await mine.ready(), [{ room: 'web', id: 1, title: '=1+1, "quoted"' }])
@@ -367,4 +409,47 @@ selects.mine.params = () => ({ status: 'open' })`
     () => simulate('leaky.js'),
     ({ stdout, stderr }) => /:view \S+ mine/.test(stdout + stderr),
   )
+})
+
+test('a page keeps a select without a room current, while its rooms sleep', async (t) => {
+  const programs = new Programs(t, { 'app.js': ROOMLESS })
+  const { users } = await programs.node(['--guests', '--rooms-awake', '2', '--data', 'data'])
+  const client = programs.connect(users)
+  const mine = client.view('mine')
+  const count = client.view('ofOther', ['list/0'])
+  assert.deepEqual([await mine.ready(), await count.ready()], [[], [{ n: 0 }]])
+  for (let nth = 0; nth < 6; nth++) {
+    await client.room(`list/${nth}`).perform('add')
+    assert.equal(mine.get().length, nth + 1)
+  }
+  await programs.connect(users).room('list/0').perform('add')
+  await programs.until(() => count.get()[0].n === 2)
+  for (const name of ['own', 'twice', 'view', 'byState'])
+    await assert.rejects(client.view(name).ready(), { reason: 'room_required' }, name)
+})
+
+test('a query without a room hides no leak from the access table', async (t) => {
+  const source = `export const rooms = {
+    list: { initialState: 0, methods: { add: () => 1 }, reduce: () => 1, views: { peek: () => ({ n: 1 }) } },
+    site: { initialState: 0, methods: {}, internal: { go: () => 1 }, reduce: () => 1, selects: { news: { sql: 'select 1 as n', rooms: 'all', public: true } } },
+  }`
+  const site = await start(await load(source), { access: true })
+  t.after(site.close)
+  await site.as('anna').room('list/a').perform('add')
+  await site.as('anna').query('news')
+  await assert.rejects(site.as('anna').query('peek'), { code: 'invalid' })
+  await assert.rejects(site.access({ open: ['add', 'site.news'] }), /gets through list\/a peek\. /)
+  assert.doesNotMatch(await site.access({ open: ['add', 'site.news', 'peek'] }), /untested/)
+})
+
+test('the view of a node inside Node runs a select without a room', async (t) => {
+  const channel = { name: 'memory', channelName: 'roomless' }
+  const node = conflux({ ...(await load(ROOMLESS)), id: 'a', clusterSize: 1, channel })
+  t.after(() => node.close())
+  await node.perform('add', [], { room: 'list/a', caller: 'anna' })
+  assert.deepEqual(await node.view('mine', [], { caller: 'anna' }), [{ room: 'list/a' }])
+  await assert.rejects(node.view('own', [], { caller: 'anna' }), {
+    code: 'invalid',
+    message: /pass \{ room \}/,
+  })
 })

@@ -272,7 +272,8 @@ pub trait JsonViews: Send {
         false
     }
 
-    /// Returns whether a room exists. The single state of a container without rooms always does.
+    /// Returns whether a room exists. The single state of a container without rooms always does, and `None` is no room of any
+    /// other container.
     fn contains(&self, room: Option<&RoomName>) -> bool;
 
     /// Returns a future that reads a room on another thread, if using the room would wait for the disk.
@@ -332,6 +333,9 @@ pub trait JsonUsers: Send + Sync {
 
     /// Returns whether the container has rooms.
     fn has_rooms(&self) -> bool;
+
+    /// Returns whether a request for a view or a select must name a room.
+    fn needs_room(&self, name: &str) -> bool;
 
     /// Returns whether a leader has confirmed within `time` that this node's state is current, or is behind only because
     /// the node is converting it for an upgrade.

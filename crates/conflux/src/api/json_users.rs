@@ -122,6 +122,11 @@ impl<C: Container> JsonUsers for Node<C> {
         self.container().rooms().is_some()
     }
 
+    fn needs_room(&self, name: &str) -> bool {
+        let container = self.container();
+        container.rooms().is_some() && container.users().stand_in(name).is_none()
+    }
+
     fn confirms_leader(&self, time: Duration) -> BoxFuture<'static, bool> {
         let node = self.clone();
         async move { node.core().reader.confirms_leader(time).await }.boxed()

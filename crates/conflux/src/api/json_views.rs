@@ -94,11 +94,14 @@ impl<C: Container> JsonViews for StateViews<C> {
         arguments: &[Value],
         liveness: Liveness<'_>,
     ) -> LiveRun {
-        self.rooms.run((room, ahead), |state| {
+        let is_select = reader == Reader::View && self.is_select(room, name);
+        let needs_stand_in = is_select && room.is_none() && self.rooms.all.container.rooms().is_some();
+        let stand_in = if needs_stand_in { self.users.stand_in(name) } else { None };
+        let room_or_stand_in = room.or(stand_in.as_ref());
+        self.rooms.run((room_or_stand_in, ahead), |state| {
             let begun = WorkStopwatch::start();
-            let is_select = reader == Reader::View && self.is_select(room, name);
             let run = match is_select {
-                true => self.select(state, room, name, caller, arguments),
+                true => self.select(state, room_or_stand_in, name, caller, arguments),
                 false => self.users.run_live(room, (reader, name), state, caller, arguments, liveness),
             };
             // A page can send any name.
@@ -106,7 +109,7 @@ impl<C: Container> JsonViews for StateViews<C> {
                 let now = WorkStopwatch::start();
                 let took = begun.until(now);
                 self.usage.record(now.at, |period| {
-                    period.views.add_run(&self.label(room, name), took);
+                    period.views.add_run(&self.label(room_or_stand_in, name), took);
                     if let Some(room) = room {
                         period.rooms.add(room, took);
                     }
@@ -144,8 +147,8 @@ impl<C: Container> JsonViews for StateViews<C> {
     }
 
     fn contains(&self, room: Option<&RoomName>) -> bool {
-        let rooms = self.rooms.all.container.rooms().zip(room);
-        rooms.is_none_or(|(rooms, name)| self.rooms.state_with(room).is_ok_and(|state| rooms.contains(&state, name)))
+        let Some(rooms) = self.rooms.all.container.rooms() else { return true };
+        room.is_some_and(|name| self.rooms.state_with(room).is_ok_and(|state| rooms.contains(&state, name)))
     }
 
     fn read_ahead(&self, room: &RoomName) -> Option<BoxFuture<'static, ()>> {

@@ -30,7 +30,8 @@ impl<C: Container> Viewing<C> {
 
     /// Returns whether the state may lack a room that exists.
     fn is_unknown(&self, room: &RoomName) -> bool {
-        self.all.sleeping.count() > 0 && !self.all.is_awake(room) && !self.known.borrow().contains_key(room)
+        let may_sleep = self.all.sleeping.count() > 0 && !room.is_stand_in();
+        may_sleep && !self.all.is_awake(room) && !self.known.borrow().contains_key(room)
     }
 
     /// Returns whether using a room would wait for the disk.

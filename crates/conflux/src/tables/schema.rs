@@ -110,7 +110,11 @@ pub(super) struct Statement {
 
 impl Schema {
     pub(super) fn select(&self, room: Option<&RoomName>, name: &str) -> Option<&Prepared> {
-        self.selects.get("").or_else(|| self.selects.get(room?.kind()))?.get(name)
+        match room {
+            Some(room) => self.selects.get("").or_else(|| self.selects.get(room.kind()))?.get(name),
+            // A request without a room runs only if no other kind has a select of this name.
+            None => self.selects.values().find_map(|of_kind| of_kind.get(name)),
+        }
     }
 
     pub(super) fn integers(&self) -> Integers {

@@ -83,7 +83,7 @@ impl Container for Board {
                 Ok(json!({"user": viewer.caller().id()}))
             })
             .select("all", count("items").of_all_rooms(), |_, _, (): ()| Ok(()))
-            .select("mine", count("items where value = :caller").of_all_rooms(), |_, _, (): ()| Ok(()));
+            .select("mine", count("items where value = :caller").without_room(), |_, _, (): ()| Ok(()));
         if self.0 == 3 { users.select("boards", count("boards").of_all_rooms(), |_, _, (): ()| Ok(())) } else { users }
     }
 }
@@ -372,6 +372,22 @@ async fn the_index_of_words_keeps_rooms_apart() {
         change(&node, &mut model, "other", Method::Put(id, "logic".into())).await;
     }
     assert_eq!(found("logic").await, before);
+    node.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_select_that_allows_it_runs_without_a_room() {
+    let node = builder(Rooms::new(Board(1)), MemoryDisk::new()).open().await.unwrap();
+    for name in ["a", "b", "c", "d"] {
+        change(&node, &mut Model::new(), name, Method::Put(1, "anna".into())).await;
+    }
+    until_asleep(&node, 2).await;
+    let anna = Caller::new("anna").unwrap();
+    assert_eq!(node.query(None, "mine", &anna, &[]).await.unwrap(), json!([{"n": 4}]));
+    for name in ["all", "own", "length"] {
+        let error = node.query(None, name, &anna, &[]).await.unwrap_err();
+        assert_eq!(error.to_string(), conflux::room_access::NEEDS_ROOM);
+    }
     node.close().await;
 }
 

@@ -155,6 +155,8 @@ pub struct Select {
     /// Decides about a user for whom the select's function returns no object.
     #[doc(hidden)]
     pub without_object: WithoutObject,
+    /// Whether the select's function may run without a room.
+    allows_no_room: bool,
 }
 
 /// The treatment of a user for whom the function of a select returns `undefined`, `null` or `()`.
@@ -192,13 +194,35 @@ impl Select {
     #[must_use]
     pub fn among<'a>(statements: impl IntoIterator<Item = (&'a str, &'a str)>) -> Select {
         let statements = statements.into_iter().map(|(name, sql)| (name.into(), sql.into())).collect();
-        Select { statements, sees_all_rooms: false, scans: false, without_object: WithoutObject::Admit }
+        Select {
+            statements,
+            sees_all_rooms: false,
+            scans: false,
+            without_object: WithoutObject::Admit,
+            allows_no_room: false,
+        }
     }
 
     /// Lets the SQL see the rows of all rooms. Its own conditions must then keep other users' rows out.
     #[must_use]
     pub fn of_all_rooms(self) -> Select {
         Select { sees_all_rooms: true, ..self }
+    }
+
+    /// Like [`of_all_rooms`](Self::of_all_rooms), and lets a request leave the room out, unless the SQL uses `:room`.
+    ///
+    /// The select's function must not depend on its room. Without one, it gets the initial state, and
+    /// [`Viewer::room`](crate::Viewer::room) returns `None`.
+    #[must_use]
+    pub fn without_room(self) -> Select {
+        Select { allows_no_room: true, ..self.of_all_rooms() }
+    }
+
+    /// Returns whether a request must name a room. A `:room` in a comment or a string of the SQL counts as a use, too.
+    pub(crate) fn needs_room(&self) -> bool {
+        let continues_name = |rest: &str| rest.starts_with(|next: char| next.is_alphanumeric() || next == '_');
+        let uses_room = |sql: &str| sql.split(":room").skip(1).any(|rest| !continues_name(rest));
+        !(self.sees_all_rooms && self.allows_no_room) || self.statements.iter().any(|(_, sql)| uses_room(sql))
     }
 
     /// Declares that the SQL reads a whole table on purpose, so that `conflux dev` does not warn.
@@ -322,5 +346,6 @@ fn parse_select(declaration: &Value) -> Result<Select, DeclarationError> {
         Value::Null => return Err(DeclarationError::MissingParams),
         _ => return Err(DeclarationError::InvalidParams),
     };
-    Ok(Select { sees_all_rooms, scans: declaration["scans"] == true, without_object, ..select })
+    // The hosts of JavaScript notice if the function reads a room that is missing.
+    Ok(Select { sees_all_rooms, scans: declaration["scans"] == true, without_object, allows_no_room: true, ..select })
 }

@@ -361,12 +361,27 @@ impl<S: 'static, M: 'static> Users<S, M> {
         &self.selects
     }
 
-    /// Returns whether a room has a select of this name.
+    /// Returns whether a room has a select of this name. Without a room, a select counts if it has a [stand-in](Self::stand_in).
     #[doc(hidden)]
     #[must_use]
     pub fn has_select(&self, room: Option<&RoomName>, name: &str) -> bool {
         let has_kind = |kind: &SmolStr| room.is_some_and(|room| room.kind() == kind);
         self.selects.iter().any(|(kind, known, _)| **known == *name && kind.as_ref().is_none_or(has_kind))
+            || (room.is_none() && self.stand_in(name).is_some())
+    }
+
+    /// Returns the room in which a select runs if its request names none. Returns `None` if the request must name a room,
+    /// because the select needs one, or because another kind has a view or a select of this name.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn stand_in(&self, name: &str) -> Option<RoomName> {
+        let mut named = self.selects.iter().filter(|(_, known, _)| **known == *name);
+        let (kind, _, select) = named.next()?;
+        let is_ambiguous = named.next().is_some() || self.find(Reader::View, name).is_some();
+        if select.needs_room() || is_ambiguous {
+            return None;
+        }
+        Some(RoomName::stand_in(kind.as_deref().unwrap_or_default()))
     }
 
     /// Returns the names of the signals.

@@ -64,9 +64,17 @@ impl<'a> Viewer<'a> {
         self.caller
     }
 
-    /// Returns the room that is viewed, or `None` outside of [`Rooms`](crate::Rooms).
+    /// Returns the room that is viewed. It is `None` outside of [`Rooms`](crate::Rooms), and for a
+    /// [select that needs no room](crate::Select::without_room) if its request names none.
     #[must_use]
     pub fn room(&self) -> Option<&'a RoomName> {
+        self.room.filter(|room| !room.is_stand_in())
+    }
+
+    /// Like [`room`](Self::room), but also returns a stand-in. A runtime finds the kind and the state by this name.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn room_or_stand_in(&self) -> Option<&'a RoomName> {
         self.room
     }
 

@@ -16,6 +16,9 @@ const NAME_BYTES_MAX: usize = 128;
 /// The first byte of a payload that belongs to a room. Neither JSON nor MessagePack starts with it.
 pub(crate) const ROOM_MARK: u8 = 0xC1;
 
+/// Ends the name of a stand-in. No valid name has this control character.
+const STAND_IN_MARK: char = '\u{1f}';
+
 /// Begins the error message for a room whose name has no kind.
 pub const NO_KIND: &str = "there is no kind of room";
 
@@ -72,6 +75,19 @@ impl RoomName {
     #[doc(hidden)]
     pub fn sample(random: &mut Random) -> RoomName {
         RoomName(format!("r{}", 1 + random.below(3)).into())
+    }
+
+    /// Returns the *stand-in* of a kind: the room in which a select runs if its request names none. The name is invalid, so no
+    /// call can create that room.
+    pub(crate) fn stand_in(kind: &str) -> RoomName {
+        RoomName(format!("{kind}/{STAND_IN_MARK}").into())
+    }
+
+    /// Returns whether this name stands in for the room that a request has left out.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_stand_in(&self) -> bool {
+        self.ends_with(STAND_IN_MARK)
     }
 
     /// Returns the name that precedes all others.

@@ -249,13 +249,14 @@ impl Operations {
         let address = user.as_ref().and_then(|user| user.address);
         let caller =
             user.map(|user| Caller::new(&user.caller)?.with_claims(&user.claims)).transpose().map_err(invalid)?;
+        let needs_room = || match verb {
+            Verb::Advance | Verb::Rooms | Verb::Sql | Verb::AccountsSql | Verb::Names => false,
+            Verb::Query => users.needs_room(&name),
+            _ => users.has_rooms(),
+        };
         let scoped = match &room {
             Some(room) => node.in_room(room).ok_or_else(|| invalid(HAS_NO_ROOMS))?,
-            None if users.has_rooms()
-                && !matches!(verb, Verb::Advance | Verb::Rooms | Verb::Sql | Verb::AccountsSql | Verb::Names) =>
-            {
-                return Err(invalid(NEEDS_ROOM));
-            }
+            None if needs_room() => return Err(invalid(NEEDS_ROOM)),
             None => node.clone(),
         };
         match verb {

@@ -349,9 +349,10 @@ impl Heap {
     ) -> Result<Viewed, Cut> {
         let drafts = self.drafts.clone();
         let reaching = self.reaching.clone();
-        let own = self.script.state_of(state, viewer.room()).clone();
+        let room = viewer.room_or_stand_in();
+        let own = self.script.state_of(state, room).clone();
         self.randomness.begin(Turn::Invariant, 0);
-        reaching.begin(Reacher::View { is_live: matches!(viewer.liveness(), Liveness::Live(_)) }, state, viewer.room());
+        reaching.begin(Reacher::View { is_live: matches!(viewer.liveness(), Liveness::Live(_)) }, state, room);
         let viewed = self.ask(kind, |ctx| view::run(ctx, &drafts, &reaching, nth, &own, viewer, arguments));
         // A view that was stopped depends on its rooms, too.
         if let rooms @ [_, ..] = &*reaching.cancel() {

@@ -70,7 +70,9 @@ pub(super) fn run<'js>(
     let room: Option<&str> = viewer.room().map(|room| &**room);
     let is_live = matches!(viewer.liveness(), Liveness::Live(_));
     let lent = if is_live { drafts.lend_recording(ctx, state) } else { drafts.lend(ctx, state) }?;
-    let arguments = (nth, lent.clone(), room, arguments, caller.id(), caller.claims_json());
+    // A stand-in has no state that the function could rely on.
+    let has_state = !viewer.room_or_stand_in().is_some_and(RoomName::is_stand_in);
+    let arguments = (nth, has_state.then(|| lent.clone()), room, arguments, caller.id(), caller.claims_json());
     let returned: rquickjs::Result<Value<'js>> = world.get::<_, Function>("runView")?.call(arguments);
     let threw = |error: rquickjs::Error| -> rquickjs::Result<String> {
         let error = thrown(ctx, error)?;

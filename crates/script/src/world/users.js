@@ -43,7 +43,14 @@ function adoptUsers(parts) {
   revealing = parts.revealing;
 }
 
-// Calls a view. `argumentsText` is undefined if there are no arguments. Rust serializes the value.
+// Whether the running select has read its room, although the request has named none. The select fails even if it catches the error.
+let wasMissingRoomRead = false;
+function requireRoom() {
+  wasMissingRoomRead = true;
+  throw new TypeError('the request names no room');
+}
+
+// Calls a view. `argumentsText` is undefined if there are no arguments, and `state` if a select has no room. Rust serializes the value.
 function runView(nth, state, room, argumentsText, caller, claimsText) {
   let claims;
   // A new object for each run, because memoized selectors compare their arguments by identity.
@@ -61,17 +68,26 @@ function runView(nth, state, room, argumentsText, caller, claimsText) {
     reject,
     read,
   };
+  if (state === undefined) {
+    defineProperty(context, 'state', { get: requireRoom });
+    defineProperty(context, 'room', { get: requireRoom });
+  }
   const view = viewFunctions[nth];
   wasUserRead = false;
+  wasMissingRoomRead = false;
   isViewing = true;
-  return (argumentsText === undefined ? view(freeze(context)) : view(freeze(context), ...sealText(argumentsText))) ?? null;
+  const value = argumentsText === undefined ? view(freeze(context)) : view(freeze(context), ...sealText(argumentsText));
+  if (wasMissingRoomRead) requireRoom();
+  return value ?? null;
 }
 
 // The outcomes of a view that returned a value that is not JSON, and of one that threw.
 const viewReturned = (nth, value) => failed(
   viewSubjects[nth] + ' returned ' + (value instanceof Promise ? 'a Promise; a view is synchronous' : complaint(value, 'view')),
 );
-const viewThrew = (nth, error) => threw(viewSubjects[nth], error);
+const viewThrew = (nth, error) => (wasMissingRoomRead
+  ? failed(viewSubjects[nth] + ' reads the state or the name of its room, so name one', undefined, 'room_required')
+  : threw(viewSubjects[nth], error));
 
 // Returns S and the JSON of the disguised state, or a failure. `disguise` gets a copy that it may change.
 function runDisguise(stateText, caller, claimsText, room) {

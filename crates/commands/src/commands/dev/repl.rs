@@ -228,7 +228,7 @@ impl Session {
         }
         if let Command::View { caller, name, arguments } = command {
             let room = self.room.clone();
-            if room.is_none() && self.cluster.has_rooms() {
+            if room.is_none() && users_of(&**self.cluster.choose(at)?)?.needs_room(&name) {
                 return Err(Refusal::new(format!("{NEEDS_ROOM}: {ROOM_HINT}")));
             }
             let views = users_of(&**self.cluster.choose(at)?)?.views_for(room.as_ref(), &name);
