@@ -714,8 +714,10 @@ impl Hub {
             }
         }
         let has_views = tab.views.values().any(|view| view.is_stale);
-        let is_whole =
-            round.changes(&tab.principal, &mut tab.views, !tab.answers.is_empty(), &*tab.link.account, begun);
+        // After a reconnect, an update can report a call as included before the call's answer arrives.
+        let last = last.filter(|last| *last > tab.last);
+        let reports_calls = !tab.answers.is_empty() || last.is_some();
+        let is_whole = round.changes(&tab.principal, &mut tab.views, reports_calls, &*tab.link.account, begun);
         for (number, earlier) in round.relinks.drain(..) {
             let view = &tab.views[&number];
             let dropped = earlier.iter().filter(|room| !view.reads.contains(room));
@@ -752,7 +754,6 @@ impl Hub {
             self.retries.insert((now + pause, id));
         }
         if !round.items.is_empty() || !tab.answers.is_empty() {
-            let last = last.filter(|last| *last > tab.last);
             tab.last = last.unwrap_or(tab.last);
             let index = self.version.filter(|_| tab.principal.is_operator()).map(|(index, _)| index);
             tab.link.deliver(update::message(&round.items, &std::mem::take(&mut tab.answers), last, index));

@@ -353,13 +353,13 @@ impl<'a> ViewRound<'a> {
         &mut self,
         principal: &Principal,
         views: &mut OpenViews,
-        has_answers: bool,
+        reports_calls: bool,
         account: &dyn Account,
         begun: WorkStopwatch,
     ) -> bool {
         self.items.clear();
         self.relinks.clear();
-        let is_whole = self.run_stale(principal, views, has_answers, account, begun);
+        let is_whole = self.run_stale(principal, views, reports_calls, account, begun);
         self.shared_time = self.shared_time.max(std::mem::take(&mut self.page_shared_time));
         for (id, before) in self.replaced.drain(..).filter(|_| !is_whole) {
             views.entry(id).and_modify(|view| (view.sent, view.is_stale) = (before, true));
@@ -373,7 +373,7 @@ impl<'a> ViewRound<'a> {
         &mut self,
         principal: &Principal,
         views: &mut OpenViews,
-        has_answers: bool,
+        reports_calls: bool,
         account: &dyn Account,
         begun: WorkStopwatch,
     ) -> bool {
@@ -384,8 +384,8 @@ impl<'a> ViewRound<'a> {
         let time_max = if self.holds_tables { SELECTS_TIME_MAX } else { PAGE_TIME_MAX };
         let mut bytes: usize = views.values().filter(|view| !view.is_stale).map(|view| view.bytes()).sum();
         for (nth, (id, view)) in views.iter_mut().filter(|(_, view)| view.is_stale).enumerate() {
-            // A view without a value cannot contradict the others. An open one must show the effect of an answered call, though.
-            let may_wait = view.is_new() && (view.watch == Watch::Once || !has_answers);
+            // A view without a value cannot contradict the others. An open one must show the effect of a reported call, though.
+            let may_wait = view.is_new() && (view.watch == Watch::Once || !reports_calls);
             if self.holds_tables && may_wait && has_run_new_view && begun.used() >= SLOW_TURN {
                 continue;
             }

@@ -111,6 +111,14 @@ fn broken(bug: Option<Bug>, fault: FaultKind, seed: u64) -> Option<Promise> {
     Some(run.join().expect("it does not panic").expect("it can be run").wrong?.promise)
 }
 
+/// In this run, a page reconnects with an open call, and its first turn on the tables is slow.
+#[test]
+fn a_reported_call_is_in_all_reopened_views() {
+    let kept = "nodes=1;faults=;asks=44-45".parse().expect("it is a part of a schedule");
+    let run = boards().run_one(86_000_016, &kept, Looked::default());
+    assert_eq!(run.expect("it can be run").wrong, None);
+}
+
 #[test]
 fn selected_seeds_pass() {
     run_selected_seeds(boards());
