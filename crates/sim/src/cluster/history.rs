@@ -504,18 +504,17 @@ impl CommittedHistory {
             let Record::Call { session, number, verdict, chosen, .. } = record else { continue };
             let is_transition = matches!(verdict, Verdict::Action(action) if self.is_transition(action));
             let is_refused = matches!(verdict, Verdict::Failed(failure) if is_refusal(failure));
-            if let Some(tag) =
-                chosen.as_ref().filter(|_| is_refused).and_then(|it| self.container.decided.tag_of(it.call))
-            {
-                self.page_order.decided(tag)?;
-            }
-            if is_transition || is_refused || matches!(verdict, Verdict::Repeated | Verdict::Conflict) {
+            if is_transition || matches!(verdict, Verdict::Repeated | Verdict::Conflict) {
                 continue;
             }
             let known = sessions.iter().find(|(known, _)| known == session).map(|(_, id)| id.clone());
             let method = known.as_ref().and_then(|session| self.container.decided.get(session, *number));
-            // The leader refuses a user's call of an internal method without running it.
-            if method.is_none() && matches!(verdict, Verdict::Failed(_)) && self.has_views() {
+            // The leader fails some calls of users without running them, such as those of an internal or a paused method.
+            let was_not_run = method.is_none() && matches!(verdict, Verdict::Failed(_)) && self.has_views();
+            if is_refused || was_not_run {
+                if let Some(tag) = chosen.as_ref().and_then(|it| self.container.decided.tag_of(it.call)) {
+                    self.page_order.decided(tag)?;
+                }
                 continue;
             }
             let (Some(session), Some((method, requester))) = (known, method) else {

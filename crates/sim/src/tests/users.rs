@@ -65,6 +65,14 @@ fn a_leak_after_presence_calls_names_its_room() {
     assert!(report.contains("\n  :room r") && report.contains("\n  presence [\"u"), "{report}");
 }
 
+/// In this run, the leader fails a page's call without running it, and the page loses that answer.
+#[test]
+fn a_refused_call_counts_in_the_order_of_its_page() {
+    let kept = "faults=4;asks=7".parse().expect("it is a part of a schedule");
+    let run = games(false).run_one(86_000_027, &kept, Looked::default());
+    assert_eq!(run.expect("it can be run").wrong, None);
+}
+
 #[test]
 fn selected_seeds_pass() {
     run_selected_seeds(games(false));
@@ -79,6 +87,10 @@ pub(super) fn run_selected_seeds<C: Container>(simulation: Simulation<C>) {
         let run = simulation.run_one(seed.parse().expect("SIM_SEED is a number"), &kept, looked);
         assert_eq!(run.expect("it can be run").wrong, None);
         return;
+    }
+    // The report of a failure names this variable, which only `run` reads.
+    if std::env::var_os(crate::simulation::AGAIN).is_some() {
+        return println!("{}", simulation.run());
     }
     let seeds = seeds_of_the_environment();
     if let Ok(minutes) = std::env::var("SIM_MINUTES") {
