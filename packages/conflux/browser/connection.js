@@ -296,8 +296,9 @@ export class Connection {
   /** @param {Link} link @param {any} message */
   #receive(link, message) {
     const now = Date.now()
-    // Messages that arrived during a sleep are old.
-    if (link.isOpened && now - link.heardAt > SILENCE_MS) return this.#loseSilentLink()
+    // Messages that arrived during a sleep are old. A change of the user still holds, though, and must hide the previous user's values.
+    const isOld = link.isOpened && now - link.heardAt > SILENCE_MS
+    if (isOld && message.code !== 'other_user') return this.#loseSilentLink()
     link.heardAt = now
     // Updates can be too frequent to set a timer for each.
     if (message.type !== 'update' || Math.abs(now - link.timerSetAt) > 1000) {

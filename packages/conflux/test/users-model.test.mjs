@@ -38,6 +38,10 @@ test('generated days of a page keep every promise', async () => {
     )
 })
 
+test('a change of the user that arrives during a sleep hides the views', async () => {
+  assert.equal(await run(connect, 86_000_809), null)
+})
+
 /** Each has a file, a text in it, its replacement, and the broken promise that the model must report. */
 const BUGS = {
   'a queued call passes to the next token': [
