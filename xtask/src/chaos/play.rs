@@ -115,6 +115,7 @@ fn settings(cluster: &Cluster, options: &Options) -> Value {
         "application": options.application.word(),
         "size": options.size,
         "purges": options.faults.contains(&Kind::Purge),
+        "damages": options.faults.contains(&Kind::Damage),
         "sleeps": options.rooms_awake.is_some(),
         "someRoom": options.application.some_room(),
         "directories": Vec::from_iter((0..options.members()).map(|at| cluster.name(at))),

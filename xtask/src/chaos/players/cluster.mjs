@@ -10,8 +10,8 @@ import { count, fail, shown } from './report.mjs'
 const PATIENCE_MS = 120_000
 
 /**
- * @type {{ application: string, size: number, purges: boolean, sleeps: boolean, someRoom: string, directories: string[],
- *   operators: string[], users: string[], receiver: number, issuer: { iss: string, aud: string, key: string } }}
+ * @type {{ application: string, size: number, purges: boolean, damages: boolean, sleeps: boolean, someRoom: string,
+ *   directories: string[], operators: string[], users: string[], receiver: number, issuer: { iss: string, aud: string, key: string } }}
  */
 export const settings = JSON.parse(process.argv[2])
 
@@ -82,7 +82,7 @@ export async function ask(path, body) {
 }
 
 /**
- * Reads the named rooms as they were at an index. Returns `null` if the node is down or lacks that past.
+ * Reads the named rooms as they were at an index. Returns `null` if the node is down, lacks that past, or reports planned damage.
  *
  * @param {string} node @param {number} index @param {string[]} rooms
  */
@@ -92,6 +92,7 @@ export async function roomsAt(node, index, rooms) {
   for (const room of rooms) {
     const { status, body } = await request(node, `/state?index=${index}&room=${room}`)
     if ([0, 404, 503].includes(status)) return null
+    if (settings.damages && status === 500 && body.error.message.includes('/rooms is damaged')) return null
     if (status !== 200) fail(`${node} answered ${status} for room ${room} at ${index}: ${shown(body)}`)
     state[room] = body.state
   }
