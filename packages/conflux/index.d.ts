@@ -9,6 +9,7 @@
  */
 
 import type { EffectContext as ServerEffectContext, Server } from './types/server.js'
+import type { Mutated } from './types/users.js'
 import type * as timeline from './types/timeline.js'
 
 type Functions = Record<string, (...args: any[]) => unknown>
@@ -17,8 +18,48 @@ type Functions = Record<string, (...args: any[]) => unknown>
 type ActionOf<Method> = 0 extends 1 & Method
   ? any
   : Method extends (...args: any[]) => infer Said
-    ? Exclude<Said, null | undefined | void | Error>
+    ? Said extends Mutated<infer Value>
+      ? conflux.MutationAction<Value>
+      : Exclude<Said, null | undefined | void | Error>
     : never
+
+/** The value with which `perform` resolves: the action of a method or the result of a mutation, with `null` in place of nothing. */
+type AnswerOf<Method> = 0 extends 1 & Method
+  ? any
+  : Method extends (...args: any[]) => infer Said
+    ? 0 extends 1 & Said
+      ? any
+      : [Said] extends [Mutated<infer Value>]
+        ? ValueOf<Value>
+        : ActionOf<Method> | null
+    : never
+
+/** The mutations' signatures for callers, without the context parameter. */
+type Mutating<Mutations> = {
+  [Name in keyof Mutations]: Mutations[Name] extends (context: any, ...args: infer Args) => infer Value
+    ? (...args: Args) => Mutated<Value>
+    : never
+}
+
+/** The arguments of a mutation, without its context. */
+type ArgumentsAfterContext<Mutation> = Mutation extends (context: any, ...args: infer Args) => unknown
+  ? Args
+  : never
+
+/** The names of the mutations that can get the outcome of an effect with the arguments `Args`. */
+type DoneName<Mutations, Args> = {
+  [Name in keyof Mutations & string]: Mutations[Name] extends (
+    context: any,
+    outcome: infer Outcome,
+    args: Args,
+  ) => unknown
+    ? unknown extends Outcome
+      ? Name
+      : [Outcome] extends [conflux.EffectOutcome<any>]
+        ? Name
+        : never
+    : never
+}[keyof Mutations & string]
 
 /** The value of a view that returns `Result`. */
 type ValueOf<Result> = Result extends undefined | void ? null : Result
@@ -52,8 +93,17 @@ type StateOf<Kind> = Kind extends { initialState: infer State } ? State : never
 type PartOf<Kind, Part extends string> =
   Kind extends Record<Part, infer Table extends Functions> ? Performed<Table, true> : {}
 
+type MutationsOf<Kind, Part extends string> =
+  Kind extends Record<Part, infer Table extends Functions> ? Mutating<Table> : {}
+
+/** All methods and mutations of a container, public or internal. */
+type CallsOf<Kind> = PartOf<Kind, 'methods'> &
+  PartOf<Kind, 'internal'> &
+  MutationsOf<Kind, 'mutations'> &
+  MutationsOf<Kind, 'internalMutations'>
+
 type RoomOf<Kind> = Kind extends unknown
-  ? conflux.Room<StateOf<Kind>, PartOf<Kind, 'methods'> & PartOf<Kind, 'internal'>, PartOf<Kind, 'views'>>
+  ? conflux.Room<StateOf<Kind>, CallsOf<Kind>, PartOf<Kind, 'views'>>
   : never
 
 /** The kinds of room that the application has registered, or its only container. */
@@ -74,7 +124,7 @@ type Reachable<Name extends string> = [Target<Name>] extends [never]
 type MethodsOf<Kind> = 0 extends 1 & Kind
   ? Record<string, (...args: any[]) => unknown>
   : Kind extends unknown
-    ? PartOf<Kind, 'methods'> & PartOf<Kind, 'internal'>
+    ? CallsOf<Kind>
     : never
 
 type MethodName<Kind> = Kind extends unknown ? keyof MethodsOf<Kind> & string : never
@@ -163,6 +213,68 @@ declare namespace conflux {
     ): void
     /** Rejects the call, and does not return. The caller gets `message`, and the optional JSON in `data`. */
     reject(message?: string, data?: Json): never
+  }
+
+  /**
+   * The first argument of a mutation. The guide is `docs/guide/scripts.md`.
+   *
+   * TypeScript checks the names and arguments of `schedule` and `run` if you give their types:
+   *
+   *     type Call = MutationContext<State, typeof internalMutations, { mail: { to: string } }>
+   *
+   * `Scheduled` has the mutations that timers and effects may run. `Effects` has the type of the arguments for each kind of effect.
+   */
+  interface MutationContext<State, Scheduled = Functions, Effects = Record<string, unknown>> extends Omit<
+    Context<State>,
+    'state'
+  > {
+    /** A draft of the provisional state. Change it in place. The changes count unless the call is rejected or fails. */
+    readonly state: State
+    /**
+     * Runs a mutation of this room, without a caller, once the wall clock reaches `time`, in milliseconds since 1970. A timer with the same
+     * `id` is replaced. If the mutation rejects, the timer is removed. If it fails, it is tried again each minute.
+     */
+    schedule<Name extends keyof Scheduled & string>(
+      id: string,
+      time: number,
+      mutation: Name,
+      ...more: [] extends ArgumentsAfterContext<Scheduled[Name]>
+        ? [args?: ArgumentsAfterContext<Scheduled[Name]>]
+        : [args: ArgumentsAfterContext<Scheduled[Name]>]
+    ): void
+    /** Removes the timer with this id, or the effect for which `run` has returned it. It does nothing if there is none. */
+    cancel(id: string): void
+    /** Starts an effect once the call is committed, and returns the effect's id. The guide is `docs/guide/effects.md`. */
+    run<Kind extends keyof Effects & string>(
+      kind: Kind,
+      ...more: null extends Effects[Kind]
+        ? [args?: Effects[Kind], options?: RunOptions<DoneName<Scheduled, any>>]
+        : [args: Effects[Kind], options?: RunOptions<DoneName<Scheduled, Effects[Kind]>>]
+    ): string
+  }
+
+  /** The options of `run`. */
+  interface RunOptions<Name = string> {
+    /** The mutation that gets the {@link EffectOutcome} and the effect's arguments. Without it, an error is only logged. */
+    done?: Name
+    /** The `elapsed` time at which the leader gives up. Default: never. */
+    until?: number
+  }
+
+  /** The action of a mutation, as subscribers get it. */
+  interface MutationAction<Result = unknown> {
+    /** The name of the mutation. */
+    type: string
+    /** The value that it has returned, if any. */
+    result?: Result
+    /** The change of the room's state, as a JSON patch. `docs/reference/mutations.md` describes the format. */
+    patch: {
+      op: 'add' | 'remove' | 'replace' | 'keep'
+      path: string
+      value?: Json
+      before?: string
+      runs?: number[]
+    }[]
   }
 
   /** Facts about a user that the login vouches for, such as a role. For a JSON Web Token, they are its payload. */
@@ -529,8 +641,8 @@ declare namespace conflux {
   }
 
   /**
-   * The exports of a container. A script exports these names, and in Node you pass them as options to `conflux()`. Only `methods` and
-   * `reduce` are required. All functions are synchronous, and states, actions and arguments are JSON. The guide is `docs/guide/scripts.md`.
+   * The exports of a container. A script exports these names, and in Node you pass them as options to `conflux()`. It needs `mutations` and
+   * `initialState`, or `methods` and `reduce`. All functions are synchronous, and states, actions and arguments are JSON. The guide is `docs/guide/scripts.md`.
    */
   interface Container extends Hooks<any>, Pick<NodeOptions, 'version' | 'code' | 'previous'> {
     /**
@@ -544,10 +656,17 @@ declare namespace conflux {
      */
     initialState?: unknown
     /**
+     * The mutations by name, each a function `(context, ...args)` that gets a {@link MutationContext}. A mutation runs on the leader. It
+     * changes the state in place and may return a result, or it rejects the call.
+     */
+    mutations?: Functions
+    /** The mutations that users may not call. */
+    internalMutations?: Functions
+    /**
      * The methods by name, each a function `(context, ...args)` that gets a {@link Context}. A method runs on the leader. It returns an
      * action, returns `null` if there is nothing to do, or rejects the call.
      */
-    methods: Functions
+    methods?: Functions
     /** The methods that users may not call. This export counts only beside `views` or `effects`, or with rooms. */
     internal?: Functions
     /**
@@ -556,7 +675,7 @@ declare namespace conflux {
      */
     views?: Functions
     /** Applies an action, on every node. It returns the next state, or changes the state in place. The third argument is a {@link World}. */
-    reduce: (state: any, action: any, world: any) => unknown
+    reduce?: (state: any, action: any, world: any) => unknown
   }
 
   /** An application with kinds of room. The part of a room's name before the first `/` selects its container. */
@@ -892,14 +1011,14 @@ declare namespace conflux {
     getProvisionalState(): State
     /** Resolves with a committed state at least as new as any that a caller saw before this call. */
     linearizableState(): Promise<State>
-    /** Performs a method on the leader. Resolves with its action, or `null`, once that is committed and applied on this node. */
+    /** Performs a method on the leader. Resolves with its action, a mutation's result or `null`, once that is committed and applied on this node. */
     perform<Name extends keyof Methods & string>(
       name: Name,
       args: Parameters<Methods[Name]>,
-      callback: Callback<ActionOf<Methods[Name]> | null>,
-    ): Promise<ActionOf<Methods[Name]> | null>
+      callback: Callback<AnswerOf<Methods[Name]>>,
+    ): Promise<AnswerOf<Methods[Name]>>
     /**
-     * Performs a method on the leader, with a timeout or other options. Resolves with its action, or `null`, once that is committed and
+     * Performs a method on the leader, with a timeout or other options. Resolves with its action, a mutation's result or `null`, once that is committed and
      * applied on this node.
      */
     perform<Name extends keyof Methods & string>(
@@ -908,14 +1027,14 @@ declare namespace conflux {
         ? [
             args?: Parameters<Methods[Name]>,
             options?: PerformOptions,
-            callback?: Callback<ActionOf<Methods[Name]> | null>,
+            callback?: Callback<AnswerOf<Methods[Name]>>,
           ]
         : [
             args: Parameters<Methods[Name]>,
             options?: PerformOptions,
-            callback?: Callback<ActionOf<Methods[Name]> | null>,
+            callback?: Callback<AnswerOf<Methods[Name]>>,
           ]
-    ): Promise<ActionOf<Methods[Name]> | null>
+    ): Promise<AnswerOf<Methods[Name]>>
     /** Runs a view or a select for a user, on this node's committed state. Rejects with the code `rejected` or `failed`. */
     view<Name extends keyof Views & string>(
       name: Name,
@@ -923,7 +1042,7 @@ declare namespace conflux {
       user: User,
     ): Promise<ValueOf<ReturnType<Views[Name]>>>
     /** Resolves with the outcome of the perform with this request id. */
-    outcome(requestId: string): Promise<ActionOf<Methods[keyof Methods]> | null>
+    outcome(requestId: string): Promise<AnswerOf<Methods[keyof Methods]>>
     /** Calls back with every action that is committed from now on. Returns a function that unsubscribes. */
     subscribe(callback: (change: Change<State, ActionOf<Methods[keyof Methods]>>) => void): () => void
     /** Yields every action that is committed after the index `from`, or from now on, each with its state. */
@@ -1029,13 +1148,13 @@ declare namespace conflux {
     room(name: string): Room<State, Methods, Views>
     /** Returns the names of the rooms in the committed state, sorted. With sleeping rooms, it reads all of them from the disk. */
     rooms(): string[]
-    /** Performs a method in a room. Resolves with its action, or `null`, once that is committed and applied on this node. */
+    /** Performs a method in a room. Resolves with its action, a mutation's result or `null`, once that is committed and applied on this node. */
     perform<Name extends keyof Methods & string>(
       name: Name,
       args: Parameters<Methods[Name]>,
       options: Exclude<PerformOptions, number> & { room: string },
-      callback?: Callback<ActionOf<Methods[Name]> | null>,
-    ): Promise<ActionOf<Methods[Name]> | null>
+      callback?: Callback<AnswerOf<Methods[Name]>>,
+    ): Promise<AnswerOf<Methods[Name]>>
     /** Runs a view of a room for a user, on this node's committed state. */
     view<Name extends keyof Views & string>(
       name: Name,
@@ -1103,6 +1222,42 @@ declare namespace conflux {
 declare function conflux<All extends Kinds>(
   options: conflux.NodeOptions & conflux.Application<All>,
 ): conflux.KindsNode<All>
+
+/** Opens a node for a container with mutations, and returns it at once. */
+declare function conflux<
+  State,
+  Mutations extends Record<
+    string,
+    (context: conflux.MutationContext<State, any, any>, ...args: any[]) => unknown
+  > = {},
+  InternalMutations extends Record<
+    string,
+    (context: conflux.MutationContext<State, any, any>, ...args: any[]) => unknown
+  > = {},
+  Methods extends Record<string, (context: conflux.Context<State>, ...args: any[]) => unknown> = {},
+  Internal extends Record<string, (context: conflux.Context<State>, ...args: any[]) => unknown> = {},
+  Views extends Record<string, (context: conflux.ViewContext<State>, ...args: any[]) => unknown> = {},
+  HasRooms extends boolean = false,
+>(
+  options: conflux.NodeOptions &
+    conflux.Hooks<Same<State>> & {
+      rooms?: HasRooms
+      initialState: State
+      mutations: Mutations &
+        Record<string, (context: conflux.MutationContext<State, any, any>, ...args: any[]) => unknown>
+      internalMutations?: InternalMutations &
+        Record<string, (context: conflux.MutationContext<State, any, any>, ...args: any[]) => unknown>
+      methods?: Methods & Record<string, (context: conflux.Context<State>, ...args: any[]) => unknown>
+      internal?: Internal & Record<string, (context: conflux.Context<State>, ...args: any[]) => unknown>
+      views?: Views & Record<string, (context: conflux.ViewContext<State>, ...args: any[]) => unknown>
+      reduce?: (state: State, action: any, world: conflux.World) => Same<State> | void
+    },
+): NodeOf<
+  HasRooms,
+  State,
+  Mutating<Mutations> & Mutating<InternalMutations> & Performed<Methods, true> & Performed<Internal, true>,
+  Performed<Views, true>
+>
 
 /** Opens a node, and returns it at once. With `initialState`, methods get a context before their arguments. */
 declare function conflux<

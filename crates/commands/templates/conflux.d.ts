@@ -53,6 +53,24 @@ export interface MethodContext<State> extends Context {
   reject(message: string, data?: Json): never
 }
 
+/** The first argument of every mutation. */
+export interface MutationContext<State> extends Omit<MethodContext<State>, 'state'> {
+  /** A draft of the newest state. Change it in place. The changes count unless the call is rejected or fails. */
+  readonly state: State
+  /** Runs a mutation of this room at a wall-clock `time`, without a caller. A timer with the same `id` is replaced. */
+  schedule(id: string, time: number, mutation: string, args?: readonly unknown[]): void
+  /** Removes a timer, or the effect for which `run` has returned this id. */
+  cancel(id: string): void
+  /** Starts an effect, and returns its id. The mutation `done` gets its `EffectOutcome` and `args`. `until` is a time of `elapsed`. */
+  run(kind: string, args?: unknown, options?: { done?: string; until?: number }): string
+}
+
+/** Changes the state, and may return a result for its caller. Throwing an `Error` rejects, too. */
+export type Mutation<State> = (context: MutationContext<State>, ...args: any[]) => unknown
+
+/** The export `mutations` or `internalMutations`. Users may not call the latter. */
+export type Mutations<State> = { readonly [name: string]: Mutation<State> }
+
 /** Returns an action, or nothing if there is nothing to do. Throwing an `Error` rejects, too. */
 export type Method<State, Action> = (
   context: MethodContext<State>,

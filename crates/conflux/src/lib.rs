@@ -157,7 +157,9 @@ pub use channel::{Channel, MemoryChannel};
 pub use conflux_core::reason;
 pub use disk::{Disk, FileDisk, MemoryDisk};
 pub use incident::Incident;
-pub use json::{JsonChange, JsonEvent, JsonNews, JsonNode, JsonOutcome, JsonPerform, JsonPrediction, JsonProposal};
+pub use json::{
+    JsonChange, JsonEvent, JsonNews, JsonNode, JsonOutcome, JsonPerform, JsonPrediction, JsonProposal, MutationResult,
+};
 pub use metrics::Metrics;
 pub use node::effect_call::{EFFECT_ATTEMPT_MAX, EFFECT_TIMEOUT_MAX, EffectCall, EffectError, ROOM_EFFECT};
 pub use node::export::{CompactError, Compacted, TakeError};

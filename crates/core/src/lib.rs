@@ -73,7 +73,7 @@ pub use base::panics;
 pub use base::plain_json;
 pub use base::text;
 #[doc(hidden)]
-pub use base::{parts, reach};
+pub use base::{mutation, parts, reach};
 pub use leader::fork;
 #[doc(hidden)]
 pub use log::audit;
@@ -110,8 +110,8 @@ pub mod sleep {
     pub use crate::base::transition::{Alarms, Clock, Due, Row, Transition};
     pub use crate::leader::trial::{Ran, TrialState, Tried};
     pub use crate::state::all_rooms::{
-        AllRooms, COUNTED_MAX, NEEDS_VERSION, Part, STEP, Saved, Sweep, converted, converts, has_same_versions,
-        save_room, state_of, unreadable,
+        AllRooms, COUNTED_MAX, NEEDS_VERSION, Part, STEP, Saved, Sweep, converted, converts, has_mutations,
+        has_same_versions, save_room, state_of, unreadable,
     };
     pub use crate::state::damage::{Gap, Patch};
     pub use crate::state::rows::{ColdRows, ROW_BYTES_MAX, RowChange, Stream, Totals, after, entries};

@@ -17,7 +17,7 @@ pub(crate) fn decision(line: &str, room: Option<&RoomName>) -> Decision<Action, 
     let failed = |message: String| Decision::Failed(Failure { message, at: None });
     let (kind, json) = line.split_at_checked(1).unwrap_or(("", ""));
     match (kind, room) {
-        ("A", _) => match Action::decode(json.as_bytes()) {
+        ("A" | "M", _) => match action(line) {
             Ok(action) => Decision::Action(room.into_iter().fold(action, Action::in_room)),
             Err(error) => failed(format!("the action cannot be read back as it was written: {error}")),
         },
@@ -36,11 +36,18 @@ pub(crate) fn decision(line: &str, room: Option<&RoomName>) -> Decision<Action, 
     }
 }
 
-/// Parses the parts of an action: an array of pairs, each a room and the text of its action.
+/// Parses an action without parts. Its JSON follows `M` if a mutation has made it, and otherwise `A`.
+fn action(line: &str) -> Result<Action, PayloadError> {
+    match line.split_at_checked(1) {
+        Some(("M", json)) => Action::of_mutation(json.as_bytes()),
+        other => Action::decode(other.unwrap_or_default().1.as_bytes()),
+    }
+}
+
+/// Parses the parts of an action: an array of pairs, each a room and the line of its action.
 fn parts(json: &str) -> Result<Vec<Action>, PayloadError> {
-    let part = |(room, text): (String, String)| {
-        Ok(Action::decode(text.as_bytes())?.in_room(&RoomName::new(&room).map_err(PayloadError::new)?))
-    };
+    let part =
+        |(room, text): (String, String)| Ok(action(&text)?.in_room(&RoomName::new(&room).map_err(PayloadError::new)?));
     serde_json::from_str::<Vec<_>>(json).map_err(PayloadError::new)?.into_iter().map(part).collect()
 }
 
@@ -51,7 +58,7 @@ pub(crate) fn record_laps(laps: impl IntoIterator<Item = Lap>, times: &str) {
     }
 }
 
-/// Parses the next five lines as the agenda of `room`, as `agenda.js` writes it. An empty or missing line asks for
+/// Parses the next six lines as the agenda of `room`, as `agenda.js` writes it. An empty or missing line asks for
 /// nothing.
 pub(crate) fn agenda<'a>(
     lines: &mut impl Iterator<Item = &'a str>,
@@ -73,8 +80,9 @@ pub(crate) fn agenda<'a>(
     let listed = part().and_then(|part| part.map_or(Ok(()), |(_, json)| reader.read_list(json)));
     let presence = part().and_then(|part| part.map(present).transpose());
     let is_ended = part().map(|part| part.is_some());
+    let listing = Listing { failed_timer: part().err(), ..Listing::default() };
     record_laps([Lap::Wake, Lap::Effects, Lap::Present, Lap::Ended], lines.next().unwrap_or_default());
-    Agenda { wake, presence, is_ended, ..reader.into_agenda(listed.map(|()| Listing::default())) }
+    Agenda { wake, presence, is_ended, ..reader.into_agenda(listed.map(|()| listing)) }
 }
 
 /// Parses a time in milliseconds and a call. The `clock` is `T` for the wall clock.

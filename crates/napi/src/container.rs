@@ -218,6 +218,7 @@ pub(crate) fn kind_number(action: &Action) -> i32 {
     match action.transition() {
         Some(transition) if transition.loaded().is_some() => -3,
         Some(_) => -2,
+        None if action.is_mutation() => -5,
         None if action.parts().is_empty() => -1,
         None => -4,
     }
@@ -299,7 +300,11 @@ impl RoomAccess<JsState, Method, Action> for JsContainer {
     }
 
     fn rooms_of_parts<'a>(&self, action: &'a Action) -> Vec<&'a RoomName> {
-        action.parts().iter().filter_map(Action::room).collect()
+        action.rooms_of_parts()
+    }
+
+    fn is_only_result(&self, action: &Action) -> bool {
+        action.is_only_result()
     }
 
     fn in_room(&self, room: &RoomName, method: Method) -> Method {
@@ -462,7 +467,7 @@ impl Runtime<Self> for JsContainer {
     }
 
     fn newer_features(&self) -> Vec<&'static str> {
-        Vec::new()
+        Vec::from_iter(self.about().has_mutations.then_some(conflux::mutation::MUTATIONS))
     }
 
     fn rows(

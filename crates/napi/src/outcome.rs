@@ -2,19 +2,21 @@
 
 use std::fmt::Write as _;
 
-use conflux::{Done, PerformError, Performed};
+use conflux::{Done, Payload, PerformError, Performed};
 
 use crate::container::{JsContainer, action_json, quoted};
 
 /// Appends a call's outcome as three JSON array items: `call, index, action` on success, or `call, error, null`.
+/// The result of a mutation takes the place of its action.
 pub(crate) fn write(answers: &mut String, call: u32, performed: &Performed<JsContainer>) {
     if !answers.is_empty() {
         answers.push(',');
     }
     let error = match performed {
         Ok(Done { index, action }) => {
-            let action = action.as_ref().map_or("null", |action| action_json(action));
-            let _ = write!(answers, "{call},{index},{action}");
+            let value = action.as_deref().map(|action| action.mutation_result().unwrap_or_else(|| action_json(action)));
+            let value = value.filter(|value| !value.is_empty()).unwrap_or("null");
+            let _ = write!(answers, "{call},{index},{value}");
             return;
         }
         Err(error) => error,

@@ -34,6 +34,7 @@ struct EditionOptions {
     is_legacy: bool,
     has_wake: bool,
     has_agenda: bool,
+    has_mutations: bool,
     /// One for each of `kinds`, or one for a container without kinds.
     rules: Vec<Rules>,
     kinds: Vec<RoomKind>,
@@ -66,6 +67,7 @@ pub(crate) struct JsEdition {
     pub(crate) has_wake: bool,
     /// Whether the code has any of `wake`, `effects`, `present` and `ended`.
     pub(crate) has_agenda: bool,
+    pub(crate) has_mutations: bool,
     /// One for each of `kinds`, or one for a container without kinds.
     pub(crate) rules: Vec<Rules>,
     pub(crate) kinds: Vec<RoomKind>,
@@ -110,8 +112,17 @@ impl JsProgram {
             return Err(problem.clone());
         }
         let edition = |options: EditionOptions| {
-            let EditionOptions { version, functions: nth, initial, is_legacy, has_wake, has_agenda, rules, kinds } =
-                options;
+            let EditionOptions {
+                version,
+                functions: nth,
+                initial,
+                is_legacy,
+                has_wake,
+                has_agenda,
+                has_mutations,
+                rules,
+                kinds,
+            } = options;
             let code = Digest::of_bytes(format!("{}\n{initial}", functions.get(nth)?).as_bytes());
             (rules.len() == kinds.len().max(1)).then_some(JsEdition {
                 version,
@@ -119,6 +130,7 @@ impl JsProgram {
                 is_legacy,
                 has_wake,
                 has_agenda,
+                has_mutations,
                 rules,
                 kinds,
             })

@@ -86,7 +86,8 @@ impl JsState {
     /// Records the rooms that an action on the way to this state creates, removes, puts to sleep or loads.
     pub(crate) fn note(&mut self, action: &Action) {
         let Some(rooms) = &mut self.rooms else { return };
-        for (action, room) in action.in_each_room().iter().filter_map(|part| Some((part, part.room()?))) {
+        let changes = action.in_each_room().iter().filter(|part| !part.is_only_result());
+        for (action, room) in changes.filter_map(|part| Some((part, part.room()?))) {
             if action.is_removal() || action.transition().is_some_and(|it| it.loaded().is_none()) {
                 rooms.remove(room);
             } else if !rooms.contains(room) {

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use conflux_core::edition::EDITION_BYTES_MAX;
+use conflux_core::mutation::MUTATIONS;
 use conflux_core::reach::ALSO;
 use conflux_core::room_access::{ROOMS_CHANGED, mark_saved, without_mark};
 use conflux_core::runtime::{Derived, Judgement, Runtime, RuntimeRef, Submission};
@@ -363,7 +364,9 @@ impl Runtime<Self> for ScriptContainer {
     fn newer_features(&self) -> Vec<&'static str> {
         let mut declared = self.engine.script.kinds.iter().map(|kind| &kind.declared);
         let has_tables = declared.any(|it| !it.tables.is_empty() || !it.selects.is_empty());
-        self.sources.newer_features().iter().copied().chain(has_tables.then_some(TABLES)).collect()
+        let exported =
+            has_tables.then_some(TABLES).into_iter().chain(self.engine.script.has_mutations.then_some(MUTATIONS));
+        self.sources.newer_features().iter().copied().chain(exported).collect()
     }
 
     fn rows(
@@ -375,9 +378,9 @@ impl Runtime<Self> for ScriptContainer {
     ) -> Replacements {
         let script = &self.engine.script;
         let of_room = |room: &Option<RoomName>| {
-            let earlier = earlier.and_then(|it| script.existing(it.tree(), room.as_ref()));
-            let own = script.state_of(state.tree(), room.as_ref());
-            tables.iter().map(move |table| replacements(table, earlier, own))
+            let earlier = earlier.and_then(|it| script.existing(it.tree(), room.as_ref())).map(|it| script.visible(it));
+            let own = script.visible(script.state_of(state.tree(), room.as_ref()));
+            tables.iter().map(move |table| replacements(table, earlier.as_ref(), &own))
         };
         Ok(rooms.iter().flat_map(of_room).collect())
     }

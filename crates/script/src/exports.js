@@ -25,12 +25,14 @@ const { stringify } = JSON
  * @property {string} declared the JSON of the tables and the selects, as `Declared` in Rust reads it
  * @property {Functions} signals
  * @property {Function | undefined} audience
- * @property {Functions} internal
+ * @property {Functions} internal the internal methods and mutations
  * @property {string | undefined} obstacle why the container admits no users
  * @property {Record<keyof typeof HOOKS, Function | undefined>} hooks
  * @property {Function | undefined} disguise
  * @property {string[]} revealing
  */
+
+/** @typedef {{ mutations: Functions, internalMutations: Functions }} Writes the mutations that count */
 
 /** @typedef {{ names: string[], show: (value: unknown) => string }} Reader the container's methods, and how a message shows a value */
 
@@ -112,6 +114,56 @@ const fieldsOfEffect = (effect) =>
     ? { run: effect.run, args: effect.args, method: effect.method, until: effect.until }
     : effect
 
+/** The exports that hold mutations. */
+const WRITES = /** @type {const} */ (['mutations', 'internalMutations'])
+
+/** @type {Writes} */
+const NO_WRITES = { mutations: {}, internalMutations: {} }
+
+/** Returns whether the exports have anything under the names for mutations. @param {any} source */
+const hasMutations = (source) => source?.mutations !== undefined || source?.internalMutations !== undefined
+
+/** Returns whether the exports have methods, whose actions need a reducer. @param {any} source */
+const needsReducer = ({ methods, internal }) =>
+  (isRecord(methods) && keys(methods).length > 0) ||
+  (isTableOfFunctions(internal) && keys(internal).length > 0)
+
+/** Returns why the mutations cannot be used, or `undefined` if they can. @param {any} source */
+function obstacleToMutations(source) {
+  const invalid = WRITES.find((table) => source[table] !== undefined && !isTableOfFunctions(source[table]))
+  if (invalid !== undefined) return `"${invalid}" is not an object of functions`
+  if (!isRecord(source.initialState)) return 'mutations need an "initialState" that is an object'
+  if (hasOwn(source.initialState, '$conflux'))
+    return '"initialState" has the key "$conflux", which is reserved'
+  const tables = ['methods', 'internal', ...WRITES].filter((table) => isRecord(source[table]))
+  for (const table of WRITES) {
+    for (const name of keys(source[table] ?? {})) {
+      const other = tables.find((it) => it !== table && hasOwn(source[it], name))
+      if (other !== undefined) return `"${name}" is both in "${other}" and in "${table}"`
+    }
+  }
+  return undefined
+}
+
+/**
+ * Returns the mutations of a container, or why they are invalid. Beside `methods` and `reduce`, code for an earlier release may export
+ * these names for something else, so a wrong form is then only a warning.
+ *
+ * @param {any} source @param {boolean} isAllowed whether the container's rules know mutations @param {(text: string) => void} warn
+ * @returns {Writes | { problem: string }}
+ */
+function writesOf(source, isAllowed, warn) {
+  if (!hasMutations(source)) return NO_WRITES
+  const problem = isAllowed
+    ? obstacleToMutations(source)
+    : 'the data come from a release without mutations; run `conflux upgrade` to use them'
+  if (problem === undefined)
+    return { mutations: source.mutations ?? {}, internalMutations: source.internalMutations ?? {} }
+  if (source.methods === undefined || source.reduce === undefined) return { problem }
+  warn(`"mutations" and "internalMutations" are ignored: ${problem}`)
+  return NO_WRITES
+}
+
 /** Returns why `internal` cannot be used, or `undefined` if it can. @param {any} internal @param {Functions} methods @param {Host} host */
 function obstacleToInternal(internal, methods, { whyNoContext, isMethodName }) {
   if (whyNoContext !== undefined) return `${whyNoContext}, so they cannot know the caller`
@@ -184,10 +236,13 @@ function signalsOf({ signals, audience }, obstacle, { warn }) {
  * Returns the optional exports of a container, which depend on each other. Code for an earlier release may export these names for
  * something else, so a wrong form is only a warning.
  *
- * @param {any} source the exports, whose `methods` are valid @param {Host} host @returns {Parts}
+ * @param {any} source the exports, whose `methods` are valid @param {Writes} writes @param {Host} host @returns {Parts}
  */
-function partsOf(source, host) {
-  const { methods, views = declares(source, 'selects') ? {} : undefined } = source
+function partsOf(source, { mutations, internalMutations }, host) {
+  const { views = declares(source, 'selects') ? {} : undefined } = source
+  const methods = { ...source.methods, ...mutations }
+  const isMutating = keys(mutations).length + keys(internalMutations).length > 0
+  const ownInternal = source.internal === undefined && isMutating ? {} : source.internal
   /** @type {(name: keyof typeof HOOKS, obstacle: string | undefined) => Function | undefined} */
   const hook = (name, obstacle) => {
     const why = typeof source[name] === 'function' ? obstacle : 'it is not a function'
@@ -200,24 +255,24 @@ function partsOf(source, host) {
   const hasSelects = keys(selects).length > 0
   const obstacle =
     isTableOfFunctions(views) && (keys(views).length > 0 || hasSelects)
-      ? obstacleToInternal(source.internal === undefined ? {} : source.internal, methods, host)
+      ? obstacleToInternal(ownInternal === undefined ? {} : ownInternal, methods, host)
       : '"views" is not an object with at least one function'
   const effects = hook(
     'effects',
-    source.internal === undefined
+    ownInternal === undefined
       ? 'it needs "internal", with the methods that record the outcomes'
-      : obstacleToInternal(source.internal, methods, host),
+      : obstacleToInternal(ownInternal, methods, host),
   )
   const hasInternal =
     obstacle === undefined ||
     effects !== undefined ||
-    (host.hasRooms && obstacleToInternal(source.internal, methods, host) === undefined)
+    ((host.hasRooms || isMutating) && obstacleToInternal(ownInternal, methods, host) === undefined)
   if (obstacle !== undefined && (views !== undefined || (source.internal !== undefined && !hasInternal))) {
     host.warn(
       `the container admits no users, and its "views" ${hasInternal ? '' : 'and "internal" '}are ignored: ${obstacle}`,
     )
   }
-  const internal = hasInternal ? (source.internal ?? {}) : {}
+  const internal = { ...(hasInternal ? ownInternal : undefined), ...internalMutations }
   const hooks = {
     wake: hook('wake', undefined),
     effects,
@@ -270,9 +325,9 @@ const hasKinds = (source) =>
 /**
  * Returns the name and the exports of each kind of room, or why they are invalid.
  *
- * @param {any} source exports for which `hasKinds` holds @returns {[string, any][] | string}
+ * @param {any} source exports for which `hasKinds` holds @param {boolean} [allowsMutations] @returns {[string, any][] | string}
  */
-function kindsOf(source) {
+function kindsOf(source, allowsMutations = true) {
   const names = keys(source.rooms)
   if (names.length === 0)
     return '"rooms" is empty: name a container for each kind of room, as in { lobby, table }'
@@ -290,7 +345,8 @@ function kindsOf(source) {
     if (!/^[\w-]{1,64}$/.test(name))
       return `the kind of room "${name}" has an invalid name: use 1 to 64 ASCII letters, digits, _ and -`
     const given = source.rooms[name]
-    const kind = given?.methods === undefined && isRecord(given?.default) ? given.default : given
+    const isInDefault = given?.methods === undefined && !(allowsMutations && hasMutations(given))
+    const kind = isInDefault && isRecord(given?.default) ? given.default : given
     if (!isRecord(kind))
       return `"rooms.${name}" must be a container, as in: import * as ${name} from './${name}.js'`
     if (hasKinds(kind)) return `"rooms.${name}" has kinds of its own: list them all in the outer "rooms"`
@@ -314,8 +370,11 @@ module.exports = {
   declares,
   fieldsOfEffect,
   hasKinds,
+  hasMutations,
   isTableOfFunctions,
   kindsOf,
+  needsReducer,
   partsOf,
   readSorted,
+  writesOf,
 }

@@ -1,6 +1,7 @@
 //! Converts the state of an earlier script for a new one.
 
 use conflux_core::addressing::check_kinds;
+use conflux_core::bugs::{self, Bug};
 use conflux_core::room_access::ROOMS_CHANGED;
 use conflux_core::{Failure, RoomKind};
 
@@ -49,7 +50,12 @@ pub(crate) fn convert(
             "the data of version {from_version} lack their script, so the versions of its kinds are unknown: open them with that script, and upgrade"
         )));
     }
-    let mut sorted = state.clone();
+    // Code without mutations must not see timers and effects, and its own key of that name must not pass for them.
+    let keeps_schedule = before.is_none_or(|before| before.has_mutations == script.has_mutations);
+    let mut sorted = match keeps_schedule && !bugs::is(Bug::MigrateDropsSchedule) {
+        true => state.clone(),
+        false => script.try_map(state, |_, own| Ok(own.without_schedule()))?,
+    };
     if is_sorting && script.has_sorter {
         engine.convert(&mut sorted, Conversion::Sort, is_limited)?;
     }

@@ -36,7 +36,11 @@ impl RoomAccess<ScriptState, Method, Action> for SharedHeap {
     }
 
     fn rooms_of_parts<'a>(&self, action: &'a Action) -> Vec<&'a RoomName> {
-        action.parts().iter().filter_map(Action::room).collect()
+        action.rooms_of_parts()
+    }
+
+    fn is_only_result(&self, action: &Action) -> bool {
+        action.is_only_result()
     }
 
     fn in_room(&self, room: &RoomName, method: Method) -> Method {
@@ -116,7 +120,8 @@ impl Agendas<ScriptState, Method> for SharedHeap {
         let script = &self.script;
         let agenda = |nth: usize, room: &Option<RoomName>| {
             let room = room.as_ref();
-            if !script.kind(room).has_hooks.contains(&true) || script.has_rooms != room.is_some() {
+            let may_ask = script.has_mutations || script.kind(room).has_hooks.contains(&true);
+            if !may_ask || script.has_rooms != room.is_some() {
                 return None;
             }
             Some(self.agenda(script.existing(state.tree(), room)?, room, is_whole, since.get(nth)))

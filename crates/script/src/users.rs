@@ -210,8 +210,9 @@ impl ViewHeap {
             let mut heap = engine.enter();
             heap.randomness.set(Streams::One(Random::new(random.next_u64())));
             let room = room.and_then(|room| RoomName::new(room).ok());
-            let text =
-                heap.disguise(kind, room.as_ref(), &String::from_utf8_lossy(&own.to_json()), real.tree(), caller);
+            // No function can read the timers and effects, so the disguised state needs none.
+            let own = engine.script.visible(own).to_json();
+            let text = heap.disguise(kind, room.as_ref(), &String::from_utf8_lossy(&own), real.tree(), caller);
             let text = text.map_err(|cut| cut.into_failure("disguise", &self.options))?;
             let json = text.strip_prefix('S').ok_or_else(|| failure(&text))?;
             tree::read(json).map_err(|error| Failure { message: error.to_string(), at: None })

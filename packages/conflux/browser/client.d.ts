@@ -57,7 +57,7 @@ export interface ClientOptions {
 export interface Client {
   /** The addresses of the nodes. */
   readonly addresses: URL[]
-  /** Performs a method. Resolves with the committed action, or `null`. `options` is a timeout in milliseconds, or an object. */
+  /** Performs a method. Resolves with the committed action, a mutation's result, or `null`. `options` is a timeout in milliseconds, or an object. */
   perform(method: string, args?: any[], options?: number | ({ timeout?: number } & AsUser)): Promise<any>
   /**
    * Performs a method, and resolves with the action and its index. To repeat a call, pass `requestId` and `firstTry` of its `unknown`
@@ -68,9 +68,9 @@ export interface Client {
     args?: any[],
     timeout?: number,
     call?: { requestId?: string; firstTry?: string } & AsUser,
-  ): Promise<{ index: number; action: any }>
+  ): Promise<{ index: number; action: any; result?: any }>
   /** Resolves with the action and the index of an earlier perform. */
-  outcome(requestId: string, signal?: AbortSignal): Promise<{ index: number; action: any }>
+  outcome(requestId: string, signal?: AbortSignal): Promise<{ index: number; action: any; result?: any }>
   /** Calls back with each committed action, or with a reset. Returns a function that unsubscribes. */
   subscribe(callback: (event: ClientEvent) => void, options?: { from?: number | string }): () => void
   /** Calls back with the committed state and its index, at first and after each change. Returns a function that unsubscribes. */

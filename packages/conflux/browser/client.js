@@ -144,6 +144,8 @@ class Client {
   }
 
   /**
+   * Performs a mutation, and resolves to its result.
+   *
    * Performs a method: resolves to the action when it is committed and visible on the node that was asked, or to null
    * when there was nothing to do. It takes effect once, however often the network makes it be sent.
    *
@@ -158,7 +160,8 @@ class Client {
     const perform = async () => {
       const { timeout, ...user } = typeof options === 'object' ? options ?? {} : { timeout: options }
       checkNames('perform', user, ['timeout', 'caller', 'claims'])
-      return (await this.#perform(method, args, timeout ?? this.#options.timeout, user)).action
+      const answer = await this.#perform(method, args, timeout ?? this.#options.timeout, user)
+      return 'result' in answer ? answer.result : answer.action
     }
     return this.#track(perform(), callback)
   }

@@ -116,8 +116,16 @@ function isEqual(one, other) {
 
 /** The objects that a patch has copied. Each has its new members, by the key that they precede. @typedef {Map<any, Map<string, [string, any]>>} Copies */
 
-/** Applies a JSON patch to a frozen value. The result shares the unchanged parts. @param {any} value @param {any[]} patch */
-export function patched(value, patch) {
+/** @typedef {{ op: string, path: string, value?: any, before?: string, runs?: number[] }} Change */
+
+/**
+ * Applies a JSON patch to a frozen value. The result shares the unchanged parts.
+ *
+ * @param {any} value @param {any[]} patch
+ * @param {(value: any, path: string[], change: Change) => any} [step] is called with each value on the way of each change, and with
+ *   the rest of its path. At the end of the path, it may return the new value
+ */
+export function patched(value, patch, step) {
   /** @type {Copies} */
   const own = new Map()
   for (const change of patch) {
@@ -125,7 +133,7 @@ export function patched(value, patch) {
       .split('/')
       .slice(1)
       .map((/** @type {string} */ name) => name.replaceAll('~1', '/').replaceAll('~0', '~'))
-    value = withChange(value, names, change, own)
+    value = withChange(value, names, change, own, step)
   }
   for (const [object, inFront] of own) {
     if (inFront.size > 0) insertMembers(object, inFront)
@@ -134,9 +142,12 @@ export function patched(value, patch) {
   return value
 }
 
-/** @param {any} value @param {string[]} path @param {{ op: string, value?: any, before?: string }} change @param {Copies} own @returns {any} */
-function withChange(value, [name, ...rest], change, own) {
+/** @param {any} value @param {string[]} path @param {Change} change @param {Copies} own @param {Parameters<typeof patched>[2]} step @returns {any} */
+function withChange(value, path, change, own, step) {
+  const [name, ...rest] = path
   const { op, before } = change
+  const computed = step?.(value, path, change)
+  if (computed !== undefined) return computed
   const part = frozen(change.value)
   if (name === undefined) return reusing(value, part)
   const isList = Array.isArray(value)
@@ -144,7 +155,8 @@ function withChange(value, [name, ...rest], change, own) {
     value = isList ? [...value] : { ...value }
     own.set(value, new Map())
   }
-  if (rest.length > 0 || op === 'replace') setMember(value, name, withChange(value[name], rest, change, own))
+  if (rest.length > 0 || (op !== 'add' && op !== 'remove'))
+    setMember(value, name, withChange(value[name], rest, change, own, step))
   else if (isList) value.splice(Number(name), op === 'remove' ? 1 : 0, ...(op === 'add' ? [part] : []))
   else if (op === 'remove') delete value[name]
   else if (before === undefined) setMember(value, name, part)

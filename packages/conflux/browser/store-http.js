@@ -87,7 +87,8 @@ export class HttpTransport {
 
   /** @param {StoreCall} call */
   async perform(call) {
-    const { action, index } = await this.#sendInTurn(call)
+    const answer = await this.#sendInTurn(call)
+    const { index } = answer
     const timer = setTimeout(() => this.#read(), STREAM_MS)
     const deadline = performance.now() + STREAM_MS + call.timeout
     await inTime(call.visible, () => deadline - performance.now()).catch(() => {
@@ -97,7 +98,7 @@ export class HttpTransport {
       })
     })
     clearTimeout(timer)
-    return action
+    return answer
   }
 
   close() {

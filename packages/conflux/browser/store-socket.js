@@ -13,7 +13,7 @@ import { copied } from './values.js'
 /**
  * @typedef {object} Waiter a perform that waits for the answer to an entry
  * @property {import('./store.js').Call} call
- * @property {(action: any) => void} resolve
+ * @property {(answer: { action: any, result?: unknown }) => void} resolve
  * @property {(error: Error) => void} reject
  * @property {ReturnType<typeof setTimeout>} [timer]
  */
@@ -172,14 +172,14 @@ export class SocketTransport {
 
   /** Ends the performs that wait for an entry. The state includes its effect. @param {Entry} entry */
   #settle(entry) {
-    const { number: _, outcome, action, code = outcome, message, ...more } = entry.answer
+    const { number: _, outcome, action, result, code = outcome, message, ...more } = entry.answer
     if (outcome === 'unknown')
       return this.#abandon(entry, 'the cluster no longer knows the outcome: the call may have taken effect')
     for (const { call, resolve, reject, timer } of entry.waiters) {
       clearTimeout(timer)
       if (outcome === 'done') {
         call.index = 0
-        resolve(action)
+        resolve({ action, result })
       } else {
         this.#host.drop(call)
         reject(new ConfluxError(message, code, { ...more, status: STATUSES[code] }))

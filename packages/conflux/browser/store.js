@@ -7,7 +7,7 @@
  *     store.subscribe(() => console.log(store.getState()))
  *     await store.perform('append', ['foo'])
  *
- * The committed state comes from the cluster only, as patches. The container's `methods` and `reduce` predict the effect of this store's
+ * The committed state comes from the cluster only, as patches. The container's mutations, methods and reducer predict the effect of this store's
  * own calls until the cluster's state contains it. Its calls take effect in the order shown.
  *
  * The store starts on a WebSocket (`store-socket.js`), and changes to HTTP (`store-http.js`) if that cannot serve it.
@@ -26,6 +26,7 @@ export { ConfluxError }
  * @typedef {object} Options
  * @property {(state: any, action: any, world: any) => any} [reduce] the container's reducer
  * @property {Record<string, Function>} [methods] the container's methods
+ * @property {Record<string, Function>} [mutations] the container's mutations
  * @property {any} [initialState] shown until the cluster's state is there. If it is given, methods get a context first
  * @property {string} [room] the room whose state the store has, for a container with rooms
  * @property {string} [token] a bearer token
@@ -61,7 +62,7 @@ export { ConfluxError }
 
 /**
  * @typedef {object} Transport brings the cluster's states to the store, and the store's calls to the cluster
- * @property {(call: Call) => Promise<any>} perform sends a call after all earlier ones. Resolves to its action once the store shows it
+ * @property {(call: Call) => Promise<any>} perform sends a call after all earlier ones. Resolves to its `action`, and a mutation's `result`, once the store shows it
  * @property {boolean} isHolding whether it has a newer state that it cannot show yet
  * @property {() => void} close
  */
@@ -100,40 +101,59 @@ export function connect(addresses, options) {
   return new Store(addresses, options)
 }
 
-/** The expected action of one call. Its method ran once, and its time and random numbers are fixed. */
+/** @typedef {(draft: any, world: object) => any} Change changes a draft as a reducer does */
+
+/** The expected change of one call. Its method ran once, and its time and random numbers are fixed. A mutation runs again for each state. */
 class Prediction {
   /** @type {number[]} */
   #draws = []
-  /** The last run of the reducer. @type {{ before: any, after: any } | null} */
+  /** The last run of the change. @type {{ before: any, after: any } | null} */
   #last = null
+  #change
+  #world
 
-  /** @param {any} action @param {object} world */
-  constructor(action, world) {
-    this.action = action
-    this.world = world
+  /** @param {Change} change @param {object} world */
+  constructor(change, world) {
+    this.#change = change
+    this.#world = world
   }
 
-  /** The state to which the action led last. */
+  /** The state to which the change led last. */
   get result() {
     return this.#last?.after
   }
 
-  /** Returns the state after the action, or the same state if the reducer fails. @param {any} before @param {Function} reduce */
-  applyTo(before, reduce) {
+  /** Returns the state after the change, or the same state if that fails. @param {any} before @param {boolean} hasSchedule */
+  applyTo(before, hasSchedule) {
     if (this.#last !== null && this.#last.before === before) return this.#last.after
     this.#last = { before, after: before }
-    try {
-      this.#last.after = reduced(before, (draft) => {
+    const changed = (/** @type {any} */ state) =>
+      reduced(state, (draft) => {
         let drawn = 0
         const random = () => (this.#draws[drawn++] ??= Math.random())
-        return reduce(draft, this.action, { ...this.world, random, uuid: () => uuidOf(random) })
+        return this.#change(draft, { ...this.#world, random, uuid: () => uuidOf(random) })
       })
+    try {
+      const { visible, $conflux } = split(before, hasSchedule)
+      const after = changed(visible)
+      if (after !== visible)
+        this.#last.after = $conflux === undefined ? after : Object.freeze({ ...after, $conflux })
     } catch {
       // The leader decides, and says why.
     }
     return this.#last.after
   }
 }
+
+/** Separates the timers and effects of mutations from the state that the container's functions see. @param {any} state @param {boolean} hasSchedule */
+function split(state, hasSchedule) {
+  if (!hasSchedule || state?.$conflux === undefined) return { visible: state, $conflux: undefined }
+  const { $conflux, ...visible } = state
+  return { visible: Object.freeze(visible), $conflux }
+}
+
+/** A prediction shows no timers and effects. */
+const ignore = () => {}
 
 class Store {
   /** @type {Host} */
@@ -173,6 +193,7 @@ class Store {
     const {
       reduce,
       methods,
+      mutations,
       initialState,
       devTools,
       lazy,
@@ -191,7 +212,7 @@ class Store {
         'invalid',
       )
     this.#WebSocket = WebSocket
-    this.#container = { reduce, methods, hasContext: initialState !== undefined }
+    this.#container = { reduce, methods, mutations, hasContext: initialState !== undefined }
     this.#timeout = rest.timeout ?? CALL_MS
     this.#initial = initialState === undefined && reduce ? initialOf(reduce) : initialState
     this.#shown = this.#initial
@@ -200,7 +221,7 @@ class Store {
       room,
       token,
       background: background === true,
-      predicts: Boolean(methods),
+      predicts: Boolean(methods ?? mutations),
       calls: () => this.#calls,
       index: () => this.#committed?.index,
       show: (next) => this.#show(next),
@@ -265,7 +286,8 @@ class Store {
   }
 
   /**
-   * Performs a method. Resolves to its action once the state has its effect, or to `null` if there was nothing to do.
+   * Performs a method. Resolves to its action once the state has its effect, or to `null` if there was nothing to do. A mutation
+   * resolves to its result, or to `null`.
    *
    * @param {string} name
    * @param {any[]} [args]
@@ -299,7 +321,8 @@ class Store {
     this.#pending.add(performed)
     this.#show(null)
     try {
-      return actionIn(this.#host.room, await performed)
+      const { action, result } = await performed
+      return result === undefined ? actionIn(this.#host.room, action) : result
     } catch (thrown) {
       const error = /** @type {ConfluxError} */ (thrown)
       if (error.code === 'unknown' && error.requestId !== undefined) this.#rememberId(error.requestId)
@@ -402,24 +425,23 @@ class Store {
 
   /** @param {Committed} committed */
   #predicted({ index, state }) {
-    const { reduce } = this.#container
-    if (reduce === undefined) return state
+    const { reduce, mutations } = this.#container
+    if (reduce === undefined && mutations === undefined) return state
     for (const call of this.#calls) {
       // A call that left before the first state arrived may be part of it.
       if (call.prediction === undefined)
         call.prediction = call.isSent ? null : this.#predict(call, state, index + 1)
       if (call.prediction === null) continue
-      state = call.prediction.applyTo(state, reduce)
+      state = call.prediction.applyTo(state, mutations !== undefined)
       index += 1
     }
     return state
   }
 
-  /** Runs the method of a call. @param {Call} call @param {any} state @param {number} index */
-  #predict({ name, args }, state, index) {
-    const { methods, hasContext } = this.#container
+  /** Runs the method of a call. @param {Call} call @param {any} whole @param {number} index */
+  #predict({ name, args }, whole, index) {
+    const { methods = {}, mutations, reduce, hasContext } = this.#container
     const room = this.#host.room ?? null
-    if (methods === undefined || !Object.hasOwn(methods, name)) return null
     const world = {
       index,
       origin: '',
@@ -435,6 +457,22 @@ class Store {
       claims: null,
       room,
     }
+    if (!Object.hasOwn(methods, name)) {
+      if (mutations === undefined || !Object.hasOwn(mutations, name)) return null
+      const planning = { schedule: ignore, cancel: ignore }
+      /** @type {Change} */
+      const mutate = (state, /** @type {any} */ fixed) => {
+        const given = JSON.parse(JSON.stringify(args))
+        const result = mutations[name](
+          { ...context, ...fixed, ...planning, run: fixed.uuid, state },
+          ...given,
+        )
+        if (result !== undefined && complaint(result, 'result') !== null) refuseCall()
+      }
+      return new Prediction(mutate, world)
+    }
+    if (reduce === undefined) return null
+    const state = split(whole, mutations !== undefined).visible
     const getState = () => state
     try {
       const given = JSON.parse(JSON.stringify(args))
@@ -442,7 +480,9 @@ class Store {
         ? methods[name]({ ...context, state }, ...given)
         : methods[name].apply({ ...context, getState, getProvisionalState: getState }, given)
       if (action === null || action instanceof Error || complaint(action, 'action') !== null) return null
-      return new Prediction(frozen(JSON.parse(JSON.stringify(action))), world)
+      const expected = frozen(JSON.parse(JSON.stringify(action)))
+      // `replaceReducer` may be called before the next run.
+      return new Prediction((draft, fixed) => this.#container.reduce?.(draft, expected, fixed), world)
     } catch {
       // The leader decides, and says why.
       return null

@@ -2,19 +2,17 @@
 // The agenda of a state: its timer, open effects, present users and end. Each part is one line, as `answers.rs` reads it.
 
 const { performance } = require('node:perf_hooks')
-const { inspect, types } = require('node:util')
+const { types } = require('node:util')
 const { HOOKS, InvalidResult, fieldsOfEffect } = require('../cjs/exports')
+const { TIMER } = require('../cjs/schedule')
 const { Unfit, copied } = require('../cjs/values')
 const { failed } = require('./container')
 const { thrownText } = require('./error')
+const { show } = require('./mutations')
 
 /** @typedef {InstanceType<typeof import('./container').Container>} Container */
 
-/** @param {unknown} value */
-const show = (value) =>
-  typeof value === 'string'
-    ? JSON.stringify(value.slice(0, 80))
-    : inspect(value, { depth: 1, breakLength: Infinity, maxStringLength: 80, maxArrayLength: 8 })
+/** @typedef {import('../cjs/schedule').Schedule} Schedule */
 
 /** @param {string} hook @param {unknown} error */
 function failedHook(hook, error) {
@@ -62,12 +60,39 @@ const LINES = {
 
 const PARTS = /** @type {(keyof typeof HOOKS)[]} */ (Object.keys(HOOKS))
 
-/** Returns the four lines of a state's agenda, and one with their times. @param {Container} container @param {any} state @param {boolean} isWhole whether more than the timer is needed */
-function agendaOf(container, state, isWhole) {
+/** Returns whether a room has ended. A failure of `ended` is reported in its own line. @param {Container} container @param {any} state */
+function hasEnded(container, state) {
+  try {
+    return resultOf(container, 'ended', state) !== null
+  } catch {
+    return false
+  }
+}
+
+/** Returns what a hook would return for the timers and effects of mutations. @param {keyof typeof HOOKS} name @param {Schedule | undefined} schedule */
+function scheduledResult(name, schedule) {
+  if (name === 'effects') return schedule?.effects ?? null
+  if (name !== 'wake' || !schedule?.order.length) return null
+  const [id] = schedule.order
+  return { at: schedule.timers[id].time, isWall: true, method: TIMER, args: [id] }
+}
+
+/**
+ * Returns the four lines of a state's agenda, one with the failure of a timer that was postponed, and one with the times of the four.
+ *
+ * @param {Container} container @param {any} state @param {Schedule | undefined} schedule @param {boolean} isWhole whether more than the timer is needed
+ */
+function agendaOf(container, state, schedule, isWhole) {
+  // An ended room runs no scheduled calls, but finishes its effects.
+  const isEnded = schedule !== undefined && hasEnded(container, state)
+  const asked = (/** @type {keyof typeof HOOKS} */ name) => {
+    if (container.hooks[name] !== undefined) return resultOf(container, name, state)
+    return name === 'wake' && isEnded ? null : scheduledResult(name, schedule)
+  }
   const times = [performance.now()]
   const lines = PARTS.map((name) => {
     try {
-      const result = isWhole || name === 'wake' ? resultOf(container, name, state) : null
+      const result = isWhole || name === 'wake' ? asked(name) : null
       return result === null ? '' : LINES[name](result)
     } catch (error) {
       return failedHook(name, error).line
@@ -75,7 +100,9 @@ function agendaOf(container, state, isWhole) {
       times.push(performance.now())
     }
   })
-  return [...lines, PARTS.map((_, nth) => Math.round((times[nth + 1] - times[nth]) * 1000)).join(' ')]
+  const [failure] = isWhole && !isEnded ? Object.values(schedule?.failures ?? {}) : []
+  const micros = PARTS.map((_, nth) => Math.round((times[nth + 1] - times[nth]) * 1000))
+  return [...lines, failure === undefined ? '' : failed(failure).line, micros.join(' ')]
 }
 
 /**

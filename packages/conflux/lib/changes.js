@@ -1,5 +1,6 @@
 'use strict'
-// Differences between two frozen states, found by identity: as a JSON patch for `/follow`, and as a short hash for the log.
+// Differences between two frozen states, found by identity: as a JSON patch for `/follow` or for a mutation, and as a short hash
+// for the log.
 
 const { countCopy, isObject } = require('../cjs/values')
 
@@ -12,6 +13,9 @@ const VERSIONS = 256
 /** The limits of a patch, and the longest shift that is recognized in an array, as in `json_patch.rs`. */
 const OPERATIONS_MAX = 1000
 const RUN_MAX = 64
+
+/** An array that needs more operations than this may be cheaper to describe by `keep`. */
+const KEEP_FROM = 64
 
 /** The hash of an array covers this many changed items. */
 const HASHED_ITEMS = 32
@@ -142,21 +146,66 @@ function isSame(one, other) {
   return true
 }
 
+/** Returns a `keep` with the items that `after` has from `before`, and an `add` for each other item. @param {any[]} before @param {any[]} after @param {string} path */
+function keeping(before, after, path) {
+  /** The positions of each item, the first one last. @type {Map<unknown, number[]>} */
+  const positions = new Map()
+  for (let i = before.length - 1; i >= 0; i--) {
+    const known = positions.get(before[i])
+    if (known === undefined) positions.set(before[i], [i])
+    else known.push(i)
+  }
+  /** @type {number[]} */
+  const runs = []
+  const added = []
+  let end = -1
+  for (const [index, value] of after.entries()) {
+    const position = positions.get(value)?.pop()
+    if (position === undefined) {
+      added.push({ op: 'add', path: `${path}/${index}`, value })
+      continue
+    }
+    if (position === end) runs[runs.length - 1] += 1
+    else runs.push(position, 1)
+    end = position + 1
+  }
+  return [{ op: 'keep', path, runs }, ...added]
+}
+
 /** A JSON patch under construction. It has the form that `json_patch.rs` describes. */
 class Patch {
-  /** @type {{ op: string, path: string, value?: any, before?: string }[]} */
+  /** @type {import('../cjs/patch').Change[]} */
   operations = []
+  #operationsMax
+  #mayKeep
+
+  /** @param {{ operationsMax?: number, mayKeep?: boolean }} [options] only the patch of a mutation may use `keep` */
+  constructor({ operationsMax = OPERATIONS_MAX, mayKeep = false } = {}) {
+    this.#operationsMax = operationsMax
+    this.#mayKeep = mayKeep
+  }
 
   get isTooLarge() {
-    return this.operations.length > OPERATIONS_MAX
+    return this.operations.length > this.#operationsMax
   }
 
   /** @param {any} before @param {any} after @param {string} path */
   compare(before, after, path) {
     if (before === after || this.isTooLarge) return
     if (!areSameKind(before, after)) this.operations.push({ op: 'replace', path, value: after })
-    else if (Array.isArray(before)) this.#items(before, after, path)
+    else if (Array.isArray(before)) this.#array(before, after, path)
     else this.#entries(before, after, path)
+  }
+
+  /** @param {any[]} before @param {any[]} after @param {string} path */
+  #array(before, after, path) {
+    const start = this.operations.length
+    this.#items(before, after, path)
+    if (!this.#mayKeep || this.operations.length - start <= KEEP_FROM) return
+    const kept = keeping(before, after, path)
+    const compared = this.operations.slice(start)
+    if (!this.isTooLarge && JSON.stringify(compared).length <= JSON.stringify(kept).length) return
+    this.operations = [...this.operations.slice(0, start), ...kept]
   }
 
   /** @param {any} before @param {any} after @param {string} parent */
@@ -290,4 +339,4 @@ const BYTES = Array.from({ length: 256 }, (_, byte) =>
 /** Writes a change hash as 16 spaces and tabs. Behind an action they leave it valid JSON for every reader of the log. @param {number} changeHash */
 const changeHashText = (changeHash) => BYTES[changeHash >> 8] + BYTES[changeHash & 255]
 
-module.exports = { changeHashOf, changeHashText, noteChange, patchBetween }
+module.exports = { Patch, changeHashOf, changeHashText, noteChange, patchBetween }

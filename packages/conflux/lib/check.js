@@ -114,6 +114,23 @@ class Check {
     return next
   }
 
+  /**
+   * Checks the state to which the patch of a mutation has led. Throws `Broken` unless it is the state that the mutation has `left`.
+   *
+   * @param {InstanceType<typeof import('./editions').Edition>} edition @param {string} name @param {any} left @param {any} next
+   */
+  mutation(edition, name, left, next) {
+    this.#within(() => {
+      const state = edition.completed(next)
+      const isComparable = left !== undefined && edition.missing.length === 0
+      if (isComparable && JSON.stringify(left) !== JSON.stringify(state))
+        throw new Broken(
+          `${name} made a patch that does not lead to the state that it left; this is a bug in conflux`,
+        )
+      this.invariant(edition.container, state, `after the mutation ${name}`)
+    })
+  }
+
   /** Reports the first state that breaks the invariant. @param {InstanceType<typeof import('./container').Container>} container @param {any} state @param {string} when */
   invariant(container, state, when) {
     const violation = container.violation(state)

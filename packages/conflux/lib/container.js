@@ -4,10 +4,11 @@
 const { types } = require('node:util')
 const { produce } = require('immer')
 const { ChangeIsLost, reduced, returnedState } = require('../cjs/draft')
-const { partsOf } = require('../cjs/exports')
+const { partsOf, writesOf } = require('../cjs/exports')
 const { Unfit, copied, isObject, settled } = require('../cjs/values')
 const { noteChange } = require('./changes')
 const { LENGTH_MAX, isError, textOf, thrownText } = require('./error')
+const { Misuse, actionJson, mutated, schedulingKind } = require('./mutations')
 const { warnOnce } = require('./options')
 const { DECIDE, REDUCE, randomOf } = require('./random')
 
@@ -24,7 +25,7 @@ const DRAFT_OPTIONS = { produce, onChange: noteChange }
 
 /** @typedef {(state: any, action: any, context: any) => any} Reducer */
 
-/** @typedef {{ read: (room: unknown) => any, also: (room: unknown, name: unknown, args?: unknown) => void }} Reach */
+/** @typedef {{ read: (room: unknown) => any, also: (room: unknown, name: unknown, args?: unknown) => void, queue: unknown[] }} Reach */
 
 /** @typedef {{ caller: string, claims: Record<string, any> }} User */
 
@@ -36,9 +37,12 @@ const DRAFT_OPTIONS = { produce, onChange: noteChange }
  * @property {any[]} args
  * @property {User | null} user `null` for an operator
  * @property {Reach} reach
+ * @property {any} [schedule] the timers and effects of the room
+ * @property {import('../cjs/schedule').Request} [request] for a scheduled call: the change to the schedule that precedes its own
+ * @property {boolean} [dropsResult] whether no caller gets the result, as for a queued mutation
  */
 
-/** @typedef {{ line: string, action?: any, isSilent?: boolean }} Decision `line` is a letter and JSON, as `answers.rs` reads it */
+/** @typedef {{ line: string, action?: any, isSilent?: boolean, left?: any }} Decision `line` is a letter and JSON, as `answers.rs` reads it. `left` is the state that a mutation has left */
 
 /** There is nothing to do. */
 const NOTHING = { line: 'N' }
@@ -69,13 +73,13 @@ function reject(message, data) {
 const isBug = (error) =>
   !isError(error) || /^(?:Type|Reference|Range|Syntax|URI|Eval)Error$/.test(textOf(error, 'name'))
 
-/** The file and line that threw, but for those of Immer, of drafts and of `reach.js`. @param {unknown} error */
+/** The file and line that threw, but for those of Immer, of drafts and of the functions in a context. @param {unknown} error */
 function placeOf(error) {
   const lines = textOf(error, 'stack').split('\n')
   const own = lines.find(
     (line) =>
       /^\s+at /.test(line) &&
-      !/[\\/](?:node_modules[\\/]immer[\\/]|cjs[\\/]draft\.js|conflux[\\/]lib[\\/]reach\.js)|<anonymous>\)$/.test(
+      !/[\\/](?:node_modules[\\/]immer[\\/]|cjs[\\/]draft\.js|cjs[\\/]schedule\.js|conflux[\\/]lib[\\/](?:reach|mutations)\.js)|<anonymous>\)$/.test(
         line,
       ),
   )
@@ -126,6 +130,11 @@ function reducerContext(origin, index, { time, elapsed, seed }, nth) {
 /** Why a reducer did not lead to a state. */
 class Broken extends Error {}
 
+/** The reducer of a container that has only mutations. Rust recognizes its message. @returns {never} */
+function withoutReducer() {
+  throw new Broken('there is no `reduce` for this action, which a method has returned')
+}
+
 /** @param {unknown} value */
 const ifFunction = (value) => (typeof value === 'function' ? value : undefined)
 
@@ -134,6 +143,7 @@ const isRecord = (value) => isObject(value) && !Array.isArray(value)
 
 /** Describes why a function that was given a draft did not lead to a state. @param {string} name @param {unknown} error */
 function broken(name, error) {
+  if (error instanceof Broken) return error
   if (error instanceof Unfit) return new Broken(`${name} returned ${error.message}`)
   if (
     error instanceof ChangeIsLost ||
@@ -149,8 +159,8 @@ function broken(name, error) {
 
 /**
  * @typedef {object} Definition the options that make a container
- * @property {Record<string, Function>} methods
- * @property {Reducer} reduce
+ * @property {Record<string, Function>} [methods]
+ * @property {Reducer} [reduce]
  * @property {any} [initialState]
  * @property {string} [code]
  * @property {number} [version]
@@ -178,6 +188,7 @@ class Container {
   obstacleToUsers
   hasRooms
   hasAgenda
+  hasMutations
   hooks
 
   /** Methods get a context before their arguments. */
@@ -188,20 +199,39 @@ class Container {
   #views
   /** @type {Reducer} */
   #reduce
+  /** The names of the mutations, and what `schedule` and `run` need to know. */
+  #scheduling
 
   /** @param {Definition} definition */
   constructor(definition) {
-    const { methods, reduce, initialState, code, version = 1, invariant, migrate } = definition
+    const {
+      methods: ownMethods,
+      reduce = withoutReducer,
+      initialState,
+      code,
+      version = 1,
+      invariant,
+      migrate,
+    } = definition
+    const writes = /** @type {import('../cjs/exports').Writes} */ (writesOf(definition, true, warnOnce))
+    const methods = { ...ownMethods, ...writes.mutations }
+    const mutations = Object.keys({ ...writes.mutations, ...writes.internalMutations })
+    this.hasMutations = mutations.length > 0
     this.hasRooms = definition.rooms === true
     const whyNoContext =
       initialState === undefined ? 'without "initialState", methods get no context' : undefined
-    const { views, selects, declared, signals, audience, internal, obstacle, hooks } = partsOf(definition, {
-      whyNoContext,
-      hasRooms: this.hasRooms,
-      isMethodName: () => true,
-      warn: warnOnce,
-    })
-    this.hasAgenda = Object.values(hooks).some((hook) => hook !== undefined)
+    const { views, selects, declared, signals, audience, internal, obstacle, hooks } = partsOf(
+      definition,
+      writes,
+      {
+        whyNoContext,
+        hasRooms: this.hasRooms,
+        isMethodName: () => true,
+        warn: warnOnce,
+      },
+    )
+    this.#scheduling = schedulingKind(mutations, hooks)
+    this.hasAgenda = this.hasMutations || Object.values(hooks).some((hook) => hook !== undefined)
     this.#methods = new Map([...Object.entries(methods), ...Object.entries(internal)])
     this.#views = new Map([
       ...named('view', views),
@@ -246,15 +276,17 @@ class Container {
     )
     // Internal methods count like public ones. Views and the hooks of the agenda do not count: they do not affect what the log means.
     // Version 2.1.0 ignored internal methods without views or effects, and the code of its data must stay the same.
-    const hasCounted = obstacle === undefined || hooks.effects !== undefined
+    const hasCounted = obstacle === undefined || hooks.effects !== undefined || this.hasMutations
     const more = Object.entries((code === undefined || code === null) && hasCounted ? internal : {}).map(
       ([name, method]) => `internal ${name}: ${method}`,
     )
-    this.code = `${this.hasRooms ? 'rooms, ' : ''}drafts, version ${version}\n${[this.legacyCode, ...more].join('\n').replace(/\s*\n\s*/g, '\n')}`
+    // No node of an earlier release may have the same code, even if that is given as an option.
+    const marks = `${this.hasMutations ? `mutations ${mutations.join(' ')}, ` : ''}${this.hasRooms ? 'rooms, ' : ''}`
+    this.code = `${marks}drafts, version ${version}\n${[this.legacyCode, ...more].join('\n').replace(/\s*\n\s*/g, '\n')}`
   }
 
   get hasWake() {
-    return this.hooks.wake !== undefined
+    return this.hooks.wake !== undefined || this.hasMutations
   }
 
   get names() {
@@ -264,6 +296,11 @@ class Container {
   /** @param {string} name */
   has(name) {
     return this.#methods.has(name)
+  }
+
+  /** @param {string} name */
+  isMutation(name) {
+    return this.#scheduling.mutations.includes(name)
   }
 
   #askForInitial() {
@@ -298,6 +335,8 @@ class Container {
   /** @param {any} state @param {Call} call @param {number} index @param {Batch} batch @param {number} nth */
   #judged(state, call, index, batch, nth) {
     const { name } = call
+    if (this.isMutation(name) || call.request !== undefined)
+      return this.#mutated(state, call, index, batch, nth)
     const method = this.#methods.get(name)
     if (method === undefined) return failed(`${name} is not a registered method`)
     let returned
@@ -327,6 +366,34 @@ class Container {
     return failed(
       `${name} returned an action of ${text.length} characters of JSON; at most ${LENGTH_MAX} are allowed`,
     )
+  }
+
+  /**
+   * Runs a mutation. A scheduled call without one changes only the schedule.
+   *
+   * @param {any} state @param {Call} call @param {number} index @param {Batch} batch @param {number} nth @returns {Decision}
+   */
+  #mutated(state, call, index, batch, nth) {
+    const { name, args, schedule, request, dropsResult, reach } = call
+    const mutation = this.#methods.get(name)
+    const queued = reach.queue.length
+    const newContext = () => {
+      reach.queue.splice(queued)
+      return this.#call((/** @type {any} */ context) => context, state, call, index, batch, nth)
+    }
+    try {
+      const after =
+        mutation === undefined
+          ? { state, result: undefined, requests: [] }
+          : mutated(mutation, state, args, this.#scheduling, newContext)
+      if (request !== undefined) after.requests.unshift(request)
+      if (dropsResult) after.result = undefined
+      const json = actionJson(name, { state, schedule }, after, batch.time)
+      // The leader applies the patch as its followers read it.
+      return json === undefined ? NOTHING : { line: `M${json}`, action: JSON.parse(json), left: after.state }
+    } catch (error) {
+      return error instanceof Misuse ? failed(`${name} ${error.message}`) : this.#refused(name, error)
+    }
   }
 
   /**

@@ -9,6 +9,7 @@ const { changeHashOf } = require('./changes')
 const { Broken, Container, isRecord } = require('./container')
 const { Kinds } = require('./kinds')
 const { wrong } = require('./error')
+const { Misuse, scheduleOf, withSchedule, withoutSchedule } = require('./mutations')
 const { kindOf, roomMismatch } = require('./rooms')
 
 /** The limits of the editions with fewer keys: their number, and the total length of their initial states. */
@@ -29,8 +30,10 @@ class Edition {
    * @param {InstanceType<typeof Container>} container
    * @param {string[]} missing top-level keys of the container's initial state that the states of this edition lack
    * @param {boolean} isLegacy
+   * @param {boolean} [hasSchedule] whether states reserve a key for timers and effects, as they do if any kind has mutations
    */
-  constructor(container, missing, isLegacy) {
+  constructor(container, missing, isLegacy, hasSchedule = container.hasMutations) {
+    this.hasSchedule = hasSchedule
     this.container = container
     this.missing = missing
     this.isLegacy = isLegacy
@@ -47,8 +50,34 @@ class Edition {
     return this
   }
 
-  /** Returns a state as the functions expect it. @param {any} state */
-  completed(state) {
+  /** Returns the timers and effects of a state, or `undefined`. @param {any} state */
+  scheduleIn(state) {
+    return this.hasSchedule ? scheduleOf(state) : undefined
+  }
+
+  /** Runs the container's function `name` on a state without its timers and effects, and gives them to the result. @param {string} name @param {any} state @param {(state: any) => any} run */
+  keepingSchedule(name, state, run) {
+    if (!this.hasSchedule) return run(state)
+    try {
+      return withSchedule(run(withoutSchedule(state)), scheduleOf(state))
+    } catch (error) {
+      throw error instanceof Misuse ? new Broken(`${name} ${error.message}`) : error
+    }
+  }
+
+  /** Throws `Broken` if the patch of a mutation changes a key that a stored state still lacks. @param {any} state @param {import('../cjs/patch').Change[]} patch */
+  checkPatch(state, patch) {
+    const isChanged = (/** @type {string} */ key) => {
+      const step = key.replaceAll('~', '~0').replaceAll('/', '~1')
+      return patch.some(({ path }) => path.split('/')[1] === step)
+    }
+    const changed = this.missing.filter((key) => !Object.hasOwn(state, key) && isChanged(key))
+    if (changed.length > 0) throw tooEarly(changed)
+  }
+
+  /** Returns a state as the functions expect it. @param {any} stored */
+  completed(stored) {
+    const state = this.hasSchedule ? withoutSchedule(stored) : stored
     if (this.missing.length === 0 || !isRecord(state)) return state
     const added = this.missing
       .filter((key) => !Object.hasOwn(state, key))
@@ -66,6 +95,13 @@ class Edition {
    * @param {number} [changeHash] of a committed action: the recorded one, or -1. An action without it can still be refused
    */
   next(state, action, origin, index, batch, nth, changeHash) {
+    return this.keepingSchedule('reduce', state, (visible) =>
+      this.#next(visible, action, origin, index, batch, nth, changeHash),
+    )
+  }
+
+  /** @type {Edition['next']} */
+  #next(state, action, origin, index, batch, nth, changeHash) {
     if (this.missing.length === 0)
       return this.container.next(state, action, origin, index, batch, nth, this.isLegacy)
     const run = (/** @type {any} */ given) =>
@@ -114,7 +150,12 @@ class KindsEdition {
   /** @param {InstanceType<typeof Kinds>} container */
   constructor(container) {
     this.container = container
-    this.#byKind = new Map([...container.kinds].map(([name, kind]) => [name, new Edition(kind, [], false)]))
+    this.#byKind = new Map(
+      [...container.kinds].map(([name, kind]) => [
+        name,
+        new Edition(kind, [], false, container.hasMutations),
+      ]),
+    )
     this.parts = [...this.#byKind.values()]
     this.initial = Object.fromEntries([...container.kinds].map(([name, { initial }]) => [name, initial]))
   }
@@ -192,14 +233,16 @@ class Editions {
       }
       containers.push(container)
     }
-    // The first release had no rooms.
-    const rules = this.hasRooms ? [false] : [false, true]
+    // The first release had no rooms and no mutations.
+    const rulesOf = (
+      /** @type {{ hasRooms: boolean, hasMutations: boolean }} */ { hasRooms, hasMutations },
+    ) => (hasRooms || hasMutations ? [false] : [false, true])
     this.all = containers.flatMap(
       /** @returns {(Edition | KindsEdition)[]} */ (container) =>
         container instanceof Kinds
           ? [new KindsEdition(container)]
           : [...newKeys(container.initial)].flatMap((missing) =>
-              rules.map((isLegacy) => new Edition(container, missing, isLegacy)),
+              rulesOf(container).map((isLegacy) => new Edition(container, missing, isLegacy)),
             ),
     )
   }
@@ -210,7 +253,9 @@ class Editions {
   }
 
   get hasEffects() {
-    return this.all.some(({ parts }) => parts.some(({ container }) => container.hooks.effects !== undefined))
+    return this.all.some(({ parts }) =>
+      parts.some(({ container }) => container.hooks.effects !== undefined || container.hasMutations),
+    )
   }
 
   /** Returns what `program.rs` reads. */
@@ -229,6 +274,7 @@ class Editions {
         isLegacy,
         hasWake: all.some(({ hasWake }) => hasWake),
         hasAgenda: all.some(({ hasAgenda }) => hasAgenda),
+        hasMutations: container.hasMutations,
         rules: all.map(({ rules }) => rules),
         kinds: named.map(([name, { version, names: methods, viewNames: views }]) => ({
           name,
@@ -244,10 +290,13 @@ class Editions {
   /**
    * Converts a state for another edition, as scripts do: by `migrate`, and by adding the top-level keys that are new.
    *
-   * @param {any} state @param {{ version: number, initial?: any }} from @param {Edition} to
+   * @param {any} stored @param {{ version: number, initial?: any, hasSchedule?: boolean }} from @param {Edition} to
    */
-  converted(state, from, to) {
-    const next = from.version === to.container.version ? state : to.container.migrated(state, from.version)
+  converted(stored, from, to) {
+    // Code without mutations must not see timers and effects, and its own key of that name must not pass for them.
+    const state = (from.hasSchedule ?? to.hasSchedule) === to.hasSchedule ? stored : withoutSchedule(stored)
+    const migrate = (/** @type {any} */ visible) => to.container.migrated(visible, from.version)
+    const next = from.version === to.container.version ? state : to.keepingSchedule('migrate', state, migrate)
     if (!isRecord(next) || !isRecord(to.initial)) return next
     // A key that the earlier initial state had was deleted on purpose.
     const added = Object.entries(to.initial).filter(

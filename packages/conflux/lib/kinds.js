@@ -5,6 +5,7 @@ const { inspect } = require('node:util')
 const { InvalidResult, kindsOf, readSorted } = require('../cjs/exports')
 const { Broken, Container } = require('./container')
 const { thrownText } = require('./error')
+const { withoutSchedule } = require('./mutations')
 const { RoomMap } = require('./room-map')
 const { inRoom, isRoomName, kindOf } = require('./rooms')
 
@@ -23,11 +24,12 @@ class Kinds {
       listed.map(([name, definition]) => [name, new Container({ ...definition, rooms: true })]),
     )
     const all = [...this.kinds.values()]
+    this.hasMutations = all.some(({ hasMutations }) => hasMutations)
     /** @type {number} */
     this.version = options.version ?? Math.max(...all.map(({ version }) => version))
     const functions =
       options.code ?? [...this.kinds].map(([name, { code }]) => `kind ${name}: ${code}`).join('\n')
-    this.code = `kinds, version ${this.version}\n${functions}`
+    this.code = `${this.hasMutations ? 'mutations, ' : ''}kinds, version ${this.version}\n${functions}`
     this.names = [...new Set(all.flatMap(({ names }) => names))]
     this.obstacleToUsers = all.every(({ obstacleToUsers }) => obstacleToUsers !== undefined)
       ? `no kind of room does: ${all[0].obstacleToUsers}`
@@ -49,7 +51,7 @@ class Kinds {
         inRoom(room, () => {
           let name
           try {
-            name = readSorted(sortRoom(room, rooms.get(room)), { show })
+            name = readSorted(sortRoom(room, withoutSchedule(rooms.get(room))), { show })
           } catch (error) {
             throw new Broken(
               error instanceof InvalidResult ? `sortRoom ${error.message}` : `sortRoom: ${thrownText(error)}`,

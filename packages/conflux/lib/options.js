@@ -2,7 +2,7 @@
 // Checks the options of `conflux(...)`, and describes them for Rust.
 
 const { URL } = require('node:url')
-const { PARTS, hasKinds, kindsOf } = require('../cjs/exports')
+const { PARTS, hasKinds, kindsOf, needsReducer, writesOf } = require('../cjs/exports')
 const { checkEffects } = require('./effects')
 const { shown, wrong } = require('./error')
 const { load } = require('./native')
@@ -44,6 +44,8 @@ const RECENT = new Set([
 
 /** `sample`, `disguise` and `revealing` are for `conflux sim`, which runs the same module. */
 const OF_CONTAINER = [
+  'mutations',
+  'internalMutations',
   'methods',
   'reduce',
   'initialState',
@@ -200,21 +202,24 @@ function checkKinds(options, prefix) {
 
 /** @param {any} options @param {string} prefix */
 function checkFunctions(options, prefix) {
-  const { methods, reduce } = options
+  const writes = writesOf(options, true, warnOnce)
+  if ('problem' in writes) return wrong(`${prefix}mutations`, `cannot be used: ${writes.problem}`)
+  const isMutating = Object.keys({ ...writes.mutations, ...writes.internalMutations }).length > 0
+  const { methods = isMutating ? {} : undefined, reduce } = options
   if (methods === undefined)
-    wrong(`${prefix}methods`, 'is required: an object of functions that return actions')
+    wrong(`${prefix}methods`, 'is required: an object of functions that return actions. Or pass "mutations"')
   if (typeof methods !== 'object' || methods === null)
     wrong(`${prefix}methods`, `must be an object of functions, not ${shown('methods', methods)}`)
   for (const [name, method] of Object.entries(methods)) {
     if (typeof method !== 'function')
       wrong(`${prefix}methods.${name}`, `must be a function, not ${shown(name, method)}`)
   }
-  if (reduce === undefined)
+  if (reduce === undefined && (!isMutating || needsReducer(options)))
     wrong(
       `${prefix}reduce`,
       'is required: a function that takes a state and an action, and returns the next state',
     )
-  if (typeof reduce !== 'function')
+  if (reduce !== undefined && typeof reduce !== 'function')
     wrong(`${prefix}reduce`, `must be a function, not ${shown('reduce', reduce)}`)
   for (const name of ['invariant', 'migrate']) {
     if (options[name] !== undefined && typeof options[name] !== 'function')

@@ -2,6 +2,7 @@
 // The states of one node: runs methods and reducers for Rust, and verifies that each action makes the change that it made on the leader.
 
 const { performance } = require('node:perf_hooks')
+const { OUTCOME, RESCHEDULE } = require('../cjs/schedule')
 const { Unfit, copies, settled } = require('../cjs/values')
 const { agendaOf, unlessOpen } = require('./agenda')
 const { changeHashOf, changeHashText, patchBetween } = require('./changes')
@@ -10,6 +11,14 @@ const { withConsole } = require('./console')
 const { Broken, failed, violationOf } = require('./container')
 const { LENGTH_MAX } = require('./error')
 const { Kinds } = require('./kinds')
+const {
+  Misfit,
+  isScheduled,
+  replacementOf,
+  scheduledCall,
+  withPatch,
+  withoutSchedule,
+} = require('./mutations')
 const { WAY_FORWARD, warnOnce } = require('./options')
 const { atTime, withoutClock } = require('./other-world')
 const { positionOf } = require('./random')
@@ -36,6 +45,17 @@ const {
 /** @typedef {Record<number, [seed: string, nth: number]>} KeptSeeds by position: the calls whose methods draw what they drew in an earlier run */
 
 /** @typedef {[changeHash: number, room: Room, action: any]} Part */
+
+/**
+ * @typedef {object} Turn the place of one call in its batch
+ * @property {InstanceType<typeof Check> | null} check
+ * @property {Edition} edition
+ * @property {number} index that of its action
+ * @property {Batch} batch
+ * @property {number} nth
+ * @property {Batch} drawn the batch whose random numbers its methods draw, which is that of its first run
+ * @property {number} position its position in that batch
+ */
 
 /**
  * @typedef {object} Judged what is known about the calls of a batch, apart from their decisions
@@ -65,7 +85,7 @@ const {
  * @property {number} index
  * @property {Batch} batch
  * @property {number} nth
- * @property {number} changeHash its recorded change hash, -1, `SLEEP`, `LOAD` or `PARTS`
+ * @property {number} changeHash its recorded change hash, -1, `SLEEP`, `LOAD`, `PARTS` or `PATCH`
  * @property {Step | null} previous
  */
 
@@ -81,10 +101,11 @@ const {
  * @property {number} [divergedAt] the last index for which an earlier run reported that
  */
 
-/** These stand in place of the change hash of an action that puts a room to sleep, loads it, or changes several rooms. */
+/** These stand in place of the change hash of an action that puts a room to sleep, loads it, changes several rooms, or is a mutation's. */
 const SLEEP = -2
 const LOAD = -3
 const PARTS = -4
+const PATCH = -5
 
 /** A batch takes about so many milliseconds; the calls behind it come with the next. */
 const BATCH_MS = 5
@@ -132,6 +153,21 @@ const failedIn = (room, line) =>
     (start) => start + JSON.stringify(`room ${JSON.stringify(room)}: `).slice(1, -1),
   )
 
+/** Returns the whole state after the action of a mutation. An empty patch creates no room. @param {Edition} edition @param {any} whole @param {Room} room @param {any} action */
+function mutatedIn(edition, whole, room, { type, patch }) {
+  if (patch.length === 0) return whole
+  try {
+    return withState(whole, room, withPatch(stateIn(whole, room, edition.in(room).initial), patch))
+  } catch (error) {
+    throw error instanceof Misfit
+      ? new Broken(`the mutation ${JSON.stringify(type)} cannot be applied: ${error.message}`)
+      : error
+  }
+}
+
+/** Returns the line of an action, which keeps its letter, with the change hash that it may have. @param {Decision} decision @param {number} changeHash */
+const lineOf = ({ line }, changeHash) => (changeHash >= 0 ? line + changeHashText(changeHash) : line)
+
 /** Returns the whole state after a committed action. Throws `Broken` if there is none. @param {Edition} edition @param {any} whole @param {Step} step @returns {any} */
 function applied(edition, whole, step) {
   const { room, action, origin, index, batch, nth, changeHash } = step
@@ -152,6 +188,7 @@ function applied(edition, whole, step) {
     throw new Broken('only one of the action and the container has rooms')
   if (room !== null && action === null) return withState(whole, room, undefined)
   if (changeHash === LOAD) return withState(whole, room, loaded(action))
+  if (changeHash === PATCH) return mutatedIn(edition, whole, room, action)
   const own = edition.in(room)
   return withState(
     whole,
@@ -218,6 +255,7 @@ class Replica {
       const from = {
         version: old?.container.version ?? (to.container instanceof Kinds ? own.container.version : version),
         initial: old?.initial,
+        hasSchedule: old?.hasSchedule,
       }
       const convert = () => this.editions.converted(state, from, own)
       const next = convert()
@@ -227,7 +265,7 @@ class Replica {
           throw new Broken(
             `migrate returned a different state when it was run again (${found}): it may depend on its arguments only`,
           )
-        const violation = own.container.violation(next)
+        const violation = own.container.violation(own.hasSchedule ? withoutSchedule(next) : next)
         if (violation !== '') throw new Broken(`the invariant would not hold: ${violation}`)
       }
       return next
@@ -309,11 +347,11 @@ class Replica {
   /** A room whose name has no kind yet is shown unchanged. @param {Edition} edition @param {any} state @param {Room} room */
   #shown(edition, state, room) {
     if (edition === this.editions.all[0] || roomMismatch(this.editions.own, room) !== undefined) return state
-    const { container, initial, missing } = edition.in(room)
+    const { container, initial, missing, hasSchedule } = edition.in(room)
     const own = this.editions.all[0].in(room)
     if (container === own.container && missing.length === 0) return state
     try {
-      return this.editions.converted(state, { version: container.version, initial }, own)
+      return this.editions.converted(state, { version: container.version, initial, hasSchedule }, own)
     } catch (error) {
       if (!(error instanceof Broken)) throw error
       warnOnce(`the state is shown in the format of version ${container.version}: ${error.message}`)
@@ -362,57 +400,22 @@ class Replica {
       const call = { origin, room, name, args, user: typeof requester === 'string' ? null : requester, reach }
       const [drawn, position] =
         kept[nth] === undefined ? [batch, nth] : [{ ...batch, seed: kept[nth][0] }, kept[nth][1]]
-      let line
-      try {
-        let decision =
-          this.#withoutMethod(edition, moment.state, room, name, requester) ??
-          this.#decided(check, edition, moment.state, call, index, drawn, position)
-        /** @type {[Room, Decision][] | undefined} */
-        let parts
-        if (reach.queue.length > 0)
-          [decision, parts] = this.#withQueued(
-            check,
-            edition,
-            moment.state,
-            call,
-            reach,
-            decision,
-            index,
-            drawn,
-            position,
-          )
-        reach.end()
-        line = decision.line
-        if (parts !== undefined || decision.action !== undefined) {
-          /** @type {Step} */
-          const step = {
-            state: moment.state,
-            room,
-            action: decision.action,
-            origin,
-            index,
-            batch,
-            nth,
-            changeHash: PARTS,
-            previous: moment.step,
-          }
-          copies.slots = 0
-          if (parts === undefined) {
-            step.changeHash = this.#reduceNew(check, edition, step, room, step.action, nth)
-            if (step.changeHash >= 0) line += changeHashText(step.changeHash)
-          } else {
-            step.action = parts.map(([its, { action }], at) => {
-              const reduce = () => this.#reduceNew(check, edition, step, its, action, positionOf(nth, at))
-              return [its === room ? reduce() : inRoom(/** @type {string} */ (its), reduce), its, action]
-            })
-            line = `P${JSON.stringify(parts.map(([its, part], at) => [its, part.line.slice(1) + changeHashText(step.action[at][0])]))}`
-          }
-          moment = this.#after(moment, edition, step)
-          index += 1
+      const turn = { check, edition, index, batch, nth, drawn, position }
+      let { line, step } = this.#performed(turn, moment, call, requester)
+      // A scheduled call without an effect must not hold up the room's other timers.
+      const replacement = isScheduled(call) ? replacementOf(call, line) : undefined
+      if (replacement !== undefined) {
+        const replacing = {
+          ...call,
+          name: RESCHEDULE,
+          args: replacement,
+          reach: new Reach(edition, moment.state, room),
         }
-      } catch (error) {
-        if (!(error instanceof Broken)) throw error
-        line = failed(error.message).line
+        ;({ line, step } = this.#performed(turn, moment, replacing, null))
+      }
+      if (step !== undefined) {
+        moment = this.#after(moment, edition, step)
+        index += 1
       }
       for (const other of reach.rooms) reached.push([nth, other])
       lines.push(line)
@@ -427,11 +430,73 @@ class Replica {
   }
 
   /**
-   * Applies an action that a method has just returned to `step.state`, and returns its change hash, or -1. Throws `Broken` if that fails.
+   * Decides one call. Returns the line of its decision and, if it has an action, the step with the state after it.
    *
-   * @param {InstanceType<typeof Check> | null} check @param {Edition} edition @param {Step} step @param {Room} room @param {any} action @param {number} nth
+   * @param {Turn} turn @param {Moment} moment @param {Call & { reach: InstanceType<typeof Reach> }} call @param {User | string | null} requester
+   * @returns {{ line: string, step?: Step }}
    */
-  #reduceNew(check, edition, step, room, action, nth) {
+  #performed(
+    { check, edition, index, batch, nth, drawn, position },
+    { state, step: previous },
+    call,
+    requester,
+  ) {
+    const { origin, room, name, reach } = call
+    try {
+      const own =
+        this.#withoutMethod(edition, state, room, name, requester) ??
+        this.#decided(check, edition, state, call, index, drawn, position)
+      const [decision, parts] =
+        reach.queue.length > 0
+          ? this.#withQueued(check, edition, state, call, reach, own, index, drawn, position)
+          : [own]
+      reach.end()
+      if (parts === undefined && decision.action === undefined) return { line: decision.line }
+
+      /** @type {Step} */
+      const step = {
+        state,
+        room,
+        action: decision.action,
+        origin,
+        index,
+        batch,
+        nth,
+        changeHash: PARTS,
+        previous,
+      }
+      copies.slots = 0
+      if (parts === undefined) {
+        step.changeHash = this.#reduceNew(check, edition, step, room, decision, nth)
+        return { line: lineOf(decision, step.changeHash), step }
+      }
+      step.action = parts.map(([its, part], at) => {
+        const reduce = () => this.#reduceNew(check, edition, step, its, part, positionOf(nth, at))
+        return [its === room ? reduce() : inRoom(/** @type {string} */ (its), reduce), its, part.action]
+      })
+      return {
+        line: `P${JSON.stringify(parts.map(([its, part], at) => [its, lineOf(part, step.action[at][0])]))}`,
+        step,
+      }
+    } catch (error) {
+      if (!(error instanceof Broken)) throw error
+      return { line: failed(error.message).line }
+    }
+  }
+
+  /**
+   * Applies an action that a method has just returned to `step.state`, and returns its change hash, -1 or `PATCH`. Throws `Broken` if that fails.
+   *
+   * @param {InstanceType<typeof Check> | null} check @param {Edition} edition @param {Step} step @param {Room} room @param {Decision} decision @param {number} nth
+   */
+  #reduceNew(check, edition, step, room, { line, action, left }, nth) {
+    if (line.startsWith('M')) {
+      const own = edition.in(room)
+      own.checkPatch(stateIn(step.state, room, own.initial), action.patch)
+      step.state = mutatedIn(edition, step.state, room, action)
+      check?.mutation(own, action.type, left, stateIn(step.state, room, own.initial))
+      return PATCH
+    }
     const own = edition.in(room)
     const before = stateIn(step.state, room, own.initial)
     const reduce = () => own.next(before, action, step.origin, step.index, step.batch, nth)
@@ -460,12 +525,25 @@ class Replica {
     for (const [at, queued] of queue.entries()) {
       const decision =
         this.#withoutMethod(edition, whole, queued.room, queued.name, null) ??
-        this.#decided(check, edition, whole, { ...call, ...queued }, index, batch, positionOf(nth, at + 1))
+        this.#decided(
+          check,
+          edition,
+          whole,
+          { ...call, ...queued, dropsResult: true },
+          index,
+          batch,
+          positionOf(nth, at + 1),
+        )
       if (/^[RF]/.test(decision.line)) return [{ line: failedIn(queued.room, decision.line) }]
       if (decision.action !== undefined) parts.push([queued.room, decision])
     }
     if (parts.length === 0) return [own]
     if (own.action !== undefined) parts.unshift([call.room, own])
+    else if (edition.in(call.room).container.isMutation(call.name)) {
+      // Its caller must get a result, and not the actions of the other rooms.
+      const action = { type: call.name, patch: [] }
+      parts.unshift([call.room, { line: `M${JSON.stringify(action)}`, action }])
+    }
     const length = parts.reduce((sum, [, { line }]) => sum + line.length - 1, 0)
     return length <= LENGTH_MAX
       ? [own, parts]
@@ -498,7 +576,8 @@ class Replica {
         `${name} needs version ${own.version}. The cluster runs version ${container.version} until all voters run the new code`,
       )
     }
-    return typeof requester === 'string'
+    // A scheduled call looks for its effect by itself.
+    return typeof requester === 'string' && name !== OUTCOME
       ? unlessOpen(part.container, part.completed(stateIn(whole, room)), requester)
       : undefined
   }
@@ -507,12 +586,25 @@ class Replica {
    * Runs a method. Throws `Broken` if it fails the development check.
    *
    * @param {InstanceType<typeof Check> | null} check
-   * @param {Edition} edition @param {any} whole @param {Call} call @param {number} index @param {Batch} batch @param {number} nth
+   * @param {Edition} edition @param {any} whole @param {Call} given @param {number} index @param {Batch} batch @param {number} nth
+   * @returns {Decision}
    */
-  #decided(check, edition, whole, call, index, batch, nth) {
-    const own = edition.in(call.room)
+  #decided(check, edition, whole, given, index, batch, nth) {
+    const own = edition.in(given.room)
     const { container } = own
-    const state = own.completed(stateIn(whole, call.room, own.initial))
+    const stored = stateIn(whole, given.room, own.initial)
+    const state = own.completed(stored)
+    let call = own.hasSchedule ? { ...given, schedule: own.scheduleIn(stored) } : given
+    if (own.hasSchedule && isScheduled(call)) {
+      const scheduled = scheduledCall(call.schedule, call.name, call.args)
+      if (scheduled === undefined) return { line: 'N' }
+      const { mutation, args = [], request } = scheduled
+      if (mutation !== undefined && !container.isMutation(mutation))
+        return failed(
+          `there is no mutation ${JSON.stringify(mutation)}: keep it until its timers and effects are over`,
+        )
+      call = { ...call, name: mutation ?? call.name, args, request, dropsResult: true }
+    }
     const judge = () => container.judge(state, call, index, batch, nth)
     // In production, the host's clock is that of the call.
     const decision = this.#options.hasTestClock ? atTime(batch.time, judge) : judge()
@@ -550,9 +642,11 @@ class Replica {
   agendas(which, { state }, rooms, isWhole) {
     const edition = this.editions.all[which]
     return rooms
-      .flatMap((room) =>
-        agendaOf(edition.in(room).container, edition.in(room).completed(stateIn(state, room)), isWhole),
-      )
+      .flatMap((room) => {
+        const own = edition.in(room)
+        const stored = stateIn(state, room)
+        return agendaOf(own.container, own.completed(stored), own.scheduleIn(stored), isWhole)
+      })
       .join('\n')
   }
 
@@ -571,7 +665,11 @@ class Replica {
   /** Like `violation`, for the invariant of all rooms. @param {Moment} moment */
   violationOfAll(moment) {
     const { invariantOfAll } = this.editions
-    const violation = invariantOfAll === undefined ? '' : violationOf(invariantOfAll, this.shown(moment))
+    if (invariantOfAll === undefined) return ''
+    const visible = (/** @type {any} */ state, /** @type {Room} */ room) =>
+      withoutSchedule(this.#shown(moment.edition, state, room))
+    const all = this.editions.own.hasMutations ? plain(moment.state, visible) : this.shown(moment)
+    const violation = violationOf(invariantOfAll, all)
     return violation && `all rooms together: ${violation}`
   }
 

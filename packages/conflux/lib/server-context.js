@@ -76,7 +76,7 @@ class Operator {
       const { requestId, timeout } = options
       if ('requestId' in options && typeof requestId !== 'string')
         wrong('requestId', `must be a string, not ${typeof requestId}`)
-      await this.run({
+      return this.run({
         verb: 'perform',
         user,
         room,

@@ -4,6 +4,7 @@
 
 const { clearTimeout, setTimeout } = require('node:timers')
 const { fileURLToPath } = require('node:url')
+const { hasMutations } = require('../cjs/exports')
 const { AccessTable } = require('./access')
 const { checkNames, failure, wrong } = require('./error')
 const { eventually, filesWith, freePort, launch, until } = require('./launcher')
@@ -37,7 +38,8 @@ function start(app, options = {}) {
 async function openInNode(app, settings) {
   const { ConfluxNode } = require('./node')
   const { OF_CONTAINER } = require('./options')
-  const source = app?.methods === undefined && app?.rooms === undefined ? (app?.default ?? {}) : app
+  const isContainer = app?.methods !== undefined || app?.rooms !== undefined || hasMutations(app)
+  const source = isContainer ? app : (app?.default ?? {})
   // A module may export helpers, too.
   const container = Object.fromEntries(
     OF_CONTAINER.filter((name) => name in source).map((name) => [name, source[name]]),
@@ -227,7 +229,7 @@ class Test {
     }
   }
 
-  /** Runs calls in the order in which the test makes them, so that a test repeats exactly. @param {(...args: any[]) => Promise<void>} perform */
+  /** Runs calls in the order in which the test makes them, so that a test repeats exactly. @param {(...args: any[]) => Promise<unknown>} perform */
   #performer(perform) {
     return this.#settled(
       (...args) => (this.#lastCall = this.#lastCall.catch(() => {}).then(() => perform(...args))),

@@ -18,6 +18,7 @@ import { assertSame, conform } from './conformance/conform.mjs'
 import { documents } from './conformance/documents.mjs'
 import { SEEDS, generate, generateOperations, onPlainValues } from './conformance/generated.mjs'
 import { GUIDES, SESSIONS } from './conformance/guides.mjs'
+import { MUTATIONS, MUTATION_SCENARIOS } from './conformance/mutations.mjs'
 import { packed } from './conformance/reducers.mjs'
 import { SCENARIOS, WRONG_EXPORTS, conformScenario } from './conformance/scenarios.mjs'
 import { PACKAGE, productAt, restarting } from './conformance/subjects.mjs'
@@ -63,6 +64,22 @@ export function reduce(state, action) { state.n += 1; state.list = [action] }`
   )
 })
 
+test('mutations have the same outcomes on every host', async () => {
+  const source = `export const initialState = { n: 0, list: [], map: { b: 1, 9: 1, a: 1 } }
+export const mutations = { ${MUTATIONS.map(({ written }, n) => `f${n}: ${written}`).join(',\n')} }`
+  const steps = await conform({
+    source,
+    calls: MUTATIONS.map((_, n) => [`f${n}`]),
+    describe: ([name]) => MUTATIONS[name.slice(1)].written,
+  })
+  for (const [nth, { written, code, value }] of MUTATIONS.entries()) {
+    const { outcome, state } = steps[nth]
+    assert.deepEqual([outcome.code, outcome.action], [code, value], written)
+    if (code !== undefined) assert.deepEqual(state, steps[nth - 1].state, written)
+  }
+  assert.equal(steps.at(-1).state.$conflux, undefined)
+})
+
 /** Returns the source of an object with these functions, named `f0`, `f1` and so on. */
 const numbered = (cases) => `{ ${cases.map(([written], n) => `f${n}: ${written}`).join(',\n')} }`
 
@@ -95,7 +112,12 @@ test("users' methods and views agree on every host", async () => {
 
 // These mostly wait, for elections and retries.
 describe('rooms, effects and presence', { concurrency: 3 }, () => {
-  for (const [title, scenario] of Object.entries({ ...SCENARIOS, ...ACROSS_SCENARIOS, ...GUIDES }))
+  for (const [title, scenario] of Object.entries({
+    ...SCENARIOS,
+    ...ACROSS_SCENARIOS,
+    ...MUTATION_SCENARIOS,
+    ...GUIDES,
+  }))
     test(title, () => conformScenario(scenario))
   for (const [title, session] of Object.entries(SESSIONS)) test(title, session)
 })
@@ -127,6 +149,19 @@ for (const seed of SEEDS) {
   })
 }
 
+for (const seed of SEEDS) {
+  test(`generated programs lead to the same states as mutations and as reducers, seed ${seed}`, async () => {
+    // A mutation cannot replace its state, and draws from another stream than a reducer.
+    const bodies = generate(seed, 150).filter((body) => !/\breturn\b|random\(|uuid\(/.test(body))
+    const options = { period: 10, size: 100 - (seed % 2) * 100 }
+    const ofMutations = await conform(packed(bodies, { ...options, asMutations: true }))
+    const ofReducers = await conform(packed(bodies, options))
+    assert.ok(bodies.length > 30, `only ${bodies.length} programs are compared`)
+    for (const [nth, { state }] of ofReducers.entries())
+      assertSame(ofMutations[nth].state, state, `call ${nth} differs as a mutation`)
+  })
+}
+
 for (const seed of SEEDS.filter((_, n) => n % 2 === 0)) {
   test(`generated operations on large collections, seed ${seed}`, async () => {
     // This limit of sizes keeps a call far below the time limit of scripts.
@@ -151,8 +186,8 @@ const PLANTED = {
     [
       [
         'cjs/store.js',
-        /\(0, import_draft\.reduced\)\(before, /,
-        '((state, run) => run(state) ?? state)(before, ',
+        /\(0, import_draft\.reduced\)\(state, /,
+        '((state, run) => run(state) ?? state)(state, ',
       ],
       [
         'cjs/store.js',

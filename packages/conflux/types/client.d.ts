@@ -5,6 +5,8 @@
  * @module conflux/client
  */
 
+import type { Mutated } from './users.js'
+
 type Functions = Record<string, (...args: any[]) => unknown>
 
 /** The methods of a store that was given none: any name, with any arguments. Only `any` lets a typed store pass as a plain `Store`. */
@@ -17,11 +19,21 @@ type WithoutContext<Methods extends Functions> = {
     : never
 }
 
-/** The action that a method returns, or `null`. */
-type ActionOf<Method extends (...args: any[]) => unknown> = Exclude<
-  ReturnType<Method>,
-  undefined | void | Error
-> | null
+/** The mutations' signatures for callers. */
+type Mutating<Mutations extends Functions> = {
+  [Name in keyof Mutations]: Mutations[Name] extends (context: any, ...args: infer Args) => infer Result
+    ? (...args: Args) => Mutated<Result>
+    : never
+}
+
+/** The action that a method returns or the result of a mutation, with `null` in place of nothing. */
+type ActionOf<Method extends (...args: any[]) => unknown> = 0 extends 1 & ReturnType<Method>
+  ? any
+  : [ReturnType<Method>] extends [Mutated<infer Value>]
+    ? Value extends void
+      ? null
+      : Value
+    : Exclude<ReturnType<Method>, undefined | void | Error> | null
 
 declare global {
   interface SymbolConstructor {
@@ -56,6 +68,8 @@ export interface Options<State = any, Methods extends Functions = Functions> {
   reduce?: (state: any, action: any, world: any) => State | void
   /** The container's methods. They also give `perform` its types. */
   methods?: Methods
+  /** The container's mutations. They predict their own effect, and give `perform` its types. */
+  mutations?: Functions
   /** The container's initial state. It is shown until the cluster's state arrives. Required if the methods take a context. */
   initialState?: State
   /** For a container with rooms: the room whose state the store has, and in which it performs. */
@@ -106,7 +120,7 @@ export interface Store<State = any, Methods extends Functions = AnyMethods> {
   getInitialState: () => State
   /** Calls `listener`, without arguments, whenever the state has changed. Returns a function that unsubscribes. */
   subscribe: (listener: () => void) => () => void
-  /** Performs a method. Resolves to its action, or to `null` if there was nothing to do. A failed call rejects with a {@link ConfluxError}. */
+  /** Performs a method. Resolves to its action, to a mutation's result, or to `null`. A failed call rejects with a {@link ConfluxError}. */
   perform: <Name extends keyof Methods & string>(
     name: Name,
     ...more: [] extends Parameters<Methods[Name]>
@@ -137,6 +151,11 @@ type Addresses = string | URL | readonly (string | URL)[]
  * Connects to a cluster, and returns a store. `addresses` is the URL of a node, or an array of URLs. In `/store.js`, it defaults to the
  * node that served the module. With `initialState`, methods get a context before their arguments.
  */
+export function connect<State, Mutations extends Functions, Methods extends Functions = {}>(
+  addresses: Addresses | undefined,
+  options: Options<State, Methods> & { initialState: State; mutations: Mutations },
+): Store<State, WithoutContext<Methods> & Mutating<Mutations>>
+/** Returns a store for a container without mutations. */
 export function connect<State, Methods extends Functions>(
   addresses: Addresses | undefined,
   options: Options<State, Methods> & { initialState: State; methods: Methods },

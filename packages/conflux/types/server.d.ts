@@ -8,10 +8,12 @@
 import type {
   Application,
   ArgumentsParameter,
+  Calls,
   Container,
   ContainerOf,
   MethodArguments,
   MethodName,
+  MethodResult,
   RoomName,
   SignalName,
   SignalValue,
@@ -37,19 +39,17 @@ export type KindOf<App, Name extends string = string> = IfTyped<
 >
 
 /**
- * A container in which the internal methods count as methods.
+ * A container in which the internal methods and mutations count as methods.
  *
  * @group Helper types
  */
 export type Operated<Kind> = IfTyped<
   Kind,
-  Kind extends { methods: infer Public extends Container['methods'] }
-    ? {
-        views: {}
-        methods: Kind extends { internal: infer Internal extends Container['methods'] }
-          ? Public & Internal
-          : Public
-      }
+  Kind extends unknown
+    ? Calls<Kind, 'methods', 'mutations'> &
+        Calls<Kind, 'internal', 'internalMutations'> extends infer All extends Container['methods']
+      ? { views: {}; methods: All }
+      : never
     : never,
   any
 >
@@ -70,13 +70,13 @@ export interface PerformOptions {
 }
 
 /**
- * Performs a method. Rejects with an error whose `code` is `rejected`, `failed`, `unknown_method`, `invalid`, `never_proposed`, `unknown`,
+ * Performs a method or a mutation, and resolves with a mutation's result. Rejects with an error whose `code` is `rejected`, `failed`, `unknown_method`, `invalid`, `never_proposed`, `unknown`,
  * `conflict` or `forgotten`.
  */
 export type Perform<Kind extends Container> = <Name extends MethodName<Kind>>(
   name: Name,
   ...more: ArgumentsParameter<MethodArguments<Kind, Name>, [options?: PerformOptions]>
-) => Promise<void>
+) => Promise<MethodResult<Kind, Name>>
 
 /** Acts with the rights of one user. */
 export interface AsUser<App = any, In extends string = string> {

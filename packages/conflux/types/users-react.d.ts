@@ -14,6 +14,7 @@ import type {
   HavingSignal,
   MethodArguments,
   MethodName,
+  MethodResult,
   Predict,
   PredictIn,
   QueryOptions,
@@ -113,7 +114,7 @@ export function usePerform<Name extends MethodName<ContainerOf<App>>, In extends
     timeout?: number
     predictIn?: (...args: MethodArguments<ContainerOf<App>, Name>) => PredictIn<App>
   },
-): (...args: MethodArguments<ContainerOf<App, In>, Name>) => Promise<void>
+): (...args: MethodArguments<ContainerOf<App, In>, Name>) => Promise<MethodResult<ContainerOf<App, In>, Name>>
 
 /** Returns the values that all senders have for a signal. There are none while the page is offline or not in the audience. */
 export function useSignals<Name extends SignalName<ContainerOf<App>>, In extends string = string>(

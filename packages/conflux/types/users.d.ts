@@ -18,17 +18,54 @@ export interface Container {
 /** An application with kinds of room. The part of a room's name before the first `/` selects the container. */
 export interface Kinds {
   /** The container of each kind. */
-  rooms: Record<string, { methods: Functions }>
+  rooms: Record<string, Writing>
 }
+
+/** A container that has methods, mutations or both. */
+type Writing = { methods: Functions } | { mutations: Functions } | { internalMutations: Functions }
 
 /** A container that may have only selects in place of views. */
 interface Selecting {
-  methods: Functions
   selects: Record<string, { sql: unknown }>
 }
 
+/** A container that admits users. */
+type Admitting = Writing & ({ views: Functions } | Selecting)
+
 /** The exports of a container's module, as in `connect<typeof app>()`. */
-export type Application = Container | Selecting | Kinds
+export type Application = Admitting | Kinds
+
+declare const result: unique symbol
+
+/**
+ * Marks the value that a mutation returns, as opposed to the action of a method.
+ *
+ * @group Helper types
+ */
+export interface Mutated<Value> {
+  /** Carries the type of the result. No value has this property. */
+  readonly [result]: Value
+}
+
+/**
+ * The methods that a container exports as `Methods`, together with the mutations that it exports as `Mutations`.
+ *
+ * @group Helper types
+ */
+export type Calls<Kind, Methods extends string, Mutations extends string> = (Kind extends Record<
+  Methods,
+  infer Table extends Functions
+>
+  ? Table
+  : {}) &
+  (Kind extends Record<Mutations, infer Table extends Functions>
+    ? {
+        [Name in keyof Table]: (
+          context: any,
+          ...args: Arguments<Table[Name]>
+        ) => Mutated<ReturnType<Table[Name]>>
+      }
+    : {})
 
 declare const row: unique symbol
 
@@ -66,15 +103,18 @@ type AsViews<Selects> = {
   [Name in keyof Selects]: (viewer: any, ...args: ParamsOf<Selects[Name]>) => RowOf<Selects[Name]>[]
 }
 
+type ViewsOf<Kind> = (Kind extends Selecting ? AsViews<Kind['selects']> : {}) &
+  (Kind extends { views: infer Views extends Functions } ? Views : {})
+
 /** A kind without views admits no users. */
-type Reachable<Kind> = Kind extends Selecting
-  ? AsViews<Kind['selects']> & (Kind extends Container ? Kind['views'] : {}) extends infer Views extends
-      Functions
-    ? { methods: Kind['methods']; views: Views; signals: Signals<Kind> }
+type Reachable<Kind> = Kind extends Admitting
+  ? [Calls<Kind, 'methods', 'mutations'>, ViewsOf<Kind>] extends [
+      infer Methods extends Functions,
+      infer Views extends Functions,
+    ]
+    ? { methods: Methods; views: Views; signals: Signals<Kind> }
     : never
-  : Kind extends Container
-    ? Kind
-    : { methods: {}; views: {} }
+  : { methods: {}; views: {} }
 
 type KindName<Name extends string> = Name extends `${infer Kind}/${string}` ? Kind : Name
 
@@ -85,7 +125,7 @@ type KindName<Name extends string> = Name extends `${infer Kind}/${string}` ? Ki
  */
 export type RoomName<App, Name extends string> = IfTyped<
   App,
-  App extends Container | Selecting
+  App extends Admitting
     ? Name
     : App extends Kinds
       ? string extends Name
@@ -104,7 +144,7 @@ export type RoomName<App, Name extends string> = IfTyped<
  */
 export type ContainerOf<App, Name extends string = string> = IfTyped<
   App,
-  App extends Container | Selecting
+  App extends Admitting
     ? Reachable<App>
     : App extends Kinds
       ? Reachable<
@@ -146,6 +186,19 @@ export type MethodArguments<App extends Container, Name extends string> = IfType
   Arguments<Member<App['methods'], Name>>,
   any[]
 >
+/**
+ * The value with which `perform` resolves: the result of a mutation, and nothing for a method.
+ *
+ * @group Helper types
+ */
+export type MethodResult<App extends Container, Name extends string> = IfTyped<
+  App,
+  ResultOf<Member<App['methods'], Name>>,
+  any
+>
+type ResultOf<Run> = Run extends (...args: any[]) => infer Returned
+  ? IfTyped<Returned, Returned extends Mutated<infer Value> ? Value : void, void>
+  : never
 /**
  * The names of a container's views.
  *
@@ -431,7 +484,7 @@ export interface Room<App extends Container = any, Whole = any> {
       MethodArguments<App, Name>,
       [options?: Omit<PerformOptions<App, Whole>, 'room'>]
     >
-  ) => Promise<void>
+  ) => Promise<MethodResult<App, Name>>
   /** Sends a signal in this room, like {@link Client.signal}. */
   signal: <Name extends SignalName<App>>(
     name: Name,
@@ -525,14 +578,14 @@ export interface Client<App extends Application = any> {
     name: Name,
     ...more: ViewParameters<App, In, Name, ViewOptions>
   ) => ViewSnapshot<ViewValue<ContainerOf<App, In>, Name>> | undefined
-  /** Performs a method, after all earlier calls of this client. Resolves once the views include its effect. */
+  /** Performs a mutation or a method, after all earlier calls of this client. Resolves once the views include its effect, with a mutation's result. */
   perform: <Name extends MethodName<ContainerOf<App>>, In extends string = string>(
     name: Name,
     ...more: ArgumentsParameter<
       MethodArguments<ContainerOf<App>, Name>,
       [options?: Omit<PerformOptions<ContainerOf<App>, App>, 'room'> & Having<App, In, 'methods', Name>]
     >
-  ) => Promise<void>
+  ) => Promise<MethodResult<ContainerOf<App, In>, Name>>
   /** Sends a signal. Only the latest of each room and name counts. `onError` gets a refusal. */
   signal: <Name extends SignalName<ContainerOf<App>>, In extends string = string>(
     name: Name,

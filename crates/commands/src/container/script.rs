@@ -3,8 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use conflux_core::reach::ALSO;
-use conflux_core::tables::TABLES;
+use conflux_core::level::needed_level;
 use conflux_core::{Container, Digest};
 use conflux_script::{Options, ScriptContainer};
 
@@ -127,9 +126,9 @@ impl ScriptFactory {
         self.first.edition()
     }
 
-    /// Returns whether only the releases with format level 5 can run the script.
-    pub(crate) fn needs_parts_level(&self) -> bool {
-        self.first.runtime().newer_features().iter().any(|feature| [ALSO, TABLES].contains(feature))
+    /// Returns the format level of the earliest release that can run the script.
+    pub(crate) fn needed_level(&self) -> u8 {
+        needed_level(&self.first.runtime().newer_features())
     }
 
     /// Returns the digest that identifies the code.

@@ -352,7 +352,9 @@ impl<F: Factory, W: Write> IncidentReplay<'_, F, W> {
         let header = &batch.header;
         let is_allowed = match self.code {
             Code::Same => Halt::check_code(&**self.store.container(), header.version, header.code),
-            Code::Changed => Ok(()),
+            Code::Changed => {
+                batch.check_patches(self.store.container()).map_err(|failure| Halt::Reducer { index: before, failure })
+            }
         };
         let actions = is_allowed.and_then(|()| Ok(self.store.actions_in(batch)?));
         let actions: Vec<_> = match actions {

@@ -52,7 +52,7 @@ pub enum JsonOutcome {
     Committed {
         /// The index of the action or, without one, of the state that the method ran on.
         index: Index,
-        /// The action.
+        /// The action. For a mutation, first remove the result with [`take_result`](Self::take_result).
         action: Option<Value>,
     },
     /// The method rejected the call.
@@ -99,6 +99,28 @@ pub enum JsonOutcome {
         /// The reused id.
         request_id: String,
     },
+}
+
+/// The field in which a committed action carries a [`MutationResult`]. `JsonOutcome` is a released type, and cannot get a
+/// field of its own.
+pub(super) const RESULT: &str = "$result";
+
+/// The value that a mutation has returned.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct MutationResult {
+    /// The value, or `None` if the mutation has returned nothing.
+    pub value: Option<Value>,
+}
+
+impl JsonOutcome {
+    /// Removes the result of a mutation from the committed action, and returns it. Returns `None` for all other outcomes.
+    pub fn take_result(&mut self) -> Option<MutationResult> {
+        let JsonOutcome::Committed { action: Some(Value::Object(fields)), .. } = self else { return None };
+        let value = fields.get_mut(RESULT)?.as_array_mut()?.pop();
+        fields.retain(|name, _| name != RESULT);
+        Some(MutationResult { value })
+    }
 }
 
 /// The leader's decision on a call, in JSON. It is not yet committed, so the outcome may differ.
@@ -302,7 +324,7 @@ pub trait JsonUsers: Send + Sync {
     fn obstacle(&self) -> Option<String>;
 
     /// Queues a method call on behalf of an end user or an operator. With `wants_action` unset, the outcome
-    /// omits the action.
+    /// omits the action, except for the [result](JsonOutcome::take_result) of a mutation.
     ///
     /// # Errors
     /// Fails if the method does not exist or is internal, or if its room or arguments are invalid. The error is for the

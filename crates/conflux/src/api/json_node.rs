@@ -17,6 +17,7 @@ use futures_core::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt};
 use serde_json::Value;
 
+use crate::api::json::RESULT;
 use crate::api::json::{
     JsonChange, JsonNews, JsonNode, JsonOutcome, JsonPerform, JsonPrediction, JsonProposal, JsonState, JsonUsers,
 };
@@ -48,7 +49,7 @@ use crate::timeline::sleepers::room_at;
 impl<A: Payload, R: Payload + Debug + Display> From<Result<Done<A>, PerformError<R>>> for JsonOutcome {
     fn from(performed: Result<Done<A>, PerformError<R>>) -> JsonOutcome {
         match performed {
-            Ok(Done { index, action }) => JsonOutcome::Committed { index, action: action.as_deref().map(json) },
+            Ok(Done { index, action }) => JsonOutcome::Committed { index, action: action.as_deref().map(action_json) },
             Err(PerformError::Rejected { rejection, index }) => {
                 JsonOutcome::Rejected { index, message: rejection.to_string(), rejection: json(&*rejection) }
             }
@@ -64,6 +65,27 @@ impl<A: Payload, R: Payload + Debug + Display> From<Result<Done<A>, PerformError
             }
         }
     }
+}
+
+/// Returns the JSON of a committed action. That of a mutation also has the field for [`JsonOutcome::take_result`].
+fn action_json<A: Payload>(action: &A) -> Value {
+    let mut shown = json(action);
+    if let (Some(fields), Some(result)) = (shown.as_object_mut(), action.mutation_result()) {
+        fields.insert(RESULT.into(), result_field(result));
+    }
+    shown
+}
+
+/// Returns the JSON of a mutation's result as a list. It is empty if the mutation has returned nothing.
+fn result_field(result: &str) -> Value {
+    conflux_core::plain_json::from_str::<Value>(result).into_iter().collect()
+}
+
+/// Like [`to_json_outcome`], for a caller who must not learn the action. It keeps only the result of a mutation.
+pub(super) fn to_outcome_without_action<C: Container>(answer: CallAnswer<C>) -> JsonOutcome {
+    let Ok(Ok(Done { index, action })) = answer else { return to_json_outcome::<C>(answer) };
+    let result = action.as_deref().and_then(Payload::mutation_result).filter(|result| !result.is_empty());
+    JsonOutcome::Committed { index, action: result.map(|result| serde_json::json!({ RESULT: result_field(result) })) }
 }
 
 pub(super) fn to_json_outcome<C: Container>(answer: CallAnswer<C>) -> JsonOutcome {

@@ -15,7 +15,7 @@ use futures_util::{FutureExt, StreamExt};
 use serde_json::Value;
 
 use crate::api::json::{JsonOutcome, JsonUsers, JsonViews, OnChanges, PageOrder, Principal, StateVersion};
-use crate::api::json_node::to_json_outcome;
+use crate::api::json_node::{to_json_outcome, to_outcome_without_action};
 use crate::api::json_views::StateViews;
 use crate::api::node::Node;
 use crate::base::activity::Activity;
@@ -68,11 +68,9 @@ impl<C: Container> JsonUsers for Node<C> {
         if let Some(PageOrder { call, first_try, .. }) = order {
             perform = perform.request_id(call.to_string()).first_tried(first_try);
         }
-        let outcome = perform.start().into_answer().map(move |mut outcome| {
-            if let (Ok(Ok(done)), false) = (&mut outcome, wants_action) {
-                done.action = None;
-            }
-            to_json_outcome::<C>(outcome)
+        let outcome = perform.start().into_answer().map(move |answer| match wants_action {
+            true => to_json_outcome::<C>(answer),
+            false => to_outcome_without_action::<C>(answer),
         });
         Ok(outcome.boxed())
     }

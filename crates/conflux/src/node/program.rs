@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use conflux_core::level::needed_level;
 use conflux_core::{Container, Digest};
 
 use crate::identity::{Identity, follows};
 use crate::message::Source;
-use crate::replica::fit::needs_parts_level;
 
 /// Properties of the container that the node was started with. They are cached because every `Hello` message needs
 /// them, and a running reducer holds the lock on the state.
@@ -22,8 +22,8 @@ pub(crate) struct StartedProgram {
     pub(crate) codes: Vec<Digest>,
     /// The code itself, if it can be replicated; `None` if it is compiled into the program.
     pub(crate) edition: Option<Arc<[u8]>>,
-    /// Whether the code has a feature that only the releases with format level 5 can run.
-    pub(crate) needs_parts_level: bool,
+    /// The format level of the earliest release that can run the code.
+    pub(crate) needed_level: u8,
     /// Set if the program includes earlier versions of its container. Returns whether a version and code digest belong
     /// to one of them.
     pub(crate) is_earlier: Option<Box<dyn Fn(Source) -> bool + Send + Sync>>,
@@ -47,7 +47,7 @@ impl StartedProgram {
             code,
             codes,
             edition: container.edition(),
-            needs_parts_level: needs_parts_level(&container.runtime().newer_features()),
+            needed_level: needed_level(&container.runtime().newer_features()),
             is_earlier,
         }
     }

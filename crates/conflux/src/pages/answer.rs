@@ -78,11 +78,21 @@ pub(super) fn invalid_call(
 }
 
 /// Returns the JSON of an answer. For a user, it must never include an index or an action.
-pub(super) fn answer_of(number: u64, outcome: JsonOutcome, audience: Audience) -> String {
+pub(super) fn answer_of(number: u64, mut outcome: JsonOutcome, audience: Audience) -> String {
+    let result = outcome.take_result();
     let is_operator = matches!(audience, Audience::Operator);
     let mut fields = match outcome {
-        JsonOutcome::Committed { .. } if !is_operator => return answer(number, "done"),
-        JsonOutcome::Committed { index, action } => json!({"outcome": "done", "index": index.0, "action": action}),
+        JsonOutcome::Committed { .. } if !is_operator => match result.and_then(|result| result.value) {
+            Some(result) => json!({"outcome": "done", "result": result}),
+            None => return answer(number, "done"),
+        },
+        JsonOutcome::Committed { index, action } => {
+            let mut fields = json!({"outcome": "done", "index": index.0, "action": action});
+            if let Some(result) = result {
+                fields["result"] = result.value.into();
+            }
+            fields
+        }
         JsonOutcome::Rejected { index, message, rejection } if is_operator => {
             json!({"outcome": "rejected", "message": message, "rejection": rejection, "index": index.0})
         }

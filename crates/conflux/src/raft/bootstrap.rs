@@ -54,6 +54,18 @@ pub(crate) fn beginning<C: Container>(container: Arc<C>, contents: &Contents) ->
     }
 }
 
+/// Returns an error if the log after the snapshot has patches that do not fit the state as `container` would migrate it.
+fn refusal_of_patches<C: Container>(container: &C, contents: &Contents) -> Option<Unfit> {
+    let snapshot = contents.snapshot.as_ref().and_then(|kept| meta_of(&kept.head).ok()?.last_log_id);
+    contents.entries.iter().find_map(|entry| {
+        let entry = from_disk(entry.clone()).ok().filter(|entry| Some(entry.log_id) > snapshot)?;
+        let Payload::Normal(proposal) = entry.payload else { return None };
+        let batch = Batch::<C>::decode(&proposal.bytes).ok()?;
+        let failure = batch.check_patches(container).err()?;
+        Some(Unfit::Code { index: batch.header.base, what: failure.message })
+    })
+}
+
 /// The reason why data cannot be loaded.
 #[derive(Debug)]
 pub(crate) enum Unfit {
@@ -121,6 +133,20 @@ impl<C: Container> DiskImage<C> {
         (contents, journal): (Contents, &dyn Journal),
         code: Code,
     ) -> Result<DiskImage<C>, Unfit> {
+        if code == Code::Changed
+            && let Some(refusal) = refusal_of_patches(&*container, &contents)
+        {
+            // Only the code that the data carries can apply those patches, so the migration comes after the log.
+            let image =
+                DiskImage::read(container.clone(), (contents, journal), Code::Same).map_err(|unfit| match unfit {
+                    Unfit::Stop(Stop::Halt(halt) | Stop::Restore(RestoreError::Halt(halt))) if halt.is_other_code() => {
+                        refusal
+                    }
+                    other => other,
+                })?;
+            let DiskImage { store, written_by, .. } = DiskImage::restored(container, &image.save(Code::Same)?, code)?;
+            return Ok(DiskImage { store, written_by, ..image });
+        }
         let mut membership = StoredMembership::default();
         let mut image = match &contents.snapshot {
             Some(kept) => {

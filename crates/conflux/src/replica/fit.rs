@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use conflux_core::addressing::{kinds, sorts_rooms};
 use conflux_core::difference::{Difference, missing_paths, paths_in_texts};
-use conflux_core::reach::ALSO;
+use conflux_core::mutation::NO_REDUCER;
 use conflux_core::sleep::{self, Row, Transition};
-use conflux_core::tables::TABLES;
 use conflux_core::{Committed, Container, Failure, Payload, RoomName, SharedAction, Store, all_agendas};
 use conflux_core::{hints, room_kind};
 use serde_json::Value;
@@ -41,6 +40,16 @@ pub(crate) fn changes<C: Container>(store: &Store<C>, new: &C, converted: &C::St
     let left = format!("{} without a kind", room_count(store));
     let right = counts.join(", ");
     vec![Difference { path: " (rooms)".into(), left: Some(left.into()), right: Some(right.into()) }]
+}
+
+/// Returns whether the `new` container has no use for a committed action, which is not a fault. That holds for a patch of
+/// another version's state, and for the action of a method that has become a mutation.
+pub(crate) fn is_obsolete<C: Container>(store: &Store<C>, new: &C, action: &Committed<C>, state: &C::State) -> bool {
+    if action.action.patch_bytes().is_some() {
+        return !sleep::has_same_versions(&**store.container(), new);
+    }
+    let lacks_reducer = |failure: Failure| failure.message.ends_with(NO_REDUCER);
+    sleep::has_mutations(new) && action.try_reduce(new, &mut state.clone()).is_err_and(lacks_reducer)
 }
 
 /// Applies a committed action with the `new` container. A room that it loads is converted first.
@@ -180,11 +189,6 @@ pub(crate) const KINDS: &str = "kinds of room";
 
 /// Release 0.1.12 has format level 5, but refuses some SQL that is valid now. Only that release could tell which.
 pub(crate) const NEWER_SQL: &str = "changed tables or selects";
-
-/// Returns whether only the releases with format level 5 have one of the features.
-pub(crate) fn needs_parts_level(features: &[&str]) -> bool {
-    features.contains(&ALSO) || features.contains(&TABLES)
-}
 
 /// Names the features that earlier releases lack, and that only the `new` container uses.
 pub(crate) fn added_features<C: Container>(running: &C, new: &C) -> Vec<&'static str> {

@@ -241,8 +241,22 @@ impl<C: Container> Local<C> {
         let mut detector = IgnoredActions::default();
         let begun = Instant::now();
         let mut converting = Duration::ZERO;
+        // Whether `by_new` lacks the changes of actions that `new` cannot apply.
+        let mut is_behind = false;
         for action in actions {
             let is_tried = is_converted && begun.elapsed() <= REHEARSAL_MAX;
+            let is_obsolete = fit::is_obsolete(store, new, action, &by_new);
+            // No reducer sees a patch, so none can ignore it.
+            if is_obsolete || action.action.patch_bytes().is_some() {
+                if is_tried {
+                    let _ = action.reduce(running, &mut by_running);
+                    is_behind = is_behind || is_obsolete || action.try_reduce(new, &mut by_new).is_err();
+                }
+                continue;
+            }
+            if is_tried && std::mem::take(&mut is_behind) {
+                by_new = converted(&by_running).unwrap_or(by_new);
+            }
             if is_transition(running, &action.action) {
                 // A failure shows in the trial of the sleeping rooms.
                 let _ = is_tried.then(|| {

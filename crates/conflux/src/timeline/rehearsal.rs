@@ -105,12 +105,14 @@ impl RehearsedCalls {
         let batches = recent_batches(past, store)?;
         let has_audit = |changes: &Changes<C>| changes.calls().any(|call| call.audit.is_some());
         let Some(audited) = batches.iter().position(has_audit) else { return Ok(()) };
-        let start = past.point(batches[audited].batch().header.base)?;
-        let mut state = C::State::clone(&start.state);
-        if !store.goes_back_to(new) {
-            let failed = |source| RehearsalError::Migrate { index: start.index, source };
-            new.take_over(running, &mut state, true).map_err(failed)?;
-        }
+        let mut converted_at = |index: Index| -> Result<C::State, RehearsalError> {
+            let mut state = C::State::clone(&past.point(index)?.state);
+            if !store.goes_back_to(new) {
+                new.take_over(running, &mut state, true).map_err(|source| RehearsalError::Migrate { index, source })?;
+            }
+            Ok(state)
+        };
+        let mut state = converted_at(batches[audited].batch().header.base)?;
         let begun = Instant::now();
         for changes in &batches[audited..] {
             let mut actions = changes.iter();
@@ -137,7 +139,10 @@ impl RehearsedCalls {
                             .extend(describe(running, changes, &call).map(|call| LoggedCall { result, ..call }));
                     }
                 }
-                if let Some(Err(failure)) = action.map(|action| fit::try_action(store, new, &action, &mut state)) {
+                let Some(action) = action else { continue };
+                if fit::is_obsolete(store, new, &action, &state) {
+                    state = converted_at(action.index)?;
+                } else if let Err(failure) = fit::try_action(store, new, &action, &mut state) {
                     return Err(RehearsalError::Reducer { index: call.index, source: failure });
                 }
             }

@@ -37,6 +37,11 @@ pub(super) struct Resolved<C: Container> {
     pub(super) failed: Vec<FailedAction>,
 }
 
+/// Returns the rooms that an action changes. A container without rooms has the only room `None`.
+fn rooms_changed_by<C: Container>(container: &C, action: &Committed<C>) -> Vec<Option<RoomName>> {
+    container.rooms().map_or(vec![None], |rooms| changed_rooms(rooms, &action.action).cloned().map(Some).collect())
+}
+
 /// Returns the JSON text of a state, or of one room.
 fn text_of<C: Container>(container: &C, state: &C::State, room: Option<&RoomName>) -> Result<String, TimelineError> {
     state_text(container, state, room)
@@ -114,6 +119,7 @@ impl<C: Container> Past<C> {
         let mut failed = Vec::new();
         let begun = Instant::now();
         let mut is_touched = false;
+        let mut edited_rooms: Vec<Option<RoomName>> = Vec::new();
         while point.index < to {
             let actions = self.actions(point.index, to)?;
             if actions.is_empty() {
@@ -130,7 +136,18 @@ impl<C: Container> Past<C> {
                     let is_awake = rooms.contains(&point.state, rooms.room_of_action(&action.action)?);
                     Some(rooms.transition_of(&action.action)?.loaded().is_some() && !is_awake)
                 });
-                match edits.binary_search_by_key(&action.index, |edit| edit.index).map(|nth| &edits[nth].action) {
+                let edit = edits.binary_search_by_key(&action.index, |edit| edit.index).map(|nth| &edits[nth].action);
+                let changed = rooms_changed_by(&*point.container, &action);
+                if edit.is_ok() {
+                    edited_rooms.extend(changed);
+                } else if action.action.patch_bytes().is_some() && changed.iter().any(|it| edited_rooms.contains(it)) {
+                    return Err(invalid(format!(
+                        "an edit cannot be carried across the mutation at index {}, because its patch was computed for the \
+                         state without the edit: look at an earlier state, or edit a later action",
+                        action.index
+                    )));
+                }
+                match edit {
                     Ok(_) if transition.is_some() => {
                         return Err(invalid(format!(
                             "the action at {} only puts a room to sleep or loads it",

@@ -116,6 +116,7 @@ impl<M: 'static> Agenda<M> {
         matches!(self, Agenda { wake: Ok(None), effects: Ok(effects), presence: Ok(None), is_ended: Ok(false), .. } if effects.is_empty())
             && self.listing.invalid.is_empty()
             && !self.listing.has_more
+            && self.listing.failed_timer.is_none()
     }
 
     /// Returns the failure of the first part that failed.

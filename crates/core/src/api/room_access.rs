@@ -76,6 +76,13 @@ pub trait RoomAccess<S, M, A>: Agendas<S, M> + Send + Sync {
     #[doc(hidden)]
     fn rooms_of_parts<'a>(&self, action: &'a A) -> Vec<&'a RoomName>;
 
+    /// Returns whether an action only carries the result of a mutation. It changes no room, and creates none.
+    #[doc(hidden)]
+    fn is_only_result(&self, action: &A) -> bool {
+        let _ = action;
+        false
+    }
+
     /// Assigns a call to a room.
     #[doc(hidden)]
     fn in_room(&self, room: &RoomName, method: M) -> M;
@@ -149,5 +156,6 @@ pub fn changed_rooms<'a, S, M, A>(
     action: &'a A,
 ) -> impl Iterator<Item = &'a RoomName> + use<'a, S, M, A> {
     let parts = rooms.rooms_of_parts(action);
-    rooms.room_of_action(action).filter(|_| parts.is_empty()).into_iter().chain(parts)
+    let changes_own = parts.is_empty() && !rooms.is_only_result(action);
+    rooms.room_of_action(action).filter(|_| changes_own).into_iter().chain(parts)
 }

@@ -173,11 +173,35 @@ pub enum Bug {
     RestoreIgnoresGap,
     /// A purge leaves the earlier objects in the bucket.
     PurgeKeepsBucket,
+    /// The changes of a mutation that has rejected its call stay in the leader's state.
+    DraftSurvivesRejection,
+    /// A patch appends a key that belongs in front of others.
+    PatchLosesKeyOrder,
+    /// A patch keeps the items that follow those that it should keep.
+    KeepIsOffByOne,
+    /// An ordinary action that looks like a patch is applied as one.
+    MethodForgesPatch,
+    /// A request id does not remember the result of its mutation.
+    RepeatLosesResult,
+    /// A purge leaves the results of mutations with their request ids.
+    PurgeKeepsResult,
+    /// The leak check does not compare the results of mutations.
+    LeakCheckIgnoresResults,
+    /// A container's functions see the timers and effects of its mutations.
+    ScheduleIsVisible,
+    /// An upgrade drops the timers and effects of mutations.
+    MigrateDropsSchedule,
+    /// The action of a scheduled call does not remove its timer.
+    TimerOutlivesItsCall,
+    /// A timer whose mutation rejects is not removed.
+    RejectedTimerStays,
+    /// Changed code migrates a state before it applies the patches of the earlier code.
+    ChangedMigratesFirst,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 80] = [
+    pub const ALL: [Bug; 92] = [
         Bug::NoChainCheck,
         Bug::SessionsLostInSnapshot,
         Bug::SessionsExpireByLocalClock,
@@ -258,6 +282,18 @@ impl Bug {
         Bug::FoundsOverBucket,
         Bug::RestoreIgnoresGap,
         Bug::PurgeKeepsBucket,
+        Bug::DraftSurvivesRejection,
+        Bug::PatchLosesKeyOrder,
+        Bug::KeepIsOffByOne,
+        Bug::MethodForgesPatch,
+        Bug::RepeatLosesResult,
+        Bug::PurgeKeepsResult,
+        Bug::LeakCheckIgnoresResults,
+        Bug::ScheduleIsVisible,
+        Bug::MigrateDropsSchedule,
+        Bug::TimerOutlivesItsCall,
+        Bug::RejectedTimerStays,
+        Bug::ChangedMigratesFirst,
     ];
 }
 

@@ -12,6 +12,7 @@ pub(crate) mod failure;
 pub mod ids;
 pub mod laps;
 pub mod long;
+pub mod mutation;
 pub mod on_copy;
 pub mod panics;
 pub mod parts;

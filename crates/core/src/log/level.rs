@@ -6,18 +6,22 @@
 //! | 3 | [`RandomKey`], [`NumberedCall`](crate::base::ids::NumberedCall), [`SettledFiles`], a cap on stored outcomes, users |
 //! | 4 | rooms that sleep |
 //! | 5 | request ids that belong to their caller; a field for the time of a purge; actions that change several rooms |
+//! | 6 | the patches of mutations, whose request ids keep only the result |
 //!
 //! A cluster's level never decreases, and a release of conflux cannot read data above its own level. A leader therefore
 //! raises the level only if all members support the new one.
 
 use std::sync::Arc;
 
+use crate::api::tables::TABLES;
 use crate::base::codec::{CodecError, Reader, Writer};
 use crate::base::digest::Digest;
+use crate::base::mutation::MUTATIONS;
 use crate::base::random::RandomKey;
+use crate::base::reach::ALSO;
 
 /// The highest version of the log and snapshot formats that this release of conflux supports. Every cluster reaches it.
-pub const FORMAT_LEVEL: u8 = 5;
+pub const FORMAT_LEVEL: u8 = 6;
 
 /// The lowest format level at which rooms can sleep.
 pub const SLEEP_LEVEL: u8 = 4;
@@ -31,6 +35,10 @@ pub(crate) const OWNERS_LEVEL: u8 = 5;
 /// The lowest format level at which one action can change several rooms.
 #[doc(hidden)]
 pub const PARTS_LEVEL: u8 = 5;
+
+/// The lowest format level at which an action can be the patch of a mutation.
+#[doc(hidden)]
+pub const PATCH_LEVEL: u8 = 6;
 
 /// The format level of a cluster whose level has never been raised.
 pub const FORMAT_LEVEL_MIN: u8 = 2;
@@ -49,6 +57,20 @@ const SETTLED_MAX: usize = 256;
 
 /// Below level 5, a purge is encoded as a settled digest with this upper half. Its lower half is the purge's time.
 const PURGE: u128 = u64::from_be_bytes(*b"\0purged\0") as u128;
+
+/// Returns the format level that only the releases with all of `features` support. Features that need no more than
+/// [`USERS_LEVEL`] are checked elsewhere, and do not count.
+#[doc(hidden)]
+#[must_use]
+pub fn needed_level(features: &[&str]) -> u8 {
+    if features.contains(&MUTATIONS) {
+        PATCH_LEVEL
+    } else if features.contains(&ALSO) || features.contains(&TABLES) {
+        PARTS_LEVEL
+    } else {
+        FORMAT_LEVEL_MIN
+    }
+}
 
 /// Extra metadata in the last record of each batch, from format level 3 on. Applying the batch raises the cluster's
 /// format level to `level`.

@@ -166,6 +166,19 @@ impl<T: Payload> Payload for InRoom<T> {
         Ok(InRoom::of(self.room.clone(), Some(value.with_json(json)?)))
     }
 
+    fn patch_bytes(&self) -> Option<usize> {
+        self.value.as_ref()?.patch_bytes()
+    }
+
+    fn mutation_result(&self) -> Option<&str> {
+        self.value.as_ref()?.mutation_result()
+    }
+
+    fn without_patches(&self) -> Option<Self> {
+        let value = self.value.as_ref()?.without_patches()?;
+        Some(InRoom::of(self.room.clone(), Some(value)))
+    }
+
     fn call_name(&self) -> Option<String> {
         self.value.as_ref()?.call_name()
     }

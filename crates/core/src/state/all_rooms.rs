@@ -9,6 +9,7 @@ use crate::api::room_kind;
 use crate::base::bugs::{self, Bug};
 use crate::base::failure::Failure;
 use crate::base::ids::Index;
+use crate::base::mutation::MUTATIONS;
 use crate::base::room::RoomName;
 use crate::base::transition::Transition;
 use crate::base::{on_copy, panics};
@@ -44,6 +45,11 @@ pub fn has_same_versions<C: Container>(before: &C, next: &C) -> bool {
     versions(before) == versions(next)
 }
 
+/// Returns whether a container has [mutations](crate::mutation).
+pub fn has_mutations<C: Container>(container: &C) -> bool {
+    container.runtime().newer_features().contains(&MUTATIONS)
+}
+
 /// The error for a `migrate` that changes rooms although no version changes, while rooms sleep.
 pub const NEEDS_VERSION: &str =
     "`migrate` changes rooms, but runs for those that sleep only with a new `version`: raise it";
@@ -52,7 +58,8 @@ pub const NEEDS_VERSION: &str =
 pub(crate) const ROOMS_SLEEP: &str =
     "rooms sleep, and only an upgrade converts them: continue with the code that wrote the data, and then upgrade";
 
-/// Returns whether sleeping rooms must be converted for an upgrade: a version, the kinds or an initial state changes.
+/// Returns whether sleeping rooms must be converted for an upgrade: a version, the kinds or an initial state changes, or
+/// the code gains or loses its mutations.
 pub fn converts<C: Container>(before: &C, next: &C) -> bool {
     let initial = |container: &C| {
         let rooms = container.rooms()?;
@@ -63,6 +70,7 @@ pub fn converts<C: Container>(before: &C, next: &C) -> bool {
         Payload::digest(&rooms.state_of(&empty, &saved?).ok()?).ok()
     };
     !has_same_versions(before, next)
+        || has_mutations(before) != has_mutations(next)
         || !panics::caught("writing it", || initial(before).is_some_and(|it| Some(it) == initial(next)))
             .unwrap_or(false)
 }

@@ -3,12 +3,14 @@
 use std::sync::{Arc, LazyLock};
 
 use crate::api::container::Container;
+use crate::base::bugs::{self, Bug};
 use crate::base::codec::{CodecError, Reader, Writer};
 use crate::base::failure::Failure;
 use crate::base::ids::{CallNumber, Index};
 use crate::base::payload_error::PayloadError;
 use crate::log::batch::{BatchError, Record, Verdict};
 use crate::log::shared_action::SharedAction;
+use crate::value::payload::Payload;
 
 static ERASED: LazyLock<Arc<Failure>> = LazyLock::new(|| {
     Arc::new(Failure { message: "the call failed, and a purge has erased the reason".into(), at: None })
@@ -86,7 +88,19 @@ impl<C: Container> Outcome<C> {
         match self {
             Outcome::Nothing { .. } | Outcome::Void | Outcome::Conflict => false,
             Outcome::Failed { failure, .. } => *failure != *ERASED && !self.is_forgotten(),
+            Outcome::Committed { action, .. } if bugs::is(Bug::PurgeKeepsResult) => action.mutation_result().is_none(),
             Outcome::Committed { .. } | Outcome::Rejected { .. } => true,
+        }
+    }
+
+    /// Returns the outcome that a request id keeps. It lacks the patches of mutations, which would soon fill the space for
+    /// large outcomes.
+    pub(crate) fn remembered(self) -> Self {
+        let Outcome::Committed { index, action } = &self else { return self };
+        match action.without_patches() {
+            Some(_) if bugs::is(Bug::RepeatLosesResult) => Outcome::Nothing { index: *index },
+            Some(action) => Outcome::Committed { index: *index, action: SharedAction::new(action) },
+            None => self,
         }
     }
 

@@ -389,7 +389,7 @@ impl<C: Container> Sessions<C> {
         if let Some(chosen) = chosen.as_deref()
             && !matches!(verdict, Verdict::Repeated | Verdict::Conflict)
         {
-            self.chosen.insert(chosen, outcome.clone(), now);
+            self.chosen.insert(chosen, outcome.clone().remembered(), now);
         }
         Ok(session.decided(OutcomeRun::one(*number, outcome), (*floor).min(*number), now))
     }

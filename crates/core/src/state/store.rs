@@ -3,16 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::api::addressing::kinds;
 use crate::api::container::Container;
+use crate::api::hints;
 use crate::base::bugs::{self, Bug};
 use crate::base::context::Stamps;
 use crate::base::digest::Digest;
 use crate::base::failure::Failure;
 use crate::base::ids::{BatchId, CallNumber, Index, SessionId, SessionKey};
+use crate::base::mutation::PATCH_NEEDS_SCRIPT;
 use crate::base::payload_error::PayloadError;
 use crate::base::room::RoomName;
 use crate::base::transition::{Row, Transition};
-use crate::log::batch::{Batch, Record, Verdict};
+use crate::log::batch::{Batch, Header, Record, Verdict};
 use crate::log::edition::Editions;
 use crate::log::level::{FORMAT_LEVEL, FORMAT_LEVEL_MIN, OWNERS_LEVEL, SLEEP_LEVEL, SettledFiles};
 use crate::log::roster::Roster;
@@ -524,6 +527,9 @@ impl<C: Container> Store<C> {
             }
             return self.apply_upgrade(batch, upgrade, precomputed, false).map(Applied::Changes);
         }
+        if code == Code::Changed {
+            batch.check_patches(&self.container).map_err(|failure| Halt::Reducer { index: self.index, failure })?;
+        }
         let is_other =
             || code == Code::Changed && Halt::check_code(&*self.container, header.version, header.code).is_err();
         let own = (is_other() && self.has_transition(batch)).then(|| self.with_own_rooms(batch)).transpose();
@@ -696,6 +702,26 @@ impl<C: Container> Store<C> {
     pub fn put_back(&mut self, index: Index, state: Arc<C::State>) {
         self.index = index;
         self.state = state;
+    }
+}
+
+impl<C: Container> Batch<C> {
+    /// Checks that changed code may apply the batch to a state that it has loaded.
+    ///
+    /// # Errors
+    /// Fails if the batch has patches of other code, and `container` may have migrated the state that they fit.
+    #[doc(hidden)]
+    pub fn check_patches(&self, container: &C) -> Result<(), Failure> {
+        let Header { version, code, .. } = self.header;
+        // A header lacks the versions of the kinds, so any of them may have risen.
+        let may_migrate =
+            version != container.version() || (!kinds(container).is_empty() && hints::migrates(container));
+        let is_foreign = may_migrate && Halt::check_code(container, version, code).is_err();
+        let has_patch = || actions_of(self).any(|action| action.patch_bytes().is_some());
+        if is_foreign && has_patch() && !bugs::is(Bug::ChangedMigratesFirst) {
+            return Err(Failure { message: PATCH_NEEDS_SCRIPT.into(), at: None });
+        }
+        Ok(())
     }
 }
 

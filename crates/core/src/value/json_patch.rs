@@ -5,11 +5,15 @@
 //!
 //! An `add` in front of existing keys has the extra field `"before"`, the name of the next key. A client that ignores
 //! it adds the key at the end.
+//!
+//! The patch of a mutation may also have the operation `keep`. Its `runs` are pairs of a position and a count, in one flat list.
+//! It replaces the array at its path by those runs of its items, which describes a sort or a filter in few bytes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use serde_json::Value;
 
+use crate::base::bugs::{self, Bug};
 use crate::value::difference::{entries, items};
 use crate::value::stack::deep;
 
@@ -21,6 +25,9 @@ pub const PATCH_BYTES_MAX: usize = 1 << 20;
 
 /// The longest run of inserted or removed items that is recognized between two other changes of an array.
 const RUN_MAX: usize = 64;
+
+/// An array that needs more operations than this may be cheaper to describe by `keep`.
+const KEEP_FROM: usize = 64;
 
 /// A representation of JSON, such as text or a parsed value, for which a JSON patch can be computed.
 pub trait Diff {
@@ -39,10 +46,10 @@ pub trait Diff {
 
 /// Returns the JSON patch that turns `before` into `after`, or `None` if sending the whole value is cheaper.
 pub fn patch_between<V: Diff>(before: &V, after: &V) -> Option<Vec<u8>> {
-    let mut patch = Patch { json: vec![b'['], operations: 0, path: String::new() };
+    let mut patch =
+        Patch { json: vec![b'['], operations: 0, path: String::new(), bytes_max: None, replaces_all: false };
     before.diff(after, &mut patch).ok()?;
-    patch.json.push(b']');
-    Some(patch.json)
+    Some(patch.into_json())
 }
 
 /// Like [`patch_between`] for two JSON texts without white space.
@@ -58,6 +65,9 @@ pub struct Patch {
     operations: usize,
     /// The JSON pointer of the value that is being compared.
     path: String,
+    /// The only limit of a mutation's patch. `None` in a patch for clients.
+    bytes_max: Option<usize>,
+    replaces_all: bool,
 }
 
 /// The error for a patch with too many operations or bytes. The whole value should be sent instead.
@@ -65,6 +75,83 @@ pub struct Patch {
 pub struct TooLarge;
 
 impl Patch {
+    /// Begins the patch of a mutation after the text `head`. It may have any number of operations, and may use `keep`.
+    #[must_use]
+    pub fn of_mutation(mut head: Vec<u8>, bytes_max: usize) -> Patch {
+        head.push(b'[');
+        Patch { json: head, operations: 0, path: String::new(), bytes_max: Some(bytes_max), replaces_all: false }
+    }
+
+    /// Returns whether the patch has no operations.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.operations == 0
+    }
+
+    /// Returns whether the patch has replaced the whole value.
+    #[must_use]
+    pub fn replaces_all(&self) -> bool {
+        self.replaces_all
+    }
+
+    /// Ends the patch, and returns its JSON. That is valid even after an error, but then lacks operations.
+    #[must_use]
+    pub fn into_json(mut self) -> Vec<u8> {
+        self.json.push(b']');
+        self.json
+    }
+
+    /// Like [`items`](Self::items), for slices that `behind` further items follow. If that takes many operations, the patch
+    /// of a mutation uses `keep` instead, provided that this is shorter.
+    pub fn array<V: Diff>(&mut self, start: usize, before: &[&V], after: &[&V], behind: usize) -> Result<(), TooLarge> {
+        let length = self.json.len();
+        let operations = self.operations;
+        let compared = self.items(start, before, after);
+        if self.bytes_max.is_none() || (compared.is_ok() && self.operations - operations <= KEEP_FROM) {
+            return compared;
+        }
+        let compared_json = self.json.split_off(length);
+        let compared_operations = std::mem::replace(&mut self.operations, operations);
+        let kept = self.keep(start, before, after, behind);
+        if kept.is_ok() && self.json.len() - length < compared_json.len() {
+            return kept;
+        }
+        self.json.truncate(length);
+        self.json.extend(compared_json);
+        self.operations = compared_operations;
+        compared
+    }
+
+    /// Adds a `keep` with the items that `after` has from `before`, and then an `add` for each other item.
+    fn keep<V: Diff>(&mut self, start: usize, before: &[&V], after: &[&V], behind: usize) -> Result<(), TooLarge> {
+        let text_of = |item: &V| {
+            let mut text = Vec::new();
+            item.append_json(&mut text);
+            text
+        };
+        let mut positions: BTreeMap<Vec<u8>, VecDeque<usize>> = BTreeMap::new();
+        for (position, item) in (start..).zip(before) {
+            positions.entry(text_of(item)).or_default().push_back(position);
+        }
+
+        let mut runs = Vec::new();
+        let mut added = Vec::new();
+        extend_runs(&mut runs, 0, start);
+        for (index, item) in (start..).zip(after) {
+            match positions.get_mut(&text_of(item)).and_then(VecDeque::pop_front) {
+                Some(position) => extend_runs(&mut runs, position + usize::from(bugs::is(Bug::KeepIsOffByOne)), 1),
+                None => added.push((index, *item)),
+            }
+        }
+        extend_runs(&mut runs, start + before.len(), behind);
+
+        self.begin("keep");
+        self.json.extend_from_slice(b",\"runs\":");
+        serde_json::to_writer(&mut self.json, &runs).expect("it writes to memory");
+        self.end()?;
+        added.into_iter().try_for_each(|(index, item)| self.add(&index.to_string(), item))
+    }
+
     /// Runs `work` with the path extended by `name`.
     pub fn at(&mut self, name: &str, work: impl FnOnce(&mut Patch) -> Result<(), TooLarge>) -> Result<(), TooLarge> {
         let length = self.path.len();
@@ -155,24 +242,50 @@ impl Patch {
     }
 
     fn push<V: Diff>(&mut self, op: &str, value: Option<&V>, before: Option<&str>) -> Result<(), TooLarge> {
-        let json = &mut self.json;
-        let quote = |json: &mut Vec<u8>, text: &str| serde_json::to_writer(json, text).expect("it writes to memory");
-        json.extend_from_slice(if self.operations == 0 { b"{\"op\":" } else { b",{\"op\":" });
-        quote(json, op);
-        json.extend_from_slice(b",\"path\":");
-        quote(json, &self.path);
+        self.replaces_all |= self.path.is_empty();
+        self.begin(op);
         if let Some(value) = value {
-            json.extend_from_slice(b",\"value\":");
-            value.append_json(json);
+            self.json.extend_from_slice(b",\"value\":");
+            value.append_json(&mut self.json);
         }
         if let Some(before) = before {
-            json.extend_from_slice(b",\"before\":");
-            quote(json, before);
+            self.json.extend_from_slice(b",\"before\":");
+            quote(&mut self.json, before);
         }
-        json.push(b'}');
-        self.operations += 1;
-        if self.operations > OPERATIONS_MAX || json.len() > PATCH_BYTES_MAX { Err(TooLarge) } else { Ok(()) }
+        self.end()
     }
+
+    /// Writes the start of an operation at the current path.
+    fn begin(&mut self, op: &str) {
+        self.json.extend_from_slice(if self.is_empty() { b"{\"op\":" } else { b",{\"op\":" });
+        quote(&mut self.json, op);
+        self.json.extend_from_slice(b",\"path\":");
+        quote(&mut self.json, &self.path);
+    }
+
+    /// Writes the end of an operation, and checks the limits.
+    fn end(&mut self) -> Result<(), TooLarge> {
+        self.json.push(b'}');
+        self.operations += 1;
+        let fits = match self.bytes_max {
+            Some(bytes_max) => self.json.len() <= bytes_max,
+            None => self.operations <= OPERATIONS_MAX && self.json.len() <= PATCH_BYTES_MAX,
+        };
+        if fits { Ok(()) } else { Err(TooLarge) }
+    }
+}
+
+/// Appends `count` positions from `from` on to the runs of a `keep`.
+fn extend_runs(runs: &mut Vec<usize>, from: usize, count: usize) {
+    match runs.as_mut_slice() {
+        _ if count == 0 => {}
+        [.., last, length] if *last + *length == from => *length += count,
+        _ => runs.extend([from, count]),
+    }
+}
+
+fn quote(json: &mut Vec<u8>, text: &str) {
+    serde_json::to_writer(json, text).expect("it writes to memory");
 }
 
 /// Detects a few items removed from or inserted at the start of `before`, and returns `(removed, added)`. Only one of

@@ -174,6 +174,25 @@ pub trait Payload: Sized + Send + Sync + 'static {
         Err(PayloadError::new("a value of this type cannot be built from JSON"))
     }
 
+    /// If this action has patches of [mutations](crate::mutation), returns their size. Otherwise returns `None`.
+    #[doc(hidden)]
+    fn patch_bytes(&self) -> Option<usize> {
+        None
+    }
+
+    /// If this is the action of a call of a mutation, returns the JSON of its result, or an empty text if it has returned
+    /// nothing. Otherwise returns `None`.
+    #[doc(hidden)]
+    fn mutation_result(&self) -> Option<&str> {
+        None
+    }
+
+    /// If this action has patches, returns a copy without them. A request id remembers that copy, which is never applied.
+    #[doc(hidden)]
+    fn without_patches(&self) -> Option<Self> {
+        None
+    }
+
     /// Returns the name of a method without serializing its arguments. The result need not be a known name.
     #[doc(hidden)]
     fn call_name(&self) -> Option<String> {

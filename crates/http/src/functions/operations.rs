@@ -388,9 +388,11 @@ fn rejected(message: &str, data: Option<&Value>) -> String {
     )
 }
 
-fn answer_of(outcome: JsonOutcome) -> String {
+fn answer_of(mut outcome: JsonOutcome) -> String {
+    let result = outcome.take_result().and_then(|result| result.value);
     match outcome {
-        JsonOutcome::Committed { .. } => value("null"),
+        // An answer without a value resolves with `undefined`.
+        JsonOutcome::Committed { .. } => result.map_or_else(|| "{}".into(), |result| value(&result.to_string())),
         JsonOutcome::Rejected { message, rejection, .. } => rejected(&message, rejection.get("data")),
         JsonOutcome::Failed(error) => failed(&error, Reason::of_logged(&error.message)),
         JsonOutcome::NeverProposed(why) => failure("never_proposed", &format!("the call was not performed: {why}")),

@@ -114,10 +114,15 @@ impl From<TimelineError> for Refused {
 }
 
 /// Returns the HTTP response for the outcome of a call, and a short code such as `committed` for the metrics.
-pub(crate) fn outcome(outcome: JsonOutcome) -> (&'static str, Response<Body>) {
+pub(crate) fn outcome(mut outcome: JsonOutcome) -> (&'static str, Response<Body>) {
+    let result = outcome.take_result();
     let refused = match outcome {
         JsonOutcome::Committed { index, action } => {
-            return ("committed", value(StatusCode::OK, &json!({"index": index, "action": action})));
+            let mut body = json!({"index": index, "action": action});
+            if let Some(result) = result {
+                body["result"] = result.value.into();
+            }
+            return ("committed", value(StatusCode::OK, &body));
         }
         JsonOutcome::NotVisible { request_id, index } => {
             let body = json!({"code": "not_visible", "index": index, "request_id": request_id});

@@ -9,6 +9,7 @@ use conflux_core::{Agenda, Effect, EffectOutcome, Failure, InvalidEffect, Listin
 use serde_json::{Value, json};
 
 use crate::base::call::Method;
+use crate::base::mutation::OUTCOME;
 
 /// Checks and collects the open effects of one room.
 pub struct EffectReader<'a> {
@@ -58,7 +59,7 @@ impl<'a> EffectReader<'a> {
         let Some(kind) = text("run").filter(|run| !run.is_empty()).map(Arc::<str>::from) else {
             return self.refuse(id, None, &wrong("run", "name a kind of effect"));
         };
-        let Some(method) = text("method").filter(|method| self.internal.contains(method)) else {
+        let Some(method) = text("method").filter(|method| method == OUTCOME || self.internal.contains(method)) else {
             let names = if self.internal.is_empty() { "none".to_owned() } else { self.internal.join(", ") };
             return self.refuse(id, Some(kind), &wrong("method", &format!("be in `internal`, which has {names}")));
         };

@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use crate::base::argument;
 use crate::base::json;
+use crate::base::mutation::{self, MutationJson};
 
 /// A call of a script's method. Created by [`Container::method`](conflux_core::Container::method), which checks the
 /// name.
@@ -174,7 +175,7 @@ impl Payload for Method {
 /// An action of a script: any JSON but `null`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Action {
-    /// Empty for the removal of a room, and if there is a `special`.
+    /// Empty for the removal of a room, a transition and an action with parts.
     json: Arc<str>,
     room: Option<RoomName>,
     special: Option<Special>,
@@ -184,12 +185,57 @@ pub struct Action {
 enum Special {
     Transition(Arc<Transition>),
     Parts(Arc<[Action]>),
+    /// The JSON is a [`MutationJson`], which never reaches the reducer.
+    Mutation,
 }
 
 impl Action {
     /// Wraps JSON that was serialized from a script's value, without validating it.
     pub(crate) fn of_trusted(json: &str, room: Option<&RoomName>) -> Action {
         Action { json: json.into(), room: room.cloned(), special: None }
+    }
+
+    /// Like [`of_trusted`](Self::of_trusted), for the action of a mutation.
+    pub(crate) fn of_trusted_mutation(json: &str, room: Option<&RoomName>) -> Action {
+        Action { special: Some(Special::Mutation), ..Action::of_trusted(json, room) }
+    }
+
+    /// Returns the action of a mutation, without a room.
+    ///
+    /// # Errors
+    /// Fails if `json` does not have the form of such an action.
+    #[doc(hidden)]
+    pub fn of_mutation(json: &[u8]) -> Result<Action, PayloadError> {
+        let json = json::text(json)?;
+        MutationJson::split(json).ok_or_else(|| PayloadError::new("it is not the action of a mutation"))?;
+        Ok(Action::of_trusted_mutation(json, None))
+    }
+
+    /// Returns whether a mutation has made this action. Its [JSON](Self::json) then has the mutation's name as `type`, its `result`
+    /// if there is one, and the `patch` of the state. For an action with [parts](Self::parts), ask each of them.
+    #[must_use]
+    pub fn is_mutation(&self) -> bool {
+        matches!(self.special, Some(Special::Mutation))
+    }
+
+    /// Returns whether this is the action of a mutation that has changed nothing in its room.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_only_result(&self) -> bool {
+        self.is_mutation() && self.json.ends_with(r#","patch":[]}"#)
+    }
+
+    /// Returns the rooms that the parts of this action change.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn rooms_of_parts(&self) -> Vec<&RoomName> {
+        self.parts().iter().filter(|part| !part.is_only_result()).filter_map(Action::room).collect()
+    }
+
+    /// Returns the parts of the JSON, if the call's own method is a mutation.
+    pub(crate) fn mutation(&self) -> Option<MutationJson<'_>> {
+        let own = self.in_each_room().iter().find(|part| part.room == self.room)?;
+        own.is_mutation().then(|| MutationJson::split(&own.json))?
     }
 
     /// Returns the action of a call in `room` that has changed other rooms.
@@ -280,8 +326,11 @@ impl Payload for Action {
         match (&self.room, &self.special) {
             (Some(room), Some(Special::Transition(transition))) => transition.encode(room, bytes),
             (Some(room), Some(Special::Parts(parts))) => parts::encode((room, parts), Self::encode, bytes)?,
-            (Some(room), None) => room.encode_prefix(bytes),
+            (Some(room), None | Some(Special::Mutation)) => room.encode_prefix(bytes),
             (None, _) => {}
+        }
+        if self.is_mutation() {
+            bytes.push(mutation::MARK);
         }
         bytes.extend_from_slice(self.json.as_bytes());
         Ok(())
@@ -295,6 +344,9 @@ impl Payload for Action {
             return Ok(Action::of_transition(&room, transition));
         }
         let (room, bytes) = RoomName::decode_prefix(bytes)?;
+        if let Some(json) = bytes.strip_prefix(&[mutation::MARK]) {
+            return Ok(Action { room, ..Action::of_mutation(json)? });
+        }
         let json = if room.is_some() && bytes.is_empty() { "" } else { json::text(bytes)? };
         Ok(Action { json: json.into(), room, special: None })
     }
@@ -317,7 +369,7 @@ impl Payload for Action {
     }
 
     fn digest(&self) -> Result<Digest, PayloadError> {
-        if self.room.is_none() {
+        if self.room.is_none() && !self.is_mutation() {
             return Ok(Digest::of_bytes(self.json.as_bytes()));
         }
         let mut bytes = Vec::new();
@@ -333,8 +385,37 @@ impl Payload for Action {
                 edits.map(|(part, json)| part.with_json(json)).collect::<Result<_, _>>()?,
             ));
         }
+        if self.is_mutation() {
+            return Err(PayloadError::new("the action of a mutation cannot be edited, but can be left out"));
+        }
         argument::check("the action", std::slice::from_ref(&json)).map_err(PayloadError::new)?;
         Ok(Action { room: self.room.clone(), ..Action::decode(json.to_string().as_bytes())? })
+    }
+
+    fn patch_bytes(&self) -> Option<usize> {
+        self.in_each_room()
+            .iter()
+            .filter(|part| part.is_mutation())
+            .map(|part| part.json.len())
+            .reduce(usize::saturating_add)
+    }
+
+    fn mutation_result(&self) -> Option<&str> {
+        Some(self.mutation()?.result)
+    }
+
+    fn without_patches(&self) -> Option<Self> {
+        if let (Some(room), [_, ..]) = (&self.room, self.parts()) {
+            self.patch_bytes()?;
+            let without_patch = |part: &Action| part.without_patches().unwrap_or_else(|| part.clone());
+            return Some(Action::of_parts(room, self.parts().iter().map(without_patch).collect()));
+        }
+        Some(Action::of_trusted_mutation(&self.mutation()?.without_patch(), self.room()))
+    }
+
+    /// Returns the name of the mutation that was called.
+    fn call_name(&self) -> Option<String> {
+        serde_json::from_str(self.mutation()?.name).ok()
     }
 
     fn from_call(name: &str, _: Vec<Value>) -> Result<Self, CallError> {

@@ -9,6 +9,7 @@ pub(crate) mod error_hints;
 pub(crate) mod finding;
 pub(crate) mod json;
 pub(crate) mod line_table;
+pub(crate) mod mutation;
 pub(crate) mod options;
 pub(crate) mod source_location;
 pub(crate) mod stopwatch;

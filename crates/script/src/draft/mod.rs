@@ -23,6 +23,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
+use conflux_core::bugs::{self, Bug};
 use rquickjs::{Ctx, Object, Value};
 
 use self::access::Lent;
@@ -81,14 +82,26 @@ impl Drafts {
             symbols,
             names: NameCache::default(),
             closely: AtomicBool::new(false),
+            hides_schedule: AtomicBool::new(false),
             immer: Immer::default(),
             advice: Advice::default(),
         }))
     }
 
-    /// Returns `state` as a read-only JavaScript value, without copying it.
+    /// Makes [`lend`](Self::lend) leave out the timers and effects of mutations.
+    pub(crate) fn hide_schedule(&self) {
+        self.hides_schedule.store(!bugs::is(Bug::ScheduleIsVisible), Relaxed);
+    }
+
+    /// Returns a room's state as a read-only JavaScript value, without copying it.
     pub(crate) fn lend<'js>(self: &Arc<Self>, ctx: &Ctx<'js>, state: &Tree) -> rquickjs::Result<Value<'js>> {
-        self.shown(ctx, state.clone(), Lent::Read)
+        let state = if self.hides_schedule.load(Relaxed) { state.without_schedule() } else { state.clone() };
+        self.shown(ctx, state, Lent::Read)
+    }
+
+    /// Like [`lend`](Self::lend), for a value that is not one room's state.
+    pub(crate) fn lend_value<'js>(self: &Arc<Self>, ctx: &Ctx<'js>, value: Tree) -> rquickjs::Result<Value<'js>> {
+        self.shown(ctx, value, Lent::Read)
     }
 
     /// Returns `state` as a writable JavaScript value for a reducer, valid until [`over`](Self::over) is called. An
@@ -194,7 +207,7 @@ impl Drafts {
         let held = JsEngine::of(draft.ctx()).hold_value(&draft);
         let Some(view) = self.view(&held) else { return Ok(draft) };
         let before = view.inner.borrow().original().clone();
-        self.lend(draft.ctx(), &before)
+        self.lend_value(draft.ctx(), before)
     }
 
     pub(crate) fn watch_copies(&self) {

@@ -34,6 +34,8 @@ pub(crate) struct Drafts {
     pub(super) names: NameCache,
     /// Set if getters or non-enumerable properties may exist, so that every property must be checked.
     pub(crate) closely: AtomicBool,
+    /// Set if states keep the timers and effects of mutations, which the script must not see.
+    pub(super) hides_schedule: AtomicBool,
     pub(crate) immer: Immer,
     pub(super) advice: Advice,
 }

@@ -4,15 +4,19 @@
 //! called from here at the same stack depth. This crate's own JavaScript (`batch.js`) handles rare cases, such as
 //! errors and values that are not plain.
 
+mod mutations;
+
 use std::sync::Arc;
 
 use conflux_core::bugs::{self, Bug};
 use conflux_core::laps::{self, Lap};
+use conflux_core::mutation::NO_REDUCER;
 use conflux_core::reason::ACTION_TOO_LARGE;
 use conflux_core::{BatchContext, Call, Decision, Failure, Index, NodeName, Reduction, Reject, Requester, RoomName};
 use rquickjs::function::Args;
 use rquickjs::{Array, Atom, Ctx, Function, Object, Value};
 
+use self::mutations::MutationRun;
 use crate::base::call::{Action, Method};
 use crate::base::json::quoted;
 use crate::draft::ValueRefusal;
@@ -21,6 +25,7 @@ use crate::runtime::exports::{Hook, Script, ScriptKind, failure, function, place
 use crate::runtime::host::{HeapParts, PartPosition, Randomness};
 use crate::runtime::reach::{Reacher, Reaching};
 use crate::runtime::rooms::{key, named, read_room};
+use crate::runtime::schedule;
 use crate::tree::{ObjectBuilder, Tree};
 use crate::world::watchdog::Turn;
 
@@ -60,6 +65,8 @@ pub(crate) struct BatchRunner<'js, 'a> {
     pub(crate) state: Tree,
     drafts: &'a Arc<Drafts>,
     is_limited: bool,
+    /// Whether each patch is compared with the draft from which it was computed.
+    pub(crate) verifies_patches: bool,
     /// The method functions of `kind`, cached on first call.
     methods: Vec<Option<Function<'js>>>,
     reduce: Function<'js>,
@@ -95,6 +102,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
             reports_rooms,
             drafts: parts.drafts,
             is_limited,
+            verifies_patches: false,
             seal_text: world.get("sealText")?,
             state: Tree::Null,
             methods: vec![None; kind.methods.len()],
@@ -131,11 +139,13 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
                     }
                 }
             }
+            // The caller runs the replacement, because it must also do so after a limit has stopped a call.
+            let is_replaced = schedule::replacement(&call.method, &decision).is_some();
             outcomes.decisions.push(decision);
             outcomes.written += written;
             laps::end(Lap::Call(nth));
             // Keep the batch quick and small enough for the log. The remaining calls go into the next batch.
-            if outcomes.written > 2 * length_max || is_over() {
+            if is_replaced || outcomes.written > 2 * length_max || is_over() {
                 break;
             }
         }
@@ -175,7 +185,11 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
             return Ok((decision, 0));
         }
         self.reaching.begin(Reacher::Call(self.reports_rooms.then_some(nth)), &self.state, room);
-        let (own, written) = self.run_method(call, &call.method, PartPosition { nth, part: 0 }, place, length_max)?;
+        let position = PartPosition { nth, part: 0 };
+        let (own, written) = match self.script.has_mutations && schedule::is_scheduled(&call.method) {
+            true => self.run_scheduled(call, position, place, length_max)?,
+            false => self.run_method(call, &call.method, position, place, length_max)?,
+        };
         let decided = self.run_queued(call, own, written, nth, place, length_max)?;
         self.reaching.end(&self.ctx, self.drafts)?;
         Ok(decided)
@@ -210,8 +224,13 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
             }
         }
         let Some(room) = call.method.room().filter(|_| !parts.is_empty()) else { return Ok((own, written)) };
-        if let Decision::Action(own) = own {
-            parts.insert(0, own);
+        match own {
+            Decision::Action(own) => parts.insert(0, own),
+            // Its caller must get a result, and not the actions of the other rooms.
+            _ if self.script.kind(Some(room)).has_mutation(call.method.name()) => {
+                parts.insert(0, mutations::without_change(&call.method));
+            }
+            _ => {}
         }
         let length = || parts.iter().map(|part| part.json().encode_utf16().count()).sum::<usize>();
         if written > length_max && length() > length_max {
@@ -241,23 +260,21 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
             let message = format!("there is no method {}; the methods are {known}", quoted(name));
             return Ok((Decision::Failed(Failure { message, at: None }), 0));
         };
-        let origin = self.name_of(call.origin.node())?;
         self.randomness.begin_part(Turn::Method, position);
         let arguments = self.read_arguments(called.arguments())?;
-        let (caller, claims) = match call.method.requester().caller() {
-            Some(caller) => {
-                let id = rquickjs::String::from_str(self.ctx.clone(), caller.id())?;
-                (id.into_value(), self.read_action(caller.claims_json())?)
-            }
-            None => (Value::new_null(self.ctx.clone()), Value::new_null(self.ctx.clone())),
-        };
+        if self.plain_this.is_none() {
+            self.fill_context(call, room, place)?;
+        }
+        if self.kind.is_mutation[method] {
+            let run = MutationRun { called, method, keeps_result: position.part == 0, request: None, length_max };
+            return self.run_mutation(&run, arguments);
+        }
         let lent = &self.lent;
         lent.object.set(lent.state.clone(), self.drafts.lend(&self.ctx, self.script.state_of(&self.state, room))?)?;
         let mut args = Args::new(self.ctx.clone(), arguments.len() + 1);
         match &self.plain_this {
             Some(this) => args.this(this.clone())?,
             None => {
-                lent.fill(place, origin, caller, claims, room)?;
                 // A memoized selector would take the shared object for an unchanged argument, and keep its first caller
                 // or room.
                 let has_effects = self.kind.has_hooks[Hook::Effects as usize];
@@ -268,13 +285,9 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
             }
         }
         args.push_args(arguments)?;
-        let known = match &mut self.methods[method] {
-            Some(known) => known,
-            unknown => unknown.insert(self.world.get::<_, Array>("methods")?.get(method)?),
-        };
-        let returned: Result<Value, _> = known.call_arg(args);
+        let returned = self.call_method(method, args);
         // Release the view, so that the state is unshared and can be changed in place.
-        lent.object.set(lent.state.clone(), ())?;
+        self.lent.object.set(self.lent.state.clone(), ())?;
         let returned = match returned {
             Ok(action) if action.is_undefined() || action.is_null() => return Ok((Decision::Nothing, 0)),
             Ok(action) => match self.drafts.json(&action) {
@@ -288,10 +301,37 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
             Ok(action) => function(&self.ctx, "returned")?.call((name, action))?,
             Err(error) => function(&self.ctx, "threw")?.call((name, thrown(&self.ctx, error)?))?,
         };
-        Ok(match decision(&line) {
+        Ok(self.refusal(method, &line))
+    }
+
+    /// Sets all fields of the methods' context but its state.
+    fn fill_context(&mut self, call: &'a Call<Method>, room: Option<&RoomName>, place: Index) -> rquickjs::Result<()> {
+        let origin = self.name_of(call.origin.node())?;
+        let (caller, claims) = match call.method.requester().caller() {
+            Some(caller) => {
+                let id = rquickjs::String::from_str(self.ctx.clone(), caller.id())?;
+                (id.into_value(), self.read_action(caller.claims_json())?)
+            }
+            None => (Value::new_null(self.ctx.clone()), Value::new_null(self.ctx.clone())),
+        };
+        self.lent.fill(place, origin, caller, claims, room)
+    }
+
+    /// Calls a method or a mutation of the selected kind.
+    fn call_method(&mut self, method: usize, args: Args<'js>) -> rquickjs::Result<Value<'js>> {
+        let known = match &mut self.methods[method] {
+            Some(known) => known,
+            unknown => unknown.insert(self.world.get::<_, Array>("methods")?.get(method)?),
+        };
+        known.call_arg(args)
+    }
+
+    /// Parses the rejection or failure of a method, as this crate's JavaScript has written it. Also returns its length.
+    fn refusal(&self, method: usize, line: &str) -> (ScriptDecision, usize) {
+        match decision(line) {
             Decision::Failed(failure) => (Decision::Failed(placed(failure, &self.kind.places[method])), line.len()),
             other => (other, line.len()),
-        })
+        }
     }
 
     /// Returns the decision for a call whose method must not run: it has the wrong kind of room, removes a room, or
@@ -306,7 +346,8 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
             return Ok(Some(removal.map_or(Decision::Nothing, Decision::Action)));
         }
         let Requester::Effect(id) = method.requester() else { return Ok(None) };
-        if bugs::is(Bug::ClosedEffectRecorded) {
+        // A scheduled call looks for its effect by itself.
+        if schedule::is_scheduled(method) || bugs::is(Bug::ClosedEffectRecorded) {
             return Ok(None);
         }
         let hook = Hook::Effects as usize;
@@ -410,6 +451,14 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         if let Err(failure) = self.script.check_room(action.room()) {
             return Ok(Err(failure));
         }
+        if action.is_mutation() {
+            return Ok(self.apply_patch(action));
+        }
+        if bugs::is(Bug::MethodForgesPatch)
+            && let Ok(forged) = Action::of_mutation(action.json().as_bytes())
+        {
+            return Ok(self.apply_patch(&forged));
+        }
         let Some(room) = action.room() else { return self.run_reducer(action, position, place, node) };
         self.select(self.script.kind(Some(room)))?;
         let room = key(room);
@@ -442,13 +491,18 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         place: Index,
         node: &'a NodeName,
     ) -> rquickjs::Result<Result<(), Failure>> {
+        if !self.kind.has_reducer {
+            return Ok(Err(Failure { message: NO_REDUCER.into(), at: None }));
+        }
         let origin = self.name_of(node)?;
         self.randomness.begin_part(Turn::Reducer, position);
         let action = self.read_action(action.json())?;
-        let (draft, returned) = self
-            .on_draft(position, |it, draft| it.reduce.call((draft, action.clone(), number(place.0), origin.clone())))?;
-        let next = returned.map(|returned| self.drafts.finish(&draft, returned, self.is_limited));
-        self.settle("reduce", &draft, next)
+        self.without_schedule("reduce", |runner| {
+            let reduce = |it: &Self, draft| it.reduce.call((draft, action.clone(), number(place.0), origin.clone()));
+            let (draft, returned) = runner.on_draft(position, reduce)?;
+            let next = returned.map(|returned| runner.drafts.finish(&draft, returned, runner.is_limited));
+            runner.settle("reduce", &draft, next)
+        })
     }
 
     /// Runs `migrate` on a state of an earlier version, or on each of its rooms. `versions` has the earlier version of each kind
@@ -498,13 +552,15 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         let Some(migrate) = self.world.get::<_, Option<Function>>("migrate")? else { return Ok(Ok(())) };
         self.randomness.begin(Turn::Reducer, 0);
         let position = PartPosition { nth: 0, part: 0 };
-        let (draft, returned) = self.on_draft(position, |_, draft| migrate.call((draft, version)))?;
-        let next = returned.map(|returned| match returned.is_undefined() && !self.drafts.are_changed() {
-            // `migrate` forgot to return the state.
-            true => Err((ValueRefusal::NotJson, returned)),
-            false => self.drafts.finish(&draft, returned, self.is_limited),
-        });
-        self.settle("migrate", &draft, next)
+        self.without_schedule("migrate", |runner| {
+            let (draft, returned) = runner.on_draft(position, |_, draft| migrate.call((draft, version)))?;
+            let next = returned.map(|returned| match returned.is_undefined() && !runner.drafts.are_changed() {
+                // `migrate` forgot to return the state.
+                true => Err((ValueRefusal::NotJson, returned)),
+                false => runner.drafts.finish(&draft, returned, runner.is_limited),
+            });
+            runner.settle("migrate", &draft, next)
+        })
     }
 
     /// Calls a function with the state as a writable JavaScript value (a draft), and again if it turns out to mutate

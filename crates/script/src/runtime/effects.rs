@@ -37,11 +37,12 @@ impl SharedHeap {
         since: Option<&Option<Bookmark>>,
     ) -> Agenda<Method> {
         let kind = self.script.kind(room);
-        if !kind.has_hooks[Hook::Effects as usize] {
-            return Agenda::default();
-        }
+        let found = match (kind.has_hooks[Hook::Effects as usize], self.script.scheduled(state, "effects")) {
+            (true, _) => self.enter().effects(kind, state).map_err(|cut| cut.into_failure("effects", &self.options)),
+            (false, Some(effects)) => Ok(ReturnedEffects::Stored(effects.clone())),
+            (false, None) => return Agenda::default(),
+        };
         let mut reader = EffectReader::new(&kind.methods[kind.public_count..], room);
-        let found = self.enter().effects(kind, state).map_err(|cut| cut.into_failure("effects", &self.options));
         let listing = found.and_then(|found| match (found, since) {
             (ReturnedEffects::Stored(all), Some(since)) if all.len() > SHORT_LIST => {
                 Ok(list_changes(all, since.as_ref().and_then(|it| it.downcast_ref()), &mut reader))
@@ -92,5 +93,5 @@ fn list_changes(all: Tree, since: Option<&ListingProgress>, reader: &mut EffectR
     let is_changes = since.is_some();
     let has_more = !unlisted.is_empty();
     let bookmark = Some(Arc::new(ListingProgress { seen: all, unlisted }) as Bookmark);
-    Listing { invalid: Vec::new(), closed, is_changes, has_more, bookmark }
+    Listing { invalid: Vec::new(), closed, is_changes, has_more, bookmark, failed_timer: None }
 }

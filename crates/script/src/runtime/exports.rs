@@ -17,6 +17,8 @@ use crate::world::watchdog::{ResourceLimit, Turn};
 #[derive(Clone)]
 pub(crate) struct Script {
     pub(crate) has_rooms: bool,
+    /// Whether any kind has mutations. The states of all kinds then reserve a key for timers and effects.
+    pub(crate) has_mutations: bool,
     /// One container for each kind of room, or the script's only one.
     pub(crate) kinds: Vec<ScriptKind>,
     /// The descriptions of `kinds`. Empty unless the script exports kinds of room.
@@ -43,6 +45,9 @@ pub(crate) struct ScriptKind {
     pub(crate) places: Vec<Option<String>>,
     /// The number of arguments that each method declares.
     pub(crate) lengths: Vec<u32>,
+    /// Whether each of `methods` is a mutation.
+    pub(crate) is_mutation: Vec<bool>,
+    pub(crate) has_reducer: bool,
     pub(crate) reducer_place: Option<String>,
     pub(crate) invariant_place: Option<String>,
     /// The version that the script declares.
@@ -107,6 +112,11 @@ impl ScriptKind {
         };
         let place = if turn == Turn::Reducer { &self.reducer_place } else { self.place_of(method) };
         placed(cut.into_failure(&who, options), place)
+    }
+
+    /// Returns whether `name` is one of this kind's mutations.
+    pub(crate) fn has_mutation(&self, name: &str) -> bool {
+        self.methods.iter().zip(&self.is_mutation).any(|(method, is_mutation)| *is_mutation && method == name)
     }
 
     pub(crate) fn place_of(&self, method: &str) -> &Option<String> {

@@ -254,12 +254,13 @@ impl Heap {
         is_limited: bool,
         run: impl for<'js> FnOnce(&mut BatchRunner<'js, 'a>) -> rquickjs::Result<T>,
     ) -> (Result<T, Cut>, Option<Hit>, Turn) {
-        let Heap { quickjs, watch, randomness, drafts, reaching, purpose, script, .. } = self;
+        let Heap { quickjs, options, watch, randomness, drafts, reaching, purpose, script, .. } = self;
         let parts: HeapParts<'a> = HeapParts { randomness, watch, drafts, reaching };
         let reports_rooms = *purpose == HeapPurpose::Node;
         let script: &'a Script = script;
         let (done, hit) = watched(quickjs, parts.watch, |ctx| {
             let mut running = BatchRunner::new(ctx, script, parts, reports_rooms, is_limited, batch)?;
+            running.verifies_patches = options.check;
             running.state = std::mem::take(state);
             let done = run(&mut running);
             *state = running.state;
@@ -280,7 +281,11 @@ impl Heap {
     /// Like [`holds`](Self::holds), for the invariant of all rooms.
     pub(crate) fn holds_for_all(&mut self, kind: &ScriptKind, rooms: &Tree) -> Result<String, Cut> {
         let drafts = self.drafts.clone();
-        self.ask(kind, |ctx| function(ctx, "holdsForAll")?.call((drafts.lend(ctx, rooms)?,)))
+        let rooms = match self.script.has_mutations {
+            true => self.script.try_map(rooms, |_, own| Ok(own.without_schedule())).map_err(Cut::Other)?,
+            false => rooms.clone(),
+        };
+        self.ask(kind, |ctx| function(ctx, "holdsForAll")?.call((drafts.lend_value(ctx, rooms)?,)))
     }
 
     /// Runs one step of a conversion. A time limit, one for all rooms, applies only while a caller waits

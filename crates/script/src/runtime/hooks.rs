@@ -27,10 +27,13 @@ impl SharedHeap {
             return Agenda { wake, ..Agenda::default() };
         }
         let kind = self.script.kind(room);
-        let effects = laps::run(Lap::Effects, || self.effects(state, room, since));
+        let mut effects = laps::run(Lap::Effects, || self.effects(state, room, since));
         let present = |json: &str| Ok(presence(parse(Hook::Present, json)?, room));
         let presence = laps::run(Lap::Present, || self.consult(kind, Hook::Present, state, present));
         let ended = laps::run(Lap::Ended, || self.consult(kind, Hook::Ended, state, |_| Ok(())));
+        if !matches!(ended, Ok(Some(()))) {
+            effects.listing.failed_timer = self.script.failed_timer(state);
+        }
         Agenda { wake, presence, is_ended: ended.map(|ended| ended.is_some()), ..effects }
     }
 
@@ -44,7 +47,13 @@ impl SharedHeap {
             method: String,
             args: Vec<Value>,
         }
-        self.consult(self.script.kind(room), Hook::Wake, state, |json| {
+        let kind = self.script.kind(room);
+        if !kind.has_hooks[Hook::Wake as usize] {
+            // An ended room runs no scheduled calls. A failure of `ended` is reported with the whole agenda.
+            let is_ended = || matches!(self.consult(kind, Hook::Ended, state, |_| Ok(())), Ok(Some(())));
+            return Ok(self.script.next_timer(state, room).filter(|_| !is_ended()));
+        }
+        self.consult(kind, Hook::Wake, state, |json| {
             let Written { at, is_wall, method, args } = parse(Hook::Wake, json)?;
             let method = Method::from_call(&method, args)
                 .map_err(|error| Failure { message: format!("wake returned {error}"), at: None })?
@@ -59,6 +68,9 @@ impl SharedHeap {
 
     /// Returns whether one room's state lists the effect `id`.
     pub(crate) fn lists_effect(&self, kind: &ScriptKind, state: &Tree, id: &str) -> Result<bool, Failure> {
+        if !kind.has_hooks[Hook::Effects as usize] {
+            return Ok(self.script.scheduled(state, "effects").is_some_and(|effects| effects.field(id).is_some()));
+        }
         Ok(self.consult_about(kind, Hook::Effects, state, Some(id), |_| Ok(()))?.is_some())
     }
 

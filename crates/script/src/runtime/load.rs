@@ -59,6 +59,10 @@ pub(crate) fn load_script(
     let mut script =
         adopted.map_err(|problem| ScriptError::Shape { file: shown(entry), message: explain(&problem.to_string()) })?;
     sources.set_has_rooms(script.has_rooms);
+    sources.set_has_mutations(script.has_mutations);
+    if script.has_mutations {
+        drafts.hide_schedule();
+    }
     let places = script.kinds.iter_mut().flat_map(|kind| {
         let ScriptKind {
             places,
@@ -101,7 +105,8 @@ fn adopt<'js>(
     exports: Value<'js>,
     is_commonjs: bool,
 ) -> rquickjs::Result<Result<Script, ExportsError>> {
-    let arguments = (exports, is_commonjs, sources.may_have_accessors(), sources.may_have_rooms());
+    let arguments =
+        (exports, is_commonjs, sources.may_have_accessors(), sources.may_have_rooms(), sources.may_have_mutations());
     let adopted: Object<'js> = function(ctx, "adopt")?.call(arguments)?;
     if let Some(problem) = adopted.get("problem")? {
         return Ok(Err(ExportsError::Container(problem)));
@@ -122,6 +127,7 @@ fn adopt<'js>(
     let version = adopted.get::<_, Option<u32>>("version")?.or(kinds.iter().map(|kind| kind.version).max());
     Ok(Ok(Script {
         has_rooms: adopted.get("hasRooms")?,
+        has_mutations: kinds.iter().any(|kind| kind.is_mutation.contains(&true)),
         kinds,
         named_kinds,
         version: version.unwrap_or(1),
@@ -153,6 +159,8 @@ fn adopt_kind<'js>(
         methods: adopted.get("names")?,
         places: adopted.get("places")?,
         lengths: adopted.get("lengths")?,
+        is_mutation: adopted.get("isMutation")?,
+        has_reducer: adopted.get("hasReducer")?,
         reducer_place: adopted.get("reducerPlace")?,
         version: adopted.get("version")?,
         ignored_version: adopted.get("ignoredVersion")?,

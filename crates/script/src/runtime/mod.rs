@@ -9,5 +9,6 @@ pub(crate) mod host;
 pub(crate) mod load;
 pub(crate) mod reach;
 pub(crate) mod rooms;
+mod schedule;
 pub(crate) mod shared_heap;
 pub(crate) mod view;

@@ -48,6 +48,11 @@ impl Script {
         self.existing(state, room).unwrap_or_else(|| &self.kind(room).initial)
     }
 
+    /// Returns a room's state as the script's functions and tables see it.
+    pub(crate) fn visible(&self, own: &Tree) -> Tree {
+        if self.has_mutations { own.without_schedule() } else { own.clone() }
+    }
+
     /// Returns the name and state of each room. For a script without rooms, returns the whole state without a name.
     pub(crate) fn parts<'a>(&self, state: &'a Tree) -> Vec<(Option<&'a str>, &'a Tree)> {
         if !self.has_rooms {

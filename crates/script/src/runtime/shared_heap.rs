@@ -17,6 +17,7 @@ use crate::runtime::batch::{BatchPosition, ScriptDecision};
 use crate::runtime::exports::{Cut, Script, ScriptKind, failure, over, placed};
 use crate::runtime::heap::{Conversion, Ended, Heap};
 use crate::runtime::host::{HeapPurpose, Streams};
+use crate::runtime::schedule;
 use crate::source::Sources;
 use crate::tree::Tree;
 use crate::world::watchdog::{ResourceLimit, Turn};
@@ -125,6 +126,14 @@ impl SharedHeap {
             decisions.extend(outcomes.decisions);
             is_retried = false;
             let Some((cut, turn)) = cut else {
+                place = self.replace_last(
+                    &mut heap,
+                    state,
+                    batch,
+                    BatchPosition { base: place, ..start },
+                    calls,
+                    &mut decisions,
+                );
                 is_swept = false;
                 continue;
             };
@@ -154,12 +163,60 @@ impl SharedHeap {
                 turn,
                 options,
             )));
+            place = self.replace_last(
+                &mut heap,
+                state,
+                batch,
+                BatchPosition { base: place, ..start },
+                calls,
+                &mut decisions,
+            );
         }
         JudgedCalls { decisions, cut: was_cut }
     }
 
+    /// If the last of the `decisions` is that of a scheduled call without an effect, runs its [replacement](schedule::replacement).
+    /// `at` has the index of `state`, and the position of the first call. Returns the index of the state afterwards.
+    fn replace_last(
+        &self,
+        heap: &mut Heap,
+        state: &mut Tree,
+        batch: &BatchContext,
+        at: BatchPosition,
+        calls: &[Call<Method>],
+        decisions: &mut [ScriptDecision],
+    ) -> Index {
+        let Some((last, earlier)) = decisions.split_last_mut() else { return at.base };
+        let call = &calls[earlier.len()];
+        let Some(method) = schedule::replacement(&call.method, last) else { return at.base };
+        self.replace_broken(heap);
+        let calls = [Call { method, origin: call.origin.clone() }];
+        let at = BatchPosition { first: at.first + earlier.len(), ..at };
+        let Ended::Whole(mut outcomes) = heap.decide(state, batch, at, &calls, true, self.options.method_time) else {
+            return at.base;
+        };
+        match outcomes.decisions.pop() {
+            Some(action @ Decision::Action(_)) => *last = action,
+            _ => return at.base,
+        }
+        at.base.next()
+    }
+
     /// Runs the method of one call, without applying its action.
     pub(crate) fn judge(
+        &self,
+        state: &Tree,
+        batch: &BatchContext,
+        random: Random,
+        index: Index,
+        call: &Call<Method>,
+    ) -> ScriptDecision {
+        let decision = self.judge_once(state, batch, random.clone(), index, call);
+        let Some(method) = schedule::replacement(&call.method, &decision) else { return decision };
+        self.judge_once(state, batch, random, index, &Call { method, origin: call.origin.clone() })
+    }
+
+    fn judge_once(
         &self,
         state: &Tree,
         batch: &BatchContext,

@@ -18,7 +18,7 @@ use conflux_core::{Digest, text};
 
 use crate::base::line_table::LineTable;
 use crate::source::error::{ResolveError, ScriptEditionError, SourceFileError, UnsupportedSyntax};
-use crate::source::semantics_version::{IMMER_RULES, ROOM_RULES, RULES};
+use crate::source::semantics_version::{IMMER_RULES, MUTATION_RULES, ROOM_RULES, RULES};
 
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
@@ -34,11 +34,13 @@ pub(crate) struct Sources {
     texts: Mutex<BTreeMap<String, Text>>,
     /// The files with their spread syntax rewritten into function calls, which QuickJS runs instead of the originals.
     pub(crate) rewritten: Arc<spread::Texts>,
-    /// The newest script semantics under which the files may run. It is lower than [`ROOM_RULES`] if the cluster's
+    /// The newest script semantics under which the files may run. It is lower than [`MUTATION_RULES`] if the cluster's
     /// history names an earlier version.
     rules_max: u32,
     /// Whether the script has rooms, which is known once it has loaded.
     has_rooms: AtomicBool,
+    /// The same for mutations.
+    has_mutations: AtomicBool,
     lines: OnceLock<Option<LineTable>>,
     newer_features: OnceLock<Vec<&'static str>>,
 }
@@ -105,8 +107,9 @@ impl Sources {
             entry: entry.into(),
             texts: Mutex::new(texts),
             rewritten: Arc::default(),
-            rules_max: ROOM_RULES,
+            rules_max: MUTATION_RULES,
             has_rooms: AtomicBool::new(false),
+            has_mutations: AtomicBool::new(false),
             lines: OnceLock::new(),
             newer_features: OnceLock::new(),
         }
@@ -121,6 +124,7 @@ impl Sources {
             rewritten: self.rewritten.clone(),
             rules_max: self.rules_max,
             has_rooms: AtomicBool::new(false),
+            has_mutations: AtomicBool::new(false),
             lines: OnceLock::new(),
             newer_features: OnceLock::new(),
         }
@@ -128,13 +132,16 @@ impl Sources {
 
     /// Copies the files, to be run under the script semantics of the earlier release that computed the digest `code`.
     pub(crate) fn with_earlier_rules(&self, code: Digest) -> Sources {
-        let rules_max = if code == self.digest_by(IMMER_RULES) { IMMER_RULES } else { RULES };
+        let rules_max =
+            [ROOM_RULES, IMMER_RULES].into_iter().find(|rules| code == self.digest_by(*rules)).unwrap_or(RULES);
         Sources { rules_max, ..self.copy() }
     }
 
     /// Returns the version of the script semantics under which the loaded files run.
     pub(crate) fn rules(&self) -> u32 {
-        if self.has_rooms.load(Ordering::Relaxed) {
+        if self.has_mutations.load(Ordering::Relaxed) {
+            MUTATION_RULES
+        } else if self.has_rooms.load(Ordering::Relaxed) {
             ROOM_RULES
         } else if self.have_immer_rules() {
             IMMER_RULES
@@ -151,6 +158,15 @@ impl Sources {
     /// Returns whether the script semantics know the export `rooms`.
     pub(crate) fn may_have_rooms(&self) -> bool {
         self.rules_max >= ROOM_RULES
+    }
+
+    /// Returns whether the script semantics know the exports `mutations` and `internalMutations`.
+    pub(crate) fn may_have_mutations(&self) -> bool {
+        self.rules_max >= MUTATION_RULES
+    }
+
+    pub(crate) fn set_has_mutations(&self, has_mutations: bool) {
+        self.has_mutations.store(has_mutations, Ordering::Relaxed);
     }
 
     pub(crate) fn set_has_rooms(&self, has_rooms: bool) {
@@ -178,7 +194,7 @@ impl Sources {
         if !files.contains_key(&entry) {
             return Err(ScriptEditionError::MissingEntry { entry });
         }
-        if let Some(rules) = rules.filter(|rules| !(IMMER_RULES..=ROOM_RULES).contains(rules)) {
+        if let Some(rules) = rules.filter(|rules| !(IMMER_RULES..=MUTATION_RULES).contains(rules)) {
             return Err(ScriptEditionError::UnknownRules { rules });
         }
         let sources = Sources::in_memory(&entry, files.into_iter().map(|(name, text)| (name, text.into())));

@@ -19,6 +19,10 @@ pub(crate) const IMMER_RULES: u32 = 3;
 /// earlier versions, that export is the script's own.
 pub(crate) const ROOM_RULES: u32 = 4;
 
+/// The version of the script semantics for scripts that export `mutations` or `internalMutations`. It includes [`ROOM_RULES`].
+/// Under earlier versions, those exports are the script's own.
+pub(crate) const MUTATION_RULES: u32 = 5;
+
 #[cfg(test)]
 mod tests {
     use std::fmt::Write as _;

@@ -12,7 +12,7 @@ impl Diff for Tree {
         }
         if self.is_list() && after.is_list() {
             let (start, [old, new]) = self.unshared_items(after);
-            return patch.items(start, &old, &new);
+            return patch.array(start, &old, &new, self.len() - start - old.len());
         }
         if let (Tree::Map(old), Tree::Map(new)) = (self, after)
             && let Some(changes) = old.changes(new)

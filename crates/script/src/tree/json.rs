@@ -116,7 +116,7 @@ pub(crate) fn read(text: &str) -> Result<Tree, serde_json::Error> {
     json::read(text, &mut Trees)
 }
 
-struct Trees;
+pub(super) struct Trees;
 
 impl Maker for Trees {
     type Value = Tree;

@@ -10,7 +10,9 @@ mod keys;
 mod list;
 mod map;
 mod measure;
+pub(crate) mod patch;
 pub(crate) mod reads;
+mod schedule;
 mod slots;
 
 use conflux_core::json_patch::Diff;

@@ -5,7 +5,8 @@ const METHOD_NAME = /^[\p{L}_$][\p{L}\p{N}_$.-]*$/u;
 const problem = (message) => ({ problem: message });
 
 // Takes what the script exports; gives what is wrong with it, or what Rust has to know.
-function adopt(exports, isPlain, mayHaveAccessors, allowsRooms) {
+function adopt(exports, isPlain, mayHaveAccessors, allowsRooms, mayHaveMutations) {
+  allowsMutations = mayHaveMutations;
   if (mayHaveAccessors) look.closely = true;
   // Nothing is exported: nothing says which form is meant.
   const isBare = isPlain && typeof exports === 'object' && exports !== null && keys(exports).length === 0;
@@ -18,9 +19,9 @@ function adopt(exports, isPlain, mayHaveAccessors, allowsRooms) {
   }
   let source = exports;
   // A bundler gives a CommonJS default export this form.
-  if (source.reduce === undefined && source.methods === undefined && typeof source.default === 'object' && source.default !== null) {
+  if (source.reduce === undefined && source.methods === undefined && !rules.hasMutations(source) && typeof source.default === 'object' && source.default !== null) {
     // Beside a default export with methods, `rooms` is the application's own name.
-    if (!rules.hasKinds(source) || source.default.methods !== undefined) source = source.default;
+    if (!rules.hasKinds(source) || source.default.methods !== undefined || rules.hasMutations(source.default)) source = source.default;
   }
   if (typeof source.invariantOfAll === 'function') invariantOfAll = source.invariantOfAll;
   if (allowsRooms && rules.hasKinds(source)) return adoptKinds(source);
@@ -44,18 +45,24 @@ const versionProblem = (version) => problem('"version" is ' + show(version) + ',
 // Takes the functions of the script, or of one kind of room if `file` is null.
 function adoptContainer(source, file) {
   const { isPlain = false, isMarked = false, how = 'export const methods = { ... }' } = file ?? {};
-  const table = source.methods;
-  if (table === undefined) return problem('there is no "methods"; write ' + how);
+  const written = rules.writesOf(source, allowsMutations, warn);
+  if (written.problem !== undefined) return written;
+  const { mutations, internalMutations } = written;
+  mutationNames = [...keys(mutations), ...keys(internalMutations)];
+  const hasMutations = mutationNames.length > 0;
+  const table = source.methods === undefined && hasMutations ? {} : source.methods;
+  if (table === undefined) return problem('there is no "methods"; write ' + how + ', or export "mutations"');
   if (typeof table !== 'object' || table === null || isArray(table)) {
     return problem('"methods" is ' + show(table) + ', but must be an object of functions');
   }
   hasViews = rules.isTableOfFunctions(source.views) && keys(source.views).length > 0 || rules.declares(source, 'selects');
   hasEffects = typeof source.effects === 'function' && rules.isTableOfFunctions(source.internal);
   if (file !== null) adoptRooms(source, file.allowsRooms);
-  plain = isPlain && !wasModule(source, table, isMarked);
-  const found = keys(table);
+  plain = isPlain && !hasMutations && !wasModule(source, table, isMarked);
+  const found = [...keys(table), ...keys(mutations)];
+  const all = hasMutations ? { ...table, ...mutations } : table;
   const noMethods = problem('"methods" is empty: a container without methods can never change');
-  if (found.length === 0 && file !== null) return noMethods;
+  if (found.length === 0 && file !== null && !hasMutations) return noMethods;
   for (let i = 0; i < found.length; i++) {
     const name = found[i];
     // In a line, `with space` would be two words, `:state` a command, `#x` a comment and `@b` a node.
@@ -65,15 +72,17 @@ function adoptContainer(source, file) {
         + 'has only letters, digits, _, $, - and . in it',
       );
     }
-    if (typeof table[name] !== 'function') {
-      return problem('methods.' + name + ' is ' + show(table[name]) + ', but must be a function');
+    if (typeof all[name] !== 'function') {
+      return problem('methods.' + name + ' is ' + show(all[name]) + ', but must be a function');
     }
-    methods[i] = table[name];
+    methods[i] = all[name];
     names[i] = name;
-    places[i] = place(table[name]);
-    lengths[i] = lengthOf(table[name]);
+    places[i] = place(all[name]);
+    lengths[i] = lengthOf(all[name]);
   }
-  if (source.reduce === undefined) {
+  const misnamed = keys(internalMutations).find((name) => !matches(METHOD_NAME, name));
+  if (misnamed !== undefined) return problem('"' + misnamed + '" in "internalMutations" is not a valid name for a mutation');
+  if (source.reduce === undefined && (!hasMutations || rules.needsReducer(source))) {
     return problem('there is no "reduce"; write ' + (isPlain ? how : 'export function reduce(state, action) { ... }'));
   }
   for (const name of ['reduce', 'invariant', 'sample', 'migrate']) {
@@ -81,9 +90,9 @@ function adoptContainer(source, file) {
       return problem('"' + name + '" is ' + show(source[name]) + ', but must be a function');
     }
   }
-  ({ reduce: reducer, invariant = null, sample: sampler = null, migrate: migrator = null } = source);
+  ({ reduce: reducer = null, invariant = null, sample: sampler = null, migrate: migrator = null } = source);
   publicCount = names.length;
-  const parts = rules.partsOf(source, {
+  const parts = rules.partsOf(source, written, {
     whyNoContext: plain ? 'its methods get no context' : undefined, hasRooms, isMethodName: (name) => matches(METHOD_NAME, name), warn,
   });
   adoptUsers(parts);
@@ -94,7 +103,8 @@ function adoptContainer(source, file) {
   const hasVersion = migrator !== null || file === null;
   if (hasVersion && !isVersion(version = source.version ?? 1)) return versionProblem(version);
   return {
-    names, places, lengths, version, reducerPlace: place(reducer),
+    names, places, lengths, version, reducerPlace: place(reducer), hasReducer: reducer !== null,
+    isMutation: names.map((name) => mutationNames.includes(name)),
     ignoredVersion: !hasVersion && typeof source.version === 'number' && source.version !== 1 ? (source.version > 0 ? source.version >>> 0 : 0) : undefined,
     publicCount, viewNames, viewCount, signalCount, viewPlaces, viewLengths, revealing, disguiser: disguiser !== null, declared: parts.declared,
     migrator: migrator !== null, migratorPlace: place(migrator),

@@ -1,6 +1,6 @@
 // Hooks: the exports through which a state asks the leader for work. `Hook` in exports.rs has the same order.
 
-const EFFECTS = 1;
+const WAKE = 0, EFFECTS = 1;
 const HOOK_NAMES = keys(rules.HOOKS);
 let hooks = [], hasHooks = [], hookPlaces = [];
 const hookReader = { get names() { return names; }, show };

@@ -3,17 +3,17 @@
 const kinds = [];
 let selected = 0, sorter = null;
 
-const currentKind = () => ({ methods, names, reducer, invariant, sampler, migrator, viewFunctions, viewSubjects, disguiser, hooks });
+const currentKind = () => ({ methods, names, mutationNames, reducer, invariant, sampler, migrator, viewFunctions, viewSubjects, disguiser, hooks });
 
 function select(nth) {
   if (nth === selected) return;
   selected = nth;
-  ({ methods, names, reducer, invariant, sampler, migrator, viewFunctions, viewSubjects, disguiser, hooks } = kinds[nth]);
+  ({ methods, names, mutationNames, reducer, invariant, sampler, migrator, viewFunctions, viewSubjects, disguiser, hooks } = kinds[nth]);
 }
 
 // Returns what Rust has to know about each kind, or a problem.
 function adoptKinds(source) {
-  const listed = rules.kindsOf(source), described = [];
+  const listed = rules.kindsOf(source, allowsMutations), described = [];
   if (typeof listed === 'string') return { problem: listed };
   hasRooms = true;
   sorter = source.sortRoom ?? null;

@@ -412,8 +412,46 @@ fn large_copies_for_small_changes_are_reported() {
     }
 }
 
+/// Runs each body as a reducer and as a mutation, ten in a row on one state, and applies the patches to a follower's state.
+fn compare_with_mutations(bodies: &[String]) {
+    let functions = Vec::from_iter(bodies.iter().map(|body| format!("(s) => {{ {body} }}")));
+    let text = format!(
+        "export const initialState = {STATE}
+        const bodies = [{}]
+        export const mutations = {{ mutate(c, nth) {{ bodies[nth](c.state) }} }}
+        export const methods = {{ go: (_, nth) => nth }}
+        export function reduce(state, nth) {{ bodies[nth](state) }}",
+        functions.join(",\n")
+    );
+    let container = ScriptContainer::from_sources("t.js", [("t.js", text.as_str())], crate::common::patient()).unwrap();
+    for (first, ten) in (0..).step_by(10).zip(bodies.chunks(10)) {
+        let [mut reduced, mut mutated] = [container.initial(), container.initial()];
+        let mut follower = container.restore(&mut mutated.json().unwrap().as_bytes()).unwrap();
+        for (nth, body) in (first..).zip(ten) {
+            crate::common::decide(&container, &mut reduced, "go", &json!([nth]));
+            if let Decision::Action(action) = crate::common::decide(&container, &mut mutated, "mutate", &json!([nth])) {
+                crate::common::apply(&container, &mut follower, &[action], 0).unwrap();
+            }
+            assert_eq!(mutated.json().unwrap(), reduced.json().unwrap(), "{body}");
+            assert_eq!(follower.json().unwrap(), reduced.json().unwrap(), "{body}");
+        }
+    }
+}
+
+#[test]
+fn a_mutation_changes_a_state_like_a_reducer() {
+    compare_with_mutations(&Vec::from_iter(CASES.iter().map(|body| (*body).to_owned())));
+}
+
 mod slow {
     use super::*;
+
+    #[test]
+    fn any_program_does_the_same_as_a_mutation() {
+        for (_, bodies) in generated_programs() {
+            compare_with_mutations(&bodies);
+        }
+    }
 
     #[test]
     fn any_program_does_the_same_on_a_draft() {

@@ -9,6 +9,7 @@ mod drafts;
 mod effects;
 mod forms;
 mod load;
+mod mutations;
 mod operations;
 mod plain;
 mod redux;

@@ -47,7 +47,7 @@ pub(crate) fn comes_to_the_same(batch: BatchId, judged: &[RecordedCall<'_>], aga
 /// Returns a call's recorded result as bytes for comparison and as text for messages.
 fn verdict_in_words(verdict: &Verdict<Observed>) -> (Vec<u8>, String) {
     match verdict {
-        Verdict::Action(action) => (written(0, &**action), format!("{action:?}")),
+        Verdict::Action(action) => (without_patches(action), format!("{action:?}")),
         Verdict::Rejected(rejection) => (written(1, &**rejection), format!("the rejection {rejection:?}")),
         Verdict::Nothing => (vec![2], "nothing to do".into()),
         // Ignore the message: a script that hits a limit may word it differently each time.
@@ -58,11 +58,25 @@ fn verdict_in_words(verdict: &Verdict<Observed>) -> (Vec<u8>, String) {
 
 fn decision_in_words(decision: &Again) -> (Vec<u8>, String) {
     match decision {
-        Decision::Action(action) => (written(0, action), format!("{action:?}")),
+        Decision::Action(action) => (without_patches(action), format!("{action:?}")),
         Decision::Rejected(rejection) => (written(1, rejection), format!("the rejection {rejection:?}")),
         Decision::Nothing => (vec![2], "nothing to do".into()),
         Decision::Failed(failure) => (vec![3], format!("the failure {failure}")),
     }
+}
+
+/// Returns whether the mutations among the calls have made the same patches again, operation by operation.
+pub(crate) fn has_same_patches(judged: &[RecordedCall<'_>], again: &[Again]) -> bool {
+    judged.iter().zip(again).all(|pair| match pair {
+        (RecordedCall { verdict: Verdict::Action(was), .. }, Decision::Action(now)) => {
+            was.patch_bytes().is_none() || written(0, &**was) == written(0, now)
+        }
+        _ => true,
+    })
+}
+
+fn without_patches(action: &Tagged<AnyAction>) -> Vec<u8> {
+    written(0, action.without_patches().as_ref().unwrap_or(action))
 }
 
 fn written(kind: u8, value: &impl Payload) -> Vec<u8> {

@@ -40,7 +40,7 @@ pub(crate) use callers::{is_public, ran_for};
 pub(crate) use disk_integrity::reopened;
 pub(crate) use editions::EditionChecks;
 pub(crate) use effects::EffectChecks;
-pub(crate) use exact_validation::{RecordedCall, comes_to_the_same, judged_on};
+pub(crate) use exact_validation::{RecordedCall, comes_to_the_same, has_same_patches, judged_on};
 pub(crate) use exactly_once::{ExactlyOnce, denied_and_done, has_a_rival, out_of_order};
 pub(crate) use honest_answers::{CallOutcomes, REFUSED, answered, forgotten, stays_over, undecided};
 pub(crate) use hostile_bytes::{no_panic, opening_ended, unreadable, what_was_asked};

@@ -26,7 +26,7 @@ use crate::base::display;
 use crate::base::violation::{Checked, Promise, Wrong, hold};
 use crate::check::{
     CallOutcomes, EditionChecks, ExactlyOnce, PageOrder, REFUSED, RecordedCall, RoomDigests, Shares, comes_to_the_same,
-    is_public, is_same_room, judged_on, one_by_one, ran_for, stays_over, unreadable, what_was_asked,
+    has_same_patches, is_public, is_same_room, judged_on, one_by_one, ran_for, stays_over, unreadable, what_was_asked,
 };
 use crate::cluster::agendas::AgendaChecks;
 use crate::record::disk_logs::{Line, Voters};
@@ -384,7 +384,7 @@ impl CommittedHistory {
             self.upgraded_by = Some(line.id);
         }
         self.container = container;
-        self.judge_again(&batch, &before, &sessions)?;
+        self.judge_again(&batch, &changes, &before, &sessions)?;
         self.walk(&before, &changes, &order)?;
         self.keep_state();
         for (session, number, outcome) in &outcomes {
@@ -494,6 +494,7 @@ impl CommittedHistory {
     fn judge_again(
         &mut self,
         batch: &Batch<Observed>,
+        changes: &Changes<Observed>,
         before: &Arc<Marked<AnyState>>,
         sessions: &[(SessionKey, SessionId)],
     ) -> Checked {
@@ -545,11 +546,22 @@ impl CommittedHistory {
             return Ok(());
         }
         // Whichever rooms sleep, the calls must have the results that they have when none does.
-        let mut state = Marked { state: self.whole.as_ref().unwrap_or(before).state.clone(), trail: before.trail };
+        let start = || Marked { state: self.whole.as_ref().unwrap_or(before).state.clone(), trail: before.trail };
+        let mut state = start();
         let decide = || batch.with_context(|context| self.container.runtime().decide_calls(&mut state, context, calls));
         let Decided { decisions, .. } =
             reach::with_kept_seeds(self.container.decided.kept_seeds(batch.header.seed), decide);
-        comes_to_the_same(id, &judged, &decisions)
+        comes_to_the_same(id, &judged, &decisions)?;
+        if has_same_patches(&judged, &decisions) {
+            return Ok(());
+        }
+        // The operations of a patch depend on how a state is stored, so only their effect must be the same.
+        let mut logged = start();
+        let is_applied = |change: conflux::Committed<Observed>| {
+            self.is_transition(&change.action) || change.reduce(&self.container, &mut logged).is_ok()
+        };
+        let is_same = changes.iter().all(is_applied) && logged.state.digest().ok() == state.state.digest().ok();
+        hold!(ExactValidation, is_same, "the mutations of batch {id} make other changes when they are run again")
     }
 
     /// Reduces the actions one by one and checks each intermediate state.

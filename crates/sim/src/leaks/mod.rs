@@ -400,7 +400,7 @@ impl LeakCheck<'_> {
                         _ if answer.has_content() => ViewCoverage::Tested,
                         ProbeAnswer::Failed(_) => ViewCoverage::Failed(answer.to_string()),
                         ProbeAnswer::Rejected(_) => ViewCoverage::Rejected(answer.to_string()),
-                        ProbeAnswer::Value(_) | ProbeAnswer::Accepted => ViewCoverage::Empty,
+                        ProbeAnswer::Value(_) | ProbeAnswer::Accepted(_) => ViewCoverage::Empty,
                     };
                     coverage.add_view(self.label_in(room.as_ref(), name), reached);
                 }

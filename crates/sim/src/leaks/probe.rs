@@ -52,8 +52,9 @@ pub(super) enum Probe {
 pub(super) enum ProbeAnswer {
     /// A view's value as JSON.
     Value(String),
-    /// A call succeeded. The user does not learn whether it made an action.
-    Accepted,
+    /// A call succeeded. The user learns the JSON of a mutation's result, which may be empty, but not whether the call made an
+    /// action.
+    Accepted(String),
     /// A rejection's message and data as JSON.
     Rejected(String),
     Failed(Failure),
@@ -146,7 +147,10 @@ impl Probe {
             }
             Probe::Call { method, seed } => match history.decide(&mut state.clone(), Some(user), method.clone(), *seed)
             {
-                Decision::Action(_) | Decision::Nothing => ProbeAnswer::Accepted,
+                Decision::Action(action) if !bugs::is(Bug::LeakCheckIgnoresResults) => {
+                    ProbeAnswer::Accepted(action.mutation_result().unwrap_or_default().into())
+                }
+                Decision::Action(_) | Decision::Nothing => ProbeAnswer::Accepted(String::new()),
                 Decision::Rejected(rejection) => ProbeAnswer::rejected(&rejection),
                 Decision::Failed(failure) => ProbeAnswer::Failed(failure),
             },
@@ -222,7 +226,8 @@ impl fmt::Display for ProbeAnswer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             ProbeAnswer::Value(json) => f.write_str(&cut(json, ANSWER_CHARS)),
-            ProbeAnswer::Accepted => f.write_str("accepted"),
+            ProbeAnswer::Accepted(result) if result.is_empty() => f.write_str("accepted"),
+            ProbeAnswer::Accepted(result) => write!(f, "accepted, with the result {}", cut(result, ANSWER_CHARS)),
             ProbeAnswer::Rejected(json) => write!(f, "rejected: {}", cut(json, ANSWER_CHARS)),
             ProbeAnswer::Failed(failure) => write!(f, "failed: {failure}"),
         }

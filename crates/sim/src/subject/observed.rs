@@ -179,6 +179,10 @@ impl RoomAccess<Marked<AnyState>, Tagged<AnyMethod>, Tagged<AnyAction>> for Obse
         self.inner_rooms().rooms_of_parts(&action.value)
     }
 
+    fn is_only_result(&self, action: &Tagged<AnyAction>) -> bool {
+        self.inner_rooms().is_only_result(&action.value)
+    }
+
     fn in_room(&self, room: &RoomName, method: Tagged<AnyMethod>) -> Tagged<AnyMethod> {
         let Tagged { tag, seen, value, padding } = method;
         Tagged { tag, seen, value: self.inner_rooms().in_room(room, value), padding }

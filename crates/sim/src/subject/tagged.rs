@@ -123,6 +123,18 @@ impl<T: Payload> Payload for Tagged<T> {
         T::shape()
     }
 
+    fn patch_bytes(&self) -> Option<usize> {
+        self.value.patch_bytes()
+    }
+
+    fn mutation_result(&self) -> Option<&str> {
+        self.value.mutation_result()
+    }
+
+    fn without_patches(&self) -> Option<Self> {
+        Some(Tagged { tag: self.tag, seen: self.seen, value: self.value.without_patches()?, padding: 0 })
+    }
+
     fn from_call(name: &str, arguments: Vec<Value>) -> Result<Self, CallError> {
         Ok(Tagged::new(0, T::from_call(name, arguments)?))
     }

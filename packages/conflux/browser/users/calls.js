@@ -18,7 +18,7 @@ import { ConfluxError, refusalOf } from './errors.js'
  * @property {string | undefined} room
  * @property {Predictions | null} predict
  * @property {Map<View, { before: any, after: any } | null> | null} runs the last run of `predict` for each view; `null` if it threw
- * @property {(error?: ConfluxError) => void} settle
+ * @property {(error?: ConfluxError, result?: unknown) => void} settle
  * @property {(() => void)[] | null} followers are called when it has ended
  */
 
@@ -48,16 +48,16 @@ export class Calls {
     return this.#predicting.size > 0
   }
 
-  /** Sends a call after all earlier ones. @param {User} user @param {Request} request @param {() => void} resolve @param {(error: Error) => void} reject */
+  /** Sends a call after all earlier ones. @param {User} user @param {Request} request @param {(result: any) => void} resolve @param {(error: Error) => void} reject */
   add(user, { method, args, room, predict, timeout }, resolve, reject) {
     const timer = setTimeout(() => this.#giveUp(call, timeout), timeout)
     /** @type {Call['settle']} */
-    const settle = (error) => {
+    const settle = (error, result) => {
       clearTimeout(timer)
       this.#connection.remove(call)
       if (predict !== null) this.#predicting.delete(call)
       if (error) reject(error)
-      else resolve()
+      else resolve(result)
       call.followers?.forEach((follow) => follow())
     }
     /** @type {Call} */
@@ -94,11 +94,8 @@ export class Calls {
         if (call.number > 0 && call.number <= last) this.#predicting.delete(call)
     for (const answer of answers) {
       const call = this.#connection.endedBy(answer)
-      call?.settle(
-        answer.outcome === 'done'
-          ? undefined
-          : refusalOf(`the method ${call.method}`, answer.outcome, answer),
-      )
+      if (answer.outcome === 'done') call?.settle(undefined, answer.result)
+      else call?.settle(refusalOf(`the method ${call.method}`, answer.outcome, answer))
     }
   }
 

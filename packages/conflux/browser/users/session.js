@@ -112,7 +112,7 @@ export class Session {
     this.#show()
   }
 
-  /** @param {import('./calls.js').Request} request @param {() => void} resolve @param {(error: Error) => void} reject */
+  /** @param {import('./calls.js').Request} request @param {(result: any) => void} resolve @param {(error: Error) => void} reject */
   perform(request, resolve, reject) {
     this.#identity.prefetch()
     // The token function may have closed the client.

@@ -17,8 +17,13 @@ const comparable = (whole) =>
   JSON.stringify(whole, (key, value) => {
     if (typeof value !== 'number') return value
     if (value > 0 && value < 1) return 'a random number'
-    return CLOCK_KEYS.has(key) || Math.abs(value - Date.now()) < 3_600_000 ? 'a time' : value
+    return CLOCK_KEYS.has(key) || (key === 'time' && value > 1e12) || Math.abs(value - Date.now()) < 3_600_000
+      ? 'a time'
+      : value
   })?.replace(UUID, '"a UUID"')
+
+/** A store does not predict the timers and effects of mutations. */
+const withoutSchedule = (state) => (state?.$conflux === undefined ? state : { ...state, $conflux: undefined })
 
 /** Fails with the text around the first difference. */
 export function assertSame(found, wanted, message) {
@@ -71,7 +76,7 @@ export async function conform(
         expect('the outcome', results[nth].outcome, reference.outcome)
         expect('the state', results[nth].state, reference.state)
         if (predicted !== undefined && !predictsWrongly && !describe(call).includes(UNPREDICTABLE))
-          expect('the prediction', predicted, reference.state)
+          expect('the prediction', withoutSchedule(predicted), withoutSchedule(reference.state))
       }
       steps.push(reference)
     }

@@ -38,10 +38,11 @@ const singleRoom = (source) =>
 function* containersOf(page) {
   for (const [nth, [, block]] of [...read(page).matchAll(/^```[jt]s\n(.*?)^```/gms)].entries()) {
     const title = `example ${nth + 1} of ${page}`
-    if (/^export const methods\b/m.test(block)) yield { title, name: 'app.ts', source: singleRoom(block) }
-    else if (/^module\.exports\b/m.test(block) && /\bmethods\b/.test(block))
+    if (/^export const (methods|mutations)\b/m.test(block) && /\b(initialState|reduce)\b/.test(block))
+      yield { title, name: 'app.ts', source: singleRoom(block) }
+    else if (/^module\.exports\b/m.test(block) && /\b(methods|mutations)\b/.test(block))
       yield { title, name: 'app.cjs', source: block }
-    else if (/\bconflux\(\{/.test(block) && /\bmethods\b/.test(block))
+    else if (/\bconflux\(\{/.test(block) && /\b(methods|mutations)\b/.test(block))
       yield { title, name: 'app.cjs', source: containerIn(block) }
   }
 }
@@ -66,9 +67,10 @@ const internalCalls = new WeakSet()
 
 const describe = (call) => JSON.stringify(call) + (internalCalls.has(call) ? UNPREDICTABLE : '')
 
-function calls({ methods, internal, sample }) {
+function calls({ mutations, internalMutations, internal, sample, ...container }) {
+  const methods = { ...container.methods, ...mutations }
   const round = ARGUMENTS.flatMap((args) =>
-    Object.keys({ ...methods, ...internal }).map((name) => [name].concat(args)),
+    Object.keys({ ...methods, ...internal, ...internalMutations }).map((name) => [name].concat(args)),
   )
   for (const call of round) if (!Object.hasOwn(methods, call[0])) internalCalls.add(call)
   let drawn = 0
@@ -107,7 +109,7 @@ async function outcomesWith(word, file) {
     timeout,
   })
   const steps = [
-    ...Object.keys(container.methods).map((name) => ['perform', name]),
+    ...Object.keys({ ...container.methods, ...container.mutations }).map((name) => ['perform', name]),
     ...Object.keys(container.views ?? {}).map((name) => ['view', name]),
   ]
   const outcomes = []

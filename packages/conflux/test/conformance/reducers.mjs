@@ -18,9 +18,16 @@ const firstState = (size) => ({
 
 /**
  * A body sees the state as `s`, the action as `a`, `random` and `uuid`. The state is reset after each `period` bodies.
- * `size` adds entries: scripts store large lists and objects in another way than small ones.
+ * With `asMutations`, each body is a mutation, and what it returns is dropped. `size` adds entries: scripts store large lists and objects in another way than small ones.
  */
-export function packed(bodies, { period = 1, size = 0, imports = '' } = {}) {
+export function packed(bodies, { period = 1, size = 0, imports = '', asMutations = false } = {}) {
+  const writes = asMutations
+    ? `export const mutations = {
+  run({ state, random, uuid }, n) { bodies[n](state, Object.freeze({ type: 'run', n, row: { id: n, tags: ['new'] } }), random, uuid) },
+  reset({ state }) { for (const key of Object.keys(state)) delete state[key]; Object.assign(state, first()) },
+}`
+    : `export const methods = { run: (_, n) => ({ type: 'run', n, row: { id: n, tags: ['new'] } }), reset: () => ({ type: 'reset' }) }
+export const reduce = (state, action, { random, uuid }) => (action.type === 'reset' ? first() : bodies[action.n](state, action, random, uuid))`
   const source = `${imports}
 const first = () => (${JSON.stringify(firstState(size))})
 const CONSTANT = Object.freeze({ n: 1, tags: Object.freeze(['constant']) })
@@ -28,8 +35,7 @@ const bodies = [
 ${bodies.map((body) => `(s, a, random, uuid) => { ${body} },`).join('\n')}
 ]
 export const initialState = first()
-export const methods = { run: (_, n) => ({ type: 'run', n, row: { id: n, tags: ['new'] } }), reset: () => ({ type: 'reset' }) }
-export const reduce = (state, action, { random, uuid }) => (action.type === 'reset' ? first() : bodies[action.n](state, action, random, uuid))
+${writes}
 `
   const calls = bodies.flatMap((_, n) => (n % period === 0 ? [['reset'], ['run', n]] : [['run', n]]))
   return { source, calls, describe: ([name, n]) => bodies[n] ?? name }

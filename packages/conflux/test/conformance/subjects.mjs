@@ -20,6 +20,8 @@ export const timeout = 60_000
 /** The exports that make a container. */
 export const EXPORTS = [
   'initialState',
+  'mutations',
+  'internalMutations',
   'methods',
   'reduce',
   'wake',
@@ -114,8 +116,9 @@ export async function script(file, flags, command, data) {
       headers: { 'content-type': 'application/json' },
       body: JSON.stringify({ method, args, room }),
     }
-    const { action, error } = await (await fetch(`${url}/perform`, request)).json()
+    const { action, result, error } = await (await fetch(`${url}/perform`, request)).json()
     if (error) throw { ...error, ...error.rejection }
+    if (result !== undefined) return result
     if (room === undefined || action === null) return action
     assert.equal(action.room, room)
     return action.parts ? (action.parts.find((part) => part.room === room)?.action ?? null) : action.action
@@ -244,13 +247,20 @@ async function store({ connect }, { url, close }, container) {
   return subject
 }
 
-const forPage = ({ initialState, methods, reduce }) => ({ initialState, methods, reduce })
+const forPage = ({ initialState, mutations, methods, reduce }) => ({
+  initialState,
+  mutations,
+  methods,
+  reduce,
+})
 
-/** The container of a page that was loaded before an upgrade: its reducer gives wrong states. */
+/** The container of a page that was loaded before an upgrade: its reducer and its mutations give wrong states. */
 function outdated(file) {
-  const { reduce, ...rest } = forPage(containerOf(file))
+  const { reduce, mutations, ...rest } = forPage(containerOf(file))
+  const spoil = ({ state }) => void (state.outdated = true)
   return {
     ...rest,
+    mutations: mutations && Object.fromEntries(Object.keys(mutations).map((name) => [name, spoil])),
     reduce: (state, ...more) => (state === undefined ? reduce(state, ...more) : { outdated: true }),
   }
 }

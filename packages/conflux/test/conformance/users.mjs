@@ -116,11 +116,13 @@ export const IN = {
   rust: ['a script', "Node's port", 'Rust'],
 }
 
-/** A user does not get the action from a port, so the state shows it. */
-async function run(subject, { user, view, method, args = [], room, ...mode }) {
+/** A user does not get the action from a port, so the state shows it. `returns` marks the call of a mutation with a result. */
+async function run(subject, { user, view, method, args = [], room, returns, ...mode }) {
   if (view !== undefined) return subject.view(user, view, structuredClone(args), { room, ...mode })
   if (user === undefined) return subject.perform(method, structuredClone(args), room)
-  return subject.performAs(user, method, structuredClone(args), room).then(() => null)
+  return subject
+    .performAs(user, method, structuredClone(args), room)
+    .then((result) => (returns ? result : null))
 }
 
 /** HTTP has its own codes for the calls that Node and the users' client call invalid. */

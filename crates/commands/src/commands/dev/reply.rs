@@ -87,7 +87,9 @@ fn view_value(name: &str, index: Index, value: Result<Value, ViewError>) -> Valu
 }
 
 /// Formats a call's outcome as a JSON object. The field `key` has the value `of`: the method's name or the request id.
-fn outcome_value(key: &str, of: &str, outcome: JsonOutcome) -> Value {
+fn outcome_value(key: &str, of: &str, mut outcome: JsonOutcome) -> Value {
+    // The action of a mutation shows its result already.
+    outcome.take_result();
     match outcome {
         JsonOutcome::Committed { index, action } => json!({key: of, "index": index, "action": action}),
         JsonOutcome::Rejected { message, rejection, .. } => {

@@ -100,7 +100,7 @@ struct NewScript {
     name: String,
     code: Digest,
     edition: Option<Arc<[u8]>>,
-    needs_parts_level: bool,
+    needed_level: u8,
 }
 
 #[cfg(feature = "scripts")]
@@ -110,7 +110,7 @@ fn loaded(app: &Path) -> Result<NewScript, Refusal> {
         name: factory.name(),
         code: factory.code(),
         edition: factory.edition(),
-        needs_parts_level: factory.needs_parts_level(),
+        needed_level: factory.needed_level(),
     })
 }
 
@@ -167,7 +167,7 @@ fn ask(
     let mut details = with_progress(elapsed, || client.try_upgrade_in_detail(&upgrade))?;
     // Only a node of this release reports `changes`. An earlier one may not know what the script needs.
     if details.changes.is_none()
-        && script.is_some_and(|script| script.needs_parts_level && !is_repeated)
+        && script.is_some_and(|script| script.needed_level == PARTS_LEVEL && !is_repeated)
         && client.report()?.format_level.is_some_and(|level| level < PARTS_LEVEL)
     {
         let why = format!(

@@ -32,6 +32,7 @@ mod leadership;
 mod loads;
 mod open_effects;
 mod own_calls;
+mod patch_sizes;
 mod plan;
 mod planner;
 mod received_calls;
@@ -82,6 +83,7 @@ pub(crate) struct Proposer {
     pub(crate) meters: Arc<SequencerMeters>,
     /// The status warning about problems with the calls that the leader makes by itself, such as timers.
     pub(crate) waking_notice: Notice,
+    pub(crate) patch_sizes: patch_sizes::PatchSizes,
     /// Whether the container's `wake`, or the timer call that it requests, fails on this leader.
     pub(crate) is_wake_failing: AtomicBool,
     /// Whether `present` or `ended`, or the call that one of them requests, fails on this leader.
@@ -112,6 +114,7 @@ impl Proposer {
             planning: Offload::in_tasks(),
             meters: Arc::default(),
             waking_notice: Notice::default(),
+            patch_sizes: patch_sizes::PatchSizes::default(),
             is_wake_failing: AtomicBool::new(false),
             is_presence_failing: AtomicBool::new(false),
             usage: Arc::default(),

@@ -143,7 +143,7 @@ impl<M> OpenEffects<M> {
         listing: Listing,
         now: Instant,
     ) -> Vec<NewEffect> {
-        let Listing { invalid, closed, is_changes, has_more, bookmark } = listing;
+        let Listing { invalid, closed, is_changes, has_more, bookmark, .. } = listing;
         let effects = match effects {
             Ok(effects) => effects,
             Err(failure) => {

@@ -113,7 +113,7 @@ pub(super) struct Plan<M> {
     pub(super) is_listed: bool,
     /// The earliest time for the next listing, if the last one was long.
     pub(super) list_at: Option<Instant>,
-    /// Why `present` or `ended` failed in the last listing.
+    /// Why `present`, `ended` or a scheduled mutation failed, as of the last listing.
     pub(super) list_problem: Option<String>,
     /// The outlook under which the planner has indexed the room.
     pub(super) outlook: Outlook,

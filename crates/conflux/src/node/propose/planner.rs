@@ -342,7 +342,7 @@ impl<M: Payload + Clone> Planner<M> {
         plan.set_wake(wake, now.instant);
         plan.is_listed = false;
         if let Some(took) = listed_in {
-            let failure = presence.as_ref().err().or(is_ended.as_ref().err());
+            let failure = presence.as_ref().err().or(is_ended.as_ref().err()).or(listing.failed_timer.as_ref());
             plan.list_problem = failure.map(|failure| one_line(&failure.to_string()).into_owned());
             // A container that returns a bookmark lists only changes, whose cost does not grow with the list.
             let whole = effects.as_ref().ok().filter(|_| listing.bookmark.is_none());

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use conflux_core::level::needed_level;
 use conflux_core::{BatchId, Container};
 
 use crate::calls::call_queue::{AnyCalls, CallQueue};
@@ -17,7 +18,6 @@ use crate::node::propose::leadership::Leadership;
 use crate::node::propose::serving::{AfterFork, Serving};
 use crate::node::propose::term::Term;
 use crate::raft::Watcher;
-use crate::replica::fit::needs_parts_level;
 use crate::replica::local::Local;
 use crate::stop::Stop;
 use crate::wire::kind;
@@ -101,8 +101,8 @@ impl<C: Container> Sequencer<C> {
         }
 
         let is_new_cluster = self.local.store().head() == BatchId::ROOT;
-        let needs_level = || needs_parts_level(&self.local.store().container().runtime().newer_features());
-        let first_level = if is_new_cluster { self.proposer.upgrades.first_level(needs_level).await } else { 0 };
+        let needed = || needed_level(&self.local.store().container().runtime().newer_features());
+        let first_level = if is_new_cluster { self.proposer.upgrades.first_level(needed()).await } else { 0 };
         // The term may have ended during those waits.
         if node.engine.leading() != Some(number) {
             return Ok(AfterFork::Retry);

@@ -219,6 +219,7 @@ impl<C: Container> Term<C> {
                 timing::keep_notes(&batch, &times.laps, lines, &proposer.node.activity);
             }
         }
+        proposer.patch_sizes.record(&batch);
         self.touch_rooms(leadership.store(), &batch);
         leadership.send_decisions(&batch, &mut self.intake.wanted);
         leadership.submit(batch, summary.calls, times.took).await

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use conflux_core::level::{FORMAT_LEVEL_MIN, SLEEP_LEVEL, USERS_LEVEL};
+use conflux_core::level::{FORMAT_LEVEL_MIN, PARTS_LEVEL, PATCH_LEVEL, SLEEP_LEVEL, USERS_LEVEL};
 use conflux_core::{FORMAT_LEVEL, NodeName};
 use tokio::time::Instant;
 
@@ -38,17 +38,21 @@ struct MembersLackLevel {
 /// Returns the level to which a request raises a cluster that has `level`. Level 4 is left out, because it only serves
 /// `--rooms-awake`.
 fn next_level(offers: &Offers, level: Option<u8>) -> Result<u8, MembersLackLevel> {
+    let is_possible = |next: &u8| level < Some(*next) && lacking(offers, *next).is_empty();
     match lacking(offers, FORMAT_LEVEL) {
         members if members.is_empty() => Ok(FORMAT_LEVEL),
-        _ if level < Some(USERS_LEVEL) && lacking(offers, USERS_LEVEL).is_empty() => Ok(USERS_LEVEL),
-        members => Err(MembersLackLevel { members }),
+        members => [PARTS_LEVEL, USERS_LEVEL].into_iter().find(is_possible).ok_or(MembersLackLevel { members }),
     }
 }
 
 impl Upgrades {
     /// Returns the format level of a new cluster's first batch: the highest that all members are known to support. A silent
-    /// founder does not count if the code `needs_level` 5, because an earlier release could not run that code.
-    pub(crate) async fn first_level(&self, needs_level: impl FnOnce() -> bool) -> u8 {
+    /// founder does not count below the level that the code has `needed`, because such a release could not run that code.
+    pub(crate) async fn first_level(&self, needed: u8) -> u8 {
+        // Unlike `also`, a mutation has no check of the level when it runs.
+        if needed >= PATCH_LEVEL {
+            return needed;
+        }
         if let Some(level) = self.node.options.first_level {
             return level;
         }
@@ -61,10 +65,10 @@ impl Upgrades {
                 return level;
             }
             if has_earlier(&offers, USERS_LEVEL) || patience * 2 > self.node.options.timing.election_timeout_max {
-                if !has_earlier(&offers, FORMAT_LEVEL) && needs_level() {
-                    return FORMAT_LEVEL;
-                }
                 self.is_level_overdue.store(!has_earlier(&offers, FORMAT_LEVEL), Ordering::Relaxed);
+                if needed > FORMAT_LEVEL_MIN && !has_earlier(&offers, needed) {
+                    return needed;
+                }
                 // Every release that can run rooms has level 3, so an unreachable founder need not keep users out.
                 return if self.node.published.news_now().rooms.is_some() { USERS_LEVEL } else { FORMAT_LEVEL_MIN };
             }
@@ -82,7 +86,8 @@ impl Upgrades {
     pub(crate) async fn check_level(&self, way_back: &mut WayBack) -> Option<String> {
         let level = self.node.published.news_now().level.filter(|level| *level < FORMAT_LEVEL)?;
         let lacks = match level {
-            USERS_LEVEL.. => format!("All users share one set of request ids below level {FORMAT_LEVEL}"),
+            PARTS_LEVEL.. => format!("Mutations need level {PATCH_LEVEL}"),
+            USERS_LEVEL.. => format!("All users share one set of request ids below level {PARTS_LEVEL}"),
             _ => format!("`random()` and `uuid()` are predictable below level {USERS_LEVEL}"),
         };
         let open = format!(

@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use conflux_core::level::{FORMAT_LEVEL, FORMAT_LEVEL_MIN, PARTS_LEVEL, USERS_LEVEL};
+use conflux_core::level::{FORMAT_LEVEL, FORMAT_LEVEL_MIN, USERS_LEVEL, needed_level};
 use conflux_core::{Edition, Index, NodeName, Upgrade};
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
@@ -40,7 +40,7 @@ use crate::node::upgrade::obstacle::UpgradeObstacle;
 use crate::node::upgrade::request::{DeployNews, Offer, UpgradeWanted};
 use crate::node::upgrade::running_trials::RunningTrials;
 use crate::raft::View;
-use crate::replica::fit::{KINDS, NEWER_SQL, needs_parts_level};
+use crate::replica::fit::{KINDS, NEWER_SQL};
 use crate::wire::{Arrival, Kind, kind};
 
 /// The time that an upgrade may take to load the new code and convert the state, excluding message delays.
@@ -352,8 +352,8 @@ impl Upgrades {
         let behind = behind(offers);
         let level = self.node.published.news_now().level;
         let has_users = raises_level || level.map_or(behind.is_empty(), |level| level >= USERS_LEVEL);
-        let lacks_parts = needs_parts_level(features) && level.is_some_and(|level| level < PARTS_LEVEL);
-        if features.is_empty() || (has_users && !lacks_parts) {
+        let is_too_low = level.is_some_and(|level| level < needed_level(features));
+        if features.is_empty() || (has_users && !is_too_low) {
             return Ok(());
         }
         Err(UpgradeObstacle::LevelTooLow {
@@ -450,7 +450,7 @@ impl Upgrades {
             let level = arrival.body.first().map_or(FORMAT_LEVEL_MIN, |asked| FORMAT_LEVEL.min(*asked));
             let features = arrival.body.len().saturating_sub(1).min(ASKED_FEATURES.len());
             // A leader upgrades by itself once all voters have fresh code, and an earlier release would not check this level.
-            let is_fresh = self.is_fresh() && (level >= PARTS_LEVEL || !self.node.program.needs_parts_level);
+            let is_fresh = self.is_fresh() && level >= self.node.program.needed_level;
             reply.send(
                 Offer { source: self.node.program.own_source(), follows, is_fresh, methods, level, features }.encode(),
             );

@@ -227,6 +227,10 @@ impl<C: Container> RoomAccess<AnyState, AnyMethod, AnyAction> for Typed<C> {
         self.inner_rooms().rooms_of_parts(action.get())
     }
 
+    fn is_only_result(&self, action: &AnyAction) -> bool {
+        self.inner_rooms().is_only_result(action.get())
+    }
+
     fn in_room(&self, room: &RoomName, method: AnyMethod) -> AnyMethod {
         AnyMethod::new(self.inner_rooms().in_room(room, Self::own_method(&method)))
     }

@@ -105,9 +105,25 @@ impl<T: Payload + Clone> StatePayload for T {
 }
 
 /// The user's action, without its type.
-trait ActionPayload: AnyPayload + Debug {}
+trait ActionPayload: AnyPayload + Debug {
+    fn action_patch_bytes(&self) -> Option<usize>;
+    fn action_result(&self) -> Option<&str>;
+    fn action_without_patches(&self) -> Option<AnyAction>;
+}
 
-impl<T: Payload + Debug> ActionPayload for T {}
+impl<T: Payload + Debug> ActionPayload for T {
+    fn action_patch_bytes(&self) -> Option<usize> {
+        self.patch_bytes()
+    }
+
+    fn action_result(&self) -> Option<&str> {
+        self.mutation_result()
+    }
+
+    fn action_without_patches(&self) -> Option<AnyAction> {
+        self.without_patches().map(AnyAction::new)
+    }
+}
 
 trait Rejection: AnyPayload + Debug + Display {}
 
@@ -188,10 +204,12 @@ impl Display for AnyRejection {
     }
 }
 
-/// Implements [`Payload`] for a wrapper, whose entry in [`Types`] is `$entry`.
+/// Implements [`Payload`] for a wrapper, whose entry in [`Types`] is `$entry`. Further methods may follow.
 macro_rules! forward_payload {
-    ($wrapper:ty, $entry:ident) => {
+    ($wrapper:ty, $entry:ident $(, $method:item)*) => {
         impl Payload for $wrapper {
+            $($method)*
+
             fn encode(&self, bytes: &mut Vec<u8>) -> Result<(), PayloadError> {
                 (*self.0).encode_value(bytes)
             }
@@ -230,5 +248,17 @@ macro_rules! forward_payload {
 
 forward_payload!(AnyState, state);
 forward_payload!(AnyMethod, method);
-forward_payload!(AnyAction, action);
+forward_payload!(
+    AnyAction,
+    action,
+    fn patch_bytes(&self) -> Option<usize> {
+        (*self.0).action_patch_bytes()
+    },
+    fn mutation_result(&self) -> Option<&str> {
+        (*self.0).action_result()
+    },
+    fn without_patches(&self) -> Option<Self> {
+        (*self.0).action_without_patches()
+    }
+);
 forward_payload!(AnyRejection, rejection);

@@ -1,0 +1,96 @@
+//! Reads the timers and effects that mutations have put into a room's state. `schedule.js` writes them, and describes their form.
+
+use conflux_core::bugs::{self, Bug};
+use conflux_core::{Decision, Failure, Reject, RoomName, Wake};
+use serde_json::{Value, json};
+
+use crate::base::call::{Action, Method};
+use crate::base::mutation::{OUTCOME, RESCHEDULE, TIMER};
+use crate::runtime::exports::Script;
+use crate::tree::{self, Tree};
+
+/// One of the leader's own calls that ends a timer or an effect.
+pub(super) struct ScheduledCall {
+    /// The mutation to run, if there is one.
+    pub(super) mutation: Option<Method>,
+    /// The JSON of the request that removes the timer or the effect, in the same action.
+    pub(super) request: String,
+}
+
+impl Script {
+    /// Returns one part of the schedule of a room's state, such as its `timers`.
+    pub(super) fn scheduled<'a>(&self, own: &'a Tree, part: &str) -> Option<&'a Tree> {
+        own.schedule().filter(|_| self.has_mutations)?.field(part)
+    }
+
+    /// Returns the earliest timer of a room's state.
+    pub(super) fn next_timer(&self, own: &Tree, room: Option<&RoomName>) -> Option<Wake<Method>> {
+        let id = self.scheduled(own, "order")?.item(0)?.as_str()?;
+        let Tree::Number(time) = self.scheduled(own, "timers")?.field(id)?.field("time")? else { return None };
+        #[expect(clippy::cast_sign_loss, reason = "`schedule` stores whole numbers from 0 on")]
+        let time_ms = *time as u64;
+        Some(Wake::at_time(time_ms, Method::new(TIMER, vec![id.into()]).with_room(room)))
+    }
+
+    /// Returns the failure of one timer that was postponed, if there is any.
+    pub(super) fn failed_timer(&self, own: &Tree) -> Option<Failure> {
+        let mut first = None;
+        self.scheduled(own, "failures")?.each_property(|_, message| first = first.or(message.as_str()));
+        first.map(|message| Failure { message: message.into(), at: None })
+    }
+
+    /// Resolves a call for which [`is_scheduled`] holds. Returns `None` if its timer or effect no longer exists.
+    pub(super) fn scheduled_call(&self, own: &Tree, call: &Method) -> Option<ScheduledCall> {
+        let text = |value: &Tree| String::from_utf8_lossy(&value.to_json()).into_owned();
+        let arguments = tree::read(call.arguments()).ok()?;
+        let first = arguments.item(0)?;
+        if call.name() == RESCHEDULE {
+            return Some(ScheduledCall { mutation: None, request: text(first) });
+        }
+        let id = first.as_str()?;
+        let method = |name: &Tree, arguments: &Tree| {
+            Some(Method::of_text(name.as_str()?, &text(arguments), call.room().cloned()))
+        };
+        let mutation = if call.name() == TIMER {
+            let timer = self.scheduled(own, "timers")?.field(id)?;
+            method(timer.field("mutation")?, timer.field("args")?)
+        } else {
+            let effect = self.scheduled(own, "effects")?.field(id)?;
+            let outcome = arguments.item(1)?;
+            if let (None, Some(error)) = (effect.field("done"), outcome.field("error")) {
+                tracing::error!("the effect {} has ended with the error {}", text(effect.field("run")?), text(error));
+            }
+            let arguments = Tree::list([outcome.clone(), effect.field("args")?.clone()]);
+            effect.field("done").and_then(|done| method(done, &arguments))
+        };
+        Some(ScheduledCall { mutation, request: ending(call, id.into()).to_string() })
+    }
+}
+
+/// Returns the request that removes the timer or the effect of a scheduled call.
+fn ending(call: &Method, id: Value) -> Value {
+    let field = if call.name() == TIMER { "fired" } else { "closed" };
+    Value::Object([(field.to_owned(), id)].into_iter().collect())
+}
+
+/// Returns whether a call is one that the leader makes for a timer or an effect of a mutation.
+pub(super) fn is_scheduled(call: &Method) -> bool {
+    // With audit, even a user's call of an unknown method reaches the leader.
+    [TIMER, OUTCOME, RESCHEDULE].contains(&call.name()) && call.requester().caller().is_none()
+}
+
+/// Returns the call that takes the place of a scheduled call without an effect, so that this holds up no others.
+///
+/// A rejection removes the timer, or closes the effect. A failure postpones the timer. An effect whose mutation fails stays open,
+/// and the leader reports it as stuck.
+pub(super) fn replacement(call: &Method, decision: &Decision<Action, Reject>) -> Option<Method> {
+    let id = || conflux_core::plain_json::from_str::<Vec<Value>>(call.arguments()).ok()?.into_iter().next();
+    let request = match (call.name(), decision) {
+        (_, Decision::Action(_) | Decision::Nothing) => return None,
+        _ if !is_scheduled(call) => return None,
+        (TIMER | OUTCOME, Decision::Rejected(_)) if !bugs::is(Bug::RejectedTimerStays) => ending(call, id()?),
+        (TIMER, Decision::Failed(failure)) => json!({"postpone": id()?, "failure": failure.to_string()}),
+        _ => return None,
+    };
+    Some(Method::new(RESCHEDULE, vec![request]).with_room(call.room()))
+}

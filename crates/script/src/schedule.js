@@ -1,0 +1,200 @@
+// The timers and effects of mutations: the requests that `schedule`, `cancel` and `run` make, and how they change a schedule.
+//
+// Scripts evaluate this file in their prelude, and the npm package requires a copy. It imports nothing, and captures the built-ins that
+// it needs, because a script may replace them while it loads.
+'use strict'
+
+const { isArray } = Array
+const { hasOwn, keys } = Object
+const { ceil, floor, max } = Math
+
+/** The key of a room's state that holds its schedule, while that has timers or effects. */
+const SCHEDULE = '$conflux'
+
+/** The names of the leader's own calls, as in `mutation.rs`. */
+const TIMER = '(timer)'
+const OUTCOME = '(outcome)'
+const RESCHEDULE = '(reschedule)'
+
+/** A timer whose mutation has failed runs again after this many milliseconds. */
+const RETRY_MS = 60_000
+
+/** The latest time of a timer, as for `wake`. */
+const TIME_MAX = 1.8e13
+
+/** An effect is refused if it would wait longer than this, about 20 years. */
+const PATIENCE_MS_MAX = 6.3e11
+
+const ID_LENGTH_MAX = 256
+
+/** @typedef {{ time: number, turn: number, mutation: string, args: unknown[] }} Timer `turn` orders the timers of one time */
+/** @typedef {{ run: string, args: unknown, method: string, done?: string, until?: number }} Effect */
+
+/**
+ * @typedef {object} Schedule
+ * @property {Record<string, Timer>} timers
+ * @property {string[]} order the ids of the timers, the earliest first
+ * @property {Record<string, string>} failures why each timer that was postponed has failed
+ * @property {Record<string, Effect>} effects
+ * @property {number} effectCount counting the keys would take time with each change of a long backlog
+ */
+
+/**
+ * A change to a schedule. A timer may have the id of an effect, so the leader's own calls end only one of the two.
+ *
+ * @typedef {{ id: string, timer: Omit<Timer, 'turn'> } | { id: string, effect: Effect } | { cancel: string }
+ *   | { fired: string } | { closed: string } | { postpone: string, failure: string }} Request
+ */
+
+/**
+ * @typedef {object} Kind the container in which a mutation runs
+ * @property {string[]} mutations their names
+ * @property {boolean} hasWake
+ * @property {boolean} hasEffects
+ * @property {(value: unknown) => string} show
+ * @property {(caller: string, args: unknown) => any} copy returns a copy of JSON, and throws a `TypeError` for any other value
+ */
+
+/** @param {string} caller @param {unknown} id @param {Kind} kind @returns {string} */
+function checkedId(caller, id, { show }) {
+  if (typeof id === 'string' && id.length <= ID_LENGTH_MAX && id !== '__proto__' && id.isWellFormed())
+    return id
+  throw new TypeError(
+    `${caller} takes an id, which is a string of at most ${ID_LENGTH_MAX} characters, not ${show(id)}`,
+  )
+}
+
+/** @param {string} caller @param {any} name @param {Kind} kind @returns {string} */
+function checkedMutation(caller, name, { mutations, show }) {
+  if (mutations.includes(name)) return name
+  throw new TypeError(
+    `${caller} names the unknown mutation ${show(name)}; the mutations are ${mutations.join(', ')}`,
+  )
+}
+
+/** Returns the request of `schedule`. @param {Kind} kind @param {unknown} id @param {unknown} time @param {unknown} name @param {unknown} args @returns {Request} */
+function timerRequest(kind, id, time, name, args) {
+  if (kind.hasWake)
+    throw new TypeError(
+      'schedule cannot be used beside the export "wake": move those timers to schedule, too',
+    )
+  const checked = checkedId('schedule', id, kind)
+  if (!(typeof time === 'number' && time > -Infinity && time <= TIME_MAX))
+    throw new TypeError(`schedule takes a time in milliseconds since 1970, not ${kind.show(time)}`)
+  const mutation = checkedMutation('schedule', name, kind)
+  if (!isArray(args)) throw new TypeError(`schedule takes an array of arguments, not ${kind.show(args)}`)
+  return { id: checked, timer: { time: max(0, ceil(time)), mutation, args: kind.copy('schedule', args) } }
+}
+
+/** Returns the request of `cancel`. @param {Kind} kind @param {unknown} id @returns {Request} */
+const cancelRequest = (kind, id) => ({ cancel: checkedId('cancel', id, kind) })
+
+/** Returns the request of `run`. @param {Kind} kind @param {{ id: string, elapsed: number }} call @param {unknown} name @param {unknown} args @param {any} options @returns {Request} */
+function effectRequest(kind, { id, elapsed }, name, args, options) {
+  if (kind.hasEffects)
+    throw new TypeError('run cannot be used beside the export "effects": move those effects to run, too')
+  if (typeof name !== 'string' || name === '' || !name.isWellFormed())
+    throw new TypeError(`run takes the name of a kind of effect, not ${kind.show(name)}`)
+  if (
+    typeof options !== 'object' ||
+    options === null ||
+    keys(options).some((key) => key !== 'done' && key !== 'until')
+  )
+    throw new TypeError(`run takes the options { done, until }, not ${kind.show(options)}`)
+  /** @type {Effect} */
+  const effect = { run: name, args: kind.copy('run', args), method: OUTCOME }
+  const { done, until } = options
+  if (done !== undefined) effect.done = checkedMutation('run', done, kind)
+  if (until === undefined) return { id, effect }
+  if (!(typeof until === 'number' && until > -Infinity && until <= elapsed + PATIENCE_MS_MAX))
+    throw new TypeError(
+      `run takes \`until\` in milliseconds of \`elapsed\`, as in elapsed + 60000, not ${kind.show(until)}`,
+    )
+  effect.until = until
+  return { id, effect }
+}
+
+/** Returns the position in `order` of the first timer that is not earlier than a time and a turn. @param {Schedule} schedule @param {number} time @param {number} turn */
+function search({ timers, order }, time, turn) {
+  let low = 0
+  for (let high = order.length; low < high;) {
+    const middle = floor((low + high) / 2)
+    const timer = timers[order[middle]]
+    if (timer.time < time || (timer.time === time && timer.turn < turn)) low = middle + 1
+    else high = middle
+  }
+  return low
+}
+
+/** @param {Schedule} schedule @param {string} id */
+function removeTimer(schedule, id) {
+  if (!hasOwn(schedule.timers, id)) return
+  const { time, turn } = schedule.timers[id]
+  schedule.order.splice(search(schedule, time, turn), 1)
+  delete schedule.timers[id]
+  delete schedule.failures[id]
+}
+
+/** @param {Schedule} schedule @param {string} id */
+function removeEffect(schedule, id) {
+  if (!hasOwn(schedule.effects, id)) return
+  delete schedule.effects[id]
+  schedule.effectCount -= 1
+}
+
+/** Adds a timer behind all others of its time. @param {Schedule} schedule @param {string} id @param {Omit<Timer, 'turn'>} timer */
+function setTimer(schedule, id, { time, mutation, args }) {
+  removeTimer(schedule, id)
+  const position = search(schedule, time, Infinity)
+  const previous = position === 0 ? undefined : schedule.timers[schedule.order[position - 1]]
+  schedule.timers[id] = { time, turn: previous?.time === time ? previous.turn + 1 : 0, mutation, args }
+  schedule.order.splice(position, 0, id)
+}
+
+/** @param {Schedule} schedule @param {string} id @param {string} failure @param {number} now */
+function postponeTimer(schedule, id, failure, now) {
+  const { mutation, args } = schedule.timers[id]
+  setTimer(schedule, id, { time: now + RETRY_MS, mutation, args })
+  schedule.failures[id] = `the timer "${id}" has failed, and is tried again each minute: ${failure}`
+}
+
+/**
+ * Applies requests to the draft of a schedule, which is an empty object at first. Returns whether any timer or effect is left.
+ *
+ * @param {any} draft @param {Request[]} requests @param {number} now milliseconds since 1970
+ */
+function applyRequests(draft, requests, now) {
+  if (draft.order === undefined) {
+    draft.timers = {}
+    draft.order = []
+    draft.failures = {}
+    draft.effects = {}
+    draft.effectCount = 0
+  }
+  for (let i = 0; i < requests.length; i++) {
+    const request = requests[i]
+    if ('timer' in request) setTimer(draft, request.id, request.timer)
+    else if ('postpone' in request) postponeTimer(draft, request.postpone, request.failure, now)
+    else if ('effect' in request) {
+      draft.effects[request.id] = request.effect
+      draft.effectCount += 1
+    } else if ('fired' in request) removeTimer(draft, request.fired)
+    else if ('closed' in request) removeEffect(draft, request.closed)
+    else {
+      removeTimer(draft, request.cancel)
+      removeEffect(draft, request.cancel)
+    }
+  }
+  return draft.order.length > 0 || draft.effectCount > 0
+}
+
+module.exports = {
+  OUTCOME,
+  RESCHEDULE,
+  SCHEDULE,
+  TIMER,
+  applyRequests,
+  cancelRequest,
+  effectRequest,
+  timerRequest,
+}

@@ -1,0 +1,57 @@
+// Mutations: their context, and the failures that mutations.rs asks for.
+
+// Whether the script's rules know mutations, and the names of those of the selected kind.
+let allowsMutations = false;
+let mutationNames = [];
+
+// The requests that the running mutation has made of its schedule. Rust empties the list.
+const requests = [];
+
+const selectedKind = {
+  get mutations() { return mutationNames; },
+  get hasWake() { return hooks[WAKE] !== null; },
+  get hasEffects() { return hooks[EFFECTS] !== null; },
+  show,
+  copy(caller, args) {
+    const text = host.text(args);
+    if (text === undefined) throw new TypeError(caller + ' got ' + complaint(args, 'args'));
+    return parse(text);
+  },
+};
+
+const planning = {
+  schedule(id, time, name, args = []) {
+    requests[requests.length] = scheduling.timerRequest(selectedKind, id, time, name, args);
+  },
+  cancel(id) {
+    requests[requests.length] = scheduling.cancelRequest(selectedKind, id);
+  },
+  run(name, args = null, options = {}) {
+    const id = uuid();
+    requests[requests.length] = scheduling.effectRequest(selectedKind, { id, elapsed }, name, args, options);
+    return id;
+  },
+};
+values(planning).forEach(freeze);
+
+// Each call gets a new object, because a memoized selector would take a shared one for an unchanged argument.
+function mutationContext(state) {
+  const { time, elapsed, origin, index, caller, claims, room } = methodContext;
+  const { schedule, cancel, run } = planning;
+  return { state, time, elapsed, origin, index, caller, claims, room, random, uuid, reject, read, also, schedule, cancel, run };
+}
+
+const updateSchedule = (draft) => scheduling.applyRequests(draft, requests, time);
+
+// The outcome of a mutation that returned what JSON cannot hold.
+function mutationReturned(name, result) {
+  if (result instanceof Error) return outcomeOfThrown(name, result);
+  if (result instanceof Promise) {
+    return failed(name + ' returned a Promise; a mutation is synchronous: start other work with run');
+  }
+  return failed(name + ' returned ' + complaint(result, 'result'));
+}
+
+const mutationLeft = (name, draft) => failed(name + ' stored ' + complaint(draft, 'state'));
+
+const replacedState = (name) => failed(name + ' replaced its state: change the properties instead, as in state.list = []');

@@ -1,0 +1,262 @@
+//! Mutations in scripts. The npm package's conformance suite compares their outcomes with those inside Node.
+
+use std::time::Duration;
+
+use conflux_core::bugs::{Bug, plant};
+use conflux_core::runtime::Submission;
+use conflux_core::{Call, Caller, Container, Decision, Payload, Random, Requester, Wake};
+use conflux_script::{Action, Method, Options, ScriptContainer, ScriptState};
+use serde_json::{Value, json};
+
+use crate::common::{action, apply, batch, decide, failure, origin, patient, rejection};
+
+const APP: &str = "
+    export const initialState = { n: 0, notes: [], map: { a: 1 }, items: [] }
+    export const mutations = {
+      add: (c) => ++c.state.n,
+      refuse(c) { c.state.n = -1; c.reject('no') },
+      prepend(c) { c.state.map = { z: 1, ...c.state.map } },
+      fill(c, count) { c.state.items = Array.from({ length: count }, (_, i) => ({ i: (i * 7919) % count })) },
+      sort(c) { c.state.items.sort((a, b) => a.i - b.i) },
+      halve(c) { c.state.items = c.state.items.filter(({ i }) => i % 2) },
+      markAll(c, text) { for (const item of c.state.items) item.mark = text },
+      plan(c, id, time, name = 'note') { c.schedule(id, time, name, [id]) },
+      cancel(c, id) { c.cancel(id) },
+    }
+    export const internalMutations = { note(c, id) { c.state.notes.push(id) }, spin(c) { for (;;); } }
+    export const methods = { echo: (c, action) => action }
+    export function reduce(state, action) { if (action.key) state[action.key] = {} }
+    export const invariant = (state) => !('$conflux' in state)
+    export const migrate = (state) => ({ n: state.n, notes: Object.keys(state), map: {}, items: [] })
+";
+
+fn app_with(text: &str, options: Options) -> ScriptContainer {
+    ScriptContainer::from_sources("app.js", [("app.js", text)], options).unwrap()
+}
+
+fn app() -> ScriptContainer {
+    app_with(APP, patient())
+}
+
+fn value(state: &ScriptState) -> Value {
+    state.to_json().unwrap()
+}
+
+/// Performs the call of the state's next timer, and returns its time.
+fn fire(app: &ScriptContainer, state: &mut ScriptState) -> Option<u64> {
+    let wake: Wake<Method> = app.wake(state)?;
+    let time = wake.time_ms();
+    app.decide_batch(state, &batch(0), vec![Call { method: wake.method, origin: origin() }]);
+    time
+}
+
+/// Asserts that a promise holds, and that it no longer does with a bug.
+fn assert_catches(bug: Bug, holds: impl Fn() -> bool) {
+    assert!(holds(), "it fails without {bug:?}");
+    plant(Some(bug));
+    let is_missed = holds();
+    plant(None);
+    assert!(!is_missed, "{bug:?} is not noticed");
+}
+
+/// Performs calls on the initial state.
+fn after(calls: &[(&str, Value)]) -> (ScriptContainer, ScriptState) {
+    let app = app();
+    let mut state = app.initial();
+    for (name, arguments) in calls {
+        decide(&app, &mut state, name, arguments);
+    }
+    (app, state)
+}
+
+#[test]
+fn a_follower_applies_the_patch_and_remembers_only_the_result() {
+    let app = app();
+    let mut state = app.initial();
+    let Decision::Action(made) = decide(&app, &mut state, "add", &json!([])) else { panic!("no action") };
+    assert_eq!(made.json(), r#"{"type":"add","result":1,"patch":[{"op":"replace","path":"/n","value":1}]}"#);
+    let mut bytes = Vec::new();
+    made.encode(&mut bytes).unwrap();
+    assert!(std::str::from_utf8(&bytes).is_err(), "an earlier release could decode it");
+    let mut follower = app.initial();
+    apply(&app, &mut follower, &[Action::decode(&bytes).unwrap()], 0).unwrap();
+    assert_eq!(follower, state);
+
+    let remembered = made.without_patches().unwrap();
+    assert_eq!((remembered.json(), remembered.mutation_result()), (r#"{"type":"add","result":1}"#, Some("1")));
+    assert!(apply(&app, &mut follower, &[remembered], 1).is_err());
+}
+
+#[test]
+fn a_patch_that_does_not_fit_is_refused() {
+    let app = app();
+    for operation in [
+        json!({"op": "replace", "path": "/missing", "value": 1}),
+        json!({"op": "replace", "path": "n", "value": 1}),
+        json!({"op": "add", "path": "/n", "value": 1}),
+        json!({"op": "add", "path": "/n/inner", "value": 1}),
+        json!({"op": "add", "path": "/notes/1", "value": 1}),
+        json!({"op": "add", "path": "/map/b", "value": 1, "before": "missing"}),
+        json!({"op": "add", "path": "/map/b", "value": 1, "before": "b"}),
+        json!({"op": "remove", "path": "/notes/0"}),
+        json!({"op": "remove", "path": ""}),
+        json!({"op": "keep", "path": "/notes", "runs": [0, 1]}),
+        json!({"op": "keep", "path": "/notes", "runs": [0]}),
+        json!({"op": "keep", "path": "/map", "runs": []}),
+        json!({"op": "move", "path": "/n"}),
+    ] {
+        let forged = Action::of_mutation(format!(r#"{{"type":"add","patch":[{operation}]}}"#).as_bytes()).unwrap();
+        let refusal = apply(&app, &mut app.initial(), &[forged], 0).unwrap_err();
+        assert!(refusal.message.starts_with(r#"the mutation "add" cannot be applied: "#), "{operation}: {refusal}");
+    }
+}
+
+#[test]
+fn sorts_and_filters_are_short_but_changing_every_item_is_limited() {
+    let (app, mut state) = after(&[("fill", json!([10_000]))]);
+    assert!(action(decide(&app, &mut state, "sort", &json!([]))).len() < 70_000);
+    assert!(action(decide(&app, &mut state, "halve", &json!([]))).len() < 35_000);
+    assert_eq!(value(&state)["items"], Value::from_iter((1..10_000).step_by(2).map(|i| json!({"i": i}))));
+    let before = state.clone();
+    let message = failure(decide(&app, &mut state, "markAll", &json!(["x".repeat(200)]))).message;
+    assert!(message.contains("Most of it changes state/items: change fewer items"), "{message}");
+    assert_eq!(state, before);
+}
+
+#[test]
+fn timers_run_in_the_order_of_a_sorted_list() {
+    for seed in 0..8 {
+        let random = &mut Random::new(seed);
+        let app = app();
+        let mut state = app.initial();
+        let mut model: Vec<(u64, String)> = Vec::new();
+        let mut fired = Vec::new();
+        for _ in 0..400 {
+            let id =
+                ["constructor", "7", "a/b~", "", "t"][random.below(5) as usize].repeat(1 + random.below(20) as usize);
+            match random.below(5) {
+                0 => {
+                    let next = (!model.is_empty()).then(|| model.remove(0));
+                    assert_eq!(fire(&app, &mut state), next.as_ref().map(|(time, _)| *time));
+                    fired.extend(next.map(|(_, id)| id));
+                }
+                1 => {
+                    model.retain(|(_, known)| *known != id);
+                    decide(&app, &mut state, "cancel", &json!([id]));
+                }
+                _ => {
+                    let time = random.below(12);
+                    decide(&app, &mut state, "plan", &json!([id, time]));
+                    model.retain(|(_, known)| *known != id);
+                    model.insert(model.partition_point(|(known, _)| *known <= time), (time, id));
+                }
+            }
+        }
+        while fire(&app, &mut state).is_some() {}
+        fired.extend(model.into_iter().map(|(_, id)| id));
+        assert_eq!(value(&state), json!({"n": 0, "notes": fired, "map": {"a": 1}, "items": []}), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_timer_that_a_limit_stops_is_postponed() {
+    let app = app_with(APP, Options { method_time: Duration::from_millis(2), count_steps: true, ..Options::default() });
+    let mut state = app.initial();
+    decide(&app, &mut state, "plan", &json!(["endless", 1, "spin"]));
+    decide(&app, &mut state, "plan", &json!(["next", 2]));
+    assert_eq!([fire(&app, &mut state), fire(&app, &mut state)], [Some(1), Some(2)]);
+    assert_eq!(app.wake(&state).unwrap().time_ms(), Some(batch(0).stamps.time_ms + 60_000));
+    assert_eq!(value(&state)["notes"], json!(["next"]));
+}
+
+#[test]
+fn neither_a_user_nor_a_reducer_can_change_the_schedule() {
+    let (app, mut state) = after(&[("plan", json!(["due", 1]))]);
+    let before = state.clone();
+    let message = failure(decide(&app, &mut state, "echo", &json!([{"key": "$conflux"}]))).message;
+    assert!(message.starts_with("reduce set state.$conflux, which conflux reserves"), "{message}");
+    for method in
+        [Method::new("(timer)", vec![json!("due")]), Method::new("(reschedule)", vec![json!({"cancel": "due"})])]
+    {
+        let call = Submission { method, origin: origin(), requester: Requester::User(Caller::new("anna").unwrap()) };
+        failure(app.runtime().decide_calls(&mut state, &batch(0), vec![call]).decisions.remove(0));
+    }
+    assert_eq!(state, before);
+}
+
+#[test]
+fn an_upgrade_to_code_without_mutations_drops_the_schedule() {
+    let (app, mut state) = after(&[("plan", json!(["due", 1]))]);
+    let plain = "export const initialState = {}, methods = { go: () => 1 }, reduce = (state) => state";
+    app_with(plain, patient()).take_over(&app, &mut state, true).unwrap();
+    assert_eq!(state, app.initial());
+}
+
+#[test]
+fn exports_of_an_earlier_program_keep_their_meaning() {
+    let own = "export const initialState = { n: 0 }
+        export const mutations = { add(state) { state.n++ } }
+        export const methods = { add: () => ({ type: 'add' }) }
+        export const reduce = (state, { type }) => mutations[type](state)";
+    let app = app_with(own, patient());
+    assert_eq!(action(decide(&app, &mut app.initial(), "add", &json!([]))), r#"{"type":"add"}"#);
+    assert!(app.runtime().newer_features().is_empty());
+
+    for (text, problem) in [
+        ("export const initialState = [], mutations = { a() {} }", "an \"initialState\" that is an object"),
+        ("export const initialState = {}, mutations = { a: 1 }", "is not an object of functions"),
+        ("export const initialState = {}, mutations = { a() {} }, internalMutations = { a() {} }", "is both in"),
+        ("export const initialState = {}, mutations = { a() {} }, methods = { b() {} }", "there is no \"reduce\""),
+    ] {
+        let error = ScriptContainer::from_source("app.js", text).err().unwrap().to_string();
+        assert!(error.contains(problem), "{error}");
+    }
+}
+
+#[test]
+fn each_planted_bug_breaks_a_promise() {
+    assert_catches(Bug::DraftSurvivesRejection, || {
+        let (app, mut state) = after(&[]);
+        rejection(decide(&app, &mut state, "refuse", &json!([])));
+        state == app.initial()
+    });
+    assert_catches(Bug::PatchLosesKeyOrder, || {
+        after(&[("prepend", json!([]))]).1.json().unwrap().contains(r#"{"z":1,"a":1}"#)
+    });
+    assert_catches(Bug::KeepIsOffByOne, || {
+        let (_, state) = after(&[("fill", json!([200])), ("sort", json!([]))]);
+        value(&state)["items"] == Value::from_iter((0..200).map(|i| json!({"i": i})))
+    });
+    assert_catches(Bug::MethodForgesPatch, || {
+        let forged = json!([{"type": "add", "patch": [{"op": "replace", "path": "/n", "value": 9}]}]);
+        value(&after(&[("echo", forged)]).1)["n"] == 0
+    });
+    assert_catches(Bug::ScheduleIsVisible, || {
+        let (app, state) = after(&[("plan", json!(["due", 1]))]);
+        app.invariant(&state).is_ok()
+    });
+    assert_catches(Bug::MigrateDropsSchedule, || {
+        let (app, mut state) = after(&[("plan", json!(["due", 1]))]);
+        let next = app_with(&format!("{APP}; export const version = 2"), patient());
+        next.take_over(&app, &mut state, true).unwrap();
+        assert_eq!(value(&state)["notes"], json!(["n", "notes", "map", "items"]));
+        next.wake(&state).is_some()
+    });
+    for (bug, mutation) in [(Bug::TimerOutlivesItsCall, "note"), (Bug::RejectedTimerStays, "refuse")] {
+        assert_catches(bug, || {
+            let (app, mut state) = after(&[("plan", json!(["due", 1, mutation]))]);
+            fire(&app, &mut state);
+            app.wake(&state).is_none()
+        });
+    }
+}
+
+#[test]
+fn the_development_check_finds_a_counter_and_a_wrong_patch() {
+    let text = format!("let count = 0\n{}", APP.replace("++c.state.n", "(c.state.n = ++count)"));
+    let app = app_with(&text, Options { check: true, ..patient() });
+    failure(decide(&app, &mut app.initial(), "add", &json!([])));
+    assert_catches(Bug::PatchLosesKeyOrder, || {
+        matches!(decide(&app, &mut app.initial(), "prepend", &json!([])), Decision::Action(_))
+    });
+}
