@@ -9,7 +9,7 @@
 //! The patch of a mutation may also have the operation `keep`. Its `runs` are pairs of a position and a count, in one flat list.
 //! It replaces the array at its path by those runs of its items, which describes a sort or a filter in few bytes.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use serde_json::Value;
 
@@ -46,8 +46,7 @@ pub trait Diff {
 
 /// Returns the JSON patch that turns `before` into `after`, or `None` if sending the whole value is cheaper.
 pub fn patch_between<V: Diff>(before: &V, after: &V) -> Option<Vec<u8>> {
-    let mut patch =
-        Patch { json: vec![b'['], operations: 0, path: String::new(), bytes_max: None, replaces_all: false };
+    let mut patch = Patch { json: vec![b'['], operations: 0, path: String::new(), bytes_max: None };
     before.diff(after, &mut patch).ok()?;
     Some(patch.into_json())
 }
@@ -67,7 +66,6 @@ pub struct Patch {
     path: String,
     /// The only limit of a mutation's patch. `None` in a patch for clients.
     bytes_max: Option<usize>,
-    replaces_all: bool,
 }
 
 /// The error for a patch with too many operations or bytes. The whole value should be sent instead.
@@ -79,19 +77,13 @@ impl Patch {
     #[must_use]
     pub fn of_mutation(mut head: Vec<u8>, bytes_max: usize) -> Patch {
         head.push(b'[');
-        Patch { json: head, operations: 0, path: String::new(), bytes_max: Some(bytes_max), replaces_all: false }
+        Patch { json: head, operations: 0, path: String::new(), bytes_max: Some(bytes_max) }
     }
 
     /// Returns whether the patch has no operations.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.operations == 0
-    }
-
-    /// Returns whether the patch has replaced the whole value.
-    #[must_use]
-    pub fn replaces_all(&self) -> bool {
-        self.replaces_all
     }
 
     /// Ends the patch, and returns its JSON. That is valid even after an error, but then lacks operations.
@@ -213,18 +205,31 @@ impl Patch {
     }
 
     /// Adds the operations that turn the object entries `before` into `after`. If their common keys differ in order,
-    /// replaces the object with `whole`, the complete new object.
+    /// replaces the object with `whole`, the complete new object. The patch of a mutation must stay small, so it removes and
+    /// adds only the keys that have moved.
     pub fn entries<V: Diff>(&mut self, before: &[(&str, &V)], after: &[(&str, &V)], whole: &V) -> Result<(), TooLarge> {
         if before.iter().map(|(name, _)| name).eq(after.iter().map(|(name, _)| name)) {
             let mut pairs = before.iter().zip(after);
             return pairs.try_for_each(|((name, old), (_, new))| self.at(name, |patch| old.diff(new, patch)));
         }
-        let [old, new]: [BTreeMap<&str, &V>; 2] = [before, after].map(|entries| entries.iter().copied().collect());
+        let [mut old, new]: [BTreeMap<&str, &V>; 2] = [before, after].map(|entries| entries.iter().copied().collect());
         let kept = before.iter().map(|(name, _)| name).filter(|name| new.contains_key(*name));
         if !kept.eq(after.iter().map(|(name, _)| name).filter(|name| old.contains_key(*name))) {
-            return self.push("replace", Some(whole), None);
+            if self.bytes_max.is_none() {
+                return self.push("replace", Some(whole), None);
+            }
+            let mut unpassed = before.iter().map(|(name, _)| *name);
+            let mut passed: BTreeSet<&str> = BTreeSet::new();
+            for (name, _) in after {
+                if passed.contains(name) {
+                    old.remove(name);
+                } else if old.contains_key(name) {
+                    passed.extend(unpassed.by_ref().take_while(|known| known != name));
+                }
+            }
         }
-        before.iter().filter(|(name, _)| !new.contains_key(name)).try_for_each(|(name, _)| self.remove(name))?;
+        let is_kept = |name: &str| old.contains_key(name) && new.contains_key(name);
+        before.iter().filter(|(name, _)| !is_kept(name)).try_for_each(|(name, _)| self.remove(name))?;
         // In reverse, so that the key named by `before` already exists.
         let mut next = None;
         for (name, value) in after.iter().rev() {
@@ -242,7 +247,6 @@ impl Patch {
     }
 
     fn push<V: Diff>(&mut self, op: &str, value: Option<&V>, before: Option<&str>) -> Result<(), TooLarge> {
-        self.replaces_all |= self.path.is_empty();
         self.begin(op);
         if let Some(value) = value {
             self.json.extend_from_slice(b",\"value\":");

@@ -19,6 +19,7 @@ const APP: &str = "
       fill(c, count) { c.state.items = Array.from({ length: count }, (_, i) => ({ i: (i * 7919) % count })) },
       sort(c) { c.state.items.sort((a, b) => a.i - b.i) },
       halve(c) { c.state.items = c.state.items.filter(({ i }) => i % 2) },
+      moveKey(c) { const { n } = c.state; delete c.state.n; c.state.n = n },
       markAll(c, text) { for (const item of c.state.items) item.mark = text },
       plan(c, id, time, name = 'note') { c.schedule(id, time, name, [id]) },
       cancel(c, id) { c.cancel(id) },
@@ -117,6 +118,7 @@ fn sorts_and_filters_are_short_but_changing_every_item_is_limited() {
     assert!(action(decide(&app, &mut state, "sort", &json!([]))).len() < 70_000);
     assert!(action(decide(&app, &mut state, "halve", &json!([]))).len() < 35_000);
     assert_eq!(value(&state)["items"], Value::from_iter((1..10_000).step_by(2).map(|i| json!({"i": i}))));
+    assert!(action(decide(&app, &mut state, "moveKey", &json!([]))).len() < 200);
     let before = state.clone();
     let message = failure(decide(&app, &mut state, "markAll", &json!(["x".repeat(200)]))).message;
     assert!(message.contains("Most of it changes state/items: change fewer items"), "{message}");

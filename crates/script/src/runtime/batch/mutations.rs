@@ -278,9 +278,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
 /// Adds the operations that turn a room's state `own` into `state` with `schedule`.
 fn compare(own: &Tree, state: &Tree, schedule: Option<&Tree>, patch: &mut Patch) -> Result<(), TooLarge> {
     own.without_schedule().diff(state, patch)?;
-    // The first operation replaces the whole state if the order of its keys has changed.
-    let kept = own.schedule().filter(|_| !patch.replaces_all());
-    match (kept, schedule) {
+    match (own.schedule(), schedule) {
         (Some(before), Some(after)) => patch.at(SCHEDULE, |patch| before.diff(after, patch)),
         (Some(_), None) => patch.remove(SCHEDULE),
         (None, Some(after)) => patch.add(SCHEDULE, after),
