@@ -1,4 +1,4 @@
-// Runs the examples of docs/guide/calls.md and docs/guide/determinism.md, and the `sample` of docs/guide/testing.md.
+// Runs the examples of docs/guide/calls.md and docs/guide/determinism.md, those for timers and `effects`, and the `sample` of docs/guide/testing.md.
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import path from 'node:path'
@@ -39,6 +39,41 @@ test('the offer of the guide expires after a minute', async (t) => {
   await site.advance(60_000)
   await assert.rejects(site.perform('accept'), /the offer has expired/)
   assert.deepEqual((await site.state()).accepted, [offer])
+})
+
+/** Starts the first container after a heading of a page. */
+async function siteOf(t, page, heading) {
+  const source = blockOf(manualPage(page).split(`## ${heading}\n`)[1], 'js')
+  const programs = new Programs(t, { 'app.js': source })
+  const site = await start(path.join(programs.directory, 'app.js'))
+  t.after(site.close)
+  return site
+}
+
+test('a held table is freed unless its guest confirms', async (t) => {
+  const site = await siteOf(t, 'guide/scripts.md', 'Acting at a time')
+  await site.perform('hold', ['anna'])
+  await site.advance(15 * 60_000)
+  await site.perform('hold', ['ben'])
+  await site.perform('confirm', ['ben'])
+  await site.advance(15 * 60_000)
+  assert.deepEqual(await site.state(), { guest: 'ben' })
+})
+
+test('wake frees the lock of the reference after a minute', async (t) => {
+  const site = await siteOf(t, 'reference/scripts.md', 'Timers')
+  await site.perform('acquire', ['anna'])
+  await site.advance(59_000)
+  await assert.rejects(site.perform('acquire', ['ben']), /the lock is taken/)
+  await site.advance(1000)
+  assert.deepEqual(await site.state(), { holder: null, until: null })
+})
+
+test('an answered effect leaves the outbox of the reference', async (t) => {
+  const site = await siteOf(t, 'reference/effects.md', 'The export `effects`')
+  await site.perform('invite', ['anna@example.com'])
+  await site.effects('mail')[0].answer()
+  assert.deepEqual(await site.state(), { outbox: {} })
 })
 
 test('the sample of the guide passes a simulation', (t) => {

@@ -44,13 +44,17 @@ test('the console session books a seat and shows it', async (t) => {
     .map((line) => JSON.parse(line))
   assert.deepEqual(
     answers.map(({ action, value }) => action ?? value),
-    [{ type: 'BOOKED', seat: 12, user: 'anna' }, [12], { 12: 'anna' }],
+    [
+      { type: 'book', result: { seatsLeft: 99 }, patch: [{ op: 'add', path: '/seats/12', value: 'anna' }] },
+      [12],
+      { 12: 'anna' },
+    ],
   )
 })
 
-test('the page books two seats, and a query finds them', async (t) => {
+test('the page books three seats, gets a result, and a query finds them', async (t) => {
   const guide = manualPage('guide/pages.md')
-  const script = [0, 1, 2]
+  const script = [0, 1, 2, 3]
     .map((nth) => blockOf(guide, 'js', nth))
     .join('')
     .replace(/^import .*/, '')
@@ -64,7 +68,7 @@ test('the page books two seats, and a query finds them', async (t) => {
     'connect',
     'location',
     'console',
-    `return (async () => { ${script}; return taken })()`,
+    `return (async () => { ${script}; return { seatsLeft, taken } })()`,
   )
   assert.deepEqual(
     await run(
@@ -72,9 +76,9 @@ test('the page books two seats, and a query finds them', async (t) => {
       { origin: users },
       { log: (...line) => printed.push(line) },
     ),
-    [12, 13],
+    { seatsLeft: 98, taken: [12, 13, 14] },
   )
-  assert.deepEqual(printed.at(-1), ['ready', [12, 13]])
+  assert.deepEqual(printed.at(-1), ['ready', [12, 13, 14]])
 })
 
 for (const [name, startProxy] of Object.entries(PROXIES)) {

@@ -51,7 +51,7 @@ export const GUIDES = {
         method: 'signUp',
         args: ['anna@example.com'],
         until: ({ welcomed }) => welcomed.length > 0,
-        has: { outbox: {}, welcomed: ['anna@example.com'] },
+        has: { welcomed: ['anna@example.com'], failed: [] },
         attempts: 1,
       },
       { method: 'sent', args: ['closed', { result: null }], code: 'failed' },
