@@ -98,7 +98,7 @@ test('a node tells of one change with all parts, and replays it after a restart'
   const [web, app] = PROJECTS
   const anna = { caller: 'anna' }
   await node.room('org/acme').perform('create', [], anna)
-  const { issue } = await node.room(web).perform('add', ['tea'], anna)
+  const issue = { id: await node.room(web).perform('add', ['tea'], anna), title: 'tea' }
   const dry = await node.dryRun('move', [issue.id, 'app'], { ...anna, room: web })
   assert.deepEqual(
     [dry.changedRooms, dry.differences.map((difference) => /"(.*?)"/.exec(difference.path)[1])],
@@ -109,9 +109,9 @@ test('a node tells of one change with all parts, and replays it after a restart'
   )
   const changes = []
   node.subscribe((change) => change.parts && changes.push(change))
-  const left = { type: 'LEFT', id: issue.id }
-  const added = { type: 'ADDED', issue }
-  assert.deepEqual(await node.room(web).perform('move', [issue.id, 'app'], anna), left)
+  const left = { type: 'move', patch: [{ op: 'remove', path: '/issues/0' }] }
+  const added = { type: 'receive', patch: [{ op: 'add', path: '/issues/0', value: issue }] }
+  assert.equal(await node.room(web).perform('move', [issue.id, 'app'], anna), null)
   await programs.until(() => changes.length > 0)
   const parts = [
     { room: web, action: left, roomState: { issues: [] } },
@@ -218,7 +218,14 @@ test('the prompt shows all parts of a call', (t) => {
   const { stdout, stderr } = run(new Programs(t, { 'app.js': source }), 'dev app.js', `${lines.join('\n')}\n`)
   assert.match(stdout, /not a member/, stderr)
   assert.deepEqual(
-    JSON.parse(stdout.trim().split('\n').at(-1)).action.parts.map(({ room }) => room),
-    ['project/acme/app'],
+    JSON.parse(stdout.trim().split('\n').at(-1)).action.parts.map(({ room, action }) => [
+      room,
+      action.type,
+      action.patch.length,
+    ]),
+    [
+      ['project/acme/web', 'copy', 0],
+      ['project/acme/app', 'receive', 1],
+    ],
   )
 })

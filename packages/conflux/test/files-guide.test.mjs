@@ -10,10 +10,8 @@ const guide = manualPage('guide/files.md')
 
 const CONTAINER = `
 export const initialState = {}
-export const methods = { nothing: () => null }
-export const internal = { addFile: (_, id, file) => ({ [id]: file }) }
-export const views = { file: ({ state, caller, reject }, id) => (state[id]?.owner === caller ? state[id] : reject('not yours')) }
-export const reduce = (state, added) => ({ ...state, ...added })`
+export const internalMutations = { addFile({ state }, id, file) { state[id] = file } }
+export const views = { file: ({ state, caller, reject }, id) => (state[id]?.owner === caller ? state[id] : reject('not yours')) }`
 
 const PAGE = `
 import { connect } from 'conflux/users'

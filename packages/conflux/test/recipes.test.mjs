@@ -13,7 +13,7 @@ const recipe = (heading, nth) => blockOf(section('recipes', heading), 'js', nth)
 const load = (source) => import(`data:text/javascript,${encodeURIComponent(source)}`)
 const AsyncFunction = (async () => {}).constructor
 
-/** Returns a recipe's plain functions, for cases that need a later time. */
+/** Returns a recipe's plain functions, for cases that need a particular context. */
 const functionsOf = (heading) => load(recipe(heading))
 
 const rejected = (promise, message) => assert.rejects(promise, { code: 'rejected', message })
@@ -40,8 +40,8 @@ async function start(t, heading, flags = []) {
 }
 
 /** Runs a script with a clock that the test moves. */
-async function siteOf(t, source) {
-  const site = await startTest(path.join(new Programs(t, { 'app.js': source }).directory, 'app.js'))
+async function siteOf(t, source, options) {
+  const site = await startTest(path.join(new Programs(t, { 'app.js': source }).directory, 'app.js'), options)
   t.after(site.close)
   return site
 }
@@ -89,20 +89,23 @@ test('an invitation grants its role once, until the owner removes it', async (t)
   await owner.perform('create')
   await rejected(reader.view('text', ['before joining']).ready(), 'not allowed')
   await rejected(owner.perform('invite', ['owner']), /editor or a reader/)
-  for (const role of ['editor', 'reader']) await owner.perform('invite', [role])
-  const {
-    invitations: [toEdit, toRead],
-  } = await owner.view('access').ready()
-  await rejected(owner.perform('accept', [toRead.code]), 'not allowed')
-  await editor.perform('accept', [toEdit.code])
-  for (const args of [[toEdit.code], ['constructor'], []])
+  const toEdit = await owner.perform('invite', ['editor'])
+  const toRead = await owner.perform('invite', ['reader'])
+  await rejected(owner.perform('accept', [toRead]), 'not allowed')
+  await editor.perform('accept', [toEdit])
+  for (const args of [[toEdit], ['constructor'], []])
     await rejected(reader.perform('accept', args), /not valid/)
-  await reader.perform('accept', [toRead.code])
+  await reader.perform('accept', [toRead])
+  assert.deepEqual(await owner.query('roles'), {
+    'login:anna': 'owner',
+    'login:ben': 'editor',
+    'login:cleo': 'reader',
+  })
   await editor.perform('write', ['hello'])
   await rejected(reader.perform('write', ['spam']), 'not allowed')
   for (const [method, ...args] of [['create'], ['invite', 'editor'], ['remove', cleo.caller]])
     await rejected(editor.perform(method, args), 'not allowed')
-  await rejected(editor.view('access').ready(), 'not allowed')
+  await rejected(editor.view('roles').ready(), 'not allowed')
   for (const user of [anna.caller, [anna.caller]])
     await rejected(owner.perform('remove', [user]), /another user/)
   const text = reader.view('text')
@@ -111,14 +114,16 @@ test('an invitation grants its role once, until the owner removes it', async (t)
   await programs.until(() => text.status() === 'refused')
 })
 
-test('an invitation expires after a day', async () => {
-  const { initialState: state, methods, reduce } = await functionsOf('Roles and invitations')
-  const context = { state, caller: 'login:anna', elapsed: 0, uuid: () => 'code', reject: assert.fail }
-  reduce(state, methods.create(context))
-  reduce(state, methods.invite(context, 'reader'))
-  const accept = (elapsed) => methods.accept({ ...context, caller: 'login:ben', elapsed }, 'code')
-  assert.equal(accept(86_399_999).role, 'reader')
-  assert.throws(() => accept(86_400_000), /not valid/)
+test('an invitation expires after a day', async (t) => {
+  const site = await siteOf(t, recipe('Roles and invitations'))
+  const [anna, ben, cleo] = ['anna', 'ben', 'cleo'].map((name) => site.room('plan').as(`login:${name}`))
+  await anna.perform('create')
+  const first = await anna.perform('invite', ['reader'])
+  const second = await anna.perform('invite', ['reader'])
+  await site.advance(86_399_999)
+  await ben.perform('accept', [first])
+  await site.advance(1)
+  await rejected(cleo.perform('accept', [second]), /not valid/)
 })
 
 test('the limits stop one user, and no other', async (t) => {
@@ -136,12 +141,10 @@ test('the limits stop one user, and no other', async (t) => {
 })
 
 test('the hourly count restarts when its hour ends', async () => {
-  const { methods } = await functionsOf('A limit for each user')
+  const { mutations } = await functionsOf('A limit for each user')
   const state = { notes: {}, rates: { 'login:anna': { count: 10, until: 50 } } }
-  assert.deepEqual(
-    methods.add({ state, caller: 'login:anna', elapsed: 50, reject: assert.fail }, 'note').rate,
-    { count: 1, until: 3_600_050 },
-  )
+  mutations.add({ state, caller: 'login:anna', elapsed: 50, reject: assert.fail }, 'note')
+  assert.deepEqual(state.rates['login:anna'], { count: 1, until: 3_600_050 })
 })
 
 test('paging shows each message once, also beside new posts', async (t) => {
@@ -170,20 +173,28 @@ test('paging shows each message once, also beside new posts', async (t) => {
   await rejected(ben.query('page', ['length']), /whole number/)
 })
 
-test('a page draws another join code if the first is taken', async (t) => {
-  const { anna, ben, cleo } = await start(t, 'A join code')
-  const { createGame } = await load(recipe('A join code', 1))
-  assert.equal(await anna.room('game/AAAAAA').perform('create'), undefined)
-  await cleo.ready()
-  await ben.ready()
-  const draw = t.mock.method(crypto, 'getRandomValues')
-  draw.mock.mockImplementationOnce((bytes) => bytes.fill(0))
-  const code = await createGame(ben)
-  assert.ok(code !== 'AAAAAA' && draw.mock.callCount() >= 2)
+test('players join a game with the code that its host gets', async (t) => {
+  const { ben, cleo } = await start(t, 'A join code')
+  const code = await ben.room('game/new').perform('create')
+  assert.match(code, /^[A-HJ-NP-Z2-9]{6}$/)
   await cleo.room(`game/${code}`).perform('join')
   assert.deepEqual(await ben.room(`game/${code}`).query('players'), [ben.caller, cleo.caller])
-  await rejected(cleo.room('game/BBBBBB').perform('join'), /no game/)
-  await rejected(cleo.room('game/short').perform('create'), /not a valid/)
+  await rejected(cleo.room('game/new').perform('join'), /no game/)
+  await assert.rejects(cleo.room(`game/${code}`).perform('open'), { reason: 'unknown_method' })
+})
+
+test('another join code is drawn if the first is taken', async () => {
+  const { rooms } = await functionsOf('A join code')
+  const opened = []
+  let draws = 0
+  const code = rooms.game.mutations.create({
+    caller: 'login:ben',
+    random: () => (draws++ < 6 ? 0 : 0.999),
+    read: (room) => ({ host: room === 'game/AAAAAA' ? 'login:anna' : null }),
+    also: (room) => opened.push(room),
+  })
+  assert.equal(code, '999999')
+  assert.deepEqual(opened, ['game/999999'])
 })
 
 test('only an operator appoints an administrator', async (t) => {
@@ -201,18 +212,18 @@ test('only an operator appoints an administrator', async (t) => {
   assert.deepEqual(await anna.query('home'), { id: 'login:anna', isAdmin: true, notice: 'hello' })
 })
 
-test('a countdown shows each second, and ends at its deadline', async (t) => {
-  const site = await siteOf(t, recipe('A countdown'))
+test('a countdown takes answers until its deadline, and then ends', async (t) => {
+  const time = Date.parse('2030-01-07T12:00Z')
+  const site = await siteOf(t, recipe('A countdown'), { time })
   const anna = site.room('round/1').as('login:anna')
   await anna.perform('start')
-  for (let seconds = 20; seconds > 0; seconds--) {
-    await site.advance(999)
-    assert.equal(await anna.query('seconds'), seconds)
-    await anna.perform('answer', [1])
-    await site.advance(1)
-  }
-  assert.equal(await anna.query('seconds'), 0)
+  await site.advance(19_999)
+  assert.equal(await anna.query('endsAt'), time + 20_000)
+  await anna.perform('answer', [1])
+  await rejected(anna.perform('start'), /is running/)
+  await site.advance(1)
   await rejected(anna.perform('answer', [2]), /time is up/)
+  assert.deepEqual(await site.room('round/1').state(), { endsAt: null, answers: { 'login:anna': 1 } })
 })
 
 test('each reaction of a burst appears once', async (t) => {

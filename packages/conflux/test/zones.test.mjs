@@ -149,13 +149,14 @@ test("the recipe's day starts at nine, across both changes of the clocks", async
   const firm = site.room('firm/a')
   for (const zone of ['Mars/Olympus', 'local', 7])
     await assert.rejects(firm.as('anna').perform('setZone', [zone]), /no such time zone/)
+  await firm.as('anna').perform('setZone', ['Asia/Tokyo'])
   await firm.as('anna').perform('setZone', ['Europe/Berlin'])
   await assert.rejects(firm.as('ben').perform('setZone', ['UTC']), /only the owner/)
 
   let now = Date.parse('2030-03-29T12:00Z')
   for (const nine of ['2030-03-30T08:00Z', '2030-03-31T07:00Z', '2030-10-26T07:00Z', '2030-10-27T08:00Z']) {
     await site.advance(Date.parse(nine) - 60_000 - now)
-    assert.equal((await firm.state()).next, Date.parse(nine))
+    assert.notEqual(await firm.as('anna').query('workingDay'), nine.slice(0, 10))
     await site.advance(120_000)
     assert.equal(await firm.as('anna').query('workingDay'), nine.slice(0, 10))
     now = Date.parse(nine) + 60_000
