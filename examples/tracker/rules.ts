@@ -7,7 +7,6 @@ export const STATUSES = ['backlog', 'todo', 'doing', 'done'] as const
 export const PRIORITIES = ['low', 'normal', 'high', 'urgent'] as const
 /** Each role has the rights of the roles before it. */
 export const ROLES = ['viewer', 'member', 'admin', 'owner'] as const
-export const SLUG = /^[a-z0-9-]{2,30}$/
 export const KEY = /^[A-Z][A-Z0-9]{1,5}$/
 
 export type Status = (typeof STATUSES)[number]
@@ -18,6 +17,14 @@ export type Attachment = { name: string; bytes: number }
 
 export const hasRights = (role: Role, needed: Role) => ROLES.indexOf(role) >= ROLES.indexOf(needed)
 export const orgRoom = (slug: string) => `org/${slug}` as const
+export const isOrgRoom = (room: string | null) => /^org\/[a-z0-9-]{2,30}$/.test(room ?? '')
 export const projectRoom = (slug: string, key: string) => `project/${slug}/${key}` as const
 export const slugOf = (room: string | null) => room?.split('/')[1] ?? ''
 export const keyOf = (room: string | null) => room?.split('/').slice(2).join('/') ?? ''
+
+/** Returns the media type of an attachment that the page shows as an image, or `undefined` for any other file. */
+export function imageTypeOf(name: string): string | undefined {
+  const extension = /\.(png|jpe?g|gif|webp)$/.exec(name.toLowerCase())?.[1]
+  if (extension === undefined) return undefined
+  return extension === 'jpg' ? 'image/jpeg' : `image/${extension}`
+}

@@ -1,5 +1,5 @@
 // The room org/SLUG has an organisation's members and the names of its projects. Its selects read the issues of all those projects.
-import type { Context, ViewContext } from 'conflux'
+import type { MutationContext, ViewContext } from 'conflux'
 import { checked } from 'conflux/checked'
 import type { Page, Select } from 'conflux/users'
 import * as v from 'valibot'
@@ -7,13 +7,13 @@ import {
   DAY,
   INVITATION_DAYS,
   KEY,
-  SLUG,
   type Member,
   type Priority,
   type Role,
   type Status,
   hasRights,
-  orgRoom,
+  isOrgRoom,
+  projectRoom,
   slugOf,
 } from '../rules.ts'
 
@@ -24,12 +24,8 @@ export type State = {
   invitations: Record<string, Invitation>
 }
 type Invitation = { role: Role; expires: number }
-type Action =
-  | { type: 'MEMBER'; user: string; member: Member | null; orgName?: string; code?: string }
-  | { type: 'INVITED'; code: string; invitation: Invitation }
-  | { type: 'REVOKED'; code: string }
-  | { type: 'PROJECT'; key: string; name: string }
-type Call = Context<State>
+type Call = MutationContext<State>
+type Viewer = ViewContext<State>
 export type Found = {
   key: string
   id: number
@@ -48,82 +44,99 @@ export const text = (max: number) =>
   )
 const Grantable = v.picklist(['viewer', 'member', 'admin'])
 const Key = v.pipe(v.string(), v.regex(KEY, 'A key has 2 to 6 capital letters or digits.'))
-export const memberOf = ({ members }: State, user: string | null) =>
-  user !== null && Object.hasOwn(members, user) ? members[user] : null
 
-/** Rejects the caller unless that user has at least the role `needed` in the organisation. */
-export function requireRole(
-  c: { caller: string | null; reject(message: string): never },
-  org: State,
-  needed: Role,
-): void {
-  const member = memberOf(org, c.caller)
-  if (member === null) c.reject('You are not a member of this organisation.')
-  if (member && !hasRights(member.role, needed)) c.reject(`That needs the role ${needed}.`)
+export function memberOf(org: State, user: string | null): Member | null {
+  if (user === null) return null
+  return Object.hasOwn(org.members, user) ? org.members[user] : null
 }
+
+/** Rejects the call or view unless the user has at least the role `needed` in the organisation. */
+export function requireRole(
+  context: Pick<Viewer, 'reject'>,
+  org: State,
+  user: string | null,
+  needed: Role,
+): Member {
+  const member = memberOf(org, user)
+  if (member === null) context.reject('You are not a member of this organisation.')
+  if (!hasRights(member.role, needed)) context.reject(`That needs the role ${needed}.`)
+  return member
+}
+
+/** Rejects the caller unless that user has at least this role. */
+const enter = (context: Call | Viewer, role: Role) =>
+  requireRole(context, context.state, context.caller, role)
 
 export const initialState: State = { name: '', members: {}, projects: {}, invitations: {} }
 
-export const methods = {
-  create: checked([text(60), text(40)], (c: Call, orgName, name): Action => {
-    if (!c.caller || !SLUG.test(slugOf(c.room)) || c.room !== orgRoom(slugOf(c.room)))
-      return c.reject('An address has 2 to 30 small letters, digits or hyphens.')
-    if (c.state.name) c.reject('That address is taken.')
-    return { type: 'MEMBER', orgName, user: c.caller, member: { name, role: 'owner' } }
+export const mutations = {
+  create: checked([text(60), text(40)], (call: Call, orgName, userName) => {
+    const { state, caller, room } = call
+    if (caller === null) call.reject('Sign in first.')
+    if (!isOrgRoom(room)) call.reject('An address has 2 to 30 small letters, digits or hyphens.')
+    if (state.name !== '') call.reject('That address is taken.')
+    state.name = orgName
+    state.members[caller] = { name: userName, role: 'owner' }
   }),
-  invite: checked([Grantable], (c: Call, role): Action => {
-    requireRole(c, c.state, 'admin')
-    return { type: 'INVITED', code: c.uuid(), invitation: { role, expires: c.time + INVITATION_DAYS * DAY } }
+
+  /** Returns the invitation's code. */
+  invite: checked([Grantable], (call: Call, role) => {
+    enter(call, 'admin')
+    const code = call.uuid()
+    call.state.invitations[code] = { role, expires: call.time + INVITATION_DAYS * DAY }
+    return code
   }),
-  revoke: checked([v.string()], (c: Call, code): Action => {
-    requireRole(c, c.state, 'admin')
-    return { type: 'REVOKED', code }
+
+  revoke: checked([v.string()], (call: Call, code) => {
+    enter(call, 'admin')
+    delete call.state.invitations[code]
   }),
-  join: checked([v.string(), text(40)], (c: Call, code, name): Action | null => {
-    if (!c.caller) return null
-    if (memberOf(c.state, c.caller)) return null
-    if (!Object.hasOwn(c.state.invitations, code)) c.reject('That invitation is not valid.')
-    const { role, expires } = c.state.invitations[code]
-    if (expires <= c.time) c.reject('That invitation has expired.')
-    return { type: 'MEMBER', code, user: c.caller, member: { name, role } }
+
+  join: checked([v.string(), text(40)], (call: Call, code, name) => {
+    const { state, caller } = call
+    if (caller === null) call.reject('Sign in first.')
+    if (memberOf(state, caller) !== null) return
+    if (!Object.hasOwn(state.invitations, code)) call.reject('That invitation is not valid.')
+    const { role, expires } = state.invitations[code]
+    if (expires <= call.time) call.reject('That invitation has expired.')
+    delete state.invitations[code]
+    state.members[caller] = { name, role }
   }),
-  setRole: checked([v.string(), v.nullable(Grantable)], (c: Call, user, role): Action => {
-    requireRole(c, c.state, 'admin')
-    const member = memberOf(c.state, user) ?? c.reject('Choose a member.')
-    if (member.role === 'owner') c.reject('Choose a member other than the owner.')
-    return { type: 'MEMBER', user, member: role && { name: member.name, role } }
+
+  /** The role `null` removes the member. */
+  setRole: checked([v.string(), v.nullable(Grantable)], (call: Call, user, role) => {
+    enter(call, 'admin')
+    const member = memberOf(call.state, user)
+    if (member === null) call.reject('Choose a member.')
+    if (member.role === 'owner') call.reject('Choose a member other than the owner.')
+    if (member.role === role) return
+    // An admin knows the codes of all open invitations, and could come back with one of them.
+    if (member.role === 'admin') call.state.invitations = {}
+    if (role === null) delete call.state.members[user]
+    else member.role = role
   }),
-  addProject: checked([Key, text(60)], (c: Call, key, name): Action => {
-    requireRole(c, c.state, 'admin')
-    if (c.state.projects[key]) c.reject('That key is taken.')
-    return { type: 'PROJECT', key, name }
+
+  addProject: checked([Key, text(60)], (call: Call, key, name) => {
+    enter(call, 'admin')
+    if (Object.hasOwn(call.state.projects, key)) call.reject('That key is taken.')
+    call.state.projects[key] = { name }
   }),
 }
 
-export const internal = {
-  importProject: checked([Key], (c: Call, key): Action =>
-    c.state.name ? { type: 'PROJECT', key, name: key } : c.reject('Create the organisation first.'),
-  ),
+export const internalMutations = {
+  importProject: checked([Key], (call: Call, key) => {
+    if (call.state.name === '') call.reject('Create the organisation first.')
+    call.state.projects[key] = { name: key }
+  }),
 }
 
-function summary(c: ViewContext<State>) {
-  requireRole(c, c.state, 'viewer')
-  const role = memberOf(c.state, c.caller)?.role ?? 'viewer'
-  return { ...c.state, role, invitations: hasRights(role, 'admin') ? c.state.invitations : {} }
-}
-export const views = { summary }
-
-export function reduce(state: State, a: Action) {
-  if (a.type === 'INVITED') state.invitations[a.code] = a.invitation
-  if (a.type === 'REVOKED') delete state.invitations[a.code]
-  if (a.type === 'PROJECT') state.projects[a.key] = { name: a.name }
-  if (a.type !== 'MEMBER') return
-  // An admin knows the codes of all open invitations, and could come back with one of them.
-  if (memberOf(state, a.user)?.role === 'admin' && a.member?.role !== 'admin') state.invitations = {}
-  if (a.orgName) state.name = a.orgName
-  if (a.code) delete state.invitations[a.code]
-  if (a.member) state.members[a.user] = a.member
-  else delete state.members[a.user]
+export const views = {
+  summary(viewer: Viewer) {
+    const { role } = enter(viewer, 'viewer')
+    const { name, members, projects } = viewer.state
+    const invitations = hasRights(role, 'admin') ? viewer.state.invitations : {}
+    return { name, members, projects, invitations, role }
+  },
 }
 
 export const tables = {
@@ -131,21 +144,38 @@ export const tables = {
   members: { from: 'members.$user', columns: { role: 'text' }, indexes: [['user']] },
   projects: { from: 'projects.$key' },
 }
+
 // These selects see all rooms, so their SQL reaches issues only through the projects of the checked organisation.
-function scope(c: ViewContext<State>) {
-  requireRole(c, c.state, 'viewer')
-  return { prefix: `project/${slugOf(c.room)}/` }
-}
+const prefixOf = (viewer: Viewer) => projectRoom(slugOf(viewer.room), '')
+
 const mine: Select<Found, [page: Page<Found>]> = {
   rooms: 'all',
-  params: (c, { limit, after }) => ({ ...scope(c), limit, key: after?.key ?? '', id: after?.id ?? 0 }),
-  sql: `select key, id, title, status, priority, assignee from projects join issues on issues.room = :prefix || key
-        where projects.room = :room and assignee = :caller and status in ('backlog', 'todo', 'doing') and (key, id) > (:key, :id) order by key, id limit :limit`,
+  params(viewer, { limit, after }) {
+    enter(viewer, 'viewer')
+    return { prefix: prefixOf(viewer), limit, key: after?.key ?? '', id: after?.id ?? 0 }
+  },
+  sql: `select key, id, title, status, priority, assignee
+        from projects join issues on issues.room = :prefix || key
+        where projects.room = :room and assignee = :caller and status in ('backlog', 'todo', 'doing')
+          and (key, id) > (:key, :id)
+        order by key, id limit :limit`,
 }
+
 const search: Select<Found, [words: string]> = {
   rooms: 'all',
-  params: checked([text(200)], (c: ViewContext<State>, words) => ({ ...scope(c), words })),
+  params: checked([text(200)], (viewer: Viewer, words) => {
+    enter(viewer, 'viewer')
+    return { prefix: prefixOf(viewer), words }
+  }),
   sql: `select substr(room, length(:prefix) + 1) as key, id, issues.title, status, priority, assignee
-        from issues_text(words_in(:words, (select json_group_array(:prefix || key) from projects where room = :room))) join issues using (room, id) order by rank limit 30`,
+        from issues_text(words_in(:words, (select json_group_array(:prefix || key) from projects where room = :room)))
+        join issues using (room, id)
+        order by rank limit 30`,
 }
+
 export const selects = { mine, search }
+
+// The invitations of version 1 never expired, and a former admin may know them. A new application needs neither `version` nor `migrate`.
+export const version = 2
+export const migrate = (state: State, from: number): State =>
+  from === 1 ? { ...state, invitations: {} } : state

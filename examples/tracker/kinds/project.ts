@@ -1,5 +1,5 @@
 // The room project/SLUG/KEY has a project's issues. It reads its members from org/SLUG.
-import type { Context, Effect, ViewContext } from 'conflux'
+import type { MutationContext, ViewContext } from 'conflux'
 import { checked } from 'conflux/checked'
 import type { Page, Select } from 'conflux/users'
 import * as v from 'valibot'
@@ -39,119 +39,126 @@ export type Issue = v.InferOutput<typeof Fields> & {
 }
 export type Card = Pick<Issue, 'title' | 'priority' | 'assignee' | 'position'> & { id: number }
 export type Filter = v.InferOutput<typeof Filter>
-type State = { lastId: number; issues: Record<number, Issue>; outbox: Record<string, Effect> }
-type Action =
-  | { type: 'ADDED'; issue: Partial<Issue> }
-  | { type: 'EDITED'; id: number; patch: Partial<Issue> }
-  | { type: 'LEFT'; id: number }
-  | { type: 'ERASED'; file: string }
-  | { type: 'COMMENTED'; id: number; comment: Issue['comments'][0] }
-  | { type: 'ATTACHED'; id: number; file: string; about: Attachment }
-  | { type: 'DETACHED'; id: number; file: string }
-type Call = Context<State>
-type Asking = Call | ViewContext<State>
+type State = { lastId: number; issues: Record<number, Issue> }
+/** The arguments of each kind of effect. server.ts has their functions. */
+export type EffectArguments = { erase: { file: string } }
+// The second type is empty, because no timer or effect runs a mutation of a project.
+type Call = MutationContext<State, {}, EffectArguments>
+type Viewer = ViewContext<State>
 
-const orgOf = (c: Asking): Org => c.read(orgRoom(slugOf(c.room)))
+const orgOf = (context: Call | Viewer): Org => context.read(orgRoom(slugOf(context.room)))
+const isListed = (context: Call | Viewer) => Object.hasOwn(orgOf(context).projects, keyOf(context.room))
 
-function requireProject(c: Asking): void {
-  if (!Object.hasOwn(orgOf(c).projects, keyOf(c.room))) c.reject('There is no such project.')
+function requireProject(context: Call | Viewer): void {
+  if (!isListed(context)) context.reject('There is no such project.')
 }
 
 /** Rejects the caller unless that user has at least this role, and the project exists. */
-function enter(c: Asking, role: Role): void {
-  requireRole(c, orgOf(c), role)
-  requireProject(c)
+function enter(context: Call | Viewer, role: Role): void {
+  requireRole(context, orgOf(context), context.caller, role)
+  requireProject(context)
 }
 
-const issueOf = (c: Asking, id: number): Issue =>
-  c.state.issues[id] ?? c.reject('There is no such issue. It may have moved to another project.')
-
-function fileOf(c: Asking, id: number, file: string): Attachment {
-  const { files } = issueOf(c, id)
-  return Object.hasOwn(files, file) ? files[file] : c.reject('There is no such file.')
+function requireIssue(context: Call | Viewer, id: number): Issue {
+  const issue = context.state.issues[id]
+  if (!issue) context.reject('There is no such issue. It may have moved to another project.')
+  return issue
 }
 
-export const initialState: State = { lastId: 0, issues: {}, outbox: {} }
+function requireFile(context: Call | Viewer, issue: Issue, file: string): Attachment {
+  if (!Object.hasOwn(issue.files, file)) context.reject('There is no such file.')
+  return issue.files[file]
+}
 
-export const methods = {
-  add: checked([text(200), Column], (c: Call, title, status): Action => {
-    enter(c, 'member')
-    return { type: 'ADDED', issue: { title, status, created: c.time } }
+/** Puts an issue at the top of its column, and returns its id. */
+function insert(state: State, fields: Pick<Issue, 'title' | 'status' | 'created'> & Partial<Issue>): number {
+  state.lastId += 1
+  const id = state.lastId
+  state.issues[id] = {
+    body: '',
+    priority: 'normal',
+    assignee: null,
+    comments: [],
+    files: {},
+    ...fields,
+    position: -id,
+  }
+  return id
+}
+
+export const initialState: State = { lastId: 0, issues: {} }
+
+export const mutations = {
+  /** Returns the new issue's id. */
+  add: checked([text(200), Column], (call: Call, title, status) => {
+    enter(call, 'member')
+    return insert(call.state, { title, status, created: call.time })
   }),
-  edit: checked([Id, v.partial(Fields)], (c: Call, id, patch): Action => {
-    enter(c, 'member')
-    issueOf(c, id)
-    if (typeof patch.assignee === 'string' && !memberOf(orgOf(c), patch.assignee))
-      c.reject('Assign a member.')
-    return { type: 'EDITED', id, patch }
+
+  edit: checked([Id, v.partial(Fields)], (call: Call, id, changes) => {
+    enter(call, 'member')
+    const issue = requireIssue(call, id)
+    if (typeof changes.assignee === 'string') {
+      const assignee = memberOf(orgOf(call), changes.assignee)
+      if (assignee === null) call.reject('Assign a member.')
+    }
+    Object.assign(issue, changes)
   }),
-  comment: checked([Id, text(5000)], (c: Call, id, words): Action => {
-    enter(c, 'member')
-    issueOf(c, id)
-    return { type: 'COMMENTED', id, comment: { user: c.caller!, text: words, time: c.time } }
+
+  comment: checked([Id, text(5000)], (call: Call, id, words) => {
+    enter(call, 'member')
+    const issue = requireIssue(call, id)
+    issue.comments.push({ user: call.caller!, text: words, time: call.time })
   }),
-  detach: checked([Id, v.string()], (c: Call, id, file): Action => {
-    enter(c, 'member')
-    fileOf(c, id, file)
-    return { type: 'DETACHED', id, file }
+
+  detach: checked([Id, v.string()], (call: Call, id, file) => {
+    enter(call, 'member')
+    const issue = requireIssue(call, id)
+    requireFile(call, issue, file)
+    delete issue.files[file]
+    call.run('erase', { file })
   }),
-  move: checked([Id, text(6)], (c: Call, id, key): Action => {
-    enter(c, 'member')
-    if (key === keyOf(c.room)) c.reject('The issue is in that project already.')
-    c.also(projectRoom(slugOf(c.room), key), 'receive', [issueOf(c, id)])
-    return { type: 'LEFT', id }
+
+  move: checked([Id, text(6)], (call: Call, id, key) => {
+    enter(call, 'member')
+    if (key === keyOf(call.room)) call.reject('The issue is in that project already.')
+    const issue = requireIssue(call, id)
+    call.also(projectRoom(slugOf(call.room), key), 'receive', [issue])
+    delete call.state.issues[id]
   }),
 }
 
-export const internal = {
-  receive(c: Call, issue: Issue): Action {
-    requireProject(c)
-    return { type: 'ADDED', issue }
+export const internalMutations = {
+  receive(call: Call, issue: Issue) {
+    requireProject(call)
+    insert(call.state, issue)
   },
-  import: checked([Row], (c: Call, issue): Action => {
-    if (!Object.hasOwn(orgOf(c).projects, keyOf(c.room)))
-      c.also(orgRoom(slugOf(c.room)), 'importProject', [keyOf(c.room)])
-    return { type: 'ADDED', issue }
+
+  import: checked([Row], (call: Call, row) => {
+    if (!isListed(call)) call.also(orgRoom(slugOf(call.room)), 'importProject', [keyOf(call.room)])
+    insert(call.state, row)
   }),
+
   // Only the server chooses a file's id. A user who could choose it could attach, and then read, a file of another organisation.
-  attach(c: Call, caller: string, id: number, file: string, about: Attachment): Action {
-    enter({ ...c, caller }, 'member')
-    issueOf(c, id)
-    return { type: 'ATTACHED', id, file, about }
+  attach(call: Call, user: string, id: number, file: string, attachment: Attachment) {
+    requireRole(call, orgOf(call), user, 'member')
+    requireProject(call)
+    const issue = requireIssue(call, id)
+    issue.files[file] = attachment
   },
-  erased: (_: Call, file: string): Action => ({ type: 'ERASED', file }),
 }
 
 export const views = {
-  issue: checked([Id], (c: Asking, id) => {
-    enter(c, 'viewer')
-    return issueOf(c, id)
+  issue: checked([Id], (viewer: Viewer, id) => {
+    enter(viewer, 'viewer')
+    return requireIssue(viewer, id)
   }),
-  file: checked([Id, v.string()], (c: Asking, id, file) => {
-    enter(c, 'viewer')
-    return fileOf(c, id, file)
-  }),
-}
 
-export const effects = (state: State) => state.outbox
-export function reduce(state: State, a: Action) {
-  if (a.type === 'ADDED')
-    state.issues[++state.lastId] = {
-      body: '',
-      priority: 'normal',
-      assignee: null,
-      comments: [],
-      files: {},
-      ...a.issue,
-      position: -state.lastId,
-    } as Issue
-  if (a.type === 'EDITED') Object.assign(state.issues[a.id], a.patch)
-  if (a.type === 'LEFT') delete state.issues[a.id]
-  if (a.type === 'COMMENTED') state.issues[a.id].comments.push(a.comment)
-  if (a.type === 'ATTACHED') state.issues[a.id].files[a.file] = a.about
-  if (a.type === 'DETACHED' && delete state.issues[a.id].files[a.file])
-    state.outbox[a.file] = { run: 'erase', args: { file: a.file }, method: 'erased' }
-  if (a.type === 'ERASED') delete state.outbox[a.file]
+  file: checked([Id, v.string()], (viewer: Viewer, id, file) => {
+    enter(viewer, 'viewer')
+    const issue = requireIssue(viewer, id)
+    return requireFile(viewer, issue, file)
+  }),
 }
 
 export const tables = {
@@ -181,6 +188,7 @@ export const tables = {
     indexes: [['file']],
   },
 }
+
 // Each combination of filters has its own statement, so that each can use an index.
 const FILTERS = {
   all: 'true',
@@ -190,28 +198,44 @@ const FILTERS = {
 }
 const statements = (sql: (filter: string) => string) =>
   Object.fromEntries(Object.entries(FILTERS).map(([name, filter]) => [name, sql(filter)]))
-const filtered = checked([Filter], (c: Asking, f) => {
-  enter(c, 'viewer')
-  return {
-    ...f,
-    statement: f.assignee ? (f.priority ? 'both' : 'assignee') : f.priority ? 'priority' : 'all',
-  }
+
+function statementOf({ assignee, priority }: Filter): keyof typeof FILTERS {
+  if (assignee) return priority ? 'both' : 'assignee'
+  return priority ? 'priority' : 'all'
+}
+
+const filterParams = checked([Filter], (viewer: Viewer, filter) => {
+  enter(viewer, 'viewer')
+  return { ...filter, statement: statementOf(filter) }
 })
+
 const column: Select<Card, [status: Status, filter: Filter, page: Page<Card>]> = {
-  sql: statements(
-    (filter) =>
-      `select id, title, priority, assignee, position from issues where status = :status and ${filter} and (position, id) > (:position, :id) order by position, id limit :limit`,
-  ),
-  params: (c, status, filter, { limit, after }) => ({
-    ...filtered(c, filter),
+  params: (viewer, status, filter, { limit, after }) => ({
+    ...filterParams(viewer, filter),
     status,
     limit,
     position: after?.position ?? -Number.MAX_VALUE,
     id: after?.id ?? 0,
   }),
+  sql: statements(
+    (filter) => `select id, title, priority, assignee, position from issues
+                 where status = :status and ${filter} and (position, id) > (:position, :id)
+                 order by position, id limit :limit`,
+  ),
 }
+
 const totals: Select<{ status: Status; total: number }, [filter: Filter]> = {
+  params: filterParams,
   sql: statements((filter) => `select status, count(*) as total from issues where ${filter} group by status`),
-  params: filtered,
 }
+
 export const selects = { column, totals }
+
+// Version 1 listed the files to erase in `outbox`. A new application needs neither `version` nor `migrate`.
+export const version = 2
+
+export function migrate({ outbox = {}, ...state }: State & { outbox?: object }): State {
+  // A migration cannot start effects, so these files would stay for ever. The error cancels the upgrade.
+  if (Object.keys(outbox).length > 0) throw new Error('Files are still being erased. Upgrade again later.')
+  return state
+}

@@ -39,7 +39,12 @@ const nodes = spawn(
   ],
   {
     stdio: 'inherit',
-    env: { SITES: origins, BETTER_AUTH_SECRET: 'for development only: 5d0c7a91e3b84f26a1', ...process.env },
+    env: {
+      SITES: origins,
+      BETTER_AUTH_SECRET: 'for development only: 5d0c7a91e3b84f26a1',
+      LINK_SECRET: 'for development only: 9b2e64f0c1a7d5836e',
+      ...process.env,
+    },
   },
 )
 

@@ -13,6 +13,7 @@ import {
   Pending,
   PriorityTag,
   STATUS_NAMES,
+  go,
   report,
 } from './parts.tsx'
 
@@ -105,6 +106,11 @@ function Column({
   const cards = usePages('column', [status, filter], { room, size: 25 })
   const canEdit = hasRights(org.role, 'member')
   const target = drag?.target?.status === status ? drag.target : null
+  async function add(title: string) {
+    const id = await client.room(room).perform('add', [title, status])
+    // A filter may hide the new card, so the issue opens instead.
+    if (filter.assignee || filter.priority) go(`${org.slug}/${project}/${id}`)
+  }
   return (
     <section className={target ? 'column target' : 'column'} data-status={status}>
       <h2>
@@ -112,7 +118,7 @@ function Column({
         {STATUS_NAMES[status]} <small>{total?.toLocaleString()}</small>
       </h2>
       {canEdit && (
-        <Form onSend={({ title }) => client.room(room).perform('add', [title, status])}>
+        <Form onSend={({ title }) => add(title)}>
           <input
             name="title"
             required

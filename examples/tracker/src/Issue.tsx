@@ -1,48 +1,12 @@
 import { useView } from 'conflux/users/react'
 import { useState } from 'react'
 import type { Issue } from '../kinds/project.ts'
-import {
-  FILE_BYTES_MAX,
-  PRIORITIES,
-  STATUSES,
-  type Priority,
-  type Status,
-  hasRights,
-  projectRoom,
-} from '../rules.ts'
+import { PRIORITIES, STATUSES, type Priority, type Status, hasRights, projectRoom } from '../rules.ts'
+import { Attachments } from './Attachments.tsx'
 import { client } from './client.ts'
-import {
-  Avatar,
-  Form,
-  MemberOptions,
-  type Org,
-  Pending,
-  STATUS_NAMES,
-  go,
-  nameOf,
-  report,
-  sizeOf,
-} from './parts.tsx'
+import { Avatar, Form, MemberOptions, type Org, Pending, STATUS_NAMES, go, nameOf, report } from './parts.tsx'
 
 type Props = { org: Org; project: string; id: number }
-
-async function request(path: string, init?: RequestInit) {
-  const response = await client.fetch(path, init)
-  if (!response.ok) throw new Error(await response.text())
-  return response
-}
-
-async function upload(path: string, file: File) {
-  if (file.size > FILE_BYTES_MAX) throw new Error(`A file may have up to ${sizeOf(FILE_BYTES_MAX)}.`)
-  await request(`${path}?name=${encodeURIComponent(file.name)}`, { method: 'POST', body: file })
-}
-
-/** A plain link would not send the user's token. */
-async function download(path: string, name: string) {
-  const href = URL.createObjectURL(await (await request(path)).blob())
-  Object.assign(document.createElement('a'), { href, download: name }).click()
-  setTimeout(() => URL.revokeObjectURL(href), 60_000)
-}
 
 /** Shows the live text, except while the user types. It saves the text when it loses the focus. */
 function Text({
@@ -76,7 +40,6 @@ function Text({
 
 function Details({ org, project, id, issue }: Props & { issue: Issue }) {
   const room = client.room(projectRoom(org.slug, project))
-  const files = `/api/files/${org.slug}/${project}/${id}`
   const disabled = !hasRights(org.role, 'member')
   const edit = (patch: Partial<Issue>) =>
     room
@@ -152,34 +115,7 @@ function Details({ org, project, id, issue }: Props & { issue: Issue }) {
         placeholder="Describe the issue"
         save={(body) => edit({ body })}
       />
-      <h2>Attachments</h2>
-      {Object.entries(issue.files).map(([file, { name, bytes }]) => (
-        <div className="line" key={file}>
-          <button className="link" onClick={() => download(`${files}/${file}`, name).catch(report)}>
-            {name}
-          </button>
-          <small className="grow">{sizeOf(bytes)}</small>
-          {!disabled && (
-            <button className="quiet" onClick={() => room.perform('detach', [id, file]).catch(report)}>
-              Remove
-            </button>
-          )}
-        </div>
-      ))}
-      {!disabled && (
-        <input
-          type="file"
-          aria-label="Attach a file"
-          onChange={({ target }) =>
-            target.files?.[0] &&
-            upload(files, target.files[0])
-              .catch(report)
-              .finally(() => {
-                target.value = ''
-              })
-          }
-        />
-      )}
+      <Attachments slug={org.slug} project={project} id={id} files={issue.files} canEdit={!disabled} />
       <h2>Comments</h2>
       {issue.comments.map(({ user, text, time }) => (
         <div className="comment" key={`${time} ${user} ${text}`}>

@@ -1,13 +1,18 @@
+import { useState } from 'react'
 import { INVITATION_DAYS, ROLES, type Role, hasRights, orgRoom } from '../rules.ts'
 import { client } from './client.ts'
 import { Avatar, Form, type Org, go, report } from './parts.tsx'
 
 type Grantable = Exclude<Role, 'owner'>
 const roleOptions = ROLES.filter((role) => role !== 'owner').map((role) => <option key={role}>{role}</option>)
+const focus = (input: HTMLInputElement | null) => input?.focus()
 
 export function Settings({ org }: { org: Org }) {
   const room = client.room(orgRoom(org.slug))
   const isAdmin = hasRights(org.role, 'admin')
+  // The link of the newest invitation gets the focus, so that it is ready to be copied.
+  const [newCode, setNewCode] = useState<string | null>(null)
+  const invite = (role: Grantable) => room.perform('invite', [role]).then(setNewCode)
   const setRole = (user: string, role: Grantable | null) =>
     room.perform('setRole', [user, role]).catch(report)
   const addProject = (key: string, name: string) =>
@@ -51,13 +56,14 @@ export function Settings({ org }: { org: Org }) {
         ))}
       </section>
       {isAdmin && (
-        <Form className="panel" onSend={({ role }) => room.perform('invite', [role as Grantable])}>
+        <Form className="panel" onSend={({ role }) => invite(role as Grantable)}>
           <h2>Invitations</h2>
           {Object.entries(org.invitations).map(([code, { role, expires }]) => (
             <div className="line" key={code}>
               <input
                 className="grow"
                 readOnly
+                ref={code === newCode ? focus : undefined}
                 aria-label="Link of the invitation"
                 value={new URL(`#/${org.slug}/join/${code}`, location.href).href}
                 onFocus={({ target }) => target.select()}

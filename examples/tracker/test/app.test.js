@@ -19,10 +19,7 @@ test('an organisation tracks its issues', async (t) => {
   t.after(site.close)
   const [anna, adam, ben, vera, eve] = ['anna', 'adam', 'ben', 'vera', 'eve'].map((name) => site.as(name))
   const column = (filter, page = PAGE) => vera.room(WEB).query('column', ['todo', filter, page])
-  async function invite(role) {
-    await anna.room(ORG).perform('invite', [role])
-    return Object.keys((await anna.room(ORG).query('summary')).invitations).at(-1)
-  }
+  const invite = (role) => anna.room(ORG).perform('invite', [role])
 
   await anna.room(ORG).perform('create', ['Acme', 'Anna'])
   for (const [user, role] of [
@@ -37,12 +34,12 @@ test('an organisation tracks its issues', async (t) => {
   await eve.room('org/other').perform('create', ['Other', 'Eve'])
   await eve.room('org/other').perform('addProject', ['WEB', 'Web'])
   await eve.room('project/other/WEB').perform('add', ['Secret login', 'todo'])
-  for (const [room, title] of [
-    [WEB, 'Redesign the footer, which hides the link to the login page'],
-    [WEB, 'Dark mode'],
-    [APP, 'Login fails'],
+  for (const [room, id, title] of [
+    [WEB, 1, 'Redesign the footer, which hides the link to the login page'],
+    [WEB, 2, 'Dark mode'],
+    [APP, 1, 'Login fails'],
   ]) {
-    await ben.room(room).perform('add', [title, 'todo'])
+    assert.equal(await ben.room(room).perform('add', [title, 'todo']), id)
   }
   for (const room of [WEB, APP])
     await anna.room(room).perform('edit', [1, { assignee: 'ben', priority: 'high' }])
@@ -70,10 +67,12 @@ test('an organisation tracks its issues', async (t) => {
 
     await join(await invite('admin'))
     const known = await invite('admin')
+    assert.deepEqual(Object.keys((await anna.room(ORG).query('summary')).invitations), [known])
     await anna.room(ORG).perform('setRole', ['adam', null])
     await assert.rejects(join(known), /not valid/)
 
     const old = await invite('admin')
+    assert.deepEqual(Object.keys((await anna.room(ORG).query('summary')).invitations), [old])
     await site.advance(INVITATION_DAYS * DAY)
     await assert.rejects(join(old), /expired/)
   })

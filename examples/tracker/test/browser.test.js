@@ -13,6 +13,7 @@ import { createCluster } from './cluster.js'
 const WIDE = { width: 1280, height: 760 }
 const NARROW = { width: 390, height: 760 }
 const TITLE = 'Login fails for zebras'
+const IMAGE = fileURLToPath(new URL('../screenshot.png', import.meta.url))
 
 const textOf = (page, selector = 'body') =>
   page.evaluate((one) => document.querySelector(one)?.textContent ?? '', selector).catch(() => '')
@@ -97,7 +98,7 @@ test('a team works while nodes fail', async (t) => {
     await picture(anna, 'home')
     await submit(anna, { orgName: 'Acme', slug: 'acme' }, 'Create')
     await click(anna, 'Invite')
-    const link = await (await anna.waitForSelector('input[readonly]')).evaluate((input) => input.value)
+    const link = await (await anna.waitForSelector('input[readonly]:focus')).evaluate((input) => input.value)
     await picture(anna, 'settings')
     await go(ben, new URL(link).hash)
     await submit(
@@ -165,6 +166,8 @@ test('a team works while nodes fail', async (t) => {
     await until('the end of the upload', () => anna.$eval('[type=file]', (input) => input.value === ''))
     await click(ben, 'trace.txt')
     await until('the download', () => existsSync(saved) && readFileSync(saved, 'utf8') === 'stripes')
+    await (await anna.waitForSelector('[type=file]')).uploadFile(IMAGE)
+    await until('the image', () => ben.evaluate(() => document.querySelector('.preview')?.naturalWidth > 0))
     await ben.select(
       '[name=assignee]',
       await ben.$eval('[name=assignee] ::-p-text(Ben)', (option) => option.value),
@@ -212,6 +215,14 @@ test('a team works while nodes fail', async (t) => {
     await shows(anna, 'Issues87', '.figures')
     await shows(anna, 'acme/WEB')
     await picture(anna, 'statistics')
+  })
+
+  await t.test('a new issue opens if a filter hides it', async () => {
+    await go(anna, '/acme/WEB')
+    await (await anna.waitForSelector('[aria-label="Filter by priority"]')).select('urgent')
+    await fill(anna, `${column('todo')} input`, 'Feed the zebras')
+    await anna.keyboard.press('Enter')
+    await shows(anna, 'Feed the zebras', 'dialog')
   })
 
   assert.deepEqual(errors, [])

@@ -8,8 +8,12 @@ import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { freePort, launch, until } from 'conflux/testing'
 
-const CONFLUX = fileURLToPath(new URL('bin/conflux.js', import.meta.resolve('conflux/package.json')))
-const ROOT = path.join(import.meta.dirname, '..')
+export const CONFLUX = fileURLToPath(new URL('bin/conflux.js', import.meta.resolve('conflux/package.json')))
+export const ROOT = path.join(import.meta.dirname, '..')
+export const SECRETS = {
+  BETTER_AUTH_SECRET: 'only for tests: 5d0c7a91e3b84f26a1c3',
+  LINK_SECRET: 'only for tests: 9b2e64f0c1a7d5836e40',
+}
 
 export async function createCluster() {
   const directory = mkdtempSync(path.join(tmpdir(), 'tracker-'))
@@ -47,11 +51,7 @@ export async function createCluster() {
         '--election-timeout-max',
         '2s',
       ]
-      const env = {
-        FILES_DIRECTORY: path.join(directory, 'files'),
-        SITES: site,
-        BETTER_AUTH_SECRET: 'only for tests: 5d0c7a91e3b84f26a1c3',
-      }
+      const env = { ...SECRETS, FILES_DIRECTORY: path.join(directory, 'files'), SITES: site }
       // The group includes the server's process, which a crash of the machine would end, too.
       program = launch(args, { cwd: ROOT, env, group: true })
       await program.ready(`${site}/readyz`)
