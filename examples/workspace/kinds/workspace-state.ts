@@ -1,4 +1,4 @@
-// The state of a workspace, and its reducer.
+// The state of a workspace, its reducer, and the changes that the reducer and the mutations are made of.
 
 import type { Context, Effect } from 'conflux'
 import { DAY, PUBLIC_CHANNEL } from '../rules.ts'
@@ -66,21 +66,11 @@ export type Action =
       workspace?: { id: string; slug: string; name: string }
     }
   | { type: 'LEFT'; user: string }
-  | { type: 'INVITED'; invitation: Invitation }
-  | { type: 'REVOKED'; code: string }
   | { type: 'ROLE_SET'; user: string; role: Role }
-  | { type: 'PUBLISHED'; isPublic: boolean }
-  | { type: 'CHANNEL_ADDED'; channel: string }
-  | { type: 'POSTED'; user: string; channel: string; text: string; image: string | null; asksBot: boolean }
-  | { type: 'READ'; user: string; channel: string; count: number }
-  | { type: 'UPLOADED'; id: string; file: File }
-  | { type: 'UPLOAD_EXPIRED'; id: string }
-  | { type: 'REPLIED'; effect: string; text: string }
   | { type: 'PAID'; payment: string }
   | { type: 'DIGESTED' }
   | { type: 'ERASING'; user: string }
   | { type: 'ERASED_SOME' }
-  | { type: 'MOVED'; arrived: string[]; left: string[] }
   | { type: 'SENT'; effect: string }
 
 type World = Pick<Context<State>, 'time' | 'elapsed' | 'index' | 'uuid'>
@@ -120,7 +110,7 @@ export function unreadOf({ channels }: Readonly<State>, { read }: Member) {
   }))
 }
 
-function append(state: State, user: string, message: Omit<Message, 'id'>): number {
+export function append(state: State, user: string, message: Omit<Message, 'id'>): number {
   const id = state.messages.push({ id: state.messages.length, ...message }) - 1
   state.channels[message.channel].push(id)
   state.posts[user] ??= []
@@ -128,7 +118,7 @@ function append(state: State, user: string, message: Omit<Message, 'id'>): numbe
   return id
 }
 
-function removeFile(state: State, id: string, { uuid }: World) {
+export function removeFile(state: State, id: string, { uuid }: World) {
   state.fileBytes -= state.files[id].bytes
   delete state.files[id]
   state.uploads = state.uploads.filter((upload) => upload.id !== id)
@@ -157,29 +147,26 @@ function removeMember(state: State, user: string) {
     (others.find(({ role }) => role === 'admin') ?? others[0]).role = 'owner'
 }
 
-function post(
+/** Adds the bot's empty reply to a channel, and opens the effect that writes its text. */
+export function askBot(
   state: State,
-  { user, channel, text, image, asksBot }: Action & { type: 'POSTED' },
+  user: string,
+  channel: string,
+  question: string,
   { time, elapsed, uuid }: World,
 ) {
-  const member = state.members[user]
-  append(state, user, { channel, time, kind: 'user', name: member.name, text, image })
-  if (image) state.uploads = state.uploads.filter(({ id }) => id !== image)
-  if (asksBot) {
-    const day = Math.floor(time / DAY)
-    state.questions = { day, count: state.questions.day === day ? state.questions.count + 1 : 1 }
-    const id = append(state, user, { channel, time, kind: 'pending', name: 'bot', text: '', image: null })
-    state.outbox[uuid()] = {
-      run: 'reply',
-      args: { id, question: text },
-      method: 'replied',
-      until: elapsed + 300_000,
-      user,
-    }
+  const id = append(state, user, { channel, time, kind: 'pending', name: 'bot', text: '', image: null })
+  state.outbox[uuid()] = {
+    run: 'reply',
+    args: { id, question },
+    method: 'replied',
+    until: elapsed + 300_000,
+    user,
   }
-  member.read[channel] = state.channels[channel].length
-  state.digestAt ??= (Math.floor((time - DIGEST_TIME) / DAY) + 1) * DAY + DIGEST_TIME
 }
+
+export const nextDigestTime = (time: number) =>
+  (Math.floor((time - DIGEST_TIME) / DAY) + 1) * DAY + DIGEST_TIME
 
 /** A digest has only counts, so no mailbox keeps the text of a deleted account. */
 function sendDigests(state: State, { elapsed, uuid }: World) {
@@ -231,38 +218,8 @@ export function reduce(state: State, action: Action, world: World): void {
     case 'LEFT':
       removeMember(state, action.user)
       return dropUploads(state, action.user, world)
-    case 'INVITED':
-      state.invitations = [...state.invitations.slice(-49), action.invitation]
-      return
-    case 'REVOKED':
-      state.invitations = state.invitations.filter(({ code }) => code !== action.code)
-      return
     case 'ROLE_SET':
       return setRole(state, action.user, action.role)
-    case 'PUBLISHED':
-      state.isPublic = action.isPublic
-      return
-    case 'CHANNEL_ADDED':
-      state.channels[action.channel] = []
-      return
-    case 'POSTED':
-      return post(state, action, world)
-    case 'READ':
-      state.members[action.user].read[action.channel] = action.count
-      return
-    case 'UPLOADED':
-      state.files[action.id] = action.file
-      state.fileBytes += action.file.bytes
-      state.uploads.push({ id: action.id, until: world.time + DAY })
-      return
-    case 'UPLOAD_EXPIRED':
-      return removeFile(state, action.id, world)
-    case 'REPLIED': {
-      const message = state.messages[(state.outbox[action.effect].args as { id: number }).id]
-      if (message.kind === 'pending') Object.assign(message, { kind: 'bot', text: action.text })
-      delete state.outbox[action.effect]
-      return
-    }
     case 'PAID':
       state.payments.push(action.payment)
       state.proUntil = Math.max(state.proUntil, world.time) + 30 * DAY
@@ -273,9 +230,6 @@ export function reduce(state: State, action: Action, world: World): void {
       return beginErasure(state, action.user, world)
     case 'ERASED_SOME':
       return eraseSome(state, world)
-    case 'MOVED':
-      state.here = [...state.here.filter((user) => !action.left.includes(user)), ...action.arrived]
-      return
     case 'SENT':
       delete state.outbox[action.effect]
   }

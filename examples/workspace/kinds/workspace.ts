@@ -1,6 +1,6 @@
 // The room `workspace/SLUG`: who may do and see what.
 
-import type { Context, EffectOutcome, ViewContext } from 'conflux'
+import type { Context, EffectOutcome, MutationContext, ViewContext } from 'conflux'
 import { checked } from 'conflux/checked'
 import * as v from 'valibot'
 import {
@@ -25,16 +25,24 @@ import {
   RANKS,
   type Role,
   type State,
+  append,
+  askBot,
+  nextDigestTime,
+  removeFile,
   unreadOf,
 } from './workspace-state.ts'
 
 export { initialState, reduce } from './workspace-state.ts'
 
 type Call = Context<State>
+/** The context of a mutation, whose `state` is a draft. */
+type Change = MutationContext<State>
 type Viewer = ViewContext<State>
 
 const MEMBERS_MAX = 200
 const CHANNELS_MAX = 50
+const INVITATIONS_MAX = 50
+const UNSENT_IMAGES_MAX = 20
 const FILE_BYTES_MAX = { free: 500_000_000, pro: 50_000_000_000 }
 /** One query searches this many messages. The page continues from `next`. */
 const SEARCHED_AT_ONCE = 2000
@@ -95,20 +103,122 @@ function joining(
   return { type: 'JOINED', user: caller, name: claims.name, email: claims.email, role }
 }
 
+/** Returns the ids of the images that a user has uploaded, and not yet sent. */
+const unsentImages = ({ uploads, files }: State, user: string) =>
+  uploads.map(({ id }) => id).filter((id) => files[id].user === user)
+
+/** The bot's replies count for the user who asked. */
+function limitPosts({ state, time, reject }: Change, user: string) {
+  const earlier = state.posts[user]?.at(-POSTS_A_MINUTE)
+  if (earlier === undefined) return
+  if (state.messages[earlier].time > time - 60_000)
+    reject(`You can post ${POSTS_A_MINUTE} messages a minute. Wait a moment.`)
+}
+
+/** Counts a question to the bot, and rejects one that exceeds the plan's limit. */
+function countQuestion(call: Change, user: string) {
+  const { state, time } = call
+  const plan = planOf(call)
+  const limit = QUESTIONS_A_DAY[plan]
+  const day = Math.floor(time / DAY)
+  const count = state.questions.day === day ? state.questions.count + 1 : 1
+  if (count > limit) call.reject(`On this plan, the bot answers ${limit} questions a day.`)
+  if (plan === 'free') call.also(accountRoom(user), 'ask')
+  state.questions = { day, count }
+}
+
+export const mutations = {
+  /** Returns the invitation's code. */
+  invite: checked([v.picklist(['member', 'admin'])], (call: Change, role) => {
+    allow(call, role === 'member' ? 'admin' : 'owner')
+    const { invitations } = call.state
+    const code = call.uuid()
+    invitations.push({ code, role, until: call.time + 7 * DAY })
+    if (invitations.length > INVITATIONS_MAX) invitations.shift()
+    return code
+  }),
+  revoke: checked([v.string()], (call: Change, code) => {
+    allow(call, 'admin')
+    call.state.invitations = call.state.invitations.filter((open) => open.code !== code)
+  }),
+  setPublic: checked([v.boolean()], (call: Change, isPublic) => {
+    allow(call, 'owner')
+    call.state.isPublic = isPublic
+  }),
+  addChannel: checked([Slug], (call: Change, slug) => {
+    allow(call, 'admin')
+    const { channels } = call.state
+    if (`#${slug}` in channels) call.reject('That channel exists.')
+    if (Object.keys(channels).length >= CHANNELS_MAX)
+      call.reject(`A workspace has up to ${CHANNELS_MAX} channels.`)
+    channels[`#${slug}`] = []
+  }),
+  post: checked([v.string(), Text, v.nullish(v.string(), null)], (call: Change, channel, text, image) => {
+    const { state, time } = call
+    const { user, name } = allow(call, channel === PUBLIC_CHANNEL ? 'admin' : 'member')
+    checkedChannel(call, channel)
+    if (!text && !image) call.reject('Write a message first.')
+    if (image !== null) {
+      if (!unsentImages(state, user).includes(image)) call.reject('Upload the image again.')
+      state.uploads = state.uploads.filter(({ id }) => id !== image)
+    }
+    limitPosts(call, user)
+
+    append(state, user, { channel, time, kind: 'user', name, text, image })
+    if (/(^|\s)@bot\b/i.test(text)) {
+      countQuestion(call, user)
+      askBot(state, user, channel, text, call)
+    }
+    state.members[user].read[channel] = state.channels[channel].length
+    state.digestAt ??= nextDigestTime(time)
+  }),
+  markRead: checked([v.string(), Count], (call: Change, channel, count) => {
+    const { user } = allow(call)
+    if (count > checkedChannel(call, channel).length) return
+    const { read } = call.state.members[user]
+    if (count > (read[channel] ?? 0)) read[channel] = count
+  }),
+}
+
+export const internalMutations = {
+  /** The server records a file before it stores the bytes, so that every stored file can be erased. */
+  upload(call: Change, id: string, file: File) {
+    const { state, time, reject } = call
+    allow({ state, reject, caller: file.user })
+    if (unsentImages(state, file.user).length >= UNSENT_IMAGES_MAX)
+      reject(`You have ${UNSENT_IMAGES_MAX} unsent images. Try again tomorrow.`)
+    if (state.fileBytes + file.bytes > FILE_BYTES_MAX[planOf(call)])
+      reject('The storage of this plan is full.')
+    state.files[id] = file
+    state.fileBytes += file.bytes
+    state.uploads.push({ id, until: time + DAY })
+  },
+  expireUpload(call: Change, id: string) {
+    if (call.state.uploads.some((upload) => upload.id === id)) removeFile(call.state, id, call)
+  },
+  replied({ state }: Change, effect: string, { result }: EffectOutcome<string>) {
+    const { id } = state.outbox[effect].args as { id: number }
+    delete state.outbox[effect]
+    const message = state.messages[id]
+    if (message.kind !== 'pending') return
+    const text = printable(result ?? '').slice(0, TEXT_MAX)
+    message.kind = 'bot'
+    message.text = text.toWellFormed() || 'I could not answer that. Please ask again.'
+  },
+  presence({ state }: Change, arrived: string[], left: string[]) {
+    state.here = state.here.filter((user) => !left.includes(user))
+    state.here.push(...arrived)
+  },
+}
+
+// The remaining calls are methods, whose actions the reducer applies. The log should say who has joined, left, got a role or paid, and a
+// mutation would log only the changed fields. An erasure or a digest changes hundreds of items, which a mutation would log one by one.
 export const methods = {
   create: checked([Name], (call: Call, name): Action => {
     const slug = call.room!.slice(workspaceRoom('').length)
     if (!isSlug(slug)) return call.reject(WRONG_NAME)
     if (call.state.slug) return call.reject('A workspace with that name exists.')
     return { ...joining(call, slug, 'owner'), workspace: { id: call.uuid(), slug, name } }
-  }),
-  invite: checked([v.picklist(['member', 'admin'])], (call: Call, role): Action => {
-    allow(call, role === 'member' ? 'admin' : 'owner')
-    return { type: 'INVITED', invitation: { code: call.uuid(), role, until: call.time + 7 * DAY } }
-  }),
-  revoke: checked([v.string()], (call: Call, code): Action | null => {
-    allow(call, 'admin')
-    return call.state.invitations.some((open) => open.code === code) ? { type: 'REVOKED', code } : null
   }),
   join: checked([v.string()], (call: Call, code): Action | null => {
     const { state, caller, time, reject } = call
@@ -135,56 +245,9 @@ export const methods = {
     call.also(accountRoom(user), 'setMember', [call.state.slug, false])
     return { type: 'LEFT', user }
   }),
-  setPublic: checked([v.boolean()], (call: Call, isPublic): Action => {
-    allow(call, 'owner')
-    return { type: 'PUBLISHED', isPublic }
-  }),
-  addChannel: checked([Slug], (call: Call, slug): Action => {
-    allow(call, 'admin')
-    if (`#${slug}` in call.state.channels) return call.reject('That channel exists.')
-    return Object.keys(call.state.channels).length < CHANNELS_MAX
-      ? { type: 'CHANNEL_ADDED', channel: `#${slug}` }
-      : call.reject(`A workspace has up to ${CHANNELS_MAX} channels.`)
-  }),
-  post: checked(
-    [v.string(), Text, v.nullish(v.string(), null)],
-    (call: Call, channel, text, image): Action => {
-      const { state, time, reject } = call
-      const { user } = allow(call, channel === PUBLIC_CHANNEL ? 'admin' : 'member')
-      checkedChannel(call, channel)
-      if (!text && !image) return reject('Write a message first.')
-      if (image !== null && !state.uploads.some(({ id }) => id === image && state.files[id].user === user))
-        return reject('Upload the image again.')
-      // The bot's replies count for the user who asked.
-      const earlier = state.posts[user]?.at(-POSTS_A_MINUTE)
-      if (earlier !== undefined && state.messages[earlier].time > time - 60_000)
-        return reject(`You can post ${POSTS_A_MINUTE} messages a minute. Wait a moment.`)
-      const asksBot = /(^|\s)@bot\b/i.test(text)
-      const limit = QUESTIONS_A_DAY[planOf(call)]
-      if (asksBot && state.questions.day === Math.floor(time / DAY) && state.questions.count >= limit)
-        return reject(`On this plan, the bot answers ${limit} questions a day.`)
-      if (asksBot && planOf(call) === 'free') call.also(accountRoom(user), 'ask')
-      return { type: 'POSTED', user, channel, text, image, asksBot }
-    },
-  ),
-  markRead: checked([v.string(), Count], (call: Call, channel, count): Action | null => {
-    const { user, read } = allow(call)
-    return count <= checkedChannel(call, channel).length && count > (read[channel] ?? 0)
-      ? { type: 'READ', user, channel, count }
-      : null
-  }),
 }
 
 export const internal = {
-  /** The server records a file before it stores the bytes, so that every stored file can be erased. */
-  upload(call: Call, id: string, file: File): Action {
-    allow({ state: call.state, reject: call.reject, caller: file.user })
-    if (call.state.uploads.filter((upload) => call.state.files[upload.id].user === file.user).length >= 20)
-      return call.reject('You have 20 unsent images. Try again tomorrow.')
-    return call.state.fileBytes + file.bytes <= FILE_BYTES_MAX[planOf(call)]
-      ? { type: 'UPLOADED', id, file }
-      : call.reject('The storage of this plan is full.')
-  },
   /** Stripe repeats an event for days, which is longer than the cluster remembers a request id. */
   paid({ state, reject }: Call, payment: string, workspace: string): Action | null {
     // A stranger may have taken the slug since the payment began.
@@ -192,14 +255,6 @@ export const internal = {
       return reject('The workspace is closed.')
     return state.payments.includes(payment) ? null : { type: 'PAID', payment }
   },
-  replied: (_: Call, effect: string, { result }: EffectOutcome<string>): Action => ({
-    type: 'REPLIED',
-    effect,
-    text:
-      printable(result ?? '')
-        .slice(0, TEXT_MAX)
-        .toWellFormed() || 'I could not answer that. Please ask again.',
-  }),
   /** Version 0.1.11 of this application changed accounts by effects. One that is open during the upgrade fails, and ends here. */
   listed({ state, read, also }: Call, effect: string): Action {
     const user = state.outbox[effect].user!
@@ -210,10 +265,7 @@ export const internal = {
   sent: (_: Call, effect: string): Action => ({ type: 'SENT', effect }),
   erase: (_: Call, user: string): Action => ({ type: 'ERASING', user }),
   eraseSome: (): Action => ({ type: 'ERASED_SOME' }),
-  expireUpload: ({ state }: Call, id: string): Action | null =>
-    state.uploads.some((upload) => upload.id === id) ? { type: 'UPLOAD_EXPIRED', id } : null,
   digest: (): Action => ({ type: 'DIGESTED' }),
-  presence: (_: Call, arrived: string[], left: string[]): Action => ({ type: 'MOVED', arrived, left }),
 }
 
 export const views = {

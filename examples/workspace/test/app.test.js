@@ -42,8 +42,11 @@ async function acme(t, options) {
   const [anna, ben, eve] = ['anna', 'ben', 'eve'].map((name) =>
     room.as(callerOf(name), { name, email: `${name}@example.com` }),
   )
-  const invite = (role) =>
-    anna.perform('invite', [role]).then(async () => (await anna.query('settings')).invitations.at(-1).code)
+  async function invite(role) {
+    const code = await anna.perform('invite', [role])
+    assert.equal((await anna.query('settings')).invitations.at(-1).code, code)
+    return code
+  }
   await anna.perform('create', ['Acme'])
   await ben.perform('join', [await invite('member')])
   return {
@@ -100,7 +103,8 @@ test('a stranger sees nothing and can do nothing', async (t) => {
   const refused = { code: 'rejected', message: /not a member|no public page|exists|expired/ }
   for (const view of Object.keys(app.rooms.workspace.views))
     await assert.rejects(eve.query(view, args[view]), refused, view)
-  for (const method of Object.keys(app.rooms.workspace.methods))
+  const { mutations, methods } = app.rooms.workspace
+  for (const method of Object.keys({ ...mutations, ...methods }))
     await assert.rejects(eve.perform(method, args[method]), refused, method)
   await assert.rejects(eve.signal('typing', ['#general']), { code: 'rejected' })
   await assert.rejects(anna.signal('reply'), { code: 'rejected' })
