@@ -15,7 +15,7 @@ cards.subscribe(() => {
   table.replaceChildren(...items)
 })
 
-// Each button names a method, and those for voting also have a card.
+// Each button names a mutation, and those for voting also have a card.
 for (const button of document.querySelectorAll('button')) {
   button.onclick = async () => {
     problem.textContent = ''

@@ -210,6 +210,7 @@ async function browserSteps(t, terminals, url) {
     async book() {
       await Promise.all(windows.map((page) => page.goto(url)))
       await choose(anna, 3, 'free')
+      await shows(anna, 'output', /^Book seat 3 by \d/)
       await choose(ben, 3, 'taken')
       await shows(ben, 'output', 'That seat is taken')
       await assertRejected(
@@ -243,7 +244,7 @@ async function browserSteps(t, terminals, url) {
       // A slow page may skip the short hold, so the devtools prove that it began and ended.
       const devtools = await browser.newPage({ type: 'window' })
       await devtools.goto((await terminals.prints('dev', /devtools: (http:\S+\/devtools\/)/))[1])
-      await shows(devtools, 'body', 'expire(5)')
+      await shows(devtools, 'body', /\(timer\)\("hold 5"\)\s+expire/)
       await devtools.close()
       await Promise.all(windows.map((page) => sees(page, 5, 'free')))
     },
