@@ -7,56 +7,38 @@
 /**
  * @typedef {{ id: number, title: string, done: boolean }} Todo
  * @typedef {{ next: number, todos: Todo[] }} State
- * @typedef {{ type: 'ADDED', title: string } | { type: 'DONE', id: number } | { type: 'CLEARED' }} Action
  */
 
 /** @type {State} */
 export const initialState = { next: 1, todos: [] }
 
 /**
- * What can be asked for. A method runs on one node, on the newest state: it returns an action, or nothing, or rejects.
+ * The functions that clients can call. A mutation runs on the leader, on the newest state. It checks the call, and then
+ * changes the state in place. If it rejects the call, nothing changes. The caller gets the value that it returns.
  *
- * @type {import('./conflux').Methods<State, Action>}
+ * @type {import('./conflux').Mutations<State>}
  */
-export const methods = {
+export const mutations = {
   add({ state, reject }, /** @type {string} */ title) {
     if (typeof title !== 'string' || title.trim() === '')
       reject('a todo needs a title, as in: add "buy milk"')
     if (state.todos.some((todo) => !todo.done && todo.title === title))
       reject(`"${title}" is on the list already`)
-    return { type: 'ADDED', title }
+    const id = state.next
+    state.next += 1
+    state.todos.push({ id, title, done: false })
+    return id
   },
 
   done({ state, reject }, /** @type {number} */ id) {
     const todo = state.todos.find((todo) => todo.id === id)
     if (!todo) return reject(`there is no todo ${id}`)
-    if (todo.done) return null // nothing to do
-    return { type: 'DONE', id }
+    todo.done = true
   },
 
   clear({ state }) {
-    return state.todos.some((todo) => todo.done) ? { type: 'CLEARED' } : null
+    state.todos = state.todos.filter((todo) => !todo.done)
   },
-}
-
-/**
- * What an action does. The reducer runs on every node, and depends on nothing but its arguments. It may change the state in
- * place, as here, or return a new one.
- *
- * @type {import('./conflux').Reducer<State, Action>}
- */
-export function reduce(state, action) {
-  switch (action.type) {
-    case 'ADDED':
-      state.todos.push({ id: state.next++, title: action.title, done: false })
-      break
-    case 'DONE':
-      for (const todo of state.todos) if (todo.id === action.id) todo.done = true
-      break
-    case 'CLEARED':
-      state.todos = state.todos.filter((todo) => !todo.done)
-      break
-  }
 }
 
 /**

@@ -21,7 +21,8 @@ fn history_outlives_a_restart_and_an_upgrade() {
     node.ask(&["perform", "done", "1"]).ended_with(0);
 
     let dry = node.ask(&["perform", "clear", "--dry-run"]).ended_with(0).says(&["nothing was committed"]).answers();
-    assert_eq!((&dry[0]["index"], &dry[0]["action"]), (&json!(2), &json!({"type": "CLEARED"})));
+    let cleared = json!({"type": "clear", "patch": [{"op": "remove", "path": "/todos/0"}]});
+    assert_eq!((&dry[0]["index"], &dry[0]["action"]), (&json!(2), &cleared));
     node.ask(&["perform", "done", "7", "--dry-run"]).ended_with(3).prints(&["there is no todo 7"]);
     node.ask(&["perform", "undo", "--dry-run"]).ended_with(2).says(&["there is no method \"undo\""]);
 
@@ -45,12 +46,12 @@ fn history_outlives_a_restart_and_an_upgrade() {
     node.ask(&["perform", "add", "\"call home\""]).ended_with(0);
     let log = node.ask(&["log"]).ended_with(0).says(&["answered by http://", "history: states 0 to 5", "on disk"]);
     let expected = [
-        ("1 ", "add \"buy milk\"", "\"ADDED\""),
+        ("1 ", "add \"buy milk\"", r#""type":"add","result":1"#),
         ("1 ", "add \"buy milk\"", "-> rejected: \"buy milk\" is on the list already"),
-        ("2 ", "done 1", "\"DONE\""),
+        ("2 ", "done 1", r#""type":"done""#),
         ("3 ", "-> upgrade", ": no milk"),
-        ("4 ", "clear", "\"CLEARED\""),
-        ("5 ", "add \"call home\"", "\"ADDED\""),
+        ("4 ", "clear", r#""type":"clear""#),
+        ("5 ", "add \"call home\"", r#""type":"add","result":2"#),
     ];
     assert_eq!(log.stdout.lines().count(), expected.len(), "{}", log.stdout);
     for (line, (index, call, result)) in log.stdout.lines().zip(expected) {

@@ -5,7 +5,7 @@ import type * as app from './app.ts'
 import { Table } from './Table.tsx'
 import './style.css'
 
-// Gives the hooks the types of the container's methods and views.
+// Gives the hooks the types of the container's mutations and views.
 declare module 'conflux/users/react' {
   interface Register {
     container: typeof app

@@ -1,5 +1,5 @@
 // The rules of the game, written for one room. They run on the nodes. The page imports only their types.
-import type { Context, ViewContext, World } from 'conflux'
+import type { MutationContext, ViewContext } from 'conflux'
 import { checked } from 'conflux/checked'
 import * as v from 'valibot'
 
@@ -9,14 +9,9 @@ type State = {
   isRevealed: boolean
   online: string[]
   openedAt: number | null
-  closesAt: number | null
   isClosed: boolean
 }
-type Action =
-  | { type: 'JOINED'; id: string; name: string; replaces: string | null }
-  | { type: 'VOTED'; id: string; card: string }
-  | { type: 'PRESENCE_CHANGED'; arrived: string[]; left: string[] }
-  | { type: 'REVEALED' | 'RESTARTED' | 'CLOSED' }
+type Call = MutationContext<State>
 
 const CARDS = ['1', '2', '3', '5', '8', '13', '21', '?']
 const PLAYERS_MAX = 24
@@ -37,56 +32,74 @@ export const initialState: State = {
   isRevealed: false,
   online: [],
   openedAt: null,
-  closesAt: null,
   isClosed: false,
 }
 
-function requirePlayer({ state, caller, reject }: Context<State>): Player {
+function requirePlayer({ state, caller, reject }: Call): Player {
   return state.players.find(({ id }) => id === caller) ?? reject('Join the table first.')
 }
 
+/** Any visitor can create a room, so every room must end. An empty one ends sooner. */
+function scheduleClosing({ state, time, schedule }: Call): void {
+  state.openedAt ??= time
+  const latest = state.openedAt + ROOM_AGE_MAX_MS
+  const closesAt = state.online.length > 0 ? latest : Math.min(latest, time + EMPTY_ROOM_MS)
+  // A timer replaces the earlier one with the same id.
+  schedule('closing', closesAt, 'close')
+}
+
 // Any visitor can call these, with any arguments, so `checked` gives each one a schema. The nodes have verified `caller` and `claims`.
-export const methods = {
-  join: checked([Name], ({ state, caller, claims, reject }: Context<State>, name): Action => {
+// A mutation changes the state in place. If it rejects the call, its changes are discarded.
+export const mutations = {
+  join: checked([Name], (call: Call, name) => {
+    const { state, caller, claims, reject } = call
     if (caller === null) return reject('Only a user can join.')
     if (state.players.some(({ id }) => id === caller)) reject('You have already joined.')
-    // A guest who has signed in replaces their earlier self. At a full table, a newcomer replaces a player who is away.
-    let replaces = state.players.find(({ id }) => id === claims?.conflux_guest)?.id ?? null
-    if (state.players.length >= PLAYERS_MAX)
-      replaces ??=
-        state.players.find(({ id }) => !state.online.includes(id))?.id ?? reject('The table is full.')
-    if (state.players.some((player) => player.name === name && player.id !== replaces))
-      reject('That name is taken.')
-    return { type: 'JOINED', id: caller, name, replaces }
+    // A guest who has signed in replaces their earlier self.
+    state.players = state.players.filter(({ id }) => id !== claims?.conflux_guest)
+    // At a full table, a newcomer replaces a player who is away.
+    if (state.players.length >= PLAYERS_MAX) {
+      const away = state.players.findIndex(({ id }) => !state.online.includes(id))
+      if (away === -1) reject('The table is full.')
+      state.players.splice(away, 1)
+    }
+    if (state.players.some((player) => player.name === name)) reject('That name is taken.')
+    state.players.push({ id: caller, name, card: null })
+    scheduleClosing(call)
   }),
-  vote: checked([v.picklist(CARDS, 'There is no such card.')], (context: Context<State>, card): Action => {
-    const { id } = requirePlayer(context)
-    if (context.state.isRevealed) context.reject('This round is over.')
-    return { type: 'VOTED', id, card }
+  vote: checked([v.picklist(CARDS, 'There is no such card.')], (call: Call, card) => {
+    const player = requirePlayer(call)
+    if (call.state.isRevealed) call.reject('This round is over.')
+    player.card = card
   }),
-  reveal(context: Context<State>): Action {
-    requirePlayer(context)
-    return { type: 'REVEALED' }
+  reveal(call: Call) {
+    requirePlayer(call)
+    call.state.isRevealed = true
   },
-  restart(context: Context<State>): Action | null {
-    requirePlayer(context)
+  restart(call: Call) {
+    requirePlayer(call)
+    const { state } = call
     // If two players click at once, the second call changes nothing.
-    return context.state.isRevealed ? { type: 'RESTARTED' } : null
+    if (!state.isRevealed) return
+    // A player who is away for a whole round loses the seat.
+    state.players = state.players.filter(({ id, card }) => card !== null || state.online.includes(id))
+    for (const player of state.players) player.card = null
+    state.isRevealed = false
   },
 }
 
-// Users cannot call these. The cluster does, because of `present` and `wake`.
-export const internal = {
-  presence: (_: Context<State>, arrived: string[], left: string[]): Action => ({
-    type: 'PRESENCE_CHANGED',
-    arrived,
-    left,
-  }),
-  close: (): Action => ({ type: 'CLOSED' }),
+// Users cannot call these. The cluster calls `presence` because of `present`, and `close` because of the timer.
+export const internalMutations = {
+  presence(call: Call, arrived: string[], left: string[]) {
+    const stayed = call.state.online.filter((id) => !left.includes(id))
+    call.state.online = [...stayed, ...arrived]
+    scheduleClosing(call)
+  },
+  close({ state }: Call) {
+    state.isClosed = true
+  },
 }
 export const present = (state: State) => state.online
-export const wake = ({ closesAt, isClosed }: State) =>
-  isClosed || closesAt === null ? null : { at: closesAt, method: 'close' }
 export const ended = (state: State) => state.isClosed
 
 // Users see the views, and nothing else of the state. A hidden card never reaches another player's browser.
@@ -102,39 +115,6 @@ export const views = {
       card: state.isRevealed || id === caller ? card : null,
     })),
   }),
-}
-
-// Every node applies every action. The reducer may change its state, as in Redux Toolkit.
-export function reduce(state: State, action: Action, { elapsed }: World): void {
-  switch (action.type) {
-    case 'JOINED':
-      state.players = state.players.filter(({ id }) => id !== action.replaces)
-      state.players.push({ id: action.id, name: action.name, card: null })
-      break
-    case 'VOTED':
-      for (const player of state.players) if (player.id === action.id) player.card = action.card
-      break
-    case 'REVEALED':
-      state.isRevealed = true
-      break
-    case 'RESTARTED':
-      // A player who is away for a whole round loses the seat.
-      state.players = state.players.filter(({ id, card }) => card !== null || state.online.includes(id))
-      for (const player of state.players) player.card = null
-      state.isRevealed = false
-      break
-    case 'PRESENCE_CHANGED':
-      state.online = [...state.online.filter((id) => !action.left.includes(id)), ...action.arrived]
-      break
-    case 'CLOSED':
-      state.isClosed = true
-  }
-  // Any visitor can create a room, so every room must end. An empty one ends sooner.
-  state.openedAt ??= elapsed
-  state.closesAt = Math.min(
-    state.openedAt + ROOM_AGE_MAX_MS,
-    state.online.length > 0 ? Infinity : elapsed + EMPTY_ROOM_MS,
-  )
 }
 
 // The rest is for `npm run sim`.

@@ -90,7 +90,7 @@ test('an edit of the page takes effect and keeps the list', async () => {
 test('an edit of the container takes effect and keeps the list', async () => {
   const reloads = windows.map((page) => page.waitForNavigation())
   edit('src/app.ts', {
-    'text: text.trim() }': 'text: text.trim().toUpperCase() }',
+    'text: text.trim(),': 'text: text.trim().toUpperCase(),',
     'needs a text': 'needs a title',
   })
   await Promise.all([
