@@ -5,6 +5,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::record::UPGRADER;
+use super::released::Release;
 use crate::examples::read;
 use crate::steps::{Failure, typed};
 
@@ -90,15 +91,16 @@ impl Application {
         }
     }
 
-    /// Returns the script. Without `users`, the ledger lacks the part that needs format level 3. Without `kinds`, the card game
-    /// has no kinds of room.
-    pub(super) fn source(self, root: &Path, users: bool, kinds: bool) -> Result<String, Failure> {
+    /// Returns the script, in a form that `release` can run if its nodes take part.
+    pub(super) fn source(self, root: &Path, release: Option<Release>) -> Result<String, Failure> {
+        let has_users = release.is_none_or(|release| release >= Release::Third);
+        let has_kinds = release.is_none_or(|release| release >= Release::Fourth);
         match self {
-            Application::Ledger if users => Ok(LEDGER.to_owned()),
+            Application::Ledger if has_users => Ok(LEDGER.to_owned()),
             Application::Ledger => {
                 Ok(LEDGER.split_once("// For users.").expect("the ledger has this comment").0.into())
             }
-            Application::Cards if !kinds => bundled(root, "examples/cards/test/version-1/app.ts"),
+            Application::Cards if !has_kinds => bundled(root, "examples/cards/test/version-1/app.ts"),
             Application::Cards => bundled(root, "examples/cards/app.ts"),
             // The quiet user posts more often than a person may.
             Application::Chat => bundled(root, "examples/workspace/app.ts")
@@ -107,7 +109,11 @@ impl Application {
             Application::Jobs => read(&root.join("examples/jobs/queue.js")),
             Application::Users | Application::Rooms | Application::Effects => {
                 let page = format!("docs/guide/{}.md", self.word());
-                let text = read(&root.join(&page))?;
+                // No release has the mutations that today's guides use.
+                let text = match release {
+                    Some(_) => Release::NEWEST.file(root, &page)?,
+                    None => read(&root.join(&page))?,
+                };
                 container_in(&text).map(str::to_owned).ok_or_else(|| format!("{page} has no container in a js block"))
             }
         }

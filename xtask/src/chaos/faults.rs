@@ -25,6 +25,9 @@ const LOST_PATIENCE: Duration = Duration::from_secs(10);
 /// The `rules` of an edition that has rooms.
 const ROOM_RULES: u32 = 4;
 
+/// The `rules` of an edition that has mutations, with or without rooms.
+const MUTATION_RULES: u32 = 5;
+
 /// How long the cluster serves after a backup, before it loses its data.
 const AFTER_BACKUP: Duration = Duration::from_millis(500);
 
@@ -407,7 +410,7 @@ impl Faults<'_> {
         self.settle()?;
         self.restart_each()?;
         let client = &self.cluster.world.slots[self.cluster.world.members()[0]].client;
-        if client.status().is_some_and(|status| status["format_level"] == 5) {
+        if client.status().is_some_and(|status| status["format_level"].as_u64() >= Some(5)) {
             return Err(Halt::Failed("the format level rose without a request, which prevents a rollback".into()));
         }
         self.ask_members("/format-level", &json!({}), "raising the format level").map(drop)
@@ -419,7 +422,9 @@ impl Faults<'_> {
         let application = self.cluster.application;
         let script = application.upgraded(&self.cluster.source, self.tally.done(Kind::Upgrade) + 1);
         let mut edition = json!({"entry": application.file(), "files": {application.file(): script}});
-        if application.has_rooms() {
+        if script.contains(" mutations = ") || script.contains(" mutations:") {
+            edition["rules"] = MUTATION_RULES.into();
+        } else if application.has_rooms() {
             edition["rules"] = ROOM_RULES.into();
         }
         self.ask_members("/editions", &json!({"edition": edition}), "`upgrade`")?;

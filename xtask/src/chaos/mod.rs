@@ -86,7 +86,7 @@ fn one(root: &Path, options: &Options, interrupted: &Arc<AtomicBool>) -> Result<
         return Err("--channel redis needs redis-server: `sudo apt-get install redis-server`".to_owned());
     }
     let released = options.release.map(|release| release.program(root)).transpose()?;
-    let source = application.source(root, options.has_level_3(), options.has_level_4())?;
+    let source = application.source(root, options.release)?;
     println!(
         "\n     {}, seed {seed}: {nodes} nodes over {}, weather {}, faults for at least {}",
         application.word(),

@@ -15,7 +15,7 @@ for one application after another:
 
   ledger    a container whose state is its log, so that every response is checked. Its clients are callers, readers, two
             browser stores, and three users' pages that move between nodes, sleep and renew their tokens
-  effects   the container of docs/guide/effects.md: its outbox grows
+  effects   the container of docs/guide/effects.md: its open effects grow
   jobs      examples/jobs: its pending jobs and dead letters grow, up to its limit of 1,000
   users     the container of docs/guide/users.md: its 100 seats are booked
   rooms     the container of docs/guide/rooms.md: the number of rooms grows
@@ -68,8 +68,8 @@ Usage: cargo xtask chaos [--apps NAME,...] [--size N] [--minutes N] [--seed N] [
   --release COMMIT
                   found the cluster with that release, and restart nodes with the release or the current build. A release
                   is built from the git history, and needs --channel tcp. Each also has the limits of the later ones:
-                  47574abc   has the format level of the current build, and runs all applications with all faults
-                  7f9c41fe   has no bank, chat, restore or damage
+                  47574abc   has no mutations, so it runs no chat, and takes the containers of its own guides
+                  7f9c41fe   has no bank, restore or damage
                   fa43cd89   has no learners, sleeping rooms or purges. --size is at most 12, because that release aborts
                              on a large object that was emptied
                   b5819b3    runs only the ledger, without users or upgrades. Afterwards all nodes restart with the
@@ -212,8 +212,13 @@ impl Options {
             let mut run = Options { application, ..self.clone() };
             let reaches_rooms = matches!(application, Application::Bank | Application::Chat);
             run.rooms_awake = run.rooms_awake.or(reaches_rooms.then_some(ROOMS_AWAKE));
-            // `also` needs format level 5.
-            let is_known = !reaches_rooms || run.has_level_5();
+            let is_known = match application {
+                // `also` needs format level 5.
+                Application::Bank => run.has_level_5(),
+                // Mutations need format level 6.
+                Application::Chat => run.release.is_none(),
+                _ => true,
+            };
             run.faults = run.applicable(faults);
             let can_sleep = run.rooms_awake.is_none() || (application.has_rooms() && run.has_level_4());
             if !run.faults.is_empty()
@@ -330,7 +335,7 @@ mod tests {
         let some = runs(&["--apps", "ledger,cards", "--faults", "members,restore"]);
         assert_eq!(some, [("ledger", vec![Kind::Members]), ("cards", vec![Kind::Restore])]);
         assert_eq!(runs(&["--release", "b5819b3", "--faults", "kill"]), [("ledger", vec![Kind::Kill])]);
-        assert_eq!(runs(&["--old"]), all);
+        assert_eq!(runs(&["--old"]), all[..7]);
     }
 
     #[test]

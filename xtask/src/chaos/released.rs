@@ -57,9 +57,25 @@ impl Release {
         }
     }
 
+    /// Returns the text that a file of the repository has in this release.
+    pub(super) fn file(self, root: &Path, path: &str) -> Result<String, Failure> {
+        self.git(root, &["show", &format!("{}:{path}", self.commit())])
+    }
+
+    /// Runs a command of git that reads this release, and returns its output.
+    fn git(self, root: &Path, arguments: &[&str]) -> Result<String, Failure> {
+        let output = Command::new("git").current_dir(root).args(arguments).output();
+        let output = output.map_err(|error| format!("cannot run git: {error}"))?;
+        if !output.status.success() {
+            let stderr = String::from_utf8_lossy(&output.stderr);
+            let help = "it needs a full clone (`git fetch --unshallow`)";
+            return Err(format!("git cannot read the released commit {}; {help}: {}", self.commit(), stderr.trim()));
+        }
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    }
+
     /// Returns the release's program, and builds it unless it is cached.
     pub(super) fn program(self, root: &Path) -> Result<PathBuf, Failure> {
-        let commit = self.commit();
         let shared = examples::target(root);
         let place = shared.join("released");
         let built = place.join(format!("conflux-{}", self.word()));
@@ -70,13 +86,7 @@ impl Release {
         let failed = |error: std::io::Error| format!("{}: {error}", source.display());
         fs::create_dir_all(&source).map_err(failed)?;
         let archive = place.join("source.tar").display().to_string();
-        let packed = Command::new("git").current_dir(root).args(["archive", "-o", &archive, commit]).output();
-        let packed = packed.map_err(|error| format!("cannot run git: {error}"))?;
-        if !packed.status.success() {
-            let stderr = String::from_utf8_lossy(&packed.stderr);
-            let help = "it needs a full clone (`git fetch --unshallow`)";
-            return Err(format!("git cannot read the released commit {commit}; {help}: {}", stderr.trim()));
-        }
+        self.git(root, &["archive", "-o", &archive, self.commit()])?;
         run(root, &format!("tar -x -m -f {archive} -C {}", source.display()), &[])?;
         let target = place.display().to_string();
         if self >= Release::Fourth {

@@ -1,4 +1,4 @@
-// Plays the container of the guide to effects. It has no view, so an operator signs up. The outbox grows while the receiver holds its answers.
+// Plays the container of the guide to effects. It has no view, so an operator signs up. The open effects grow while the receiver holds its answers.
 import { forEach, operate, range } from './cluster.mjs'
 import { Outcomes } from './outcomes.mjs'
 import { receive } from './receiver.mjs'
@@ -12,8 +12,11 @@ receiver.hold()
 
 export const method = 'signUp'
 
+/** Returns the open effects. The guide of a release keeps them in an outbox. @param {any} state @returns {any[]} */
+const openEffects = (state) => Object.values(state.outbox ?? state.$conflux?.effects ?? {})
+
 /** @param {any} state */
-export const sizeOf = ({ outbox }) => Object.keys(outbox).length
+export const sizeOf = (state) => openEffects(state).length
 
 /** @param {number} count */
 export const grow = (count) =>
@@ -23,8 +26,9 @@ export const grow = (count) =>
   })
 
 /** Each address is in one place, so its outcome is recorded once. @param {any} state */
-export function check({ outbox, welcomed, failed }) {
-  signUps.check([...Object.values(outbox).map(({ args }) => args.to), ...welcomed, ...failed])
+export function check(state) {
+  const { welcomed, failed } = state
+  signUps.check([...openEffects(state).map(({ args }) => args.to), ...welcomed, ...failed])
   const answers = new Map([...receiver.effects.values()].map(({ data, status }) => [data.to, status]))
   for (const address of welcomed)
     expectEqual(`the receiver's answer for the welcomed ${address}`, answers.get(address), 200)
