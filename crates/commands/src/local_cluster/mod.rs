@@ -387,6 +387,13 @@ impl Cluster {
         self.found.load(Ordering::Relaxed)
     }
 
+    /// Takes a snapshot on every node if the code has mutations, because edited code could not apply their patches.
+    pub(crate) async fn settle_patches(&self) {
+        if self.ground.keeps_data() && self.factory.has_mutations() {
+            future::join_all(self.living().map(|node| node.compact())).await;
+        }
+    }
+
     /// Closes every node. An error is printed and does not affect the other nodes.
     pub(crate) async fn close(&self) {
         future::join_all(self.living().map(|node| async move {

@@ -68,6 +68,11 @@ impl Ground {
         self.options.limits.0.set("release_effects", generation);
     }
 
+    /// Returns whether the nodes' data outlives the process.
+    pub(crate) fn keeps_data(&self) -> bool {
+        self.options.data.is_some()
+    }
+
     fn directory(&self, name: &NodeName) -> Option<PathBuf> {
         self.options.data.as_ref().map(|data| data.join(&**name))
     }
@@ -158,6 +163,8 @@ pub(crate) trait AnyFactory: Send + Sync {
 
     fn has_rooms(&self) -> bool;
 
+    fn has_mutations(&self) -> bool;
+
     fn findings(&self) -> Vec<String>;
 
     fn advice(&self) -> Vec<String>;
@@ -181,6 +188,10 @@ impl<F: Factory> AnyFactory for F {
 
     fn has_rooms(&self) -> bool {
         Factory::has_rooms(self)
+    }
+
+    fn has_mutations(&self) -> bool {
+        self.make().is_ok_and(|container| conflux_core::sleep::has_mutations(&container))
     }
 
     fn findings(&self) -> Vec<String> {

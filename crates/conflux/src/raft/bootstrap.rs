@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use conflux_core::mutation::PATCH_NEEDS_SCRIPT;
 use conflux_core::sleep::Stream;
 use conflux_core::{Applied, Batch, BatchError, Code, Container, Halt, Index, NodeName, Origins, RestoreError, Store};
 use openraft::{EmptyNode, LogIdOptionExt};
@@ -54,16 +55,21 @@ pub(crate) fn beginning<C: Container>(container: Arc<C>, contents: &Contents) ->
     }
 }
 
-/// Returns an error if the log after the snapshot has patches that do not fit the state as `container` would migrate it.
-fn refusal_of_patches<C: Container>(container: &C, contents: &Contents) -> Option<Unfit> {
+/// Returns the batches after the snapshot, as far as they can be decoded.
+fn logged_batches<C: Container>(contents: &Contents) -> impl Iterator<Item = Batch<C>> {
     let snapshot = contents.snapshot.as_ref().and_then(|kept| meta_of(&kept.head).ok()?.last_log_id);
-    contents.entries.iter().find_map(|entry| {
+    contents.entries.iter().filter_map(move |entry| {
         let entry = from_disk(entry.clone()).ok().filter(|entry| Some(entry.log_id) > snapshot)?;
         let Payload::Normal(proposal) = entry.payload else { return None };
-        let batch = Batch::<C>::decode(&proposal.bytes).ok()?;
-        let failure = batch.check_patches(container).err()?;
-        Some(Unfit::Code { index: batch.header.base, what: failure.message })
+        Batch::<C>::decode(&proposal.bytes).ok()
     })
+}
+
+/// Returns whether changed code may apply a log with patches by itself. That is the only way to correct a reducer that fails on
+/// its own log, so it is allowed if the log has actions for a reducer, and the state is not migrated.
+fn may_correct_reducer<C: Container>(container: &C, contents: &Contents) -> bool {
+    logged_batches(contents).any(|batch| batch.needs_reducer(container))
+        && logged_batches(contents).all(|batch| batch.check_patches(container).is_ok())
 }
 
 /// The reason why data cannot be loaded.
@@ -133,20 +139,37 @@ impl<C: Container> DiskImage<C> {
         (contents, journal): (Contents, &dyn Journal),
         code: Code,
     ) -> Result<DiskImage<C>, Unfit> {
-        if code == Code::Changed
-            && let Some(refusal) = refusal_of_patches(&*container, &contents)
-        {
-            // Only the code that the data carries can apply those patches, so the migration comes after the log.
-            let image =
-                DiskImage::read(container.clone(), (contents, journal), Code::Same).map_err(|unfit| match unfit {
-                    Unfit::Stop(Stop::Halt(halt) | Stop::Restore(RestoreError::Halt(halt))) if halt.is_other_code() => {
-                        refusal
-                    }
-                    other => other,
-                })?;
-            let DiskImage { store, written_by, .. } = DiskImage::restored(container, &image.save(Code::Same)?, code)?;
-            return Ok(DiskImage { store, written_by, ..image });
+        let first_patch = || logged_batches(&contents).find(|batch| batch.has_foreign_patch(&*container));
+        let Some(patched) = (code == Code::Changed).then(first_patch).flatten() else {
+            return DiskImage::replay(container, (&contents, journal), code);
+        };
+        // A patch fits only the states of the code that made it, including its initial state. That code therefore applies the
+        // log, if the data carries it, and the conversion follows.
+        match DiskImage::replay(container.clone(), (&contents, journal), Code::Same) {
+            Ok(image) => image.converted(container),
+            Err(_) if may_correct_reducer(&*container, &contents) => {
+                DiskImage::replay(container, (&contents, journal), code)
+            }
+            Err(Unfit::Stop(Stop::Halt(halt) | Stop::Restore(RestoreError::Halt(halt)))) if halt.is_other_code() => {
+                Err(Unfit::Code { index: patched.header.base, what: PATCH_NEEDS_SCRIPT.into() })
+            }
+            Err(other) => Err(other),
         }
+    }
+
+    /// Hands the state to changed code, as if it came from a snapshot.
+    fn converted(self, container: Arc<C>) -> Result<DiskImage<C>, Unfit> {
+        let DiskImage { store, written_by, saved, .. } =
+            DiskImage::restored(container, &self.save(Code::Same)?, Code::Changed)?;
+        Ok(DiskImage { store, written_by, saved, ..self })
+    }
+
+    /// Does the work of [`read`](Self::read) with one code.
+    fn replay(
+        container: Arc<C>,
+        (contents, journal): (&Contents, &dyn Journal),
+        code: Code,
+    ) -> Result<DiskImage<C>, Unfit> {
         let mut membership = StoredMembership::default();
         let mut image = match &contents.snapshot {
             Some(kept) => {
@@ -170,15 +193,15 @@ impl<C: Container> DiskImage<C> {
                 DiskImage { last: meta.last_log_id, ..image }
             }
             None => {
-                let store = Store::new(beginning(container, &contents));
+                let store = Store::new(beginning(container, contents));
                 DiskImage { last: contents.purged.map(log_id), ..DiskImage::of(store, None) }
             }
         };
         let snapshot = image.last;
         let known = contents.committed.map(log_id).max(image.last);
         let mut detector = IgnoredActions::default();
-        for entry in contents.entries {
-            let entry = from_disk(entry)?;
+        for entry in &contents.entries {
+            let entry = from_disk(entry.clone())?;
             if Some(entry.log_id) <= snapshot {
                 continue;
             }
@@ -215,7 +238,7 @@ impl<C: Container> DiskImage<C> {
                 image.committed = image.store.index();
             }
         }
-        let vote = contents.vote.map(|vote| EngineVote::decode(&vote)).transpose();
+        let vote = contents.vote.as_ref().map(|vote| EngineVote::decode(vote)).transpose();
         let vote = vote.map_err(|error| Stop::Contents("the vote".into(), error.to_string()))?;
         image.term = vote.map_or(0, |vote| vote.leader_id.term).max(image.last_term());
         image.voters = membership.membership().voter_ids().map(|member| member.name).collect();

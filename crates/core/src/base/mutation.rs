@@ -10,8 +10,8 @@ pub const MUTATIONS: &str = "mutations";
 pub const NO_REDUCER: &str = "there is no `reduce` for this action, which a method has returned";
 
 /// The error message for changed code that would apply a patch to a state of another shape.
-pub const PATCH_NEEDS_SCRIPT: &str = "the log has patches of mutations, which fit only the state of the version that wrote \
-    them: continue with that version, and then upgrade";
+pub const PATCH_NEEDS_SCRIPT: &str = "the log has patches of mutations, which fit only the state of the code that wrote \
+    them: start that code, and then upgrade or take a snapshot";
 
 /// The default size limit of a patch, in characters of JSON. It is that of an action.
 pub const PATCH_LENGTH_MAX: usize = 1 << 20;

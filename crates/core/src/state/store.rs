@@ -706,19 +706,31 @@ impl<C: Container> Store<C> {
 }
 
 impl<C: Container> Batch<C> {
+    /// Returns whether the batch has a patch that other code than `container` has made.
+    #[doc(hidden)]
+    pub fn has_foreign_patch(&self, container: &C) -> bool {
+        let Header { version, code, .. } = self.header;
+        Halt::check_code(container, version, code).is_err()
+            && actions_of(self).any(|action| action.patch_bytes().is_some())
+    }
+
+    /// Returns whether the batch has an action that is neither a patch nor the move of a sleeping room.
+    #[doc(hidden)]
+    pub fn needs_reducer(&self, container: &C) -> bool {
+        let is_transition = |action| container.rooms().is_some_and(|rooms| rooms.transition_of(action).is_some());
+        actions_of(self).any(|action| action.patch_bytes().is_none() && !is_transition(action))
+    }
+
     /// Checks that changed code may apply the batch to a state that it has loaded.
     ///
     /// # Errors
     /// Fails if the batch has patches of other code, and `container` may have migrated the state that they fit.
     #[doc(hidden)]
     pub fn check_patches(&self, container: &C) -> Result<(), Failure> {
-        let Header { version, code, .. } = self.header;
         // A header lacks the versions of the kinds, so any of them may have risen.
         let may_migrate =
-            version != container.version() || (!kinds(container).is_empty() && hints::migrates(container));
-        let is_foreign = may_migrate && Halt::check_code(container, version, code).is_err();
-        let has_patch = || actions_of(self).any(|action| action.patch_bytes().is_some());
-        if is_foreign && has_patch() && !bugs::is(Bug::ChangedMigratesFirst) {
+            self.header.version != container.version() || (!kinds(container).is_empty() && hints::migrates(container));
+        if may_migrate && self.has_foreign_patch(container) && !bugs::is(Bug::ChangedMigratesFirst) {
             return Err(Failure { message: PATCH_NEEDS_SCRIPT.into(), at: None });
         }
         Ok(())

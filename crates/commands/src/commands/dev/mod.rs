@@ -229,6 +229,7 @@ async fn serve(
     let compared = interrupt.exit().is_none() || cluster.is_level();
     let table = if compared { StatusTable::of(&cluster) } else { StatusTable::uncompared(&cluster) };
     tell!("{table}");
+    interrupt.bound(INTERRUPTED_CLOSE, cluster.settle_patches()).await;
     interrupt.bound(INTERRUPTED_CLOSE, cluster.close()).await;
     match interrupt.exit() {
         _ if table.is_split() => Exit::Diverged,
