@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use conflux_core::addressing::{kinds, sorts_rooms};
+use conflux_core::addressing::{kinds, method_in, methods_beyond, sorts_rooms};
 use conflux_core::difference::{Difference, missing_paths, paths_in_texts};
 use conflux_core::mutation::NO_REDUCER;
 use conflux_core::sleep::{self, Row, Transition};
@@ -121,6 +121,8 @@ pub(crate) struct LostWork {
     effects: usize,
     kinds: BTreeSet<Arc<str>>,
     timers: usize,
+    /// The removed mutations that timers or effects name.
+    mutations: BTreeSet<String>,
 }
 
 impl LostWork {
@@ -136,6 +138,14 @@ impl LostWork {
         let after = AskedWork::of(new, converted, elapsed, has_names);
         if after.has_failed {
             return;
+        }
+        if sleep::has_mutations(new) && !methods_beyond(&**store.container(), new).is_empty() {
+            let rooms = BTreeSet::from_iter(after.timers.iter().chain(after.effects.keys().map(|(room, _)| room)));
+            for room in rooms.into_iter().map(Option::as_ref) {
+                let names = scheduled_mutations(&state_text(new, converted, room).unwrap_or_default());
+                let is_removed = |name: &String| method_in(new, room, name, Vec::new()).is_err();
+                self.mutations.extend(names.into_iter().filter(is_removed));
+            }
         }
         for (_, kind) in before.effects.into_iter().filter(|(id, _)| !after.effects.contains_key(id)) {
             self.effects += 1;
@@ -153,12 +163,26 @@ impl LostWork {
         let of_effects =
             format!("open effects would never run, because `effects` would not list them: {effects} of {kinds}");
         let of_timers = format!("timers would never fire, because `wake` would not return them: {timers}");
-        [(effects, of_effects), (timers, of_timers)]
+        let of_mutations = format!(
+            "timers or open effects still name mutations that the new code lacks: {}. Keep those until they are over",
+            Vec::from_iter(self.mutations.iter().cloned()).join(", ")
+        );
+        [(effects, of_effects), (timers, of_timers), (&self.mutations.len(), of_mutations)]
             .into_iter()
             .filter(|(count, _)| **count > 0)
             .map(|it| it.1)
             .collect()
     }
+}
+
+/// Returns the mutations that the timers and effects in the JSON of a room's state name.
+fn scheduled_mutations(state: &str) -> BTreeSet<String> {
+    let state: Value = conflux_core::plain_json::from_str(state).unwrap_or_default();
+    let names = |part: &str, field: &'static str| {
+        let entries = state["$conflux"][part].as_object().into_iter().flat_map(|entries| entries.values());
+        entries.filter_map(move |entry| entry[field].as_str().map(str::to_owned))
+    };
+    names("timers", "mutation").chain(names("effects", "done")).collect()
 }
 
 /// The work that a state asks the leader to do.

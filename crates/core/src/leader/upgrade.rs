@@ -17,7 +17,7 @@ use crate::leader::fork::Fork;
 use crate::log::batch::{Batch, Record};
 use crate::log::edition::{self, Edition, Editions, Upgrade};
 use crate::log::roster::Roster;
-use crate::state::all_rooms::{NEEDS_VERSION, Sweep, converts};
+use crate::state::all_rooms::{NEEDS_VERSION, Sweep, converts, has_mutations};
 use crate::state::store::{Changes, Halt, Store};
 
 impl<C: Container> Store<C> {
@@ -74,10 +74,11 @@ impl<C: Container> Store<C> {
     }
 
     /// Returns whether an upgrade to `next` is a rollback: `next` is the current code or code that ran before it, and
-    /// would receive the state without running `migrate`.
+    /// would receive the state without running `migrate`. Only a conversion removes the timers and effects of mutations, so a
+    /// return to code without mutations does not count.
     #[must_use]
     pub fn goes_back_to(&self, next: &C) -> bool {
-        self.returns_to(next).is_some()
+        self.returns_to(next).is_some() && has_mutations(&*self.container) == has_mutations(next)
     }
 
     /// Returns the upgrades since `next` last ran. Returns `None` unless `next` is the current code or ran before it.
@@ -119,38 +120,38 @@ impl<C: Container> Store<C> {
                 upgrade once all rooms are awake";
             return Err(Failure { message: message.into(), at: None });
         }
-        let Some(since) = self.returns_to(next) else {
-            if let Some((subject, is, comes)) = self.lowered_version(next)
-                && is_trial
-                && self.editions.ran.iter().any(|edition| edition.has_converted)
-            {
-                let message = format!(
-                    "{subject} has version {comes}, and the state was converted for version {is}: is it from an \
-                     old branch? If it handles the current shape of the state, keep `migrate` and `version` {is} in \
-                     it; if it converts the state, give it a higher version"
-                );
-                return Err(Failure { message, at: None });
-            }
-            let mut state = C::State::clone(&self.state);
-            next.take_over(&self.container, &mut state, is_trial)?;
-            let is_unchanged =
-                || hints::extends(next, &self.state, &state) && hints::extends(next, &state, &self.state);
-            if is_trial && self.sleeping.count() > 0 && !converts(&*self.container, next) && !is_unchanged() {
-                return Err(Failure { message: NEEDS_VERSION.into(), at: None });
-            }
-            return Ok(Arc::new(state));
-        };
-        let Some(Edition { index, .. }) = since.iter().find(|edition| is_trial && edition.has_converted) else {
+        let since = self.returns_to(next).unwrap_or_default();
+        if let Some(Edition { index, .. }) = since.iter().find(|edition| is_trial && edition.has_converted) {
+            let message = format!(
+                "cannot go back: the upgrade at index {index} converted the state, and the earlier code does not know its shape. Give \
+             that code `version` {} and a `migrate` that converts the state back, and upgrade to it",
+                self.container.version().saturating_add(1)
+            );
+            return Err(Failure { message, at: None });
+        }
+        if self.goes_back_to(next) {
             let rooms = next.rooms().filter(|rooms| !rooms.kinds().is_empty()).map(|rooms| rooms.names(&self.state));
             let checked = check_kinds(kinds(next), rooms.iter().flatten().map(|room| &**room), false);
             return checked.map(|()| self.state.clone()).map_err(|message| Failure { message, at: None });
-        };
-        let message = format!(
-            "cannot go back: the upgrade at index {index} converted the state, and the earlier code does not know its shape. Give \
-             that code `version` {} and a `migrate` that converts the state back, and upgrade to it",
-            self.container.version().saturating_add(1)
-        );
-        Err(Failure { message, at: None })
+        }
+        if let Some((subject, is, comes)) = self.lowered_version(next)
+            && is_trial
+            && self.editions.ran.iter().any(|edition| edition.has_converted)
+        {
+            let message = format!(
+                "{subject} has version {comes}, and the state was converted for version {is}: is it from an \
+                     old branch? If it handles the current shape of the state, keep `migrate` and `version` {is} in \
+                     it; if it converts the state, give it a higher version"
+            );
+            return Err(Failure { message, at: None });
+        }
+        let mut state = C::State::clone(&self.state);
+        next.take_over(&self.container, &mut state, is_trial)?;
+        let is_unchanged = || hints::extends(next, &self.state, &state) && hints::extends(next, &state, &self.state);
+        if is_trial && self.sleeping.count() > 0 && !converts(&*self.container, next) && !is_unchanged() {
+            return Err(Failure { message: NEEDS_VERSION.into(), at: None });
+        }
+        Ok(Arc::new(state))
     }
 
     /// Returns the sweep that an upgrade to `next` leaves, or `Err` with the index of the upgrade whose sweep must end first.
