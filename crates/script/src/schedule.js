@@ -57,8 +57,8 @@ const ID_LENGTH_MAX = 256
 
 /** @param {string} caller @param {unknown} id @param {Kind} kind @returns {string} */
 function checkedId(caller, id, { show }) {
-  if (typeof id === 'string' && id.length <= ID_LENGTH_MAX && id !== '__proto__' && id.isWellFormed())
-    return id
+  if (id === '__proto__') throw new TypeError(`${caller} cannot take the id "__proto__"`)
+  if (typeof id === 'string' && id.length <= ID_LENGTH_MAX && id.isWellFormed()) return id
   throw new TypeError(
     `${caller} takes an id, which is a string of at most ${ID_LENGTH_MAX} characters, not ${show(id)}`,
   )
@@ -159,6 +159,17 @@ function postponeTimer(schedule, id, failure, now) {
 }
 
 /**
+ * Returns the timer of a request. A timer that sets itself again must advance, or else the leader would take it for stuck, and it would
+ * stay in front of the room's other timers.
+ *
+ * @param {{ id: string, time: number } | undefined} fired @param {{ id: string, timer: Omit<Timer, 'turn'> }} request @param {number} now
+ */
+function laterThan(fired, { id, timer }, now) {
+  if (fired?.id !== id || timer.time > fired.time) return timer
+  return { time: max(now, fired.time) + 1, mutation: timer.mutation, args: timer.args }
+}
+
+/**
  * Applies requests to the draft of a schedule, which is an empty object at first. Returns whether any timer or effect is left.
  *
  * @param {any} draft @param {Request[]} requests @param {number} now milliseconds since 1970
@@ -171,9 +182,11 @@ function applyRequests(draft, requests, now) {
     draft.effects = {}
     draft.effectCount = 0
   }
+  const first = requests[0]
+  const fired = 'fired' in first ? { id: first.fired, time: draft.timers[first.fired]?.time } : undefined
   for (let i = 0; i < requests.length; i++) {
     const request = requests[i]
-    if ('timer' in request) setTimer(draft, request.id, request.timer)
+    if ('timer' in request) setTimer(draft, request.id, laterThan(fired, request, now))
     else if ('postpone' in request) postponeTimer(draft, request.postpone, request.failure, now)
     else if ('effect' in request) {
       draft.effects[request.id] = request.effect

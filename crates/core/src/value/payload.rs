@@ -187,6 +187,13 @@ pub trait Payload: Sized + Send + Sync + 'static {
         None
     }
 
+    /// If this is the call of a timer that a mutation has set, returns the call that postpones the timer because of `failure`.
+    #[doc(hidden)]
+    fn postponement(&self, failure: &str) -> Option<Self> {
+        let _ = failure;
+        None
+    }
+
     /// If this action has patches, returns a copy without them. A request id remembers that copy, which is never applied.
     #[doc(hidden)]
     fn without_patches(&self) -> Option<Self> {

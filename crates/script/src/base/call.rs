@@ -101,6 +101,15 @@ impl fmt::Debug for Method {
 /// Encoded as a JSON array of the name and the arguments, such as `["append","foo"]`, after the room's prefix if
 /// there is one.
 impl Payload for Method {
+    fn postponement(&self, failure: &str) -> Option<Self> {
+        if self.name() != mutation::TIMER {
+            return None;
+        }
+        let arguments: Vec<Value> = conflux_core::plain_json::from_str(self.arguments()).ok()?;
+        let request = serde_json::json!({"postpone": arguments.first()?, "failure": failure});
+        Some(Method::new(mutation::RESCHEDULE, vec![request]).with_room(self.room()))
+    }
+
     fn encode(&self, bytes: &mut Vec<u8>) -> Result<(), PayloadError> {
         if let Some(room) = &self.room {
             room.encode_prefix(bytes);
@@ -415,7 +424,7 @@ impl Payload for Action {
 
     /// Returns the name of the mutation that was called.
     fn call_name(&self) -> Option<String> {
-        serde_json::from_str(self.mutation()?.name).ok()
+        conflux_core::plain_json::from_str(self.mutation()?.name).ok()
     }
 
     fn from_call(name: &str, _: Vec<Value>) -> Result<Self, CallError> {

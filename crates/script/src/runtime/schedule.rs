@@ -1,8 +1,8 @@
 //! Reads the timers and effects that mutations have put into a room's state. `schedule.js` writes them, and describes their form.
 
 use conflux_core::bugs::{self, Bug};
-use conflux_core::{Decision, Failure, Reject, RoomName, Wake};
-use serde_json::{Value, json};
+use conflux_core::{Decision, Failure, Payload, Reject, RoomName, Wake};
+use serde_json::Value;
 
 use crate::base::call::{Action, Method};
 use crate::base::mutation::{OUTCOME, RESCHEDULE, TIMER};
@@ -85,12 +85,13 @@ pub(super) fn is_scheduled(call: &Method) -> bool {
 /// and the leader reports it as stuck.
 pub(super) fn replacement(call: &Method, decision: &Decision<Action, Reject>) -> Option<Method> {
     let id = || conflux_core::plain_json::from_str::<Vec<Value>>(call.arguments()).ok()?.into_iter().next();
-    let request = match (call.name(), decision) {
-        (_, Decision::Action(_) | Decision::Nothing) => return None,
-        _ if !is_scheduled(call) => return None,
-        (TIMER | OUTCOME, Decision::Rejected(_)) if !bugs::is(Bug::RejectedTimerStays) => ending(call, id()?),
-        (TIMER, Decision::Failed(failure)) => json!({"postpone": id()?, "failure": failure.to_string()}),
-        _ => return None,
-    };
-    Some(Method::new(RESCHEDULE, vec![request]).with_room(call.room()))
+    match (call.name(), decision) {
+        (_, Decision::Action(_) | Decision::Nothing) => None,
+        _ if !is_scheduled(call) => None,
+        (TIMER | OUTCOME, Decision::Rejected(_)) if !bugs::is(Bug::RejectedTimerStays) => {
+            Some(Method::new(RESCHEDULE, vec![ending(call, id()?)]).with_room(call.room()))
+        }
+        (_, Decision::Failed(failure)) => call.postponement(&failure.to_string()),
+        _ => None,
+    }
 }

@@ -180,6 +180,13 @@ impl<C: Container> Term<C> {
             let number = CallNumber(first.0 + position as u64);
             let user = self.intake.user_calls.remove(&(session, number));
             let reviewed = discarded.get(position);
+            // A refused timer of a mutation must not hold up the room's other timers.
+            if let Some(Reviewed { objection: Some(Objection::Fails(failure)), .. }) = reviewed
+                && let Some(method) = call.method.postponement(failure)
+            {
+                again.push(OwnCall { method, ..call });
+                continue;
+            }
             if let Some(why) = why_ineffective(leadership.fork.find(&id, number), reviewed) {
                 let OwnCall { room, job, method } = call;
                 let describe = move || (method.to_json().unwrap_or_default(), why);
