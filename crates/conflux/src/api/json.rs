@@ -105,6 +105,9 @@ pub enum JsonOutcome {
 /// field of its own.
 pub(super) const RESULT: &str = "$result";
 
+/// The key that wraps an ordinary action's own field of that name, so that it cannot pass for a result.
+pub(super) const OWN_FIELD: &str = "own";
+
 /// The value that a mutation has returned.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
@@ -117,7 +120,12 @@ impl JsonOutcome {
     /// Removes the result of a mutation from the committed action, and returns it. Returns `None` for all other outcomes.
     pub fn take_result(&mut self) -> Option<MutationResult> {
         let JsonOutcome::Committed { action: Some(Value::Object(fields)), .. } = self else { return None };
-        let value = fields.get_mut(RESULT)?.as_array_mut()?.pop();
+        let field = fields.get_mut(RESULT)?;
+        if let Some(own) = field.get_mut(OWN_FIELD) {
+            *field = own.take();
+            return None;
+        }
+        let value = field.as_array_mut()?.pop();
         fields.retain(|name, _| name != RESULT);
         Some(MutationResult { value })
     }

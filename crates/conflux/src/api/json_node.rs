@@ -17,10 +17,10 @@ use futures_core::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt};
 use serde_json::Value;
 
-use crate::api::json::RESULT;
 use crate::api::json::{
     JsonChange, JsonNews, JsonNode, JsonOutcome, JsonPerform, JsonPrediction, JsonProposal, JsonState, JsonUsers,
 };
+use crate::api::json::{OWN_FIELD, RESULT};
 use crate::api::node::{Node, PastOutcome};
 use crate::api::perform::Perform;
 use crate::api::upgrade::{NewEdition, UpgradeTrial};
@@ -70,8 +70,11 @@ impl<A: Payload, R: Payload + Debug + Display> From<Result<Done<A>, PerformError
 /// Returns the JSON of a committed action. That of a mutation also has the field for [`JsonOutcome::take_result`].
 fn action_json<A: Payload>(action: &A) -> Value {
     let mut shown = json(action);
-    if let (Some(fields), Some(result)) = (shown.as_object_mut(), action.mutation_result()) {
+    let Some(fields) = shown.as_object_mut() else { return shown };
+    if let Some(result) = action.mutation_result() {
         fields.insert(RESULT.into(), result_field(result));
+    } else if let Some(own) = fields.get_mut(RESULT) {
+        *own = serde_json::json!({ OWN_FIELD: own.take() });
     }
     shown
 }
