@@ -99,6 +99,16 @@ function resultOf(returned) {
   }
 }
 
+/** Copies the `data` of a rejection, which may hold parts of a draft that ends with the call. @param {any} error */
+function withCopiedData(error) {
+  try {
+    if (error.data !== undefined) error.data = copied(error.data, 'data')
+  } catch {
+    // The container reports data that is not JSON.
+  }
+  return error
+}
+
 /**
  * Runs a mutation on a draft. Throws `Misuse`, or the mutation's own error.
  *
@@ -134,10 +144,14 @@ function mutated(mutation, state, args, kind, newContext) {
         return id
       },
     }
-    const returned = mutation(context, ...args)
-    if (context.state !== draft)
-      throw new Misuse('replaced its state: change the properties instead, as in state.list = []')
-    result = resultOf(returned)
+    try {
+      const returned = mutation(context, ...args)
+      if (context.state !== draft)
+        throw new Misuse('replaced its state: change the properties instead, as in state.list = []')
+      result = resultOf(returned)
+    } catch (error) {
+      throw withCopiedData(error)
+    }
   }
   try {
     const next = reduced(state, mutate, DRAFT_OPTIONS)

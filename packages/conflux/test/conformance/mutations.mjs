@@ -6,6 +6,7 @@ export const MUTATIONS = [
   ['(c) => { c.state.n += 1 }', { value: null }],
   ['(c) => c.state.n', { value: 2 }],
   ['() => {}', { value: null }],
+  ['(c) => c.reject("no", c.state)', { code: 'rejected' }],
   ['() => false', { value: false }],
   [
     "() => ({ room: 'a', parts: [], $result: [1], patch: [] })",
@@ -159,6 +160,17 @@ const TIMERS = [
     until: (state) => state.$conflux.order[0] === 'later',
   },
   call('b', { cancel: ['later'] }, { until: hasNotes(0) }),
+  // A timer that sets itself again for the past lets the others run.
+  call(
+    'b',
+    {
+      schedule: [
+        ['step', 5, { note: 1, schedule: [['step', 5, { note: 3, schedule: [['step', 0, { note: 4 }]] }]] }],
+        ['other', 6, { note: 2 }],
+      ],
+    },
+    { until: hasNotes(4), has: { notes: [1, 2, 3, 4] } },
+  ),
   // An ended room runs no scheduled calls.
   call(
     'c',
