@@ -147,7 +147,7 @@ class AccessTable {
         return { isThrough: fields.size > 0, fields }
       }
       return {
-        isThrough: answer.outcome === 'changes',
+        isThrough: answer.outcome === 'changes' || fieldsOf(answer.result, this.#data).size > 0,
         isInternal: answer.outcome === 'internal',
         rejection: answer.outcome === 'rejected' ? rejectionText(answer) : undefined,
       }

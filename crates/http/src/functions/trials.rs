@@ -11,6 +11,10 @@ use serde_json::{Value, json};
 pub(super) enum TriedCall {
     Changes,
     Unchanged,
+    /// A mutation changes nothing, but returns a value.
+    Returns {
+        result: Value,
+    },
     Rejected {
         message: String,
         data: Option<Value>,
@@ -47,7 +51,12 @@ pub(super) fn try_call(
     let message = run.result.reason.unwrap_or_default();
     match run.result.outcome {
         CallOutcome::Action if !run.differences.is_empty() => TriedCall::Changes,
-        CallOutcome::Action | CallOutcome::Nothing => TriedCall::Unchanged,
+        CallOutcome::Action => {
+            let action = run.result.action.filter(|action| action.get("patch").is_some());
+            let result = action.and_then(|action| action.get("result").cloned());
+            result.map_or(TriedCall::Unchanged, |result| TriedCall::Returns { result })
+        }
+        CallOutcome::Nothing => TriedCall::Unchanged,
         CallOutcome::Rejected => {
             TriedCall::Rejected { message, data: run.result.rejection.and_then(|it| it.get("data").cloned()) }
         }
