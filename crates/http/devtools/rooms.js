@@ -91,7 +91,7 @@ const details = ({
       'Next timer',
       timer
         ? h('p', null, callCode(timer), ' ', due(timer.due_in_ms))
-        : muted('No timer is set. A container sets one by exporting ', code('wake'), '.'),
+        : muted('No timer is set. A mutation sets one with ', code('schedule'), '.'),
     ),
     card(
       ['Present', present && badge(count(here))],
@@ -109,7 +109,7 @@ const details = ({
   card(
     ['Open effects', badge(count(open))],
     open === 0
-      ? muted('No effect is open. A container lists work such as mail by exporting ', code('effects'), '.')
+      ? muted('No effect is open. A mutation starts work such as mail with ', code('run'), '.')
       : table(
           'Open effects',
           ['Kind', 'Arguments', 'Attempts', 'Status'],

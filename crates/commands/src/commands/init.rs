@@ -21,7 +21,7 @@ pub(crate) struct InitOptions {
     /// Write one JavaScript file without a page, which runs without Node [default without the npm package]
     #[arg(long, group = "template")]
     script: bool,
-    /// Write a React page with Redux Toolkit for trusted visitors, who can all read the whole state
+    /// Write a React page for trusted visitors, who can all read the whole state
     #[arg(long, group = "template")]
     react: bool,
 }

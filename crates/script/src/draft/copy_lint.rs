@@ -68,7 +68,7 @@ impl Advice {
         seen.walked_at = None;
         let Some(at) = seen.copy_changed_at.take().filter(|_| did_nothing) else { return };
         if seen.reported.insert(at.clone()) {
-            seen.warn(format!("reduce changed a copy, {at}, and returned nothing, so the state is as it was: return the copy, or change the state in place"));
+            seen.warn(format!("a copy was changed, {at}, so the state is as it was: change the state in place. Only reduce may return a copy instead"));
         }
     }
 

@@ -397,8 +397,8 @@ fn large_copies_for_small_changes_are_reported() {
         ),
         (
             "lost",
-            "reduce changed a copy, t.js:11, and returned nothing, so the state is as it was: return the copy, or change the state in \
-             place",
+            "a copy was changed, t.js:11, so the state is as it was: change the state in place. Only reduce may return a copy \
+             instead",
         ),
         ("looked", ""),
     ] {
