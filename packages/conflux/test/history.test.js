@@ -149,6 +149,28 @@ test('a dry run on a follower commits nothing', async () => {
     assert.deepEqual(event, { index: 2, action: { by: 4, caller: null }, state: { sum: 5 } })
 })
 
+test('an edit of the past is not carried across a patch', async () => {
+  const mutations = { double: ({ state }) => (state.sum *= 2) }
+  const node = single({ mutations })
+  const address = await addressOf(node)
+  await node.perform('add', [5])
+  await node.perform('double')
+  await node.perform('add', [1])
+  const diff = async (edit) => {
+    const body = JSON.stringify({ from: { index: 3 }, to: { index: 3, what_if: [edit] } })
+    const headers = { 'content-type': 'application/json' }
+    return (await fetch(`${address}/inspect/diff`, { method: 'POST', headers, body })).text()
+  }
+  assert.match(
+    await diff({ index: 1, action: { by: 1 } }),
+    /cannot be carried across the mutation at index 2/,
+  )
+  assert.match(await diff({ index: 2, action: { by: 1 } }), /mutation cannot be edited/)
+  assert.deepEqual(JSON.parse(await diff({ index: 2, action: null })).differences, [
+    { path: '.sum', before: '11', after: '6' },
+  ])
+})
+
 test('a reducer that fails on a copy does not affect the node', async (t) => {
   const printed = t.mock.method(console, 'error', () => {})
   let forced

@@ -2,6 +2,7 @@
 
 import conflux from '..'
 import { eventually, launch, until } from 'conflux/testing'
+import { connect } from 'conflux/users'
 
 const channel = { name: 'memory' } as const
 
@@ -142,3 +143,59 @@ const checked: Promise<boolean> = eventually(() => program.status === 0, { timeo
 // @ts-expect-error: a condition is a function
 void until('a leader', leader)
 void checked
+
+// Mutations: their results, and the names and arguments of their timers and effects.
+{
+  type State = { jobs: string[] }
+  type Effects = { mail: { to: string } }
+  type Call = conflux.MutationContext<State, Scheduled, Effects>
+  type Scheduled = {
+    remind(call: Call, job: string): void
+    mailed(call: Call, outcome: conflux.EffectOutcome<string>, args: Effects['mail']): void
+  }
+  const internalMutations = {
+    remind({ time, schedule }, job) {
+      schedule(job, time + 1, 'remind', [job])
+    },
+    mailed({ state }, _outcome, { to }) {
+      state.jobs.push(to)
+    },
+  } satisfies Scheduled
+  const mutations = {
+    add({ state, time, schedule, run }: Call, job: string) {
+      schedule(job, time, 'remind', [job])
+      run('mail', { to: job }, { done: 'mailed' })
+      // @ts-expect-error: there is no such mutation
+      schedule(job, time, 'remember', [job])
+      // @ts-expect-error: a job is a string
+      schedule(job, time, 'remind', [7])
+      // @ts-expect-error: it takes a job
+      schedule(job, time, 'remind')
+      // @ts-expect-error: there is no such effect
+      run('fax', { to: job })
+      // @ts-expect-error: an address is a string
+      run('mail', { to: 7 })
+      // @ts-expect-error: it does not take an outcome
+      run('mail', { to: job }, { done: 'remind' })
+      return { id: state.jobs.push(job) }
+    },
+  }
+  const app = {
+    initialState: { jobs: [] } as State,
+    mutations,
+    internalMutations,
+    views: { jobs: ({ state }: { state: State }) => state.jobs },
+  }
+
+  const page = connect<typeof app>('/')
+  const inPage: Promise<{ id: number }> = page.perform('add', ['roof'])
+  // @ts-expect-error: the id is a number
+  const mistaken: Promise<{ id: string }> = page.perform('add', ['roof'])
+  // @ts-expect-error: users cannot call it
+  page.perform('remind', ['roof'])
+
+  const node = conflux({ id: 'a', clusterSize: 1, channel, ...app })
+  const inNode: Promise<{ id: number }> = node.perform('add', ['roof'])
+  const nothing: Promise<null> = node.perform('remind', ['roof'])
+  void [inPage, mistaken, inNode, nothing]
+}

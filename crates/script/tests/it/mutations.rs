@@ -1,10 +1,14 @@
 //! Mutations in scripts. The npm package's conformance suite compares their outcomes with those inside Node.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use conflux_core::bugs::{Bug, plant};
 use conflux_core::runtime::Submission;
-use conflux_core::{Call, Caller, Container, Decision, Payload, Random, Requester, Wake};
+use conflux_core::{
+    Batch, Call, CallNumber, Caller, ChosenId, Container, Decision, Digest, Fork, Incarnation, Outcome, Payload,
+    Random, Request, Requester, Retention, SessionId, SessionKey, Stamps, Store, Wake,
+};
 use conflux_script::{Action, Method, Options, ScriptContainer, ScriptState};
 use serde_json::{Value, json};
 
@@ -261,4 +265,54 @@ fn the_development_check_finds_a_counter_and_a_wrong_patch() {
     assert_catches(Bug::PatchLosesKeyOrder, || {
         matches!(decide(&app, &mut app.initial(), "prepend", &json!([])), Decision::Action(_))
     });
+}
+
+/// A store in which the call "first" has added 1, and the batch with that call.
+fn after_a_call_with_an_id() -> (Store<ScriptContainer>, Batch<ScriptContainer>) {
+    let id = SessionId { node: "a".into(), incarnation: Incarnation(1), number: 1 };
+    let call = Request::Call {
+        session: SessionKey(1),
+        number: CallNumber::FIRST,
+        floor: CallNumber::FIRST,
+        chosen: Some(Box::new(ChosenId { id: "first".into(), call: Digest(1) })),
+        audit: None,
+        method: Method::new("add", Vec::new()),
+    };
+    let mut store = Store::new(Arc::new(app()));
+    let mut leader = Fork::new(store.clone(), 1, Incarnation(1), Retention::default());
+    let mut commit = |counter, request| {
+        let made = leader.batch(counter, Stamps::default(), 0, vec![request], false).unwrap().unwrap();
+        let decoded = Batch::decode(&made.encode().unwrap()).unwrap();
+        store.apply(&decoded, |_, _, _| {}).unwrap();
+        decoded
+    };
+    commit(1, Request::Open { id, as_of: Duration::ZERO });
+    let last = commit(2, call);
+    (store, last)
+}
+
+#[test]
+fn a_request_id_remembers_the_result_until_a_purge() {
+    let result = |store: &Store<ScriptContainer>| match store.sessions().find_chosen("first") {
+        Some(Outcome::Committed { action, .. }) => action.mutation_result().map(str::to_owned),
+        _ => None,
+    };
+    assert_catches(Bug::RepeatLosesResult, || {
+        let (store, _) = after_a_call_with_an_id();
+        let restored = Store::restore(Arc::new(app()), &store.save().unwrap()).unwrap();
+        result(&restored).as_deref() == Some("1")
+    });
+    assert_catches(Bug::PurgeKeepsResult, || {
+        let (mut store, _) = after_a_call_with_an_id();
+        store.erase_outcomes();
+        result(&store).is_none()
+    });
+}
+
+#[test]
+fn only_code_of_the_same_version_may_apply_a_patch() {
+    let (_, logged) = after_a_call_with_an_id();
+    logged.check_patches(&app_with(&format!("{APP}; export const edited = true"), patient())).unwrap();
+    let next = app_with(&format!("{APP}; export const version = 2"), patient());
+    assert_catches(Bug::ChangedMigratesFirst, || logged.check_patches(&next).is_err());
 }

@@ -5,6 +5,7 @@ mod changed;
 mod check;
 mod dev;
 mod leaks;
+mod mutations;
 mod remote;
 mod replay;
 mod sim;
