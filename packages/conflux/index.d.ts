@@ -220,7 +220,7 @@ declare namespace conflux {
    *
    * TypeScript checks the names and arguments of `schedule` and `run` if you give their types:
    *
-   *     type Call = MutationContext<State, typeof internalMutations, { mail: { to: string } }>
+   *     type Call = MutationContext<State, { remind(call: Call, id: string): void }, { mail: { to: string } }>
    *
    * `Scheduled` has the mutations that timers and effects may run. `Effects` has the type of the arguments for each kind of effect.
    */

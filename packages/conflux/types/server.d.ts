@@ -166,6 +166,7 @@ type EffectArguments<Effect, Kind> = Effect extends { run: infer Run; args?: inf
 /**
  * Like {@link Effects}, but it requires exactly the kinds that the container lists, and each function gets the type of its `args`. In the
  * type that the container's `effects` returns, `run` must be a literal, such as `'mail'`. Use `Omit` for the kinds that webhooks run.
+ * It does not see the effects that mutations start with `run`: use {@link Effects} for those.
  */
 export type CheckedEffects<App extends Application> =
   string extends EffectKind<ListedEffect<KindOf<App>>>
