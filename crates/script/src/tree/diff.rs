@@ -11,8 +11,9 @@ impl Diff for Tree {
             return Ok(());
         }
         if self.is_list() && after.is_list() {
-            let (start, [old, new]) = self.unshared_items(after);
-            return patch.array(start, &old, &new, self.len() - start - old.len());
+            let mut runs = self.unshared_runs(after).into_iter();
+            return runs
+                .try_for_each(|(start, [old, new])| patch.array(start, &old, &new, self.len() - start - old.len()));
         }
         if let (Tree::Map(old), Tree::Map(new)) = (self, after)
             && let Some(changes) = old.changes(new)
@@ -110,6 +111,35 @@ impl Tree {
         let tail = old[head..].iter().rev().zip(new[head..].iter().rev()).take_while(is_shared).count();
         let start = old[..head].iter().map(|chunk| chunk.len()).sum();
         (start, [old, new].map(|all| Vec::from_iter(all[head..all.len() - tail].iter().copied().flatten())))
+    }
+
+    /// Like [`unshared_items`](Self::unshared_items), but also skips the storage that two lists share at equal indexes, so that
+    /// distant changes do not cost the items between them. In each run but the last, both lists have equally many items.
+    fn unshared_runs<'a>(&'a self, after: &'a Tree) -> Vec<(usize, [Vec<&'a Tree>; 2])> {
+        let mut old = self.chunks();
+        let mut new = after.chunks();
+        while old.last().zip(new.last()).is_some_and(|(old, new)| std::ptr::eq(*old, *new)) {
+            old.pop();
+            new.pop();
+        }
+        let mut runs = Vec::new();
+        let mut start = 0;
+        let mut run: [Vec<&Tree>; 2] = Default::default();
+        for position in 0..old.len().max(new.len()) {
+            let [old, new] = [&old, &new].map(|chunks| chunks.get(position).copied().unwrap_or_default());
+            if !std::ptr::eq(old, new) || run[0].len() != run[1].len() {
+                run[0].extend(old);
+                run[1].extend(new);
+                continue;
+            }
+            let length = run[0].len();
+            if length > 0 {
+                runs.push((start, std::mem::take(&mut run)));
+            }
+            start += length + old.len();
+        }
+        runs.push((start, run));
+        runs
     }
 
     /// Returns the items of a list in the slices in which they are stored.

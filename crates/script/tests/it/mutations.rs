@@ -316,3 +316,34 @@ fn only_code_of_the_same_version_may_apply_a_patch() {
     let next = app_with(&format!("{APP}; export const version = 2"), patient());
     assert_catches(Bug::ChangedMigratesFirst, || logged.check_patches(&next).is_err());
 }
+
+#[test]
+fn distant_changes_of_a_long_list_equal_those_of_a_plain_one() {
+    let app = app_with(
+        "export const initialState = { list: Array.from({ length: 3000 }, (_, i) => i) }
+         export const mutations = {
+           edit({ state: { list } }, edits) {
+             for (const [at, removed, ...added] of edits) {
+               if (removed === 1 && added.length === 1) list[at] = added[0]
+               else list.splice(at, removed, ...added)
+             }
+           },
+         }",
+        patient(),
+    );
+    let random = &mut Random::new(1);
+    let mut state = app.initial();
+    let mut model = Vec::from_iter(0..3000);
+    for _ in 0..200 {
+        let mut edits = Vec::new();
+        for _ in 0..=random.below(4) {
+            let at = random.below(model.len() as u64 - 70);
+            let (removed, added) = [(1, 1), (1, 1), (0, 1), (1, 0), (64, 64), (40, 41)][random.below(6) as usize];
+            let added = Vec::from_iter((0..added).map(|_| random.below(3000)));
+            edits.push([vec![at, removed], added.clone()].concat());
+            model.splice(at as usize..(at + removed) as usize, added);
+        }
+        decide(&app, &mut state, "edit", &json!([edits]));
+        assert_eq!(value(&state)["list"], json!(model));
+    }
+}
