@@ -168,6 +168,9 @@ class KindsEdition {
   }
 }
 
+/** Returns the values of `isLegacy` for a container. The first release had no rooms and no mutations. @param {{ hasRooms: boolean, hasMutations: boolean }} container */
+const rulesOf = ({ hasRooms, hasMutations }) => (hasRooms || hasMutations ? [false] : [false, true])
+
 /** @param {any} options */
 const containerOf = (options) => (hasKinds(options) ? new Kinds(options) : new Container(options))
 
@@ -233,10 +236,6 @@ class Editions {
       }
       containers.push(container)
     }
-    // The first release had no rooms and no mutations.
-    const rulesOf = (
-      /** @type {{ hasRooms: boolean, hasMutations: boolean }} */ { hasRooms, hasMutations },
-    ) => (hasRooms || hasMutations ? [false] : [false, true])
     this.all = containers.flatMap(
       /** @returns {(Edition | KindsEdition)[]} */ (container) =>
         container instanceof Kinds

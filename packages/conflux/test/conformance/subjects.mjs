@@ -254,10 +254,11 @@ const forPage = ({ initialState, mutations, methods, reduce }) => ({
   reduce,
 })
 
+const spoil = ({ state }) => void (state.outdated = true)
+
 /** The container of a page that was loaded before an upgrade: its reducer and its mutations give wrong states. */
 function outdated(file) {
   const { reduce, mutations, ...rest } = forPage(containerOf(file))
-  const spoil = ({ state }) => void (state.outdated = true)
   return {
     ...rest,
     mutations: mutations && Object.fromEntries(Object.keys(mutations).map((name) => [name, spoil])),
