@@ -9,7 +9,7 @@ use crate::steps::{Failure, run};
 use crate::tools::{on_path, package};
 
 pub(crate) const HELP: &str = "\
-Benchmarks conflux on this machine. Without a command, it runs all benchmarks except `cards`, `neighbours`, `large`, `sleep`, `scale`, `server`, `tables`, `keep`, `devtools` and `npm`.
+Benchmarks conflux on this machine. Without a command, it runs all benchmarks except `cards`, `neighbours`, `large`, `writes`, `sleep`, `scale`, `server`, `tables`, `keep`, `devtools` and `npm`.
 
 Commands:
   compare   against plain openraft and etcd; writes bench/RESULTS.md and its plot
@@ -19,6 +19,7 @@ Commands:
   neighbours
             how much a busy room, a greedy stranger or a backlog of effects delays a quiet user; prints tables
   large     a post among 300 viewers, in a room with 200,000 messages and in one with 200; prints a table
+  writes    the CPU time of the leader and of a follower, with mutations and with a reducer; prints a table
   sleep     two million rooms of 2 KB on nodes with 512 MB; prints a table. It needs root, and 30 GB of disk
   scale     3, 6 and 9 nodes with 0.15 cores each, with one log and with three; prints tables. It needs root
   server    signals against Colyseus, routes against Node alone, and effects by server functions; prints a table
@@ -35,6 +36,7 @@ Usage: cargo xtask bench [OPTIONS]
        cargo xtask bench cards [--rounds N] [--seconds S] [--only SECTION,...] [--subjects NAME,...] [--connections N,...] [--rooms N]
        cargo xtask bench neighbours [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
        cargo xtask bench large [--rounds N] [--scale FACTOR] [--conflux PATH]
+       cargo xtask bench writes [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
        cargo xtask bench sleep [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
        cargo xtask bench scale [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
        cargo xtask bench server [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
@@ -46,12 +48,12 @@ Usage: cargo xtask bench [OPTIONS]
 
 Options:
   --seconds S            the duration of each measurement (default: 2; alone: 1; users: 4; cards: 5)
-  --rounds N             the number of measurements per row; ratios are medians over rounds (default: 5; users, neighbours, large, sleep, scale, server, tables, keep and devtools: 3)
+  --rounds N             the number of measurements per row; ratios are medians over rounds (default: 5; users, neighbours, large, writes, sleep, scale, server, tables, keep and devtools: 3)
   --callers N,...        the numbers of concurrent callers, one row each (default: 1,16,64,256,1024,4096; transfer: 1,16,64,256)
   --accounts N           the number of accounts (default: 100000)
   --only SECTION         transfer: stores or rooms; users: sockets or transfers; cards: any of load, quiet, cost, size, failover, timers and webhooks;
                          neighbours: any of methods, views, effects, payers, tables and backlog; devtools: any of load, audit, history, past and large;
-                         server: any of signals, routes and effects; scale: any of cards and calls;
+                         server: any of signals, routes and effects; scale: any of cards and calls; writes: any of transfers, list and cards;
                          tables: any of boards, page, search, live, calls, import and rebuild;
                          keep: any of calls, loss, outage and restore;
                          sleep: any of calls, restart, away, repair and upgrade, or small for ten million small rooms
@@ -59,8 +61,8 @@ Options:
   --sockets N            the number of sockets with a shared view (default: 10000)
   --connections N,...    the numbers of players; N:ACTIVE also sets the number of active rooms (default: 3000:100,10000:500)
   --rooms N              the number of rooms for cost, size and failover; timers and webhooks use a tenth (default: 100000)
-  --scale FACTOR         multiplies the rates, sizes and durations of neighbours, large, sleep, scale, server, tables, keep and devtools (default: 1)
-  --conflux PATH         the program that transfer (between rooms), neighbours, large, sleep, scale, server, tables, keep and devtools measure (default: target/dist/conflux, which is built first)
+  --scale FACTOR         multiplies the rates, sizes and durations of neighbours, large, writes, sleep, scale, server, tables, keep and devtools (default: 1)
+  --conflux PATH         the program that transfer (between rooms), neighbours, large, writes, sleep, scale, server, tables, keep and devtools measure (default: target/dist/conflux, which is built first)
   --kills N              the number of leader kills (default: 100)
   --state-max BYTES      the largest state; five copies must fit in memory (default: 1000000000)
   --history-max ACTIONS  the longest history (default: 10000000)
@@ -119,7 +121,7 @@ pub(crate) fn bench(root: &Path, words: &[&str]) -> Result<(), Failure> {
     if let ["cards", rest @ ..] = words {
         return cards(root, rest);
     }
-    if let [name @ ("large" | "sleep"), rest @ ..] = words {
+    if let [name @ ("large" | "writes" | "sleep"), rest @ ..] = words {
         return of_scripts(root, name, rest, || Ok(()));
     }
     if let ["tables", rest @ ..] = words {

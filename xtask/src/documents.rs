@@ -15,7 +15,7 @@ use crate::steps::{Failure, feed};
 const PROGRAM: &str = "cargo run -- ";
 
 /// The folders whose pages are checked.
-const FOLDERS: [&str; 19] = [
+const FOLDERS: [&str; 20] = [
     "",
     "docs",
     "docs/guide",
@@ -35,19 +35,18 @@ const FOLDERS: [&str; 19] = [
     "bench/server",
     "bench/sleep",
     "bench/tables",
+    "bench/writes",
 ];
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Pages and the files that they quote. An earlier step compares the examples' output with these files.
-const SHOWN: [(&str, &str); 7] = [
+const SHOWN: [(&str, &str); 5] = [
     ("README.md", "examples/poker/app.js"),
     ("README.md", "examples/poker/public/page.js"),
     ("docs/how-it-works.md", "examples/words/app.js"),
     ("docs/how-it-works.md", "examples/words/input.lines"),
     ("docs/how-it-works.md", "examples/words/output.expected"),
-    ("docs/guide/scripts.md", "examples/conflux-2016/app.js"),
-    ("docs/guide/scripts.md", "examples/lease/app.js"),
 ];
 
 /// The file that includes the pages as doctests.
