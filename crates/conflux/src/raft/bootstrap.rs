@@ -238,7 +238,7 @@ impl<C: Container> DiskImage<C> {
                 image.committed = image.store.index();
             }
         }
-        let vote = contents.vote.as_ref().map(|vote| EngineVote::decode(vote)).transpose();
+        let vote = contents.vote.as_ref().map(EngineVote::decode).transpose();
         let vote = vote.map_err(|error| Stop::Contents("the vote".into(), error.to_string()))?;
         image.term = vote.map_or(0, |vote| vote.leader_id.term).max(image.last_term());
         image.voters = membership.membership().voter_ids().map(|member| member.name).collect();
