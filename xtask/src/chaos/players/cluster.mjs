@@ -181,7 +181,10 @@ export async function openPage(user) {
     async perform(method, args, room, reason) {
       const isDurable = durability()
       const begun = performance.now()
-      const error = await client.perform(method, args, { room }).catch((/** @type {any} */ thrown) => thrown)
+      const error = await client.perform(method, args, { room }).then(
+        () => undefined,
+        (/** @type {any} */ thrown) => thrown,
+      )
       if (error === undefined) return counted('kept', isDurable)
       if (reason !== undefined && error.reason === reason) count(reason)
       else if (
