@@ -151,6 +151,14 @@ for (const [form, formOf] of Object.entries({
       assert.match(table, /admit\(\) +anna anna\{"role":"admin"\}\n/)
     })
 
+    test('a result lets a user through, although nothing changes', async (t) => {
+      const source = `export const initialState = { code: 7 }, views = { nothing: () => null }
+        export const mutations = { peek: ({ state }) => state.code, idle: () => ({ list: [] }) }`
+      const site = await played(t, source, (started) => started.as('anna').perform('peek'))
+      await assert.rejects(site.access(), { message: /gets through peek\(\)/ })
+      assert.match(await site.access({ open: ['peek'] }), /peek\(\) +EVERYONE\n[^]*untested: idle\(\)/)
+    })
+
     test('a wrong use is an error', async (t) => {
       await assert.rejects((await played(t, CLUB, playClub, {})).access(), /access: true/)
       const site = await played(t, CLUB, playClub)
