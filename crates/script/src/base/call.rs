@@ -209,6 +209,12 @@ impl Action {
         Action { special: Some(Special::Mutation), ..Action::of_trusted(json, room) }
     }
 
+    /// Returns the action of a mutation that has changed nothing in its own room, and has returned nothing.
+    pub(crate) fn of_idle_mutation(called: &Method) -> Action {
+        let json = MutationJson::head(&json::quoted(called.name()), "") + r#","patch":[]}"#;
+        Action::of_trusted_mutation(&json, called.room())
+    }
+
     /// Returns the action of a mutation, without a room.
     ///
     /// # Errors

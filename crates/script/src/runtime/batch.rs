@@ -16,7 +16,6 @@ use conflux_core::{BatchContext, Call, Decision, Failure, Index, NodeName, Reduc
 use rquickjs::function::Args;
 use rquickjs::{Array, Atom, Ctx, Function, Object, Value};
 
-use self::mutations::MutationRun;
 use crate::base::call::{Action, Method};
 use crate::base::json::quoted;
 use crate::draft::ValueRefusal;
@@ -228,7 +227,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
             Decision::Action(own) => parts.insert(0, own),
             // Its caller must get a result, and not the actions of the other rooms.
             _ if self.script.kind(Some(room)).has_mutation(call.method.name()) => {
-                parts.insert(0, mutations::without_change(&call.method));
+                parts.insert(0, Action::of_idle_mutation(&call.method));
             }
             _ => {}
         }
@@ -266,8 +265,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
             self.fill_context(call, room, place)?;
         }
         if self.kind.is_mutation[method] {
-            let run = MutationRun { called, method, keeps_result: position.part == 0, request: None, length_max };
-            return self.run_mutation(&run, arguments);
+            return self.run_called_mutation(called, method, position, length_max, arguments);
         }
         let lent = &self.lent;
         lent.object.set(lent.state.clone(), self.drafts.lend(&self.ctx, self.script.state_of(&self.state, room))?)?;

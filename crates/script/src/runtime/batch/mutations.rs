@@ -24,15 +24,15 @@ use crate::tree::{ObjectBuilder, Tree};
 use crate::world::watchdog::Turn;
 
 /// One run of a mutation.
-pub(super) struct MutationRun<'a> {
-    pub(super) called: &'a Method,
+struct MutationRun<'a> {
+    called: &'a Method,
     /// The position of the mutation among the methods of its kind.
-    pub(super) method: usize,
+    method: usize,
     /// Whether a caller gets the result. Queued and scheduled mutations have no caller.
-    pub(super) keeps_result: bool,
+    keeps_result: bool,
     /// The JSON of a change to the schedule that precedes the mutation's own.
-    pub(super) request: Option<&'a str>,
-    pub(super) length_max: usize,
+    request: Option<&'a str>,
+    length_max: usize,
 }
 
 /// The values that a mutation has left.
@@ -41,12 +41,6 @@ struct Mutated {
     state: Tree,
     /// The JSON of the result, or an empty text.
     result: String,
-}
-
-/// Returns the action of a mutation that has changed nothing in its own room, and has returned nothing.
-pub(super) fn without_change(called: &Method) -> Action {
-    let json = MutationJson::head(&quoted(called.name()), "") + r#","patch":[]}"#;
-    Action::of_trusted_mutation(&json, called.room())
 }
 
 fn failed(message: String) -> Failure {
@@ -88,8 +82,21 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         self.run_mutation(&MutationRun { called: &called, method, keeps_result: false, request, length_max }, arguments)
     }
 
+    /// Runs the mutation that a call names or has queued. `method` is its position among the methods of its kind.
+    pub(super) fn run_called_mutation(
+        &mut self,
+        called: &Method,
+        method: usize,
+        position: PartPosition,
+        length_max: usize,
+        arguments: Vec<Value<'js>>,
+    ) -> rquickjs::Result<(ScriptDecision, usize)> {
+        let run = MutationRun { called, method, keeps_result: position.part == 0, request: None, length_max };
+        self.run_mutation(&run, arguments)
+    }
+
     /// Runs a mutation, whose context is filled. Returns its decision, and the length of that decision's text.
-    pub(super) fn run_mutation(
+    fn run_mutation(
         &mut self,
         run: &MutationRun<'_>,
         arguments: Vec<Value<'js>>,
