@@ -68,8 +68,8 @@ Usage: cargo xtask chaos [--apps NAME,...] [--size N] [--minutes N] [--seed N] [
   --release COMMIT
                   found the cluster with that release, and restart nodes with the release or the current build. A release
                   is built from the git history, and needs --channel tcp. Each also has the limits of the later ones:
-                  47574abc   has no mutations, so it runs no chat, and takes the containers of its own guides
-                  7f9c41fe   has no bank, restore or damage
+                  47574abc   has no chat or restore. It lacks mutations, so it runs the containers of its own guides
+                  7f9c41fe   has no bank or damage
                   fa43cd89   has no learners, sleeping rooms or purges. --size is at most 12, because that release aborts
                              on a large object that was emptied
                   b5819b3    runs only the ledger, without users or upgrades. Afterwards all nodes restart with the
@@ -253,7 +253,7 @@ impl Options {
             // An upgrade would raise the format level.
             Kind::Upgrade => self.has_level_3(),
             // The ledger's checks need one history. A restored cluster has the current build's format level.
-            Kind::Restore => !is_ledger && self.has_level_5(),
+            Kind::Restore => !is_ledger && self.release.is_none(),
             Kind::Purge => self.has_level_4(),
             Kind::Damage => {
                 let has_key = matches!(self.application, Application::Rooms | Application::Chat);
@@ -335,7 +335,9 @@ mod tests {
         let some = runs(&["--apps", "ledger,cards", "--faults", "members,restore"]);
         assert_eq!(some, [("ledger", vec![Kind::Members]), ("cards", vec![Kind::Restore])]);
         assert_eq!(runs(&["--release", "b5819b3", "--faults", "kill"]), [("ledger", vec![Kind::Kill])]);
-        assert_eq!(runs(&["--old"]), all[..7]);
+        let old = runs(&["--old"]);
+        assert_eq!((old.len(), &old[0]), (7, &all[0]));
+        assert!(old[1..].iter().all(|(_, faults)| *faults == APPLICATION_FAULTS[..4]), "{old:?}");
     }
 
     #[test]
