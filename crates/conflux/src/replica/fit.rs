@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use conflux_core::addressing::{kinds, method_in, methods_beyond, sorts_rooms};
 use conflux_core::difference::{Difference, missing_paths, paths_in_texts};
-use conflux_core::mutation::NO_REDUCER;
+use conflux_core::mutation::{NO_REDUCER, SCHEDULE};
 use conflux_core::sleep::{self, Row, Transition};
 use conflux_core::{Committed, Container, Failure, Payload, RoomName, SharedAction, Store, all_agendas};
 use conflux_core::{hints, room_kind};
@@ -179,7 +179,7 @@ impl LostWork {
 fn scheduled_mutations(state: &str) -> BTreeSet<String> {
     let state: Value = conflux_core::plain_json::from_str(state).unwrap_or_default();
     let names = |part: &str, field: &'static str| {
-        let entries = state["$conflux"][part].as_object().into_iter().flat_map(|entries| entries.values());
+        let entries = state[SCHEDULE][part].as_object().into_iter().flat_map(|entries| entries.values());
         entries.filter_map(move |entry| entry[field].as_str().map(str::to_owned))
     };
     names("timers", "mutation").chain(names("effects", "done")).collect()

@@ -15,3 +15,6 @@ pub const PATCH_NEEDS_SCRIPT: &str = "the log has patches of mutations, which fi
 
 /// The default size limit of a patch, in characters of JSON. It is that of an action.
 pub const PATCH_LENGTH_MAX: usize = 1 << 20;
+
+/// The key of a room's state that holds its timers and effects. `schedule.js` describes the value, and has these names, too.
+pub const SCHEDULE: &str = "$conflux";

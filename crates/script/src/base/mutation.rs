@@ -14,9 +14,6 @@ pub(crate) const MARK: u8 = 0xC2;
 /// The size limit of a result, in bytes of JSON. `mutations.js` of the npm package has the same limit.
 pub(crate) const RESULT_BYTES_MAX: usize = 64 << 10;
 
-/// The key of a room's state that holds its timers and effects. `schedule.js` describes the value, and has these names, too.
-pub(crate) const SCHEDULE: &str = "$conflux";
-
 /// The call `(timer)(id)` runs the mutation of a timer. No method can have this name, so only the leader makes that call.
 pub(crate) const TIMER: &str = "(timer)";
 

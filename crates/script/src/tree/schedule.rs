@@ -1,7 +1,8 @@
 //! The timers and effects of mutations, which a room's state keeps under one key. `schedule.js` describes its value.
 
+use conflux_core::mutation::SCHEDULE;
+
 use super::{Name, Tree};
-use crate::base::mutation::SCHEDULE;
 
 impl Tree {
     /// Returns a property of an object.

@@ -6,6 +6,7 @@
 
 use conflux_core::bugs::{self, Bug};
 use conflux_core::json_patch::{Diff, Patch, TooLarge};
+use conflux_core::mutation::SCHEDULE;
 use conflux_core::reason::ACTION_TOO_LARGE;
 use conflux_core::{Call, Decision, Failure, Index, RoomName};
 use rquickjs::function::Args;
@@ -14,7 +15,7 @@ use rquickjs::{Array, Object, Value};
 use super::{BatchRunner, ScriptDecision};
 use crate::base::call::{Action, Method};
 use crate::base::json::quoted;
-use crate::base::mutation::{MutationJson, RESULT_BYTES_MAX, SCHEDULE, largest_path};
+use crate::base::mutation::{MutationJson, RESULT_BYTES_MAX, largest_path};
 use crate::draft::ValueRefusal;
 use crate::runtime::exports::{function, placed, thrown};
 use crate::runtime::host::PartPosition;
@@ -212,7 +213,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
 
         let head = MutationJson::head(&quoted(name), result) + r#","patch":"#;
         let start = head.len();
-        // A character takes up to three bytes for each UTF-16 code unit.
+        // The limit counts UTF-16 code units, and each of them needs at most three bytes in UTF-8.
         let mut patch = Patch::of_mutation(head.into(), length_max.saturating_mul(3));
         let is_whole = compare(own, state, schedule.as_ref(), &mut patch).is_ok();
         if is_whole && patch.is_empty() && result.is_empty() {
