@@ -72,7 +72,16 @@ function checkedMutation(caller, name, { mutations, show }) {
   )
 }
 
-/** Returns the request of `schedule`. @param {Kind} kind @param {unknown} id @param {unknown} time @param {unknown} name @param {unknown} args @returns {Request} */
+/**
+ * Returns the request of `schedule`.
+ *
+ * @param {Kind} kind
+ * @param {unknown} id
+ * @param {unknown} time
+ * @param {unknown} name
+ * @param {unknown} args
+ * @returns {Request}
+ */
 function timerRequest(kind, id, time, name, args) {
   if (kind.hasWake)
     throw new TypeError(
@@ -89,7 +98,16 @@ function timerRequest(kind, id, time, name, args) {
 /** Returns the request of `cancel`. @param {Kind} kind @param {unknown} id @returns {Request} */
 const cancelRequest = (kind, id) => ({ cancel: checkedId('cancel', id, kind) })
 
-/** Returns the request of `run`. @param {Kind} kind @param {{ id: string, elapsed: number }} call @param {unknown} name @param {unknown} args @param {any} options @returns {Request} */
+/**
+ * Returns the request of `run`.
+ *
+ * @param {Kind} kind
+ * @param {{ id: string, elapsed: number }} call
+ * @param {unknown} name
+ * @param {unknown} args
+ * @param {any} options
+ * @returns {Request}
+ */
 function effectRequest(kind, { id, elapsed }, name, args, options) {
   if (kind.hasEffects)
     throw new TypeError('run cannot be used beside the export "effects": move those effects to run, too')
@@ -114,7 +132,13 @@ function effectRequest(kind, { id, elapsed }, name, args, options) {
   return { id, effect }
 }
 
-/** Returns the position in `order` of the first timer that is not earlier than a time and a turn. @param {Schedule} schedule @param {number} time @param {number} turn */
+/**
+ * Returns the position in `order` of the first timer that is not earlier than a time and a turn.
+ *
+ * @param {Schedule} schedule
+ * @param {number} time
+ * @param {number} turn
+ */
 function search({ timers, order }, time, turn) {
   let low = 0
   for (let high = order.length; low < high;) {
@@ -142,7 +166,13 @@ function removeEffect(schedule, id) {
   schedule.effectCount -= 1
 }
 
-/** Adds a timer behind all others of its time. @param {Schedule} schedule @param {string} id @param {Omit<Timer, 'turn'>} timer */
+/**
+ * Adds a timer behind all others of its time.
+ *
+ * @param {Schedule} schedule
+ * @param {string} id
+ * @param {Omit<Timer, 'turn'>} timer
+ */
 function setTimer(schedule, id, { time, mutation, args }) {
   removeTimer(schedule, id)
   const position = search(schedule, time, Infinity)

@@ -40,7 +40,12 @@ const show = (value) =>
 /** @param {any} value */
 const isRecord = (value) => isObject(value) && !Array.isArray(value)
 
-/** Returns the timers and effects of a room's state, or `undefined`. @param {any} state @returns {import('../cjs/schedule').Schedule | undefined} */
+/**
+ * Returns the timers and effects of a room's state, or `undefined`.
+ *
+ * @param {any} state
+ * @returns {import('../cjs/schedule').Schedule | undefined}
+ */
 const scheduleOf = (state) => (isRecord(state) ? state[SCHEDULE] : undefined)
 
 /** Memoized selectors compare states by identity. @type {WeakMap<object, object>} */
@@ -56,7 +61,12 @@ function withoutSchedule(state) {
   return visibleStates.get(state)
 }
 
-/** Gives a schedule back to the state that one of the container's functions has made. Throws `Misuse`. @param {any} state @param {unknown} schedule */
+/**
+ * Gives a schedule back to the state that one of the container's functions has made. Throws `Misuse`.
+ *
+ * @param {any} state
+ * @param {unknown} schedule
+ */
 function withSchedule(state, schedule) {
   if (scheduleOf(state) !== undefined)
     throw new Misuse(`set state.${SCHEDULE}, which conflux reserves for timers and effects: use another key`)
@@ -70,7 +80,13 @@ function withSchedule(state, schedule) {
   return whole
 }
 
-/** Describes a container for `schedule.js`. @param {string[]} mutations @param {{ wake?: Function, effects?: Function }} hooks @returns {import('../cjs/schedule').Kind} */
+/**
+ * Describes a container for `schedule.js`.
+ *
+ * @param {string[]} mutations
+ * @param {{ wake?: Function, effects?: Function }} hooks
+ * @returns {import('../cjs/schedule').Kind}
+ */
 const schedulingKind = (mutations, { wake, effects }) => ({
   mutations,
   hasWake: wake !== undefined,
@@ -85,7 +101,11 @@ const schedulingKind = (mutations, { wake, effects }) => ({
   },
 })
 
-/** Returns a copy of a mutation's result. Throws the result if it is an error, as that rejects the call. @param {unknown} returned */
+/**
+ * Returns a copy of a mutation's result. Throws the result if it is an error, as that rejects the call.
+ *
+ * @param {unknown} returned
+ */
 function resultOf(returned) {
   if (isError(returned)) throw returned
   if (types.isPromise(returned)) {
@@ -161,7 +181,13 @@ function mutated(mutation, state, args, kind, newContext) {
   }
 }
 
-/** Returns the schedule after some requests, or `undefined` if no timer and no effect is left. @param {any} schedule @param {Request[]} requests @param {number} now */
+/**
+ * Returns the schedule after some requests, or `undefined` if no timer and no effect is left.
+ *
+ * @param {any} schedule
+ * @param {Request[]} requests
+ * @param {number} now
+ */
 function nextSchedule(schedule, requests, now) {
   if (requests.length === 0) return schedule
   let isLeft = false
@@ -252,7 +278,13 @@ const withPatch = (state, patch) => patched(state, patch, checkedStep)
 const isScheduled = ({ name, user, dropsResult }) =>
   (name === TIMER || name === OUTCOME || name === RESCHEDULE) && user === null && !dropsResult
 
-/** Returns the request that removes the timer or the effect of a scheduled call. @param {string} name @param {string} id @returns {Request} */
+/**
+ * Returns the request that removes the timer or the effect of a scheduled call.
+ *
+ * @param {string} name
+ * @param {string} id
+ * @returns {Request}
+ */
 const ending = (name, id) => (name === TIMER ? { fired: id } : { closed: id })
 
 /**

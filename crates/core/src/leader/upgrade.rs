@@ -124,7 +124,7 @@ impl<C: Container> Store<C> {
         if let Some(Edition { index, .. }) = since.iter().find(|edition| is_trial && edition.has_converted) {
             let message = format!(
                 "cannot go back: the upgrade at index {index} converted the state, and the earlier code does not know its shape. Give \
-             that code `version` {} and a `migrate` that converts the state back, and upgrade to it",
+                 that code `version` {} and a `migrate` that converts the state back, and upgrade to it",
                 self.container.version().saturating_add(1)
             );
             return Err(Failure { message, at: None });
@@ -140,8 +140,8 @@ impl<C: Container> Store<C> {
         {
             let message = format!(
                 "{subject} has version {comes}, and the state was converted for version {is}: is it from an \
-                     old branch? If it handles the current shape of the state, keep `migrate` and `version` {is} in \
-                     it; if it converts the state, give it a higher version"
+                 old branch? If it handles the current shape of the state, keep `migrate` and `version` {is} in \
+                 it; if it converts the state, give it a higher version"
             );
             return Err(Failure { message, at: None });
         }
