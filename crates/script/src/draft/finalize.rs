@@ -10,7 +10,7 @@ use crate::draft::ffi::{Atom, JsEngine, JsValueKind, OwnedValue, PropertyKey, Th
 use crate::draft::overlay::OverlayEntry;
 use crate::draft::recording::StateAccess;
 use crate::draft::types::{Drafts, Inner, TreeView};
-use crate::tree::{ObjectBuilder, Tree};
+use crate::tree::{Edit, Name, ObjectBuilder, Tree};
 
 /// Maximum nesting depth, as in `values.js`. Like all limits, it applies only on the leader.
 pub(crate) const DEPTH_MAX: usize = 100;
@@ -106,6 +106,25 @@ impl<'a> Settling<'a> {
             Ok(()) => Ok(tree),
             Err(Thrown) => Err((ValueRefusal::Thrown, self.engine.undefined())),
         }
+    }
+
+    /// Returns the changes that a mutation has made to `draft`, its writable state.
+    pub(super) fn edit(&mut self, draft: &OwnedValue) -> Result<Edit, ValueRefusal> {
+        let root = self.drafts.view(draft).expect("the state of a mutation is an object");
+        self.path = self.drafts.advice.is_watched().then(|| ChangePath::new(Some(root)));
+        let ChangedObject { mut tree, has_other_names, changes } = self.changes(root, 0)?;
+        self.path = None;
+        drop(release_state(self.drafts, root));
+        if self.drafts.advice.is_watched() {
+            self.drafts.advice.action_ends(changes.is_empty() && !has_other_names);
+        }
+        let edit = self.drafts.memory.without_bound(|| {
+            if !has_other_names {
+                return edit_of(self.engine, &tree, changes);
+            }
+            apply(self.engine, &mut tree, changes).map(|()| Edit::Whole(tree))
+        });
+        Ok(edit?)
     }
 
     /// Returns the tree of `value` and the changes that remain to be applied to it.
@@ -362,6 +381,35 @@ fn apply(engine: JsEngine<'_>, tree: &mut Tree, changes: PropertyChanges) -> Res
         })??;
     }
     Ok(())
+}
+
+/// Describes the script's changes to one object or list of the state, to which it has added no key.
+fn edit_of(engine: JsEngine<'_>, tree: &Tree, changes: PropertyChanges) -> Result<Edit, Thrown> {
+    let mut names = Vec::with_capacity(changes.len());
+    if tree.is_object() {
+        for (name, _) in changes.iter().filter(|(_, change)| !matches!(change, PropertyChange::Remove)) {
+            let text = |name: Name<'_>| std::str::from_utf8(name.text()).ok().map(String::from);
+            names.extend(engine.with_key(name, |key| with_name(key, text))?);
+        }
+    }
+    // A list, a removed key and a key with a lone surrogate are left to the comparison of both values.
+    if names.len() < changes.len() {
+        let mut after = tree.clone();
+        apply(engine, &mut after, changes)?;
+        return Ok(Edit::Whole(after));
+    }
+    let mut edits = Vec::with_capacity(changes.len());
+    for (name, (_, change)) in names.into_iter().zip(changes) {
+        let edit = match change {
+            PropertyChange::Put(value) => Edit::Whole(value),
+            PropertyChange::Inside(inside) => {
+                edit_of(engine, tree.field(&name).expect("the script has read this property"), inside)?
+            }
+            PropertyChange::Remove => unreachable!("a removed key has no name in the list"),
+        };
+        edits.push((name, edit));
+    }
+    Ok(Edit::Properties(edits))
 }
 
 /// Changes the value at `key` in place.

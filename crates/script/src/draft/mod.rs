@@ -36,7 +36,7 @@ use self::from_json::NameCache;
 use self::immer::Immer;
 pub(crate) use self::types::Drafts;
 use self::types::{Classes, Inner, METHODS, Symbols, TreeView};
-use crate::tree::Tree;
+use crate::tree::{Edit, Tree};
 use crate::world::memory::Memory;
 use crate::world::watchdog::ScriptWatchdog;
 
@@ -334,6 +334,12 @@ impl Drafts {
         let returned = engine.take_value(returned);
         let finished = Settling::new(engine, self, is_limited).finish(&draft, returned);
         finished.map_err(|(why, returned)| (why, engine.value(ctx, returned)))
+    }
+
+    /// Like [`finish`](Self::finish) for the draft of a mutation, but returns only its changes.
+    pub(crate) fn edit(&self, draft: &Value<'_>) -> Result<Edit, ValueRefusal> {
+        let engine = JsEngine::of(draft.ctx());
+        Settling::new(engine, self, true).edit(&engine.hold_value(draft))
     }
 
     pub(crate) fn tree(&self, value: &Value<'_>) -> Result<Tree, ValueRefusal> {

@@ -255,6 +255,12 @@ fn unshared<V: Clone + Default>(roots: [&MapNode<V>; 2]) -> [Vec<&Slots<V>>; 2] 
     let mut heights = roots.map(MapNode::height);
     while levels.iter().any(|level| !level.is_empty()) {
         if heights[0] == heights[1] {
+            // Most shared nodes have the same position in both trees, and need no set.
+            if levels[0].len() == levels[1].len() {
+                let pairs = std::iter::zip(&levels[0], &levels[1]).filter(|(old, new)| old.address() != new.address());
+                let (old, new) = pairs.map(|(old, new)| (*old, *new)).unzip();
+                levels = [old, new];
+            }
             let addresses = levels.each_ref().map(|level| BTreeSet::from_iter(level.iter().map(|node| node.address())));
             for (level, others) in levels.iter_mut().zip(addresses.iter().rev()) {
                 level.retain(|node| !others.contains(&node.address()));
@@ -329,7 +335,7 @@ impl<V: Clone + Default> MapNode<V> {
 
     fn address(&self) -> usize {
         match self {
-            MapNode::Leaf(slots) => std::ptr::from_ref(slots.keys()).addr(),
+            MapNode::Leaf(slots) => slots.address(),
             MapNode::Branch(branch) => Arc::as_ptr(branch).addr(),
         }
     }

@@ -4,6 +4,7 @@
 //! share them ([`keys`]), and a value takes 16 bytes.
 
 mod diff;
+mod edit;
 mod entries;
 mod json;
 mod keys;
@@ -20,6 +21,7 @@ use imbl::Vector;
 use smallvec::SmallVec;
 use triomphe::{Arc, ThinArc};
 
+pub(crate) use edit::Edit;
 pub(crate) use json::{push_number, push_quoted, read};
 pub(crate) use keys::Name;
 

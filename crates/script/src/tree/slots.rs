@@ -63,6 +63,11 @@ impl<V: Clone + Default> Slots<V> {
         values
     }
 
+    /// Identifies the storage, without reading it.
+    pub(super) fn address(&self) -> usize {
+        self.0.heap_ptr().addr()
+    }
+
     pub(super) fn is_same(&self, other: &Slots<V>) -> bool {
         self.0.heap_ptr() == other.0.heap_ptr()
     }

@@ -21,7 +21,7 @@ use crate::runtime::exports::{function, placed, thrown};
 use crate::runtime::host::PartPosition;
 use crate::runtime::rooms::key;
 use crate::runtime::schedule::ScheduledCall;
-use crate::tree::{ObjectBuilder, Tree};
+use crate::tree::{Edit, ObjectBuilder, Tree};
 use crate::world::watchdog::Turn;
 
 /// One run of a mutation.
@@ -38,8 +38,8 @@ struct MutationRun<'a> {
 
 /// The values that a mutation has left.
 struct Mutated {
-    /// The state, without its schedule.
-    state: Tree,
+    /// The change of the state, without its schedule.
+    edit: Edit,
     /// The JSON of the result, or an empty text.
     result: String,
 }
@@ -64,7 +64,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         };
         let Some(called) = mutation else {
             self.begin_requests(Some(&request))?;
-            let unchanged = Mutated { state: own.without_schedule(), result: String::new() };
+            let unchanged = Mutated { edit: Edit::Properties(Vec::new()), result: String::new() };
             let action = self.action_of(&call.method, &own, &unchanged, length_max)?;
             return Ok(decided(action));
         };
@@ -157,9 +157,9 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
             Some(Err(ValueRefusal::Thrown)) => return threw(rquickjs::Error::Exception),
             Some(Err(_)) => return function(&ctx, "mutationReturned")?.call((name, returned)).map(Err),
         };
-        match self.drafts.finish(draft, Value::new_undefined(ctx.clone()), true) {
-            Ok(state) => Ok(Ok(Mutated { state, result })),
-            Err((ValueRefusal::Thrown, _)) => threw(rquickjs::Error::Exception),
+        match self.drafts.edit(draft) {
+            Ok(edit) => Ok(Ok(Mutated { edit, result })),
+            Err(ValueRefusal::Thrown) => threw(rquickjs::Error::Exception),
             Err(_) => function(&ctx, "mutationLeft")?.call((name, draft.clone())).map(Err),
         }
     }
@@ -199,12 +199,14 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         length_max: usize,
     ) -> rquickjs::Result<Result<Option<Action>, Failure>> {
         let name = called.name();
-        let Mutated { state, result } = mutated;
+        let Mutated { edit, result } = mutated;
         let refuse = |why: String| Ok(Err(failed(format!("{name} {why}"))));
         if result.len() > RESULT_BYTES_MAX {
             return refuse(format!("returned {} bytes of JSON; at most {RESULT_BYTES_MAX} are allowed", result.len()));
         }
-        if let Err(error) = state.clone().restore_schedule(None) {
+        if let Edit::Whole(state) = edit
+            && let Err(error) = state.clone().restore_schedule(None)
+        {
             return refuse(error.to_string());
         }
         let Ok(schedule) = self.next_schedule(own.schedule())? else {
@@ -215,7 +217,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         let start = head.len();
         // The limit counts UTF-16 code units, and each of them needs at most three bytes in UTF-8.
         let mut patch = Patch::of_mutation(head.into(), length_max.saturating_mul(3));
-        let is_whole = compare(own, state, schedule.as_ref(), &mut patch).is_ok();
+        let is_whole = compare(own, edit, schedule.as_ref(), &mut patch).is_ok();
         if is_whole && patch.is_empty() && result.is_empty() {
             return Ok(Ok(None));
         }
@@ -233,7 +235,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
                 largest_path(patch)
             ));
         }
-        if self.verifies_patches && !leads_to(own, patch, state) {
+        if self.verifies_patches && !leads_to(own, patch, edit) {
             return refuse(
                 "made a patch that does not lead to the state that it left; this is a bug in conflux".into(),
             );
@@ -283,9 +285,9 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
     }
 }
 
-/// Adds the operations that turn a room's state `own` into `state` with `schedule`.
-fn compare(own: &Tree, state: &Tree, schedule: Option<&Tree>, patch: &mut Patch) -> Result<(), TooLarge> {
-    own.without_schedule().diff(state, patch)?;
+/// Adds the operations that make `edit` to a room's state `own`, and give it `schedule`.
+fn compare(own: &Tree, edit: &Edit, schedule: Option<&Tree>, patch: &mut Patch) -> Result<(), TooLarge> {
+    edit.diff(&own.without_schedule(), patch)?;
     match (own.schedule(), schedule) {
         (Some(before), Some(after)) => patch.at(SCHEDULE, |patch| before.diff(after, patch)),
         (Some(_), None) => patch.remove(SCHEDULE),
@@ -294,10 +296,12 @@ fn compare(own: &Tree, state: &Tree, schedule: Option<&Tree>, patch: &mut Patch)
     }
 }
 
-/// Returns whether a patch turns a room's state `own` into `state`, including the order of keys.
-fn leads_to(own: &Tree, patch: &str, state: &Tree) -> bool {
+/// Returns whether a patch changes a room's state `own` as `edit` does, including the order of keys.
+fn leads_to(own: &Tree, patch: &str, edit: &Edit) -> bool {
+    let mut state = own.without_schedule();
+    edit.apply(&mut state);
     let mut patched = own.clone();
-    patched.apply_patch(patch).is_ok() && patched.without_schedule().has_same_json(state)
+    patched.apply_patch(patch).is_ok() && patched.without_schedule().has_same_json(&state)
 }
 
 fn decided(action: Result<Option<Action>, Failure>) -> (ScriptDecision, usize) {
