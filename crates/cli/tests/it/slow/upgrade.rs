@@ -75,7 +75,7 @@ fn a_cluster_upgrades_to_another_script() {
     node.ask(&["upgrade", &after, "--note", "counts"]).ended_with(0).says(&["warning: none of the 2", "since index 3"]);
     node.ask(&["upgrade", &after, "--dry-run"])
         .ended_with(0)
-        .prints(&["the new reducer was not tried", "--audit records calls"]);
+        .prints(&["no reducer was tried", "--audit records calls"]);
     let state = json!({"index": 3, "state": {"words": ["bar", "foo"], "count": 2, "from": 1}});
     assert_eq!(node.ask(&["state"]).answers(), [state]);
     let done = node.ask(&["perform", "append", "\"last\""]).ended_with(0);

@@ -20,7 +20,8 @@ pub(super) fn shown(details: &TrialDetails, what: &str) -> String {
         lines.push("the invariant holds, or the new code has none".into());
     }
     lines.push(match trial.tried {
-        0 => "the new reducer was not tried: no action since the node's start or the last upgrade could be used".into(),
+        0 => "no reducer was tried, because no action for one was found since the node's start or the last upgrade"
+            .into(),
         tried => format!("recent actions that the new reducer was tried on: {tried}"),
     });
     lines.extend(details.calls_tried.map(|count| match count {
