@@ -22,6 +22,8 @@ pub const ACTION_TOO_LARGE: &str = "characters of JSON; at most";
 pub const VIEW_TOO_LARGE: &str = "let it return one page of the data";
 /// The failure of a user's call of an internal method.
 pub const INTERNAL: &str = "this method is internal, so it cannot be performed with a caller";
+/// The failure of a repeated call whose receipt says only that it had no effect.
+pub const REASON_FORGOTTEN: &str = "the call had no effect, and the cluster no longer remembers why";
 const NO_METHOD: &str = "there is no method \"";
 
 /// The kind of a failure. It is serialized as the `reason` that pages and server functions get.
@@ -48,6 +50,8 @@ pub enum Reason {
     Limit,
     /// The node's tables cannot answer a select now.
     Behind,
+    /// The call was rejected or has failed so long ago that the reason is lost.
+    Forgotten,
 }
 
 impl Reason {
@@ -69,6 +73,7 @@ impl Reason {
             NEEDS_ROOM => Reason::RoomRequired,
             HAS_NO_ROOMS => Reason::NoRooms,
             INTERNAL => Reason::UnknownMethod,
+            REASON_FORGOTTEN => Reason::Forgotten,
             _ if message.starts_with(NO_METHOD) => Reason::UnknownMethod,
             _ if message.starts_with(NO_KIND) => Reason::UnknownKind,
             _ if message.starts_with(TOO_MANY_ROOMS) => Reason::TooManyRooms,

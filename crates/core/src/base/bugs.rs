@@ -197,11 +197,25 @@ pub enum Bug {
     RejectedTimerStays,
     /// Changed code migrates a state before it applies the patches of the earlier code.
     ChangedMigratesFirst,
+    /// A bucket drops a receipt without keeping its time, so a call of that outbox runs again (4).
+    DisplacementLeavesNoTrace,
+    /// A receipt reports a call that it does not know as one without an effect.
+    UnknownReadAsNoEffect,
+    /// All receipts share one bucket, so a stranger can displace them all.
+    OneBucket,
+    /// The call of an outbox is refused once its receipt is displaced, although its request id would be remembered.
+    FloodShortensRequestIds,
+    /// A purge drops the receipts of outboxes (4).
+    PurgeDropsReceipts,
+    /// A call displaces a receipt that a later call of its batch needs, which stops every node.
+    BucketShrinksInBatch,
+    /// The time of another cluster proves that a call is undecided, so a restored cluster runs it again (4).
+    ForeignTimeCounts,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 92] = [
+    pub const ALL: [Bug; 99] = [
         Bug::NoChainCheck,
         Bug::SessionsLostInSnapshot,
         Bug::SessionsExpireByLocalClock,
@@ -294,12 +308,37 @@ impl Bug {
         Bug::TimerOutlivesItsCall,
         Bug::RejectedTimerStays,
         Bug::ChangedMigratesFirst,
+        Bug::DisplacementLeavesNoTrace,
+        Bug::UnknownReadAsNoEffect,
+        Bug::OneBucket,
+        Bug::FloodShortensRequestIds,
+        Bug::PurgeDropsReceipts,
+        Bug::BucketShrinksInBatch,
+        Bug::ForeignTimeCounts,
     ];
 }
 
 #[cfg(feature = "bugs")]
 thread_local! {
     static PLANTED: Cell<Option<Bug>> = const { Cell::new(None) };
+    static BUCKET_SIZE: Cell<Option<usize>> = const { Cell::new(None) };
+}
+
+/// Sets the number of receipts in a bucket for all stores on this thread, so that a few outboxes displace each other. Does
+/// nothing without the `bugs` feature.
+#[doc(hidden)]
+pub fn set_bucket_size(receipts: usize) {
+    assert!(receipts > 0, "a bucket keeps its newest receipt");
+    #[cfg(feature = "bugs")]
+    BUCKET_SIZE.set(Some(receipts));
+}
+
+/// Returns the value from [`set_bucket_size`].
+pub(crate) fn bucket_size() -> Option<usize> {
+    #[cfg(feature = "bugs")]
+    return BUCKET_SIZE.get();
+    #[cfg(not(feature = "bugs"))]
+    None
 }
 
 /// Enables a bug for all code on this thread, or disables it with `None`.

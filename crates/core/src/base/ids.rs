@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::base::bugs::{self, Bug};
+
 /// A node's name: any non-empty string of at most [`NODE_NAME_BYTES_MAX`] bytes.
 pub type NodeName = Arc<str>;
 
@@ -185,12 +187,35 @@ impl PageCall {
     /// The maximum number of unanswered calls from one browser tab.
     pub const WINDOW: u64 = 16;
 
-    /// Parses a request id. Returns `None` if it has another form.
+    /// Parses the request id of a call from a browser tab or from an outbox. Returns `None` if it has another form.
     #[must_use]
     pub fn parse(id: &str) -> Option<PageCall> {
-        let id = SeriesId::parse(id).filter(|id| id.window == PageCall::WINDOW)?;
+        let id = SeriesId::parse(id).filter(|id| id.kind != SeriesKind::Client)?;
         Some(PageCall { page: id.series, number: id.number })
     }
+
+    /// Returns the call's request id if `page` is an [`outbox_key`]. It starts with `outbox:`, and the call gets a receipt.
+    #[must_use]
+    pub fn outbox_id(self) -> String {
+        fmt::from_fn(|f| write_series_id(f, "outbox:", self.page, self.number)).to_string()
+    }
+}
+
+/// The number of bits at the start of an [`outbox_key`] that choose the bucket of its receipt.
+pub(crate) const BUCKET_BITS: u32 = 12;
+
+/// Returns the key of an outbox, given a hash of its user's id, and a hash that includes both that id and the outbox's.
+///
+/// The first bit keeps guests from displacing the receipts of users who have signed in. The next ones depend only on the user,
+/// so that an account reaches one bucket.
+#[doc(hidden)]
+#[must_use]
+pub fn outbox_key(is_guest: bool, user_hash: u128, outbox_hash: u128) -> u128 {
+    const GUEST: u128 = 1 << (u128::BITS - 1);
+    const WITHIN_BUCKET: u128 = u128::MAX >> BUCKET_BITS;
+    let bucket = if is_guest { user_hash | GUEST } else { user_hash & !GUEST };
+    let bucket = if bugs::is(Bug::OneBucket) { 0 } else { bucket };
+    (bucket & !WITHIN_BUCKET) | (outbox_hash & WITHIN_BUCKET)
 }
 
 impl fmt::Display for PageCall {
@@ -212,7 +237,15 @@ fn write_series_id(f: &mut fmt::Formatter<'_>, kind: &str, series: u128, number:
     f.write_str(std::str::from_utf8(&text[..length]).expect("the id is ASCII"))
 }
 
-/// A parsed request id of a client that numbers its calls ([`NumberedCall`]) or of a browser tab ([`PageCall`]).
+/// The sender of a series of numbered calls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum SeriesKind {
+    Client,
+    Page,
+    Outbox,
+}
+
+/// A parsed request id of a client that numbers its calls ([`NumberedCall`]), or of a browser tab or an outbox ([`PageCall`]).
 #[derive(Clone, Copy)]
 pub(crate) struct SeriesId<'a> {
     /// The text that all ids of the same client or browser tab start with.
@@ -220,20 +253,25 @@ pub(crate) struct SeriesId<'a> {
     /// The value of the digits in `prefix`.
     pub(crate) series: u128,
     pub(crate) number: u64,
-    /// How many of the most recent calls from this client or browser tab the cluster remembers.
-    pub(crate) window: u64,
+    pub(crate) kind: SeriesKind,
 }
 
 impl SeriesId<'_> {
     pub(crate) fn parse(id: &str) -> Option<SeriesId<'_>> {
-        let (rest, window) = match id.strip_prefix("client:") {
-            Some(rest) => (rest, 1),
-            None => (id.strip_prefix("page:")?, PageCall::WINDOW),
+        let (rest, kind) = match id.as_bytes().first()? {
+            b'c' => (id.strip_prefix("client:")?, SeriesKind::Client),
+            b'p' => (id.strip_prefix("page:")?, SeriesKind::Page),
+            _ => (id.strip_prefix("outbox:")?, SeriesKind::Outbox),
         };
         let (series, [b':', digits @ ..]) = rest.as_bytes().split_first_chunk::<32>()? else { return None };
         let [high, low, number] = [&series[..16], &series[16..], digits].map(sixteen_hex_digits);
         let series = u128::from(high?) << 64 | u128::from(low?);
-        Some(SeriesId { number: number?, prefix: &id[..id.len() - 16], series, window })
+        Some(SeriesId { number: number?, prefix: &id[..id.len() - 16], series, kind })
+    }
+
+    /// Returns how many of the most recent calls of the series the cluster remembers.
+    pub(crate) fn window(self) -> u64 {
+        if self.kind == SeriesKind::Client { 1 } else { PageCall::WINDOW }
     }
 }
 
@@ -281,6 +319,7 @@ mod tests {
         for (series, number) in [(0, 1), (u128::MAX, u64::MAX), (0x0123_4567_89ab_cdef << 60, 0xfedc_ba98_7654_3210)] {
             let digits = format!("{series:032x}:{number:016x}");
             assert_eq!(PageCall { page: series, number }.to_string(), format!("page:{digits}"));
+            assert_eq!(PageCall { page: series, number }.outbox_id(), format!("outbox:{digits}"));
             assert_eq!(NumberedCall { client: series, number }.to_string(), format!("client:{digits}"));
         }
     }

@@ -549,8 +549,8 @@ impl<C: Container> Fork<C> {
                         }
                         if let Some(chosen) = &chosen {
                             let first_try = first_tries.get(&(session, number));
-                            let is_forgotten =
-                                first_try.is_some_and(|first_try| *first_try < sessions.chosen_forgotten());
+                            let is_forgotten = first_try
+                                .is_some_and(|first_try| *first_try < sessions.chosen.forgotten_for(&chosen.id));
                             let remembered = sessions.chosen_count() + chosen_here.len();
                             // Users must not be able to fill the table for operators.
                             let reserved = if is_end_user { self.retention.chosen_ids_max / 4 } else { 0 };

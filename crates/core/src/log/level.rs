@@ -6,7 +6,7 @@
 //! | 3 | [`RandomKey`], [`NumberedCall`](crate::base::ids::NumberedCall), [`SettledFiles`], a cap on stored outcomes, users |
 //! | 4 | rooms that sleep |
 //! | 5 | request ids that belong to their caller; a field for the time of a purge; actions that change several rooms |
-//! | 6 | the patches of mutations, whose request ids keep only the result |
+//! | 6 | the patches of mutations, whose request ids keep only the result; the receipts of outboxes |
 //!
 //! A cluster's level never decreases, and a release of conflux cannot read data above its own level. A leader therefore
 //! raises the level only if all members support the new one.
@@ -39,6 +39,10 @@ pub const PARTS_LEVEL: u8 = 5;
 /// The lowest format level at which an action can be the patch of a mutation.
 #[doc(hidden)]
 pub const PATCH_LEVEL: u8 = 6;
+
+/// The lowest format level at which the calls of an outbox get receipts.
+#[doc(hidden)]
+pub const RECEIPTS_LEVEL: u8 = 6;
 
 /// The format level of a cluster whose level has never been raised.
 pub const FORMAT_LEVEL_MIN: u8 = 2;

@@ -5,6 +5,7 @@ pub(crate) mod changes;
 pub(crate) mod damage;
 pub mod history;
 pub mod outcome;
+pub(crate) mod receipts;
 pub(crate) mod request_ids;
 pub(crate) mod rows;
 pub mod session;

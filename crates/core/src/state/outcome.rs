@@ -3,6 +3,7 @@
 use std::sync::{Arc, LazyLock};
 
 use crate::api::container::Container;
+use crate::api::reason::REASON_FORGOTTEN;
 use crate::base::bugs::{self, Bug};
 use crate::base::codec::{CodecError, Reader, Writer};
 use crate::base::failure::Failure;
@@ -10,6 +11,7 @@ use crate::base::ids::{CallNumber, Index};
 use crate::base::payload_error::PayloadError;
 use crate::log::batch::{BatchError, Record, Verdict};
 use crate::log::shared_action::SharedAction;
+use crate::state::receipts::Mark;
 use crate::value::payload::Payload;
 
 static ERASED: LazyLock<Arc<Failure>> = LazyLock::new(|| {
@@ -74,6 +76,18 @@ impl<C: Container> Outcome<C> {
     /// would break programs that match on this enum.
     pub(crate) fn forgotten() -> Self {
         Outcome::Failed { index: Index(0), failure: FORGOTTEN.clone() }
+    }
+
+    /// Returns the outcome of a repeated call of which only a receipt is left. Its index is not known.
+    pub(crate) fn of_mark(mark: Mark) -> Self {
+        let index = Index(0);
+        match mark {
+            Mark::NotKnown => Outcome::forgotten(),
+            Mark::Done => Outcome::Nothing { index },
+            Mark::NoEffect => {
+                Outcome::Failed { index, failure: Arc::new(Failure { message: REASON_FORGOTTEN.into(), at: None }) }
+            }
+        }
     }
 
     /// Returns whether this is the placeholder for a retried call whose outcome is no longer stored. The call either

@@ -10,11 +10,12 @@ use crate::base::bugs::{self, Bug};
 use crate::base::caller::{CallSource, Caller, UserCall};
 use crate::base::codec::{CodecError, Reader, Writer};
 use crate::base::digest::Digest;
-use crate::base::ids::{PageCall, SeriesId};
+use crate::base::ids::{SeriesId, SeriesKind};
 use crate::base::payload_error::PayloadError;
 use crate::log::batch::{BatchError, ChosenId, chosen_id, elapsed, put_elapsed};
 use crate::log::level::OWNERS_LEVEL;
 use crate::state::outcome::Outcome;
+use crate::state::receipts::{Mark, Receipts};
 
 /// A wildcard call digest: a request id stored with it treats every call as a retry.
 const ANY_CALL: Digest = Digest(0);
@@ -45,7 +46,10 @@ impl IdOwner<'_> {
         match (user.requester.caller(), user.source) {
             (None, CallSource::RoomEffect) => IdOwner::RoomEffect,
             (Some(caller), CallSource::Address(_)) => IdOwner::User(caller),
-            (Some(caller), _) if SeriesId::parse(id).is_none() => IdOwner::User(caller),
+            // A stranger who could choose the key of an outbox could displace any receipt.
+            (Some(caller), _) if SeriesId::parse(id).is_none_or(|id| id.kind == SeriesKind::Outbox) => {
+                IdOwner::User(caller)
+            }
             _ => IdOwner::Operator,
         }
     }
@@ -76,7 +80,7 @@ fn last_number(ids: &BTreeMap<Arc<str>, Digest>, prefix: &str) -> Option<u64> {
 /// Returns whether the call `id` evicts the call `number` of the same client or browser tab. Only the most recent calls
 /// are remembered.
 fn is_evicted(number: u64, id: SeriesId<'_>) -> bool {
-    id.number.saturating_sub(number) >= id.window
+    id.number.saturating_sub(number) >= id.window()
 }
 
 /// The call that was decided under a request id, and its outcome.
@@ -99,8 +103,8 @@ impl<C: Container> Clone for RequestIdEntry<C> {
 #[derive(Clone, Debug)]
 struct RequestIdMap<V> {
     texts: BTreeMap<Arc<str>, V>,
-    /// For each series and its window, the entries in the order of their numbers. None is empty.
-    series: BTreeMap<(u128, u64), VecDeque<(u64, V)>>,
+    /// For each series, the entries in the order of their numbers. None is empty.
+    series: BTreeMap<(u128, SeriesKind), VecDeque<(u64, V)>>,
 }
 
 /// Returns the position of a call in its series, or the position at which to insert it. Most calls are new, so the end
@@ -114,7 +118,7 @@ fn search<V>(calls: &VecDeque<(u64, V)>, number: u64) -> Result<usize, usize> {
 
 impl<V> RequestIdMap<V> {
     fn of_series(&self, id: SeriesId<'_>) -> Option<&VecDeque<(u64, V)>> {
-        self.series.get(&(id.series, id.window))
+        self.series.get(&(id.series, id.kind))
     }
 
     fn last_of(&self, id: SeriesId<'_>) -> Option<u64> {
@@ -135,7 +139,7 @@ impl<V> RequestIdMap<V> {
 
     fn insert(&mut self, text: &Arc<str>, value: V) {
         let Some(id) = SeriesId::parse(text) else { return drop(self.texts.insert(text.clone(), value)) };
-        let calls = self.series.entry((id.series, id.window)).or_insert_with(|| VecDeque::with_capacity(1));
+        let calls = self.series.entry((id.series, id.kind)).or_insert_with(|| VecDeque::with_capacity(1));
         match search(calls, id.number) {
             Ok(at) => calls[at].1 = value,
             Err(at) => calls.insert(at, (id.number, value)),
@@ -144,10 +148,10 @@ impl<V> RequestIdMap<V> {
 
     fn remove(&mut self, text: &str) -> Option<V> {
         let Some(id) = SeriesId::parse(text) else { return self.texts.remove(text) };
-        let calls = self.series.get_mut(&(id.series, id.window))?;
+        let calls = self.series.get_mut(&(id.series, id.kind))?;
         let removed = calls.remove(search(calls, id.number).ok()?);
         if calls.is_empty() {
-            self.series.remove(&(id.series, id.window));
+            self.series.remove(&(id.series, id.kind));
         }
         removed.map(|(_, value)| value)
     }
@@ -168,11 +172,19 @@ pub(crate) struct ChosenIds<C: Container> {
     pub(crate) is_bounded: bool,
     /// The elapsed time from which ids are stored with their [owner](IdOwner). `None` below format level 5.
     pub(crate) owned_since: Option<Duration>,
+    /// `None` below format level 6, where the id of an outbox's call is an ordinary text.
+    pub(crate) receipts: Option<Receipts>,
 }
 
 impl<C: Container> Clone for ChosenIds<C> {
     fn clone(&self) -> Self {
-        ChosenIds { entries: self.entries.clone(), order: self.order.clone(), large: self.large.clone(), ..*self }
+        ChosenIds {
+            entries: self.entries.clone(),
+            order: self.order.clone(),
+            large: self.large.clone(),
+            receipts: self.receipts.clone(),
+            ..*self
+        }
     }
 }
 
@@ -187,6 +199,7 @@ impl<C: Container> Default for ChosenIds<C> {
             forgotten: Duration::ZERO,
             is_bounded: false,
             owned_since: None,
+            receipts: None,
         }
     }
 }
@@ -206,11 +219,33 @@ impl<C: Container> ChosenIds<C> {
     pub(crate) fn find(&self, text: &str) -> Option<(Digest, Outcome<C>)> {
         let contents = |entry: &RequestIdEntry<C>| (entry.call, entry.outcome.clone());
         let Some(id) = SeriesId::parse(text) else { return self.entries.texts.get(text).map(contents) };
-        if let Some(entry) = self.entries.get_numbered(id) {
+        let entry = self.entries.get_numbered(id);
+        if entry.is_none_or(|entry| entry.outcome.is_forgotten())
+            && let Some(mark) = self.receipts_for(id).and_then(|receipts| receipts.mark(id.series, id.number))
+        {
+            return Some((entry.map_or(ANY_CALL, |entry| entry.call), Outcome::of_mark(mark)));
+        }
+        if let Some(entry) = entry {
             return Some(contents(entry));
         }
-        let has_later_call = self.is_bounded && self.entries.last_of(id) > Some(id.number);
+        let has_later_call = self.is_series(id) && self.entries.last_of(id) > Some(id.number);
         has_later_call.then(|| (ANY_CALL, Outcome::forgotten()))
+    }
+
+    /// Returns the receipts, if calls with this id get one.
+    fn receipts_for(&self, id: SeriesId<'_>) -> Option<&Receipts> {
+        self.receipts.as_ref().filter(|_| id.kind == SeriesKind::Outbox)
+    }
+
+    /// Returns the elapsed time up to which a call with this id may have been decided, although [`find`](Self::find) does not
+    /// know it. The call of an outbox must have left both the request ids and the receipts.
+    pub(crate) fn forgotten_for(&self, id: &str) -> Duration {
+        let of_receipts = || SeriesId::parse(id).and_then(|id| Some(self.receipts_for(id)?.forgotten(id.series)));
+        match of_receipts() {
+            Some(forgotten) if bugs::is(Bug::FloodShortensRequestIds) => forgotten,
+            Some(forgotten) => forgotten.min(self.forgotten),
+            None => self.forgotten,
+        }
     }
 
     /// Like [`find`](Self::find), but without an operator's call it finds that of another owner. If several have used the id,
@@ -267,7 +302,7 @@ impl<C: Container> ChosenIds<C> {
     /// Returns the call digest that [`find`](Self::find) will return for `id` once the ids in `added` are inserted.
     pub(crate) fn call_after(&self, added: &BTreeMap<Arc<str>, Digest>, id: &str) -> Option<Digest> {
         let distance =
-            self.series(id).and_then(|id| Some((last_number(added, id.prefix)?.checked_sub(id.number)?, id.window)));
+            self.series(id).and_then(|id| Some((last_number(added, id.prefix)?.checked_sub(id.number)?, id.window())));
         if distance.is_some_and(|(distance, window)| distance >= window) {
             // A later call in `added` removes the id.
             return Some(ANY_CALL);
@@ -277,7 +312,18 @@ impl<C: Container> ChosenIds<C> {
     }
 
     fn series<'a>(&self, id: &'a str) -> Option<SeriesId<'a>> {
-        SeriesId::parse(id).filter(|_| self.is_bounded)
+        SeriesId::parse(id).filter(|id| self.is_series(*id))
+    }
+
+    /// Returns whether the cluster's format level treats the id as part of a series.
+    fn is_series(&self, id: SeriesId<'_>) -> bool {
+        if id.kind == SeriesKind::Outbox { self.receipts.is_some() } else { self.is_bounded }
+    }
+
+    /// Returns the highest remembered call number of a series.
+    fn last_of(&self, series: u128, kind: SeriesKind) -> Option<u64> {
+        let of_ids = self.entries.series.get(&(series, kind)).and_then(|calls| Some(calls.back()?.0));
+        of_ids.or_else(|| self.receipts.as_ref().filter(|_| kind == SeriesKind::Outbox)?.last(series))
     }
 
     /// Returns whether inserting `id` evicts a remembered id.
@@ -285,16 +331,17 @@ impl<C: Container> ChosenIds<C> {
         self.series(id).and_then(|id| Some(is_evicted(self.entries.of_series(id)?.front()?.0, id))) == Some(true)
     }
 
-    /// Returns the highest remembered call number of a browser tab, if any.
-    pub(crate) fn last_of_page(&self, page: u128) -> Option<u64> {
-        Some(self.entries.series.get(&(page, PageCall::WINDOW)).filter(|_| self.is_bounded)?.back()?.0)
+    /// Returns the highest remembered call number of the browser tab or the outbox with this key, if any.
+    pub(crate) fn last_of_page(&self, key: u128) -> Option<u64> {
+        let last = self.last_of(key, SeriesKind::Page).or_else(|| self.last_of(key, SeriesKind::Outbox));
+        last.filter(|_| self.is_bounded)
     }
 
     /// Returns whether `id` is the next call expected from its browser tab, once the ids in `added` are inserted. The
     /// tab has given up on every undecided call with a number below `oldest_open`.
     pub(crate) fn is_next(&self, added: &BTreeMap<Arc<str>, Digest>, id: &str, oldest_open: u64) -> bool {
         self.series(id).is_some_and(|id| {
-            let last = last_number(added, id.prefix).or_else(|| self.entries.last_of(id));
+            let last = last_number(added, id.prefix).or_else(|| self.last_of(id.series, id.kind));
             id.number == last.map_or(0, |last| last.saturating_add(1)).max(oldest_open)
         })
     }
@@ -302,14 +349,14 @@ impl<C: Container> ChosenIds<C> {
     /// Returns whether this id would replace an entry instead of growing the table.
     pub(crate) fn replaces_one(&self, added: &BTreeMap<Arc<str>, Digest>, id: &str) -> bool {
         // In a wider window, an id in `added` may have replaced the same entry already.
-        let is_first = |id: SeriesId<'_>| id.window == 1 || last_number(added, id.prefix).is_none();
+        let is_first = |id: SeriesId<'_>| id.window() == 1 || last_number(added, id.prefix).is_none();
         self.evicts_one(id) && self.series(id).is_some_and(is_first)
     }
 
     /// Remembers an id that [`find`](Self::find) does not know.
     pub(crate) fn insert(&mut self, chosen: &ChosenId, outcome: Outcome<C>, now: Duration) {
         if let Some(id) = self.series(&chosen.id)
-            && let Some(calls) = self.entries.series.get_mut(&(id.series, id.window))
+            && let Some(calls) = self.entries.series.get_mut(&(id.series, id.kind))
         {
             // If none is left, `push` adds one again.
             while let Some((_, RequestIdEntry { position, .. })) =
@@ -318,6 +365,12 @@ impl<C: Container> ChosenIds<C> {
                 self.order.remove(&position);
                 self.large_bytes -= self.large.remove(&position).unwrap_or(0);
             }
+        }
+        if let Some(receipts) = &mut self.receipts
+            && let Some(id) = SeriesId::parse(&chosen.id).filter(|id| id.kind == SeriesKind::Outbox)
+        {
+            let is_done = matches!(outcome, Outcome::Committed { .. } | Outcome::Nothing { .. });
+            receipts.record(id.series, id.number, if is_done { Mark::Done } else { Mark::NoEffect }, now);
         }
         let mut bytes = Vec::with_capacity(SMALL_BYTES_MAX);
         // An outcome that cannot be serialized stops the leader before its batch is proposed.
@@ -362,6 +415,9 @@ impl<C: Container> ChosenIds<C> {
             let forgotten = self.forgotten;
             self.expire(until);
             self.forgotten = forgotten;
+        }
+        if bugs::is(Bug::PurgeDropsReceipts) {
+            self.receipts = Some(Receipts::default());
         }
         let earlier = self.order.iter().take_while(|(_, (decided, _))| *decided <= until);
         for position in Vec::from_iter(earlier.map(|(position, _)| *position)) {

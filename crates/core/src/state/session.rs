@@ -240,7 +240,7 @@ impl<C: Container> Sessions<C> {
         self.chosen.find_of_any_owner(id)
     }
 
-    /// Returns the number of the last decided call from the browser tab `page`, if the cluster still remembers one.
+    /// Returns the number of the last decided call from the browser tab or the outbox `page`, if the cluster still remembers one.
     #[doc(hidden)]
     #[must_use]
     pub fn last_of_page(&self, page: u128) -> Option<u64> {
@@ -262,6 +262,14 @@ impl<C: Container> Sessions<C> {
     #[must_use]
     pub fn chosen_forgotten(&self) -> Duration {
         self.chosen.forgotten
+    }
+
+    /// Returns whether a call with a user-chosen request id is certainly undecided, given an elapsed time from before it was
+    /// first sent.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_undecided(&self, id: &str, first_try: Duration) -> bool {
+        first_try >= self.chosen.forgotten_for(id) && self.find_chosen(id).is_none()
     }
 
     /// Returns an upper bound of [`chosen_forgotten`](Self::chosen_forgotten) for a store restored from a snapshot of

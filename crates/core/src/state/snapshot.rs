@@ -9,6 +9,7 @@
 //!   level u8  forgotten u64  settled files                         from layout 6 on: the data of format level 3
 //!   purged before  owned since u64                                 from format level 5 on
 //!   last transition u64  sweep                                     in layouts 8 and 9
+//!   receipts                                                       from format level 6 on, if there are any
 //! state                                                            as the container writes it
 //! digest u128                                                      the digest of the state
 //! ```
@@ -30,9 +31,10 @@ use crate::base::panics;
 use crate::base::payload_error::PayloadError;
 use crate::log::batch::BatchError;
 use crate::log::edition::Editions;
-use crate::log::level::{FORMAT_LEVEL_MIN, OWNERS_LEVEL, SLEEP_LEVEL, SettledFiles, read_level};
+use crate::log::level::{FORMAT_LEVEL_MIN, OWNERS_LEVEL, RECEIPTS_LEVEL, SLEEP_LEVEL, SettledFiles, read_level};
 use crate::log::roster::Roster;
 use crate::state::all_rooms::{ROOMS_SLEEP, Sweep, converts};
+use crate::state::receipts::Receipts;
 use crate::state::rows::Stream;
 use crate::state::session::Sessions;
 use crate::state::sleeping::Sleeping;
@@ -141,6 +143,9 @@ impl<C: Container> Store<C> {
         }
         if self.saves_rows() {
             self.write_sweep(&mut table);
+        }
+        if let Some(receipts) = self.sessions.chosen.receipts.as_ref().filter(|receipts| !receipts.is_empty()) {
+            receipts.encode(&mut table);
         }
         let mut begin = Vec::with_capacity(BEGIN_BYTES);
         begin.put_u8(match (has_editions, has_level) {
@@ -305,6 +310,9 @@ impl<C: Container> Store<C> {
         if layout >= WITH_ROWS {
             sleeping.changed_at = Index(reader.u64("the index of the last transition")?);
             sweep = Store::read_sweep(&*maker, &mut reader)?;
+        }
+        if level >= RECEIPTS_LEVEL && reader.left() > 0 {
+            sessions.chosen.receipts = Some(Receipts::decode(&mut reader)?);
         }
         reader.end()?;
         drop(table);

@@ -17,7 +17,7 @@ use crate::base::room::RoomName;
 use crate::base::transition::{Row, Transition};
 use crate::log::batch::{Batch, Header, Record, Verdict};
 use crate::log::edition::Editions;
-use crate::log::level::{FORMAT_LEVEL, FORMAT_LEVEL_MIN, OWNERS_LEVEL, SLEEP_LEVEL, SettledFiles};
+use crate::log::level::{FORMAT_LEVEL, FORMAT_LEVEL_MIN, OWNERS_LEVEL, RECEIPTS_LEVEL, SLEEP_LEVEL, SettledFiles};
 use crate::log::roster::Roster;
 use crate::log::shared_action::SharedAction;
 use crate::state::all_rooms::{AllRooms, Sweep, save_room, unreadable};
@@ -384,6 +384,9 @@ impl<C: Container> Store<C> {
         if level >= OWNERS_LEVEL {
             self.sessions.chosen.begin_owners();
         }
+        if level >= RECEIPTS_LEVEL {
+            self.sessions.chosen.receipts.get_or_insert_default();
+        }
         self.level = self.level.max(level);
         self.sessions.chosen.is_bounded = self.level > FORMAT_LEVEL_MIN;
     }
@@ -638,6 +641,9 @@ impl<C: Container> Store<C> {
             decided(*session, run, by);
             self.index = Index(self.index.0 + actions);
             at += calls;
+        }
+        if let Some(receipts) = &mut self.sessions.chosen.receipts {
+            receipts.shrink();
         }
         self.stamps = header.stamps;
         self.head = header.id;

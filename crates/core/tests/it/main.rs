@@ -13,6 +13,8 @@ mod golden;
 mod levels;
 mod nesting;
 mod panics;
+#[cfg(feature = "bugs")]
+mod receipts;
 mod reserved_keys;
 mod sample;
 mod shape;
