@@ -96,7 +96,10 @@ impl Site {
         if !has_deep_links || !wants_html || name.starts_with(".well-known") {
             return None;
         }
-        Some(index_response(&*self.own(INDEX.into()).await?, headers))
+        let mut response = index_response(&*self.own(INDEX.into()).await?, headers);
+        // Only a deep link depends on this header. On `/`, it would keep a service worker from finding the page in its cache.
+        response.headers_mut().append(header::VARY, HeaderValue::from_static("accept"));
+        Some(response)
     }
 }
 
@@ -107,7 +110,6 @@ fn parts_of(path: &str) -> Vec<&str> {
 
 fn index_response(index: &Asset, headers: &HeaderMap) -> Response {
     let mut response = index.respond(headers);
-    response.headers_mut().append(header::VARY, HeaderValue::from_static("accept"));
     // A script can read this header of its own page, and no other. The client learns from it which build it is.
     let build = format!("conflux-build;desc={:08x}", index.digest.0 as u32);
     response.headers_mut().insert("server-timing", build.parse().expect("it is ASCII"));
