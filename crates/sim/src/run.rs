@@ -45,6 +45,9 @@ const RECEIVED_WITHIN: Duration = Duration::from_secs(6);
 /// The time for pages, effects and presence to settle after the faults. An effect's retry may be a minute away.
 const SETTLED_WITHIN: Duration = Duration::from_secs(90);
 
+/// The outboxes of a run share one bucket, and there are more of them than this.
+const RECEIPTS_IN_BUCKET: usize = 2;
+
 /// The result of a run.
 #[derive(Clone, Debug)]
 pub struct Run {
@@ -143,6 +146,7 @@ pub(crate) fn run_and_inspect<R>(
     catch_panics();
     PANICS.set(Some(Panics::default()));
     conflux::seed_thread(schedule.seed);
+    conflux::bugs::set_bucket_size(RECEIPTS_IN_BUCKET);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     let runtime = runtime.map_err(SeedError::Runtime)?;
     let whole_run = async {

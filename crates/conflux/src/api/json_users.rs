@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use conflux_core::level::{USERS_LEVEL, USERS_NEED_LEVEL};
+use conflux_core::level::{RECEIPTS_LEVEL, USERS_LEVEL, USERS_NEED_LEVEL};
 use conflux_core::room_access::changed_rooms;
 use conflux_core::sleep::AllRooms;
 use conflux_core::{CallError, CallSource, Container, Digest, Failure, NodeName, Owed, Requester, RoomName, UserCall};
@@ -29,6 +29,23 @@ use crate::signals::Board;
 use crate::tables::{Reading, Tables};
 use crate::wire::kind;
 
+/// Corrects the outcomes that mean something else for the call of an outbox.
+fn outcome_for_outbox<C: Container>(node: &Node<C>, order: PageOrder, outcome: JsonOutcome) -> JsonOutcome {
+    let is_undecided = || {
+        let first_try = order.first_try.seen_from(node.core().node.cluster()).elapsed();
+        node.local().store().sessions().is_undecided(&order.call.outbox_id(), first_try)
+    };
+    match outcome {
+        // The leader has skipped a call that is older than the request ids. Its receipt can still prove that it has not run.
+        JsonOutcome::Forgotten if is_undecided() => {
+            JsonOutcome::NeverProposed("the leader has skipped the call".into())
+        }
+        // Another copy has been decided. It may be the same call, as other code has encoded it.
+        JsonOutcome::Conflict { .. } => JsonOutcome::Forgotten,
+        outcome => outcome,
+    }
+}
+
 impl<C: Container> JsonUsers for Node<C> {
     fn obstacle(&self) -> Option<String> {
         if self.container().users().views_and_selects().next().is_none() {
@@ -45,13 +62,16 @@ impl<C: Container> JsonUsers for Node<C> {
         wants_action: bool,
     ) -> Result<BoxFuture<'static, JsonOutcome>, CallError> {
         let container = self.container();
-        // With audit, the leader refuses the invalid call of a user's page, so that it appears in the log of calls.
+        let of_outbox = order.filter(|order| order.is_from_outbox);
+        // With audit, the leader refuses the invalid call of a user's page, so that it appears in the log of calls. It also
+        // refuses that of an outbox, because another tab may be sending a copy to a node with other code.
         let is_audited = !principal.is_operator() && order.is_some() && self.core().node.options.audit;
-        let copy = is_audited.then(|| arguments.clone());
+        let leader_refuses = is_audited || of_outbox.is_some();
+        let copy = leader_refuses.then(|| arguments.clone());
         let method = method_in(&*container, room, name, arguments).or_else(|error| {
             copy.and_then(|arguments| invalid_method(&*container, room, name, arguments)).ok_or(error)
         })?;
-        if !principal.is_operator() && !is_audited {
+        if !principal.is_operator() && !leader_refuses {
             // The leader checks again. Refusing here as well makes an internal method look like one that does not exist.
             let refused = |failure: Failure| CallError::Arguments { name: name.into(), message: failure.message };
             container.users().allows(&method).map_err(refused)?;
@@ -65,14 +85,23 @@ impl<C: Container> JsonUsers for Node<C> {
         let user = UserCall { requester, oldest_open, source, ..UserCall::default() };
         let turn = room.cloned().zip(order).map(|(room, order)| (Group::Room(room), Some(order.call)));
         let mut perform = Node::perform(self, method).sender(Sender { user, turn });
-        if let Some(PageOrder { call, first_try, .. }) = order {
-            perform = perform.request_id(call.to_string()).first_tried(first_try);
+        if let Some(PageOrder { call, is_from_outbox, first_try, .. }) = order {
+            let id = if is_from_outbox { call.outbox_id() } else { call.to_string() };
+            perform = perform.request_id(id).first_tried(first_try);
         }
         let outcome = perform.start().into_answer().map(move |answer| match wants_action {
             true => to_json_outcome::<C>(answer),
             false => to_outcome_without_action::<C>(answer),
         });
-        Ok(outcome.boxed())
+        let Some(order) = of_outbox else { return Ok(outcome.boxed()) };
+        let node = self.clone();
+        Ok(outcome.map(move |outcome| outcome_for_outbox(&node, order, outcome)).boxed())
+    }
+
+    fn last_of_outbox(&self, key: u128) -> Option<u64> {
+        // A new cluster gets its level from its first batch. If that is a lower one, the leader skips the outbox's calls.
+        let keeps_receipts = self.format_level().is_none_or(|level| level >= RECEIPTS_LEVEL);
+        keeps_receipts.then(|| self.local().store().sessions().last_of_page(key).unwrap_or(0))
     }
 
     fn views(&self, since: Option<StateVersion>, on_changes: OnChanges<'_>) -> Box<dyn JsonViews> {

@@ -4,6 +4,8 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use conflux_core::bugs::{self, Bug};
+
 /// An instant on a cluster's own clock, independent of any caller's clock. [`Node::time`](crate::Node::time) returns
 /// it.
 ///
@@ -28,7 +30,8 @@ impl ClusterTime {
 
     /// Converts the instant to the clock of `cluster`. Another cluster's time is not comparable, so it becomes zero.
     pub(crate) fn seen_from(self, cluster: u64) -> ClusterTime {
-        let elapsed = if cluster == self.cluster { self.elapsed } else { Duration::ZERO };
+        let is_comparable = cluster == self.cluster || bugs::is(Bug::ForeignTimeCounts);
+        let elapsed = if is_comparable { self.elapsed } else { Duration::ZERO };
         ClusterTime { cluster, elapsed }
     }
 }
@@ -65,6 +68,20 @@ impl FromStr for ClusterTime {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// A restored cluster's clock has gone back, so the old cluster's time would seem later than every lost receipt.
+    #[test]
+    fn the_time_of_another_cluster_counts_as_zero() {
+        let time = ClusterTime::new(1, Duration::from_secs(9));
+        let counts_as_zero = || time.seen_from(2).elapsed().is_zero();
+        assert!(counts_as_zero() && time.seen_from(1) == time);
+        #[cfg(feature = "bugs")]
+        {
+            bugs::plant(Some(Bug::ForeignTimeCounts));
+            assert!(!counts_as_zero());
+            bugs::plant(None);
+        }
+    }
 
     #[test]
     fn cluster_times_round_trip() {

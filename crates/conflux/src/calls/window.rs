@@ -99,7 +99,7 @@ impl<C: Container> PendingCall<C> {
     /// and is too recent to have been forgotten. Once its session has expired, it cannot take effect either.
     fn never_took_effect(&self, sessions: &Sessions<C>) -> bool {
         let (Some(chosen), Some(first_try)) = (&self.chosen, &self.first_try) else { return false };
-        first_try.elapsed() >= sessions.chosen_forgotten() && sessions.find_chosen(&chosen.id).is_none()
+        sessions.is_undecided(&chosen.id, first_try.elapsed())
     }
 
     /// Answers the caller, unless it already has an answer.

@@ -8,6 +8,23 @@ use crate::api::json::JsonOutcome;
 
 pub(super) const CONFLICT: &str = "the page used one number for two calls";
 
+/// One of the two sequences of numbered calls on a page's connection.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Series {
+    Page,
+    Outbox,
+}
+
+impl Series {
+    /// Adds the series to the JSON of an answer.
+    pub(super) fn mark(self, mut answer: String) -> String {
+        if self == Series::Outbox {
+            answer.insert_str("{".len(), r#""outbox":true,"#);
+        }
+        answer
+    }
+}
+
 /// The receiver of an answer.
 #[derive(Clone, Copy)]
 pub(super) enum Audience {

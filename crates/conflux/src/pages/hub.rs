@@ -33,7 +33,7 @@ use crate::pages::lending::Lending;
 use crate::pages::selects::Selects;
 use crate::pages::sent_signals::SentSignals;
 use crate::pages::tab::{Pool, Query, Tab, Tabs};
-use crate::pages::update::{self, Caches, OpenView, ViewRound, Watch};
+use crate::pages::update::{self, Caches, LastCalls, OpenView, ViewRound, Watch};
 use crate::signals::SIGNAL_PAUSE;
 use crate::tables::{Payer, Reading};
 
@@ -78,8 +78,7 @@ const ANSWERS_MAX: usize = 64 * PageCall::WINDOW as usize;
 struct PlannedPage {
     lane: BacklogLane,
     id: PageId,
-    /// The number of the page's last applied call, if that may be new to the page.
-    last: Option<u64>,
+    last: LastCalls,
 }
 
 pub(super) struct Hub {
@@ -352,7 +351,7 @@ impl Hub {
             HubCommand::Answer(PageAnswer { id, room, text }) => {
                 let Some(tab) = self.tabs.get_mut(&id) else { return };
                 if bugs::is(Bug::AnswerBeforeView) && !tab.link.lock().is_busy {
-                    return tab.link.deliver(update::message("", &[text], None, None));
+                    return tab.link.deliver(update::message("", &[text], LastCalls::default(), None));
                 }
                 if tab.answers.is_empty() {
                     tab.answers_room = room;
@@ -367,7 +366,9 @@ impl Hub {
             HubCommand::Await(answer) => self.answers.push(answer),
             HubCommand::Ready { id } => self.enqueue(id),
             HubCommand::Adopt { id, mut tab } => {
-                tab.followed.take_if(|_| self.selects.is_none());
+                if self.selects.is_none() {
+                    tab.followed = Box::default();
+                }
                 for (number, view) in &mut tab.views {
                     view.invalidate();
                     if view.watch == Watch::Signals {
@@ -415,7 +416,8 @@ impl Hub {
             return false;
         };
         let Some(mut tab) = self.detach(id) else { return false };
-        tab.followed = Some(Box::new(tables.follow_page(tab.link.key)));
+        let keys = [&tab.link.key].into_iter().chain(tab.link.outbox.get());
+        tab.followed = keys.map(|key| tables.follow_page(*key)).collect();
         let start = || {
             let (lender, returned) = unbounded_channel();
             Lending::new(Hub::start(node.clone(), Some(Box::new(Selects::new(tables.clone(), lender)))), returned)
@@ -521,10 +523,7 @@ impl Hub {
 
     /// Returns the first `most` pages of the backlog. Those that wait only for signals are last.
     fn plan(&self, most: usize, last_of_page: &dyn Fn(u128) -> Option<u64>) -> Vec<PlannedPage> {
-        let last = |id| {
-            let tab = self.tabs.get(&id).filter(|tab| tab.link.lock().highest > tab.last)?;
-            last_of_page(tab.link.key)
-        };
+        let last = |id| self.tabs.get(&id).map(|tab| tab.last_calls(last_of_page)).unwrap_or_default();
         let waiting = self.backlog.iter().take(most);
         let mut plans =
             Vec::from_iter(waiting.map(|(lane, id)| PlannedPage { lane: lane.clone(), id, last: last(id) }));
@@ -702,7 +701,7 @@ impl Hub {
     fn update(
         &mut self,
         id: PageId,
-        last: Option<u64>,
+        last: LastCalls,
         pool: Pool,
         round: &mut ViewRound<'_>,
         begun: WorkStopwatch,
@@ -715,8 +714,8 @@ impl Hub {
         }
         let has_views = tab.views.values().any(|view| view.is_stale);
         // After a reconnect, an update can report a call as included before the call's answer arrives.
-        let last = last.filter(|last| *last > tab.last);
-        let reports_calls = !tab.answers.is_empty() || last.is_some();
+        let last = last.beyond(tab.last);
+        let reports_calls = !tab.answers.is_empty() || last != LastCalls::default();
         let is_whole = round.changes(&tab.principal, &mut tab.views, reports_calls, &*tab.link.account, begun);
         for (number, earlier) in round.relinks.drain(..) {
             let view = &tab.views[&number];
@@ -754,7 +753,7 @@ impl Hub {
             self.retries.insert((now + pause, id));
         }
         if !round.items.is_empty() || !tab.answers.is_empty() {
-            tab.last = last.unwrap_or(tab.last);
+            tab.last = last.or(tab.last);
             let index = self.version.filter(|_| tab.principal.is_operator()).map(|(index, _)| index);
             tab.link.deliver(update::message(&round.items, &std::mem::take(&mut tab.answers), last, index));
         }

@@ -37,7 +37,7 @@ use tokio::time::Instant;
 use crate::api::json::{JsonNode, PageOrder};
 use crate::calls::cluster_time::ClusterTime;
 use crate::node::read::ReadError;
-use crate::pages::answer::{Audience, answer, invalid_call};
+use crate::pages::answer::{Audience, Series, answer, invalid_call};
 use crate::pages::command::{HubCommand, PageAnswer};
 use crate::pages::hub::Hub;
 use crate::pages::tab::{OpenQuery, PageLink};
@@ -262,28 +262,59 @@ impl Page {
         }
     }
 
+    /// Gives the page the outbox with this [key](conflux_core::ids::outbox_key), and returns the number of that outbox's last
+    /// decided call. Returns `None`, and does nothing, if the cluster keeps no receipts yet. Call this before opening a view.
+    #[must_use]
+    pub fn open_outbox(&mut self, key: u128) -> Option<u64> {
+        assert!(self.views.is_empty(), "each update of a view must say which calls of the outbox it includes");
+        let last = self.node.users()?.last_of_outbox(key)?;
+        self.link.outbox.set(key).expect("a page has one outbox");
+        Some(last)
+    }
+
+    /// Returns whether [`open_outbox`](Self::open_outbox) has succeeded.
+    #[must_use]
+    pub fn has_outbox(&self) -> bool {
+        self.link.outbox.get().is_some()
+    }
+
+    /// Like [`call`](Self::call), for a call of the page's outbox. Panics if the page has none.
+    pub fn call_from_outbox(&mut self, call: Call) -> bool {
+        let key = *self.link.outbox.get().expect("the page has an outbox");
+        // Another tab may have sent the call already.
+        self.queue(Series::Outbox, key, Call { again: true, ..call })
+    }
+
     /// Queues a call. Its answer comes in an update. Returns `false` if the call was not queued: it is queued already, the
     /// page has too many calls, or the call is invalid.
-    pub fn call(&mut self, Call { number, oldest, since, again, room, method, args }: Call) -> bool {
+    pub fn call(&mut self, call: Call) -> bool {
+        self.queue(Series::Page, self.link.key, call)
+    }
+
+    fn queue(&self, series: Series, key: u128, call: Call) -> bool {
+        let Call { number, oldest, since, again, room, method, args } = call;
         let refuse = |text: String| {
-            self.send(HubCommand::Answer(PageAnswer { id: self.id, room: None, text }));
+            self.send(HubCommand::Answer(PageAnswer { id: self.id, room: None, text: series.mark(text) }));
             false
         };
         {
             let mut shared = self.link.lock();
             // The queued copy's answer serves for the repeat.
-            if shared.open_calls.contains(&number) {
+            if shared.open_calls.contains(&(series, number)) {
                 return false;
             }
             // Only calls that the page has given up on can fill the window.
-            if shared.open_calls.len() as u64 >= PageCall::WINDOW {
+            if shared.open_calls.range((series, 0)..=(series, u64::MAX)).count() as u64 >= PageCall::WINDOW {
                 return refuse(answer(number, "retry"));
             }
-            shared.open_calls.insert(number);
-            shared.highest = shared.highest.max(number);
+            shared.open_calls.insert((series, number));
+            if series == Series::Page {
+                shared.highest = shared.highest.max(number);
+            }
         }
-        let call = PageCall { page: self.link.key, number };
-        let order = PageOrder { call, oldest_open: oldest, first_try: since, source: self.link.source };
+        let call = PageCall { page: key, number };
+        let is_from_outbox = series == Series::Outbox;
+        let order = PageOrder { call, is_from_outbox, oldest_open: oldest, first_try: since, source: self.link.source };
         let users = self.node.users().expect("a page is only opened on a node with users");
         let audience = self.audience(room.is_some());
         match users.perform_as(
@@ -296,13 +327,13 @@ impl Page {
                 let id = self.id;
                 let link = self.link.clone();
                 let queued = Instant::now();
-                let text = outcome.map(move |outcome| link.answer(number, outcome, queued.elapsed(), audience));
+                let text = outcome.map(move |outcome| link.answer(series, number, outcome, queued.elapsed(), audience));
                 let answer = text.map(move |text| PageAnswer { id, room, text });
                 self.send(HubCommand::Await(answer.boxed()));
                 true
             }
             Err(error) => {
-                self.link.lock().open_calls.remove(&number);
+                self.link.lock().open_calls.remove(&(series, number));
                 self.link.account.charge_failure(&error.to_string(), Duration::ZERO);
                 let has_no_kind = room_kind::is_unknown(&self.node.kinds(), room.as_ref());
                 // An earlier copy may have taken effect before an upgrade removed the method.

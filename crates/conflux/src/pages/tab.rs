@@ -1,7 +1,7 @@
 //! The state of one page's connection.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::Waker;
 use std::time::Duration;
 
@@ -15,11 +15,11 @@ use crate::api::json::{JsonOutcome, JsonViews, Principal};
 use crate::base::lookup::SerialLookup;
 use crate::base::offload::wake_after_work;
 use crate::pages::account::Account;
-use crate::pages::answer::{Audience, CONFLICT, answer_of};
+use crate::pages::answer::{Audience, CONFLICT, Series, answer_of};
 use crate::pages::backlog::{BacklogLane, PageId};
 use crate::pages::quickness::Quickness;
 use crate::pages::sent_signals::SentSignals;
-use crate::pages::update::OpenViews;
+use crate::pages::update::{LastCalls, OpenViews};
 use crate::tables::{FollowedPage, Payer};
 
 /// A single run of a view, of a signal's function or of its audience.
@@ -51,6 +51,8 @@ pub(super) enum Pool {
 /// The part of a page that its connection and the task that computes updates share.
 pub(super) struct PageLink {
     pub(super) key: u128,
+    /// The key of the page's outbox, if it has one.
+    pub(super) outbox: OnceLock<u128>,
     /// See [`Hello::source`](super::Hello::source).
     pub(super) source: u64,
     pub(super) account: Arc<dyn Account>,
@@ -60,9 +62,9 @@ pub(super) struct PageLink {
 /// The part of a [`PageLink`] that changes.
 #[derive(Default)]
 pub(super) struct PageLinkState {
-    /// The numbers of the calls that this node has queued and not answered.
-    pub(super) open_calls: BTreeSet<u64>,
-    /// The highest number among the page's calls. It is raised before the call is queued.
+    /// The calls that this node has queued and not answered.
+    pub(super) open_calls: BTreeSet<(Series, u64)>,
+    /// The highest number among the page's own calls. It is raised before the call is queued.
     pub(super) highest: u64,
     pub(super) update: Option<String>,
     /// Whether an update has yet to be written to the connection.
@@ -75,7 +77,8 @@ pub(super) struct PageLinkState {
 
 impl PageLink {
     pub(super) fn new(key: u128, source: u64, highest: u64, account: Arc<dyn Account>) -> PageLink {
-        PageLink { key, source, account, shared: Mutex::new(PageLinkState { highest, ..PageLinkState::default() }) }
+        let shared = Mutex::new(PageLinkState { highest, ..PageLinkState::default() });
+        PageLink { key, outbox: OnceLock::new(), source, account, shared }
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, PageLinkState> {
@@ -107,14 +110,21 @@ impl PageLink {
     }
 
     /// Ends a call, and returns the JSON of its answer.
-    pub(super) fn answer(&self, number: u64, outcome: JsonOutcome, took: Duration, audience: Audience) -> String {
-        self.lock().open_calls.remove(&number);
+    pub(super) fn answer(
+        &self,
+        series: Series,
+        number: u64,
+        outcome: JsonOutcome,
+        took: Duration,
+        audience: Audience,
+    ) -> String {
+        self.lock().open_calls.remove(&(series, number));
         match &outcome {
             JsonOutcome::Failed(failure) => self.account.charge_failure(&failure.to_string(), took),
             JsonOutcome::Conflict { .. } => self.account.charge_failure(CONFLICT, Duration::ZERO),
             _ => {}
         }
-        answer_of(number, outcome, audience)
+        series.mark(answer_of(number, outcome, audience))
     }
 }
 
@@ -129,8 +139,8 @@ pub(super) struct Tab {
     pub(super) answers: Vec<String>,
     /// The room of the first of those calls.
     pub(super) answers_room: Option<RoomName>,
-    /// The number of the latest call that an update has reported as included in the views.
-    pub(super) last: u64,
+    /// The latest calls that updates have reported as included in the views.
+    pub(super) last: LastCalls,
     /// When the last update was built, and how long that took.
     pub(super) served: Option<(Instant, Duration)>,
     pub(super) quickness: Quickness,
@@ -146,8 +156,8 @@ pub(super) struct Tab {
     pub(super) retry: Option<(Instant, Duration)>,
     /// Created with the page's first signal.
     pub(super) signals: Option<Box<SentSignals>>,
-    /// Set while the page is served from the state of the tables.
-    pub(super) followed: Option<Box<FollowedPage>>,
+    /// The page and its outbox, while the page is served from the state of the tables.
+    pub(super) followed: Box<[FollowedPage]>,
 }
 
 impl Tab {
@@ -158,7 +168,7 @@ impl Tab {
             views: OpenViews::new(),
             answers: Vec::new(),
             answers_room: None,
-            last: 0,
+            last: LastCalls::default(),
             served: None,
             quickness: Quickness::default(),
             has_read: false,
@@ -167,8 +177,17 @@ impl Tab {
             lanes: Vec::new(),
             retry: None,
             signals: None,
-            followed: None,
+            followed: Box::default(),
         }
+    }
+
+    /// Returns the page's last applied calls, as far as they may be new to the page.
+    pub(super) fn last_calls(&self, last_of_page: &dyn Fn(u128) -> Option<u64>) -> LastCalls {
+        let has_new_call = self.link.lock().highest > self.last.page.unwrap_or(0);
+        let page = if has_new_call { last_of_page(self.link.key) } else { None };
+        // Other tabs send calls of the outbox, too.
+        let outbox = self.link.outbox.get().and_then(|key| last_of_page(*key));
+        LastCalls { page, outbox }
     }
 
     /// Returns the pool that pays for the page's next turn, or the time until which the page must wait.

@@ -623,10 +623,33 @@ fn change<'a>(before: Option<&Rendered>, now: &'a Rendered) -> ViewChange<'a> {
     }
 }
 
-/// Builds the `update` message from the JSON of changed views and of answers. `last` is the number of the page's latest
-/// call that the views include, if it has changed. `index` is given only for an operator.
-pub(super) fn message(views: &str, answers: &[String], last: Option<u64>, index: Option<Index>) -> String {
+/// The numbers of the latest calls of a page and of its outbox that a state includes.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct LastCalls {
+    pub(super) page: Option<u64>,
+    pub(super) outbox: Option<u64>,
+}
+
+impl LastCalls {
+    /// Keeps the numbers that are above those in `reported`.
+    pub(super) fn beyond(self, reported: LastCalls) -> LastCalls {
+        LastCalls {
+            page: self.page.filter(|_| self.page > reported.page),
+            outbox: self.outbox.filter(|_| self.outbox > reported.outbox),
+        }
+    }
+
+    /// Takes the missing numbers from `other`.
+    pub(super) fn or(self, other: LastCalls) -> LastCalls {
+        LastCalls { page: self.page.or(other.page), outbox: self.outbox.or(other.outbox) }
+    }
+}
+
+/// Builds the `update` message from the JSON of changed views and of answers. `last` has the numbers that have changed. `index`
+/// is given only for an operator.
+pub(super) fn message(views: &str, answers: &[String], last: LastCalls, index: Option<Index>) -> String {
     let mut last_digits = itoa::Buffer::new();
+    let mut outbox_digits = itoa::Buffer::new();
     let mut index_digits = itoa::Buffer::new();
     let answers = match answers {
         [only] => Cow::Borrowed(&**only),
@@ -635,7 +658,8 @@ pub(super) fn message(views: &str, answers: &[String], last: Option<u64>, index:
     let fields = [
         [r#","views":["#, views, "]"],
         [r#","answers":["#, &answers, "]"],
-        [r#","last":"#, last.map_or("", |last| last_digits.format(last)), ""],
+        [r#","last":"#, last.page.map_or("", |last| last_digits.format(last)), ""],
+        [r#","outbox":"#, last.outbox.map_or("", |last| outbox_digits.format(last)), ""],
         [r#","index":"#, index.map_or("", |index| index_digits.format(index.0)), ""],
     ];
     let fields = fields.iter().filter(|[_, value, _]| !value.is_empty()).flatten().copied();

@@ -180,7 +180,12 @@ impl Visitor for OperatorSocket {
     }
 
     async fn sign_in(&mut self, greeting: Greeting) -> Result<Page, SocketEnd> {
-        let Greeting { page, token, guest, sent, .. } = greeting;
+        let Greeting { page, outbox, token, guest, sent, .. } = greeting;
+        if outbox.is_some() {
+            return Err(SocketEnd::bad_message(
+                "this is the operators' port; an outbox needs the users' port (--users)",
+            ));
+        }
         if guest.is_some() {
             return Err(SocketEnd::bad_message(
                 "this is the operators' port; guests connect to the users' port (--users)",
@@ -222,7 +227,7 @@ impl Visitor for OperatorSocket {
             .map_err(|error| SocketEnd::bad_message(error.to_string()))
     }
 
-    fn call(&mut self, page: &mut Page, call: Call) -> Option<String> {
+    fn call(&mut self, page: &mut Page, call: Call, _: bool) -> Option<String> {
         if self.may_perform {
             page.call(call);
             return None;

@@ -31,8 +31,12 @@ pub(crate) enum FromPage {
         close: Vec<u32>,
         open: Vec<View>,
     },
-    /// A call, and the number of updates that the page had got when it sent the call.
-    Call(Call, Option<u64>),
+    Call {
+        call: Call,
+        is_from_outbox: bool,
+        /// The number of updates that the page had got when it sent the call.
+        taken: Option<u64>,
+    },
     Signal(Signal),
     Pong,
     /// A WebSocket Ping or Pong frame. The library answers the former.
@@ -68,6 +72,7 @@ impl View {
 /// The fields of the message `hello`.
 pub(crate) struct Greeting {
     pub(crate) page: String,
+    pub(crate) outbox: Option<String>,
     pub(crate) token: Option<String>,
     pub(crate) guest: Option<String>,
     pub(crate) former_guest: Option<String>,
@@ -95,6 +100,10 @@ struct Fields {
     #[serde(rename = "type")]
     kind: Kind,
     page: Option<String>,
+    #[serde(rename = "outboxId")]
+    outbox_id: Option<String>,
+    #[serde(default)]
+    outbox: bool,
     token: Option<String>,
     guest: Option<String>,
     #[serde(rename = "formerGuest")]
@@ -182,6 +191,8 @@ pub(crate) fn parse(text: &str) -> Result<FromPage, SocketEnd> {
     let Fields {
         kind,
         page,
+        outbox_id,
+        outbox,
         token,
         guest,
         former_guest,
@@ -207,7 +218,8 @@ pub(crate) fn parse(text: &str) -> Result<FromPage, SocketEnd> {
         .map_err(|error| SocketEnd::bad_message(error.to_string().chars().take(200).collect::<String>()))?;
     let message = match kind {
         Kind::Hello => {
-            FromPage::Hello(Greeting { page: required(page, "page")?, token, guest, former_guest, sent, features })
+            let page = required(page, "page")?;
+            FromPage::Hello(Greeting { page, outbox: outbox_id, token, guest, former_guest, sent, features })
         }
         Kind::Token => FromPage::Token(required(token, "token")?),
         Kind::View => FromPage::Views {
@@ -224,8 +236,8 @@ pub(crate) fn parse(text: &str) -> Result<FromPage, SocketEnd> {
         },
         Kind::Close => FromPage::Views { close: vec![required(id, "id")?], open: Vec::new() },
         Kind::Views => FromPage::Views { close, open },
-        Kind::Call => FromPage::Call(
-            Call {
+        Kind::Call => FromPage::Call {
+            call: Call {
                 number: required(number, "number")?,
                 oldest: required(oldest, "oldest")?,
                 since: required(since, "since")?.0,
@@ -234,8 +246,9 @@ pub(crate) fn parse(text: &str) -> Result<FromPage, SocketEnd> {
                 method: required(method, "method")?,
                 args,
             },
+            is_from_outbox: outbox,
             taken,
-        ),
+        },
         Kind::Signal => FromPage::Signal(Signal {
             room: room.map(|room| room.0),
             name: required(name, "name")?,
@@ -246,19 +259,22 @@ pub(crate) fn parse(text: &str) -> Result<FromPage, SocketEnd> {
     };
     let wrong = match &message {
         FromPage::Hello(Greeting { page, .. }) if !(1..=64).contains(&page.len()) => "`page` must have 1 to 64 bytes",
+        FromPage::Hello(Greeting { outbox: Some(id), .. }) if !(1..=64).contains(&id.len()) => {
+            "`outboxId` must have 1 to 64 bytes"
+        }
         FromPage::Hello(Greeting { guest: Some(secret), .. } | Greeting { former_guest: Some(secret), .. })
             if !GUEST_SECRET_BYTES.contains(&secret.len()) =>
         {
             "a guest's secret must have 32 to 256 bytes"
         }
         FromPage::Views { open, .. } if open.iter().any(|view| view.name.len() > NAME_BYTES_MAX) => LONG_NAME,
-        FromPage::Call(Call { method: name, .. }, _) | FromPage::Signal(Signal { name, .. })
+        FromPage::Call { call: Call { method: name, .. }, .. } | FromPage::Signal(Signal { name, .. })
             if name.len() > NAME_BYTES_MAX =>
         {
             LONG_NAME
         }
         FromPage::Signal(Signal { ttl, .. }) if ttl.is_zero() || *ttl > SIGNAL_LIFE_MAX => "`ttl` must be 1 to 60000",
-        FromPage::Call(Call { number, oldest, .. }, _)
+        FromPage::Call { call: Call { number, oldest, .. }, .. }
             if !(1..=NUMBER_MAX).contains(oldest) || !(*oldest..oldest + PageCall::WINDOW).contains(number) =>
         {
             "`oldest` must be at least 1, and `number` one of the 16 numbers from `oldest` on"

@@ -6,7 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use axum::extract::ws::{CloseFrame, Message, WebSocket, close_code};
 use conflux::pages::{Call, Page, VIEW_ARGUMENT_BYTES_MAX};
-use conflux::{Caller, JsonNode, RoomName};
+use conflux::{Caller, JsonNode, RoomName, ids};
 use futures_util::SinkExt;
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
@@ -74,7 +74,7 @@ pub(crate) trait Visitor: Send {
     }
 
     /// Queues a call, or returns the message that refuses it.
-    fn call(&mut self, page: &mut Page, call: Call) -> Option<String>;
+    fn call(&mut self, page: &mut Page, call: Call, is_from_outbox: bool) -> Option<String>;
 }
 
 /// Serves a socket until it ends. `visitor` is an error if the socket was not admitted.
@@ -169,7 +169,7 @@ async fn converse<V: Visitor>(socket: &mut WebSocket, visitor: &mut V) -> Result
                     last_contact = last_contact.max(Instant::now());
                     continue;
                 }
-                if let (FromPage::Call(_, Some(taken)), Some(pace)) = (&message, &mut output.pace) {
+                if let (FromPage::Call { taken: Some(taken), .. }, Some(pace)) = (&message, &mut output.pace) {
                     pace.add_taken(*taken);
                 }
                 // Charging first also delays the message for the failures of earlier calls.
@@ -258,8 +258,11 @@ async fn begin<V: Visitor>(socket: &mut WebSocket, visitor: &mut V) -> Result<(P
 
 fn handle<V: Visitor>(message: FromPage, page: &mut Page, visitor: &mut V) -> Result<SocketWork, SocketEnd> {
     match message {
-        FromPage::Call(call, _) => {
-            return Ok(visitor.call(page, call).map_or(SocketWork::Nothing, SocketWork::Refusal));
+        FromPage::Call { is_from_outbox: true, .. } if !page.has_outbox() => {
+            return Err(SocketEnd::bad_message("a call with `outbox` needs a `welcome` with `outbox`"));
+        }
+        FromPage::Call { call, is_from_outbox, .. } => {
+            return Ok(visitor.call(page, call, is_from_outbox).map_or(SocketWork::Nothing, SocketWork::Refusal));
         }
         FromPage::Signal(_) if page.caller().is_none() => {
             return Err(SocketEnd::bad_message("only users can send signals"));
@@ -328,6 +331,16 @@ fn read(received: Received) -> Result<(FromPage, u32), SocketEnd> {
 /// Derives the key that identifies a browser tab in request ids from the user, if any, and the tab's id. The hash is
 /// cryptographic, so that no user can produce the key of another user's tab.
 pub(crate) fn page_key(caller: Option<&Caller>, page: &str) -> u128 {
-    let hash = digest(&SHA256, json!([caller.map(Caller::id), page]).to_string().as_bytes());
+    hash_of(&json!([caller.map(Caller::id), page]))
+}
+
+/// Like [`page_key`], for an outbox.
+pub(crate) fn outbox_key(caller: &Caller, is_guest: bool, outbox: &str) -> u128 {
+    let user = caller.id();
+    ids::outbox_key(is_guest, hash_of(&json!([user])), hash_of(&json!([user, "outbox", outbox])))
+}
+
+fn hash_of(value: &Value) -> u128 {
+    let hash = digest(&SHA256, value.to_string().as_bytes());
     u128::from_be_bytes(*hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes"))
 }

@@ -10,12 +10,13 @@ use conflux::pages::{Account, Call, Hello, Page, Pages, Principal};
 use conflux::{Caller, CallerError, JsonNode};
 use futures_util::FutureExt;
 use ring::digest::{SHA256, digest};
+use serde_json::Value;
 use tokio::time::{Instant, timeout};
 
 use crate::functions::Payers;
 use crate::protocol::refusals;
 use crate::socket::messages::{FromPage, Greeting, SocketEnd};
-use crate::socket::session::{SIGN_IN_TIME, Visitor, page_key};
+use crate::socket::session::{SIGN_IN_TIME, Visitor, outbox_key, page_key};
 use crate::users::limits::{Admitted, Budget, Quotas, source_of};
 use crate::users::options::{SignInError, SignedIn, UserOptions};
 use crate::users::release::Release;
@@ -188,13 +189,15 @@ pub(super) struct SocketUser {
     calls: u64,
     /// The guest whose secret the page has shown beside its token.
     former_guest: Option<Caller>,
+    /// The number of the last decided call of the page's outbox when the page signed in.
+    outbox_last: Option<u64>,
 }
 
 impl SocketUser {
     pub(super) fn new(port: Arc<Port>, admitted: Admitted) -> SocketUser {
         let budgets =
             Arc::new(Budgets { admitted, reveals_errors: port.options.reveals_errors, user: OnceLock::new() });
-        SocketUser { port, budgets, expires: None, calls: 0, former_guest: None }
+        SocketUser { port, budgets, expires: None, calls: 0, former_guest: None, outbox_last: None }
     }
 
     fn unauthorized(&self, why: &str) -> SocketEnd {
@@ -236,7 +239,8 @@ impl Visitor for SocketUser {
     }
 
     async fn sign_in(&mut self, greeting: Greeting) -> Result<Page, SocketEnd> {
-        let Greeting { page, token, guest, former_guest, sent, .. } = greeting;
+        let Greeting { page, outbox, token, guest, former_guest, sent, .. } = greeting;
+        let is_guest = guest.is_some();
         self.former_guest = former_guest.as_deref().map(guest_of);
         let caller = match (token, guest) {
             (Some(token), None) => self.authenticate(token).await?,
@@ -248,10 +252,19 @@ impl Visitor for SocketUser {
             self.port.quotas.admit_user(caller.id()).ok_or_else(|| busy("this user has too many sockets", ""))?;
         self.budgets.user.get_or_init(|| user);
         let key = page_key(Some(&caller), &page);
+        let outbox = outbox.map(|id| outbox_key(&caller, is_guest, &id));
         let source = self.budgets.admitted.source;
         let hello = Hello { key, principal: Principal::User(caller), sent, source, account: self.budgets.clone() };
         self.port.release.clone().refresh().await;
-        self.port.pages.open(hello).await.map_err(SocketEnd::unavailable)
+        let mut page = self.port.pages.open(hello).await.map_err(SocketEnd::unavailable)?;
+        self.outbox_last = outbox.and_then(|key| page.open_outbox(key));
+        Ok(page)
+    }
+
+    fn extend_welcome(&self, welcome: &mut Value) {
+        if let Some(last) = self.outbox_last {
+            welcome["outbox"] = last.into();
+        }
     }
 
     async fn renew(&mut self, page: &mut Page, token: String) -> Result<(), SocketEnd> {
@@ -279,7 +292,7 @@ impl Visitor for SocketUser {
         {
             return None;
         }
-        if let Some(FromPage::Call(Call { room: Some(room), .. }, _)) = message
+        if let Some(FromPage::Call { call: Call { room: Some(room), .. }, .. }) = message
             && let Some(mut is_new) = self.port.node.users().map(|users| users.is_new_room(room))
         {
             match (&mut is_new).now_or_never() {
@@ -298,8 +311,9 @@ impl Visitor for SocketUser {
         until
     }
 
-    fn call(&mut self, page: &mut Page, call: Call) -> Option<String> {
-        if page.call(call) {
+    fn call(&mut self, page: &mut Page, call: Call, is_from_outbox: bool) -> Option<String> {
+        let is_queued = if is_from_outbox { page.call_from_outbox(call) } else { page.call(call) };
+        if is_queued {
             self.calls += 1;
             if self.calls <= PageCall::WINDOW {
                 self.budgets.admitted.address.charge(FIRST_CALL_COST);

@@ -40,6 +40,8 @@ pub(crate) fn page_answered(tag: u64, outcome: &str, outcomes: &CallOutcomes) ->
         "rejected" => kind == Some(OutcomeKind::Rejected),
         // A call that is refused has no outcome.
         "failed" => matches!(kind, None | Some(OutcomeKind::Failed)),
+        // A receipt does not say why.
+        "no effect" => matches!(kind, None | Some(OutcomeKind::Failed | OutcomeKind::Rejected)),
         other => other == "unknown",
     };
     hold!(PageOrder, is_true, "call {tag} was answered {outcome:?}, but its committed outcome is {kind:?}")

@@ -2,7 +2,8 @@
 //! library's [`Page`] in place of a socket.
 //!
 //! A steady page stays on its node and keeps its views. A roaming page moves between nodes with calls in flight, sleeps
-//! and closes views, and it leaves once the faults have ended.
+//! and closes views, and it leaves once the faults have ended. In runs with an odd seed, most pages send their calls from an
+//! outbox, and those that roam may stay away until the request ids have expired.
 
 mod signals;
 mod views;
@@ -27,6 +28,7 @@ use crate::base::random::{chance, pick};
 use crate::base::violation::{Checked, Wrong, hold};
 use crate::check::{ended_in_time, page_answered};
 use crate::cluster::World;
+use crate::plan::schedule::SHORT_CHOSEN_ID;
 use crate::subject::calls::{direct_tag, page_tag};
 use crate::subject::erased::AnyMethod;
 use crate::subject::observed::{Observed, PREPARED_CALL};
@@ -39,6 +41,9 @@ const DRAWN_AS: u64 = 8000;
 const STEADY_PAGES_MAX: usize = 3;
 const ROAMING_PAGES: usize = 2;
 const VIEWS_MAX: usize = 2;
+
+/// The keys of outboxes lie above those of pages, in one bucket.
+const OUTBOX_KEYS: u128 = 1 << 64;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
@@ -67,6 +72,7 @@ pub(crate) fn open_all(world: &Arc<World>) {
             random: world.random(DRAWN_AS + number),
             views: Views::default(),
             calls: BTreeMap::new(),
+            has_outbox: !world.schedule.seed.is_multiple_of(2) && nth > 0,
             next_call: 1,
             direct_calls: 0,
             healed: None,
@@ -87,6 +93,8 @@ struct Tab {
     views: Views,
     /// The calls without a final answer, by number.
     calls: BTreeMap<u64, OpenCall>,
+    /// Whether the calls are those of an outbox.
+    has_outbox: bool,
     next_call: u64,
     direct_calls: u64,
     /// The history's index and the time when the page noticed the end of the faults.
@@ -136,9 +144,19 @@ impl Tab {
                 self.world.known().unsettled_pages.remove(&self.number);
                 return;
             }
-            // Simulated time must pass even if a node ends each page at once.
-            sleep(Duration::from_millis(1)).await;
+            sleep(self.absence()).await;
         }
+    }
+
+    /// Returns the time until the next connection.
+    fn absence(&mut self) -> Duration {
+        let may_stay_away = self.has_outbox && self.home.is_none() && self.world.schedule.settings.short_sessions;
+        if may_stay_away && self.world.is_going() && !self.calls.is_empty() && chance(&mut self.random, 30) {
+            self.world.count("outbox: away until its request ids expire");
+            return SHORT_CHOSEN_ID + Duration::from_secs(3);
+        }
+        // Simulated time must pass even if a node ends each page at once.
+        Duration::from_millis(1)
     }
 
     async fn connect(&mut self) -> Option<PageConnection> {
@@ -160,7 +178,9 @@ impl Tab {
             Hello { key, principal: Principal::User(self.user.clone()), sent, source, account: Arc::new(Unlimited) };
         // Opening starts the task that computes updates, which must pause and die with its node.
         let port = pages.clone();
-        let page = process.spawn(async move { port.open(hello).await }).await.ok()?.ok()?;
+        let mut page = process.spawn(async move { port.open(hello).await }).await.ok()?.ok()?;
+        // The format level never falls, so only a page without calls can find that the cluster has no receipts.
+        self.has_outbox = self.has_outbox && page.open_outbox(OUTBOX_KEYS + key).is_some();
         let mut connection = PageConnection { at, node, process, page, signals: None, _pages: pages };
         if self.world.known().history.store().container().users().signals().next().is_some() {
             let room = self.draw(0).map(|(_, room)| room);
@@ -360,7 +380,12 @@ impl Tab {
                 let room = call.room.clone();
                 let again = std::mem::replace(&mut call.was_sent, true);
                 let args = vec![Value::from(page_tag(self.number, number))];
-                connection.page.call(Call { number, oldest, since, again, room, method: PREPARED_CALL.into(), args });
+                let call = Call { number, oldest, since, again, room, method: PREPARED_CALL.into(), args };
+                if self.has_outbox {
+                    connection.page.call_from_outbox(call);
+                } else {
+                    connection.page.call(call);
+                }
             }
         }
     }
@@ -393,13 +418,19 @@ impl Tab {
         signals.map_or(Ok(()), |signals| signals.update(of_signals, &self.user))?;
         let mut known = self.world.known();
         known.tally.count("page: update");
+        if answers.iter().any(|answer| answer["reason"] == "forgotten") {
+            known.tally.count("outbox: a receipt has answered");
+        }
         let history = &mut known.history;
         self.views.update(items, &self.user, history)?;
-        let mut included = Vec::from_iter(update["last"].as_u64());
+        let mut included = Vec::from_iter(update[if self.has_outbox { "outbox" } else { "last" }].as_u64());
         for answer in answers {
             let (Some(number), Some(outcome)) = (answer["number"].as_u64(), answer["outcome"].as_str()) else {
                 continue;
             };
+            let is_of_outbox = answer["outbox"] == true;
+            hold!(PageOrder, is_of_outbox == self.has_outbox, "an answer names the wrong series: {answer}")?;
+            let outcome = if answer["reason"] == "forgotten" { "no effect" } else { outcome };
             if outcome == "retry" {
                 // Calls are repeated together, and so in order.
                 let due = self.calls.values().find_map(|call| call.due).unwrap_or(Instant::now() + RETRY_PAUSE);
