@@ -26,6 +26,9 @@ const PAGE = 1000
 /** They change this many records at a time. */
 const PARALLEL = 8
 
+/** A browser that sends `Sec-Fetch-Mode` also sends at least one of these. */
+const BROWSER_HEADERS = ['sec-fetch-site', 'sec-fetch-dest', 'origin', 'referer', 'cookie']
+
 /** @param {string} field @param {unknown} value @returns {Condition} */
 const condition = (field, value, operator = 'eq') =>
   /** @type {Condition} */ ({ field, value, operator, connector: 'AND', mode: 'sensitive' })
@@ -339,6 +342,8 @@ export function authServer(create, options = {}) {
       // The client could put any address into `x-forwarded-for`.
       const headers = new Headers(request.headers)
       headers.set('x-forwarded-for', address)
+      // Node's `fetch` sends this header, so better-auth would take a script for a browser, and demand its origin.
+      if (BROWSER_HEADERS.every((name) => !headers.has(name))) headers.delete('sec-fetch-mode')
       const auth = of(asOperator)
       return asClient(networkOf(address), () => auth.handler(new Request(request, { headers })))
     },
