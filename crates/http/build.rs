@@ -7,9 +7,16 @@ use std::{env, fs, io};
 /// A link to `packages/conflux/browser`, which `cargo package` follows.
 const CLIENTS: &str = "browser";
 
-/// The clients' files, each with the modules that it imports from the node: `/store.js` and `/client.js` must have the
-/// same `ConfluxError`.
-const FILES: [(&str, &[&str]); 3] = [("client.js", &[]), ("store.js", &["client.js"]), ("users.js", &[])];
+/// A module that a client does not contain, and the client on the node that has its exports.
+type Served = (&'static str, &'static str);
+
+/// The clients' files. Those that are used together must have the same `ConfluxError`.
+const FILES: [(&str, &[Served]); 4] = [
+    ("client.js", &[]),
+    ("store.js", &[("client.js", "client.js")]),
+    ("users.js", &[]),
+    ("users-offline.js", &[("users/conflux-error.js", "users.js")]),
+];
 
 /// The extensions of the devtools page's files, with their content types.
 const CONTENT_TYPES: [(&str, &str); 4] = [
@@ -47,8 +54,8 @@ fn list_devtools_files(out: &Path) -> io::Result<()> {
 fn join_clients(out: &Path) -> io::Result<()> {
     for (file, served) in FILES {
         let mut bundle = Bundle::default();
-        for name in served {
-            bundle.text += &format!("import * as {} from './{name}'\n", variable(name));
+        for (name, client) in served {
+            bundle.text += &format!("import * as {} from './{client}'\n", variable(name));
             bundle.added.insert((*name).to_owned());
         }
         let entry = bundle.link(file)?;

@@ -100,7 +100,7 @@ pub mod users;
 pub mod webhook;
 mod www;
 
-pub use protocol::assets::{CLIENT_JS, OPENAPI, STORE_JS, USERS_JS};
+pub use protocol::assets::{CLIENT_JS, OPENAPI, STORE_JS, USERS_JS, USERS_OFFLINE_JS};
 pub use protocol::json;
 #[doc(hidden)]
 pub use server::resources;

@@ -35,7 +35,7 @@ import { Inbox, features } from './inbox.js'
  */
 
 // The node's limits. It closes a socket that exceeds one.
-const CALLS_MAX = 16
+export const CALLS_MAX = 16
 const ROOM_BYTES_MAX = 128
 export const NAME_BYTES_MAX = 256
 
@@ -99,6 +99,11 @@ export class Connection {
 
   get isWelcomed() {
     return this.link !== null && this.link.isWelcomed
+  }
+
+  /** The cluster's time for a call that is first sent now. It is `undefined` while a ping is overdue. */
+  get freshTime() {
+    return this.#silence() > OVERDUE_MS ? undefined : this.#time
   }
 
   /** The number of times that every address has failed since a socket last worked. */
@@ -209,13 +214,9 @@ export class Connection {
 
   /** Sends as many new calls as the node allows. */
   sendCalls() {
-    if (
-      this.queued.size === 0 ||
-      !this.isWelcomed ||
-      this.#timers.has('retry') ||
-      this.#silence() > OVERDUE_MS
-    )
-      return
+    if (this.queued.size === 0 || !this.isWelcomed || this.#timers.has('retry')) return
+    const since = this.freshTime
+    if (since === undefined) return
     const oldest = this.sent.keys().next().value ?? this.#lastNumber + 1
     for (const call of this.queued) {
       if (this.#lastNumber + 1 >= oldest + CALLS_MAX) break
@@ -224,7 +225,7 @@ export class Connection {
         continue
       }
       call.number = ++this.#lastNumber
-      call.since = this.#time
+      call.since = since
       this.queued.delete(call)
       this.sent.set(call.number, call)
       this.#sendCall(call, oldest)

@@ -341,6 +341,18 @@ export function useCaller() {
   )
 }
 
+/** @type {readonly any[]} */
+const NO_CALLS = Object.freeze([])
+
+/** Returns the calls that wait in the outbox, those that have failed, and a function that removes a failed one. */
+export function useOutbox() {
+  const { outbox } = useClient()
+  const onServer = () => NO_CALLS
+  const waiting = useSyncExternalStore(outbox.subscribe, () => outbox.waiting, onServer)
+  const failed = useSyncExternalStore(outbox.subscribe, () => outbox.failed, onServer)
+  return { waiting, failed, dismiss: outbox.dismiss }
+}
+
 const reload = () => globalThis.location.reload()
 
 /** Returns whether the application was deployed again since the page connected, and a function that reloads the page. */

@@ -23,7 +23,8 @@ import {
   roomOf,
   socketUrl,
 } from './users/checks.js'
-import { ConfluxError, invalid, kindOf } from './users/errors.js'
+import { ConfluxError } from './users/conflux-error.js'
+import { invalid, kindOf } from './users/errors.js'
 import { Identity } from './users/identity.js'
 import { Listeners, until } from './users/listeners.js'
 import { Session } from './users/session.js'
@@ -38,11 +39,12 @@ export { ConfluxError }
  * @property {string} [guest] the secret that identifies a guest
  * @property {number} [timeout] of performs and queries, in milliseconds
  * @property {(error: Error) => void} [onError] receives the errors that belong to no call or view
+ * @property {import('./users/session.js').Offline} [offline] the result of `offline` from `conflux/users/offline`
  * @property {boolean} [lazy] connects at first use, so that rendering on a server opens no connection
  */
 
 /** @typedef {import('./users/view.js').Snapshot} Snapshot */
-/** @typedef {import('./users/calls.js').Predict} Predict */
+/** @typedef {import('./users/predictions.js').Predict} Predict */
 
 /** The default timeout. It is longer than the 15 s for which a node may be silent, so that a call survives a dead socket. */
 const CALL_MS = 30_000
@@ -51,6 +53,8 @@ const CALL_MS = 30_000
 const SIGNAL_MS = 10_000
 
 const NO_OPTIONS = Object.freeze({})
+/** @type {readonly any[]} */
+const NO_CALLS = Object.freeze([])
 
 /**
  * Connects a user to a cluster.
@@ -63,6 +67,8 @@ export function connect(addresses, options) {
 }
 
 class Client {
+  /** The user's id, or `null` until it is known. @type {string | null} */
+  caller = null
   #session
   #WebSocket
   #timeout
@@ -71,13 +77,19 @@ class Client {
 
   /** @param {Parameters<typeof connect>[0]} addresses @param {Options} [options] */
   constructor(addresses, options = {}) {
-    checkOptions('connect', options, ['token', 'WebSocket', 'guest', 'timeout', 'onError', 'lazy'])
-    const { token, WebSocket, guest, timeout = CALL_MS, onError = console.error, lazy } = options
+    checkOptions('connect', options, ['token', 'WebSocket', 'guest', 'timeout', 'onError', 'lazy', 'offline'])
+    const { token, WebSocket, guest, timeout = CALL_MS, onError = console.error, lazy, offline } = options
     const urls = [addresses ?? '/'].flat().map(socketUrl)
     if (urls.length === 0)
       throw invalid("the list of addresses is empty; pass the address of a node's users' port")
     if (typeof onError !== 'function')
       throw invalid(`the option onError must be a function, got ${kindOf(onError)}`)
+    if (offline !== undefined && typeof offline?.attach !== 'function')
+      throw invalid("the option offline must be the result of offline() from 'conflux/users/offline'")
+    if (typeof globalThis.crypto?.getRandomValues !== 'function')
+      throw invalid(
+        "there is no crypto.getRandomValues; in React Native, import 'react-native-get-random-values'",
+      )
     this.#WebSocket = WebSocket
     this.#timeout = checkedTimeout(timeout)
     this.#onError = onError
@@ -86,13 +98,27 @@ class Client {
       (url) => new this.#WebSocket(url),
       new Identity(token, guest),
       this.#report,
+      offline,
     )
+    // A getter of the class would fail behind a proxy, such as Vue's, which has no private fields.
+    Object.defineProperty(this, 'caller', { get: () => this.#session.caller })
+    const { device } = this.#session
+    /** The calls that wait, and those that have failed. Without the option `offline`, there are none. */
+    this.outbox = Object.freeze({
+      get waiting() {
+        return device?.lists.waiting ?? NO_CALLS
+      },
+      get failed() {
+        return device?.lists.failed ?? NO_CALLS
+      },
+      subscribe: (/** @type {() => void} */ listener) => {
+        this.#start()
+        return device?.listeners.add(listener) ?? (() => {})
+      },
+      dismiss: async (/** @type {unknown} */ call) => device?.dismiss(call),
+      forget: async () => device?.forget(),
+    })
     if (!lazy) this.#start()
-  }
-
-  /** The user's id, or `null` until a node has signed the user in. */
-  get caller() {
-    return this.#session.caller
   }
 
   status = () => this.#session.status
@@ -314,6 +340,10 @@ class Client {
       },
       perform: (/** @type {string} */ method, /** @type {any[]} */ args = [], options = NO_OPTIONS) =>
         this.#perform(method, args, options, room),
+      enqueue: async (/** @type {string} */ method, /** @type {any[]} */ args = [], options = NO_OPTIONS) => {
+        checkOptions("a room's enqueue", options, [])
+        return this.enqueue(method, args, { room })
+      },
       signal: (/** @type {string} */ name, /** @type {any[]} */ args = [], options = NO_OPTIONS) => {
         checkOptions("a room's signal", options, ['ttl'])
         this.signal(name, args, { ...options, room })
@@ -357,6 +387,24 @@ class Client {
       this.#start()
       this.#session.perform({ method, args, room, predict, timeout }, resolve, reject)
     })
+
+  /**
+   * Stores a call in the outbox, from which it takes effect exactly once. Resolves once it is stored.
+   *
+   * @param {string} method
+   * @param {any[]} [args]
+   * @param {{ room?: string }} [options]
+   * @returns {Promise<void>}
+   */
+  enqueue = async (method, args = [], options = NO_OPTIONS) => {
+    const { device, status, stopped } = this.#session
+    if (!device) throw invalid('enqueue needs the option offline of connect')
+    checkOptions('enqueue', options, ['room'])
+    const copy = checkedArguments('enqueue', method, args)
+    if (status === 'closed') throw stopped
+    this.#start()
+    return device.enqueue(roomOf(options), method, copy)
+  }
 
   #start() {
     if (this.#isStarted || this.#session.status === 'closed') return

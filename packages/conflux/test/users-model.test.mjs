@@ -1,13 +1,10 @@
 // The users' client against a model of a phone, its network, a sign-in provider and a cluster.
 // `USERS_SEEDS=100..200` selects other seeds.
 import assert from 'node:assert/strict'
-import fs from 'node:fs'
-import os from 'node:os'
-import path from 'node:path'
 import { test } from 'node:test'
-import { pathToFileURL } from 'node:url'
 import { connect } from 'conflux/users'
 import { run } from './users-model/page.mjs'
+import { withBug } from './users-model/planted.mjs'
 
 const [FROM, TO] = (process.env.USERS_SEEDS ?? '0..40').split('..').map(Number)
 
@@ -90,14 +87,8 @@ const BUGS = {
 
 for (const [name, [file, text, replacement, promise]] of Object.entries(BUGS)) {
   test(`the model finds a planted bug: ${name}`, async (t) => {
-    const folder = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-planted-'))
-    t.after(() => fs.rmSync(folder, { recursive: true }))
-    fs.cpSync(new URL('../browser', import.meta.url), folder, { recursive: true })
-    const source = fs.readFileSync(path.join(folder, file), 'utf8')
-    assert.ok(source.includes(text), `${file} no longer has ${text}`)
-    fs.writeFileSync(path.join(folder, file), source.replace(text, replacement))
-    const planted = await import(pathToFileURL(path.join(folder, 'users.js')))
-    for (let seed = 0; seed < 200; seed++) if (promise.test((await run(planted.connect, seed)) ?? '')) return
+    const { connect: planted } = await withBug(t, file, text, replacement)
+    for (let seed = 0; seed < 200; seed++) if (promise.test((await run(planted, seed)) ?? '')) return
     assert.fail('no seed shows the bug')
   })
 }

@@ -15,6 +15,7 @@ import type {
   MethodArguments,
   MethodName,
   MethodResult,
+  Outbox,
   Predict,
   PredictIn,
   QueryOptions,
@@ -133,3 +134,6 @@ export function useCaller(): string | null
 
 /** Returns whether the application was deployed again since the page connected, and a function that reloads the page. */
 export function useOutdated(): { isOutdated: boolean; reload: () => void }
+
+/** Returns the calls that wait in the outbox, those that have failed, and a function that removes a failed one. */
+export function useOutbox(): Pick<Outbox, 'waiting' | 'failed' | 'dismiss'>

@@ -298,6 +298,7 @@ export type ArgumentsParameter<Args extends unknown[], More extends unknown[] = 
  * | `closed` | The client or the view is closed. The call has no effect. |
  * | `invalid` | An argument or an option is wrong. Nothing was sent. |
  * | `timeout` | A query got no answer in time. |
+ * | `storage` | The outbox cannot be stored, because the storage is broken or full. The call has no effect. |
  * | `unreachable` | No node accepts the connection, and the client keeps trying. Only `onError` gets this code. |
  */
 export type ErrorCode =
@@ -309,6 +310,7 @@ export type ErrorCode =
   | 'closed'
   | 'invalid'
   | 'timeout'
+  | 'storage'
   | 'unreachable'
 
 /**
@@ -325,6 +327,7 @@ export type ErrorCode =
  * | `too_many_rooms` | The call would create a room beyond `--rooms-max`. |
  * | `limit` | The call or view exceeds a limit of time, memory, size or open views. |
  * | `behind` | The node's tables cannot answer a select now. An open select gets its value once they can. |
+ * | `forgotten` | A call from the outbox was rejected or has failed, and its answer was lost more than five minutes ago. |
  */
 export type FailureReason =
   | 'unknown_method'
@@ -337,6 +340,7 @@ export type FailureReason =
   | 'too_many_rooms'
   | 'limit'
   | 'behind'
+  | 'forgotten'
 
 /** Why a call, a view or the connection failed. */
 export class ConfluxError extends Error {
@@ -359,6 +363,46 @@ export interface Refusal {
   token: string
   /** The node's reason. */
   message: string
+}
+
+declare const offline: unique symbol
+
+/** The result of `offline` from `conflux/users/offline`. */
+export interface Offline {
+  /** Marks the type. No value has this property. */
+  readonly [offline]: true
+}
+
+/** A call in the outbox. */
+export interface OutboxCall {
+  /** Identifies the call until the page is reloaded, for example as a key in a list. */
+  readonly id: number
+  /** The call's room, if it has one. */
+  readonly room: string | undefined
+  /** The name of the mutation or the method. */
+  readonly method: string
+  /** The arguments. */
+  readonly args: readonly any[]
+}
+
+/** A call from the outbox that has not succeeded. */
+export interface FailedCall extends OutboxCall {
+  /** The reason. With the code `unknown`, the call may have taken effect. */
+  readonly error: ConfluxError
+}
+
+/** The stored calls of the current user, from all tabs. Each array is the same until its calls change. */
+export interface Outbox {
+  /** The calls without an answer, in order. */
+  readonly waiting: readonly OutboxCall[]
+  /** The calls that have not succeeded. They stay until they are dismissed. */
+  readonly failed: readonly FailedCall[]
+  /** Calls `listener` whenever one of the two lists has changed. Returns a function that unsubscribes. */
+  subscribe: (listener: () => void) => () => void
+  /** Removes a call from `failed`. */
+  dismiss: (call: FailedCall) => Promise<void>
+  /** Deletes the current user's calls and stored values from the device. Call it before a sign-out. */
+  forget: () => Promise<void>
 }
 
 /** The options of {@link connect}. */
@@ -384,6 +428,8 @@ export interface Options {
   onError?: (error: Error) => void
   /** Connects at first use, so that rendering on a server opens no connection. */
   lazy?: boolean
+  /** Stores values and calls on the device. See `docs/guide/offline.md`. */
+  offline?: Offline
 }
 
 /**
@@ -485,6 +531,11 @@ export interface Room<App extends Container = any, Whole = any> {
       [options?: Omit<PerformOptions<App, Whole>, 'room'>]
     >
   ) => Promise<MethodResult<App, Name>>
+  /** Stores a call in this room, like {@link Client.enqueue}. */
+  enqueue: <Name extends MethodName<App>>(
+    name: Name,
+    ...more: ArgumentsParameter<MethodArguments<App, Name>>
+  ) => Promise<void>
   /** Sends a signal in this room, like {@link Client.signal}. */
   signal: <Name extends SignalName<App>>(
     name: Name,
@@ -543,8 +594,10 @@ export type ViewParameters<App, In extends string, Name extends string, More> = 
  * gets the error `invalid`, with the `reason` `limit`. Such a view is `refused`, and opens once it fits.
  */
 export interface Client<App extends Application = any> {
-  /** The user's id, or `null` until a node has signed the user in. */
+  /** The user's id, or `null` until a node has signed the user in. With the option `offline`, a returning user has it before that. */
   readonly caller: string | null
+  /** The stored calls. Without the option `offline`, there are none. */
+  readonly outbox: Outbox
   /** Returns the status of the connection. */
   status: () => ClientStatus
   /** Returns whether the application was deployed again since this client first connected. */
@@ -586,6 +639,17 @@ export interface Client<App extends Application = any> {
       [options?: Omit<PerformOptions<ContainerOf<App>, App>, 'room'> & Having<App, In, 'methods', Name>]
     >
   ) => Promise<MethodResult<ContainerOf<App, In>, Name>>
+  /**
+   * Stores a call in the outbox, from which it takes effect exactly once and in order. Resolves once it is stored. The method must be
+   * listed in the option `offline`.
+   */
+  enqueue: <Name extends MethodName<ContainerOf<App>>, In extends string = string>(
+    name: Name,
+    ...more: ArgumentsParameter<
+      MethodArguments<ContainerOf<App>, Name>,
+      [options?: Having<App, In, 'methods', Name>]
+    >
+  ) => Promise<void>
   /** Sends a signal. Only the latest of each room and name counts. `onError` gets a refusal. */
   signal: <Name extends SignalName<ContainerOf<App>>, In extends string = string>(
     name: Name,

@@ -11,3 +11,6 @@ pub const STORE_JS: &str = include_str!(concat!(env!("OUT_DIR"), "/store.js"));
 
 /// The client for end users' browsers, which connect by WebSocket: an ES module without dependencies.
 pub const USERS_JS: &str = include_str!(concat!(env!("OUT_DIR"), "/users.js"));
+
+/// The option `offline` of that client: an ES module that needs only `users.js` beside it.
+pub const USERS_OFFLINE_JS: &str = include_str!(concat!(env!("OUT_DIR"), "/users-offline.js"));

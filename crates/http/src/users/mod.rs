@@ -40,7 +40,7 @@ use tokio::net::TcpListener;
 use crate::config::options::{Access, Options};
 use crate::functions::Route;
 use crate::handlers::read::{READY_WITHIN, lacks_tables};
-use crate::protocol::assets::USERS_JS;
+use crate::protocol::assets::{USERS_JS, USERS_OFFLINE_JS};
 use crate::protocol::refusals;
 use crate::protocol::response::{self, Refused};
 use crate::server::{Ending, Public, ServeError};
@@ -68,8 +68,8 @@ pub use jwt::{Issuer, Jwt, JwtError};
 pub use options::{Authenticate, SignInError, SignedIn, UserLimits, UserOptions};
 pub use routes::Visit;
 
-/// Builds the routes for end users' browsers: the WebSocket `/socket`, the client `/users.js`, the health checks
-/// `/healthz` and `/readyz`, the application's [routes](UserOptions::routes), and the files of [`UserOptions::www`].
+/// Builds the routes for end users' browsers: the WebSocket `/socket`, the client `/users.js` and `/users-offline.js`,
+/// the health checks `/healthz` and `/readyz`, the application's [routes](UserOptions::routes), and the files of [`UserOptions::www`].
 ///
 /// If axum serves them, use `into_make_service_with_connect_info::<SocketAddr>()`. Otherwise all users share the limits
 /// of one address.
@@ -83,15 +83,21 @@ pub fn router(node: Arc<dyn JsonNode>, mut options: UserOptions) -> Router {
     if let Some(functions) = &port.options.functions {
         functions.operations.set_payers(&port);
     }
-    let router = Router::new().route("/socket", get(upgrade)).route("/users.js", get(client)).fallback(other);
+    let router = Router::new()
+        .route("/socket", get(upgrade))
+        .route("/users.js", get(async |headers: HeaderMap| module(&CLIENT, &headers)))
+        .route("/users-offline.js", get(async |headers: HeaderMap| module(&OFFLINE, &headers)))
+        .fallback(other);
     let own = own.map(|own| own.layer(from_fn_with_state(port.clone(), routes::identify)));
     own.into_iter().fold(router.with_state(port), Router::merge)
 }
 
-async fn client(headers: HeaderMap) -> impl IntoResponse {
-    static CLIENT: LazyLock<Asset> = LazyLock::new(|| Asset::of_bytes("users.js", USERS_JS.into()));
+static CLIENT: LazyLock<Asset> = LazyLock::new(|| Asset::of_bytes("users.js", USERS_JS.into()));
+static OFFLINE: LazyLock<Asset> = LazyLock::new(|| Asset::of_bytes("users-offline.js", USERS_OFFLINE_JS.into()));
+
+fn module(asset: &Asset, headers: &HeaderMap) -> Response {
     // Pages of the listed origins import it, and it holds no secret.
-    ([("access-control-allow-origin", "*")], CLIENT.respond(&headers))
+    ([("access-control-allow-origin", "*")], asset.respond(headers)).into_response()
 }
 
 /// Serves the health checks, the server functions and the files. The checks are not routes, so that an application can add its own.

@@ -182,7 +182,7 @@ impl UserOptions {
     /// let options = UserOptions::default().guests(true).routes(Router::new().route("/api/me", get(me)));
     /// ```
     ///
-    /// [`router`](super::router) panics if they have a fallback, or the path `/socket` or `/users.js`.
+    /// [`router`](super::router) panics if they have a fallback, or the path `/socket`, `/users.js` or `/users-offline.js`.
     #[must_use]
     pub fn routes(self, routes: Router) -> Self {
         UserOptions { routes: Some(self.routes.unwrap_or_default().merge(routes)), ..self }

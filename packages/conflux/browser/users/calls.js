@@ -1,28 +1,24 @@
 // The unanswered calls of a page: their deadlines, their answers and their predictions.
-import { messageOf } from '../connection.js'
-import { settled } from '../values.js'
 import { sizeError } from './checks.js'
-import { ConfluxError, refusalOf } from './errors.js'
+import { ConfluxError } from './conflux-error.js'
+import { refusalOf } from './errors.js'
+import { predicted } from './predictions.js'
 
 /** @typedef {import('./view.js').View} View */
 /** @typedef {import('./identity.js').User} User */
-
-/** @typedef {Record<string, ((value: any, args: any[]) => any) | undefined>} Predict */
-
-/** @typedef {Map<string | undefined, Predict>} Predictions by room */
+/** @typedef {import('./predictions.js').Predictions} Predictions */
 
 /**
  * @typedef {object} Perform
  * @property {User} user the only user as whom the call may run
  * @property {string} method
  * @property {string | undefined} room
- * @property {Predictions | null} predict
- * @property {Map<View, { before: any, after: any } | null> | null} runs the last run of `predict` for each view; `null` if it threw
+ * @property {boolean} isHeld whether it waits for earlier calls of the outbox
  * @property {(error?: ConfluxError, result?: unknown) => void} settle
  * @property {(() => void)[] | null} followers are called when it has ended
  */
 
-/** @typedef {import('../connection.js').Numbered & Perform} Call */
+/** @typedef {import('../connection.js').Numbered & import('./predictions.js').Predicting & Perform} Call */
 
 /** @typedef {{ method: string, args: any[], room: string | undefined, predict: Predictions | null, timeout: number }} Request */
 
@@ -48,8 +44,13 @@ export class Calls {
     return this.#predicting.size > 0
   }
 
-  /** Sends a call after all earlier ones. @param {User} user @param {Request} request @param {(result: any) => void} resolve @param {(error: Error) => void} reject */
-  add(user, { method, args, room, predict, timeout }, resolve, reject) {
+  /**
+   * Sends a call after all earlier ones.
+   *
+   * @param {User} user @param {Request} request @param {(result: any) => void} resolve @param {(error: Error) => void} reject
+   * @param {Promise<void> | null} turn resolves when the earlier calls of the outbox have ended
+   */
+  add(user, { method, args, room, predict, timeout }, resolve, reject, turn) {
     const timer = setTimeout(() => this.#giveUp(call, timeout), timeout)
     /** @type {Call['settle']} */
     const settle = (error, result) => {
@@ -69,6 +70,7 @@ export class Calls {
       number: 0,
       since: '',
       isDue: false,
+      isHeld: turn !== null,
       predict,
       runs: null,
       settle,
@@ -76,10 +78,15 @@ export class Calls {
     }
     if (predict !== null) this.#predicting.add(call)
     this.#connection.add(call)
+    void turn?.then(() => {
+      call.isHeld = false
+      this.#connection.sendCalls()
+    })
   }
 
-  /** Ends a call that is too large for the node. @param {Call} call */
+  /** Returns whether a call may be sent now. Ends one that is too large for the node. @param {Call} call */
   admits(call) {
+    if (call.isHeld) return false
     const error = sizeError(call.method, call.body, this.#connection.limits.messageBytes)
     if (error === null) return true
     call.settle(error)
@@ -93,6 +100,7 @@ export class Calls {
       for (const call of this.#predicting)
         if (call.number > 0 && call.number <= last) this.#predicting.delete(call)
     for (const answer of answers) {
+      if (answer.outbox) continue
       const call = this.#connection.endedBy(answer)
       if (answer.outcome === 'done') call?.settle(undefined, answer.result)
       else call?.settle(refusalOf(`the method ${call.method}`, answer.outcome, answer))
@@ -115,42 +123,18 @@ export class Calls {
     }
   }
 
-  /** Returns a view's value with all predictions. @param {View} view */
-  predictedValueOf(view) {
-    let value = view.committed
+  /** Returns a view's value with all predictions. @param {View} view @param {any} value its value without them */
+  predictedValueOf(view, value) {
     if (value !== undefined && !view.mode.once)
-      for (const call of this.#predicting) value = this.#predicted(call, view, value)
+      for (const call of this.#predicting) value = predicted(call, view, value, this.#report)
     return value
-  }
-
-  /** Returns a view's value after a call, or the same value if the prediction fails. @param {Call} call @param {View} view @param {any} before */
-  #predicted(call, view, before) {
-    const predict = call.predict?.get(view.room)
-    const run = predict !== undefined && Object.hasOwn(predict, view.name) ? predict[view.name] : undefined
-    if (run === undefined) return before
-    const runs = (call.runs ??= new Map())
-    const last = runs.get(view)
-    if (last === null) return before
-    if (last !== undefined && last.before === before) return last.after
-    try {
-      const after = settled(run(before, view.args), before, 'value')
-      runs.set(view, { before, after })
-      return after
-    } catch (cause) {
-      runs.set(view, null)
-      this.#report(
-        new ConfluxError(`the prediction for the view ${view.name} failed: ${messageOf(cause)}`, 'invalid', {
-          cause,
-        }),
-      )
-      return before
-    }
   }
 
   /** @param {Call} call @param {number} timeout */
   #giveUp(call, timeout) {
     const { lastFailure, isWelcomed } = this.#connection
-    const why = isWelcomed || lastFailure === '' ? '' : ` (${lastFailure})`
+    let why = isWelcomed || lastFailure === '' ? '' : ` (${lastFailure})`
+    if (isWelcomed && call.isHeld) why = ' (earlier calls are still in the outbox)'
     call.settle(
       call.number > 0
         ? new ConfluxError(

@@ -56,10 +56,10 @@ export function checkOptions(action, options, names) {
   if (!isObject(options)) throw invalid(`the options of ${action} must be an object, got ${kindOf(options)}`)
   const unknown = Object.keys(options).find((name) => !names.includes(name))
   if (unknown !== undefined)
-    throw invalid(`"${unknown}" is not an option of ${action}; the options are ${names.join(', ')}`)
+    throw invalid(`"${unknown}" is not an option of ${action}; the options are ${names.join(', ') || 'none'}`)
 }
 
-/** @param {import('./calls.js').Predict} predict */
+/** @param {import('./predictions.js').Predict} predict */
 const isPredict = (predict) =>
   isObject(predict) && Object.values(predict).every((run) => run === undefined || typeof run === 'function')
 
@@ -67,8 +67,8 @@ const isPredict = (predict) =>
  * Returns a copy of the options `predict` and `predictIn` by room, or `null` if they are empty.
  *
  * @param {string | undefined} room that of the call
- * @param {{ predict?: import('./calls.js').Predict, predictIn?: Record<string, import('./calls.js').Predict> }} options
- * @returns {import('./calls.js').Predictions | null}
+ * @param {{ predict?: import('./predictions.js').Predict, predictIn?: Record<string, import('./predictions.js').Predict> }} options
+ * @returns {import('./predictions.js').Predictions | null}
  */
 export function checkedPredictions(room, { predict = {}, predictIn = {} }) {
   if (!isPredict(predict))
@@ -108,7 +108,7 @@ export function checkedTtl(ttl) {
 /**
  * Returns a copy of the arguments. Throws for those that JSON would change.
  *
- * @param {'view' | 'query' | 'perform' | 'signal' | 'signals'} action @param {string} name @param {any[]} args @returns {any[]}
+ * @param {'view' | 'query' | 'perform' | 'enqueue' | 'signal' | 'signals'} action @param {string} name @param {any[]} args @returns {any[]}
  */
 export function checkedArguments(action, name, args) {
   if (typeof name !== 'string')

@@ -1,15 +1,5 @@
 // The errors of the users' client.
-
-/** An error with a machine-readable `code`. */
-export class ConfluxError extends Error {
-  /** @param {string} message @param {string} code @param {object} [more] */
-  constructor(message, code, more) {
-    super(message)
-    this.name = 'ConfluxError'
-    this.code = code
-    Object.assign(this, more)
-  }
-}
+import { ConfluxError } from './conflux-error.js'
 
 /** @param {string} message */
 export const invalid = (message) => new ConfluxError(message, 'invalid')
@@ -32,6 +22,7 @@ const REASONS = {
   too_many_rooms: 'was refused, because no more rooms can be created',
   limit: 'exceeded a limit of time, memory or size',
   behind: "is a select, and the node's tables are behind or being built",
+  forgotten: 'had no effect, and the cluster no longer remembers why',
 }
 
 /** @param {string} subject @param {string} code @param {{ message?: string, data?: unknown, reason?: string, at?: string }} details */

@@ -27,8 +27,11 @@ export class Identity {
   confirmed = null
   /** The last refusal since a `welcome`. Its token is `null` if a guest was refused. @type {{ token: string | null, message: string } | null} */
   refusal = null
+  /** The secret of this client's guest, once it has one. */
+  guest
+  /** Whether the application has chosen that secret. */
+  hasGivenGuest
   #token
-  #guest
   /** The result of `prefetch`, which the next `ask` takes. @type {Promise<string | null> | null} */
   #prefetched = null
 
@@ -39,7 +42,8 @@ export class Identity {
     if (guest !== undefined && !isSecret(guest))
       throw invalid('the option guest must be a random string of 32 to 256 bytes')
     this.#token = token
-    this.#guest = guest
+    this.guest = guest
+    this.hasGivenGuest = guest !== undefined
   }
 
   /** Whether asking again can give another token. */
@@ -91,8 +95,13 @@ export class Identity {
   /** Returns the fields of `hello`. A user who was a guest in this browser proves that, too. @param {string | null} token */
   credentials(token) {
     return token === null
-      ? { guest: (this.#guest ??= guestSecret()) }
-      : { token, formerGuest: this.#guest ?? storedSecret() }
+      ? { guest: this.guestSecret() }
+      : { token, formerGuest: this.guest ?? storedSecret() }
+  }
+
+  /** Returns the guest's secret, which is created at first use. */
+  guestSecret() {
+    return (this.guest ??= lastingSecret())
   }
 
   /** @param {User} user */
@@ -167,10 +176,10 @@ function checkedToken(token) {
 }
 
 /** @param {unknown} value @returns {value is string} */
-const isSecret = (value) =>
+export const isSecret = (value) =>
   typeof value === 'string' && isWellFormed(value) && bytesOf(value) >= 32 && bytesOf(value) <= 256
 
-function storedSecret() {
+export function storedSecret() {
   try {
     const stored = localStorage.getItem(GUEST_KEY)
     return isSecret(stored) ? stored : undefined
@@ -179,7 +188,7 @@ function storedSecret() {
   }
 }
 
-function guestSecret() {
+function lastingSecret() {
   const secret = storedSecret() ?? randomHex(32)
   try {
     localStorage.setItem(GUEST_KEY, secret)

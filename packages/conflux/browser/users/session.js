@@ -1,7 +1,7 @@
 // Drives the status of a client: it signs the user in on each socket, and keeps one user's calls and values from the next.
 import { Connection } from '../connection.js'
 import { Calls } from './calls.js'
-import { ConfluxError } from './errors.js'
+import { ConfluxError } from './conflux-error.js'
 import { compare, mayOwn } from './identity.js'
 import { Listeners } from './listeners.js'
 import { Release } from './release.js'
@@ -10,6 +10,10 @@ import { nextStatus } from './status.js'
 import { Views } from './views.js'
 
 /** @typedef {import('./view.js').View} View */
+
+/** @typedef {import('../offline/device.js').Device} Device */
+
+/** @typedef {ReturnType<typeof import('../users-offline.js').offline>} Offline */
 
 /** A token is renewed this long before it expires, or after half of its remaining life if that is later. */
 const RENEW_AHEAD_MS = 60_000
@@ -29,8 +33,6 @@ const UNKNOWN_USER_MS = 50
 export class Session {
   /** @type {import('./status.js').Status} */
   status = 'loading'
-  /** The user whose values the views show. @type {string | null} */
-  caller = null
   /** The reason for the status `refused` or `closed`. @type {ConfluxError | null} */
   stopped = null
   release
@@ -39,13 +41,17 @@ export class Session {
   listeners = new Listeners()
   views
   signals
+  /** The outbox and the stored values, with the option `offline`. @type {Device | undefined} */
+  device
+  /** The user whose values the views have from a node. @type {string | null} */
+  #caller = null
   /** @type {Connection<import('./calls.js').Call>} */
   #connection
   #calls
   #identity
   #report
   /** The status and caller that were last reported to listeners. */
-  #announced = { status: this.status, caller: this.caller }
+  #announced = { status: this.status, caller: this.#caller }
   /** The token in the last `hello` or renewal. @type {string | null} */
   #sentToken = null
   /** The number of tokens that were missing or refused since the last `welcome`. */
@@ -53,8 +59,11 @@ export class Session {
   /** Whether the views wait for an update that takes long to arrive. */
   #isBehind = false
 
-  /** @param {string[]} urls @param {(url: string) => any} createSocket @param {import('./identity.js').Identity} identity @param {(error: unknown) => void} report */
-  constructor(urls, createSocket, identity, report) {
+  /**
+   * @param {string[]} urls @param {(url: string) => any} createSocket @param {import('./identity.js').Identity} identity
+   * @param {(error: unknown) => void} report @param {Offline} [offline]
+   */
+  constructor(urls, createSocket, identity, report, offline) {
     const show = () => this.#show()
     this.release = new Release(urls)
     this.#identity = identity
@@ -81,9 +90,30 @@ export class Session {
     this.#calls = new Calls(this.#connection, show, report)
     this.signals = new Signals(this.#connection, report)
     this.views = new Views(this.#connection, (updates) => this.#apply(updates), show)
+    this.device = offline?.attach({
+      connection: this.#connection,
+      identity,
+      views: this.views,
+      caller: () => this.#caller,
+      hide: () => this.#hide(),
+      show,
+      reopen: () => this.#restart('loss'),
+      report,
+    })
+  }
+
+  /** The user whose values the views show. @returns {string | null} */
+  get caller() {
+    return this.#caller ?? this.#usableDevice?.caller ?? null
+  }
+
+  /** A refused user gets no stored values. */
+  get #usableDevice() {
+    return this.stopped?.code === 'unauthorized' ? undefined : this.device
   }
 
   start() {
+    this.device?.start()
     this.#connection.connect()
   }
 
@@ -94,6 +124,7 @@ export class Session {
     this.#identity.refusal = null
     this.#tokenFailures = 0
     this.#connection.failures = 0
+    this.device?.reconnect()
     this.#connection.connect()
     this.#connection.after('user', UNKNOWN_USER_MS, () => {
       this.#hideUnlessUserIsKnown()
@@ -109,6 +140,7 @@ export class Session {
     this.stopped = reason
     this.#connection.disconnect()
     this.#calls.end(this.#calls.all(), reason, 'the client was closed')
+    this.device?.close()
     this.#show()
   }
 
@@ -118,7 +150,7 @@ export class Session {
     // The token function may have closed the client.
     if (this.stopped !== null) return reject(this.stopped)
     this.views.flushBeforeCall()
-    this.#calls.add(this.#identity.user, request, resolve, reject)
+    this.#calls.add(this.#identity.user, request, resolve, reject, this.device?.afterCalls() ?? null)
     if (request.predict !== null) this.#show()
   }
 
@@ -149,18 +181,20 @@ export class Session {
 
   /** Resolves once all calls that are unanswered now have ended. */
   afterCalls() {
-    return Promise.all(
-      this.#calls
-        .all()
-        .map((call) => new Promise((resolve) => void (call.followers ??= []).push(() => resolve(undefined)))),
-    )
+    const ends = this.#calls
+      .all()
+      .map((call) => new Promise((resolve) => void (call.followers ??= []).push(() => resolve(undefined))))
+    return Promise.all([...ends, this.device?.afterCalls()])
   }
 
   /** Returns whether the view's snapshot has changed. @param {View} view */
   refresh(view) {
     const { status } = this
+    const device = this.#usableDevice
+    const predictedValue = () =>
+      this.#calls.predictedValueOf(view, device ? device.valueOf(view) : view.committed)
     return view.show(
-      view.mode.signals ? view.committed : this.#calls.predictedValueOf(view),
+      view.mode.signals ? view.committed : predictedValue(),
       status === 'offline' || status === 'closed',
       this.#isBehind,
       status === 'refused' ? this.stopped : null,
@@ -194,7 +228,8 @@ export class Session {
         this.#onUnusableToken(refusal?.message ?? 'the token function returned no token for a signed-in user')
       else this.#adopt(token)
     }
-    return () => identity.credentials(token)
+    if (this.device && link === this.#connection.link) await this.device.prepare()
+    return () => ({ ...identity.credentials(token), ...this.device?.hello() })
   }
 
   /** Drops what the user of this token must not get. @param {string | null} token */
@@ -212,7 +247,8 @@ export class Session {
   }
 
   /** @param {{ caller: string, expires: number | null, now?: number, features?: string[] }} welcome @param {boolean} isRenewal */
-  #onWelcome({ caller, expires, now, features = [] }, isRenewal) {
+  #onWelcome(welcome, isRenewal) {
+    const { caller, expires, now, features = [] } = welcome
     if (now !== undefined) this.clockOffset = now - Date.now()
     const identity = this.#identity
     const isNewUser = identity.confirmed !== null && identity.confirmed.caller !== caller
@@ -220,9 +256,10 @@ export class Session {
     if (isNewUser) this.#forgetUser()
     identity.confirm(this.#sentToken, caller)
     for (const call of this.#calls.all()) call.user = identity.user
-    this.caller = caller
+    this.#caller = caller
     this.#tokenFailures = 0
-    if (isNewUser) {
+    const hasOtherOutbox = this.device?.welcome(welcome, this.#sentToken === null, isRenewal) === false
+    if (isNewUser || hasOtherOutbox) {
       this.#restart()
       return false
     }
@@ -318,9 +355,9 @@ export class Session {
     this.#show()
   }
 
-  /** Replaces a socket whose `hello` had the previous user's page. */
-  #restart() {
-    this.#enter('newUser')
+  /** Replaces a socket whose `hello` had another page or outbox than the current one. @param {import('./status.js').StatusEvent} [event] */
+  #restart(event = 'newUser') {
+    this.#enter(event)
     this.#connection.connectLater()
     this.#show()
   }
@@ -346,8 +383,8 @@ export class Session {
 
   /** Stops showing a user who may have left. Their calls stay. */
   #hide() {
-    if (this.caller !== null) this.signals.clear()
-    this.caller = null
+    if (this.#caller !== null) this.signals.clear()
+    this.#caller = null
     this.views.clear()
   }
 
@@ -366,7 +403,7 @@ export class Session {
   /** @param {import('./views.js').Update[]} updates */
   #apply(updates) {
     /** Predictions can change any view. @type {View[] | undefined} */
-    const received = this.#calls.isPredicting || this.#isBehind ? undefined : []
+    const received = this.#calls.isPredicting || this.#isBehind || this.device ? undefined : []
     this.#isBehind = false
     for (const update of updates) {
       for (const item of update.views ?? []) {
@@ -375,6 +412,7 @@ export class Session {
         view.receive(item)
         received?.push(view)
       }
+      this.device?.receive(update)
       this.#calls.receive(update)
       this.signals.receive(update)
     }

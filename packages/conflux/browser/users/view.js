@@ -4,7 +4,7 @@ import { adopted, patched, reusing } from '../patch.js'
 import { refusalOf } from './errors.js'
 import { Listeners } from './listeners.js'
 
-/** @typedef {import('./errors.js').ConfluxError} ConfluxError */
+/** @typedef {import('./conflux-error.js').ConfluxError} ConfluxError */
 
 /** @typedef {Readonly<{ value: any, status: 'loading' | 'ready' | 'offline' | 'refused', error: ConfluxError | null }>} Snapshot */
 

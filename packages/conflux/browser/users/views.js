@@ -5,7 +5,7 @@ import { sizeError } from './checks.js'
 import { invalid, overLimit } from './errors.js'
 import { View, keyOf } from './view.js'
 
-/** @typedef {{ views?: any[], answers?: any[], last?: number }} Update */
+/** @typedef {{ views?: any[], answers?: any[], last?: number, outbox?: number }} Update */
 /** @typedef {import('./view.js').Mode} Mode */
 /** @typedef {Pick<View, 'id' | 'room' | 'name' | 'args'> & Mode} Opening */
 

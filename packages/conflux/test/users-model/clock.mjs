@@ -4,6 +4,17 @@ import { setImmediate as settle } from 'node:timers/promises'
 const set = (functions) =>
   ([globalThis.setTimeout, globalThis.clearTimeout, Date.now, Math.random] = functions)
 
+/** Returns a function that draws numbers from 0 to 1. */
+export function seededRandom(seed) {
+  let state = Math.imul(seed + 1, 0x9e3779b9) | 1
+  return () => {
+    state ^= state << 13
+    state ^= state >>> 17
+    state ^= state << 5
+    return (state >>> 0) / 2 ** 32
+  }
+}
+
 export class Clock {
   now = 1_700_000_000_000
   /** The time at which the device wakes, or last woke. */
@@ -46,7 +57,10 @@ export class Clock {
   /** Replaces the global timers, time and randomness until the returned function is called. */
   install(random) {
     const originals = [globalThis.setTimeout, globalThis.clearTimeout, Date.now, Math.random]
-    const clear = (event) => (this.#events = this.#events.filter((other) => other !== event))
+    const clear = (event) => {
+      if (event !== undefined) event.isCleared = true
+      this.#events = this.#events.filter((other) => other !== event)
+    }
     set([(run, ms) => this.at(this.now + Math.ceil(ms), run, true), clear, () => this.now, random])
     return () => set(originals)
   }

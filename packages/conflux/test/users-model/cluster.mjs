@@ -1,4 +1,5 @@
-// A plain model of a cluster's users' ports, as `docs/reference/users-socket.md` describes them, and of the links to them.
+// A plain model of a cluster's users' ports, as `docs/reference/users-socket.md` describes them.
+import { Socket } from './socket.mjs'
 
 export const VIEWS_MAX = 6
 const REQUEST_ID_MS = 300_000
@@ -17,7 +18,7 @@ export class Cluster {
   /** `observer` has `userOf(token)`, and gets `hello`, `otherUser`, `performed`, `tooOld` and `violation`. */
   constructor(clock, observer) {
     Object.assign(this, { clock, observer })
-    this.WebSocket = Socket.bind(null, this)
+    this.WebSocket = UsersSocket.bind(null, this)
   }
 
   stop(host) {
@@ -26,34 +27,11 @@ export class Cluster {
   }
 }
 
-/** The page's end has the members of a WebSocket. The others are the node's. */
-class Socket extends EventTarget {
-  readyState = 0
-  /** Whether the link loses everything, without an error at either end. */
-  isHalfOpen = false
-  #cluster
-  #clock
-  /** The arrival of the last message in each direction. */
-  #last = { up: 0, down: 0 }
-  /** The events on their way to the page, each with the `readyState` that it sets. */
-  #inbox = []
-  #isEnded = false
+class UsersSocket extends Socket {
   #user = null
   #performed
   #views = new Set()
   #heardAt = 0
-
-  constructor(cluster, url) {
-    super()
-    this.host = new URL(url).host
-    this.#cluster = cluster
-    this.#clock = cluster.clock
-    cluster.sockets.add(this)
-    this.#toNode(() => {
-      if (cluster.down.has(this.host)) return this.end()
-      this.#toPage(new Event('open'), 1)
-    })
-  }
 
   /** Node b runs a release without lists of views and without parts. */
   get #isOld() {
@@ -62,49 +40,18 @@ class Socket extends EventTarget {
 
   send(text) {
     const message = JSON.parse(text)
-    if (message.type === 'hello') this.#cluster.observer.hello(message)
-    this.#toNode(() => this.#handle(message))
+    if (message.type === 'hello') this.cluster.observer.hello(message)
+    super.send(text)
   }
 
-  close() {
-    this.readyState = 3
-    this.#toNode(() => this.end())
+  dispatchEvent(event) {
+    if (event.data?.includes('other_user')) this.cluster.observer.otherUser()
+    return super.dispatchEvent(event)
   }
 
-  end(code) {
-    if (code) this.#say({ type: 'error', code, message: code })
-    if (!this.#isEnded) this.#toPage(new Event('close'), 3)
-    this.#isEnded = true
-    this.#cluster.sockets.delete(this)
-  }
-
-  #arrival(direction) {
-    return (this.#last[direction] = Math.max(this.#last[direction], this.#clock.now + this.#cluster.latency))
-  }
-
-  #toNode(run) {
-    if (!this.isHalfOpen) this.#clock.at(this.#arrival('up'), () => this.#isEnded || run())
-  }
-
-  #toPage(event, readyState) {
-    if (this.isHalfOpen) return
-    this.#inbox.push([event, readyState])
-    this.#clock.deliver(this.#arrival('down'), () => {
-      const [next, state] = this.#inbox.shift()
-      if (this.readyState === 3) return
-      this.readyState = state
-      if (next.data?.includes('other_user')) this.#cluster.observer.otherUser()
-      this.dispatchEvent(next)
-    })
-  }
-
-  #say(message) {
-    this.#toPage(Object.assign(new Event('message'), { data: JSON.stringify(message) }), 1)
-  }
-
-  #handle(message) {
-    const { observer } = this.#cluster
-    this.#heardAt = this.#clock.now
+  handle(message) {
+    const { observer } = this.cluster
+    this.#heardAt = this.clock.now
     if (message.type === 'hello' || message.type === 'token') return this.#signIn(message)
     if (this.#user === null) return observer.violation(`${message.type} was sent before the welcome`)
     if (message.type === 'call') return this.#call(message)
@@ -121,15 +68,15 @@ class Socket extends EventTarget {
   }
 
   #signIn({ type, token, page }) {
-    const { now } = this.#clock
+    const { now } = this.clock
     const user =
-      token === undefined ? { caller: 'guest', expiresAt: Infinity } : this.#cluster.observer.userOf(token)
+      token === undefined ? { caller: 'guest', expiresAt: Infinity } : this.cluster.observer.userOf(token)
     if (user.expiresAt <= now) return this.end('unauthorized')
     if (type === 'token' && user.caller !== this.#user.caller) return this.end('other_user')
     this.#user = user
     const limits = { views: VIEWS_MAX, messageBytes: 65_536, argumentBytes: 65_536 }
     const features = this.#isOld ? undefined : ['views']
-    this.#say({
+    this.say({
       type: 'welcome',
       features,
       caller: user.caller,
@@ -138,7 +85,7 @@ class Socket extends EventTarget {
       limits,
     })
     if (type === 'token') return
-    const { pages } = this.#cluster
+    const { pages } = this.cluster
     const key = `${user.caller} ${page}`
     this.#performed = pages.get(key) ?? { numbers: new Set(), last: 0 }
     pages.set(key, this.#performed)
@@ -146,25 +93,25 @@ class Socket extends EventTarget {
   }
 
   #tick() {
-    this.#clock.at(this.#clock.now + 5000, () => {
-      const { now } = this.#clock
-      if (this.#isEnded) return
+    this.clock.at(this.clock.now + 5000, () => {
+      const { now } = this.clock
+      if (this.isEnded) return
       if (this.#user.expiresAt <= now) return this.end('expired')
       if (now - this.#heardAt > 30_000) return this.end('timeout')
-      this.#say({ type: 'ping', time: String(now) })
+      this.say({ type: 'ping', time: String(now) })
       this.#update()
       this.#tick()
     })
   }
 
   #call({ number, oldest, since, args: [id] }) {
-    const { observer, log } = this.#cluster
+    const { observer, log } = this.cluster
     const performed = this.#performed
     let outcome = 'done'
     if (performed.numbers.has(number)) outcome = 'done'
     else if (number < performed.last) outcome = 'unknown'
     else if (number > Math.max(performed.last + 1, oldest)) outcome = 'retry'
-    else if (this.#clock.now - Number(since) > REQUEST_ID_MS) {
+    else if (this.clock.now - Number(since) > REQUEST_ID_MS) {
       outcome = 'unknown'
       observer.tooOld(id)
     } else {
@@ -177,10 +124,10 @@ class Socket extends EventTarget {
   }
 
   #update(answers) {
-    const value = { user: this.#user.caller, at: this.#clock.now, calls: this.#cluster.log.length }
+    const value = { user: this.#user.caller, at: this.clock.now, calls: this.cluster.log.length }
     const update = { type: 'update', views: [...this.#views].map((id) => ({ id, value })), answers }
-    if (this.#isOld || answers === undefined) return this.#say(update)
-    for (const text of JSON.stringify(update).match(/.{1,200}/g)) this.#say({ type: 'part', text })
-    this.#say({ type: 'end' })
+    if (this.#isOld || answers === undefined) return this.say(update)
+    for (const text of JSON.stringify(update).match(/.{1,200}/g)) this.say({ type: 'part', text })
+    this.say({ type: 'end' })
   }
 }

@@ -1,5 +1,5 @@
 // Drives a real client through one seed's events, and checks its promises after each of them.
-import { Clock } from './clock.mjs'
+import { Clock, seededRandom } from './clock.mjs'
 import { Cluster, VIEWS_MAX } from './cluster.mjs'
 import { FAULTS, Provider } from './provider.mjs'
 
@@ -20,13 +20,7 @@ const newEpoch = (startedAt, isSignedIn) => ({ startedAt, isSignedIn, users: new
 
 /** Returns the first broken promise of a seed, or `null`. `seen` counts what happened. */
 export async function run(connect, seed, seen = new Map()) {
-  let state = Math.imul(seed + 1, 0x9e3779b9) | 1
-  const random = () => {
-    state ^= state << 13
-    state ^= state >>> 17
-    state ^= state << 5
-    return (state >>> 0) / 2 ** 32
-  }
+  const random = seededRandom(seed)
   const clock = new Clock()
   const uninstall = clock.install(random)
   const page = new Page(connect, clock, random, seen)

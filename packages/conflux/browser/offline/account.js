@@ -1,0 +1,215 @@
+// Everything that a device keeps for one user, and the values and lists that the page shows of it.
+import { messageOf } from '../connection.js'
+import { frozen } from '../patch.js'
+import { ConfluxError } from '../users/conflux-error.js'
+import { refusalOf } from '../users/errors.js'
+import { predicted } from '../users/predictions.js'
+import { Outbox } from './outbox.js'
+import { hasFailed, highest, isWaiting } from './record.js'
+import { Values } from './values.js'
+
+/** @typedef {import('../users/view.js').View} View */
+/** @typedef {import('./record.js').StoredCall} StoredCall */
+/** @typedef {import('./values.js').Known} Known */
+
+/** @typedef {Readonly<{ id: number, room: string | undefined, method: string, args: readonly any[], error?: ConfluxError }>} ListedCall */
+
+/** @typedef {import('../users/predictions.js').Predicting & { body: string, listed: ListedCall }} ParsedCall */
+
+/** @typedef {Readonly<{ waiting: readonly ListedCall[], failed: readonly ListedCall[] }>} Lists */
+
+/**
+ * @typedef {object} AccountOwner
+ * @property {(record: import('./record.js').OutboxRecord) => void} prepare
+ * @property {() => void} onChange
+ * @property {(error: unknown) => void} report
+ */
+
+/** @type {Lists} */
+export const NO_CALLS = Object.freeze({ waiting: Object.freeze([]), failed: Object.freeze([]) })
+
+export class Account {
+  /** The calls that the page lists. An array is the same until its calls change. */
+  lists = NO_CALLS
+  /** Set while the node's user is not the one whose data this is. @type {ConfluxError | null} */
+  mismatch = null
+  /** Whether the page has deleted the data. Only a new call or a new sign-in then creates it again. */
+  isForgotten = false
+  #settings
+  #owner
+  /** The id of the record to which the numbers below belong. @type {string | undefined} */
+  #recordId
+  /** The last value of each view from a socket or from the storage. It is `null` if there is none. @type {WeakMap<View, Known | null>} */
+  #known = new WeakMap()
+  /** All calls that this tab knows, in order. @type {Map<StoredCall, ParsedCall>} */
+  #calls = new Map()
+  #lastListedId = 0
+
+  /** @param {string | null} name @param {import('./settings.js').Settings} settings @param {AccountOwner} owner */
+  constructor(name, settings, owner) {
+    this.name = name
+    this.#settings = settings
+    this.#owner = owner
+    this.values = new Values(settings.storage, `conflux:values:${JSON.stringify(name)}`)
+    this.outbox = new Outbox(settings.storage, `conflux:outbox:${JSON.stringify(name)}`, {
+      prepare: owner.prepare,
+      freeSpace: () => this.values.clear(),
+      onChange: () => this.#update(),
+    })
+  }
+
+  /** Stores a call. Its prediction shows before that. @param {string} body */
+  enqueue(body) {
+    this.isForgotten = false
+    const stored = this.outbox.change({ added: { number: Infinity, body }, creates: true })
+    this.#update()
+    return stored
+  }
+
+  /** Removes a failed call. @param {unknown} listed */
+  async dismiss(listed) {
+    const { outbox } = this
+    const [call] = [...this.#calls].find(([, its]) => its.listed.id === Object(listed).id) ?? []
+    if (call === undefined || !hasFailed(call)) return
+    if (outbox.lost.includes(call)) {
+      outbox.lost = outbox.lost.filter((other) => other !== call)
+      return this.#update()
+    }
+    const id = this.#recordId
+    await outbox.change({
+      apply(record) {
+        if (record.id === id) record.calls = record.calls.filter(({ number }) => number !== call.number)
+      },
+    })
+  }
+
+  async forget() {
+    this.isForgotten = true
+    await this.outbox.change({ deletes: true })
+    await this.values.clear(true).catch((cause) => {
+      throw new ConfluxError(`the stored values cannot be deleted: ${messageOf(cause)}`, 'storage', { cause })
+    })
+  }
+
+  /** Returns a function that says whether the calls that are waiting now have ended. */
+  watchWaiting() {
+    const { outbox } = this
+    const unstored = [...outbox.unstored]
+    let last = outbox.isLoaded ? highest(outbox.record, isWaiting) : null
+    return () => {
+      if (outbox.isBroken || this.mismatch !== null) return true
+      if (!outbox.isLoaded || unstored.some((call) => outbox.unstored.has(call))) return false
+      last ??= highest(outbox.record, isWaiting)
+      const until = Math.max(last, ...unstored.map(({ number }) => number).filter(Number.isFinite))
+      return !outbox.record?.calls.some((call) => isWaiting(call) && call.number <= until)
+    }
+  }
+
+  /** Notes a view's value from the socket. @param {View} view @param {number} last @param {boolean} mayStore */
+  note(view, last, mayStore) {
+    const before = this.#known.get(view)
+    const { committed: value, error } = view
+    if (error !== null && error.code !== 'rejected') return
+    if (before?.value === value && before?.last === last) return
+    const known = error === null ? { value, last } : null
+    this.#known.set(view, known)
+    const isNew = known !== null || before !== null
+    if (isNew && mayStore && this.#settings.isStored(view)) this.values.set(view.key, known)
+  }
+
+  /** Stores the values that have arrived before the record was known to be this user's. @param {Iterable<View>} views */
+  storeAll(views) {
+    for (const view of views) {
+      const known = this.#known.get(view)
+      const isSettled = view.isLive && known !== undefined && (view.error === null || known === null)
+      if (isSettled && this.#settings.isStored(view)) this.values.set(view.key, known)
+    }
+  }
+
+  /** Returns a view's latest value, with the predictions of the calls that it lacks. @param {View} view */
+  valueOf(view) {
+    if (view.error !== null || view.mode.once) return view.committed
+    const known = this.#known.has(view) ? this.#known.get(view) : this.#meet(view)
+    const isShown = view.committed !== undefined || this.#settings.isStored(view)
+    if (!known || !isShown) return view.committed
+    let value = view.committed === undefined ? known.value : view.committed
+    for (const [call, its] of this.#calls)
+      if (call.number > known.last && !hasFailed(call))
+        value = predicted(its, view, value, this.#owner.report)
+    return value
+  }
+
+  /** Finds the value of a view that no socket of this record has delivered. @param {View} view @returns {Known | null} */
+  #meet(view) {
+    const { record } = this.outbox
+    if (view.committed !== undefined) {
+      const known = { value: view.committed, last: highest(record, (call) => call.since !== undefined) }
+      this.#known.set(view, known)
+      return known
+    }
+    if (record === null || !this.#settings.isStored(view)) return null
+    const all = this.#known
+    all.set(view, null)
+    void this.values.get(view.key).then((known) => {
+      if (known === null || all.get(view) !== null || view.isLive || view.error !== null) return
+      all.set(view, known)
+      this.#owner.onChange()
+    })
+    return null
+  }
+
+  /** Takes in a change of the outbox. */
+  #update() {
+    const { record, unstored, lost } = this.outbox
+    if (record?.id !== this.#recordId) {
+      this.#recordId = record?.id
+      this.#known = new WeakMap()
+      this.values.use(record && JSON.stringify([record.id, this.#settings.version]))
+    }
+
+    // Each update parses the record again, so a call is recognized by its number and its text.
+    const before = this.#calls
+    const byNumber = new Map(Array.from(before, ([call, its]) => [call.number, its]))
+    const taken = new Set()
+    this.#calls = new Map()
+    for (const call of [...lost, ...(record?.calls ?? []), ...unstored]) {
+      const earlier = before.get(call) ?? byNumber.get(call.number)
+      const its = earlier?.body === call.body && !taken.has(earlier) ? earlier : this.#parse(call)
+      taken.add(its)
+      if (call.answer && hasFailed(call) && its.listed.error === undefined) {
+        const error = refusalOf(`the method ${its.listed.method}`, call.answer.outcome, call.answer)
+        its.listed = Object.freeze({ ...its.listed, error })
+      }
+      this.#calls.set(call, its)
+    }
+
+    const waiting = this.#list(isWaiting, this.lists.waiting)
+    const failed = this.#list(hasFailed, this.lists.failed)
+    if (waiting !== this.lists.waiting || failed !== this.lists.failed)
+      this.lists = Object.freeze({ waiting, failed })
+    this.#owner.onChange()
+  }
+
+  /** @param {(call: StoredCall) => boolean} isListed @param {readonly ListedCall[]} before is returned if it has the same calls */
+  #list(isListed, before) {
+    const list = [...this.#calls].filter(([call]) => isListed(call)).map(([, its]) => its.listed)
+    const isSame = list.length === before.length && list.every((call, position) => call === before[position])
+    return isSame ? before : Object.freeze(list)
+  }
+
+  /** @param {StoredCall} call @returns {ParsedCall} */
+  #parse({ body }) {
+    const { room, method, args } = frozen(JSON.parse(body))
+    this.#lastListedId += 1
+    const listed = Object.freeze({ id: this.#lastListedId, room, method, args })
+    let predict = null
+    try {
+      predict = this.#settings.predictionsOf(room, method, args)
+    } catch (cause) {
+      // An earlier version of the page may have stored other arguments. The call is still sent.
+      const message = `the prediction of ${method} failed: ${messageOf(cause)}`
+      this.#owner.report(new ConfluxError(message, 'invalid', { cause }))
+    }
+    return { body, listed, predict, runs: null }
+  }
+}

@@ -1,0 +1,314 @@
+// Connects a client to the data on its device: it chooses the user's account, and gives each socket a sender.
+import { isSecret, storedSecret } from '../users/identity.js'
+import { ConfluxError } from '../users/conflux-error.js'
+import { invalid } from '../users/errors.js'
+import { Listeners } from '../users/listeners.js'
+import { Account, NO_CALLS } from './account.js'
+import { Sender } from './sender.js'
+
+/** @typedef {import('../users/view.js').View} View */
+
+/**
+ * @typedef {object} Host the parts of a client's session that a device uses
+ * @property {import('../connection.js').Connection<any>} connection
+ * @property {import('../users/identity.js').Identity} identity
+ * @property {import('../users/views.js').Views} views
+ * @property {() => string | null} caller returns the user whose values the views have from a node
+ * @property {() => void} hide drops those values
+ * @property {() => void} show brings the views up to date
+ * @property {() => void} reopen replaces the socket
+ * @property {(error: unknown) => void} report
+ */
+
+/** A connection, or a call that is not stored, waits at most this long for the storage. */
+const STORAGE_MS_MAX = 1000
+
+const GUEST_KEY = 'conflux:guest'
+
+export class Device {
+  /** Runs when `lists` has changed. */
+  listeners = new Listeners()
+  #settings
+  #host
+  /** `null` until the client starts, and while the option `user` fails. @type {Account | null} */
+  #account = null
+  /** The sender of the latest socket, if it is for the current account. @type {Sender | null} */
+  #sender = null
+  /** Whether the values of the sender's socket are being stored. */
+  #isStoring = false
+  #announced = NO_CALLS
+  #hasReportedOldCluster = false
+  /** Resolves when the guest's secret has been read. @type {Promise<unknown> | undefined} */
+  #guestLoaded
+  /** The waits for earlier calls, each with the function that says whether it is over. @type {Map<() => void, () => boolean>} */
+  #waits = new Map()
+  /** @type {(() => void) | undefined} */
+  #stopWatching
+
+  /** @param {import('./settings.js').Settings} settings @param {Host} host */
+  constructor(settings, host) {
+    this.#settings = settings
+    this.#host = host
+  }
+
+  /** Returns the account, unless the page shows another user. */
+  get #shown() {
+    const account = this.#account
+    if (account === null || account.mismatch !== null) return null
+    const caller = this.#host.caller()
+    if (caller === null) return account
+    const { isLoaded, record } = account.outbox
+    return isLoaded && caller === (record?.caller ?? caller) ? account : null
+  }
+
+  /** The user whose stored values the views show. */
+  get caller() {
+    return this.#shown?.outbox.record?.caller ?? null
+  }
+
+  get lists() {
+    return this.#shown?.lists ?? NO_CALLS
+  }
+
+  start() {
+    const endWatch = this.#settings.storage.watch((key) => {
+      if (key === this.#account?.outbox.key) void this.#account.outbox.tryChange()
+    })
+    globalThis.document?.addEventListener('visibilitychange', this.#onVisibility)
+    globalThis.addEventListener?.('pagehide', this.#flush)
+    this.#stopWatching = () => {
+      endWatch()
+      globalThis.document?.removeEventListener('visibilitychange', this.#onVisibility)
+      globalThis.removeEventListener?.('pagehide', this.#flush)
+    }
+    // The client's constructor has not returned, and `user` may need a variable that is declared after the client.
+    queueMicrotask(() => this.#stopWatching && this.#account === null && this.#askUser())
+  }
+
+  close() {
+    this.#stopWatching?.()
+    this.#stopWatching = undefined
+    this.#flush()
+    this.#endWaits(true)
+  }
+
+  /** Follows a sign-in or a sign-out. */
+  reconnect() {
+    this.#askUser()
+    if (this.#account !== null) this.#account.isForgotten = false
+  }
+
+  /** Reads the outbox before a socket is opened. */
+  prepare() {
+    this.#askUser()
+    const account = this.#account
+    const loaded = account?.outbox.tryChange({ creates: !account.isForgotten })
+    return inTime(Promise.all([loaded, this.#guestLoaded]))
+  }
+
+  /** Returns the fields that `hello` gets. */
+  hello() {
+    this.#sender = this.#account && new Sender(this.#host.connection, this.#account.outbox)
+    this.#isStoring = false
+    return { outboxId: this.#sender?.id }
+  }
+
+  /**
+   * Returns `false` if the socket must be replaced, because its `hello` had the outbox of the previous user.
+   *
+   * @param {{ caller: string, outbox?: number }} welcome @param {boolean} isGuest @param {boolean} isRenewal
+   */
+  welcome({ caller, outbox: last }, isGuest, isRenewal) {
+    this.#askUser()
+    const account = this.#account
+    if (account === null) return true
+    if (this.#sender === null) return false
+    if (isRenewal) return true
+
+    const isOwner =
+      isGuest === (account.name === null) && caller === (account.outbox.record?.caller ?? caller)
+    if (isOwner) {
+      account.mismatch = null
+      this.#sender.welcome(caller, last)
+      void account.outbox.tryChange()
+    } else this.#noteMismatch(account, caller)
+    // A listener may end the socket, so none must run while the session handles its `welcome`.
+    queueMicrotask(() => this.#announce())
+    return true
+  }
+
+  /** Takes in an update, after the views have. @param {import('../users/views.js').Update} update */
+  receive(update) {
+    const sender = this.#sender
+    const account = this.#shown
+    if (sender === null || account === null) return
+    sender.receive(update)
+    const { last } = sender
+    const mayStore = this.#isStoring && sender.serves(account.outbox.record)
+    // The numbers of another record say nothing about this one's calls.
+    if (sender.id !== account.outbox.record?.id) return
+    for (const view of this.#host.views.all()) if (view.isLive) account.note(view, last, mayStore)
+  }
+
+  /** Returns a view's value with the predictions of the outbox. Without a value from a node, that may be a stored one. @param {View} view */
+  valueOf(view) {
+    const account = this.#shown
+    return account === null ? view.committed : account.valueOf(view)
+  }
+
+  /** @param {string | undefined} room @param {string} method @param {any[]} args */
+  enqueue(room, method, args) {
+    this.#settings.checkListed(room, method)
+    if (this.#account === null) this.#askUser()
+    const account = this.#account
+    if (account === null) throw invalid(`${method} cannot wait, because the option user has failed`)
+    if (account.mismatch !== null) throw account.mismatch
+    return account.enqueue(JSON.stringify({ room, method, args }))
+  }
+
+  /** @param {unknown} call */
+  async dismiss(call) {
+    await this.#shown?.dismiss(call)
+  }
+
+  async forget() {
+    if (this.#account === null) this.#askUser()
+    await this.#account?.forget()
+  }
+
+  /** Resolves once the calls that are waiting now have ended. Returns `null` if there are none. @returns {Promise<void> | null} */
+  afterCalls() {
+    if (this.#account === null) this.#askUser()
+    const account = this.#account
+    const haveEnded = account?.watchWaiting()
+    if (!account || !haveEnded || haveEnded()) return null
+    return new Promise((resolve) => {
+      const isLoading = () => !account.outbox.isLoaded && account.outbox.unstored.size === 0
+      this.#waits.set(resolve, () => account !== this.#account || haveEnded())
+      if (isLoading()) setTimeout(() => isLoading() && resolve(), STORAGE_MS_MAX)
+    })
+  }
+
+  /** Switches to the account of the device's user. */
+  #askUser() {
+    const before = this.#account
+    let name
+    try {
+      name = this.#settings.askUser()
+    } catch (error) {
+      this.#host.report(error)
+    }
+    if (name === before?.name) return
+
+    this.#flush()
+    this.#sender = null
+    this.#account = name === undefined ? null : this.#open(name)
+    if (before !== null) this.#host.hide()
+    this.#guestLoaded = this.#loadGuest(name === null)
+    queueMicrotask(() => this.#announce())
+  }
+
+  /** @param {string | null} name */
+  #open(name) {
+    const account = new Account(name, this.#settings, {
+      prepare: (record) => account === this.#account && this.#sender?.prepare(record),
+      onChange: () => account === this.#account && this.#onChange(account),
+      report: this.#host.report,
+    })
+    void account.outbox.tryChange()
+    return account
+  }
+
+  /** Keeps the guest's secret in the storage, because there may be no `localStorage`. @param {boolean} isGuest */
+  async #loadGuest(isGuest) {
+    const { identity } = this.#host
+    if (identity.hasGivenGuest) return
+    let secret
+    const change = (/** @type {string | undefined} */ stored) => {
+      secret = storedSecret() ?? (isSecret(stored) ? stored : undefined)
+      if (isGuest) secret ??= identity.guestSecret()
+      return new Map(secret === stored ? [] : [[GUEST_KEY, secret]])
+    }
+    try {
+      await this.#settings.storage.update(GUEST_KEY, change, true)
+      identity.guest = secret ?? identity.guest
+    } catch {
+      // Without storage, the guest lasts as long as the client.
+    }
+  }
+
+  /** @param {Account} account */
+  #onChange(account) {
+    const sender = this.#sender
+    const { record } = account.outbox
+    if (sender?.isCurrent && sender.id !== record?.id) {
+      // The storage was slow, or has lost the record. Another tab may have signed the user out.
+      this.#askUser()
+      if (record !== null || account !== this.#account) this.#host.reopen()
+    } else if (sender?.isCurrent && sender.caller !== null && record !== null) {
+      // Another tab may have bound the record first.
+      if (record.caller === sender.caller) this.#serve(account, sender)
+      else if (record.caller !== null) this.#noteMismatch(account, sender.caller)
+    }
+    if (account === this.#account) sender?.send()
+    this.#announce()
+  }
+
+  /** @param {Account} account @param {Sender} sender */
+  #serve(account, sender) {
+    if (!this.#isStoring) account.storeAll(this.#host.views.all())
+    this.#isStoring = true
+    if (sender.isSupported || account.lists.waiting.length === 0 || this.#hasReportedOldCluster) return
+    this.#hasReportedOldCluster = true
+    const message = 'the calls of the outbox wait until the cluster has format level 6; see `conflux status`'
+    this.#host.report(new ConfluxError(message, 'unreachable'))
+  }
+
+  /** @param {Account} account @param {string} caller */
+  #noteMismatch(account, caller) {
+    if (account.mismatch !== null) return
+    account.mismatch = new ConfluxError(
+      `the stored data of the user ${JSON.stringify(account.name)} is not used, because the node has signed in ${caller}; ` +
+        'the option user must name the user of the token, and return null only for a guest',
+      'unauthorized',
+    )
+    this.#host.report(account.mismatch)
+  }
+
+  #announce() {
+    this.#host.show()
+    if (this.#announced !== this.lists) {
+      this.#announced = this.lists
+      this.listeners.notify(this.#host.report)
+    }
+    this.#endWaits(false)
+  }
+
+  /** @param {boolean} endsAll */
+  #endWaits(endsAll) {
+    for (const [end, isOver] of this.#waits) {
+      if (!endsAll && !isOver()) continue
+      this.#waits.delete(end)
+      end()
+    }
+  }
+
+  #flush = () => void this.#account?.values.flush()
+
+  #onVisibility = () => {
+    if (document.visibilityState === 'hidden') this.#flush()
+    // A frozen tab has missed the other tabs' notices.
+    else void this.#account?.outbox.tryChange()
+  }
+}
+
+/** Resolves when `work` does, or when the storage has had its time. @param {Promise<unknown>} work @returns {Promise<void>} */
+function inTime(work) {
+  return new Promise((resolve) => {
+    const timer = setTimeout(resolve, STORAGE_MS_MAX)
+    void work.finally(() => {
+      clearTimeout(timer)
+      resolve()
+    })
+  })
+}

@@ -1,0 +1,183 @@
+// The places in which a page keeps its outbox and its values.
+import { invalid, kindOf } from '../users/errors.js'
+
+/** @typedef {Map<string, string | undefined>} Writes the new text of each key, or `undefined` to delete it */
+
+/**
+ * @typedef {object} Storage its operations take effect in the order in which they are called
+ * @property {(key: string) => Promise<string | undefined>} get
+ * @property {(key: string, change: (text: string | undefined) => Writes, isDurable: boolean) => Promise<void>} update reads one key,
+ *   and makes the writes that `change` returns before any other update reads. A crash may leave out the last of these writes
+ * @property {(listener: (key: string) => void) => () => void} watch reports the durable updates of other clients
+ */
+
+const STORE = 'texts'
+
+/**
+ * Returns a storage in an IndexedDB database, which all tabs of an origin share.
+ *
+ * @param {string} [name]
+ * @returns {Storage}
+ */
+export function database(name = 'conflux') {
+  if (typeof name !== 'string') throw invalid(`database takes a name, got ${kindOf(name)}`)
+  /** @type {Promise<IDBDatabase> | null} */
+  let opened = null
+
+  /** @param {(connection: IDBDatabase) => Promise<any>} work */
+  async function withConnection(work) {
+    // Safari loses its connection in the background, and every browser closes it when the user deletes the site's data.
+    for (let attempt = 1; ; attempt++) {
+      const current = (opened ??= openDatabase(name))
+      try {
+        return await work(await current)
+      } catch (error) {
+        if (isFull(error)) throw error
+        if (opened === current) opened = null
+        current.then((connection) => connection.close()).catch(() => {})
+        if (attempt === 2) throw error
+      }
+    }
+  }
+
+  return {
+    get: (key) => withConnection((connection) => transact(connection, key)),
+    async update(key, change, isDurable) {
+      let hasWritten = false
+      const noteWrites = (/** @type {string | undefined} */ text) => {
+        const writes = change(text)
+        hasWritten = writes.size > 0
+        return writes
+      }
+      await withConnection((connection) => transact(connection, key, noteWrites, isDurable))
+      if (!hasWritten || !isDurable) return
+      const channel = channelOf(name)
+      // oxlint-disable-next-line unicorn/require-post-message-target-origin -- a channel has one origin
+      channel?.postMessage(key)
+      channel?.close()
+    },
+    watch(listener) {
+      const channel = channelOf(name)
+      channel?.addEventListener('message', ({ data }) => listener(data))
+      return () => channel?.close()
+    },
+  }
+}
+
+/** Node has channels, too, and an open one would keep its process alive. @param {string} name */
+const channelOf = (name) =>
+  globalThis.indexedDB && globalThis.BroadcastChannel ? new BroadcastChannel(`conflux ${name}`) : null
+
+/** @param {string} name @returns {Promise<IDBDatabase>} */
+function openDatabase(name) {
+  return new Promise((resolve, reject) => {
+    if (!globalThis.indexedDB) throw new Error('there is no IndexedDB; pass storage: keyValue(store)')
+    const request = indexedDB.open(name, 1)
+    request.addEventListener('upgradeneeded', () => request.result.createObjectStore(STORE))
+    request.addEventListener('error', () => reject(request.error))
+    request.addEventListener('success', () => {
+      // An open connection would block the deletion of the database.
+      request.result.addEventListener('versionchange', () => request.result.close())
+      resolve(request.result)
+    })
+  })
+}
+
+/**
+ * Reads a key, and makes the writes of `change` in the same transaction. Resolves with the text that it has read.
+ *
+ * @param {IDBDatabase} connection @param {string} key @param {(text: string | undefined) => Writes} [change] @param {boolean} [isDurable]
+ * @returns {Promise<string | undefined>}
+ */
+function transact(connection, key, change, isDurable = false) {
+  return new Promise((resolve, reject) => {
+    const durability = isDurable ? 'strict' : 'relaxed'
+    const transaction = connection.transaction(STORE, change ? 'readwrite' : 'readonly', { durability })
+    const store = transaction.objectStore(STORE)
+    const read = store.get(key)
+    transaction.addEventListener('complete', () => resolve(read.result))
+    transaction.addEventListener('abort', () => reject(transaction.error ?? new Error('a write was aborted')))
+    read.addEventListener('success', () => {
+      try {
+        for (const [written, text] of change?.(read.result) ?? []) {
+          if (text === undefined) store.delete(written)
+          else store.put(text, written)
+        }
+        // Without this, the commit needs another turn of a tab that may be frozen by then.
+        transaction.commit()
+      } catch (error) {
+        reject(error)
+        transaction.abort()
+      }
+    })
+  })
+}
+
+/**
+ * @typedef {object} KeyValueStore
+ * @property {(key: string) => any} getItem
+ * @property {(key: string, text: string) => unknown} setItem
+ * @property {(key: string) => unknown} removeItem
+ */
+
+/** @type {WeakMap<KeyValueStore, Storage>} */
+const storages = new WeakMap()
+
+/**
+ * Returns a storage in a store that only this process uses, such as React Native's AsyncStorage.
+ *
+ * @param {KeyValueStore} store
+ * @returns {Storage}
+ */
+export function keyValue(store) {
+  if ([store?.getItem, store?.setItem, store?.removeItem].some((method) => typeof method !== 'function'))
+    throw invalid('keyValue takes a store with the methods getItem, setItem and removeItem')
+  if (store === sharedStore())
+    throw invalid('tabs would overwrite each other in localStorage; omit the option storage to use IndexedDB')
+  const storage = storages.get(store) ?? queuedStorage(store)
+  storages.set(store, storage)
+  return storage
+}
+
+/** A browser that blocks storage throws when the global is read. */
+function sharedStore() {
+  try {
+    return globalThis.document && globalThis.localStorage
+  } catch {
+    return undefined
+  }
+}
+
+/** Makes updates atomic by running one operation at a time. @param {KeyValueStore} store @returns {Storage} */
+function queuedStorage(store) {
+  /** @type {Promise<unknown>} */
+  let last = Promise.resolve()
+  /** @type {Set<(key: string) => void>} */
+  const listeners = new Set()
+  const read = async (/** @type {string} */ key) => (await store.getItem(key)) ?? undefined
+
+  /** @param {() => Promise<any>} work */
+  function inTurn(work) {
+    const result = last.then(work)
+    last = result.catch(() => {})
+    return result
+  }
+
+  return {
+    get: (key) => inTurn(() => read(key)),
+    update: (key, change, isDurable) =>
+      inTurn(async () => {
+        const writes = change(await read(key))
+        for (const [written, text] of writes)
+          await (text === undefined ? store.removeItem(written) : store.setItem(written, text))
+        if (isDurable && writes.size > 0) for (const listener of listeners) listener(key)
+      }),
+    watch(listener) {
+      listeners.add(listener)
+      return () => void listeners.delete(listener)
+    },
+  }
+}
+
+/** Returns whether an error means that the disk, or the site's share of it, is full. @param {any} error */
+export const isFull = (error) => /quota|full|ENOSPC/i.test(`${error?.name} ${error?.message}`)

@@ -1,0 +1,41 @@
+// Applies the predictions of a call to a view's value.
+import { messageOf } from '../connection.js'
+import { settled } from '../values.js'
+import { ConfluxError } from './conflux-error.js'
+
+/** @typedef {import('./view.js').View} View */
+
+/** @typedef {Record<string, ((value: any, args: any[]) => any) | undefined>} Predict */
+
+/** @typedef {Map<string | undefined, Predict>} Predictions by room */
+
+/**
+ * @typedef {object} Predicting
+ * @property {Predictions | null} predict
+ * @property {WeakMap<View, { before: any, after: any } | null> | null} runs the last run of `predict` for each view; `null` if it threw
+ */
+
+/**
+ * Returns a view's value after a call, or the same value if the prediction fails.
+ *
+ * @param {Predicting} call @param {View} view @param {any} before @param {(error: unknown) => void} report
+ */
+export function predicted(call, view, before, report) {
+  const predict = call.predict?.get(view.room)
+  const run = predict !== undefined && Object.hasOwn(predict, view.name) ? predict[view.name] : undefined
+  if (run === undefined) return before
+  const runs = (call.runs ??= new WeakMap())
+  const last = runs.get(view)
+  if (last === null) return before
+  if (last !== undefined && last.before === before) return last.after
+  try {
+    const after = settled(run(before, view.args), before, 'value')
+    runs.set(view, { before, after })
+    return after
+  } catch (cause) {
+    runs.set(view, null)
+    const message = `the prediction for the view ${view.name} failed: ${messageOf(cause)}`
+    report(new ConfluxError(message, 'invalid', { cause }))
+    return before
+  }
+}

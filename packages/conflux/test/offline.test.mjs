@@ -1,0 +1,447 @@
+// The outbox and stored values with real nodes, in Node and in Chromium. It also runs the guides offline.md and other-clients.md.
+import assert from 'node:assert/strict'
+import { execFile } from 'node:child_process'
+import fs from 'node:fs'
+import path from 'node:path'
+import { test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { promisify } from 'node:util'
+import vm from 'node:vm'
+import { freePort, until } from 'conflux/testing'
+import { connect } from 'conflux/users'
+import { keyValue, offline } from 'conflux/users/offline'
+import { buildSync } from 'esbuild'
+import { compile as compileSvelte } from 'svelte/compiler'
+import { reactive } from 'vue'
+import { compileScript, parse } from 'vue/compiler-sfc'
+import { WebSocket } from 'ws'
+import { launchBrowser, openPage } from './devtools.mjs'
+import { BY_NODE, Programs, blockOf, manualPage } from './programs.mjs'
+
+const GUIDE = manualPage('guide/offline.md')
+const CLIENTS = manualPage('guide/other-clients.md')
+const NOTES = blockOf(GUIDE, 'js')
+
+const BANK = `
+export const rooms = true
+export const initialState = { balance: 10 }
+export const mutations = {
+  pay({ state, also, reject }, to, amount) {
+    if (state.balance < amount) reject('the balance is short')
+    state.balance -= amount
+    also(to, 'receive', [amount])
+  },
+}
+export const internalMutations = { receive({ state }, amount) { state.balance += amount } }
+export const views = { balance: ({ state }) => state.balance }
+`
+
+const textsOf = (view) => view.get()?.map((note) => note.text)
+
+/** Returns a store like React Native's. */
+function asyncStore(texts = new Map()) {
+  const later = (work) => sleep(1).then(work)
+  return {
+    texts,
+    getItem: (key) => later(() => texts.get(key) ?? null),
+    setItem: (key, text) => later(() => void texts.set(key, text)),
+    removeItem: (key) => later(() => void texts.delete(key)),
+  }
+}
+
+/** Returns a class of sockets whose network the test controls. */
+function network() {
+  const sockets = new Set()
+  const link = {
+    isUp: true,
+    losesAnswers: false,
+    cut() {
+      Object.assign(link, { isUp: false, losesAnswers: false })
+      for (const socket of sockets) socket.terminate()
+    },
+    WebSocket: class extends WebSocket {
+      constructor(url) {
+        if (!link.isUp) throw new Error('there is no network')
+        super(url)
+        sockets.add(this)
+      }
+
+      emit(type, ...more) {
+        return type === 'message' && link.losesAnswers ? false : super.emit(type, ...more)
+      }
+    },
+  }
+  return link
+}
+
+const notesOffline = (store, more) =>
+  offline({
+    storage: keyValue(store),
+    user: () => null,
+    version: '1',
+    views: ['notes'],
+    methods: { add: { predict: (id, text) => ({ notes: (notes) => [...notes, { id, text }] }) }, gone: {} },
+    ...more,
+  })
+
+async function startNotes(t, flags = []) {
+  const programs = new Programs(t, { 'app.js': NOTES })
+  const { users } = await programs.node(['--guests', ...flags])
+  const open = (store, options, more) =>
+    programs.connect(users, { offline: notesOffline(store, more), ...options })
+  return { programs, users, open }
+}
+
+test('receipts answer calls after their request ids have expired and the node has restarted', async (t) => {
+  const programs = new Programs(t, { 'app.js': NOTES })
+  const [users, peer] = [`127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`]
+  const own = ['node', 'app.js', '--id', 'a', '--peers', `a=${peer}`, '--cluster-size', '1', '--data', 'data']
+  const start = () => programs.serving([...own, '--users', users, '--guests', '--request-id-time', '1s'])
+  const node = await start()
+  const store = asyncStore()
+  const link = network()
+  const open = () => programs.connect(node.users, { WebSocket: link.WebSocket, offline: notesOffline(store) })
+  const first = open()
+  await first.view('notes').ready()
+  const observer = programs.connect(node.users, { guest: store.texts.get('conflux:guest') }).view('notes')
+
+  link.losesAnswers = true
+  for (const text of ['one', 'x'.repeat(101), 'two']) await first.enqueue('add', [text, text])
+  await until(() => textsOf(observer)?.length === 2)
+  link.cut()
+  await first.enqueue('add', ['three', 'three'])
+  await first.enqueue('gone')
+  first.close()
+  await sleep(3000)
+  await node.stop('SIGTERM')
+  await start()
+
+  const second = open()
+  const notes = second.view('notes')
+  await until(() => notes.get())
+  assert.deepEqual([notes.status(), notes.get().length, second.caller], ['offline', 4, first.caller])
+  link.isUp = true
+  assert.equal((await second.query('notes')).length, 3)
+  assert.deepEqual(textsOf(notes), ['one', 'two', 'three'])
+  assert.deepEqual(
+    second.outbox.failed.map(({ method, error }) => [method, error.code, error.reason]),
+    [
+      ['add', 'failed', 'forgotten'],
+      ['gone', 'failed', 'unknown_method'],
+    ],
+  )
+})
+
+test('a call that changes two rooms predicts both, and a rejection blocks nothing', async (t) => {
+  const programs = new Programs(t, { 'app.js': BANK })
+  const { users } = await programs.node(['--guests', '--data', 'data', '--rooms-awake', '1'])
+  const link = network()
+  const pay = {
+    predict: (_, amount) => ({ balance: (balance) => balance - amount }),
+    predictIn: (to, amount) => ({ [to]: { balance: (balance) => balance + amount } }),
+  }
+  const client = programs.connect(users, {
+    WebSocket: link.WebSocket,
+    offline: offline({ storage: keyValue(asyncStore()), user: () => null, methods: { pay } }),
+  })
+  const views = ['a', 'b'].map((room) => client.room(room).view('balance'))
+  const balances = () => views.map((view) => view.get())
+  await Promise.all(views.map((view) => view.ready()))
+  const sums = new Set()
+  for (const view of views) view.subscribe(() => sums.add(balances()[0] + balances()[1]))
+
+  link.cut()
+  const stored = [4, 7, 5].map((amount) => client.room('a').enqueue('pay', ['b', amount]))
+  assert.deepEqual(balances(), [-6, 26])
+  await Promise.all(stored)
+  link.isUp = true
+  await client.room('a').perform('pay', ['b', 1])
+  assert.deepEqual([balances(), [...sums]], [[0, 20], [20]])
+  const [{ room, args, error }] = client.outbox.failed
+  assert.deepEqual(
+    [room, args, error.code, error.message],
+    ['a', ['b', 7], 'rejected', 'the balance is short'],
+  )
+})
+
+test('two clients send 500 waiting calls once and in order', async (t) => {
+  const { open } = await startNotes(t, ['--user-rate', '10000'])
+  const store = asyncStore()
+  const link = network()
+  link.cut()
+  const clients = [0, 1].map(() => open(store, { WebSocket: link.WebSocket }))
+  const texts = Array.from({ length: 500 }, (_, nth) => String(nth))
+  await Promise.all(texts.map((text) => clients[0].enqueue('add', [text, text])))
+  link.isUp = true
+  const notes = await clients[0].query('notes')
+  assert.deepEqual(
+    notes.map(({ text }) => text),
+    texts,
+  )
+  await until(() => clients.every(({ outbox }) => outbox.waiting.length + outbox.failed.length === 0))
+})
+
+test('broken, full and silent storage fail only enqueue', async (t) => {
+  const { open } = await startNotes(t)
+  const failing = (message) => () => Promise.reject(new Error(message))
+  const broken = open({ ...asyncStore(), getItem: failing('the file is damaged') })
+  await assert.rejects(broken.enqueue('add', ['a', 'a']), { code: 'storage', message: /the file is damaged/ })
+  const full = open({ ...asyncStore(), setItem: failing('database or disk is full') })
+  await assert.rejects(full.enqueue('add', ['a', 'a']), { code: 'storage', message: /disk is full/ })
+  const silent = open({ ...asyncStore(), getItem: () => new Promise(() => {}) })
+  for (const client of [broken, full, silent]) {
+    await client.perform('add', ['b', 'b'])
+    assert.deepEqual([(await client.view('notes').ready()).length, client.outbox.waiting], [1, []])
+  }
+})
+
+test('the limits of the outbox and of a message have clear errors', async (t) => {
+  const { open } = await startNotes(t)
+  const client = open(asyncStore())
+  await assert.rejects(client.enqueue('add', ['a', 'x'.repeat(1 << 20)]), {
+    code: 'storage',
+    reason: 'limit',
+  })
+  await assert.rejects(client.enqueue('remove'), {
+    code: 'invalid',
+    message: /remove may not wait.*add, gone/,
+  })
+  await client.enqueue('add', ['a', 'x'.repeat(100_000)])
+  await client.enqueue('add', ['b', 'b'])
+  assert.equal((await client.query('notes')).length, 1)
+  assert.equal(client.outbox.failed[0].error.reason, 'limit')
+  await client.outbox.dismiss(client.outbox.failed[0])
+  assert.deepEqual(client.outbox.failed, [])
+})
+
+test('stored values belong to one version, and the outbox to none', async (t) => {
+  const { open } = await startNotes(t)
+  const store = asyncStore()
+  const link = network()
+  const old = open(store, { WebSocket: link.WebSocket })
+  await old.view('notes').ready()
+  await until(() => [...store.texts.keys()].some((key) => key.includes('"notes"')))
+  link.cut()
+  await old.enqueue('add', ['a', 'a'])
+  old.close()
+
+  const next = open(store, { WebSocket: link.WebSocket }, { version: '2' })
+  const notes = next.view('notes')
+  await until(() => next.outbox.waiting.length === 1)
+  await sleep(100)
+  assert.equal(notes.get(), undefined)
+  link.isUp = true
+  await until(() => next.outbox.waiting.length === 0 && notes.status() === 'ready')
+  await next.outbox.forget()
+  assert.deepEqual([textsOf(notes), [...store.texts.keys()]], [['a'], ['conflux:guest']])
+})
+
+test('wrong options name the mistake', async () => {
+  const user = () => null
+  assert.throws(() => offline({}), /option user must be a function/)
+  assert.throws(() => offline({ user, views: ['notes'] }), /need the option version/)
+  assert.throws(() => offline({ user, methods: ['add'] }), /an object for each method/)
+  assert.throws(
+    () => offline({ user, methods: { add: { predict: {} } } }),
+    /functions of the call's arguments/,
+  )
+  assert.throws(() => offline({ user, storage: asyncStore() }), /keyValue\(store\)/)
+  assert.throws(() => connect('http://127.0.0.1:1', { offline: { user } }), /result of offline\(\)/)
+  await assert.rejects(
+    connect('http://127.0.0.1:1', { lazy: true }).enqueue('add'),
+    /needs the option offline/,
+  )
+})
+
+test("the client works behind Vue's proxy", async (t) => {
+  const { open } = await startNotes(t)
+  const client = reactive(open(asyncStore()))
+  await client.enqueue('add', reactive(['a', 'x'.repeat(101)]))
+  await client.perform('add', ['b', 'b'])
+  assert.match(client.caller, /^guest:/)
+  await client.outbox.dismiss(client.outbox.failed[0])
+  assert.deepEqual(client.outbox.failed, [])
+})
+
+/** Bundles files of a directory that has the package and its dependencies. */
+const bundled = (programs, entry, options) =>
+  buildSync({
+    absWorkingDir: programs.directory,
+    entryPoints: [entry],
+    bundle: true,
+    write: false,
+    ...options,
+  }).outputFiles[0].text
+
+test('React Native keeps its guest and its calls across starts', async (t) => {
+  const { programs, users } = await startNotes(t)
+  programs.link('conflux')
+  programs.write({
+    'native.js': blockOf(CLIENTS, 'js').replace('https://notes.example', users),
+    'node_modules/react-native-get-random-values/index.js': 'globalThis.crypto = polyfill',
+    'node_modules/@react-native-async-storage/async-storage/index.js': 'export default store',
+  })
+  const code = bundled(programs, 'native.js', { format: 'iife', globalName: 'app' })
+  const store = asyncStore()
+  const link = network()
+  const { Blob, URL, atob, console, queueMicrotask, setTimeout, clearTimeout } = globalThis
+  const globals = {
+    Blob,
+    URL,
+    atob,
+    console,
+    queueMicrotask,
+    setTimeout,
+    clearTimeout,
+    WebSocket: link.WebSocket,
+  }
+  function start(polyfill) {
+    const { client } = vm.runInNewContext(`${code}; app`, { ...globals, polyfill, store })
+    t.after(client.close)
+    return client
+  }
+
+  assert.throws(() => start(undefined), /import 'react-native-get-random-values'/)
+  const first = start(crypto)
+  await first.ready()
+  link.cut()
+  await first.enqueue('add', vm.runInNewContext('["a", "from a phone"]'))
+  first.close()
+  link.isUp = true
+  const second = start(crypto)
+  const [note] = await second.query('notes')
+  assert.deepEqual([note.text, note.owner], ['from a phone', first.caller])
+})
+
+test('a script in Node signs in with a password', async (t) => {
+  const accounts = manualPage('guide/accounts.md')
+  const server = blockOf(accounts, 'js', 1).replace('plugins: [', 'plugins: [bearer(), ')
+  const programs = new Programs(t, {
+    'package.json': '{ "type": "module" }',
+    'notes.js': NOTES,
+    'app.js': `import { authKind } from 'conflux/better-auth/kind'
+      import * as notes from './notes.js'
+      export const rooms = { auth: authKind(), notes }`,
+    'server.js': `import { bearer } from 'better-auth/plugins/bearer'\n${server}`,
+    'script.js': blockOf(CLIENTS, 'js', 1).replaceAll(/client\.(perform|query)/g, "client.room('notes').$1"),
+  })
+  programs.link('conflux', 'better-auth', 'ws')
+  const address = `127.0.0.1:${await freePort()}`
+  const SITE = `http://${address}`
+  const issuer = `user=accounts aud=accounts jwks=${SITE}/api/auth/jwks`
+  const env = {
+    ...BY_NODE,
+    BETTER_AUTH_SECRET: 'only for tests: 41c9e07b5a2d8f36b1e4',
+    BETTER_AUTH_URL: SITE,
+  }
+  const node = programs.start(
+    ['dev', 'app.js', '--server', 'server.js', '--users', address, '--issuer', issuer],
+    { env },
+  )
+  await node.ready(`${SITE}/api/auth/ok`, { timeout: 120_000 })
+  const account = { name: 'Anna', email: 'anna@example.com', password: 'correct horse' }
+  const signUp = (headers) =>
+    fetch(`${SITE}/api/auth/sign-up/email`, {
+      method: 'POST',
+      headers: { 'content-type': 'application/json', ...headers },
+      body: JSON.stringify(account),
+    })
+  // A browser on another site is still refused.
+  for (const headers of [{ origin: 'http://other.example' }, { 'sec-fetch-site': 'cross-site' }])
+    assert.equal((await signUp(headers)).status, 403)
+  assert.equal((await signUp()).status, 200)
+
+  const { stdout } = await promisify(execFile)(process.execPath, ['script.js'], {
+    cwd: programs.directory,
+    env: { SITE, EMAIL: account.email, PASSWORD: account.password },
+  })
+  assert.match(stdout, /from Node[^]*user:/)
+})
+
+/** Serves the files of the page from a cache, and matches requests in the usual way. */
+const WORKER = `
+const FILES = ['/', '/page.js', '/users.js', '/users-offline.js']
+addEventListener('install', (event) => event.waitUntil(caches.open('1').then((cache) => cache.addAll(FILES))))
+addEventListener('fetch', (event) => event.respondWith(caches.match(event.request).then((hit) => hit ?? fetch(event.request))))
+`
+
+test('the pages of the guides work in Chromium', async (t) => {
+  const programs = new Programs(t, {
+    'app.js': NOTES,
+    'public/index.html':
+      '<!doctype html><link rel="icon" href="data:,"><p id="vue"><p id="svelte"><p id="react">',
+    'public/page.js': blockOf(GUIDE, 'js', 1),
+    'public/worker.js': WORKER,
+    'Vue.js': compileScript(parse(blockOf(CLIENTS, 'vue')).descriptor, { id: 'notes', inlineTemplate: true })
+      .content,
+    'Svelte.js': compileSvelte(blockOf(CLIENTS, 'svelte'), {}).js.code,
+    'frameworks.jsx': `${blockOf(GUIDE, 'jsx')}
+      import { UsersProvider } from 'conflux/users/react'
+      import { createRoot } from 'react-dom/client'
+      import { mount } from 'svelte'
+      import { createApp } from 'vue'
+      import { client } from './page.js'
+      import Svelte from './Svelte.js'
+      import Vue from './Vue.js'
+      createApp(Vue).mount('#vue')
+      mount(Svelte, { target: document.querySelector('#svelte') })
+      createRoot(document.querySelector('#react')).render(<UsersProvider client={client}><Unsaved /></UsersProvider>)`,
+  })
+  programs.link('conflux', 'vue', 'svelte', 'react', 'react-dom')
+  const frameworks = bundled(programs, 'frameworks.jsx', {
+    format: 'esm',
+    jsx: 'automatic',
+    external: ['./page.js'],
+  })
+  fs.writeFileSync(path.join(programs.directory, 'public/frameworks.js'), frameworks)
+  const users = `127.0.0.1:${await freePort()}`
+  const start = () =>
+    programs.serving(['dev', 'app.js', '--users', users, '--www', 'public', '--data', 'data'])
+  const node = await start()
+  const browser = await launchBrowser()
+  t.after(() => browser.close())
+  const { page } = await openPage(t, browser, node.users)
+  const load = () => page.evaluate(async () => void (globalThis.app = await import('/page.js')))
+  const shows = (selector, pattern) =>
+    programs.until(async () => pattern.test(await page.$eval(selector, (element) => element.textContent)))
+
+  await t.test('a plain service worker opens the page with its notes, while the node is down', async () => {
+    await load()
+    await page.evaluate(async () => {
+      await navigator.serviceWorker.register('/worker.js')
+      await navigator.serviceWorker.ready
+      await app.add('online')
+      await app.client.query('notes')
+    })
+    await sleep(1500)
+    await node.stop('SIGTERM')
+    await page.evaluate(() => app.add('offline'))
+    await page.reload()
+    await load()
+    await page.waitForFunction(() => app.notes.get()?.length === 2 && app.notes.status() === 'offline')
+    await start()
+    assert.equal(await page.evaluate(async () => (await app.client.query('notes')).length), 2)
+  })
+
+  await t.test('a deleted database is opened again', async () => {
+    const devtools = await page.createCDPSession()
+    await devtools.send('Storage.clearDataForOrigin', { origin: node.users, storageTypes: 'indexeddb' })
+    await page.evaluate(() => app.add('again'))
+    assert.equal(await page.evaluate(async () => (await app.client.query('notes')).length), 3)
+  })
+
+  await t.test('Vue, Svelte and React follow the client', async () => {
+    await page.evaluate(async () => void (await import('/frameworks.js')))
+    await page.locator('#vue button').click()
+    await shows('#svelte', /from Vue/)
+    await page.locator('#svelte button').click()
+    await shows('#vue', /from Svelte/)
+    await page.evaluate(() => app.add('x'.repeat(101)))
+    await shows('#react', /Not saved: x+ \(A note may have up to 100/)
+    const isOneClass = async () =>
+      app.client.outbox.failed[0].error instanceof (await import('/users.js')).ConfluxError
+    assert.ok(await page.evaluate(isOneClass))
+    await page.locator('#react button').click()
+    await shows('#react', /^$/)
+  })
+})

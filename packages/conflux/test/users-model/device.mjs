@@ -1,0 +1,338 @@
+// Drives real clients with the option `offline` in the tabs of one device, and checks their promises after each event.
+import { Clock, seededRandom } from './clock.mjs'
+import { ReceiptsCluster } from './receipts.mjs'
+import { Tab, currentTab } from './tab.mjs'
+
+const STEPS = 100
+const TABS_MAX = 3
+const USERS = ['anna', 'ben', null]
+
+/** Each seed has at most one of these disasters, because each excuses something. */
+const DISASTERS = [null, null, 'displacement', 'cluster restore', 'lost storage', 'old storage']
+
+const predict = (id) => ({ rows: (value) => ({ ...value, rows: [...value.rows, id] }) })
+
+/** Returns the first broken promise of a seed, or `null`. `seen` counts what happened. */
+export async function run(modules, seed, seen = new Map()) {
+  const random = seededRandom(seed)
+  const clock = new Clock()
+  const uninstall = clock.install(random)
+  const setTimer = globalThis.setTimeout
+  globalThis.setTimeout = (work, ms) => {
+    const tab = currentTab.getStore()
+    const timer = setTimer(() => tab.run(() => timer.isCleared || work()), ms)
+    return timer
+  }
+  const device = new Device(modules, clock, random, seen)
+  try {
+    for (let step = 0; step < STEPS && device.broken === null; step++) await device.step()
+    if (device.broken === null) await device.finish()
+    return device.broken
+  } finally {
+    for (const tab of device.tabs) tab.enter('crashed')
+    uninstall()
+  }
+}
+
+class Device {
+  broken = null
+  trace = []
+  tabs = []
+  texts = new Map()
+  /** `broken`, `full` or `null`. */
+  fault = null
+  storageLatency = 2
+  noticeLatency = 2
+  /** The user who is signed in on the device, and the user of the token, if that is another. */
+  user = 'anna'
+  impostor = undefined
+  /** Each call's `user`, `method`, `isDecided`, and the ticks at which `enqueue` began and resolved. */
+  calls = []
+  tick = 0
+  hasHadDisaster = false
+  /** The copy of the storage or of the cluster's state that a disaster brings back. */
+  copy = null
+
+  constructor(modules, clock, random, seen) {
+    Object.assign(this, { modules, clock, random, seen })
+    this.cluster = new ReceiptsCluster(clock, this)
+    this.disaster = this.pick(DISASTERS)
+    this.openTab()
+  }
+
+  pick = (items) => items[Math.floor(this.random() * items.length)]
+  count = (what) => this.seen.set(what, (this.seen.get(what) ?? 0) + 1)
+  running = () => this.tabs.filter((tab) => tab.state === 'running')
+  pass = (ms) => this.clock.pass(ms, () => this.running().forEach((tab) => this.check(tab)))
+
+  /** The disk has room for the outboxes only if there are no stored values. */
+  isFull = () => this.fault === 'full' && [...this.texts.keys()].some((key) => key.includes('"rows"'))
+
+  violation(message) {
+    this.broken ??= `${message}, with the disaster ${this.disaster}, after\n${this.trace.slice(-15).join('\n')}`
+  }
+
+  /** Runs a function in a tab that is running, if there is one. */
+  inTab(work) {
+    const tab = this.pick(this.running())
+    tab?.run(() => work(tab))
+  }
+
+  EVENTS = {
+    enqueue: () => this.inTab((tab) => this.enqueue(tab)),
+    'enqueue in all tabs': () => this.running().forEach((tab) => tab.run(() => this.enqueue(tab))),
+    'enqueue many': () => this.inTab((tab) => Array.from({ length: 18 }, () => this.enqueue(tab))),
+    'open a tab': () => this.openTab(),
+    reload: () => {
+      this.inTab((tab) => tab.enter('crashed'))
+      this.openTab()
+    },
+    freeze: () => this.inTab((tab) => tab.enter('frozen')),
+    thaw: () => this.tabs.forEach((tab) => tab.enter('running')),
+    'stop at a write': () =>
+      this.inTab((tab) => {
+        tab.trap = { when: this.pick(['before', 'within', 'after']), state: this.pick(['frozen', 'crashed']) }
+        this.enqueue(tab)
+      }),
+    'open or close the view': () =>
+      this.inTab((tab) => {
+        tab.view?.close()
+        tab.view = tab.view ? null : tab.client.view('rows')
+      }),
+    dismiss: () =>
+      this.inTab(({ client: { outbox } }) =>
+        outbox.failed.map((call) => outbox.dismiss(call).catch(() => {})),
+      ),
+    'go offline': () => {
+      this.cluster.down.add('a')
+      this.cluster.endSockets()
+    },
+    'go online': () => this.cluster.down.clear(),
+    'lose the answers': async () => {
+      this.EVENTS.enqueue()
+      await this.pass(this.pick([1, 2, 3]) * this.storageLatency + this.cluster.latency / 2)
+      for (const socket of this.cluster.sockets) socket.isHalfOpen = true
+      this.cluster.down.add('a')
+      await this.pass(this.cluster.latency)
+      this.cluster.endSockets()
+    },
+    'change the latencies': () => {
+      this.cluster.latency = this.pick([5, 5, 300])
+      this.storageLatency = this.pick([2, 2, 40, 700])
+      this.noticeLatency = this.pick([2, 1000])
+    },
+    'change the storage': () => (this.fault = this.pick([null, null, null, 'broken', 'full'])),
+    'change the user': () => {
+      this.user = this.pick(['anna', 'anna', ...USERS])
+      // The first welcome binds a record to its user, so the application must name the right one then.
+      const isBound = this.texts.get('conflux:outbox:"anna"')?.includes('"caller":"anna"')
+      this.impostor = isBound && this.disaster === null && this.random() < 0.3 ? 'ben' : undefined
+      this.inTab((tab) => tab.client.reconnect())
+    },
+    'close the browser for a day': () => {
+      for (const tab of this.tabs) tab.enter('crashed')
+      this.cluster.endSockets()
+      this.clock.sleep(86_400_000)
+      return this.pass(86_400_000).then(() => {
+        if (this.disaster === 'displacement') this.strike()
+        this.openTab()
+      })
+    },
+    disaster: () => this.disaster !== 'displacement' && this.strike(),
+    settle: () => this.settle(),
+  }
+
+  async step() {
+    const name = this.pick(Object.keys(this.EVENTS))
+    const pause = this.pick([0, 1, 10, 30, 400, 3000])
+    this.trace.push(`${name}, then ${pause} ms`)
+    await this.EVENTS[name]()
+    await this.pass(pause)
+  }
+
+  strike() {
+    const { disaster, cluster } = this
+    if (disaster === null) return
+    const needsCopy = disaster === 'cluster restore' || disaster === 'old storage'
+    if (needsCopy && this.copy === null) {
+      this.copy = structuredClone(disaster === 'old storage' ? this.texts : cluster.state)
+      return
+    }
+    this.hasHadDisaster = true
+    this.count(disaster)
+    if (disaster === 'displacement') cluster.displace()
+    if (disaster === 'cluster restore') cluster.restore(this.copy)
+    if (disaster === 'lost storage') this.texts = new Map()
+    if (disaster === 'old storage') {
+      // Two live copies of one outbox are not supported.
+      for (const tab of this.tabs) tab.enter('crashed')
+      cluster.endSockets()
+      this.texts = this.copy
+      this.openTab()
+    }
+    this.copy = null
+  }
+
+  openTab() {
+    this.tabs = this.tabs.filter((tab) => tab.state !== 'crashed')
+    if (this.tabs.length >= TABS_MAX) this.tabs.shift().enter('crashed')
+    const tab = new Tab(this)
+    this.tabs.push(tab)
+    tab.openedAt = ++this.tick
+    tab.run(() => {
+      const offline = this.modules.offline({
+        user: () => (tab.user = this.user),
+        version: '1',
+        views: ['rows'],
+        methods: { add: { predict }, skip: { predict }, reject: { predict } },
+        storage: tab.storage,
+      })
+      tab.client = this.modules.connect('http://a', {
+        WebSocket: tab.WebSocket,
+        token: () => this.impostor ?? this.user,
+        guest: 'g'.repeat(32),
+        offline,
+        onError: (error) => {
+          if (!['unauthorized', 'unreachable'].includes(error.code))
+            this.violation(`unexpected: ${error.stack}`)
+        },
+      })
+      tab.view = tab.client.view('rows')
+    })
+    return tab
+  }
+
+  enqueue(tab) {
+    const id = this.calls.length
+    const method = this.pick(['add', 'add', 'add', 'skip', 'reject'])
+    const call = { method, tab, begunAt: ++this.tick, storedAt: Infinity }
+    this.calls.push(call)
+    const stored = tab.client.enqueue(method, [id])
+    call.user = tab.user ?? 'guest'
+    const hadFault = this.fault === 'broken'
+    stored.then(
+      () => (call.storedAt = ++this.tick),
+      (error) => {
+        this.count(`enqueue ${error.code}`)
+        call.hasNoEffect = error.code !== 'unknown'
+        if (call.hasNoEffect && call.isWritten)
+          this.violation(`call ${id} was stored, although enqueue failed`)
+        if (hadFault && !['storage', 'unauthorized', 'unknown'].includes(error.code))
+          this.violation(`enqueue failed with ${error.stack}`)
+      },
+    )
+  }
+
+  /** Repairs everything but the tabs, and checks that those which run reach the cluster's state. */
+  async settle() {
+    Object.assign(this, { fault: null, storageLatency: 2 })
+    this.cluster.down.clear()
+    this.cluster.latency = 5
+    for (const tab of this.tabs) tab.trap = null
+    await this.pass(2000)
+    // A tab that has stopped at a write has notified no other. A tab also reads the record when it becomes visible.
+    for (const tab of this.running())
+      for (const user of USERS) tab.notify(`conflux:outbox:${JSON.stringify(user)}`)
+    await this.pass(25_000)
+    for (const { client, view } of this.running().filter((tab) => tab.client.status() === 'ready')) {
+      if (client.outbox.waiting.length > 0)
+        this.violation(`call ${client.outbox.waiting[0].args[0]} still waits`)
+      const { user, rows } = view?.get() ?? {}
+      if (view && String(rows) !== String(this.cluster.rowsOf(user)))
+        this.violation(`a tab keeps showing ${rows} in place of ${this.cluster.rowsOf(user)}`)
+    }
+  }
+
+  /** A new tab must finish each user's calls while all others are frozen. */
+  async finish() {
+    this.impostor = undefined
+    for (const user of USERS) {
+      this.trace.push(`finish as ${user}`)
+      for (const tab of this.tabs) tab.enter('frozen')
+      this.user = user
+      const tab = this.openTab()
+      await this.settle()
+      if (tab.client.status() !== 'ready') this.violation(`a new tab is ${tab.client.status()}`)
+    }
+    if (this.hasHadDisaster) return
+    for (const [id, call] of this.calls.entries())
+      if (call.storedAt < Infinity && !call.isDecided) this.violation(`call ${id} was lost`)
+  }
+
+  check(tab) {
+    // A tab that cannot read the outbox cannot show its calls.
+    tab.hasHadFault ||= this.fault === 'broken' || this.storageLatency > 100
+    const value = tab.view?.get()
+    if (value === undefined) return
+    const { user, rows } = value
+    if (tab.view.status() === 'offline' && tab.sockets.size <= 1) this.count('stored value')
+    const isOwn = user === (tab.user ?? 'guest')
+    if (!isOwn && user !== 'ben') this.violation(`a tab of ${tab.user} shows the value of ${user}`)
+    for (const id of rows)
+      if (this.calls[id].user !== user) this.violation(`${user} sees call ${id} of another user`)
+
+    // Without its receipt, or with a vanished record, a call may show twice.
+    if (this.hasHadDisaster) return
+    if (new Set(rows).size < rows.length) this.violation(`a row shows twice in ${rows}`)
+    if (!isOwn || tab.client.caller !== user || tab.hasHadFault) return
+    for (const [id, call] of this.calls.entries()) {
+      const isKnown = call.storedAt < (call.tab === tab ? Infinity : tab.openedAt)
+      if (call.method === 'add' && call.user === user && isKnown && !rows.includes(id))
+        this.violation(`the row ${id} is missing in ${rows}`)
+    }
+  }
+
+  // The storage and the cluster call the following methods.
+
+  written(tab, key, beforeText, afterText) {
+    if (!key.startsWith('conflux:outbox:') || afterText === undefined) return
+    const { calls } = JSON.parse(afterText)
+    const before = new Map(JSON.parse(beforeText ?? '{"calls":[]}').calls.map((call) => [call.body, call]))
+    if (new Set(calls.map(({ number }) => number)).size < calls.length)
+      this.violation('two calls have one number')
+    for (const { body, since, answer } of calls) {
+      const [id] = JSON.parse(body).args
+      const call = this.calls[id]
+      const earlier = before.get(body)
+      call.isWritten = true
+      if (earlier?.since !== undefined && earlier.since !== since)
+        this.violation(`the time of call ${id} has changed`)
+      if (since !== undefined && earlier?.since === undefined) {
+        call.since = since
+        if ([...tab.sockets].every((socket) => socket.user === null))
+          this.violation(`call ${id} got its time before it could leave`)
+      }
+      if (earlier?.answer !== undefined && JSON.stringify(earlier.answer) !== JSON.stringify(answer))
+        this.violation(`the outcome of call ${id} has changed`)
+      if (answer !== undefined && earlier?.answer === undefined) this.#checkOutcome(id, answer.outcome)
+    }
+  }
+
+  #checkOutcome(id, outcome) {
+    const { method, isDecided } = this.calls[id]
+    this.count(`outcome ${outcome}`)
+    const isTrue =
+      outcome === 'unknown'
+        ? this.hasHadDisaster
+        : isDecided && (outcome === 'done') === (method !== 'reject')
+    if (!isTrue) this.violation(`call ${id} has the false outcome ${outcome}`)
+  }
+
+  arrived({ since, args: [id] }) {
+    if (since !== this.calls[id].since && !this.hasHadDisaster)
+      this.violation(`call ${id} was sent before its time was stored`)
+  }
+
+  decided(id, user) {
+    const call = this.calls[id]
+    const isRestored = this.hasHadDisaster && this.disaster === 'cluster restore'
+    if (call.user !== user) this.violation(`call ${id} of ${call.user} ran as ${user}`)
+    if (call.hasNoEffect) this.violation(`call ${id} ran, although enqueue failed`)
+    if (isRestored ? this.cluster.rowsOf(user).includes(id) : call.isDecided)
+      this.violation(`call ${id} ran twice`)
+    const isOvertaken = (other) =>
+      other.isDecided && other.user === call.user && other.begunAt > call.storedAt
+    if (!this.hasHadDisaster && this.calls.some(isOvertaken)) this.violation(`call ${id} ran out of order`)
+    call.isDecided = true
+  }
+}
