@@ -16,7 +16,7 @@ type Room = ReturnType<typeof projectRoom>
 const FILES_PATH = /^\/api\/files\/([a-z0-9-]{2,30})\/([A-Z0-9]{2,6})\/(\d{1,15})(?:\/([\w-]{1,40})\/link)?$/
 const refuse = (status: number, message: string) => new Response(message, { status })
 
-const { SITES, BETTER_AUTH_SECRET, LINK_SECRET, FILES_DIRECTORY = 'files' } = process.env
+const { SITES, BETTER_AUTH_SECRET, LINK_SECRET, FILES_DIRECTORY = 'files', TOKEN_LIFE = '15m' } = process.env
 if (!SITES) throw new Error('set SITES to the addresses of the page, separated by commas')
 if (!BETTER_AUTH_SECRET) throw new Error('set BETTER_AUTH_SECRET to the output of `openssl rand -hex 32`')
 if (!LINK_SECRET) throw new Error('set LINK_SECRET to the output of `openssl rand -hex 32`')
@@ -35,7 +35,12 @@ const auth = authServer((database) =>
     plugins: [
       jwt({
         disableSettingJwtHeader: true,
-        jwt: { issuer: 'tracker', audience: 'tracker', definePayload: () => ({}) },
+        jwt: {
+          issuer: 'tracker',
+          audience: 'tracker',
+          expirationTime: TOKEN_LIFE,
+          definePayload: () => ({}),
+        },
       }),
     ],
   }),

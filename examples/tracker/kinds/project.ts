@@ -31,6 +31,7 @@ const Row = v.object({
   ...v.pick(Fields, ['title', 'body', 'status', 'priority']).entries,
   created: v.pipe(v.string(), v.transform(Date.parse), v.number('Write a date such as 2030-01-31.')),
 })
+const Shown = v.pick(Fields, ['title', 'status', 'priority', 'assignee', 'position'])
 const Filter = v.object({ assignee: v.optional(v.string()), priority: v.optional(Priority) })
 export type Issue = v.InferOutput<typeof Fields> & {
   created: number
@@ -38,6 +39,8 @@ export type Issue = v.InferOutput<typeof Fields> & {
   files: Record<string, Attachment>
 }
 export type Card = Pick<Issue, 'title' | 'priority' | 'assignee' | 'position'> & { id: number }
+/** The fields that decide where and how the board shows an issue. */
+export type Shown = v.InferOutput<typeof Shown>
 export type Filter = v.InferOutput<typeof Filter>
 type State = { lastId: number; issues: Record<number, Issue> }
 /** The arguments of each kind of effect. server.ts has their functions. */
@@ -95,7 +98,8 @@ export const mutations = {
     return insert(call.state, { title, status, created: call.time })
   }),
 
-  edit: checked([Id, v.partial(Fields)], (call: Call, id, changes) => {
+  /** Only the page's prediction reads the last argument, from which it draws the card in another column. */
+  edit: checked([Id, v.partial(Fields), v.optional(Shown)], (call: Call, id, changes, _before) => {
     enter(call, 'member')
     const issue = requireIssue(call, id)
     if (typeof changes.assignee === 'string') {

@@ -16,6 +16,7 @@ import {
   go,
   report,
 } from './parts.tsx'
+import { NO_ID } from './predictions.ts'
 
 type Room = ReturnType<typeof projectRoom>
 /** The place of a drop. `before` is the id of the card below it, or `null` at the end of a column. */
@@ -39,29 +40,9 @@ function targetAt(x: number, y: number, dragged: Card): Target | null {
   }
 }
 
-/** Moves a card at once. The predictions last until the selects include the call, or the call fails. */
-function drop(room: Room, card: Card, from: Status, { status, position }: Target) {
-  client
-    .room(room)
-    .perform('edit', [card.id, { status, position }], {
-      predict: {
-        column(cards, [shown]) {
-          const others = cards.filter(({ id }) => id !== card.id)
-          return shown === status
-            ? [...others, { ...card, position }].toSorted((a, b) => a.position - b.position || a.id - b.id)
-            : others
-        },
-        totals: (rows) =>
-          STATUSES.map((one) => ({
-            status: one,
-            total:
-              (rows.find((row) => row.status === one)?.total ?? 0) +
-              Number(one === status) -
-              Number(one === from),
-          })),
-      },
-    })
-    .catch(report)
+function drop(room: Room, { id, ...card }: Card, from: Status, { status, position }: Target) {
+  const before = { ...card, status: from }
+  client.room(room).enqueue('edit', [id, { status, position }, before]).catch(report)
 }
 
 function useDrag(room: Room) {
@@ -107,9 +88,10 @@ function Column({
   const canEdit = hasRights(org.role, 'member')
   const target = drag?.target?.status === status ? drag.target : null
   async function add(title: string) {
+    if (!filter.assignee && !filter.priority) return client.room(room).enqueue('add', [title, status])
+    // A filter may hide the new card, so the issue opens instead. Only `perform` returns its id.
     const id = await client.room(room).perform('add', [title, status])
-    // A filter may hide the new card, so the issue opens instead.
-    if (filter.assignee || filter.priority) go(`${org.slug}/${project}/${id}`)
+    go(`${org.slug}/${project}/${id}`)
   }
   return (
     <section className={target ? 'column target' : 'column'} data-status={status}>
@@ -129,26 +111,35 @@ function Column({
         </Form>
       )}
       <div className="cards">
-        {cards.value?.map((card) => (
-          <a
-            key={card.id}
-            href={`#/${org.slug}/${project}/${card.id}`}
-            data-id={card.id}
-            data-position={card.position}
-            draggable={false}
-            className={`card ${drag?.card.id === card.id ? 'dragged' : ''} ${target?.before === card.id ? 'below' : ''}`}
-            onPointerDown={(event) => canEdit && grab(event, card, status)}
-          >
-            {card.title}
-            <footer>
-              <small className="grow">
-                {project}-{card.id}
-              </small>
-              <PriorityTag priority={card.priority} />
-              <Avatar org={org} user={card.assignee} />
-            </footer>
-          </a>
-        )) ?? <Pending of={cards} />}
+        {cards.value?.map((card, place) =>
+          card.id === NO_ID ? (
+            <div key={`new ${place}`} className="card">
+              {card.title}
+              <footer>
+                <small>Waiting…</small>
+              </footer>
+            </div>
+          ) : (
+            <a
+              key={card.id}
+              href={`#/${org.slug}/${project}/${card.id}`}
+              data-id={card.id}
+              data-position={card.position}
+              draggable={false}
+              className={`card ${drag?.card.id === card.id ? 'dragged' : ''} ${target?.before === card.id ? 'below' : ''}`}
+              onPointerDown={(event) => canEdit && grab(event, card, status)}
+            >
+              {card.title}
+              <footer>
+                <small className="grow">
+                  {project}-{card.id}
+                </small>
+                <PriorityTag priority={card.priority} />
+                <Avatar org={org} user={card.assignee} />
+              </footer>
+            </a>
+          ),
+        ) ?? <Pending of={cards} />}
         <More of={cards} />
       </div>
     </section>

@@ -1,7 +1,7 @@
 import { useView } from 'conflux/users/react'
 import { orgRoom, slugOf } from '../rules.ts'
 import { client } from './client.ts'
-import { Form, Pending, go } from './parts.tsx'
+import { Form, Pending, go, report } from './parts.tsx'
 import { signOut } from './SignIn.tsx'
 
 async function create({ name, orgName, slug }: Record<string, string>) {
@@ -34,7 +34,7 @@ export function Home({ name: userName }: { name: string }) {
         <button className="primary">Create</button>
       </Form>
       <a href="#/~statistics">Statistics of the site</a>
-      <button className="link" onClick={signOut}>
+      <button className="link" onClick={() => signOut().catch(report)}>
         Sign out {userName}
       </button>
     </main>

@@ -5,8 +5,12 @@ import { PRIORITIES, STATUSES, type Priority, type Status, hasRights, projectRoo
 import { Attachments } from './Attachments.tsx'
 import { client } from './client.ts'
 import { Avatar, Form, MemberOptions, type Org, Pending, STATUS_NAMES, go, nameOf, report } from './parts.tsx'
+import { NO_USER } from './predictions.ts'
 
 type Props = { org: Org; project: string; id: number }
+
+const dateOf = (time: number) =>
+  new Date(time).toLocaleString([], { dateStyle: 'medium', timeStyle: 'short' })
 
 /** Shows the live text, except while the user types. It saves the text when it loses the focus. */
 function Text({
@@ -41,12 +45,10 @@ function Text({
 function Details({ org, project, id, issue }: Props & { issue: Issue }) {
   const room = client.room(projectRoom(org.slug, project))
   const disabled = !hasRights(org.role, 'member')
-  const edit = (patch: Partial<Issue>) =>
-    room
-      .perform('edit', [id, patch], {
-        predict: { issue: (shown, [shownId]) => (shownId === id ? { ...shown, ...patch } : shown) },
-      })
-      .catch(report)
+  function edit(changes: Partial<Issue>) {
+    const { title, status, priority, assignee, position } = issue
+    room.enqueue('edit', [id, changes, { title, status, priority, assignee, position }]).catch(report)
+  }
   function move(key: string) {
     room
       .perform('move', [id, key], { predict: { column: (cards) => cards.filter((card) => card.id !== id) } })
@@ -117,18 +119,18 @@ function Details({ org, project, id, issue }: Props & { issue: Issue }) {
       />
       <Attachments slug={org.slug} project={project} id={id} files={issue.files} canEdit={!disabled} />
       <h2>Comments</h2>
-      {issue.comments.map(({ user, text, time }) => (
-        <div className="comment" key={`${time} ${user} ${text}`}>
-          <Avatar org={org} user={user} />
+      {issue.comments.map(({ user, text, time }, place) => (
+        <div className="comment" key={place}>
+          <Avatar org={org} user={user === NO_USER ? client.caller : user} />
           <div>
-            <b>{nameOf(org, user)}</b>{' '}
-            <small>{new Date(time).toLocaleString([], { dateStyle: 'medium', timeStyle: 'short' })}</small>
+            <b>{user === NO_USER ? 'You' : nameOf(org, user)}</b>{' '}
+            <small>{user === NO_USER ? 'Waiting…' : dateOf(time)}</small>
             <p>{text}</p>
           </div>
         </div>
       ))}
       {!disabled && (
-        <Form className="line" onSend={({ text }) => room.perform('comment', [id, text])}>
+        <Form className="line" onSend={({ text }) => room.enqueue('comment', [id, text])}>
           <input className="grow" name="text" required aria-label="Comment" placeholder="Write a comment" />
           <button className="primary">Send</button>
         </Form>

@@ -1,18 +1,27 @@
 import { useState } from 'react'
 import { auth, client } from './client.ts'
+import { USER_KEY } from './offline.ts'
 import { Form } from './parts.tsx'
 
-export const signOut = () => auth.signOut().then(() => location.reload())
+export async function signOut() {
+  const { waiting } = client.outbox
+  if (waiting.length > 0 && !confirm('Some changes have not been sent. Delete them, and sign out?')) return
+  await auth.signOut()
+  await client.outbox.forget()
+  localStorage.removeItem(USER_KEY)
+  location.reload()
+}
 
 export function SignIn() {
   const [isNew, setIsNew] = useState(true)
   const title = isNew ? 'Create an account' : 'Sign in'
 
   async function send({ name, email, password }: Record<string, string>) {
-    const { error } = await (isNew
+    const { data, error } = await (isNew
       ? auth.signUp.email({ name, email, password })
       : auth.signIn.email({ email, password }))
     if (error) throw new Error(error.message || 'The server is not available. Try again.')
+    localStorage.setItem(USER_KEY, data.user.id)
     await client.reconnect()
   }
 

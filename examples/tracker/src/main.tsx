@@ -1,4 +1,4 @@
-import { UsersProvider, useCaller, useView } from 'conflux/users/react'
+import { UsersProvider, useCaller, useOutbox, useView } from 'conflux/users/react'
 import { useEffect, useState, useSyncExternalStore } from 'react'
 import { createRoot } from 'react-dom/client'
 import { orgRoom } from '../rules.ts'
@@ -6,6 +6,7 @@ import { Board } from './Board.tsx'
 import { auth, client } from './client.ts'
 import { Home, Join } from './Home.tsx'
 import { Mine, Search } from './Lists.tsx'
+import { Unsaved } from './Outbox.tsx'
 import { Pending, usePath } from './parts.tsx'
 import { Settings } from './Settings.tsx'
 import { SignIn } from './SignIn.tsx'
@@ -42,6 +43,7 @@ function Organisation({ slug, page, id }: { slug: string; page: string; id?: str
           ))}
       </nav>
       <main>
+        <Unsaved />
         {page === 'mine' ? (
           <Mine org={org} />
         ) : page === 'search' ? (
@@ -64,6 +66,7 @@ const showPopover = (element: HTMLElement | null) => element?.showPopover()
 function Toast() {
   const [problem, setProblem] = useState('')
   const status = useSyncExternalStore(client.subscribe, client.status)
+  const { waiting } = useOutbox()
   useEffect(() => {
     const show = (event: Event) => setProblem((event as CustomEvent<string>).detail)
     addEventListener('problem', show)
@@ -82,7 +85,8 @@ function Toast() {
   return (
     status === 'offline' && (
       <p className="toast" role="status">
-        Reconnecting…
+        Offline.{' '}
+        {waiting.length === 1 ? 'One change is waiting.' : `${waiting.length || 'No'} changes are waiting.`}
       </p>
     )
   )
@@ -90,22 +94,24 @@ function Toast() {
 
 function Page() {
   const [slug, page, id] = usePath()
-  const { data: session, isPending } = auth.useSession()
+  const { data: session, error, isPending } = auth.useSession()
   const caller = useCaller()
-  // A missing session is pending again at each check, which must not clear the form.
-  const [isKnown, setKnown] = useState(false)
-  if (!isPending && !isKnown) setKnown(true)
-  if (!session) return isKnown && <SignIn />
-  if (caller === null)
+  // Without a network, the session is not known, and the page shows its stored values. A missing session is pending again at each
+  // check, which must not clear the form.
+  const [hasAnswer, setHasAnswer] = useState(false)
+  if (!isPending && !error && !hasAnswer) setHasAnswer(true)
+  if (hasAnswer && !session && !error) return <SignIn />
+  const name = session?.user.name ?? ''
+  if (caller === null || (page === 'join' && !session))
     return (
       <main className="centre">
         <p className="note loading">Loading…</p>
       </main>
     )
-  if (!slug) return <Home name={session.user.name} />
+  if (!slug) return <Home name={name} />
   if (slug === '~statistics') return <Statistics />
   return page === 'join' ? (
-    <Join slug={slug} code={id} name={session.user.name} />
+    <Join slug={slug} code={id} name={name} />
   ) : (
     <Organisation slug={slug} page={page || 'mine'} id={id} />
   )

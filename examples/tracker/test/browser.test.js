@@ -7,65 +7,23 @@ import path from 'node:path'
 import { test } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { until } from 'conflux/testing'
-import puppeteer from 'puppeteer-core'
 import { createCluster } from './cluster.js'
+import { click, column, fill, go, launchBrowser, picture, shows, submit, textOf } from './pages.js'
 
-const WIDE = { width: 1280, height: 760 }
-const NARROW = { width: 390, height: 760 }
 const TITLE = 'Login fails for zebras'
 const IMAGE = fileURLToPath(new URL('../screenshot.png', import.meta.url))
 
-const textOf = (page, selector = 'body') =>
-  page.evaluate((one) => document.querySelector(one)?.textContent ?? '', selector).catch(() => '')
-const shows = (page, words, selector) =>
-  until(`"${words}" on ${page.url()}`, async () => (await textOf(page, selector)).includes(words)).catch(
-    async (error) => assert.fail(`${error.message}, which shows: ${await textOf(page)}`),
-  )
-const click = async (page, label) =>
-  (await page.waitForSelector(`:is(button, a):not(:disabled)::-p-text(${label})`)).evaluate((element) =>
-    element.click(),
-  )
-const go = (page, hash) =>
-  page.evaluate((to) => {
-    location.hash = to
-  }, hash)
-const column = (status) => `[data-status=${status}]`
 const countCards = (page, status) => page.$$eval(`${column(status)} .card`, (cards) => cards.length)
-
-async function fill(page, selector, text) {
-  await (await page.waitForSelector(selector)).focus()
-  await page.keyboard.sendCharacter(text)
-}
-
-async function submit(page, fields, label) {
-  await page.waitForSelector(`button.primary::-p-text(${label})`)
-  for (const [field, value] of Object.entries(fields)) await fill(page, `[name=${field}]`, value)
-  await click(page, label)
-}
 
 async function pointAt(page, selector) {
   const box = await until(selector, async () => (await page.$(selector))?.boundingBox())
   await page.mouse.move(box.x + box.width / 2, box.y + 10, { steps: 2 })
 }
 
-async function picture(page, name) {
-  for (const [size, viewport] of process.env.SCREENSHOTS
-    ? Object.entries({ narrow: NARROW, wide: WIDE })
-    : []) {
-    await page.setViewport(viewport)
-    await page.screenshot({ path: path.join(process.env.SCREENSHOTS, `${name}-${size}.png`) })
-  }
-}
-
 test('a team works while nodes fail', async (t) => {
   const cluster = await createCluster()
   t.after(cluster.stop)
-  const browser = await puppeteer.launch({
-    executablePath: process.env.CONFLUX_CHROMIUM ?? '/usr/bin/chromium',
-    defaultViewport: WIDE,
-    timeout: 60_000,
-    args: ['--disable-background-networking', ...(process.getuid?.() === 0 ? ['--no-sandbox'] : [])],
-  })
+  const browser = await launchBrowser()
   t.after(() => browser.close())
   await Promise.all(cluster.nodes.map((node) => node.start()))
   const first = await cluster.leader()

@@ -1,0 +1,47 @@
+// The network between a phone and the cluster.
+
+import { once } from 'node:events'
+import net from 'node:net'
+
+/** Returns a proxy to the node at `link.port`. The test can change its fields at any time. */
+export async function createLink() {
+  const sockets = new Set()
+  const server = net.createServer((page) => {
+    if (!link.isUp) return page.destroy()
+    const node = net.connect(link.port, '127.0.0.1')
+    forward(page, node, () => true)
+    forward(node, page, () => !link.losesAnswers)
+  })
+
+  function forward(from, to, isDelivered) {
+    const later = (work) => (link.delayMs > 0 ? setTimeout(work, link.delayMs) : work())
+    sockets.add(from)
+    from.setNoDelay(true)
+    from.on('data', (bytes) => isDelivered() && later(() => to.write(bytes)))
+    from.on('error', () => {})
+    from.on('close', () => {
+      sockets.delete(from)
+      later(() => to.end())
+    })
+  }
+
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  const link = {
+    site: `http://127.0.0.1:${server.address().port}`,
+    port: 0,
+    isUp: true,
+    losesAnswers: false,
+    /** The delay in each direction. */
+    delayMs: 0,
+    cut() {
+      link.isUp = false
+      link.losesAnswers = false
+      for (const socket of sockets) socket.destroy()
+    },
+    close() {
+      link.cut()
+      server.close()
+    },
+  }
+  return link
+}

@@ -1,0 +1,54 @@
+// Drives the tracker's page in Chromium.
+
+import assert from 'node:assert/strict'
+import path from 'node:path'
+import { until } from 'conflux/testing'
+import puppeteer from 'puppeteer-core'
+
+const WIDE = { width: 1280, height: 760 }
+const NARROW = { width: 390, height: 760 }
+
+export const launchBrowser = (options) =>
+  puppeteer.launch({
+    executablePath: process.env.CONFLUX_CHROMIUM ?? '/usr/bin/chromium',
+    defaultViewport: WIDE,
+    timeout: 60_000,
+    args: ['--disable-background-networking', ...(process.getuid?.() === 0 ? ['--no-sandbox'] : [])],
+    ...options,
+  })
+
+export const textOf = (page, selector = 'body') =>
+  page.evaluate((one) => document.querySelector(one)?.textContent ?? '', selector).catch(() => '')
+export const shows = (page, words, selector) =>
+  until(`"${words}" on ${page.url()}`, async () => (await textOf(page, selector)).includes(words)).catch(
+    async (error) => assert.fail(`${error.message}, which shows: ${await textOf(page)}`),
+  )
+export const click = async (page, label) =>
+  (await page.waitForSelector(`:is(button, a):not(:disabled)::-p-text(${label})`)).evaluate((element) =>
+    element.click(),
+  )
+export const go = (page, hash) =>
+  page.evaluate((to) => {
+    location.hash = to
+  }, hash)
+export const column = (status) => `[data-status=${status}]`
+
+export async function fill(page, selector, text) {
+  await (await page.waitForSelector(selector)).focus()
+  await page.keyboard.sendCharacter(text)
+}
+
+export async function submit(page, fields, label) {
+  await page.waitForSelector(`button.primary::-p-text(${label})`)
+  for (const [field, value] of Object.entries(fields)) await fill(page, `[name=${field}]`, value)
+  await click(page, label)
+}
+
+export async function picture(page, name) {
+  for (const [size, viewport] of process.env.SCREENSHOTS
+    ? Object.entries({ narrow: NARROW, wide: WIDE })
+    : []) {
+    await page.setViewport(viewport)
+    await page.screenshot({ path: path.join(process.env.SCREENSHOTS, `${name}-${size}.png`) })
+  }
+}
