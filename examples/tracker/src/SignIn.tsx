@@ -7,8 +7,8 @@ export async function signOut() {
   const { waiting } = client.outbox
   if (waiting.length > 0 && !confirm('Some changes have not been sent. Delete them, and sign out?')) return
   await auth.signOut()
-  await client.outbox.forget()
   localStorage.removeItem(USER_KEY)
+  await client.outbox.forget()
   location.reload()
 }
 

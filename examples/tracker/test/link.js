@@ -13,8 +13,9 @@ export async function createLink() {
     forward(node, page, () => !link.losesAnswers)
   })
 
+  const later = (work) => (link.delayMs > 0 ? setTimeout(work, link.delayMs) : work())
+
   function forward(from, to, isDelivered) {
-    const later = (work) => (link.delayMs > 0 ? setTimeout(work, link.delayMs) : work())
     sockets.add(from)
     from.setNoDelay(true)
     from.on('data', (bytes) => isDelivered() && later(() => to.write(bytes)))

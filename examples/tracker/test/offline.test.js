@@ -46,6 +46,7 @@ const add = (page, title) => enter(page, `${column('todo')} input`, title)
 /** Returns all texts in the page's database. */
 const storedTexts = (page) =>
   page.evaluate(async () => {
+    // oxlint-disable-next-line unicorn/consistent-function-scoping -- this function is sent to the page
     const done = (request) =>
       new Promise((resolve) => request.addEventListener('success', () => resolve(request.result)))
     const database = await done(indexedDB.open('conflux'))

@@ -5,7 +5,7 @@
  *     const client = connect(url, {
  *       token: () => auth.getToken(),
  *       offline: offline({
- *         user: () => auth.currentUser?.id ?? null,
+ *         user: () => localStorage.getItem('user'),
  *         version: import.meta.url,
  *         views: ['notes'],
  *         methods: { add: { predict: (note) => ({ notes: (notes) => [...notes, note] }) } },

@@ -122,7 +122,9 @@ export function usePages(name, args = [], { size = 50, ...options } = {}) {
   // Both stay open until the longer list has arrived, so the shorter one keeps its predictions.
   const earlier = useView(name, argumentsOf(shown), options)
   const later = useView(name, argumentsOf(wanted), options)
-  const isWaiting = wanted !== shown && later.status !== 'ready' && earlier.value !== undefined
+  // A stored value of the longer list replaces only one that is not live either.
+  const hasArrived = later.status === 'ready' || (later.value !== undefined && earlier.status !== 'ready')
+  const isWaiting = wanted !== shown && !hasArrived && earlier.value !== undefined
   const [snapshot, slice] = isWaiting ? [earlier, shown] : [later, wanted]
 
   const rows = snapshot.value
@@ -343,13 +345,13 @@ export function useCaller() {
 
 /** @type {readonly any[]} */
 const NO_CALLS = Object.freeze([])
+const noCalls = () => NO_CALLS
 
 /** Returns the calls that wait in the outbox, those that have failed, and a function that removes a failed one. */
 export function useOutbox() {
   const { outbox } = useClient()
-  const onServer = () => NO_CALLS
-  const waiting = useSyncExternalStore(outbox.subscribe, () => outbox.waiting, onServer)
-  const failed = useSyncExternalStore(outbox.subscribe, () => outbox.failed, onServer)
+  const waiting = useSyncExternalStore(outbox.subscribe, () => outbox.waiting, noCalls)
+  const failed = useSyncExternalStore(outbox.subscribe, () => outbox.failed, noCalls)
   return { waiting, failed, dismiss: outbox.dismiss }
 }
 

@@ -41,8 +41,8 @@ test('generated days of a device keep every promise', async () => {
 const BUGS = {
   'a number comes from memory': [
     'offline/outbox.js',
-    'added.number = add(record, added.body)',
-    'record.next = this.record ? this.record.next++ : 1; added.number = add(record, added.body)',
+    'added.number = add(record, added)',
+    'record.next = this.record ? this.record.next++ : 1; added.number = add(record, added)',
     /one number|false outcome/,
   ],
   'the time of a call is renewed': [
@@ -53,8 +53,8 @@ const BUGS = {
   ],
   'a call gets its time when it is created': [
     'offline/record.js',
-    'push({ number, body })',
-    "push({ number, body, since: '1-0' })",
+    'push({ number, tag, body })',
+    "push({ number, tag, body, since: '1-0' })",
     /before it could leave/,
   ],
   'a call is sent before its time is stored': [

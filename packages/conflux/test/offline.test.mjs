@@ -38,9 +38,12 @@ export const views = { balance: ({ state }) => state.balance }
 
 const textsOf = (view) => view.get()?.map((note) => note.text)
 
+const later = (work) => sleep(1).then(work)
+const failing = (message) => () => Promise.reject(new Error(message))
+const user = () => null
+
 /** Returns a store like React Native's. */
 function asyncStore(texts = new Map()) {
-  const later = (work) => sleep(1).then(work)
   return {
     texts,
     getItem: (key) => later(() => texts.get(key) ?? null),
@@ -77,7 +80,7 @@ function network() {
 const notesOffline = (store, more) =>
   offline({
     storage: keyValue(store),
-    user: () => null,
+    user,
     version: '1',
     views: ['notes'],
     methods: { add: { predict: (id, text) => ({ notes: (notes) => [...notes, { id, text }] }) }, gone: {} },
@@ -142,7 +145,7 @@ test('a call that changes two rooms predicts both, and a rejection blocks nothin
   }
   const client = programs.connect(users, {
     WebSocket: link.WebSocket,
-    offline: offline({ storage: keyValue(asyncStore()), user: () => null, methods: { pay } }),
+    offline: offline({ storage: keyValue(asyncStore()), user, methods: { pay } }),
   })
   const views = ['a', 'b'].map((room) => client.room(room).view('balance'))
   const balances = () => views.map((view) => view.get())
@@ -183,12 +186,11 @@ test('two clients send 500 waiting calls once and in order', async (t) => {
 
 test('broken, full and silent storage fail only enqueue', async (t) => {
   const { open } = await startNotes(t)
-  const failing = (message) => () => Promise.reject(new Error(message))
   const broken = open({ ...asyncStore(), getItem: failing('the file is damaged') })
   await assert.rejects(broken.enqueue('add', ['a', 'a']), { code: 'storage', message: /the file is damaged/ })
   const full = open({ ...asyncStore(), setItem: failing('database or disk is full') })
   await assert.rejects(full.enqueue('add', ['a', 'a']), { code: 'storage', message: /disk is full/ })
-  const silent = open({ ...asyncStore(), getItem: () => new Promise(() => {}) })
+  const silent = open({ ...asyncStore(), getItem: () => new Promise(() => {}) }, { guest: 'g'.repeat(32) })
   for (const client of [broken, full, silent]) {
     await client.perform('add', ['b', 'b'])
     assert.deepEqual([(await client.view('notes').ready()).length, client.outbox.waiting], [1, []])
@@ -197,7 +199,9 @@ test('broken, full and silent storage fail only enqueue', async (t) => {
 
 test('the limits of the outbox and of a message have clear errors', async (t) => {
   const { open } = await startNotes(t)
-  const client = open(asyncStore())
+  const link = network()
+  link.cut()
+  const client = open(asyncStore(), { WebSocket: link.WebSocket })
   await assert.rejects(client.enqueue('add', ['a', 'x'.repeat(1 << 20)]), {
     code: 'storage',
     reason: 'limit',
@@ -208,7 +212,12 @@ test('the limits of the outbox and of a message have clear errors', async (t) =>
   })
   await client.enqueue('add', ['a', 'x'.repeat(100_000)])
   await client.enqueue('add', ['b', 'b'])
+  link.isUp = true
   assert.equal((await client.query('notes')).length, 1)
+  await assert.rejects(client.enqueue('add', ['a', 'x'.repeat(100_000)]), {
+    code: 'invalid',
+    reason: 'limit',
+  })
   assert.equal(client.outbox.failed[0].error.reason, 'limit')
   await client.outbox.dismiss(client.outbox.failed[0])
   assert.deepEqual(client.outbox.failed, [])
@@ -236,8 +245,149 @@ test('stored values belong to one version, and the outbox to none', async (t) =>
   assert.deepEqual([textsOf(notes), [...store.texts.keys()]], [['a'], ['conflux:guest']])
 })
 
+test('a user who becomes known without a network gets the call', async (t) => {
+  const { open } = await startNotes(t)
+  const store = asyncStore()
+  let name
+  const client = open(store, { token: failing('there is no network') }, { user: () => name })
+  await assert.rejects(client.enqueue('add', ['a', 'a']), { code: 'unauthorized', message: /neither an id/ })
+  name = 'anna'
+  await client.enqueue('add', ['b', 'of Anna'])
+  name = 'ben'
+  await assert.rejects(client.enqueue('add', ['c', 'of Anna']), {
+    code: 'unauthorized',
+    message: /has changed/,
+  })
+  const keys = [...store.texts].filter(([, text]) => text.includes('of Anna')).map(([key]) => key)
+  assert.deepEqual([keys, client.outbox.waiting], [['conflux:outbox:"anna"'], []])
+})
+
+test('a user who becomes known after the welcome gets a new socket', async (t) => {
+  const { open } = await startNotes(t)
+  let name
+  const client = open(asyncStore(), {}, { user: () => name })
+  await client.ready()
+  name = null
+  await client.enqueue('add', ['a', 'a'])
+  assert.equal((await client.query('notes')).length, 1)
+})
+
+test('a sign-out reaches another tab that is offline', async (t) => {
+  const { open } = await startNotes(t)
+  const store = asyncStore()
+  let name = 'anna'
+  const [one, two] = [0, 1].map(() =>
+    open(store, { token: failing('there is no network') }, { user: () => name }),
+  )
+  await one.enqueue('add', ['a', 'a'])
+  await until(() => two.outbox.waiting.length === 1)
+  const listed = []
+  two.outbox.subscribe(() => listed.push([...two.outbox.waiting, ...two.outbox.failed]))
+  name = null
+  await one.outbox.forget()
+  await until(() => listed.length > 0)
+  assert.deepEqual([listed, [...store.texts.keys()].filter((key) => key.includes('anna'))], [[[]], []])
+})
+
+test('a prediction reaches a select that has no room', async (t) => {
+  const total = `
+    export const tables = { accounts: { from: '', columns: { balance: 'integer' } } }
+    export const selects = {
+      richest: { sql: 'select max(balance) as most from accounts', rooms: 'all', public: true, scans: true },
+    }`
+  const programs = new Programs(t, { 'app.js': BANK + total })
+  const client = programs.connect((await programs.node(['--guests'])).users)
+  await client.room('a').perform('pay', ['b', 1])
+  const richest = client.view('richest')
+  await programs.until(() => richest.get()?.[0].most === 11)
+  const paid = client.room('a').perform('pay', ['b', 1], { predict: { richest: () => [{ most: 12 }] } })
+  assert.deepEqual(richest.get(), [{ most: 12 }])
+  await paid
+})
+
+const failsForD = (id, text) => ({ notes: (notes) => [...notes, { id, text: text === 'd' ? NaN : text }] })
+
+test('a damaged call or a failing prediction blocks no other call', async (t) => {
+  const { open } = await startNotes(t)
+  const store = asyncStore()
+  const link = network()
+  link.cut()
+  const first = open(store, { WebSocket: link.WebSocket })
+  for (const id of ['a', 'b', 'c']) await first.enqueue('add', [id, id])
+  first.close()
+  const record = JSON.parse(store.texts.get('conflux:outbox:null'))
+  record.calls.splice(0, 2, null, { ...record.calls[1], body: '{' })
+  store.texts.set('conflux:outbox:null', JSON.stringify(record))
+
+  const errors = []
+  const options = { WebSocket: link.WebSocket, onError: (error) => errors.push(error.code) }
+  link.isUp = true
+  const client = open(store, options, { methods: { add: { predict: failsForD } } })
+  const notes = client.view('notes')
+  await client.query('notes')
+  assert.deepEqual([textsOf(notes), client.outbox.failed.length], [['c'], 1])
+  link.cut()
+  await Promise.all(['d', 'e'].map((id) => client.enqueue('add', [id, id])))
+  assert.deepEqual([textsOf(notes), errors], [['c', 'e'], ['invalid']])
+})
+
+test('a write that is repeated after it was stored adds its call once', async (t) => {
+  const { open } = await startNotes(t)
+  const storage = keyValue(asyncStore())
+  const update = (...args) => storage.update(...args).then(() => storage.update(...args))
+  const client = open(asyncStore(), {}, { storage: { ...storage, update } })
+  await client.enqueue('add', ['a', 'a'])
+  assert.equal((await client.query('notes')).length, 1)
+})
+
+test('a guest waits for a slow secret, and gets a new outbox after a lost one', async (t) => {
+  const { open } = await startNotes(t)
+  const store = asyncStore()
+  const link = network()
+  const first = open(store, { WebSocket: link.WebSocket })
+  await first.perform('add', ['a', 'a'])
+  link.cut()
+  await first.enqueue('add', ['b', 'b'])
+  first.close()
+
+  const getItem = (key) => (key === 'conflux:guest' ? sleep(1500) : sleep(0)).then(() => store.getItem(key))
+  const slow = open({ ...asyncStore(new Map([['conflux:guest', '']])), getItem })
+  await slow.ready()
+  assert.equal(slow.caller, first.caller)
+  slow.close()
+
+  store.texts.delete('conflux:guest')
+  const next = open(store)
+  await until(() => next.outbox.failed.length === 1)
+  await next.enqueue('add', ['c', 'c'])
+  assert.deepEqual(
+    (await next.query('notes')).map(({ text }) => text),
+    ['c'],
+  )
+})
+
+test('a rejection deletes a stored value that is still being read', async (t) => {
+  const guarded = NOTES.replace(
+    'notes: ({ state, caller }) =>',
+    "notes: ({ state, caller, reject }) => state.notes.length > 1 ? reject('removed') :",
+  )
+  const programs = new Programs(t, { 'app.js': guarded })
+  const { users } = await programs.node(['--guests'])
+  const store = asyncStore()
+  const hasValue = () =>
+    [...store.texts].some(([key, text]) => key.includes('"notes"') && text.includes('secret'))
+  const getItem = (key) => sleep(key.includes('"notes"') ? 300 : 0).then(() => store.getItem(key))
+  const client = programs.connect(users, { offline: notesOffline({ ...store, getItem }) })
+  await client.perform('add', ['a', 'secret'])
+  const notes = client.view('notes')
+  await until(hasValue)
+  notes.close()
+  await client.perform('add', ['b', 'b'])
+  await assert.rejects(client.view('notes').ready(), { code: 'rejected' })
+  await until(() => !hasValue())
+})
+
 test('wrong options name the mistake', async () => {
-  const user = () => null
   assert.throws(() => offline({}), /option user must be a function/)
   assert.throws(() => offline({ user, views: ['notes'] }), /need the option version/)
   assert.throws(() => offline({ user, methods: ['add'] }), /an object for each method/)
@@ -430,6 +580,23 @@ test('the pages of the guides work in Chromium', async (t) => {
     assert.equal(await page.evaluate(async () => (await app.client.query('notes')).length), 3)
   })
 
+  await t.test('a tab that is frozen during its writes blocks no other', async (step) => {
+    const { page: other } = await openPage(step, browser, node.users)
+    await other.evaluate(async () => {
+      const { add } = await import('/page.js')
+      void (async () => {
+        for (;;) await add('from the other tab').catch(() => {})
+      })()
+    })
+    const devtools = await other.createCDPSession()
+    for (let round = 0; round < 5; round++) {
+      await sleep(50)
+      await devtools.send('Page.setWebLifecycleState', { state: 'frozen' })
+      await page.evaluate(() => app.add('beside a frozen tab'))
+      await devtools.send('Page.setWebLifecycleState', { state: 'active' })
+    }
+  })
+
   await t.test('Vue, Svelte and React follow the client', async () => {
     await page.evaluate(async () => void (await import('/frameworks.js')))
     await page.locator('#vue button').click()
@@ -438,9 +605,11 @@ test('the pages of the guides work in Chromium', async (t) => {
     await shows('#vue', /from Svelte/)
     await page.evaluate(() => app.add('x'.repeat(101)))
     await shows('#react', /Not saved: x+ \(A note may have up to 100/)
-    const isOneClass = async () =>
-      app.client.outbox.failed[0].error instanceof (await import('/users.js')).ConfluxError
-    assert.ok(await page.evaluate(isOneClass))
+    const hasClientsClass = await page.evaluate(async () => {
+      const { ConfluxError } = await import('/users.js')
+      return app.client.outbox.failed[0].error instanceof ConfluxError
+    })
+    assert.ok(hasClientsClass)
     await page.locator('#react button').click()
     await shows('#react', /^$/)
   })

@@ -3,6 +3,7 @@
 import conflux from '..'
 import { eventually, launch, until } from 'conflux/testing'
 import { connect } from 'conflux/users'
+import { keyValue, offline } from 'conflux/users/offline'
 
 const channel = { name: 'memory' } as const
 
@@ -198,4 +199,34 @@ void checked
   const inNode: Promise<{ id: number }> = node.perform('add', ['roof'])
   const nothing: Promise<null> = node.perform('remind', ['roof'])
   void [inPage, mistaken, inNode, nothing]
+}
+
+// The option `offline`: the names of views and methods, and their predictions.
+{
+  type State = { notes: string[] }
+  const list = {
+    initialState: { notes: [] } as State,
+    mutations: { add: ({ state }: { state: State }, text: string) => void state.notes.push(text) },
+    views: { notes: ({ state }: { state: State }) => state.notes },
+  }
+  const kinds = { rooms: { list } }
+  const common = { user: () => null, version: '1', storage: keyValue(localStorage) }
+  const plain = offline<typeof list>({
+    ...common,
+    views: ['notes'],
+    methods: { add: { predict: (text) => ({ notes: (notes) => [...notes, text] }) } },
+  })
+  offline<typeof kinds>({ ...common, views: ['list/notes'], methods: { 'list/add': {} } })
+  // @ts-expect-error: a name begins with its kind
+  offline<typeof kinds>({ ...common, methods: { add: {} } })
+  // @ts-expect-error: there is no such view
+  offline<typeof list>({ ...common, views: ['note'] })
+  // @ts-expect-error: a note is a string
+  offline<typeof list>({ ...common, methods: { add: { predict: () => ({ notes: () => [7] }) } } })
+
+  const page = connect<typeof list>('/', { offline: plain })
+  const stored: Promise<void> = page.enqueue('add', ['milk'])
+  // @ts-expect-error: a note is a string
+  page.enqueue('add', [7])
+  void [stored, page.outbox.failed.map((call) => call.error.code)]
 }

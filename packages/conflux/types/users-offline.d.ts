@@ -69,8 +69,8 @@ export interface OfflineStorage {
 /** The options of {@link offline}. */
 export interface OfflineOptions<App = any> {
   /**
-   * Returns an id of the device's user, or `null` for a guest. It chooses the stored data, and must answer at once and without a network.
-   * The client calls it at the start, at `reconnect`, and whenever it connects.
+   * Returns an id of the device's user, `null` for a guest, or `undefined` while the user is not known. It chooses the stored data, and
+   * must answer at once and without a network. The client calls it at `reconnect` and `enqueue`, and whenever it tries to connect.
    */
   user: () => string | null | undefined
   /** A text that changes with each build of the page. Stored values belong to one version. It is required with `views`. */

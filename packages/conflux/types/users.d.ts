@@ -401,7 +401,7 @@ export interface Outbox {
   subscribe: (listener: () => void) => () => void
   /** Removes a call from `failed`. */
   dismiss: (call: FailedCall) => Promise<void>
-  /** Deletes the current user's calls and stored values from the device. Call it before a sign-out. */
+  /** Deletes the current user's calls and stored values from the device. Call it at a sign-out, before `reconnect`. */
   forget: () => Promise<void>
 }
 
@@ -466,7 +466,7 @@ export interface QueryOptions {
 
 /** The options of a call. */
 export interface PerformOptions<App extends Container = any, Whole = any> extends RoomOption {
-  /** Changes the views of the call's room at once, until the cluster's views include the call or the call ends. */
+  /** Changes the views of the call's room, and the selects without a room, at once, until the cluster's views include the call or the call ends. */
   predict?: Predict<App>
   /** Like `predict`, for the views of other rooms. */
   predictIn?: PredictIn<Whole>

@@ -1,11 +1,11 @@
 // Everything that a device keeps for one user, and the values and lists that the page shows of it.
-import { messageOf } from '../connection.js'
+import { messageOf, randomHex } from '../connection.js'
 import { frozen } from '../patch.js'
 import { ConfluxError } from '../users/conflux-error.js'
 import { refusalOf } from '../users/errors.js'
-import { predicted } from '../users/predictions.js'
 import { Outbox } from './outbox.js'
-import { hasFailed, highest, isWaiting } from './record.js'
+import { fieldsOf, hasFailed, highest, isWaiting } from './record.js'
+import { Replays } from './replays.js'
 import { Values } from './values.js'
 
 /** @typedef {import('../users/view.js').View} View */
@@ -14,7 +14,7 @@ import { Values } from './values.js'
 
 /** @typedef {Readonly<{ id: number, room: string | undefined, method: string, args: readonly any[], error?: ConfluxError }>} ListedCall */
 
-/** @typedef {import('../users/predictions.js').Predicting & { body: string, listed: ListedCall }} ParsedCall */
+/** @typedef {import('../users/predictions.js').Predicting & { listed: ListedCall }} ParsedCall */
 
 /** @typedef {Readonly<{ waiting: readonly ListedCall[], failed: readonly ListedCall[] }>} Lists */
 
@@ -39,10 +39,13 @@ export class Account {
   #owner
   /** The id of the record to which the numbers below belong. @type {string | undefined} */
   #recordId
-  /** The last value of each view from a socket or from the storage. It is `null` if there is none. @type {WeakMap<View, Known | null>} */
+  /** The last value of each view from a socket or from the storage. It is `null` after a rejection. @type {WeakMap<View, Known | null>} */
   #known = new WeakMap()
+  /** The views whose stored values have been requested. @type {WeakSet<View>} */
+  #read = new WeakSet()
   /** All calls that this tab knows, in order. @type {Map<StoredCall, ParsedCall>} */
   #calls = new Map()
+  #replays
   #lastListedId = 0
 
   /** @param {string | null} name @param {import('./settings.js').Settings} settings @param {AccountOwner} owner */
@@ -50,6 +53,7 @@ export class Account {
     this.name = name
     this.#settings = settings
     this.#owner = owner
+    this.#replays = new Replays(owner.report)
     this.values = new Values(settings.storage, `conflux:values:${JSON.stringify(name)}`)
     this.outbox = new Outbox(settings.storage, `conflux:outbox:${JSON.stringify(name)}`, {
       prepare: owner.prepare,
@@ -61,7 +65,7 @@ export class Account {
   /** Stores a call. Its prediction shows before that. @param {string} body */
   enqueue(body) {
     this.isForgotten = false
-    const stored = this.outbox.change({ added: { number: Infinity, body }, creates: true })
+    const stored = this.outbox.change({ added: { number: Infinity, tag: randomHex(6), body }, creates: true })
     this.#update()
     return stored
   }
@@ -132,11 +136,9 @@ export class Account {
     const known = this.#known.has(view) ? this.#known.get(view) : this.#meet(view)
     const isShown = view.committed !== undefined || this.#settings.isStored(view)
     if (!known || !isShown) return view.committed
-    let value = view.committed === undefined ? known.value : view.committed
-    for (const [call, its] of this.#calls)
-      if (call.number > known.last && !hasFailed(call))
-        value = predicted(its, view, value, this.#owner.report)
-    return value
+    const later = []
+    for (const [call, its] of this.#calls) if (call.number > known.last && !hasFailed(call)) later.push(its)
+    return this.#replays.valueOf(view, view.committed === undefined ? known.value : view.committed, later)
   }
 
   /** Finds the value of a view that no socket of this record has delivered. @param {View} view @returns {Known | null} */
@@ -147,11 +149,11 @@ export class Account {
       this.#known.set(view, known)
       return known
     }
-    if (record === null || !this.#settings.isStored(view)) return null
+    if (record === null || !this.#settings.isStored(view) || this.#read.has(view)) return null
+    this.#read.add(view)
     const all = this.#known
-    all.set(view, null)
     void this.values.get(view.key).then((known) => {
-      if (known === null || all.get(view) !== null || view.isLive || view.error !== null) return
+      if (known === null || all.has(view) || view.isLive) return
       all.set(view, known)
       this.#owner.onChange()
     })
@@ -164,18 +166,20 @@ export class Account {
     if (record?.id !== this.#recordId) {
       this.#recordId = record?.id
       this.#known = new WeakMap()
+      this.#read = new WeakSet()
       this.values.use(record && JSON.stringify([record.id, this.#settings.version]))
     }
 
-    // Each update parses the record again, so a call is recognized by its number and its text.
-    const before = this.#calls
-    const byNumber = new Map(Array.from(before, ([call, its]) => [call.number, its]))
-    const taken = new Set()
+    // Each update parses the record again, so a call is recognized by its tag.
+    const before = new Map(Array.from(this.#calls, ([call, its]) => [call.tag, its]))
+    const inRecord = new Set(record?.calls.map(({ tag }) => tag))
     this.#calls = new Map()
-    for (const call of [...lost, ...(record?.calls ?? []), ...unstored]) {
-      const earlier = before.get(call) ?? byNumber.get(call.number)
-      const its = earlier?.body === call.body && !taken.has(earlier) ? earlier : this.#parse(call)
-      taken.add(its)
+    for (const call of [
+      ...lost.filter(({ tag }) => !inRecord.has(tag)),
+      ...(record?.calls ?? []),
+      ...unstored,
+    ]) {
+      const its = before.get(call.tag) ?? this.#parse(call)
       if (call.answer && hasFailed(call) && its.listed.error === undefined) {
         const error = refusalOf(`the method ${its.listed.method}`, call.answer.outcome, call.answer)
         its.listed = Object.freeze({ ...its.listed, error })
@@ -199,7 +203,7 @@ export class Account {
 
   /** @param {StoredCall} call @returns {ParsedCall} */
   #parse({ body }) {
-    const { room, method, args } = frozen(JSON.parse(body))
+    const { room, method, args } = frozen(fieldsOf(body) ?? { method: '(damaged)', args: [] })
     this.#lastListedId += 1
     const listed = Object.freeze({ id: this.#lastListedId, room, method, args })
     let predict = null
@@ -210,6 +214,6 @@ export class Account {
       const message = `the prediction of ${method} failed: ${messageOf(cause)}`
       this.#owner.report(new ConfluxError(message, 'invalid', { cause }))
     }
-    return { body, listed, predict, runs: null }
+    return { listed, predict, runs: null }
   }
 }

@@ -1,10 +1,11 @@
 // Connects a client to the data on its device: it chooses the user's account, and gives each socket a sender.
-import { isSecret, storedSecret } from '../users/identity.js'
+import { sizeError } from '../users/checks.js'
 import { ConfluxError } from '../users/conflux-error.js'
-import { invalid } from '../users/errors.js'
 import { Listeners } from '../users/listeners.js'
 import { Account, NO_CALLS } from './account.js'
+import { Guest } from './guest.js'
 import { Sender } from './sender.js'
+import { STORAGE_MS_MAX, inTime } from './storage.js'
 
 /** @typedef {import('../users/view.js').View} View */
 
@@ -20,26 +21,28 @@ import { Sender } from './sender.js'
  * @property {(error: unknown) => void} report
  */
 
-/** A connection, or a call that is not stored, waits at most this long for the storage. */
-const STORAGE_MS_MAX = 1000
-
-const GUEST_KEY = 'conflux:guest'
+/** @param {string} message */
+const unauthorized = (message) => new ConfluxError(message, 'unauthorized')
 
 export class Device {
   /** Runs when `lists` has changed. */
   listeners = new Listeners()
   #settings
   #host
-  /** `null` until the client starts, and while the option `user` fails. @type {Account | null} */
+  /** `null` until the option `user` has named the user. @type {Account | null} */
   #account = null
   /** The sender of the latest socket, if it is for the current account. @type {Sender | null} */
   #sender = null
   /** Whether the values of the sender's socket are being stored. */
   #isStoring = false
+  #hadRecord = false
   #announced = NO_CALLS
   #hasReportedOldCluster = false
-  /** Resolves when the guest's secret has been read. @type {Promise<unknown> | undefined} */
-  #guestLoaded
+  #guest
+  /** The last socket for which `hello` was prepared. @type {import('../connection.js').Link | null} */
+  #greeted = null
+  /** Whether a guest on that socket is the one whose secret the device keeps. */
+  #isKeptGuest = false
   /** The waits for earlier calls, each with the function that says whether it is over. @type {Map<() => void, () => boolean>} */
   #waits = new Map()
   /** @type {(() => void) | undefined} */
@@ -49,6 +52,7 @@ export class Device {
   constructor(settings, host) {
     this.#settings = settings
     this.#host = host
+    this.#guest = new Guest(settings.storage, host.identity)
   }
 
   /** Returns the account, unless the page shows another user. */
@@ -98,16 +102,26 @@ export class Device {
     if (this.#account !== null) this.#account.isForgotten = false
   }
 
-  /** Reads the outbox before a socket is opened. */
-  prepare() {
+  /** Switches to the account of the device's user, and replaces a socket that was opened for another. Returns whether it has switched. */
+  followUser() {
+    const hasSwitched = this.#askUser()
+    if (hasSwitched && this.#greeted !== null && this.#greeted === this.#host.connection.link)
+      this.#host.reopen()
+    return hasSwitched
+  }
+
+  /** Reads the outbox and the guest's secret before a socket is opened. @param {boolean} isGuest */
+  prepare(isGuest) {
     this.#askUser()
     const account = this.#account
     const loaded = account?.outbox.tryChange({ creates: !account.isForgotten })
-    return inTime(Promise.all([loaded, this.#guestLoaded]))
+    return Promise.all([inTime(loaded, STORAGE_MS_MAX), this.#guest.load(isGuest)])
   }
 
   /** Returns the fields that `hello` gets. */
   hello() {
+    this.#greeted = this.#host.connection.link
+    this.#isKeptGuest = this.#guest.isKept
     this.#sender = this.#account && new Sender(this.#host.connection, this.#account.outbox)
     this.#isStoring = false
     return { outboxId: this.#sender?.id }
@@ -131,6 +145,9 @@ export class Device {
       account.mismatch = null
       this.#sender.welcome(caller, last)
       void account.outbox.tryChange()
+    } else if (isGuest && account.name === null && this.#isKeptGuest) {
+      // The secret of the record's guest is lost, so no socket can ever send its calls.
+      void account.outbox.tryChange({ replaces: this.#sender.id })
     } else this.#noteMismatch(account, caller)
     // A listener may end the socket, so none must run while the session handles its `welcome`.
     queueMicrotask(() => this.#announce())
@@ -159,11 +176,20 @@ export class Device {
   /** @param {string | undefined} room @param {string} method @param {any[]} args */
   enqueue(room, method, args) {
     this.#settings.checkListed(room, method)
-    if (this.#account === null) this.#askUser()
+    const wasSignedIn = typeof this.#account?.name === 'string'
+    // The page still shows the previous user, who has made this call.
+    if (this.followUser() && wasSignedIn)
+      throw unauthorized(`${method} was not stored, because the user has changed`)
     const account = this.#account
-    if (account === null) throw invalid(`${method} cannot wait, because the option user has failed`)
+    if (account === null)
+      throw unauthorized(
+        `${method} was not stored, because the option user has returned neither an id nor null`,
+      )
     if (account.mismatch !== null) throw account.mismatch
-    return account.enqueue(JSON.stringify({ room, method, args }))
+    const body = JSON.stringify({ room, method, args })
+    const error = sizeError(method, body, this.#host.connection.limits.messageBytes)
+    if (error !== null) throw error
+    return account.enqueue(body)
   }
 
   /** @param {unknown} call */
@@ -172,24 +198,24 @@ export class Device {
   }
 
   async forget() {
-    if (this.#account === null) this.#askUser()
+    if (this.#account === null) this.followUser()
     await this.#account?.forget()
   }
 
   /** Resolves once the calls that are waiting now have ended. Returns `null` if there are none. @returns {Promise<void> | null} */
   afterCalls() {
-    if (this.#account === null) this.#askUser()
+    if (this.#account === null) this.followUser()
     const account = this.#account
     const haveEnded = account?.watchWaiting()
     if (!account || !haveEnded || haveEnded()) return null
+    const isLoading = () => !account.outbox.isLoaded && account.outbox.unstored.size === 0
     return new Promise((resolve) => {
-      const isLoading = () => !account.outbox.isLoaded && account.outbox.unstored.size === 0
       this.#waits.set(resolve, () => account !== this.#account || haveEnded())
       if (isLoading()) setTimeout(() => isLoading() && resolve(), STORAGE_MS_MAX)
     })
   }
 
-  /** Switches to the account of the device's user. */
+  /** Like `followUser`, but leaves the socket to the caller. */
   #askUser() {
     const before = this.#account
     let name
@@ -198,14 +224,14 @@ export class Device {
     } catch (error) {
       this.#host.report(error)
     }
-    if (name === before?.name) return
+    if (name === before?.name) return false
 
     this.#flush()
     this.#sender = null
     this.#account = name === undefined ? null : this.#open(name)
     if (before !== null) this.#host.hide()
-    this.#guestLoaded = this.#loadGuest(name === null)
     queueMicrotask(() => this.#announce())
+    return true
   }
 
   /** @param {string | null} name */
@@ -219,32 +245,17 @@ export class Device {
     return account
   }
 
-  /** Keeps the guest's secret in the storage, because there may be no `localStorage`. @param {boolean} isGuest */
-  async #loadGuest(isGuest) {
-    const { identity } = this.#host
-    if (identity.hasGivenGuest) return
-    let secret
-    const change = (/** @type {string | undefined} */ stored) => {
-      secret = storedSecret() ?? (isSecret(stored) ? stored : undefined)
-      if (isGuest) secret ??= identity.guestSecret()
-      return new Map(secret === stored ? [] : [[GUEST_KEY, secret]])
-    }
-    try {
-      await this.#settings.storage.update(GUEST_KEY, change, true)
-      identity.guest = secret ?? identity.guest
-    } catch {
-      // Without storage, the guest lasts as long as the client.
-    }
-  }
-
   /** @param {Account} account */
   #onChange(account) {
     const sender = this.#sender
     const { record } = account.outbox
+    const hasVanished = this.#hadRecord && record === null
+    this.#hadRecord = record !== null
+    // Another tab may have signed the user out.
+    if (hasVanished && this.followUser()) return
     if (sender?.isCurrent && sender.id !== record?.id) {
-      // The storage was slow, or has lost the record. Another tab may have signed the user out.
-      this.#askUser()
-      if (record !== null || account !== this.#account) this.#host.reopen()
+      // The storage was slow, or has lost the record.
+      if (record !== null) this.#host.reopen()
     } else if (sender?.isCurrent && sender.caller !== null && record !== null) {
       // Another tab may have bound the record first.
       if (record.caller === sender.caller) this.#serve(account, sender)
@@ -267,10 +278,9 @@ export class Device {
   /** @param {Account} account @param {string} caller */
   #noteMismatch(account, caller) {
     if (account.mismatch !== null) return
-    account.mismatch = new ConfluxError(
+    account.mismatch = unauthorized(
       `the stored data of the user ${JSON.stringify(account.name)} is not used, because the node has signed in ${caller}; ` +
         'the option user must name the user of the token, and return null only for a guest',
-      'unauthorized',
     )
     this.#host.report(account.mismatch)
   }
@@ -298,17 +308,6 @@ export class Device {
   #onVisibility = () => {
     if (document.visibilityState === 'hidden') this.#flush()
     // A frozen tab has missed the other tabs' notices.
-    else void this.#account?.outbox.tryChange()
+    else if (!this.followUser()) void this.#account?.outbox.tryChange()
   }
-}
-
-/** Resolves when `work` does, or when the storage has had its time. @param {Promise<unknown>} work @returns {Promise<void>} */
-function inTime(work) {
-  return new Promise((resolve) => {
-    const timer = setTimeout(resolve, STORAGE_MS_MAX)
-    void work.finally(() => {
-      clearTimeout(timer)
-      resolve()
-    })
-  })
 }

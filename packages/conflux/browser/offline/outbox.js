@@ -11,7 +11,7 @@ import {
   newRecord,
   parseRecord,
 } from './record.js'
-import { isFull } from './storage.js'
+import { ANSWER_MS_MAX, isFull } from './storage.js'
 
 /** @typedef {import('./record.js').OutboxRecord} OutboxRecord */
 /** @typedef {import('./record.js').StoredCall} StoredCall */
@@ -21,6 +21,7 @@ import { isFull } from './storage.js'
  * @property {(record: OutboxRecord) => void} [apply] may run twice, each time on a fresh record
  * @property {StoredCall} [added] a new call. Its number is `Infinity` until the record has given it one
  * @property {boolean} [creates] whether a missing record is created
+ * @property {string} [replaces] the id of a record that a new one replaces
  * @property {boolean} [deletes]
  */
 
@@ -32,9 +33,6 @@ import { isFull } from './storage.js'
  * @property {() => Promise<void>} freeSpace
  * @property {() => void} onChange
  */
-
-/** Safari can leave a request without any answer. */
-const UPDATE_MS_MAX = 10_000
 
 export class Outbox {
   /** The record after this tab's last update. @type {OutboxRecord | null} */
@@ -86,7 +84,8 @@ export class Outbox {
       try {
         this.#adopt(await this.#update(changes), changes)
       } catch (cause) {
-        failure = cause instanceof ConfluxError ? cause : storageError(messageOf(cause), { cause })
+        failure =
+          cause instanceof ConfluxError ? cause : storageError(messageOf(cause) || String(cause), { cause })
       }
       this.isBroken = failure !== undefined
       for (const { added } of changes) if (added) this.unstored.delete(added)
@@ -115,19 +114,25 @@ export class Outbox {
       let isLate = false
       const timer = setTimeout(() => {
         isLate = true
-        const why = `the storage has not answered for ${UPDATE_MS_MAX / 1000} s`
+        const why = `the storage has not answered for ${ANSWER_MS_MAX / 1000} s`
         if (record === undefined) reject(new Error(why))
         else reject(new ConfluxError(`the change to the outbox may or may not be stored: ${why}`, 'unknown'))
-      }, UPDATE_MS_MAX)
+      }, ANSWER_MS_MAX)
       const change = (/** @type {string | undefined} */ before) => {
-        // The callers have been told that nothing is stored.
+        // The changes have already failed with an error that says that nothing is stored.
         if (isLate) return new Map()
         record = this.#changed(parseRecord(before), changes)
         const after = record === null ? undefined : JSON.stringify(record)
         return new Map(after === before ? [] : [[this.key, after]])
       }
-      this.#storage
-        .update(this.key, change, true)
+      const mayOnlyRead = changes.every(({ apply, added, deletes }) => !apply && !added && !deletes)
+      const update = async () => {
+        // Most updates follow another tab's notice and change nothing. A read does not block that tab.
+        if (mayOnlyRead && change(await this.#storage.get(this.key)).size === 0) return
+        record = undefined
+        await this.#storage.update(this.key, change, true)
+      }
+      update()
         .then(() => resolve(record ?? null), reject)
         .finally(() => clearTimeout(timer))
     })
@@ -138,19 +143,22 @@ export class Outbox {
     if (changes.some((change) => change.deletes)) return null
     if (changes.some((change) => change.creates)) record ??= newRecord()
     if (record === null) return null
+    const { id } = record
+    if (changes.some((change) => change.replaces === id)) record = newRecord()
 
     this.#owner.prepare(record)
     let bytes = changes.some((change) => change.added) ? bytesIn(record) : 0
     for (const change of changes) {
       change.apply?.(record)
       const { added } = change
-      if (added === undefined) continue
+      // An update that has lost its connection to the storage may have been stored before it is repeated.
+      if (added === undefined || record.calls.some(({ tag }) => tag === added.tag)) continue
       const isTooLarge = bytes + bytesOfCall(added.body) > OUTBOX_BYTES_MAX
       change.error = isTooLarge ? storageError(FULL, { reason: 'limit' }) : undefined
       if (isTooLarge) continue
       bytes += bytesOfCall(added.body)
       // Another tab may send the call before this update has returned. The number then ends its prediction.
-      added.number = add(record, added.body)
+      added.number = add(record, added)
     }
     this.#owner.prepare(record)
     return record

@@ -6,6 +6,7 @@ import { CALLS_MAX, bytesOf, randomHex } from '../connection.js'
 /**
  * @typedef {object} StoredCall
  * @property {number} number
+ * @property {string} tag a random text that identifies the call before it has a number
  * @property {string} body the fields `room`, `method` and `args`, as a JSON object
  * @property {string} [since] the cluster's time before any tab first sent the call
  * @property {Outcome} [answer] absent while the call waits
@@ -28,7 +29,7 @@ const DONE_MAX = 200
 const DONE_LENGTH_MAX = 1 << 18
 
 /** The approximate size of a call's other fields. */
-const CALL_BYTES = 64
+const CALL_BYTES = 100
 
 /** @type {Outcome} */
 export const UNKNOWN = { outcome: 'unknown' }
@@ -41,7 +42,17 @@ export function parseRecord(text) {
   const record = parsed(text)
   if (record?.layout > 1)
     throw new Error('a newer release of conflux has written the outbox; reload the page')
-  return record?.layout === 1 && Array.isArray(record.calls) ? record : null
+  const isWhole = record?.layout === 1 && typeof record.id === 'string' && Number.isInteger(record.next)
+  return isWhole && Array.isArray(record.calls) ? { ...record, calls: record.calls.filter(isCall) } : null
+}
+
+/** @param {any} call */
+const isCall = (call) => Number.isInteger(call?.number) && typeof call.body === 'string'
+
+/** Returns the fields of a call, or `null` if its text is damaged. @param {string} body @returns {{ room?: string, method: string, args: any[] } | null} */
+export function fieldsOf(body) {
+  const fields = parsed(body)
+  return typeof fields?.method === 'string' && Array.isArray(fields.args) ? fields : null
 }
 
 /** Returns `null` for a text that is missing or is not JSON. @param {string | undefined} text @returns {any} */
@@ -63,7 +74,8 @@ export const isDone = (call) => call.answer?.outcome === 'done'
 export const hasFailed = (call) => !isWaiting(call) && !isDone(call)
 
 /** Returns the highest number among some calls, or 0. @param {OutboxRecord | null} record @param {(call: StoredCall) => boolean} isCounted */
-export const highest = (record, isCounted) => record?.calls.filter(isCounted).pop()?.number ?? 0
+export const highest = (record, isCounted) =>
+  (record?.calls ?? []).reduce((last, call) => (isCounted(call) ? call.number : last), 0)
 
 /** Returns the size of the calls that count towards the limit. @param {OutboxRecord} record */
 export const bytesIn = ({ calls }) =>
@@ -72,11 +84,11 @@ export const bytesIn = ({ calls }) =>
 /** @param {string} body */
 export const bytesOfCall = (body) => bytesOf(body) + CALL_BYTES
 
-/** Appends a call, and returns its number. @param {OutboxRecord} record @param {string} body */
-export function add(record, body) {
+/** Appends a call, and returns its number. @param {OutboxRecord} record @param {StoredCall} call */
+export function add(record, { tag, body }) {
   const number = record.next
   record.next += 1
-  record.calls.push({ number, body })
+  record.calls.push({ number, tag, body })
   return number
 }
 

@@ -1,6 +1,6 @@
 // Sends the calls of an outbox on one socket. Every tab does that, and the cluster drops the repeats.
 import { sizeError } from '../users/checks.js'
-import { catchUp, highest, isDone, settle, windowOf } from './record.js'
+import { catchUp, fieldsOf, highest, isDone, settle, windowOf } from './record.js'
 
 /** @typedef {import('./record.js').OutboxRecord} OutboxRecord */
 
@@ -73,7 +73,9 @@ export class Sender {
 
     const { freshTime, limits } = this.#connection
     for (const call of windowOf(record)) {
-      if (sizeError('', call.body, limits.messageBytes) === null) call.since ??= freshTime
+      // A node would end the client for a damaged call.
+      if (fieldsOf(call.body) === null) call.answer = { outcome: 'unknown' }
+      else if (sizeError('', call.body, limits.messageBytes) === null) call.since ??= freshTime
       // A node with a higher limit may have run the call.
       else if (call.since !== undefined) call.answer = { outcome: 'unknown' }
       else call.answer = { outcome: 'failed', reason: 'limit' }
@@ -94,11 +96,13 @@ export class Sender {
     }
 
     // Another tab has completed this call. Its repeat brings the update that ends the predictions.
-    const done = record.calls.filter(isDone).pop()
+    const lastDone = highest(record, isDone)
+    const done = record.calls.find((call) => call.number === lastDone)
     if (done !== undefined && done.number > this.last) this.#sendOnce(done, done.number)
     for (const call of calls) {
       const isTooLarge = sizeError('', call.body, this.#connection.limits.messageBytes) !== null
-      if (call.since === undefined || isTooLarge) return this.#resumeAfter(STALLED_MS, false)
+      if (call.since === undefined || isTooLarge || fieldsOf(call.body) === null)
+        return this.#resumeAfter(STALLED_MS, false)
       this.#sendOnce(call, calls[0].number)
     }
   }

@@ -48,10 +48,10 @@ export class Settings {
     this.storage = storage
   }
 
-  /** Returns the name of the device's user, or `null` for a guest. */
+  /** Returns the name of the device's user, `null` for a guest, or `undefined` if the user is not known yet. */
   askUser() {
-    const name = this.#user() ?? null
-    if (name === null || typeof name === 'string') return name
+    const name = this.#user()
+    if (name === null || name === undefined || typeof name === 'string') return name
     throw invalid(`the option user must return a string or null at once, got ${kindOf(name)}`)
   }
 
@@ -66,6 +66,8 @@ export class Settings {
   /** Throws unless a method may wait. @param {string | undefined} room @param {string} method */
   checkListed(room, method) {
     if (this.#optionsOf(room, method) !== undefined) return
+    if (room === undefined && [...this.#methods.keys()].some((name) => name.endsWith(`/${method}`)))
+      throw invalid(`${method} needs a room: write client.room(name).enqueue`)
     const listed = [...this.#methods.keys()].join(', ') || 'none'
     throw invalid(`${method} may not wait: add it to the methods of offline (${listed}), or use perform`)
   }

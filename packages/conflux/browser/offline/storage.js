@@ -13,6 +13,12 @@ import { invalid, kindOf } from '../users/errors.js'
 
 const STORE = 'texts'
 
+/** A connection, or a call that is not stored, waits at most this long for the storage. */
+export const STORAGE_MS_MAX = 1000
+
+/** Safari can leave a request without any answer. After this time, the storage counts as broken. */
+export const ANSWER_MS_MAX = 10_000
+
 /**
  * Returns a storage in an IndexedDB database, which all tabs of an origin share.
  *
@@ -95,11 +101,24 @@ function transact(connection, key, change, isDurable = false) {
     const transaction = connection.transaction(STORE, change ? 'readwrite' : 'readonly', { durability })
     const store = transaction.objectStore(STORE)
     const read = store.get(key)
-    transaction.addEventListener('complete', () => resolve(read.result))
-    transaction.addEventListener('abort', () => reject(transaction.error ?? new Error('a write was aborted')))
+    if (change === undefined) transaction.commit()
+    // A tab that is frozen between its read and its commit would block all others. The caller tries again afterwards.
+    const abort = () => transaction.abort()
+    if (change !== undefined) globalThis.document?.addEventListener('freeze', abort)
+    const end = () => globalThis.document?.removeEventListener('freeze', abort)
+    transaction.addEventListener('complete', () => {
+      end()
+      resolve(read.result)
+    })
+    transaction.addEventListener('abort', () => {
+      end()
+      reject(transaction.error ?? new Error('a write was aborted'))
+    })
     read.addEventListener('success', () => {
+      if (change === undefined) return
+      end()
       try {
-        for (const [written, text] of change?.(read.result) ?? []) {
+        for (const [written, text] of change(read.result)) {
           if (text === undefined) store.delete(written)
           else store.put(text, written)
         }
@@ -132,19 +151,19 @@ const storages = new WeakMap()
 export function keyValue(store) {
   if ([store?.getItem, store?.setItem, store?.removeItem].some((method) => typeof method !== 'function'))
     throw invalid('keyValue takes a store with the methods getItem, setItem and removeItem')
-  if (store === sharedStore())
+  if (globalThis.document && hasLocalStorage() && store === localStorage)
     throw invalid('tabs would overwrite each other in localStorage; omit the option storage to use IndexedDB')
   const storage = storages.get(store) ?? queuedStorage(store)
   storages.set(store, storage)
   return storage
 }
 
-/** A browser that blocks storage throws when the global is read. */
-function sharedStore() {
+export function hasLocalStorage() {
   try {
-    return globalThis.document && globalThis.localStorage
+    return typeof localStorage.getItem === 'function'
   } catch {
-    return undefined
+    // The global is missing, or the browser blocks it.
+    return false
   }
 }
 
@@ -181,3 +200,14 @@ function queuedStorage(store) {
 
 /** Returns whether an error means that the disk, or the site's share of it, is full. @param {any} error */
 export const isFull = (error) => /quota|full|ENOSPC/i.test(`${error?.name} ${error?.message}`)
+
+/** Resolves when `work` does, or after a time. @param {Promise<unknown> | undefined} work @param {number} ms @returns {Promise<void>} */
+export function inTime(work, ms) {
+  return new Promise((resolve) => {
+    const timer = setTimeout(resolve, ms)
+    void Promise.resolve(work).finally(() => {
+      clearTimeout(timer)
+      resolve()
+    })
+  })
+}

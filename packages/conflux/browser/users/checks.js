@@ -80,7 +80,8 @@ export function checkedPredictions(room, { predict = {}, predictIn = {} }) {
       "the option predictIn must have the predictions for each room, as in { predictIn: { 'list/b': { items: (items) => [...items, item] } } }",
     )
   }
-  const all = new Map([[room, { ...predict }]])
+  // A select over all rooms may be open without a room.
+  const all = new Map([room, undefined].map((key) => [key, { ...predict }]))
   for (const [other, its] of Object.entries(predictIn)) {
     if (room === undefined) throw invalid('the option predictIn needs a call in a room')
     const twice = Object.keys(its).find((view) => other === room && Object.hasOwn(predict, view))

@@ -15,19 +15,24 @@ import { ConfluxError } from './conflux-error.js'
  * @property {WeakMap<View, { before: any, after: any } | null> | null} runs the last run of `predict` for each view; `null` if it threw
  */
 
+/** Returns a call's prediction for a view, unless it has none or that has failed. @param {Predicting} call @param {View} view */
+export function predictionFor({ predict, runs }, view) {
+  const byView = predict?.get(view.room)
+  if (byView === undefined || !Object.hasOwn(byView, view.name) || runs?.get(view) === null) return undefined
+  return byView[view.name]
+}
+
 /**
  * Returns a view's value after a call, or the same value if the prediction fails.
  *
  * @param {Predicting} call @param {View} view @param {any} before @param {(error: unknown) => void} report
  */
 export function predicted(call, view, before, report) {
-  const predict = call.predict?.get(view.room)
-  const run = predict !== undefined && Object.hasOwn(predict, view.name) ? predict[view.name] : undefined
+  const run = predictionFor(call, view)
   if (run === undefined) return before
   const runs = (call.runs ??= new WeakMap())
   const last = runs.get(view)
-  if (last === null) return before
-  if (last !== undefined && last.before === before) return last.after
+  if (last && last.before === before) return last.after
   try {
     const after = settled(run(before, view.args), before, 'value')
     runs.set(view, { before, after })

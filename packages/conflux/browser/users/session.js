@@ -215,6 +215,8 @@ export class Session {
   async #prepare() {
     const identity = this.#identity
     const { link } = this.#connection
+    // Without a network, the token function may fail, so the user is asked before it, too.
+    this.device?.followUser()
     const token = await identity.ask().catch((error) => {
       if (link === this.#connection.link) this.#report(error)
       throw error
@@ -228,7 +230,7 @@ export class Session {
         this.#onUnusableToken(refusal?.message ?? 'the token function returned no token for a signed-in user')
       else this.#adopt(token)
     }
-    if (this.device && link === this.#connection.link) await this.device.prepare()
+    if (this.device && link === this.#connection.link) await this.device.prepare(token === null)
     return () => ({ ...identity.credentials(token), ...this.device?.hello() })
   }
 

@@ -8,7 +8,7 @@ export const currentTab = new AsyncLocalStorage()
 export class Tab {
   /** `running`, `frozen` or `crashed`. */
   state = 'running'
-  /** What happens at the next write: `{ when, state }`, where `when` is `before`, `within` or `after`. */
+  /** The fate of the tab at its next write: `{ when, state }`, where `when` is `before`, `within` or `after`. */
   trap = null
   sockets = new Set()
   #device

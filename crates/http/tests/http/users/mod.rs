@@ -3,6 +3,7 @@
 #[cfg(feature = "jwt")]
 mod jwt;
 mod operators;
+mod outbox;
 mod rooms;
 mod routes;
 mod signals;
