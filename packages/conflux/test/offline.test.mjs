@@ -597,6 +597,15 @@ test('the pages of the guides work in Chromium', async (t) => {
     }
   })
 
+  await t.test('a large record survives a reload', async () => {
+    // Chromium stores a value above 64 KiB in another way.
+    await page.evaluate(() => Promise.all([1, 2].map(() => app.add('x'.repeat(50_000)))))
+    await page.reload()
+    await load()
+    await page.waitForFunction(() => app.client.outbox.failed.length === 2)
+    await page.evaluate(() => Promise.all(app.client.outbox.failed.map(app.client.outbox.dismiss)))
+  })
+
   await t.test('Vue, Svelte and React follow the client', async () => {
     await page.evaluate(async () => void (await import('/frameworks.js')))
     await page.locator('#vue button').click()

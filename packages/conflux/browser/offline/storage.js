@@ -101,24 +101,19 @@ function transact(connection, key, change, isDurable = false) {
     const transaction = connection.transaction(STORE, change ? 'readwrite' : 'readonly', { durability })
     const store = transaction.objectStore(STORE)
     const read = store.get(key)
-    if (change === undefined) transaction.commit()
     // A tab that is frozen between its read and its commit would block all others. The caller tries again afterwards.
     const abort = () => transaction.abort()
-    if (change !== undefined) globalThis.document?.addEventListener('freeze', abort)
+    globalThis.document?.addEventListener('freeze', abort)
     const end = () => globalThis.document?.removeEventListener('freeze', abort)
-    transaction.addEventListener('complete', () => {
-      end()
-      resolve(read.result)
-    })
+    transaction.addEventListener('complete', () => resolve(read.result))
     transaction.addEventListener('abort', () => {
       end()
       reject(transaction.error ?? new Error('a write was aborted'))
     })
     read.addEventListener('success', () => {
-      if (change === undefined) return
       end()
       try {
-        for (const [written, text] of change(read.result)) {
+        for (const [written, text] of change?.(read.result) ?? []) {
           if (text === undefined) store.delete(written)
           else store.put(text, written)
         }
