@@ -131,6 +131,7 @@ mod full {
             "effect: final error after receipt",
             "effect: leader killed after receipt",
             "effect: received again",
+            "outbox: a receipt has answered",
             "outbox: away until its request ids expire",
             "page: claims renewed",
             "page: ended by its node",

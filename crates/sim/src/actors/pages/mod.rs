@@ -144,6 +144,8 @@ impl Tab {
                 self.world.known().unsettled_pages.remove(&self.number);
                 return;
             }
+            // The connection would keep a killed node open, and with it the subscriptions on that node.
+            drop(connection);
             sleep(self.absence()).await;
         }
     }
