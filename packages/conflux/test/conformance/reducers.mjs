@@ -22,8 +22,10 @@ const firstState = (size) => ({
  */
 export function packed(bodies, { period = 1, size = 0, imports = '', asMutations = false } = {}) {
   const writes = asMutations
-    ? `export const mutations = {
-  run({ state, random, uuid }, n) { bodies[n](state, Object.freeze({ type: 'run', n, row: { id: n, tags: ['new'] } }), random, uuid) },
+    ? `// A reducer's action is frozen at every depth.
+const actionOf = (n) => Object.freeze({ type: 'run', n, row: Object.freeze({ id: n, tags: Object.freeze(['new']) }) })
+export const mutations = {
+  run({ state, random, uuid }, n) { bodies[n](state, actionOf(n), random, uuid) },
   reset({ state }) { for (const key of Object.keys(state)) delete state[key]; Object.assign(state, first()) },
 }`
     : `export const methods = { run: (_, n) => ({ type: 'run', n, row: { id: n, tags: ['new'] } }), reset: () => ({ type: 'reset' }) }
