@@ -54,7 +54,7 @@ fn lines_with(reports: &[Value], outcome: &str) -> Vec<u64> {
 fn under_way(arguments: &[&str], progress: &str) -> Running {
     let steps = || std::fs::read_to_string(progress).unwrap_or_default().lines().count();
     let before = steps();
-    let running = Running::start(program(arguments).stdout(Stdio::null()).stderr(Stdio::null()));
+    let running = Running::start(program(arguments).stdout(Stdio::null()).stderr(Stdio::inherit()));
     within(|| if steps() > before + 3 { Ok(()) } else { Err("the import has not begun") });
     running.signal("-STOP");
     running
