@@ -1,5 +1,6 @@
 //! Tests of `conflux import`.
 
+use std::ops::RangeInclusive;
 use std::process::Stdio;
 
 use conflux_http::client::Client;
@@ -21,15 +22,19 @@ export const rooms = { list: {
 
 const CALLS: u64 = 3000;
 
-/// Gives half of the numbers to one room, so that an import takes many rounds.
+/// Gives half of the numbers to one room, so that it has more calls in a round than a page may have.
 fn room_of(number: u64) -> String {
     format!("list/{}", if number.is_multiple_of(2) { 0 } else { number % 12 })
 }
 
+fn line(room: &str, number: u64) -> String {
+    format!("{}\n", json!({"room": room, "method": "add", "args": [number]}))
+}
+
+/// Returns the calls with a barrier in place of each 50th that is not rejected, so that an import takes many rounds.
 fn lines() -> String {
-    (1..=CALLS)
-        .map(|number| format!("{}\n", json!({"room": room_of(number), "method": "add", "args": [number]})))
-        .collect()
+    let barrier = || "{\"barrier\": true}\n".to_owned();
+    (1..=CALLS).map(|number| if number % 100 == 50 { barrier() } else { line(&room_of(number), number) }).collect()
 }
 
 fn numbers(client: &Client, room: &str) -> Vec<u64> {
@@ -40,7 +45,7 @@ fn numbers(client: &Client, room: &str) -> Vec<u64> {
 /// Checks that the rooms have their numbers once and in order.
 fn assert_imported(client: &Client) {
     for room in (1..=12).map(room_of) {
-        let expected = (1..=CALLS).filter(|number| room_of(*number) == room && !number.is_multiple_of(100));
+        let expected = (1..=CALLS).filter(|number| room_of(*number) == room && !number.is_multiple_of(50));
         assert_eq!(numbers(client, &room), Vec::from_iter(expected), "{room}");
     }
 }
@@ -60,26 +65,62 @@ fn under_way(arguments: &[&str], progress: &str) -> Running {
     running
 }
 
+/// Makes a progress file look as if its process was killed after it had sent the last round.
+fn drop_last_step(progress: &str) {
+    let steps = std::fs::read_to_string(progress).unwrap();
+    std::fs::write(progress, &steps[..=steps.trim_end().rfind('\n').unwrap()]).unwrap();
+}
+
 #[test]
-fn a_late_resume_reports_the_open_lines_and_repeats_none() {
-    let place = TestDir::new("import-late");
-    let node = Node::start(&place.write("app.js", LISTS), &["--request-id-time", "8s", "--deadline", "2s"]);
-    let line = |number| format!("{}\n", json!({"room": "list/a", "method": "add", "args": [number]}));
-    let client = Client::new([&node.at]).unwrap();
-    let file = place.write("calls", String::from_iter((1..=20).map(line)));
+fn a_resume_learns_every_outcome_of_a_wide_round() {
+    let place = TestDir::new("import-wide");
+    let node = Node::start(&place.write("app.js", LISTS), &[]);
+    let file = place.write("calls", String::from_iter((1..=1024).map(|number| line("list/a", number))));
+    let import = ["import", &file, "--at", &node.at];
+    conflux(&import, "").ended_with(3);
+
+    drop_last_step(&format!("{file}.progress"));
+    let again = conflux(&import, "").ended_with(3).says(&["1014 of 1024 calls done, 10 rejected", "has finished 512"]);
+    assert_eq!(lines_with(&again.answers(), "rejected"), Vec::from_iter((100..=1000).step_by(100)));
+    let expected = Vec::from_iter((1..=1024).filter(|number| number % 100 != 0));
+    assert_eq!(numbers(&Client::new([&node.at]).unwrap(), "list/a"), expected);
+}
+
+#[test]
+fn an_import_that_began_below_level_6_keeps_its_rounds() {
+    let place = TestDir::new("import-narrow");
+    let node = Node::start(&place.write("app.js", LISTS), &[]);
+    let file = place.write("calls", String::from_iter((1..=40).map(|number| line("list/a", number))));
     let import = ["import", &file, "--at", &node.at];
     let progress = format!("{file}.progress");
     conflux(&import, "").ended_with(0);
 
-    // The process was killed after it had sent the last round.
-    let steps = std::fs::read_to_string(&progress).unwrap();
-    std::fs::write(&progress, &steps[..=steps.trim_end().rfind('\n').unwrap()]).unwrap();
+    // An earlier release has finished two rounds of 16 calls.
+    let identity = place.read("calls.progress").lines().next().unwrap().replace(" wide", "");
+    std::fs::write(&progress, format!("{identity}\n{{\"rounds\":2}}\n")).unwrap();
+    conflux(&import, "").ended_with(0).says(&["has finished 32"]);
+    let expected = Vec::from_iter((1..=40).chain(33..=40));
+    assert_eq!(numbers(&Client::new([&node.at]).unwrap(), "list/a"), expected);
+}
+
+#[test]
+fn a_late_resume_reports_the_open_lines_and_repeats_none() {
+    let place = TestDir::new("import-late");
+    let node = Node::start(&place.write("app.js", LISTS), &["--request-id-time", "8s", "--deadline", "2s"]);
+    let client = Client::new([&node.at]).unwrap();
+    let calls = |numbers: RangeInclusive<u64>| String::from_iter(numbers.map(|number| line("list/a", number)));
+    let file = place.write("calls", [calls(1..=15), calls(16..=19)].join("{\"barrier\": true}\n"));
+    let import = ["import", &file, "--at", &node.at];
+    let progress = format!("{file}.progress");
+    conflux(&import, "").ended_with(0);
+
+    drop_last_step(&progress);
     within(|| {
         node.ask(&["perform", "add", "1", "--room", "list/other", "--request-id", "witness"]);
         if numbers(&client, "list/other").len() > 1 { Ok(()) } else { Err("the ids are still remembered") }
     });
     assert_eq!(lines_with(&conflux(&import, "").ended_with(4).answers(), "unknown"), [17, 18, 19, 20]);
-    assert_eq!(numbers(&client, "list/a"), Vec::from_iter(1..=20));
+    assert_eq!(numbers(&client, "list/a"), Vec::from_iter(1..=19));
 }
 
 #[test]
@@ -88,9 +129,11 @@ fn an_import_stops_at_another_cluster() {
     let app = place.write("app.js", LISTS);
     let file = place.write("calls", lines());
     let first = Node::start(&app, &[]);
-    let second = Node::start(&app, &[]);
-    let at = format!("{},{}", first.at, second.at);
+    // The other cluster starts later. A slow start of the first one would otherwise send the import there too early.
+    let [later] = free();
+    let at = format!("{},{later}", first.at);
     let mut running = under_way(&["import", &file, "--in-order", "--at", &at], &format!("{file}.progress"));
+    let second = Node::start_at(&app, &later, &[]);
     drop(first);
     running.signal("-CONT");
     assert_eq!(running.end(), Some(2));
@@ -180,7 +223,7 @@ mod full {
         assert_eq!(running.end(), Some(3));
 
         let again =
-            conflux(&import, "").ended_with(3).says(&["2970 of 3000 calls done, 30 rejected", "has finished 3000"]);
+            conflux(&import, "").ended_with(3).says(&["2940 of 2970 calls done, 30 rejected", "has finished 2970"]);
         assert_eq!(lines_with(&again.answers(), "rejected"), Vec::from_iter((100..=CALLS).step_by(100)));
         assert_imported(&client);
     }

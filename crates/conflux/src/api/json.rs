@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use conflux_core::ids::PageCall;
+use conflux_core::ids::{PageCall, PageSeries};
 use conflux_core::json_patch::patch_between;
 use conflux_core::runtime::{LiveRun, Liveness, Trace};
 use conflux_core::{
@@ -245,8 +245,8 @@ impl Principal {
 pub struct PageOrder {
     /// The browser tab and the call's number in it, which together form the request id.
     pub call: PageCall,
-    /// Whether `call` names an outbox in place of a tab.
-    pub is_from_outbox: bool,
+    /// The sequence in which `call` is numbered.
+    pub series: PageSeries,
     /// The number of the tab's oldest call that still awaits an answer; at least 1.
     pub oldest_open: u64,
     /// The cluster's clock reading from before the call was first sent, used to detect a retry that comes too late.
@@ -350,6 +350,9 @@ pub trait JsonUsers: Send + Sync {
     /// Returns the number of an outbox's last decided call, which is 0 if the cluster knows none. Returns `None` if the
     /// cluster's format level has no receipts.
     fn last_of_outbox(&self, key: u128) -> Option<u64>;
+
+    /// Returns whether the cluster's format level has the series of outboxes and imports.
+    fn has_all_series(&self) -> bool;
 
     /// Returns the committed state for computing what users see. While the result is held, applying further actions may
     /// have to copy the state.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use conflux_core::ids::PageSeries;
 use conflux_core::level::{RECEIPTS_LEVEL, USERS_LEVEL, USERS_NEED_LEVEL};
 use conflux_core::room_access::changed_rooms;
 use conflux_core::sleep::AllRooms;
@@ -33,7 +34,7 @@ use crate::wire::kind;
 fn outcome_for_outbox<C: Container>(node: &Node<C>, order: PageOrder, outcome: JsonOutcome) -> JsonOutcome {
     let is_undecided = || {
         let first_try = order.first_try.seen_from(node.core().node.cluster()).elapsed();
-        node.local().store().sessions().is_undecided(&order.call.outbox_id(), first_try)
+        node.local().store().sessions().is_undecided(&order.call.id_in(order.series), first_try)
     };
     match outcome {
         // The leader has skipped a call that is older than the request ids. Its receipt can still prove that it has not run.
@@ -62,7 +63,7 @@ impl<C: Container> JsonUsers for Node<C> {
         wants_action: bool,
     ) -> Result<BoxFuture<'static, JsonOutcome>, CallError> {
         let container = self.container();
-        let of_outbox = order.filter(|order| order.is_from_outbox);
+        let of_outbox = order.filter(|order| order.series == PageSeries::Outbox);
         // With audit, the leader refuses the invalid call of a user's page, so that it appears in the log of calls. It also
         // refuses that of an outbox, because another tab may be sending a copy to a node with other code.
         let is_audited = !principal.is_operator() && order.is_some() && self.core().node.options.audit;
@@ -85,9 +86,8 @@ impl<C: Container> JsonUsers for Node<C> {
         let user = UserCall { requester, oldest_open, source, ..UserCall::default() };
         let turn = room.cloned().zip(order).map(|(room, order)| (Group::Room(room), Some(order.call)));
         let mut perform = Node::perform(self, method).sender(Sender { user, turn });
-        if let Some(PageOrder { call, is_from_outbox, first_try, .. }) = order {
-            let id = if is_from_outbox { call.outbox_id() } else { call.to_string() };
-            perform = perform.request_id(id).first_tried(first_try);
+        if let Some(PageOrder { call, series, first_try, .. }) = order {
+            perform = perform.request_id(call.id_in(series)).first_tried(first_try);
         }
         let outcome = perform.start().into_answer().map(move |answer| match wants_action {
             true => to_json_outcome::<C>(answer),
@@ -99,9 +99,12 @@ impl<C: Container> JsonUsers for Node<C> {
     }
 
     fn last_of_outbox(&self, key: u128) -> Option<u64> {
-        // A new cluster gets its level from its first batch. If that is a lower one, the leader skips the outbox's calls.
-        let keeps_receipts = self.format_level().is_none_or(|level| level >= RECEIPTS_LEVEL);
-        keeps_receipts.then(|| self.local().store().sessions().last_of_page(key).unwrap_or(0))
+        self.has_all_series().then(|| self.local().store().sessions().last_of_page(key).unwrap_or(0))
+    }
+
+    fn has_all_series(&self) -> bool {
+        // A new cluster gets its level from its first batch. If that is a lower one, the leader skips such calls.
+        self.format_level().is_none_or(|level| level >= RECEIPTS_LEVEL)
     }
 
     fn views(&self, since: Option<StateVersion>, on_changes: OnChanges<'_>) -> Box<dyn JsonViews> {

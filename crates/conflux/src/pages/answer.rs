@@ -1,5 +1,6 @@
 //! The answers to a page's calls, and how much of a failure each kind of page learns.
 
+use conflux_core::ids::PageSeries;
 use conflux_core::reason::Reason;
 use conflux_core::{CallError, Failure, ViewError};
 use serde_json::{Value, json};
@@ -8,21 +9,15 @@ use crate::api::json::JsonOutcome;
 
 pub(super) const CONFLICT: &str = "the page used one number for two calls";
 
-/// One of the two sequences of numbered calls on a page's connection.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Series {
-    Page,
-    Outbox,
-}
-
-impl Series {
-    /// Adds the series to the JSON of an answer.
-    pub(super) fn mark(self, mut answer: String) -> String {
-        if self == Series::Outbox {
-            answer.insert_str("{".len(), r#""outbox":true,"#);
-        }
-        answer
-    }
+/// Adds the series to the JSON of an answer.
+pub(super) fn in_series(series: PageSeries, mut answer: String) -> String {
+    let field = match series {
+        PageSeries::Page => return answer,
+        PageSeries::Outbox => r#""outbox":true,"#,
+        PageSeries::Import => r#""import":true,"#,
+    };
+    answer.insert_str("{".len(), field);
+    answer
 }
 
 /// The receiver of an answer.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conflux_core::bugs::{self, Bug};
-use conflux_core::ids::PageCall;
+use conflux_core::ids::PageSeries;
 use conflux_core::runtime::Liveness;
 use conflux_core::{RoomName, long};
 use futures_core::future::BoxFuture;
@@ -72,7 +72,7 @@ const POSTPONED: &str =
     "the views of an address or user take more than its share of the time, so its pages skip states";
 
 /// A page that does not read may pile up this many answers.
-const ANSWERS_MAX: usize = 64 * PageCall::WINDOW as usize;
+const ANSWERS_MAX: usize = 2 * PageSeries::Import.window() as usize;
 
 /// A page to serve in a round.
 struct PlannedPage {

@@ -24,7 +24,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use conflux_core::bugs::{self, Bug};
-use conflux_core::ids::PageCall;
+use conflux_core::ids::{PageCall, PageSeries};
 use conflux_core::reason::Reason;
 use conflux_core::runtime::LiveRun;
 use conflux_core::{Caller, RoomName, room_kind};
@@ -37,7 +37,7 @@ use tokio::time::Instant;
 use crate::api::json::{JsonNode, PageOrder};
 use crate::calls::cluster_time::ClusterTime;
 use crate::node::read::ReadError;
-use crate::pages::answer::{Audience, Series, answer, invalid_call};
+use crate::pages::answer::{Audience, answer, in_series, invalid_call};
 use crate::pages::command::{HubCommand, PageAnswer};
 use crate::pages::hub::Hub;
 use crate::pages::tab::{OpenQuery, PageLink};
@@ -278,23 +278,27 @@ impl Page {
         self.link.outbox.get().is_some()
     }
 
-    /// Like [`call`](Self::call), for a call of the page's outbox. Panics if the page has none.
-    pub fn call_from_outbox(&mut self, call: Call) -> bool {
-        let key = *self.link.outbox.get().expect("the page has an outbox");
-        // Another tab may have sent the call already.
-        self.queue(Series::Outbox, key, Call { again: true, ..call })
+    /// Returns whether the page may make calls in [`PageSeries::Import`].
+    #[must_use]
+    pub fn may_import(&self) -> bool {
+        self.principal.is_operator() && self.node.users().is_some_and(|users| users.has_all_series())
     }
 
     /// Queues a call. Its answer comes in an update. Returns `false` if the call was not queued: it is queued already, the
     /// page has too many calls, or the call is invalid.
     pub fn call(&mut self, call: Call) -> bool {
-        self.queue(Series::Page, self.link.key, call)
+        self.call_in(PageSeries::Page, call)
     }
 
-    fn queue(&self, series: Series, key: u128, call: Call) -> bool {
+    /// Like [`call`](Self::call), in any series. Panics for a call of an outbox unless the page [has one](Self::has_outbox).
+    pub fn call_in(&mut self, series: PageSeries, call: Call) -> bool {
         let Call { number, oldest, since, again, room, method, args } = call;
+        let is_from_outbox = series == PageSeries::Outbox;
+        let key = if is_from_outbox { *self.link.outbox.get().expect("the page has an outbox") } else { self.link.key };
+        // Another tab may have sent the call of an outbox already.
+        let again = again || is_from_outbox;
         let refuse = |text: String| {
-            self.send(HubCommand::Answer(PageAnswer { id: self.id, room: None, text: series.mark(text) }));
+            self.send(HubCommand::Answer(PageAnswer { id: self.id, room: None, text: in_series(series, text) }));
             false
         };
         {
@@ -304,25 +308,22 @@ impl Page {
                 return false;
             }
             // Only calls that the page has given up on can fill the window.
-            if shared.open_calls.range((series, 0)..=(series, u64::MAX)).count() as u64 >= PageCall::WINDOW {
+            let window = series.window() as usize;
+            let of_series = shared.open_calls.range((series, 0)..=(series, u64::MAX));
+            if shared.open_calls.len() >= window && of_series.count() >= window {
                 return refuse(answer(number, "retry"));
             }
             shared.open_calls.insert((series, number));
-            if series == Series::Page {
+            if series == PageSeries::Page {
                 shared.highest = shared.highest.max(number);
             }
         }
         let call = PageCall { page: key, number };
-        let is_from_outbox = series == Series::Outbox;
-        let order = PageOrder { call, is_from_outbox, oldest_open: oldest, first_try: since, source: self.link.source };
+        let order = PageOrder { call, series, oldest_open: oldest, first_try: since, source: self.link.source };
         let users = self.node.users().expect("a page is only opened on a node with users");
         let audience = self.audience(room.is_some());
-        match users.perform_as(
-            &self.principal,
-            (room.as_ref(), &method, args),
-            Some(order),
-            self.principal.is_operator(),
-        ) {
+        let wants_action = self.principal.is_operator() && series != PageSeries::Import;
+        match users.perform_as(&self.principal, (room.as_ref(), &method, args), Some(order), wants_action) {
             Ok(outcome) => {
                 let id = self.id;
                 let link = self.link.clone();

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::Waker;
 use std::time::Duration;
 
+use conflux_core::ids::PageSeries;
 use conflux_core::runtime::{LiveRun, Reader};
 use conflux_core::{Caller, RoomName};
 use serde_json::Value;
@@ -15,7 +16,7 @@ use crate::api::json::{JsonOutcome, JsonViews, Principal};
 use crate::base::lookup::SerialLookup;
 use crate::base::offload::wake_after_work;
 use crate::pages::account::Account;
-use crate::pages::answer::{Audience, CONFLICT, Series, answer_of};
+use crate::pages::answer::{Audience, CONFLICT, answer, answer_of, in_series};
 use crate::pages::backlog::{BacklogLane, PageId};
 use crate::pages::quickness::Quickness;
 use crate::pages::sent_signals::SentSignals;
@@ -63,7 +64,7 @@ pub(super) struct PageLink {
 #[derive(Default)]
 pub(super) struct PageLinkState {
     /// The calls that this node has queued and not answered.
-    pub(super) open_calls: BTreeSet<(Series, u64)>,
+    pub(super) open_calls: BTreeSet<(PageSeries, u64)>,
     /// The highest number among the page's own calls. It is raised before the call is queued.
     pub(super) highest: u64,
     pub(super) update: Option<String>,
@@ -112,7 +113,7 @@ impl PageLink {
     /// Ends a call, and returns the JSON of its answer.
     pub(super) fn answer(
         &self,
-        series: Series,
+        series: PageSeries,
         number: u64,
         outcome: JsonOutcome,
         took: Duration,
@@ -124,7 +125,12 @@ impl PageLink {
             JsonOutcome::Conflict { .. } => self.account.charge_failure(CONFLICT, Duration::ZERO),
             _ => {}
         }
-        series.mark(answer_of(number, outcome, audience))
+        let text = match outcome {
+            // An import reports only the calls that were not done.
+            JsonOutcome::Committed { .. } if series == PageSeries::Import => answer(number, "done"),
+            outcome => answer_of(number, outcome, audience),
+        };
+        in_series(series, text)
     }
 }
 

@@ -187,17 +187,45 @@ impl PageCall {
     /// The maximum number of unanswered calls from one browser tab.
     pub const WINDOW: u64 = 16;
 
-    /// Parses the request id of a call from a browser tab or from an outbox. Returns `None` if it has another form.
+    /// Parses the request id of a call in any [`PageSeries`]. Returns `None` if it has another form.
     #[must_use]
     pub fn parse(id: &str) -> Option<PageCall> {
         let id = SeriesId::parse(id).filter(|id| id.kind != SeriesKind::Client)?;
         Some(PageCall { page: id.series, number: id.number })
     }
 
-    /// Returns the call's request id if `page` is an [`outbox_key`]. It starts with `outbox:`, and the call gets a receipt.
+    /// Returns the request id that the call has in `series`.
     #[must_use]
-    pub fn outbox_id(self) -> String {
-        fmt::from_fn(|f| write_series_id(f, "outbox:", self.page, self.number)).to_string()
+    pub fn id_in(self, series: PageSeries) -> String {
+        let prefix = match series {
+            PageSeries::Page => "page:",
+            PageSeries::Outbox => "outbox:",
+            PageSeries::Import => "import:",
+        };
+        fmt::from_fn(|f| write_series_id(f, prefix, self.page, self.number)).to_string()
+    }
+}
+
+/// One of the sequences of numbered calls that a socket can carry. The cluster runs the calls of each in order.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PageSeries {
+    /// The calls of the page itself.
+    Page,
+    /// The calls of an outbox, which get receipts. Their key is an [`outbox_key`].
+    Outbox,
+    /// An operator's calls in bulk. Their wide window lets many calls of one room share a commit.
+    Import,
+}
+
+impl PageSeries {
+    /// Returns the maximum number of unanswered calls. The cluster remembers the outcomes of that many.
+    #[must_use]
+    pub const fn window(self) -> u64 {
+        match self {
+            PageSeries::Page | PageSeries::Outbox => PageCall::WINDOW,
+            PageSeries::Import => 512,
+        }
     }
 }
 
@@ -243,9 +271,10 @@ pub(crate) enum SeriesKind {
     Client,
     Page,
     Outbox,
+    Import,
 }
 
-/// A parsed request id of a client that numbers its calls ([`NumberedCall`]), or of a browser tab or an outbox ([`PageCall`]).
+/// A parsed request id of a client that numbers its calls ([`NumberedCall`]), or of a socket ([`PageCall`]).
 #[derive(Clone, Copy)]
 pub(crate) struct SeriesId<'a> {
     /// The text that all ids of the same client or browser tab start with.
@@ -261,6 +290,7 @@ impl SeriesId<'_> {
         let (rest, kind) = match id.as_bytes().first()? {
             b'c' => (id.strip_prefix("client:")?, SeriesKind::Client),
             b'p' => (id.strip_prefix("page:")?, SeriesKind::Page),
+            b'i' => (id.strip_prefix("import:")?, SeriesKind::Import),
             _ => (id.strip_prefix("outbox:")?, SeriesKind::Outbox),
         };
         let (series, [b':', digits @ ..]) = rest.as_bytes().split_first_chunk::<32>()? else { return None };
@@ -271,7 +301,16 @@ impl SeriesId<'_> {
 
     /// Returns how many of the most recent calls of the series the cluster remembers.
     pub(crate) fn window(self) -> u64 {
-        if self.kind == SeriesKind::Client { 1 } else { PageCall::WINDOW }
+        match self.kind {
+            SeriesKind::Client => 1,
+            SeriesKind::Page | SeriesKind::Outbox => PageCall::WINDOW,
+            SeriesKind::Import => PageSeries::Import.window(),
+        }
+    }
+
+    /// Returns whether the id is an ordinary text below format level 6.
+    pub(crate) fn needs_receipts_level(self) -> bool {
+        matches!(self.kind, SeriesKind::Outbox | SeriesKind::Import)
     }
 }
 
@@ -318,8 +357,11 @@ mod tests {
     fn numbered_ids_are_padded_hex() {
         for (series, number) in [(0, 1), (u128::MAX, u64::MAX), (0x0123_4567_89ab_cdef << 60, 0xfedc_ba98_7654_3210)] {
             let digits = format!("{series:032x}:{number:016x}");
-            assert_eq!(PageCall { page: series, number }.to_string(), format!("page:{digits}"));
-            assert_eq!(PageCall { page: series, number }.outbox_id(), format!("outbox:{digits}"));
+            let call = PageCall { page: series, number };
+            assert_eq!(call.to_string(), format!("page:{digits}"));
+            assert_eq!(call.id_in(PageSeries::Page), format!("page:{digits}"));
+            assert_eq!(call.id_in(PageSeries::Outbox), format!("outbox:{digits}"));
+            assert_eq!(call.id_in(PageSeries::Import), format!("import:{digits}"));
             assert_eq!(NumberedCall { client: series, number }.to_string(), format!("client:{digits}"));
         }
     }

@@ -6,7 +6,7 @@
 //! | 3 | [`RandomKey`], [`NumberedCall`](crate::base::ids::NumberedCall), [`SettledFiles`], a cap on stored outcomes, users |
 //! | 4 | rooms that sleep |
 //! | 5 | request ids that belong to their caller; a field for the time of a purge; actions that change several rooms |
-//! | 6 | the patches of mutations, whose request ids keep only the result; the receipts of outboxes |
+//! | 6 | the patches of mutations, whose request ids keep only the result; the receipts of outboxes; the wide window of imports |
 //!
 //! A cluster's level never decreases, and a release of conflux cannot read data above its own level. A leader therefore
 //! raises the level only if all members support the new one.
@@ -40,7 +40,7 @@ pub const PARTS_LEVEL: u8 = 5;
 #[doc(hidden)]
 pub const PATCH_LEVEL: u8 = 6;
 
-/// The lowest format level at which the calls of an outbox get receipts.
+/// The lowest format level at which the calls of an outbox get receipts, and those of an import have a wide window.
 #[doc(hidden)]
 pub const RECEIPTS_LEVEL: u8 = 6;
 

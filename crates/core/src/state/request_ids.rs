@@ -1,7 +1,7 @@
 //! The table of request ids that callers chose, with the outcomes of their calls.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::Bound::{Included, Unbounded};
+use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -46,8 +46,8 @@ impl IdOwner<'_> {
         match (user.requester.caller(), user.source) {
             (None, CallSource::RoomEffect) => IdOwner::RoomEffect,
             (Some(caller), CallSource::Address(_)) => IdOwner::User(caller),
-            // A stranger who could choose the key of an outbox could displace any receipt.
-            (Some(caller), _) if SeriesId::parse(id).is_none_or(|id| id.kind == SeriesKind::Outbox) => {
+            // A stranger who could choose the key of an outbox could displace any receipt. Only operators import.
+            (Some(caller), _) if SeriesId::parse(id).is_none_or(SeriesId::needs_receipts_level) => {
                 IdOwner::User(caller)
             }
             _ => IdOwner::Operator,
@@ -73,8 +73,10 @@ pub(crate) fn is_same_call(known: Digest, call: Digest) -> bool {
 
 /// Returns the highest call number among the ids that start with `prefix`, which identifies a client or browser tab.
 fn last_number(ids: &BTreeMap<Arc<str>, Digest>, prefix: &str) -> Option<u64> {
-    let series = ids.range::<str, _>((Included(prefix), Unbounded)).take_while(|(id, _)| id.starts_with(prefix));
-    series.filter_map(|(id, _)| Some(SeriesId::parse(id)?.number)).last()
+    // The numbers are hex digits, so they all precede `g`.
+    let end = [prefix, "g"].concat();
+    let series = ids.range::<str, _>((Included(prefix), Excluded(&*end)));
+    series.rev().find_map(|(id, _)| Some(SeriesId::parse(id)?.number))
 }
 
 /// Returns whether the call `id` evicts the call `number` of the same client or browser tab. Only the most recent calls
@@ -172,7 +174,7 @@ pub(crate) struct ChosenIds<C: Container> {
     pub(crate) is_bounded: bool,
     /// The elapsed time from which ids are stored with their [owner](IdOwner). `None` below format level 5.
     pub(crate) owned_since: Option<Duration>,
-    /// `None` below format level 6, where the id of an outbox's call is an ordinary text.
+    /// `None` below format level 6, where the ids of outboxes and imports are ordinary texts.
     pub(crate) receipts: Option<Receipts>,
 }
 
@@ -317,7 +319,7 @@ impl<C: Container> ChosenIds<C> {
 
     /// Returns whether the cluster's format level treats the id as part of a series.
     fn is_series(&self, id: SeriesId<'_>) -> bool {
-        if id.kind == SeriesKind::Outbox { self.receipts.is_some() } else { self.is_bounded }
+        if id.needs_receipts_level() { self.receipts.is_some() } else { self.is_bounded }
     }
 
     /// Returns the highest remembered call number of a series.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use conflux_core::bugs::{self, Bug};
 use conflux_core::fork::UserCalls;
-use conflux_core::ids::{PageCall, outbox_key};
+use conflux_core::ids::{PageCall, PageSeries, outbox_key};
 use conflux_core::{
     Addendum, CallNumber, Caller, ChosenId, Container, Context, Digest, FORMAT_LEVEL, FirstTries, Fork, Found,
     Incarnation, Outcome, Random, RandomKey, Reject, Request, Retention, Stamps, Store, UserCall, Users,
@@ -71,7 +71,7 @@ fn key_of(outbox: u64) -> u128 {
 }
 
 fn id_of((outbox, number): Call) -> String {
-    PageCall { page: key_of(outbox), number }.outbox_id()
+    PageCall { page: key_of(outbox), number }.id_in(PageSeries::Outbox)
 }
 
 /// A replica. Each batch comes from a new leader, which starts from a snapshot.

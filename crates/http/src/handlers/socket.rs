@@ -8,6 +8,7 @@ use axum::extract::ws::rejection::WebSocketUpgradeRejection;
 use axum::extract::{State, WebSocketUpgrade};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
+use conflux::ids::PageSeries;
 use conflux::level::USERS_LEVEL;
 use conflux::pages::{Account, Call, Hello, Page, Pages, Principal};
 use conflux::{JsonNode, RoomName};
@@ -227,15 +228,18 @@ impl Visitor for OperatorSocket {
             .map_err(|error| SocketEnd::bad_message(error.to_string()))
     }
 
-    fn call(&mut self, page: &mut Page, call: Call, _: bool) -> Option<String> {
+    fn call(&mut self, page: &mut Page, call: Call, series: PageSeries) -> Option<String> {
         if self.may_perform {
-            page.call(call);
+            page.call_in(series, call);
             return None;
         }
         // An earlier copy may have taken effect with another token.
         let outcome = if call.again { "unknown" } else { "failed" };
         let message = "the token has the role read, but a call needs perform";
-        let answer = json!({"number": call.number, "outcome": outcome, "code": "forbidden", "message": message});
+        let mut answer = json!({"number": call.number, "outcome": outcome, "code": "forbidden", "message": message});
+        if series == PageSeries::Import {
+            answer["import"] = true.into();
+        }
         Some(json!({"type": "update", "answers": [answer]}).to_string())
     }
 }

@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use std::str::FromStr;
 use std::time::Duration;
 
-use conflux::ids::PageCall;
+use conflux::ids::PageSeries;
 use conflux::pages::{Call, Signal, Watch};
 use conflux::{ClusterTime, RoomName, SIGNAL_LIFE, SIGNAL_LIFE_MAX};
 use serde::de::{self, Visitor};
@@ -33,7 +33,7 @@ pub(crate) enum FromPage {
     },
     Call {
         call: Call,
-        is_from_outbox: bool,
+        series: PageSeries,
         /// The number of updates that the page had got when it sent the call.
         taken: Option<u64>,
     },
@@ -104,6 +104,8 @@ struct Fields {
     outbox_id: Option<String>,
     #[serde(default)]
     outbox: bool,
+    #[serde(default)]
+    import: bool,
     token: Option<String>,
     guest: Option<String>,
     #[serde(rename = "formerGuest")]
@@ -193,6 +195,7 @@ pub(crate) fn parse(text: &str) -> Result<FromPage, SocketEnd> {
         page,
         outbox_id,
         outbox,
+        import,
         token,
         guest,
         former_guest,
@@ -246,7 +249,12 @@ pub(crate) fn parse(text: &str) -> Result<FromPage, SocketEnd> {
                 method: required(method, "method")?,
                 args,
             },
-            is_from_outbox: outbox,
+            series: match (outbox, import) {
+                (false, false) => PageSeries::Page,
+                (true, false) => PageSeries::Outbox,
+                (false, true) => PageSeries::Import,
+                (true, true) => return Err(SocketEnd::bad_message("`outbox` and `import` cannot be combined")),
+            },
             taken,
         },
         Kind::Signal => FromPage::Signal(Signal {
@@ -274,10 +282,11 @@ pub(crate) fn parse(text: &str) -> Result<FromPage, SocketEnd> {
             LONG_NAME
         }
         FromPage::Signal(Signal { ttl, .. }) if ttl.is_zero() || *ttl > SIGNAL_LIFE_MAX => "`ttl` must be 1 to 60000",
-        FromPage::Call { call: Call { number, oldest, .. }, .. }
-            if !(1..=NUMBER_MAX).contains(oldest) || !(*oldest..oldest + PageCall::WINDOW).contains(number) =>
+        FromPage::Call { call: Call { number, oldest, .. }, series, .. }
+            if !(1..=NUMBER_MAX).contains(oldest) || !(*oldest..oldest + series.window()).contains(number) =>
         {
-            "`oldest` must be at least 1, and `number` one of the 16 numbers from `oldest` on"
+            let window = series.window();
+            &format!("`oldest` must be at least 1, and `number` one of the {window} numbers from `oldest` on")
         }
         _ => return Ok(message),
     };

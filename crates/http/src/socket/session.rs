@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::time::{Duration, UNIX_EPOCH};
 
 use axum::extract::ws::{CloseFrame, Message, WebSocket, close_code};
+use conflux::ids::PageSeries;
 use conflux::pages::{Call, Page, VIEW_ARGUMENT_BYTES_MAX};
 use conflux::{Caller, JsonNode, RoomName, ids};
 use futures_util::SinkExt;
@@ -74,7 +75,7 @@ pub(crate) trait Visitor: Send {
     }
 
     /// Queues a call, or returns the message that refuses it.
-    fn call(&mut self, page: &mut Page, call: Call, is_from_outbox: bool) -> Option<String>;
+    fn call(&mut self, page: &mut Page, call: Call, series: PageSeries) -> Option<String>;
 }
 
 /// Serves a socket until it ends. `visitor` is an error if the socket was not admitted.
@@ -258,11 +259,14 @@ async fn begin<V: Visitor>(socket: &mut WebSocket, visitor: &mut V) -> Result<(P
 
 fn handle<V: Visitor>(message: FromPage, page: &mut Page, visitor: &mut V) -> Result<SocketWork, SocketEnd> {
     match message {
-        FromPage::Call { is_from_outbox: true, .. } if !page.has_outbox() => {
+        FromPage::Call { series: PageSeries::Outbox, .. } if !page.has_outbox() => {
             return Err(SocketEnd::bad_message("a call with `outbox` needs a `welcome` with `outbox`"));
         }
-        FromPage::Call { call, is_from_outbox, .. } => {
-            return Ok(visitor.call(page, call, is_from_outbox).map_or(SocketWork::Nothing, SocketWork::Refusal));
+        FromPage::Call { series: PageSeries::Import, .. } if !page.may_import() => {
+            return Err(SocketEnd::bad_message("a call with `import` needs the operators' port and format level 6"));
+        }
+        FromPage::Call { call, series, .. } => {
+            return Ok(visitor.call(page, call, series).map_or(SocketWork::Nothing, SocketWork::Refusal));
         }
         FromPage::Signal(_) if page.caller().is_none() => {
             return Err(SocketEnd::bad_message("only users can send signals"));
@@ -308,6 +312,9 @@ fn welcome<V: Visitor>(page: &Page, visitor: &V) -> String {
         "features": ["views", "taken", "query", "signals"],
         "release": visitor.release().map(release_text),
     });
+    if page.may_import() {
+        welcome["limits"]["importCalls"] = PageSeries::Import.window().into();
+    }
     visitor.extend_welcome(&mut welcome);
     welcome.to_string()
 }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
-use conflux::ids::PageCall;
+use conflux::ids::{PageCall, PageSeries};
 use conflux::pages::{Account, Call, Hello, Page, Pages, Principal};
 use conflux::{Caller, CallerError, JsonNode};
 use futures_util::FutureExt;
@@ -311,9 +311,8 @@ impl Visitor for SocketUser {
         until
     }
 
-    fn call(&mut self, page: &mut Page, call: Call, is_from_outbox: bool) -> Option<String> {
-        let is_queued = if is_from_outbox { page.call_from_outbox(call) } else { page.call(call) };
-        if is_queued {
+    fn call(&mut self, page: &mut Page, call: Call, series: PageSeries) -> Option<String> {
+        if page.call_in(series, call) {
             self.calls += 1;
             if self.calls <= PageCall::WINDOW {
                 self.budgets.admitted.address.charge(FIRST_CALL_COST);

@@ -126,13 +126,22 @@ pub(crate) struct Node {
 impl Node {
     /// A cluster of one.
     pub(crate) fn start(app: &str, options: &[&str]) -> Node {
+        Node::start_at(app, "127.0.0.1:0", options)
+    }
+
+    /// Like [`start`](Self::start), with the address for HTTP.
+    pub(crate) fn start_at(app: &str, http: &str, options: &[&str]) -> Node {
         let alone = ["--id", "a", "--cluster-size", "1", "--listen", "127.0.0.1:0"];
-        Node::run(app, &[&alone, options].concat())
+        Node::run_at(app, http, &[&alone, options].concat())
     }
 
     /// One node of a cluster.
     pub(crate) fn run(app: &str, options: &[&str]) -> Node {
-        let arguments = [&["node", app, "--http", "127.0.0.1:0"], options].concat();
+        Node::run_at(app, "127.0.0.1:0", options)
+    }
+
+    fn run_at(app: &str, http: &str, options: &[&str]) -> Node {
+        let arguments = [&["node", app, "--http", http], options].concat();
         let mut process = Running::start(program(&arguments).stdin(Stdio::null()).stdout(Stdio::null()));
         let at = process.stderr_lines().value_after("serves http://");
         Node { _process: process, at }

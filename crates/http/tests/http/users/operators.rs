@@ -35,6 +35,33 @@ async fn an_operator_sees_the_state_actions_and_failures() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_calls_of_an_import_have_their_own_wide_series() {
+    let world = World::one().await;
+    let (mut page, welcome) = greet(world.server().address, None).await;
+    assert_eq!(welcome["limits"]["importCalls"], 512);
+    let call = |number: u64| {
+        let since = &welcome["time"];
+        let args = [number.to_string()];
+        json!({"type": "call", "import": true, "number": number, "oldest": 1, "since": since, "method": "append", "args": args})
+    };
+    assert_eq!(page.perform((1, 1), "append", json!(["0"])).await["index"], 1);
+    for number in 1..=512 {
+        page.send(call(number)).await;
+    }
+    let mut answers = Vec::new();
+    while answers.len() < 512 {
+        answers.extend(page.next().await["answers"].as_array().into_iter().flatten().cloned());
+    }
+    answers.sort_by_key(|answer| answer["number"].as_u64());
+    let done = |number| json!({"import": true, "number": number, "outcome": "done"});
+    assert_eq!(answers, Vec::from_iter((1..=512).map(done)));
+    let words = Vec::from_iter((0..=512).map(|number| number.to_string()));
+    assert_eq!(page.view(1, "state", json!([])).await["value"], json!(words));
+    page.send(call(513)).await;
+    assert_eq!(page.error().await, "bad_message");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn tokens_origins_and_the_subscriber_limit_apply() {
     let limits = Limits { subscribers_max: 2, ..Limits::default() };
     let world = World::open(1, Options { limits, ..with_tokens() }).await;

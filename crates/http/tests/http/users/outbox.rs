@@ -60,3 +60,15 @@ async fn a_call_of_an_unnamed_outbox_ends_the_socket() {
     page.send(note(1, "first", &json!({"time": "0-0"}))).await;
     assert_eq!(page.next().await["code"], "bad_message");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_user_cannot_call_in_the_series_of_imports() {
+    let cluster = Cluster::open(1, UserOptions::default()).await;
+    let (mut page, welcome) = tab(cluster.ports[0], "anna").await;
+    assert!(welcome["limits"]["importCalls"].is_null(), "{welcome}");
+    let mut call = note(1, "first", &welcome);
+    call["outbox"] = false.into();
+    call["import"] = true.into();
+    page.send(call).await;
+    assert_eq!(page.next().await["code"], "bad_message");
+}

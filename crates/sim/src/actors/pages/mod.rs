@@ -13,7 +13,7 @@ use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use conflux::ids::PageCall;
+use conflux::ids::{PageCall, PageSeries};
 use conflux::pages::{Call, Hello, Page, Pages, Principal, Unlimited};
 use conflux::process::Process;
 use conflux::{Caller, ClusterTime, Container, Node, Random, RoomName};
@@ -384,7 +384,7 @@ impl Tab {
                 let args = vec![Value::from(page_tag(self.number, number))];
                 let call = Call { number, oldest, since, again, room, method: PREPARED_CALL.into(), args };
                 if self.has_outbox {
-                    connection.page.call_from_outbox(call);
+                    connection.page.call_in(PageSeries::Outbox, call);
                 } else {
                     connection.page.call(call);
                 }

@@ -6,6 +6,9 @@ use std::io::{self, BufRead, BufReader, ErrorKind, Seek, Write};
 use std::path::{Path, PathBuf};
 
 use conflux::platform::{create_private_file, sync_directory};
+use conflux_core::Digest;
+use conflux_core::ids::PageSeries;
+use conflux_http::client::random_request_id;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -15,9 +18,29 @@ use crate::ui::exit::Refusal;
 pub(super) struct Identity {
     /// The random text from which the cluster derives the request ids.
     pub(super) import: String,
-    /// The digest of the plan.
-    pub(super) calls: String,
-    pub(super) cluster: String,
+    /// The digest of the plan, followed by [`WIDE`] for the series of imports.
+    calls: String,
+    cluster: String,
+}
+
+/// Wide rounds have other lines. With this mark, a release that does not know them refuses the file.
+const WIDE: &str = " wide";
+
+impl Identity {
+    /// Identifies a new import.
+    pub(super) fn new(plan: Digest, series: PageSeries, cluster: String) -> Identity {
+        let mark = if series == PageSeries::Import { WIDE } else { "" };
+        Identity { import: random_request_id(), calls: format!("{plan}{mark}"), cluster }
+    }
+
+    /// Returns the series with which the import has begun. It stays when the cluster's format level rises.
+    pub(super) fn series(&self) -> PageSeries {
+        if self.calls.ends_with(WIDE) { PageSeries::Import } else { PageSeries::Page }
+    }
+
+    fn plan(&self) -> &str {
+        self.calls.trim_end_matches(WIDE)
+    }
 }
 
 /// How far an import is. A step is on the disk before the calls of its round are sent.
@@ -42,7 +65,7 @@ pub(super) struct Journal {
 }
 
 impl Journal {
-    /// Opens or creates the file, and passes its steps to `replay`. `identity` gets the stored id of the import.
+    /// Opens or creates the file, and passes its steps to `replay`. `identity` becomes the stored one.
     pub(super) fn open(
         path: &Path,
         identity: &mut Identity,
@@ -84,7 +107,7 @@ impl Journal {
         let Ok(stored) = conflux::plain_json::from_slice::<Identity>(&line) else {
             return Err(Refusal::naming(&self.path, &"it is not a progress file; choose another one with --progress"));
         };
-        if stored.calls != identity.calls {
+        if stored.plan() != identity.plan() {
             return Err(refused(
                 "it has the progress of other lines or options. Put new or corrected lines into another file",
             ));
@@ -92,7 +115,7 @@ impl Journal {
         if stored.cluster != identity.cluster {
             return Err(refused("it has the progress in another cluster, or from before a restore"));
         }
-        identity.import = stored.import;
+        *identity = stored;
         line.clear();
         // The calls of a step that was not written completely have not been sent.
         while reader.read_until(b'\n', &mut line).map_err(failed)? > 0 && line.ends_with(b"\n") {

@@ -4,10 +4,12 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use conflux_core::ids::PageSeries;
 use conflux_http::client::ClientError;
 use futures_util::future::try_join;
 use futures_util::stream::{SplitSink, SplitStream};
 use futures_util::{SinkExt, StreamExt};
+use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
 use tokio::sync::Mutex;
@@ -60,6 +62,20 @@ impl From<Error> for LaneError {
     }
 }
 
+/// The message `call` of the socket.
+#[derive(Serialize)]
+#[serde(tag = "type", rename = "call")]
+struct CallMessage<'a> {
+    number: u64,
+    oldest: u64,
+    since: &'a str,
+    again: bool,
+    import: bool,
+    room: &'a Option<String>,
+    method: &'a str,
+    args: &'a [Value],
+}
+
 /// The sending half of a lane's socket.
 type LaneOutput = Mutex<SplitSink<WebSocketStream<TcpStream>, Message>>;
 type Input = SplitStream<WebSocketStream<TcpStream>>;
@@ -82,15 +98,15 @@ async fn open(address: &str, hello: Value) -> Result<(Socket, Value), LaneError>
     });
     let (output, mut input) = connected.await?.0.split();
     let output = Mutex::new(output);
-    send(&output, [hello]).await?;
+    send(&output, [hello.to_string()]).await?;
     let welcome = receive(&output, &mut input).await?;
     Ok(((output, input), welcome))
 }
 
-async fn send(output: &LaneOutput, messages: impl IntoIterator<Item = Value>) -> Result<(), LaneError> {
+async fn send(output: &LaneOutput, messages: impl IntoIterator<Item = String>) -> Result<(), LaneError> {
     let mut output = output.lock().await;
     for message in messages {
-        in_time(output.feed(Message::text(message.to_string()))).await?;
+        in_time(output.feed(Message::text(message))).await?;
     }
     in_time(output.flush()).await
 }
@@ -110,7 +126,7 @@ async fn receive(output: &LaneOutput, input: &mut Input) -> Result<Value, LaneEr
         (Some("error"), Some("unavailable" | "busy" | "timeout")) => return Err(LaneError::Transient(why())),
         (Some("error"), _) => return Err(LaneError::Permanent(why())),
         // Calls that are being sent keep the socket open, too.
-        (Some("ping"), _) if output.try_lock().is_ok() => send(output, [json!({"type": "pong"})]).await?,
+        (Some("ping"), _) if output.try_lock().is_ok() => send(output, [json!({"type": "pong"}).to_string()]).await?,
         _ => {}
     }
     Ok(message)
@@ -120,6 +136,7 @@ async fn receive(output: &LaneOutput, input: &mut Input) -> Result<Value, LaneEr
 pub(super) struct ImportLane<'a> {
     nodes: &'a Nodes,
     page: String,
+    series: PageSeries,
     /// The position of the present node among the addresses.
     turn: usize,
     socket: Option<Socket>,
@@ -133,10 +150,11 @@ pub(super) struct ImportLane<'a> {
 }
 
 impl<'a> ImportLane<'a> {
-    pub(super) fn new(nodes: &'a Nodes, page: String) -> ImportLane<'a> {
+    pub(super) fn new(nodes: &'a Nodes, page: String, series: PageSeries) -> ImportLane<'a> {
         ImportLane {
             nodes,
             page,
+            series,
             turn: 0,
             socket: Default::default(),
             open: Default::default(),
@@ -204,12 +222,11 @@ impl<'a> ImportLane<'a> {
             None => self.connect().await?.0,
         };
         let again = std::mem::replace(&mut self.was_sent, true);
-        let oldest = self.open.keys().next();
+        let oldest = *self.open.keys().next().expect("a lane without calls makes no attempt");
+        let import = self.series == PageSeries::Import;
         let calls = Vec::from_iter(self.open.iter().map(|(number, Call { room, method, args, .. })| {
-            json!({
-                "type": "call", "number": number, "oldest": oldest, "since": since, "again": again,
-                "room": room, "method": method, "args": args,
-            })
+            let message = CallMessage { number: *number, oldest, since, again, import, room, method, args };
+            serde_json::to_string(&message).expect("a call is plain JSON")
         }));
         // The node reads no further call until its answers are read.
         try_join(send(&output, calls), self.receive_answers(&output, &mut input, again)).await?;

@@ -18,6 +18,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use clap::Args;
 use conflux::CallError;
+use conflux_core::ids::PageSeries;
 use conflux_http::client::{Client, random_request_id};
 use futures_util::future::join_all;
 use serde_json::{Value, json};
@@ -87,12 +88,14 @@ impl ImportOptions {
         let methods = client.methods()?;
         let addresses = client.addresses().map(str::to_owned).collect();
         let nodes = Nodes { addresses, token: self.at.token()?, patience: self.timeout, cluster: OnceCell::new() };
-        let mut clock = ImportLane::new(&nodes, random_request_id());
+        let mut clock = ImportLane::new(&nodes, random_request_id(), PageSeries::Page);
         let welcome = clock.welcome().await?;
         let plan = self.check(input, bytes, &client, &methods, &welcome)?;
 
         let cluster = nodes.cluster.get().cloned().unwrap_or_default();
-        let mut identity = Identity { import: random_request_id(), calls: plan.digest.to_string(), cluster };
+        let has_wide_window = welcome["limits"]["importCalls"] == PageSeries::Import.window();
+        let offered = if has_wide_window { PageSeries::Import } else { PageSeries::Page };
+        let mut identity = Identity::new(plan.digest, offered, cluster);
         let own_path = || PathBuf::from(format!("{}.progress", self.file.display()));
         let path = self.progress.clone().or_else(|| (!self.is_stdin() && bytes.is_some()).then(own_path));
         let mut step = Step::default();
@@ -102,7 +105,9 @@ impl ImportOptions {
             report(&mut step, &mut outcomes)
         };
         let journal = path.as_deref().map(|path| Journal::open(path, &mut identity, replay)).transpose()?;
-        let lanes = (0..LANES).map(|nth| ImportLane::new(&nodes, format!("{}/{nth}", identity.import))).collect();
+        let series = identity.series();
+        let lane = |nth| ImportLane::new(&nodes, format!("{}/{nth}", identity.import), series);
+        let lanes = (0..LANES).map(lane).collect();
         let progress = ProgressDisplay::new(Some(plan.calls), "calls", false);
         let begun = Instant::now();
         let time = None;
@@ -113,6 +118,7 @@ impl ImportOptions {
         let tables = has_tables.then_some((client, begun, None));
         let mut run = ImportRun {
             plan,
+            series,
             lanes,
             clock,
             tables,
@@ -208,6 +214,7 @@ fn report(step: &mut Step, outcomes: &mut BTreeMap<String, u64>) -> Result<(), R
 /// The state of an import whose input has been checked.
 struct ImportRun<'a> {
     plan: Plan,
+    series: PageSeries,
     lanes: Vec<ImportLane<'a>>,
     /// Reads the cluster's time, and makes no calls.
     clock: ImportLane<'a>,
@@ -238,7 +245,7 @@ impl ImportRun<'_> {
 
     async fn until(&mut self, interrupt: &Interrupt) -> Result<Option<Exit>, RemoteError> {
         for number in 0.. {
-            let Some(round) = self.plan.next_round().map_err(of_spool)? else { break };
+            let Some(round) = self.plan.next_round(self.series).map_err(of_spool)? else { break };
             for (lane, mut calls) in self.lanes.iter_mut().zip(round) {
                 let count = calls.len();
                 self.last_line = calls.values().map(|call| call.line).fold(self.last_line, u64::max);

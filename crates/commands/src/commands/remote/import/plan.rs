@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, Seek, Write};
 
 use conflux_core::Digest;
-use conflux_core::ids::PageCall;
+use conflux_core::ids::{PageCall, PageSeries};
 
 use super::source::Call;
 
@@ -15,6 +15,9 @@ pub(super) const LANES: usize = 16;
 /// Calls are reordered only within a chunk, which ends at a barrier or at one of these limits.
 const CHUNK_CALLS_MAX: usize = 8192;
 const CHUNK_BYTES_MAX: usize = 16 << 20;
+
+/// A round with a wide window ends after about this many bytes.
+const ROUND_BYTES: usize = 1 << 20;
 
 /// Keeps the checked calls in a temporary file, because the input may be a pipe, or may change.
 pub(super) struct Spool {
@@ -47,12 +50,12 @@ impl Spool {
 }
 
 pub(super) struct Plan {
-    /// Identifies the calls and their division into rounds.
+    /// Identifies the calls and their division into chunks and lanes.
     pub(super) digest: Digest,
     pub(super) calls: u64,
     file: BufReader<File>,
-    /// The remaining calls of the chunk, for each lane.
-    queues: Vec<VecDeque<Call>>,
+    /// The remaining calls of the chunk with the lengths of their JSON, for each lane.
+    queues: Vec<VecDeque<(Call, usize)>>,
     rounds: u64,
 }
 
@@ -60,21 +63,37 @@ pub(super) struct Plan {
 pub(super) type ImportRound = Vec<BTreeMap<u64, Call>>;
 
 impl Plan {
-    pub(super) fn next_round(&mut self) -> io::Result<Option<ImportRound>> {
+    /// Returns the next round. `series` must be the same for all rounds.
+    ///
+    /// The lanes share one window, because the calls of users wait behind a round. Each still gets that of a page.
+    pub(super) fn next_round(&mut self, series: PageSeries) -> io::Result<Option<ImportRound>> {
         if self.queues.iter().all(VecDeque::is_empty) && !self.read_chunk()? {
             return Ok(None);
         }
-        let numbers = self.rounds * PageCall::WINDOW + 1..=(self.rounds + 1) * PageCall::WINDOW;
+        let window = series.window();
+        let first = self.rounds * window + 1;
         self.rounds += 1;
-        let take = |queue: &mut VecDeque<Call>| {
-            numbers.clone().map_while(|number| Some((number, queue.pop_front()?))).collect()
+
+        let busy_lanes = self.queues.iter().filter(|queue| !queue.is_empty()).count();
+        let take = |queue: &mut VecDeque<(Call, usize)>| {
+            let mut calls = BTreeMap::new();
+            let mut bytes = 0;
+            for taken in 0..window {
+                let has_its_share = taken >= window / busy_lanes as u64 || bytes >= ROUND_BYTES / busy_lanes;
+                let Some((call, length)) = queue.pop_front_if(|_| taken < PageCall::WINDOW || !has_its_share) else {
+                    break;
+                };
+                bytes += length;
+                calls.insert(first + taken, call);
+            }
+            calls
         };
         Ok(Some(self.queues.iter_mut().map(take).collect()))
     }
 
     /// Returns the lines of the chunk's calls that belong to later rounds.
     pub(super) fn waiting(&self) -> impl Iterator<Item = u64> {
-        self.queues.iter().flatten().map(|call| call.line)
+        self.queues.iter().flatten().map(|(call, _)| call.line)
     }
 
     /// Gives each room of the next chunk to the lane with the fewest calls. Returns `false` at the end.
@@ -90,7 +109,7 @@ impl Plan {
                 Some(call) => {
                     let shortest = || (0..self.queues.len()).min_by_key(|lane| self.queues[*lane].len()).unwrap_or(0);
                     let lane = *lanes.entry(call.room.clone()).or_insert_with(shortest);
-                    self.queues[lane].push_back(call);
+                    self.queues[lane].push_back((call, json.len()));
                     count += 1;
                     bytes += json.len();
                 }
@@ -108,12 +127,40 @@ mod tests {
 
     use super::*;
 
+    /// Returns the number of calls in each round, for `count` calls of about `bytes` bytes that take turns in `rooms` rooms.
+    fn round_sizes(series: PageSeries, count: u64, rooms: u64, bytes: usize) -> Vec<usize> {
+        let mut spool = Spool::new(LANES).unwrap();
+        for line in 0..count {
+            let args = vec!["x".repeat(bytes).into()];
+            spool.push(Some(&Call { line, room: Some((line % rooms).to_string()), method: "m".into(), args })).unwrap();
+        }
+        let mut plan = spool.into_plan().unwrap();
+        let rounds = std::iter::from_fn(|| plan.next_round(series).unwrap());
+        rounds.map(|round| round.iter().map(BTreeMap::len).sum()).collect()
+    }
+
+    #[test]
+    fn the_lanes_share_a_wide_window_and_its_bytes() {
+        assert_eq!(round_sizes(PageSeries::Import, 1100, 1, 10), [512, 512, 76]);
+        assert_eq!(round_sizes(PageSeries::Import, 1100, 32, 10), [512, 512, 76]);
+        assert_eq!(round_sizes(PageSeries::Import, 40, 1, 100_000), [16, 16, 8]);
+        assert_eq!(round_sizes(PageSeries::Import, 40, 1, 35_000), [30, 10]);
+    }
+
+    /// The progress files of earlier releases count these rounds.
+    #[test]
+    fn each_lane_fills_the_window_of_a_page() {
+        assert_eq!(round_sizes(PageSeries::Page, 40, 1, 100_000), [16, 16, 8]);
+        assert_eq!(round_sizes(PageSeries::Page, 600, 32, 10), [256, 256, 88]);
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(32))]
 
         /// The room 0 stands for a barrier.
         #[test]
-        fn rounds_keep_the_order_of_rooms_and_barriers(rooms in vec(prop_oneof![1 => Just(0), 40 => 1..3, 20 => 3..40], 0..300)) {
+        fn rounds_keep_the_order_of_rooms_and_barriers(rooms in vec(prop_oneof![1 => Just(0), 80 => 1..3, 40 => 3..40], 0..400), is_wide: bool) {
+            let series = if is_wide { PageSeries::Import } else { PageSeries::Page };
             let mut spool = Spool::new(4)?;
             for (line, room) in (0..).zip(&rooms) {
                 let call = Call { line, room: Some(room.to_string()), method: "m".into(), args: Vec::new() };
@@ -121,7 +168,7 @@ mod tests {
             }
             let mut plan = spool.into_plan()?;
             let mut places = BTreeMap::new();
-            while let Some(round) = plan.next_round()? {
+            while let Some(round) = plan.next_round(series)? {
                 for (lane, calls) in round.into_iter().enumerate() {
                     for (number, call) in calls {
                         prop_assert!(places.insert(call.line as usize, (plan.rounds, lane, number)).is_none());
