@@ -102,6 +102,11 @@ pub trait FileHandle: Send + Sync {
         let _ = length;
         Ok(())
     }
+
+    /// Announces that these bytes will be read soon, so that the disk can begin. An implementation may do nothing.
+    fn prefetch(&self, offset: u64, length: u64) {
+        let _ = (offset, length);
+    }
 }
 
 /// The operating system's files.
@@ -236,5 +241,13 @@ impl FileHandle for RealFile {
 
     fn cut(&self, length: u64) -> io::Result<()> {
         self.0.set_len(length)
+    }
+
+    #[cfg(target_os = "linux")]
+    fn prefetch(&self, offset: u64, length: u64) {
+        // A length of 0 would stand for the rest of the file.
+        if let Some(length) = std::num::NonZeroU64::new(length) {
+            let _ = rustix::fs::fadvise(&self.0, offset, Some(length), rustix::fs::Advice::WillNeed);
+        }
     }
 }

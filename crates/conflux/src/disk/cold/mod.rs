@@ -4,6 +4,7 @@
 //! a crash at any point leaves a file that the snapshot continues.
 
 mod pages;
+mod prefetch;
 mod tables;
 #[cfg(test)]
 mod tests;

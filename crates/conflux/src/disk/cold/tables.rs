@@ -21,6 +21,7 @@ use redb::{
 };
 
 use super::pages::Pages;
+use super::prefetch;
 use crate::disk::FileHandle;
 
 type TimerKey = (u8, u64, &'static str);
@@ -43,12 +44,14 @@ pub(crate) struct Tuning {
     part_bytes: usize,
     /// The number of threads that read the pages of a part first. redb itself waits for one page at a time.
     readers: usize,
+    /// While a new file is filled, pages are held back up to this size, so that neighbours are written together.
+    held_bytes: usize,
 }
 
 impl Tuning {
-    pub(crate) const REAL: Tuning = Tuning { part_bytes: CACHE_BYTES / 4, readers: 8 };
+    pub(crate) const REAL: Tuning = Tuning { part_bytes: CACHE_BYTES / 4, readers: 8, held_bytes: CACHE_BYTES / 2 };
     /// Has no threads, and several parts even for a few rooms.
-    pub(crate) const SIMULATED: Tuning = Tuning { part_bytes: 48 << 10, readers: 0 };
+    pub(crate) const SIMULATED: Tuning = Tuning { part_bytes: 48 << 10, readers: 0, held_bytes: 32 << 10 };
 }
 
 /// A room, and the change of its row.
@@ -198,18 +201,21 @@ impl RowFile {
         changes: &mut dyn Iterator<Item = Result<NamedRowChange, ColdFault>>,
         check: impl FnOnce(Totals) -> Result<(), ColdFault>,
     ) -> Result<(), ColdFault> {
+        // Only a new file records no changes. The pages of any other lie apart, so they would wait in vain.
+        let is_new_file = summary.horizon >= summary.index;
+        self.pages.hold_back(if is_new_file { self.tuning.held_bytes } else { 0 });
         let mut changes = changes.peekable();
         let mut names = vec![Vec::new()];
         let mut transaction = loop {
             // Each change copies a leaf and a branch.
             let part = take_bytes(&mut changes, self.tuning.part_bytes, 8192).collect::<Result<Vec<_>, _>>()?;
             // A new file is filled in order, from the cache.
-            if summary.horizon < summary.index {
+            if !is_new_file {
                 self.read_ahead(&part)?;
             }
             let mut transaction = self.database.begin_write()?;
             apply(&transaction, &part, &mut summary.totals)?;
-            for (room, _) in part.iter().filter(|_| summary.horizon < summary.index) {
+            for (room, _) in part.iter().filter(|_| !is_new_file) {
                 names.extend(names.last().is_some_and(|last| last.len() > NAMES_BYTES).then(Vec::new));
                 names.last_mut().expect("it starts with one").put_bytes(room.as_bytes());
                 summary.names += 1;
@@ -336,7 +342,7 @@ impl ColdTables {
         &self,
         from: &str,
     ) -> Result<impl Iterator<Item = Result<(RoomName, RowChange), ColdFault>>, ColdFault> {
-        Ok(self.rows.range(from..)?.map(row_of))
+        Ok(prefetch::pass(self.rows.range(from..)?).map(row_of))
     }
 
     pub(super) fn rows_before(

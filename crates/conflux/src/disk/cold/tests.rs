@@ -1,9 +1,9 @@
 //! Tests the cold store, together with the changes in memory, against a plain map.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use conflux_core::codec::Writer;
 use conflux_core::sleep::{Alarms, Clock, Due, Row, RowChange, RowsHead, Sleeping, Transition, after};
@@ -11,8 +11,9 @@ use conflux_core::{Index, Random, RoomError, RoomName};
 use redb::StorageBackend;
 
 use super::pages::Pages;
+use super::tables::{ColdTables, RowFile};
 use super::{ColdStore, Tuning};
-use crate::disk::{Files, Keep, Open, SimulatedFiles};
+use crate::disk::{FileHandle, Files, Keep, Open, SimulatedFiles};
 
 const FILE: &str = "/data/rooms";
 
@@ -342,4 +343,114 @@ fn no_sync_succeeds_after_one_has_failed() {
     assert!(pages.sync_data().is_err());
     files.heal();
     assert!(pages.sync_data().is_err());
+}
+
+#[test]
+fn pages_that_are_held_back_agree_with_a_vector() {
+    const PAGE: usize = 4096;
+    // The pages lie on both sides of the second group's checksums.
+    const FIRST: usize = 1000;
+    for seed in 0..20 {
+        let random = &mut Random::new(seed);
+        let file = new_files(seed).open(Path::new(FILE), Open::Create).unwrap();
+        let mut pages = Pages::new(file.clone()).unwrap();
+        let mut model = vec![0; 48 * PAGE];
+        pages.set_len((FIRST * PAGE + model.len()) as u64).unwrap();
+        pages.write((FIRST * PAGE) as u64, &model).unwrap();
+        for _ in 0..100 {
+            let start = random.below(48) as usize;
+            let end = start + 1 + random.below(20.min(48 - start as u64)) as usize;
+            let offset = ((FIRST + start) * PAGE) as u64;
+            let expected = &mut model[start * PAGE..end * PAGE];
+            match random.below(9) {
+                0..4 => {
+                    for page in expected.chunks_mut(PAGE) {
+                        page.fill(random.below(256) as u8);
+                    }
+                    pages.write(offset, expected).unwrap();
+                }
+                4..8 => {
+                    let mut read = vec![0; expected.len()];
+                    pages.read(offset, &mut read).unwrap();
+                    assert!(read == expected, "seed {seed}: pages {start} to {end}");
+                }
+                _ => {
+                    pages.sync_data().unwrap();
+                    pages = Pages::new(file.clone()).unwrap();
+                    pages.hold_back(random.below(80) as usize * PAGE);
+                }
+            }
+        }
+    }
+}
+
+/// Counts the operations on a file.
+struct CountedFile {
+    file: Arc<dyn FileHandle>,
+    counts: Mutex<Counts>,
+}
+
+#[derive(Debug, Default)]
+struct Counts {
+    /// The offsets of the pages that were announced.
+    announced: BTreeSet<u64>,
+    announced_reads: usize,
+    other_reads: usize,
+    writes: usize,
+}
+
+impl FileHandle for CountedFile {
+    fn length(&self) -> std::io::Result<u64> {
+        self.file.length()
+    }
+
+    fn read_at(&self, offset: u64, into: &mut [u8]) -> std::io::Result<usize> {
+        let mut counts = self.counts.lock().unwrap();
+        match into.len() {
+            // These are checksums.
+            ..4096 => {}
+            _ if counts.announced.contains(&offset) => counts.announced_reads += 1,
+            _ => counts.other_reads += 1,
+        }
+        self.file.read_at(offset, into)
+    }
+
+    fn write_at(&self, offset: u64, bytes: &[u8]) -> std::io::Result<()> {
+        self.counts.lock().unwrap().writes += 1;
+        self.file.write_at(offset, bytes)
+    }
+
+    fn sync(&self) -> std::io::Result<()> {
+        self.file.sync()
+    }
+
+    fn prefetch(&self, offset: u64, length: u64) {
+        self.counts.lock().unwrap().announced.extend((offset..offset + length).step_by(4096));
+    }
+}
+
+#[test]
+fn a_copy_writes_runs_and_a_pass_announces_its_reads() {
+    const ROOMS: usize = 3000;
+    let file = new_files(8).open(Path::new(FILE), Open::Create).unwrap();
+    let file = Arc::new(CountedFile { file, counts: Mutex::default() });
+    let take_counts = || std::mem::take(&mut *file.counts.lock().unwrap());
+    let row = |nth: usize| {
+        let row = Row { bytes: vec![1; 2100].into(), alarms: Alarms::default() };
+        Ok((RoomName::new(&format!("r{nth:04}")).unwrap(), RowChange { index: Index(1), row: Some(row) }))
+    };
+    let written = RowFile::open(file.clone(), Tuning::REAL).unwrap();
+    written.commit(&mut Default::default(), &mut (0..ROOMS).map(row), |_| Ok(())).unwrap();
+    drop(written);
+    let writes = take_counts().writes;
+    assert!(writes < ROOMS / 4, "{writes} writes");
+
+    let tables = ColdTables::latest(RowFile::open(file.clone(), Tuning::REAL).unwrap()).unwrap();
+    tables.get("r0001").unwrap();
+    tables.rows_from("r0002").unwrap().next();
+    assert!(take_counts().announced.is_empty(), "only a pass reads ahead");
+    assert_eq!(tables.rows_from("").unwrap().map(Result::unwrap).count(), ROOMS);
+    let Counts { announced, announced_reads, other_reads, .. } = take_counts();
+    assert!(other_reads < announced_reads / 10, "{other_reads} and {announced_reads}");
+    assert_eq!(announced.len(), announced_reads, "no page is read in vain");
 }
