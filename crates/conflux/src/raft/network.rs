@@ -10,8 +10,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use conflux_core::Index;
 use conflux_core::bugs::{self, Bug};
+use conflux_core::sleep::Stream as ByteStream;
 use futures_core::Stream;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join};
 use futures_util::stream::{self, BoxStream, FuturesUnordered};
 use futures_util::{FutureExt, StreamExt};
 use openraft::EmptyNode;
@@ -38,8 +39,12 @@ use crate::wire::{Head, Kind, Wire, kind};
 
 const APPENDS_IN_FLIGHT: usize = 16;
 
-/// The maximum number of snapshot bytes in one message.
-const PIECE_BYTES: usize = 256 * 1024;
+/// The bounds of the snapshot bytes in one message.
+const PIECE_BYTES_MIN: usize = 256 << 10;
+const PIECE_BYTES_MAX: usize = 1 << 20;
+
+/// Pieces grow while they are answered within this time. A slow link keeps small ones, which do not hold up other messages.
+const QUICK_PIECE: Duration = Duration::from_millis(25);
 
 /// The pause between polls of a follower that is installing a snapshot. The follower also delays each response.
 const ASK_AGAIN: Duration = Duration::from_millis(50);
@@ -248,7 +253,7 @@ impl MemberLink {
     }
 
     /// Returns what to send of a snapshot. Of the sleeping rooms, that is what the member's cold store lacks.
-    async fn content(&self, bytes: Arc<dyn SnapshotBytes>) -> Result<conflux_core::sleep::Stream, RpcError> {
+    async fn content(&self, bytes: Arc<dyn SnapshotBytes>) -> Result<ByteStream, RpcError> {
         let journal = self.peers.journal.clone();
         let whole = snapshot_rows::stream(&bytes, 0);
         let rows = off_task(&self.peers.journal, move || SnapshotRows::of(&*journal, &bytes)).await;
@@ -259,6 +264,17 @@ impl MemberLink {
             .await
             .map_err(unreachable)?
             .map_err(unreachable)
+    }
+
+    /// Splits up to `bytes_max` bytes off the start of `content`.
+    async fn read_piece(&self, content: ByteStream, bytes_max: usize) -> Result<(Bytes, ByteStream), RpcError> {
+        let read = off_task(&self.peers.journal, move || {
+            let ByteStream { length, mut reader } = content;
+            let mut bytes = vec![0; length.min(bytes_max as u64) as usize];
+            let length = length - bytes.len() as u64;
+            reader.read_exact(&mut bytes).map(|()| (Bytes::from(bytes), ByteStream { length, reader }))
+        });
+        read.await.map_err(unreachable)?.map_err(unreachable)
     }
 
     /// Sends a snapshot in pieces, and waits until it is installed. The caller must have begun one of the [`Transfers`].
@@ -275,15 +291,13 @@ impl MemberLink {
         if self.peers.pace.is_silent(&self.target) {
             self.beat(vote.clone()).await?;
         }
-        let conflux_core::sleep::Stream { length: total, mut reader } = self.content(content).await?;
+        let content = self.content(content).await?;
+        let total = content.length;
         let mut offset = 0;
+        let mut piece_bytes = PIECE_BYTES_MIN;
+        let mut read = self.read_piece(content, piece_bytes).await;
         loop {
-            let read = off_task(&self.peers.journal, move || {
-                let mut bytes = vec![0; (total - offset).min(PIECE_BYTES as u64) as usize];
-                reader.read_exact(&mut bytes).map(|()| (reader, Bytes::from(bytes)))
-            });
-            let bytes;
-            (reader, bytes) = read.await.map_err(unreachable)?.map_err(unreachable)?;
+            let (bytes, rest) = read?;
             let begin = offset;
             let length = bytes.len();
             let end = begin + length as u64;
@@ -292,15 +306,20 @@ impl MemberLink {
             let allowance = self.peers.flow.allowance(&self.target, length);
             let sent = Instant::now();
             let answer = self.ask_for_long::<Option<SnapshotResponse>, _>(kind::SNAPSHOT, piece, least, allowance);
-            let answer = tokio::select! {
+            let answer = answer.map(|answer| (answer, sent.elapsed()));
+            // The next piece is read while this one is under way.
+            let ((answer, took), next) = tokio::select! {
                 biased;
                 closed = &mut cancel => return Err(closed.into()),
-                answer = answer => answer,
+                both = join(answer, self.read_piece(rest, piece_bytes)) => both,
             };
-            if answer.is_err() && sent.elapsed() >= least + allowance {
+            read = next;
+            if answer.is_err() && took >= least + allowance {
                 self.peers.flow.failed(&self.target, length);
             }
             let answer = answer?;
+            let wanted_bytes = if took < QUICK_PIECE { 2 * length } else { length / 2 };
+            piece_bytes = wanted_bytes.clamp(PIECE_BYTES_MIN, PIECE_BYTES_MAX);
             // The follower reports the outcome after the last piece, or earlier if it already knows it.
             if let Some(response) = answer {
                 if response.vote == vote {
