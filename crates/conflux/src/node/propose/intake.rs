@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use conflux_core::fork::UserCalls;
-use conflux_core::ids::PageCall;
+use conflux_core::ids::{PageCall, PageSeries};
 use conflux_core::reach::Trial;
 use conflux_core::{
     CallNumber, CallSource, Caller, Container, Digest, FirstTries, Payload, Refusal, Request, RoomName, SessionId,
@@ -230,6 +230,8 @@ impl<C: Container> Intake<C> {
             // Another caller may choose an id that only looks like a page's.
             let is_of_page = user.is_some_and(|user| user.oldest_open.is_some());
             let page_call = chosen.filter(|_| is_of_page).and_then(|chosen| PageCall::parse(&chosen.id));
+            let maker = maker_of(user, || method.map_or(0, encoded_length));
+            let import_id = page_call.filter(|_| maker == Maker::Operator).map(|call| call.id_in(PageSeries::Import));
             let method_use = match (user, method) {
                 (Some(user), Some(method)) if names_methods => Some(use_of(user, name_of(method).as_deref())),
                 _ => None,
@@ -240,10 +242,11 @@ impl<C: Container> Intake<C> {
                 room: room_of(container, request).map(|name| CalledRoom { name, is_awake: is_awake(name) }),
                 absent: absent.get(position).map_or(&[], Vec::as_slice),
                 trial: user.and_then(|user| user.trial.as_deref()),
-                maker: maker_of(user, || method.map_or(0, encoded_length)),
+                maker,
                 payer: user.and_then(payer_of),
                 method: method_use,
                 page: page_call.map(|call| call.page),
+                is_import: import_id.zip(chosen).is_some_and(|(id, chosen)| id == *chosen.id),
                 has_id: chosen.is_some(),
                 may_wait: user.is_some_and(UserCall::may_wait),
             });

@@ -84,13 +84,14 @@ impl<C: Container> Term<C> {
     }
 
     /// Runs the due timers of the `called` rooms, so that, for example, an expired lock is not renewed. One batch of the
-    /// leader's other calls goes first, too. Returns the time for the next batch, or `None` if the fork is damaged.
+    /// leader's other calls goes first, too. `received` is the number of calls that wait. Returns the time for the next batch, or `None` if the fork is damaged.
     pub(super) async fn run_own_calls(
         &mut self,
         leadership: &mut Leadership<'_, C>,
         called: &Called,
-        others_wait: bool,
+        received: usize,
     ) -> Result<Option<Stamps>, Stop> {
+        let others_wait = received > 0;
         // The cluster's time stands still for all rounds. Otherwise new timers could become due forever.
         let stamps = leadership.stamps();
         let begun = leadership.proposer.node.now();
@@ -116,7 +117,9 @@ impl<C: Container> Term<C> {
                 let awaits_rooms = self.trials.awaited.contains_key(room);
                 (!awaits_rooms).then(|| self.scheduler.allowance(room, others_wait, now.instant))
             };
-            let calls_max = leadership.batch_calls_max;
+            // Each received call may cause one of the leader's, such as the outcome of an effect. Those must keep up.
+            let share = self.scheduler.own_calls_max(now.instant).unwrap_or(usize::MAX);
+            let calls_max = share.max(2 * received).max(urgent.len()).min(leadership.batch_calls_max);
             let mut calls = self.planner.take_due(leadership.store(), &urgent, now, calls_max, &allowance);
             if calls.is_empty() {
                 break;

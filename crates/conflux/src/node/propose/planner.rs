@@ -505,7 +505,10 @@ impl<M: Payload + Clone> Planner<M> {
         let by_wall_clock = by_wall_clock.map(|(_, room)| room).filter(|room| may_call(room)).take(most);
         let by_instant = self.by_instant.iter().take_while(|(at, _)| *at <= now.instant);
         let by_instant = by_instant.map(|(_, room)| room).filter(|room| may_call(room)).take(most);
-        let due = urgent.iter().filter(|room| may_call(room)).chain(by_wall_clock).chain(by_instant);
+        // The indexes alternate, so that a backlog of timers on the wall clock starves no outcome of an effect.
+        let mut ranked = Vec::from_iter(by_wall_clock.enumerate().chain(by_instant.enumerate()));
+        ranked.sort_by_key(|(rank, _)| *rank);
+        let due = urgent.iter().filter(|room| may_call(room)).chain(ranked.into_iter().map(|(_, room)| room));
         let mut seen = BTreeSet::new();
         due.filter(|room| seen.insert(*room)).cloned().collect()
     }

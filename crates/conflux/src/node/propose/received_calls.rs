@@ -52,7 +52,7 @@ impl<C: Container> Term<C> {
             }
 
             // Due timers run next. The calls get the same time as they, so that no further timer becomes due in between.
-            let Some(stamps) = self.run_own_calls(leadership, &called, calls > 0).await? else { break };
+            let Some(stamps) = self.run_own_calls(leadership, &called, calls).await? else { break };
             let awaits_timer = received.iter().any(|room| !self.trials.before_timer(room).is_empty());
             if awaits_timer {
                 self.intake.put_back(requests, leadership.proposer.node.now());

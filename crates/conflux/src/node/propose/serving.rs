@@ -32,6 +32,9 @@ const SLEEP_MAX: Duration = Duration::from_secs(1);
 /// Maximum number of batches in flight.
 const IN_FLIGHT_MAX: usize = 4;
 
+/// While calls arrive, the leader begins no batch for its own work with this many in flight. A new call waits for all of them.
+const OWN_IN_FLIGHT_MAX: usize = 2;
+
 /// How the sequencer continues after it has discarded a fork, or could not take one.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum AfterFork {
@@ -161,7 +164,9 @@ impl<'a, C: Container> Serving<'a, C> {
     }
 
     fn is_own_work_due(&self) -> bool {
-        self.term.until_due(&self.leadership) == Some(Duration::ZERO)
+        let must_yield = self.leadership.in_flight.len() >= OWN_IN_FLIGHT_MAX
+            && self.term.scheduler.own_calls_max(self.proposer.node.now()).is_some();
+        !must_yield && self.term.until_due(&self.leadership) == Some(Duration::ZERO)
     }
 
     /// Proposes the batches that other tasks of this node have asked for.

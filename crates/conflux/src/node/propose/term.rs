@@ -118,7 +118,11 @@ impl<C: Container> Term<C> {
         // Usually no limit is near, and the scheduler need not see the calls.
         let rooms_of_effects = self.intake.rooms_of_effects(container);
         let are_plain = rooms_of_effects.is_empty() && !self.intake.has_waited();
-        if waiting == 0 || (are_plain && self.scheduler.admits_all(waiting, facts, now)) {
+        if waiting == 0 {
+            return self.intake.select_all();
+        }
+        if are_plain && self.scheduler.admits_all(waiting, facts, now) {
+            self.scheduler.pace_mut().note_call(now);
             return self.intake.select_all();
         }
 

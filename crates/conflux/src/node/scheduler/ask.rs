@@ -24,6 +24,8 @@ pub(crate) struct Ask<'a> {
     pub(crate) method: Option<MethodUse>,
     /// The page that has made the call. The calls of a page keep their order, also across rooms.
     pub(crate) page: Option<u128>,
+    /// Whether that page is a socket of an import.
+    pub(crate) is_import: bool,
     /// Whether the call has a request id that its caller or its page has chosen.
     pub(crate) has_id: bool,
     /// Whether later calls of its session may pass it.

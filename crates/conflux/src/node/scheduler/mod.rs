@@ -119,6 +119,11 @@ impl Scheduler {
         self.rooms.share(room).map_or(usize::MAX, |share| share.allowance(self.turns.length(), others_wait, now))
     }
 
+    /// Returns how many of the leader's own calls go into one batch, or `None` if no caller is likely to wait behind them.
+    pub(crate) fn own_calls_max(&self, now: Instant) -> Option<usize> {
+        self.pace.has_calls(now).then(|| self.turns.own_calls())
+    }
+
     /// Charges each row that has been read to the first payer who needs it.
     fn charge_reads(&mut self, asks: &[Ask<'_>], now: Instant) {
         for ask in asks {
@@ -160,8 +165,9 @@ impl Scheduler {
             ask.room.map(|room| room.name).filter(|room| self.rooms.share(room).is_some())
         });
         for (room, calls) in calls_by_room {
-            let allowance = self.allowance(room, others_wait, now);
             let share = self.rooms.share_mut(room).expect("only busy rooms were collected");
+            share.is_importing = calls.iter().all(|position| asks[*position].is_import);
+            let allowance = share.allowance(self.turns.length(), others_wait, now);
             for excess in share.select(calls, |position| asks[position].session, allowance, now) {
                 findings[excess] = CallFinding::Delayed(Delay::Turn);
             }

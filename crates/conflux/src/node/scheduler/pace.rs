@@ -36,8 +36,13 @@ pub(crate) struct LoadPace {
 }
 
 impl LoadPace {
-    pub(super) fn note_call(&mut self, now: Instant) {
+    pub(crate) fn note_call(&mut self, now: Instant) {
         self.called_at = Some(now);
+    }
+
+    /// Returns whether a call has arrived recently.
+    pub(super) fn has_calls(&self, now: Instant) -> bool {
+        self.called_at.is_some_and(|at| now - at < CALL_MEMORY)
     }
 
     /// Returns the causes in the order in which their rooms are read. Timers and the sweep take turns.
@@ -51,8 +56,7 @@ impl LoadPace {
 
     /// Returns the start of the time that no room has used, or `None` if the pace does not apply.
     fn unused_since(&self, now: Instant) -> Option<Instant> {
-        let has_calls = self.called_at.is_some_and(|at| now - at < CALL_MEMORY);
-        if !has_calls {
+        if !self.has_calls(now) {
             return None;
         }
         let ago = |time| now.checked_sub(time).unwrap_or(now);

@@ -48,6 +48,7 @@ fn ask(room: &RoomName, is_awake: bool, (address, user): (u64, u64), since: Inst
         payer,
         method,
         page: None,
+        is_import: false,
         has_id: false,
         may_wait: true,
     }
@@ -124,6 +125,37 @@ fn the_allowance_follows_the_time_of_a_rooms_calls() {
     assert_eq!(scheduler.allowance(&room, false, now), quick);
     scheduler.expire(now + turns::MEMORY);
     assert!(scheduler.rooms.records.is_empty());
+}
+
+#[test]
+fn only_an_import_by_itself_gets_a_long_turn() {
+    let mut scheduler = Scheduler::new(100, 1000);
+    let room = name("busy");
+    let now = Instant::now();
+    scheduler.charge_room(&room, 5, 5 * MS, now);
+    let of_user = ask(&room, true, (1, 1), now);
+    let of_import = Ask { maker: Maker::Operator, payer: None, page: Some(1), is_import: true, ..of_user };
+    let mut runs = |asks: &[Ask<'_>]| rulings(&mut scheduler, asks, now).iter().filter(|it| **it == RUN).count();
+    let mut asks = vec![of_import; 100];
+    assert_eq!(runs(&asks), 20);
+    asks.push(of_user);
+    assert_eq!(runs(&asks), 4);
+}
+
+#[test]
+fn own_calls_yield_only_while_calls_arrive() {
+    let mut scheduler = Scheduler::new(100, 1000);
+    let now = Instant::now();
+    assert_eq!(scheduler.own_calls_max(now), None);
+    scheduler.pace_mut().note_call(now);
+    scheduler.observe_commit(50 * MS);
+    assert_eq!(scheduler.own_calls_max(now), Some(400), "a distant cluster needs larger batches");
+    scheduler.observe_commit(MS);
+    for _ in 0..50 {
+        scheduler.observe_commit(50 * MS);
+    }
+    assert_eq!(scheduler.own_calls_max(now), Some(64), "load must not enlarge them");
+    assert_eq!(scheduler.own_calls_max(now + 1000 * MS), None);
 }
 
 #[test]

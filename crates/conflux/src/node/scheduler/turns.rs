@@ -11,6 +11,15 @@ use tokio::time::Instant;
 /// The time that one room gets in a batch while commits are fast. One call may always run, however long it takes.
 const TURN_MIN: Duration = Duration::from_millis(4);
 
+/// The turn of a room in which only an import calls. It fits most of a round, whose other calls would be postponed and sent
+/// again.
+const IMPORT_TURN: Duration = Duration::from_millis(20);
+
+/// The leader's own calls get this many places in a batch while commits are fast, and otherwise one for each `OWN_CALL_TIME` of
+/// a commit. A distant cluster thus makes as many in a second.
+const OWN_CALLS_MIN: usize = 64;
+const OWN_CALL_TIME: Duration = Duration::from_micros(125);
+
 /// A batch ends after this time, because a prediction was wrong or its calls could not wait.
 pub(crate) const BATCH_TIME_MAX: Duration = Duration::from_millis(25);
 
@@ -32,12 +41,20 @@ pub(super) fn predict(before: Duration, latest: Duration) -> Duration {
 pub(super) struct Turns {
     /// The shortest recent time of a commit. An average would grow with the turns, because they delay its measurement.
     commit_time: Duration,
+    /// The shortest time of any commit of the term, which no load can raise.
+    fastest_commit: Option<Duration>,
 }
 
 impl Turns {
     pub(super) fn observe_commit(&mut self, took: Duration) {
         // The estimate falls at once, and rises gradually.
         self.commit_time = took.min(self.commit_time + self.commit_time / 8 + TURN_MIN / 4);
+        self.fastest_commit = Some(self.fastest_commit.map_or(took, |fastest| fastest.min(took)));
+    }
+
+    /// Returns how many of the leader's own calls fit into a batch that other calls may have to wait for.
+    pub(super) fn own_calls(&self) -> usize {
+        calls_in(self.fastest_commit.unwrap_or_default(), OWN_CALL_TIME).max(OWN_CALLS_MIN)
     }
 
     /// Returns the length of a turn. A postponed call loses a commit, so slow commits need longer turns.
@@ -55,6 +72,8 @@ pub(super) struct Share {
     busy_at: Instant,
     /// When a call from each node's session last ran. The node that has waited longest goes first.
     served: BTreeMap<Option<SessionKey>, Instant>,
+    /// Whether the room's calls for the next batch are all from an import.
+    pub(super) is_importing: bool,
 }
 
 impl Share {
@@ -63,7 +82,13 @@ impl Share {
         if time < turn / 2 {
             return None;
         }
-        let mut share = Share { per_call: Duration::ZERO, rests_until: now, busy_at: now, served: BTreeMap::new() };
+        let mut share = Share {
+            per_call: Duration::ZERO,
+            rests_until: now,
+            busy_at: now,
+            served: BTreeMap::new(),
+            is_importing: false,
+        };
         share.observe(calls, time, turn, now);
         Some(share)
     }
@@ -74,9 +99,15 @@ impl Share {
         if time >= turn / 2 {
             self.busy_at = now;
         }
-        if time > 2 * turn {
+        if time > 2 * self.own_turn(turn) {
             self.rests_until = now + time;
         }
+        self.is_importing = false;
+    }
+
+    /// Returns the length of this room's turn, given that of other rooms.
+    fn own_turn(&self, turn: Duration) -> Duration {
+        if self.is_importing { turn.max(IMPORT_TURN) } else { turn }
     }
 
     /// Returns how long the room has not been busy.
@@ -89,7 +120,7 @@ impl Share {
     }
 
     pub(super) fn allowance(&self, turn: Duration, others_wait: bool, now: Instant) -> usize {
-        if others_wait && self.rests(now) { 0 } else { calls_in(turn, self.per_call) }
+        if others_wait && self.rests(now) { 0 } else { calls_in(self.own_turn(turn), self.per_call) }
     }
 
     /// Selects `allowance` of the `calls`, and returns the others.
