@@ -1,7 +1,7 @@
 /** The workload: four players at each table, where the next player moves on seeing the previous move. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { percentiles } from '../launcher/figures.js'
-import { cpuOf, fail, memoryOf, ofServers, until } from '../launcher/processes.js'
+import { cpuOf, fail, memoryOf, ofServers, serverPids, until } from '../launcher/processes.js'
 import { SEATS, handAfter, played } from './cards.js'
 import { subjects } from './subjects.js'
 
@@ -108,8 +108,9 @@ export async function play(job) {
   const connectionBytes = (ofServers(memoryOf) - emptyBytes) / connections / 1000
   console.log('  measuring')
   const {
-    used: [serverCpu, generatorCpu],
+    used: [generatorCpu, ...cpuByServer],
     ...figures
-  } = await measure(active, seconds, () => [ofServers(cpuOf), cpuOf(process.pid)])
-  return { ...figures, serverCpu, generatorCpu, connectionBytes }
+  } = await measure(active, seconds, () => [process.pid, ...serverPids()].map(cpuOf))
+  const serverCpu = cpuByServer.reduce((sum, cpu) => sum + cpu)
+  return { ...figures, serverCpu, busiestCpu: Math.max(...cpuByServer), generatorCpu, connectionBytes }
 }

@@ -13,14 +13,15 @@ const TITLES = {
   objects: 'Durable Objects',
   rust: 'conflux in Rust',
   script: 'conflux as a script',
+  mutations: 'conflux with mutations',
   one: 'one synced node',
   single: 'one node in memory',
 }
 
 /** The subjects whose ratios are reported, by peer. */
 const COMPARED = {
-  objects: ['rust', 'script', 'one'],
-  colyseus: ['rust', 'script', 'one', 'single'],
+  objects: ['rust', 'script', 'mutations', 'one'],
+  colyseus: ['rust', 'script', 'mutations', 'one', 'single'],
   ws: ['rust', 'script'],
 }
 
@@ -30,6 +31,7 @@ const PLAY = [
   ['p50', 'p50', 'ms'],
   ['p99', 'p99', 'ms'],
   ['serverCpu', 'server CPU a move', 'us'],
+  ['busiestCpu', 'of the busiest process', 'us'],
   ['generatorCpu', 'generator CPU a move', 'us'],
   ['merged', 'merged', '%'],
 ]
@@ -58,12 +60,12 @@ function ratios(results) {
       )?.figures
       return job.subject === subject && figures && other ? [[figures, other]] : []
     })
-    const cells = ['rate', 'p50', 'serverCpu'].map((figure) =>
+    const cells = ['rate', 'p50', 'serverCpu', 'busiestCpu'].map((figure) =>
       spread(pairs.map(([own, other]) => own[figure] / other[figure])),
     )
     if (pairs.length > 0) rows.push([`${TITLES[subject]} to ${TITLES[peer]}`, ...cells])
   }
-  return table(['ratio', 'moves a second', 'p50', 'server CPU a move'], rows)
+  return table(['ratio', 'moves a second', 'p50', 'server CPU a move', 'of the busiest process'], rows)
 }
 
 const METHOD = `
@@ -80,6 +82,7 @@ second: compare the server CPU, too.
 - **conflux**: three processes; a quorum syncs each move before a player sees it. The container is [in Rust](../crates/cli/examples/bench_server.rs) or
   [a script](cards/containers/table.js). Players are guests who use \`users.js\`, spread evenly over the nodes. Each has a loopback address of its own, and
   the limits on messages a second are raised. CPU and memory are the sums of the three nodes. Both programs use mimalloc.
+- **conflux with mutations**: the same three processes, with [mutations](writes/containers/cards-mutations.js) in place of the methods and the reducer.
 - **one synced node**: the script and the same players, without replication.
 - **one node in memory**: the Rust container and the same players, without replication or a disk. It shows what those two cost.
 

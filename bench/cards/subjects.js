@@ -86,9 +86,11 @@ async function colyseus() {
 
 /** @param {import('./options.js').Job} job @returns {Promise<Join>} */
 async function conflux(job) {
+  const script =
+    job.subject === 'mutations' ? '../writes/containers/cards-mutations.js' : 'containers/table.js'
   const cluster = await startCluster(
     job,
-    new URL('containers/table.js', import.meta.url),
+    new URL(script, import.meta.url),
     [],
     ONE_NODE.includes(job.subject) ? ['n0'] : undefined,
   )
@@ -125,6 +127,7 @@ export const subjects = {
   objects,
   rust: conflux,
   script: conflux,
+  mutations: conflux,
   one: conflux,
   single: conflux,
 }

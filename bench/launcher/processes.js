@@ -146,5 +146,8 @@ export function cpuOf(pid) {
 export const memoryOf = (pid, field = 'VmRSS') =>
   Number(readFileSync(`/proc/${pid}/status`, 'utf8').match(`\n${field}:\\s+(\\d+)`)?.[1]) * 1024
 
+/** Returns the process ids of the running servers. */
+export const serverPids = () => [...servers.keys()]
+
 /** Sums a figure over the running servers. @param {(pid: number) => number} of */
-export const ofServers = (of) => [...servers.keys()].reduce((sum, pid) => sum + of(pid), 0)
+export const ofServers = (of) => serverPids().reduce((sum, pid) => sum + of(pid), 0)

@@ -8,7 +8,7 @@ import { startRooms } from './rooms.js'
 
 /**
  * @typedef {object} Load
- * @property {'methods' | 'views' | 'effects' | 'payers'} section
+ * @property {'methods' | 'views' | 'effects' | 'payers' | 'timers'} section
  * @property {string[]} [flags] more flags for the nodes
  * @property {import('./rooms.js').Quiet} [quiet]
  * @property {number} [turns] the length of a round with the load, for one that the leader lets run only rarely

@@ -3,12 +3,20 @@ import { table } from '../launcher/figures.js'
 import { parseRun } from '../launcher/options.js'
 import { BACKLOG_HEAD, LEGEND, LOAD_HEAD, backlogRows, loadRow } from './report.js'
 
-const SECTIONS = /** @type {const} */ (['methods', 'views', 'effects', 'payers', 'tables', 'backlog'])
+const SECTIONS = /** @type {const} */ ([
+  'methods',
+  'views',
+  'effects',
+  'payers',
+  'timers',
+  'tables',
+  'backlog',
+])
 
 const { chosen, ...run } = parseRun('neighbours', SECTIONS)
 
 // `--check` runs before the dependencies of these modules are installed.
-const [{ drainBacklog }, { LOADS, measureLoad }, { PAYER_LOADS }, tables] = await Promise.all([
+const [{ drainBacklog }, { LOADS, measureLoad }, { PAYER_LOADS, TIMER_LOADS }, tables] = await Promise.all([
   import('./backlog.js'),
   import('./loads.js'),
   import('./payers.js'),
@@ -27,7 +35,9 @@ async function attempt(title, measure) {
   })
 }
 
-for (const load of [...LOADS, ...PAYER_LOADS].filter(({ section }) => chosen.includes(section))) {
+for (const load of [...LOADS, ...PAYER_LOADS, ...TIMER_LOADS].filter(({ section }) =>
+  chosen.includes(section),
+)) {
   const title = `${load.section}: ${load.title(run.scale)}`
   await attempt(title, async () => {
     const row = loadRow(title, load.unit, await measureLoad(run, load))

@@ -22,6 +22,7 @@ const LARGE_ROOMS = 300
 const LARGE_MESSAGES = 2000
 const MESSAGES = 10_000
 const TIMERS = 6000
+const SETTING_MS = 24_000
 const STUCK_ROOMS = 1000
 const REQUESTS = 40
 const STREAMS = 4096
@@ -63,6 +64,22 @@ const inLargeRooms = (method, args) => async (rooms, scale, count) => {
   )
 }
 
+/** Sets a timer in each of many rooms, all for one time that is at least `leadMs` later. @param {number} leadMs @returns {Load['prepare']} */
+const withTimers = (leadMs) => async (rooms, scale, count) => async () => {
+  const total = scaled(TIMERS, scale)
+  const keys = new Set()
+  rooms.receiver.answer = (response, key) => {
+    keys.add(key)
+    count()
+    response.end()
+  }
+  const due = Date.now() + SETTING_MS + leadMs
+  await inEach(rooms, total, 'remind', [due])
+  if (due - Date.now() < leadMs) throw new Error('the timers were set too slowly: lower --scale')
+  await sleep(due - Date.now() - 1000)
+  return () => until('all mails', () => keys.size >= total, 300)
+}
+
 /** Requests a route from the stranger's address. @param {Rooms} rooms @param {string} path @returns {Promise<import('node:http').IncomingMessage>} */
 const request = ({ nodes }, path) =>
   new Promise((resolve, reject) => {
@@ -88,28 +105,6 @@ const loads = [
     flags: SLEEP,
     quiet: HOMES,
     prepare: inLargeRooms('count', []),
-  },
-  {
-    title: (scale) => `${scaled(TIMERS, scale)} timers of sleeping rooms send a mail each`,
-    unit: 'mails',
-    flags: SLEEP,
-    quiet: HOMES,
-    prepare: async (rooms, scale, count) => async () => {
-      const total = scaled(TIMERS, scale)
-      const keys = new Set()
-      rooms.receiver.answer = (response, key) => {
-        keys.add(key)
-        count()
-        response.end()
-      }
-      // A room with a timer in the next minute stays awake.
-      const due = Date.now() + 85_000
-      await inEach(rooms, total, 'remind', [due])
-      if (due - Date.now() < 61_000)
-        throw new Error('the timers were set too slowly for their rooms to sleep: lower --scale')
-      await sleep(due - Date.now() - 1000)
-      return () => until('all mails', () => keys.size >= total, 300)
-    },
   },
   {
     title: (scale) => `the mails of ${scaled(STUCK_ROOMS, scale)} rooms get a 500`,
@@ -202,3 +197,22 @@ const loads = [
 export const PAYER_LOADS = loads.map((load) =>
   Object.assign(load, /** @type {const} */ ({ section: 'payers' })),
 )
+
+/** @type {Load[]} */
+export const TIMER_LOADS = [
+  {
+    section: 'timers',
+    title: (scale) => `${scaled(TIMERS, scale)} timers of rooms that are awake send a mail each`,
+    unit: 'mails',
+    prepare: withTimers(2000),
+  },
+  {
+    section: 'timers',
+    title: (scale) => `${scaled(TIMERS, scale)} timers of sleeping rooms send a mail each`,
+    unit: 'mails',
+    flags: SLEEP,
+    quiet: HOMES,
+    // A room with a timer in the next minute stays awake.
+    prepare: withTimers(61_000),
+  },
+]

@@ -2,7 +2,16 @@
 import { table } from '../launcher/figures.js'
 import { parseRun } from '../launcher/options.js'
 
-const { chosen, ...run } = parseRun('sleep', ['calls', 'restart', 'away', 'repair', 'upgrade', 'small'])
+const { chosen, ...run } = parseRun('sleep', [
+  'calls',
+  'restart',
+  'away',
+  'repair',
+  'backup',
+  'purge',
+  'upgrade',
+  'small',
+])
 
 // `--check` runs before the dependencies of this module are installed.
 const { SECTIONS, fillCluster } = await import('./sections.js')

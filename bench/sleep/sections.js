@@ -1,10 +1,13 @@
 /** The measurements with sleeping rooms. Each returns rows of a title and a figure. */
+import { execFile } from 'node:child_process'
 import { readFileSync, rmSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { promisify } from 'node:util'
 import { nameOf, prepare } from '../cards/limits.js'
 import { median, percentiles, shown, spread } from '../launcher/figures.js'
 import { directory, fail, kill, logOf, memoryOf, until } from '../launcher/processes.js'
+import { coolCaches, timeCopy } from './copies.js'
 
 /** @typedef {import('../launcher/options.js').Run} Run */
 /** @typedef {Awaited<ReturnType<typeof startRooms>>} Cluster */
@@ -248,39 +251,79 @@ async function away(run, full) {
   ]
 }
 
-/** Deletes a follower's file, and calls until it has caught up again. @param {Run} _run @param {Cluster} full */
-async function repair(_run, full) {
-  const follower = await full.killFollower()
-  const before = logsOf(full)
-  rmSync(join(directory, follower.id, 'rooms'))
-  let isRepaired = false
-  const repairing = timed(async () => {
-    await full.launch(follower)
-    const query = `/state?linearizable=true&room=${nameOf(full.cold())}`
-    await until('the repair', () => full.ask(query, undefined, follower).catch(() => sleep(1000)), 3600)
-    isRepaired = true
-  })
+/**
+ * Times work that copies all rooms, with a cold cache. A plain copy of the leader's file precedes it in each round.
+ *
+ * @param {Run} run @param {Cluster} full @param {() => Promise<number>} copyRooms returns its milliseconds
+ */
+async function besideCopy(run, full, copyRooms) {
+  const pairs = []
+  for (let round = 0; round < run.rounds; round++) {
+    // A snapshot ends after the running flush.
+    for (const node of full.nodes) await full.ask('/snapshot', {}, node)
+    const plain = await timeCopy((await full.roles()).leader)
+    await coolCaches(full.nodes)
+    pairs.push({ plain: plain / 1000, own: (await copyRooms()) / 1000 })
+  }
+  const own = pairs.map((pair) => pair.own)
+  const plain = pairs.map((pair) => pair.plain)
+  const ratios = pairs.map((pair) => pair.own / pair.plain)
+  return `${spread(own, 's')}; a synced copy ${spread(plain, 's')}; ratio ${spread(ratios)}`
+}
+
+/** Deletes a follower's file, and calls until it has caught up again. @param {Run} run @param {Cluster} full */
+async function repair(run, full) {
+  /** @type {Awaited<ReturnType<Cluster['load']>>[]} */
   const results = []
-  // oxlint-disable-next-line no-unmodified-loop-condition
-  while (!isRepaired) results.push(await full.load(REPAIR_COLD_SHARE, 5))
-  const { leader } = await full.roles()
+  let transfers = ''
+  let peaks = ''
+
+  async function repairOne() {
+    const follower = await full.killFollower()
+    const before = logsOf(full)
+    rmSync(join(directory, follower.id, 'rooms'))
+    const progress = { isRepaired: false }
+    const repairing = timed(async () => {
+      await full.launch(follower)
+      const query = `/state?linearizable=true&room=${nameOf(full.cold())}`
+      await until('the repair', () => full.ask(query, undefined, follower).catch(() => sleep(1000)), 3600)
+      progress.isRepaired = true
+    })
+    while (!progress.isRepaired) results.push(await full.load(REPAIR_COLD_SHARE, 5))
+    const { leader } = await full.roles()
+    transfers = transfersTo(full, follower, before)
+    peaks = [leader, follower].map(({ pid }) => shown(memoryOf(pid, 'VmHWM') / 1e6)).join(' and ')
+    return repairing
+  }
+
+  const times = await besideCopy(run, full, repairOne)
+  const rates = results.map(({ rate }) => rate)
+  const p99s = results.map(({ p99 }) => p99)
   return [
-    [
-      'a follower that lost its file',
-      `caught up in ${shown((await repairing) / 1000)} s by ${transfersTo(full, follower, before)}`,
-    ],
-    [
-      `calls a second meanwhile, ${REPAIR_COLD_SHARE} % cold`,
-      `${spread(results.map(({ rate }) => rate))}, p99 ${spread(
-        results.map(({ p99 }) => p99),
-        'ms',
-      )}`,
-    ],
-    [
-      'peak resident memory, leader and that follower',
-      `${[leader, follower].map(({ pid }) => shown(memoryOf(pid, 'VmHWM') / 1e6)).join(' and ')} MB`,
-    ],
+    ['a follower that lost its file has caught up', times],
+    ['it has received, in the last round', transfers],
+    [`calls a second meanwhile, ${REPAIR_COLD_SHARE} % cold`, `${spread(rates)}, p99 ${spread(p99s, 'ms')}`],
+    ['peak resident memory, leader and that follower', `${peaks} MB`],
   ]
+}
+
+/** Times a command of the program against the leader. @param {Run} run @param {Cluster} full @param {string[]} words */
+async function timeCommand({ conflux }, full, words) {
+  const { leader } = await full.roles()
+  return timed(() => promisify(execFile)(conflux, [...words, '--at', leader.http]))
+}
+
+/** @param {Run} run @param {Cluster} full */
+async function backup(run, full) {
+  const file = join(directory, 'backup')
+  const backUp = () => timeCommand(run, full, ['backup', file]).finally(() => rmSync(file, { force: true }))
+  return [['a backup', await besideCopy(run, full, backUp)]]
+}
+
+/** @param {Run} run @param {Cluster} full */
+async function purge(run, full) {
+  const purgeAll = () => timeCommand(run, full, ['purge'])
+  return [['a purge, in which all three nodes rewrite their files', await besideCopy(run, full, purgeAll)]]
 }
 
 const read = (/** @type {string} */ file) =>
@@ -324,4 +367,4 @@ async function upgrade(run, full) {
   ]
 }
 
-export const SECTIONS = { calls, restart, away, repair, upgrade }
+export const SECTIONS = { calls, restart, away, repair, backup, purge, upgrade }

@@ -10,6 +10,7 @@ use serde_json::Value;
 use crate::accounts::Transfer;
 use crate::figures::{Figures, Measured, machine, rounded};
 use crate::load::{Length, Row, load};
+use crate::transfer::postgres::Setup;
 use crate::transfer::subject::{Bank, Options};
 use crate::transfer::{Workload, postgres};
 use crate::turns::{in_turns, write};
@@ -23,16 +24,31 @@ enum Subject {
     Pairs,
     Between,
     Asleep,
-    Postgres { connections: usize },
+    OneNode,
+    Postgres { connections: usize, standbys: usize },
 }
 
-const SUBJECTS: [Subject; 6] = [
+const SUBJECTS: [Subject; 9] = [
     Subject::OneRoom,
     Subject::Pairs,
     Subject::Between,
     Subject::Asleep,
-    Subject::Postgres { connections: 16 },
-    Subject::Postgres { connections: 32 },
+    Subject::OneNode,
+    Subject::Postgres { connections: 16, standbys: 0 },
+    Subject::Postgres { connections: 32, standbys: 0 },
+    Subject::Postgres { connections: 16, standbys: 2 },
+    Subject::Postgres { connections: 32, standbys: 2 },
+];
+
+/// The pairs whose ratio is reported. Both subjects of a pair keep the same number of copies.
+const RATIOS: [(Subject, Subject); 7] = [
+    (Subject::OneNode, Subject::Postgres { connections: 16, standbys: 0 }),
+    (Subject::OneNode, Subject::Postgres { connections: 32, standbys: 0 }),
+    (Subject::Between, Subject::Postgres { connections: 16, standbys: 2 }),
+    (Subject::Between, Subject::Postgres { connections: 32, standbys: 2 }),
+    (Subject::Between, Subject::OneRoom),
+    (Subject::Between, Subject::Pairs),
+    (Subject::Asleep, Subject::Between),
 ];
 
 impl fmt::Display for Subject {
@@ -42,7 +58,11 @@ impl fmt::Display for Subject {
             Subject::Pairs => f.pad("within rooms of two accounts"),
             Subject::Between => f.pad("between two rooms"),
             Subject::Asleep => f.pad("between two rooms, a tenth asleep"),
-            Subject::Postgres { connections } => f.pad(&format!("PostgreSQL, {connections} connections")),
+            Subject::OneNode => f.pad("between two rooms, on one node"),
+            Subject::Postgres { connections, standbys: 0 } => f.pad(&format!("PostgreSQL, {connections} connections")),
+            Subject::Postgres { connections, standbys } => {
+                f.pad(&format!("PostgreSQL with {standbys} standbys, {connections} connections"))
+            }
         }
     }
 }
@@ -74,9 +94,9 @@ async fn measure(subject: Subject, options: &Options) -> Result<Value, String> {
     let size = match subject {
         Subject::OneRoom => accounts,
         Subject::Pairs => 2,
-        Subject::Between | Subject::Asleep => 1,
-        Subject::Postgres { connections } => {
-            let (row, balances) = postgres::measure(&work, CALLERS, connections, length).await?;
+        Subject::Between | Subject::Asleep | Subject::OneNode => 1,
+        Subject::Postgres { connections, standbys } => {
+            let (row, balances) = postgres::measure(&work, CALLERS, Setup { connections, standbys }, length).await?;
             work.check(&balances)?;
             let mut row = row.json();
             // The processes share most of their memory, which was counted for each of them.
@@ -88,7 +108,8 @@ async fn measure(subject: Subject, options: &Options) -> Result<Value, String> {
     if subject == Subject::Asleep {
         flags.push(format!("--rooms-awake={}", 2 * hot));
     }
-    let cluster = Cluster::of(&options.conflux, Some(include_str!("across.js")), &flags).await?;
+    let nodes = if subject == Subject::OneNode { 1 } else { 3 };
+    let cluster = Cluster::of(&options.conflux, Some(include_str!("across.js")), nodes, &flags).await?;
     let mut sockets = Vec::new();
     for user in 0..SOCKETS {
         sockets.push(Socket::connect(cluster.port_of(user), user).await?.into_caller());
@@ -157,6 +178,8 @@ fn report(figures: &Figures<Subject>, options: &Options) -> String {
          Three synced processes run [a script](src/across.js) with {} accounts. They are all in one room, or two are in each \
          room, or each has its own room and pays another one by `also`. In the last case, a tenth of the targets can be asleep: \
          the other transfers then stay among a tenth of the accounts, and a fifth of the rooms may be awake.\n\n\
+         One synced node is compared with one server of PostgreSQL. Three nodes are compared with a server that streams its log to \
+         two standbys, one of which must sync a transfer before it is answered.\n\n\
          Every subject has {CALLERS} calls in flight: conflux on {SOCKETS} users' sockets, and PostgreSQL pipelined on its \
          connections. [TRANSFER.md](TRANSFER.md) has the workload and the settings of PostgreSQL. Every balance is checked \
          after each row.\n",
@@ -169,11 +192,9 @@ fn report(figures: &Figures<Subject>, options: &Options) -> String {
         let _ = writeln!(report, "\n{subject}: no figures: {why}");
     }
     report.push_str("\n| answers a second | callers | ratio | least | greatest |\n|-|-|-|-|-|\n");
-    for one in [Subject::Between, Subject::Asleep] {
-        for other in SUBJECTS.into_iter().filter(|other| ![one, Subject::Asleep].contains(other)) {
-            let rate = |one: &Measured, other: &Measured| one.rate / other.rate;
-            figures.ratio(&mut report, &format!("{one}, relative to {other}"), (one, other), CALLERS, rate);
-        }
+    for (one, other) in RATIOS {
+        let rate = |one: &Measured, other: &Measured| one.rate / other.rate;
+        figures.ratio(&mut report, &format!("{one}, relative to {other}"), (one, other), CALLERS, rate);
     }
     figures.tables(&mut report, &SUBJECTS);
     report

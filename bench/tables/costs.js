@@ -1,13 +1,10 @@
-/** The measurements of conflux alone: what tables cost calls, an import and a rebuild. Each returns rows for the table of results. */
-import { execFile } from 'node:child_process'
-import { readdirSync, rmSync, writeFileSync } from 'node:fs'
+/** The measurements of conflux alone: what tables cost calls, and a rebuild. Each returns rows for the table of results. */
+import { readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { promisify } from 'node:util'
 import { percentiles, shown, spread } from '../launcher/figures.js'
 import { directory, kill, memoryOf } from '../launcher/processes.js'
-import { issueOf } from './issues.js'
-import { projectsOf, startConflux } from './subjects.js'
+import { projectsOf, startConflux, untilRows } from './subjects.js'
 
 /** @typedef {{ conflux: string, rounds: number, scale: number }} Run */
 /** @typedef {Awaited<ReturnType<typeof startConflux>>} Started */
@@ -48,37 +45,8 @@ export async function calls({ conflux, rounds }) {
   ]
 }
 
-/** Imports a CSV file into five projects, until the tables of all nodes have its issues. @param {Run} run */
-export async function imports({ conflux, rounds, scale }) {
-  const count = Math.round(50_000 * scale)
-  const seconds = /** @type {number[]} */ ([])
-  const lines = Array.from({ length: count }, (_, nth) => issueOf('import', nth)).map(
-    ({ title, status, priority }, nth) => `${nth % 5},${title},${status},${priority}\n`,
-  )
-  for (let round = 0; round < rounds; round++) {
-    const file = join(directory, `issues${round}.csv`)
-    const subject = await startConflux(conflux, [], { size: 3 })
-    writeFileSync(file, `project,title,status,priority\n${lines.join('')}`)
-    const begun = performance.now()
-    await promisify(execFile)(conflux, [
-      'import',
-      file,
-      '--method',
-      'add',
-      '--room',
-      'org/{project}',
-      '--at',
-      subject.cluster.nodes.map(({ http }) => http).join(),
-    ])
-    await subject.untilRows(count)
-    seconds.push((performance.now() - begun) / 1000)
-    stop(subject)
-  }
-  return [[`importing ${shown(count)} issues, on three nodes`, spread(seconds, 's')]]
-}
-
 /** Restarts a node without its tables, and makes calls until it has rebuilt them. @param {Started} subject @param {import('./subjects.js').Project[]} projects @param {number} rounds */
-export async function rebuild({ cluster, untilRows }, projects, rounds) {
+export async function rebuild({ cluster }, projects, rounds) {
   const [node] = cluster.nodes
   const rows = projects.reduce((sum, { size }) => sum + size, 0)
   const results = []
@@ -92,7 +60,7 @@ export async function rebuild({ cluster, untilRows }, projects, rounds) {
     const before = memoryOf(node.pid, 'RssAnon')
     const latencies = /** @type {number[]} */ ([])
     const build = { isDone: false, peak: before }
-    untilRows(rows).then(() => {
+    untilRows(cluster, rows).then(() => {
       build.isDone = true
     })
     while (!build.isDone) {

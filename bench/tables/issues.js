@@ -2,7 +2,7 @@
 
 /** @typedef {{ title: string, status: string, priority: string, assignee: string | null, position: number, opened: number }} Issue */
 /** @typedef {{ lastId: number, issues: Record<number, Issue> }} State */
-/** @typedef {{ id?: number, patch?: Partial<Issue>, added?: Partial<Issue>, count?: number, room?: string }} Action */
+/** @typedef {{ id?: number, patch?: Partial<Issue>, count?: number, room?: string }} Action */
 
 export const STATUSES = ['backlog', 'todo', 'doing', 'done']
 export const PROJECTS_PER_ORG = 10
@@ -41,21 +41,13 @@ export const views = { size: (/** @type {{ state: State }} */ { state }) => stat
 /** @type {Record<string, (context: { state: State, room: string }, ...args: any[]) => Action>} */
 export const methods = {
   fill: ({ room }, count) => ({ room, count }),
-  add: (_, { title, status, priority }) => ({ added: { title, status, priority } }),
   edit: (_, id, patch) => ({ id, patch }),
   open: ({ state }, id) => ({ id, patch: { opened: state.issues[id].opened + 1 } }),
 }
 
 /** @param {State} state @param {Action} action */
-export function reduce(state, { id, patch, added, count = 0, room = '' }) {
+export function reduce(state, { id, patch, count = 0, room = '' }) {
   if (id) Object.assign(state.issues[id], patch)
-  if (added)
-    state.issues[++state.lastId] = /** @type {Issue} */ ({
-      assignee: null,
-      position: state.lastId,
-      opened: 0,
-      ...added,
-    })
   for (let nth = 0; nth < count; nth++) state.issues[++state.lastId] = issueOf(room, state.lastId)
 }
 

@@ -10,6 +10,7 @@ const { conflux, rounds, scale, chosen } = run
 const { projectsOf, startConflux, startPeer } = await import('./subjects.js')
 const pages = await import('./pages.js')
 const costs = await import('./costs.js')
+const { imports } = await import('./imports.js')
 
 const TITLES = {
   boards: 'an edit reaches 20 filtered boards',
@@ -23,7 +24,7 @@ const sizeOf = (/** @type {number} */ projects) => projectsOf(10 * Math.ceil((pr
 const compared = /** @type {string[][]} */ ([])
 const alone = /** @type {string[][]} */ ([])
 if (chosen.includes('calls')) alone.push(...(await costs.calls(run)))
-if (chosen.includes('import')) alone.push(...(await costs.imports(run)))
+if (chosen.includes('import')) alone.push(...(await imports(run)))
 if (chosen.includes('rebuild')) {
   const small = await startConflux(conflux, sizeOf(200))
   alone.push(...(await costs.rebuild(small, sizeOf(200), rounds)))

@@ -32,6 +32,20 @@ export const projectsOf = (count) =>
     size: nth === 0 ? 25 * count + 475 : 475,
   }))
 
+/** Waits until the tables of all nodes have this many issues. @param {{ nodes: { http: string }[] }} cluster @param {number} issues */
+export async function untilRows({ nodes }, issues) {
+  /** @param {string} http */
+  async function hasAll(http) {
+    const response = await fetch(`http://${http}/sql`, {
+      method: 'POST',
+      headers: { 'content-type': 'application/json' },
+      body: '{"sql":"select count(*) from issues"}',
+    })
+    return (await response.json()).rows?.[0][0] === issues
+  }
+  await Promise.all(nodes.map(({ http }) => until('the tables', () => hasAll(http), 1800)))
+}
+
 let clusters = 0
 
 /** @param {string} conflux @param {Project[]} projects @param {{ size?: number, hasTables?: boolean }} [options] */
@@ -46,30 +60,12 @@ export async function startConflux(conflux, projects, { size = 1, hasTables = tr
     Array.from({ length: size }, (_, nth) => `n${clusters}-${nth}`),
   )
 
-  /** Waits until the tables of all nodes have this many issues. @param {number} issues */
-  const untilRows = (issues) =>
-    Promise.all(
-      cluster.nodes.map(({ http }) =>
-        until(
-          'the tables',
-          async () => {
-            const response = await fetch(`http://${http}/sql`, {
-              method: 'POST',
-              headers: { 'content-type': 'application/json' },
-              body: '{"sql":"select count(*) from issues"}',
-            })
-            return (await response.json()).rows?.[0][0] === issues
-          },
-          1800,
-        ),
-      ),
-    )
-
   for (const { room, size: issues } of projects) {
     for (let left = issues; left > 0; left -= FILL)
       await cluster.ask('/perform', { room, method: 'fill', args: [Math.min(left, FILL)] })
   }
-  if (hasTables) await untilRows(projects.reduce((sum, project) => sum + project.size, 0))
+  const rows = projects.reduce((sum, project) => sum + project.size, 0)
+  if (hasTables) await untilRows(cluster, rows)
 
   /** @returns {Promise<User>} */
   async function signIn() {
@@ -86,7 +82,7 @@ export async function startConflux(conflux, projects, { size = 1, hasTables = tr
       close: () => client.close(),
     }
   }
-  return { cluster, signIn, untilRows }
+  return { cluster, signIn }
 }
 
 /** Starts PostgreSQL with synced commits, and returns its port. */

@@ -52,12 +52,12 @@ Options:
   --callers N,...        the numbers of concurrent callers, one row each (default: 1,16,64,256,1024,4096; transfer: 1,16,64,256)
   --accounts N           the number of accounts (default: 100000)
   --only SECTION         transfer: stores or rooms; users: sockets or transfers; cards: any of load, quiet, cost, size, failover, timers and webhooks;
-                         neighbours: any of methods, views, effects, payers, tables and backlog; devtools: any of load, audit, history, past and large;
+                         neighbours: any of methods, views, effects, payers, timers, tables and backlog; devtools: any of load, audit, history, past and large;
                          server: any of signals, routes and effects; scale: any of cards and calls; writes: any of transfers, list and cards;
                          tables: any of boards, page, search, live, calls, import and rebuild;
                          keep: any of calls, loss, outage and restore;
-                         sleep: any of calls, restart, away, repair and upgrade, or small for ten million small rooms
-  --subjects NAME,...    users: rust, script, postgres; cards: ws, colyseus, objects, rust, script, one, single. A partial run writes no page
+                         sleep: any of calls, restart, away, repair, backup, purge and upgrade, or small for ten million small rooms
+  --subjects NAME,...    users: rust, script, postgres; cards: ws, colyseus, objects, rust, script, mutations, one, single. A partial run writes no page
   --sockets N            the number of sockets with a shared view (default: 10000)
   --connections N,...    the numbers of players; N:ACTIVE also sets the number of active rooms (default: 3000:100,10000:500)
   --rooms N              the number of rooms for cost, size and failover; timers and webhooks use a tenth (default: 100000)
@@ -128,6 +128,12 @@ pub(crate) fn bench(root: &Path, words: &[&str]) -> Result<(), Failure> {
         return of_scripts(root, "tables", rest, || {
             let why = "it is the peer: `sudo apt-get install postgresql`";
             package(root, "postgresql", Path::new("/usr/bin/pg_ctlcluster").exists(), why)?;
+            package(
+                root,
+                "sqlite3",
+                on_path("sqlite3"),
+                "it is the peer of an import: `sudo apt-get install sqlite3`",
+            )?;
             run(root, "npm install --no-package-lock --prefix bench/tables", &[])
         });
     }

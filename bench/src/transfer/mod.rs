@@ -56,7 +56,10 @@ pub(crate) async fn measure(options: &RowOptions) -> Result<Value, String> {
     let (row, balances) = match options.store {
         Store::ConfluxRust => cluster::rust(&work, callers, length).await?,
         Store::ConfluxScript => cluster::script(&work, callers, length).await?,
-        Store::Postgres => postgres::measure(&work, callers, callers.min(postgres::CONNECTIONS_MAX), length).await?,
+        Store::Postgres => {
+            let setup = postgres::Setup::alone(callers.min(postgres::CONNECTIONS_MAX));
+            postgres::measure(&work, callers, setup, length).await?
+        }
     };
     work.check(&balances)?;
     let mut row = row.json();

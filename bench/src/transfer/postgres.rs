@@ -34,14 +34,28 @@ const SCHEMA: &str = "
     END $$;
 ";
 
+/// How PostgreSQL is set up for a row.
+#[derive(Clone, Copy)]
+pub(crate) struct Setup {
+    pub(crate) connections: usize,
+    /// The number of further servers that receive the log. If there are any, one of them must sync each commit.
+    pub(crate) standbys: usize,
+}
+
+impl Setup {
+    pub(crate) fn alone(connections: usize) -> Setup {
+        Setup { connections, standbys: 0 }
+    }
+}
+
 /// Runs a row on a server of its own. The balances come with it.
 pub(crate) async fn measure(
     work: &Arc<Workload>,
     callers: usize,
-    connections: usize,
+    Setup { connections, standbys }: Setup,
     length: Length,
 ) -> Result<(Row, Vec<i64>), String> {
-    let server = Database::start(connections + 10)?;
+    let server = Database::start(connections + 10, None)?;
     let control = server.connect().await?;
     control.batch_execute(SCHEMA).await.map_err(error_message)?;
     let fill = "INSERT INTO accounts SELECT id, $2 FROM generate_series(0, $1 - 1) AS id";
@@ -50,15 +64,21 @@ pub(crate) async fn measure(
     for line in ["VACUUM ANALYZE accounts", "CHECKPOINT"] {
         control.batch_execute(line).await.map_err(error_message)?;
     }
+    let standbys = (0..standbys).map(|_| Database::start(connections + 10, Some(&server)));
+    let standbys = standbys.collect::<Result<Vec<_>, _>>()?;
+    if !standbys.is_empty() {
+        require_a_standby(&control, standbys.len()).await?;
+    }
     let mut clients = Vec::new();
     for _ in 0..connections {
         let client = server.connect().await?;
         let transfer = client.prepare("SELECT transfer($1, $2, $3)").await.map_err(error_message)?;
         clients.push(Arc::new((client, transfer)));
     }
-    let pids = "SELECT pid FROM pg_stat_activity WHERE backend_type <> 'autovacuum worker'";
-    let pids = control.query(pids, &[]).await.map_err(error_message)?;
-    let pids: Vec<u32> = pids.iter().map(|row| row.get::<_, i32>(0) as u32).chain([server.process.id()]).collect();
+    let mut pids = server.pids().await?;
+    for standby in &standbys {
+        pids.extend(standby.pids().await?);
+    }
     let row = load(callers, length, &pids, |caller| {
         let client = clients[caller % clients.len()].clone();
         let work = work.clone();
@@ -80,6 +100,19 @@ pub(crate) async fn measure(
     Ok((row, balances.iter().map(|row| row.get(0)).collect()))
 }
 
+/// Makes each commit wait for one standby, and returns once all `count` of them can confirm.
+async fn require_a_standby(control: &Client, count: usize) -> Result<(), String> {
+    for line in ["ALTER SYSTEM SET synchronous_standby_names = 'ANY 1 (*)'", "SELECT pg_reload_conf()"] {
+        control.batch_execute(line).await.map_err(error_message)?;
+    }
+    let startup = Startup::begin();
+    let confirming = "SELECT pid FROM pg_stat_replication WHERE state = 'streaming' AND sync_state = 'quorum'";
+    while control.query(confirming, &[]).await.map_err(error_message)?.len() < count {
+        startup.pause_or(|| "the standbys of PostgreSQL do not stream".to_owned()).await?;
+    }
+    Ok(())
+}
+
 /// Ends with its handle.
 struct Database {
     process: Server,
@@ -90,7 +123,8 @@ struct Database {
 }
 
 impl Database {
-    fn start(connections: usize) -> Result<Database, String> {
+    /// Starts an empty server, or a standby of `primary`.
+    fn start(connections: usize, primary: Option<&Database>) -> Result<Database, String> {
         let failed = |error: std::io::Error| format!("cannot run PostgreSQL: {error}");
         let programs = programs().ok_or("PostgreSQL is missing: `sudo apt-get install postgresql`")?;
         let directory = tempfile::Builder::new().prefix("postgres-").tempdir().map_err(failed)?;
@@ -103,11 +137,17 @@ impl Database {
             chown(directory.path(), Some(id), Some(group)).map_err(failed)?;
         }
         let data = directory.path().join("data");
-        let mut initdb = command(&programs.join("initdb"), user, directory.path());
-        initdb.args(["--username=postgres", "--auth=trust", "--no-locale", "--encoding=UTF8", "--pgdata"]).arg(&data);
-        let output = initdb.output().map_err(failed)?;
+        let creator = if primary.is_some() { "pg_basebackup" } else { "initdb" };
+        let mut create = command(&programs.join(creator), user, directory.path());
+        match primary {
+            Some(primary) => {
+                create.args(["--write-recovery-conf", "--checkpoint=fast", "--host"]).arg(primary.directory.path())
+            }
+            None => create.args(["--auth=trust", "--no-locale", "--encoding=UTF8"]),
+        };
+        let output = create.args(["--username=postgres", "--pgdata"]).arg(&data).output().map_err(failed)?;
         if !output.status.success() {
-            return Err(format!("initdb failed: {}", String::from_utf8_lossy(&output.stderr).trim()));
+            return Err(format!("{creator} failed: {}", String::from_utf8_lossy(&output.stderr).trim()));
         }
         let mut postgres = command(&programs.join("postgres"), user, directory.path());
         postgres.arg("-D").arg(&data).arg("-k").arg(directory.path()).args(["-c", "listen_addresses="]);
@@ -117,6 +157,14 @@ impl Database {
         }
         let process = Server::start(&mut postgres).map_err(failed)?;
         Ok(Database { process, programs, user, directory })
+    }
+
+    /// Returns the ids of the server's processes.
+    async fn pids(&self) -> Result<Vec<u32>, String> {
+        let others =
+            "SELECT pid FROM pg_stat_activity WHERE backend_type <> 'autovacuum worker' AND pid <> pg_backend_pid()";
+        let others = self.connect().await?.query(others, &[]).await.map_err(error_message)?;
+        Ok(others.iter().map(|row| row.get::<_, i32>(0) as u32).chain([self.process.id()]).collect())
     }
 
     /// Connects by the server's socket, as soon as it serves.

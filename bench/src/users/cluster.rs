@@ -1,4 +1,4 @@
-//! Three synced nodes in processes of their own, each with a port for users.
+//! Synced nodes in processes of their own, each with a port for users.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -15,8 +15,8 @@ use crate::launcher::{Server, Startup, free_ports};
 /// The nodes end when this is dropped.
 pub(crate) struct Cluster {
     nodes: Vec<Server>,
-    http: [u16; 3],
-    users: [u16; 3],
+    http: Vec<u16>,
+    users: Vec<u16>,
     directory: TempDir,
 }
 
@@ -24,13 +24,18 @@ impl Cluster {
     /// Starts the bank in one of its languages.
     pub(super) async fn start(language: Language, options: &Options) -> Result<Cluster, String> {
         match language {
-            Language::Rust => Cluster::of(&options.server, None, &[]).await,
-            Language::Script => Cluster::of(&options.conflux, Some(include_str!("bank.js")), &[]).await,
+            Language::Rust => Cluster::of(&options.server, None, 3, &[]).await,
+            Language::Script => Cluster::of(&options.conflux, Some(include_str!("bank.js")), 3, &[]).await,
         }
     }
 
-    /// Starts `program` with the text of a script, if it needs one, and with further flags.
-    pub(crate) async fn of(program: &Path, script: Option<&str>, more: &[String]) -> Result<Cluster, String> {
+    /// Starts `size` nodes of `program`, at most three, with the text of a script, if it needs one, and with further flags.
+    pub(crate) async fn of(
+        program: &Path,
+        script: Option<&str>,
+        size: usize,
+        more: &[String],
+    ) -> Result<Cluster, String> {
         let failed = |error: std::io::Error| format!("cannot create the nodes' files: {error}");
         let directory = tempfile::Builder::new().prefix("users-").tempdir().map_err(failed)?;
         if let Some(text) = script {
@@ -38,14 +43,16 @@ impl Cluster {
         }
         let cannot_run = |error: std::io::Error| format!("cannot run {}: {error}", program.display());
         let program = program.canonicalize().map_err(cannot_run)?;
-        let [a, b, c, d, e, f, g, h, i] = free_ports::<9>()?;
-        let peers = format!("n0=127.0.0.1:{a},n1=127.0.0.1:{b},n2=127.0.0.1:{c}");
-        let mut cluster = Cluster { nodes: Vec::new(), http: [d, e, f], users: [g, h, i], directory };
-        for (nth, (http, users)) in cluster.http.into_iter().zip(cluster.users).enumerate() {
+        let ports = free_ports::<9>()?;
+        let [listen, http, users] = [0, 3, 6].map(|first| ports[first..first + size].to_vec());
+        let peers = Vec::from_iter(listen.iter().enumerate().map(|(nth, port)| format!("n{nth}=127.0.0.1:{port}")));
+        let peers = peers.join(",");
+        let mut cluster = Cluster { nodes: Vec::new(), http, users, directory };
+        for (nth, (http, users)) in cluster.http.iter().zip(&cluster.users).enumerate() {
             let log = File::create(cluster.directory.path().join(format!("n{nth}.log"))).map_err(failed)?;
             let flags = format!(
                 "--id n{nth} --data n{nth} --peers {peers} --http 127.0.0.1:{http} --users 127.0.0.1:{users} --guests \
-                 --user-rate 1000000 --address-rate 1000000"
+                 --cluster-size {size} --user-rate 1000000 --address-rate 1000000"
             );
             let mut command = Command::new(&program);
             command.arg("node").args(script.map(|_| "bank.js")).args(flags.split(' ')).args(more);
@@ -53,7 +60,7 @@ impl Cluster {
             cluster.nodes.push(Server::start_logged(&mut command, log).map_err(cannot_run)?);
         }
         let startup = Startup::begin();
-        for (nth, port) in cluster.http.into_iter().enumerate() {
+        for (nth, port) in cluster.http.clone().into_iter().enumerate() {
             while let Err(why) = get(port, "/readyz").await {
                 let log = cluster.directory.path().join(format!("n{nth}.log"));
                 let failure = || {
@@ -67,7 +74,7 @@ impl Cluster {
             }
         }
         let leader = cluster.json("/status").await?["leader"].take();
-        println!("   process ids of n0, n1 and n2: {:?}; leader: {leader}", cluster.pids());
+        println!("   process ids of the nodes: {:?}; leader: {leader}", cluster.pids());
         Ok(cluster)
     }
 

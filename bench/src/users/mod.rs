@@ -84,7 +84,9 @@ async fn transfers(subject: Subject, options: &Options) -> Result<Value, String>
             let cluster = Cluster::start(language, options).await?;
             (transfer_by_sockets(&cluster, &work, length).await?, cluster.balances().await?)
         }
-        Subject::Postgres { connections } => postgres::measure(&work, CALLERS, connections, length).await?,
+        Subject::Postgres { connections } => {
+            postgres::measure(&work, CALLERS, postgres::Setup::alone(connections), length).await?
+        }
     };
     work.check(&balances)?;
     let mut row = row.json();
