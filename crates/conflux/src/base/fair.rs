@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use crate::base::lookup::{Lookup, trim};
 
-/// Orders the waiting keys by the time that they were charged. A key that begins to wait counts as having used as much
-/// as the key that was served last, so idle time earns no credit. Keys with equal times keep their order of arrival.
+/// Orders the waiting keys by the time that they were charged. Keys with equal times keep their order of arrival.
+///
+/// A clock follows the times of the keys that are served. A key that begins to wait counts as having used at least that much,
+/// so idle time earns no credit.
 pub(crate) struct FairQueue<K> {
     waiting: BTreeMap<(Duration, u64), K>,
     /// The waiting keys, and those that may be ahead of `clock`.
@@ -24,6 +26,8 @@ struct KeyUsage {
     used: Duration,
     /// Set while the key waits.
     arrival: Option<u64>,
+    /// Whether the key began to wait at the time of the clock, and has not been charged since.
+    is_newcomer: bool,
 }
 
 impl<K> Default for FairQueue<K> {
@@ -55,7 +59,8 @@ impl<K: Hash + Eq + Clone> FairQueue<K> {
         let share = self.shares.entry(key.clone()).or_default();
         if share.arrival.is_none() {
             self.arrivals += 1;
-            *share = KeyUsage { used: share.used.max(self.clock), arrival: Some(self.arrivals) };
+            let is_newcomer = share.used <= self.clock;
+            *share = KeyUsage { used: share.used.max(self.clock), arrival: Some(self.arrivals), is_newcomer };
             self.waiting.insert((share.used, self.arrivals), key.clone());
         }
     }
@@ -68,7 +73,19 @@ impl<K: Hash + Eq + Clone> FairQueue<K> {
         self.sweep();
         let share = self.shares.entry(key.clone()).or_default();
         let waiting = share.arrival.and_then(|arrival| self.waiting.remove(&(share.used, arrival)));
-        share.used = share.used.max(self.clock) + time;
+        // The clock may have passed a key while it waited, which must not count as use.
+        let before = if waiting.is_some() { share.used } else { share.used.max(self.clock) };
+        share.used = before + time;
+
+        // Newcomers go before the keys that are ahead of the clock. An endless series of them would starve those keys,
+        // unless their turns moved the clock.
+        if std::mem::take(&mut share.is_newcomer)
+            && let Some(((next_ahead, _), _)) = self.waiting.range((self.clock, u64::MAX)..).next()
+        {
+            let keys = self.waiting.len() as u32 + 1;
+            self.clock = (self.clock + time / keys).min(*next_ahead);
+        }
+
         if let Some(key) = waiting {
             self.arrivals += 1;
             self.waiting.insert((share.used, *share.arrival.insert(self.arrivals)), key);
@@ -79,7 +96,7 @@ impl<K: Hash + Eq + Clone> FairQueue<K> {
         if self.shares.len() < self.sweep_at {
             return;
         }
-        // The clock stands still while each turn goes to a new key, so the idle half that used least is forgotten, too.
+        // The clock may stand still while each turn goes to a new key, so the idle half that used least is forgotten, too.
         let mut idle: Vec<_> = self.shares.values().filter(|it| it.arrival.is_none()).map(|it| it.used).collect();
         let middle = idle.len() / 2;
         let forgotten = if idle.is_empty() { self.clock } else { self.clock.max(*idle.select_nth_unstable(middle).1) };
@@ -131,6 +148,29 @@ mod tests {
             key
         });
         assert_eq!(turns, ["new", "busy", "new", "busy"]);
+    }
+
+    #[test]
+    fn a_series_of_new_keys_starves_no_key() {
+        for others in [1, 5, 40] {
+            let mut queue = FairQueue::default();
+            queue.set_waiting(&0, true);
+            queue.charge(&0, 10 * MS);
+            for key in 1..=others {
+                queue.set_waiting(&key, true);
+            }
+
+            // Each key leaves after its turn, and a new one arrives.
+            let mut turns = 0;
+            while let Some(key) = queue.first().copied().filter(|key| *key != 0) {
+                queue.charge(&key, MS);
+                queue.set_waiting(&key, false);
+                queue.set_waiting(&(key + others), true);
+                turns += 1;
+                assert!(turns <= 12 * (others + 1), "the key still waits beside {others} others");
+            }
+            assert!(turns >= 10 * others, "the key went first after {turns} turns of {others} others");
+        }
     }
 
     #[test]
