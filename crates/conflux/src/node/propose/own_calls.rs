@@ -84,7 +84,9 @@ impl<C: Container> Term<C> {
     }
 
     /// Runs the due timers of the `called` rooms, so that, for example, an expired lock is not renewed. One batch of the
-    /// leader's other calls goes first, too. `received` is the number of calls that wait. Returns the time for the next batch, or `None` if the fork is damaged.
+    /// leader's other calls goes first, too. `received` is the number of calls that wait.
+    ///
+    /// Returns the time for the next batch, or `None` if the fork is damaged.
     pub(super) async fn run_own_calls(
         &mut self,
         leadership: &mut Leadership<'_, C>,

@@ -15,7 +15,7 @@ use conflux_core::sleep::{Transition, TrialState, Tried};
 use conflux_core::{Container, Refusal, Request, RoomName, Stamps};
 use tokio::time::Instant;
 
-use crate::node::propose::intake::{CallKey, Selected, call_of, key_of, maker_of, payer_of, room_of};
+use crate::node::propose::intake::{CallKey, Selected, call_of, key_of, payer_of, room_of};
 use crate::node::propose::leadership::Leadership;
 use crate::node::propose::term::{BatchRun, BatchSummary, Term};
 use crate::node::propose::trials::{CallOrigin, Called, Reviewed};
@@ -185,7 +185,7 @@ impl<C: Container> Term<C> {
         let now = leadership.proposer.node.now();
         for request in requests.iter().filter(|request| key_of(request).is_some_and(|call| causes.contains(&call))) {
             let user = self.intake.user(request);
-            self.scheduler.charge_call(user.and_then(payer_of), || maker_of(user, || 0), time, now);
+            self.scheduler.charge_discard(user.and_then(payer_of), time, now);
             if let Some(room) = room_of(&**leadership.store().container(), request) {
                 self.scheduler.charge_room(room, 1, time, now);
             }

@@ -17,6 +17,10 @@ use crate::replica::rooms::{room_too_large, too_many_rooms};
 /// A read that takes this long counts as failed.
 pub(super) const READ_TIME_MAX: Duration = Duration::from_secs(10);
 
+/// After a call's first run has missed a room, no call passes it during this much of the read. The calls behind it may have
+/// waited long already, but if it returned from its node, it would cut their batch in two.
+pub(super) const MISSED_ROOM_GRACE: Duration = Duration::from_millis(10);
+
 /// The rows of a batch's sleeping rooms are parsed on the leader's task. No further row is added beyond this size.
 const BATCH_ROW_BYTES_MAX: usize = 1 << 20;
 
@@ -24,6 +28,8 @@ const BATCH_ROW_BYTES_MAX: usize = 1 << 20;
 pub(super) enum CallFinding {
     Ready,
     Delayed(Delay),
+    /// The call waits for a read that is within its [`MISSED_ROOM_GRACE`].
+    BeginsReads,
     /// The call fails with this message.
     Failed(String),
     /// The call fails, because its method pauses for this much longer.
@@ -181,18 +187,25 @@ impl<'a> Examination<'_, 'a> {
             let delay = if now - since < READ_TIME_MAX { Delay::Read } else { Delay::Disk };
             Some(CallFinding::Delayed(delay))
         };
+        // Only the first miss has a grace. A chain of rooms would otherwise hold up the call's node for many of them.
+        let has_grace = ask.trial.is_some_and(|trial| trial.misses == 1) && !self.facts.is_queue_full;
+        let reading_since = |since: Instant| {
+            let is_beginning = has_grace && now - since < MISSED_ROOM_GRACE;
+            if is_beginning { Some(CallFinding::BeginsReads) } else { waiting_since(since) }
+        };
         let Some(read) = self.rooms.read(room) else {
             if ask.payer.is_some_and(|payer| self.payers.owes_bytes(payer, now)) {
                 return Some(CallFinding::Delayed(Delay::Payer));
             }
             if ask.payer.is_none_or(|payer| rank < self.payers.reads_max(payer)) {
                 self.claims.reads.push(WantedRead { rank, room });
+                return reading_since(ask.since);
             }
             return waiting_since(ask.since);
         };
         match &read.result {
             None if bugs::is(Bug::UnreadMeansMissing) => None,
-            None => waiting_since(read.at),
+            None => reading_since(read.at),
             Some(ReadResult::Missing | ReadResult::Sleeper(_)) => None,
             // A repair or another leader may still provide the room.
             Some(ReadResult::Unreadable(unloaded)) if unloaded.is_disk_error && !self.facts.has_lost_rooms => {

@@ -240,6 +240,11 @@ impl Scheduler {
         self.payers.charge_time(payer, maker, time, now);
     }
 
+    /// Records that a call has caused this `time` of a run that was discarded.
+    pub(crate) fn charge_discard(&mut self, payer: Option<Payer>, time: Duration, now: Instant) {
+        self.payers.charge_discard(payer, time, now);
+    }
+
     /// Records that a call that was [charged](Self::charge_call) this `time` was rejected or has failed.
     pub(crate) fn charge_waste(
         &mut self,

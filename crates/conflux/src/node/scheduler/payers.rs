@@ -181,6 +181,26 @@ impl Payers {
         self.shared_at.is_some_and(|at| now - at < MEMORY)
     }
 
+    /// Adds `time` to a payer's debt, and returns its account. Returns `None` if the time is free.
+    fn add_debt(&mut self, payer: Option<Payer>, time: Duration, now: Instant) -> Option<&mut PayerAccount> {
+        if self.last.is_some_and(|last| last != payer) {
+            self.shared_at = Some(now);
+        }
+        self.last = Some(payer);
+        let free_time = if self.is_shared(now) { FREE_TIME } else { SLOW_CALL };
+        let payer = payer.filter(|_| time >= free_time && !bugs::is(Bug::AddressNeverPays))?;
+
+        let account = self.account(payer, now);
+        account.time_paid_at = account.time_paid_at.max(now) + time * TIME_SHARES;
+        Some(account)
+    }
+
+    /// Records that a payer has caused a run of `time` to be discarded. Most of that time was spent on the calls of
+    /// others, so it does not predict the payer's next calls.
+    pub(super) fn charge_discard(&mut self, payer: Option<Payer>, time: Duration, now: Instant) {
+        self.add_debt(payer, time, now);
+    }
+
     /// Records that a call of `maker` took `time`.
     pub(super) fn charge_time(
         &mut self,
@@ -189,24 +209,15 @@ impl Payers {
         time: Duration,
         now: Instant,
     ) {
-        if self.last.is_some_and(|last| last != payer) {
-            self.shared_at = Some(now);
-        }
-        self.last = Some(payer);
-        let Some(payer) = payer.filter(|_| !bugs::is(Bug::AddressNeverPays)) else { return };
-
-        let free_time = if self.is_shared(now) { FREE_TIME } else { SLOW_CALL };
-        if time < free_time {
-            if let Some(account) = self.accounts.get_mut(&payer) {
+        let Some(account) = self.add_debt(payer, time, now) else {
+            if let Some(account) = payer.and_then(|payer| self.accounts.get_mut(&payer)) {
                 // The prediction falls slowly, so that a few quick calls do not hide the slow ones among them.
                 account.per_call -= account.per_call / 16;
                 account.quick_calls = account.quick_calls.saturating_add(1);
             }
             return;
-        }
+        };
 
-        let account = self.account(payer, now);
-        account.time_paid_at = account.time_paid_at.max(now) + time * TIME_SHARES;
         if account.quick_calls < SLOW_RUN {
             account.per_call = predict(account.per_call, time);
         }

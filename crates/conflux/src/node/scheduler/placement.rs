@@ -54,7 +54,7 @@ fn keep_order_of_pages(asks: &[Ask<'_>], findings: &mut [CallFinding]) {
     let mut delayed_pages = BTreeSet::new();
     for (ask, finding) in asks.iter().zip(findings) {
         let Some(page) = ask.page else { continue };
-        if let CallFinding::Delayed(_) = finding {
+        if let CallFinding::Delayed(_) | CallFinding::BeginsReads = finding {
             delayed_pages.insert(page);
         } else if delayed_pages.contains(&page) {
             *finding = CallFinding::BehindPage;
@@ -72,6 +72,9 @@ fn find_passers(asks: &[Ask<'_>], findings: &[CallFinding], now: Instant) -> BTr
             // A call that waits for the disk blocks no other. The disk may not recover, so that call returns to its
             // caller even if it keeps an order.
             CallFinding::Delayed(delay) if !ask.may_wait && *delay != Delay::Disk => {
+                blocked.insert(ask.session);
+            }
+            CallFinding::BeginsReads => {
                 blocked.insert(ask.session);
             }
             CallFinding::Delayed(_) | CallFinding::BehindPage => {}
@@ -121,6 +124,7 @@ fn rule(
                 runs_a_trial |= ask.trial.is_some();
                 Ruling::Run
             }
+            CallFinding::BeginsReads => Ruling::Wait(WaitAt::Leader),
             CallFinding::Failed(message) => Ruling::Fail(Failure { message, at: None }),
             CallFinding::Paused(left) => {
                 schedule.delays.push((position, Delay::Rejections));

@@ -1,10 +1,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use conflux_core::reach::{MethodSeed, Trial};
 use conflux_core::sleep::{Alarms, Row, Transition};
 use conflux_core::{Failure, Random, RoomError, SessionKey};
 
-use super::examination::READ_TIME_MAX;
+use super::examination::{MISSED_ROOM_GRACE, READ_TIME_MAX};
 use super::placement::method_paused;
 use super::*;
 
@@ -54,6 +55,11 @@ fn ask(room: &RoomName, is_awake: bool, (address, user): (u64, u64), since: Inst
     }
 }
 
+fn trial_after(misses: u32) -> Trial {
+    let seed = MethodSeed { seed: 1, key: None, nth: 0 };
+    Trial { misses, yields: 0, rooms: Vec::new(), seed, failure: None }
+}
+
 fn rulings(scheduler: &mut Scheduler, asks: &[Ask<'_>], now: Instant) -> Vec<Ruling> {
     scheduler.schedule(asks, usize::MAX, SLEEPERS, now).rulings
 }
@@ -74,6 +80,45 @@ fn a_call_passes_one_whose_room_is_read_slowly() {
     assert_eq!(rulings(&mut scheduler, &ordered, now + READ_TIME_MAX), [AT_CALLER, RUN, RUN]);
     scheduler.rooms.end_read(ticket, sleeper(1), now);
     assert_eq!(rulings(&mut scheduler, &asks, now), [RUN, RUN]);
+}
+
+#[test]
+fn a_backlog_waits_for_the_first_room_that_a_call_has_missed() {
+    let mut scheduler = Scheduler::new(100, 1000);
+    let now = Instant::now();
+    let warm = name("warm");
+    let reached = [name("cold")];
+    let [first, second] = [1, 2].map(trial_after);
+    let missed = Ask { absent: &reached, trial: Some(&first), ..ask(&warm, true, (1, 1), now) };
+    let behind = ask(&warm, true, (2, 2), now - 100 * MS);
+
+    assert_eq!(rulings(&mut scheduler, &[missed, behind], now), [STAYS, STAYS]);
+    assert_eq!(rulings(&mut scheduler, &[Ask { trial: Some(&second), ..missed }, behind], now), [AT_NODE, RUN]);
+    let is_full = Facts { is_queue_full: true, ..SLEEPERS };
+    assert_eq!(scheduler.schedule(&[missed, behind], usize::MAX, is_full, now).rulings, [AT_NODE, RUN]);
+
+    scheduler.rooms.begin_read(&reached[0], now).unwrap();
+    assert_eq!(rulings(&mut scheduler, &[missed, behind], now + READ_GRACE), [STAYS, STAYS]);
+    // The call gets no second grace for the same read when it returns from its node.
+    let later = now + MISSED_ROOM_GRACE;
+    assert_eq!(rulings(&mut scheduler, &[Ask { since: later, ..missed }, behind], later), [AT_NODE, RUN]);
+}
+
+#[test]
+fn a_discarded_run_is_a_debt_but_predicts_no_call() {
+    let mut scheduler = Scheduler::new(100, 1000);
+    let now = Instant::now();
+    let room = name("warm");
+    let asks = [ask(&room, true, (1, 1), now); 4];
+    scheduler.charge_call(None, || Maker::Operator, Duration::ZERO, now);
+
+    for _ in 0..10 {
+        scheduler.charge_discard(asks[0].payer, 10 * MS, now);
+    }
+    assert_eq!(rulings(&mut scheduler, &asks, now), [RUN; 4]);
+
+    scheduler.charge_discard(asks[0].payer, 10 * MS, now);
+    assert_eq!(rulings(&mut scheduler, &asks, now), [STAYS; 4]);
 }
 
 #[test]
