@@ -379,9 +379,10 @@ impl ImportRun<'_> {
         }
         match (path, sent.is_empty()) {
             (Some(_), true) => tell!("to continue, run the same command again"),
-            (Some(_), false) => {
-                tell!("to continue, run the same command again; within five minutes, it learns the missing answers")
-            }
+            (Some(_), false) => tell!(
+                "to continue, run the same command again soon; by default, the cluster remembers the missing answers \
+                 for five minutes"
+            ),
             (None, _) => tell!("an import from a pipe can continue only if it has --progress FILE"),
         }
         exit
