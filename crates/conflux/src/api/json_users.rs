@@ -20,7 +20,6 @@ use crate::api::json_node::{to_json_outcome, to_outcome_without_action};
 use crate::api::json_views::StateViews;
 use crate::api::node::Node;
 use crate::base::activity::Activity;
-use crate::base::process;
 use crate::calls::call_queue::Sender;
 use crate::calls::held::Group;
 use crate::node::files::FileSource;
@@ -170,7 +169,8 @@ impl<C: Container> JsonUsers for Node<C> {
         if !is_absent || !sleeping.is_on_disk(&room) {
             return std::future::ready(is_absent && sleeping.get(&room) == Ok(None)).boxed();
         }
-        process::off_task(move || sleeping.get(&room) == Ok(None)).map(Result::unwrap_or_default).boxed()
+        let lookups = self.core().node.room_lookups.clone();
+        lookups.off_task(move || sleeping.get(&room) == Ok(None)).map(Result::unwrap_or_default).boxed()
     }
 
     fn count_view(&self, room: Option<&RoomName>, user: &str, is_granted: bool) {

@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
 use futures_util::future::BoxFuture;
+use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinError, JoinHandle};
 
 thread_local! {
@@ -65,6 +66,31 @@ async fn do_off_task(work: Box<dyn FnOnce() + Send>) -> Result<(), JoinError> {
         #[expect(clippy::disallowed_methods, reason = "outside of a simulation there are threads")]
         None => tokio::task::spawn_blocking(work).await,
         Some(process) => process.spawn(async move { work() }).await,
+    }
+}
+
+/// Bounds the threads for a kind of work that users can ask for at will. The runtime would start hundreds, and the allocator
+/// keeps megabytes for each. Clones share the bound.
+#[derive(Clone)]
+pub(crate) struct ThreadLimit(Arc<Semaphore>);
+
+impl ThreadLimit {
+    pub(crate) fn new(threads: usize) -> ThreadLimit {
+        ThreadLimit(Arc::new(Semaphore::new(threads)))
+    }
+
+    /// Like [`off_task`], once one of the threads is free.
+    pub(crate) async fn off_task<R: Send + 'static>(
+        self,
+        work: impl FnOnce() -> R + Send + 'static,
+    ) -> Result<R, JoinError> {
+        let permit = self.0.acquire_owned().await;
+        off_task(move || {
+            // The thread keeps the permit even if the caller gives up.
+            let _permit = permit;
+            work()
+        })
+        .await
     }
 }
 
@@ -268,6 +294,19 @@ mod tests {
     use tokio::task::yield_now;
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_thread_limit_holds_for_work_that_its_caller_has_given_up() {
+        use futures_util::FutureExt;
+
+        let limit = ThreadLimit::new(1);
+        let (finish, finished) = std::sync::mpsc::channel::<()>();
+        assert!(limit.clone().off_task(move || finished.recv()).now_or_never().is_none());
+        assert_eq!(limit.0.available_permits(), 0);
+
+        drop(finish);
+        assert_eq!(limit.off_task(|| 7).await.unwrap(), 7);
+    }
 
     async fn counting(count: Arc<AtomicU64>) {
         loop {

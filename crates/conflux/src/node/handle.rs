@@ -40,6 +40,9 @@ use tokio::time::Instant;
 /// count, which never gets that high.
 pub(crate) const OWN_SESSION: u64 = 1 << 63;
 
+/// The number of [`Handle::room_lookups`].
+pub(super) const ROOM_LOOKUPS_MAX: usize = 4;
+
 /// The node's configuration.
 pub(crate) struct Options {
     pub(crate) timing: Timing,
@@ -88,6 +91,8 @@ pub(crate) struct Handle {
     pub(crate) cluster: ClusterId,
     pub(crate) signals: Arc<Board>,
     pub(crate) tables: Arc<Tables>,
+    /// The threads that find out whether the room of a user's call is new.
+    pub(crate) room_lookups: process::ThreadLimit,
     pub(crate) activity: Activity,
     /// The batches for the continuous backup, if the node has one.
     pub(crate) unsent: Option<Arc<Unsent>>,

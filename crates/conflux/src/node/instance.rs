@@ -19,7 +19,7 @@ use crate::node::core::Core;
 use crate::node::discovery::peers::Founders;
 use crate::node::discovery::schema::Shapes;
 use crate::node::export::leave_incident_of_start;
-use crate::node::handle::{Handle, Options};
+use crate::node::handle::{Handle, Options, ROOM_LOOKUPS_MAX};
 use crate::node::program::StartedProgram;
 use crate::node::propose::sequencer::Sequencer;
 use crate::raft::{ClusterId, Engine, beginning};
@@ -124,6 +124,7 @@ impl<C: Container> Instance<C> {
         let node = Handle {
             signals: Arc::new(Board::new(start, Box::new(has_signal))),
             tables: Arc::new(Tables::new(local.clone(), cluster.clone(), keeper.journal().tables_file())),
+            room_lookups: process::ThreadLimit::new(ROOM_LOOKUPS_MAX),
             activity: Activity::new(options.wall_clock.clone()),
             unsent,
             founding_obstacle: Notice::default(),
