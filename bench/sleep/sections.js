@@ -329,20 +329,25 @@ async function purge(run, full) {
 const read = (/** @type {string} */ file) =>
   readFileSync(new URL(`../cards/containers/${file}`, import.meta.url), 'utf8')
 
+/** @param {number[]} latencies */
+function describeCalls(latencies) {
+  const { p50, p99 } = percentiles(latencies)
+  const slowest = latencies.reduce((most, latency) => Math.max(most, latency), 0)
+  return `${shown(p50)} ms, p99 ${shown(p99)} ms, at most ${shown(slowest)} ms`
+}
+
 /** Upgrades with a `migrate` that changes every room, while one user calls. @param {Run} run @param {Cluster} full */
 async function upgrade(run, full) {
   const next =
     'export const version = 2\nexport const migrate = (state) => ({ ...state, chat: state.chat.toReversed(), top: 1 })'
   const files = { 'limits.js': `${read('limits.js')}\n${next}\n`, 'table.js': read('table.js') }
-  let slowest = 0
+  /** @type {number[]} */
+  const latencies = []
   let isCalling = true
   const calling = (async () => {
     // oxlint-disable-next-line no-unmodified-loop-condition
     for (; isCalling; await sleep(10))
-      slowest = Math.max(
-        slowest,
-        await timed(() => full.clients[0].perform('count', [], { room: nameOf(full.cold()) })),
-      )
+      latencies.push(await timed(() => full.clients[0].perform('count', [], { room: nameOf(full.cold()) })))
   })()
   const ask = () => full.ask('/editions', { edition: { entry: 'limits.js', files, rules: 4 } })
   // A request ends before a long trial does, and the next one continues it.
@@ -353,6 +358,7 @@ async function upgrade(run, full) {
       3600,
     ),
   )
+  const duringTrial = latencies.splice(0)
   const { index } = await full.ask('/status')
   const seconds = 15
   await sleep(seconds * 1000)
@@ -361,9 +367,13 @@ async function upgrade(run, full) {
   await calling
   if ((await full.ask(`/state?room=${nameOf(full.cold())}`)).state.top !== 1) fail('a room was not migrated')
   return [
-    ['the trial of an upgrade', `${shown(trial / 1000)} s`],
+    [
+      'the trial of an upgrade',
+      `${shown(trial / 1000)} s, ${shown((full.rooms / trial) * 1000)} rooms a second`,
+    ],
+    ['a call meanwhile', describeCalls(duringTrial)],
     [`rooms rewritten a second, in the ${seconds} s after it`, shown(swept)],
-    ['the slowest call during both', `${shown(slowest)} ms`],
+    ['a call meanwhile', describeCalls(latencies)],
   ]
 }
 
