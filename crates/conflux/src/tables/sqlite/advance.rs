@@ -43,7 +43,8 @@ impl Database {
         let begun = Instant::now();
         let before = self.meta.clone();
         let changes_before = self.connection.total_changes();
-        self.connection.execute_batch("begin")?;
+        // A checkpoint may hold the lock for a moment. SQLite waits for it only if the transaction has not read anything yet.
+        self.connection.execute_batch("begin immediate")?;
         let has_sleepers = self.meta.asleep > 0 || source.sleeping().count() > 0;
         let found;
         let changed = match &now.changed {

@@ -12,9 +12,10 @@ use rusqlite::limits::Limit;
 use rusqlite::{Connection, ErrorCode, OpenFlags, ffi};
 use serde::{Deserialize, Serialize};
 
-use crate::base::platform;
+use crate::base::{platform, process};
 use crate::tables::results::{TableFault, TableFaultKind};
 use crate::tables::schema::{Schema, TableSet};
+use crate::tables::sqlite::checkpoints::Checkpoints;
 use crate::tables::sqlite::guard::StatementGuard;
 use crate::tables::sqlite::scope::SharedScope;
 use crate::tables::sqlite::{dates, functions, math, search};
@@ -94,6 +95,8 @@ pub(super) struct Stored {
 }
 
 pub(in crate::tables) struct Database {
+    /// Only the writer of a file has these. They are dropped first, so that `connection` is the last to close.
+    pub(super) checkpoints: Option<Checkpoints>,
     pub(super) connection: Connection,
     pub(super) meta: Meta,
     pub(super) scope: SharedScope,
@@ -128,6 +131,14 @@ pub(in crate::tables) fn missing_file(path: &Path) -> Option<String> {
 impl Database {
     /// Opens the file at `path`, or a database in memory. A file of another cluster or generation is replaced.
     pub(in crate::tables) fn open(path: Option<&Path>, lineage: (u64, u64)) -> Result<Database, TableFault> {
+        let mut database = Database::open_or_replace(path, lineage)?;
+        if let Some(path) = path.filter(|_| process::has_threads()) {
+            database.checkpoints = Some(Checkpoints::take_over(&database.connection, path)?);
+        }
+        Ok(database)
+    }
+
+    fn open_or_replace(path: Option<&Path>, lineage: (u64, u64)) -> Result<Database, TableFault> {
         let is_new = path.is_none_or(|path| !path.exists());
         if let Some(path) = path.filter(|_| is_new) {
             delete(path);
@@ -163,7 +174,7 @@ impl Database {
             if path.exists() {
                 return Err(format!("cannot remove {}", path.display()).into());
             }
-            return Database::open(Some(path), lineage);
+            return Database::open_or_replace(Some(path), lineage);
         }
         database.meta = meta.ok_or_else(|| TableFault::damage("the record of its contents cannot be read".into()))?;
         Ok(database)
@@ -185,7 +196,7 @@ impl Database {
         dates::register(&connection, &scope)?;
         search::register(&connection, scope.clone())?;
         let guard = StatementGuard::install(&mut connection)?;
-        Ok(Database { connection, meta: Meta::default(), scope, build_problem: None, guard })
+        Ok(Database { checkpoints: None, connection, meta: Meta::default(), scope, build_problem: None, guard })
     }
 
     /// Opens a further connection that keeps seeing the current rows.
@@ -212,10 +223,14 @@ impl Database {
     }
 
     /// Writes `meta`, and ends the transaction.
-    pub(super) fn commit(&self) -> Result<(), TableFault> {
+    pub(super) fn commit(&mut self) -> Result<(), TableFault> {
         let json = serde_json::to_string(&self.meta.with_sum()).expect("JSON can be written to memory");
         self.connection.prepare_cached("update __meta set json = ?")?.execute([json])?;
-        Ok(self.connection.execute_batch("commit")?)
+        self.connection.execute_batch("commit")?;
+        if let Some(checkpoints) = &mut self.checkpoints {
+            checkpoints.after_commit(&self.connection);
+        }
+        Ok(())
     }
 
     pub(in crate::tables) fn lineage(&self) -> (u64, u64) {

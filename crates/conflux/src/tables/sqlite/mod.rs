@@ -2,6 +2,7 @@
 
 mod advance;
 mod check;
+mod checkpoints;
 mod confine;
 mod database;
 mod dates;

@@ -70,9 +70,12 @@ impl Database {
         })
     }
 
-    fn empty_journal(&self) -> Result<(), TableFault> {
+    fn empty_journal(&mut self) -> Result<(), TableFault> {
         const BUSY: &str =
             "a statement of an operator, a slow select, or the check for damage still reads earlier rows of the tables";
+        if let Some(checkpoints) = &mut self.checkpoints {
+            checkpoints.wait();
+        }
         self.connection.busy_timeout(Duration::from_millis(200))?;
         let is_busy = self.connection.query_row("pragma wal_checkpoint(truncate)", [], |row| row.get(0))?;
         if is_busy { Err(BUSY.to_owned().into()) } else { Ok(()) }
