@@ -26,7 +26,7 @@ struct KeyUsage {
     used: Duration,
     /// Set while the key waits.
     arrival: Option<u64>,
-    /// Whether the key began to wait at the time of the clock, and has not been charged since.
+    /// Whether the key began to wait at the time of the clock, and has not finished a turn since.
     is_newcomer: bool,
 }
 
@@ -67,6 +67,22 @@ impl<K: Hash + Eq + Clone> FairQueue<K> {
 
     /// Adds to the time that a key has used. If it waits, it moves behind the keys that have used less or as much.
     pub(crate) fn charge(&mut self, key: &K, time: Duration) {
+        self.charge_in_advance(key, time);
+
+        // Newcomers go before the keys that are ahead of the clock. An endless series of them would starve those keys,
+        // unless their turns moved the clock.
+        let share = self.shares.get_mut(key).expect("a key has a share after a charge");
+        let mut ahead = self.waiting.range((self.clock, u64::MAX)..);
+        if std::mem::take(&mut share.is_newcomer)
+            && let Some(((next_ahead, _), _)) = ahead.find(|(_, other)| *other != key)
+        {
+            let keys = self.waiting.len() as u32 + u32::from(share.arrival.is_none());
+            self.clock = (self.clock + time / keys).min(*next_ahead);
+        }
+    }
+
+    /// Like [`charge`](Self::charge), at the start of a turn whose time is not yet known. A `charge` must follow at its end.
+    pub(crate) fn charge_in_advance(&mut self, key: &K, time: Duration) {
         if let Some(((least, _), _)) = self.waiting.first_key_value() {
             self.clock = self.clock.max(*least);
         }
@@ -76,16 +92,6 @@ impl<K: Hash + Eq + Clone> FairQueue<K> {
         // The clock may have passed a key while it waited, which must not count as use.
         let before = if waiting.is_some() { share.used } else { share.used.max(self.clock) };
         share.used = before + time;
-
-        // Newcomers go before the keys that are ahead of the clock. An endless series of them would starve those keys,
-        // unless their turns moved the clock.
-        if std::mem::take(&mut share.is_newcomer)
-            && let Some(((next_ahead, _), _)) = self.waiting.range((self.clock, u64::MAX)..).next()
-        {
-            let keys = self.waiting.len() as u32 + 1;
-            self.clock = (self.clock + time / keys).min(*next_ahead);
-        }
-
         if let Some(key) = waiting {
             self.arrivals += 1;
             self.waiting.insert((share.used, *share.arrival.insert(self.arrivals)), key);

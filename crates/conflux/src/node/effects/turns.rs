@@ -130,7 +130,7 @@ impl EffectTurns {
             is_free.then(|| (place, room.clone()))
         })?;
         self.was_reserved_last = place == AttemptSlot::Reserved;
-        self.queues[place as usize].charge(&room, ADVANCE);
+        self.queues[place as usize].charge_in_advance(&room, ADVANCE);
         let ticket = self.change(&room, |due| {
             due.running += 1;
             due.was_retry_last = !due.retries.is_empty() && (due.first_attempts.is_empty() || !due.was_retry_last);
@@ -146,5 +146,39 @@ impl EffectTurns {
     pub(super) fn end(&mut self, room: &Room, place: AttemptSlot, took: Duration, has_failed: bool) {
         self.queues[place as usize].charge(room, took);
         self.change(room, |due| (due.running, due.has_failed) = (due.running - 1, has_failed));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn room(ticket: Ticket) -> Room {
+        Some(RoomName::new(&ticket.to_string()).unwrap())
+    }
+
+    #[test]
+    fn a_series_of_new_rooms_does_not_starve_a_room_whose_attempt_was_slow() {
+        let slow = Some(RoomName::new("slow").unwrap());
+        let mut turns = EffectTurns::default();
+        let begin = |turns: &mut EffectTurns| turns.begin(Occupancy::default(), 8).unwrap();
+        turns.open(&slow, 0);
+        turns.open(&slow, 1);
+        let (_, slot) = begin(&mut turns);
+        turns.end(&slow, slot, Duration::from_secs(1), false);
+
+        // Each new room has one effect that takes a tenth of that time, and three of those rooms always wait.
+        for ticket in 2..5 {
+            turns.open(&room(ticket), ticket);
+        }
+        let mut attempts = 0;
+        while let (ticket @ 2.., slot) = begin(&mut turns) {
+            turns.end(&room(ticket), slot, Duration::from_millis(100), false);
+            turns.close(&room(ticket), ticket, Instant::now());
+            turns.open(&room(ticket + 3), ticket + 3);
+            attempts += 1;
+            assert!(attempts <= 50, "the slow room still waits");
+        }
+        assert!(attempts >= 30, "the slow room went first after {attempts} attempts");
     }
 }
