@@ -308,8 +308,8 @@ pub trait JsonViews: Send {
     /// other container.
     fn contains(&self, room: Option<&RoomName>) -> bool;
 
-    /// Returns a future that reads a room on another thread, if using the room would wait for the disk.
-    fn read_ahead(&self, _room: &RoomName) -> Option<BoxFuture<'static, ()>> {
+    /// Returns the blocking work that reads a room, if using the room would wait for the disk.
+    fn read_ahead(&self, _room: &RoomName) -> Option<Box<dyn FnOnce() + Send>> {
         None
     }
 

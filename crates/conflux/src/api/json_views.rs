@@ -8,15 +8,12 @@ use conflux_core::reason::Reason;
 use conflux_core::runtime::{LiveRun, Liveness, Reader, Trace, ViewValue};
 use conflux_core::sleep::AllRooms;
 use conflux_core::{Caller, Container, RoomError, RoomName, Users, ViewError};
-use futures_core::future::BoxFuture;
-use futures_util::FutureExt;
 use serde_json::Value;
 use smol_str::SmolStr;
 use tokio::time::Instant;
 
 use crate::api::json::{JsonState, JsonViews, StateVersion};
 use crate::api::json_node::{comparable, unprintable};
-use crate::base::process;
 use crate::base::usage::{Usage, WorkStopwatch};
 use crate::replica::rooms::rooms_sleep;
 use crate::replica::viewing::Viewing;
@@ -151,9 +148,9 @@ impl<C: Container> JsonViews for StateViews<C> {
         room.is_some_and(|name| self.rooms.state_with(room).is_ok_and(|state| rooms.contains(&state, name)))
     }
 
-    fn read_ahead(&self, room: &RoomName) -> Option<BoxFuture<'static, ()>> {
+    fn read_ahead(&self, room: &RoomName) -> Option<Box<dyn FnOnce() + Send>> {
         let (sleeping, room) = self.rooms.is_on_disk(room).then(|| (self.rooms.all.sleeping.clone(), room.clone()))?;
-        Some(process::off_task(move || drop(sleeping.get(&room))).map(drop).boxed())
+        Some(Box::new(move || drop(sleeping.get(&room))))
     }
 
     fn is_unreadable(&self, room: Option<&RoomName>) -> bool {

@@ -18,14 +18,13 @@ use futures_core::future::BoxFuture;
 use futures_util::future::OptionFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use tokio::sync::Semaphore;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::api::json::{JsonNode, JsonUsers, Principal, StateVersion};
 use crate::base::lookup::{Lookup, trim};
 use crate::base::offload::Offload;
-use crate::base::process;
+use crate::base::process::{self, ThreadLimit};
 use crate::base::usage::WorkStopwatch;
 use crate::pages::backlog::{Backlog, BacklogLane, BacklogReason, PageId};
 use crate::pages::command::{HubCommand, PageAnswer};
@@ -85,9 +84,9 @@ pub(super) struct Hub {
     node: Arc<dyn JsonNode>,
     commands: UnboundedReceiver<HubCommand>,
     answers: FuturesUnordered<BoxFuture<'static, PageAnswer>>,
-    /// The pages whose sleeping rooms are being read, and the permits for those reads.
+    /// The pages whose sleeping rooms are being read, and the threads that read them.
     reads: FuturesUnordered<BoxFuture<'static, PageId>>,
-    readers: Arc<Semaphore>,
+    readers: ThreadLimit,
     tabs: Tabs,
     /// The open views that have read each room. A stale view may be missing.
     by_room: Lookup<RoomName, BTreeSet<(PageId, u32)>>,
@@ -123,7 +122,7 @@ impl Hub {
             commands,
             answers: FuturesUnordered::new(),
             reads: FuturesUnordered::new(),
-            readers: Arc::new(Semaphore::new(READS_MAX)),
+            readers: ThreadLimit::new(READS_MAX),
             tabs: Tabs::default(),
             by_room: Lookup::new(),
             subscriptions: BTreeSet::new(),
@@ -686,8 +685,8 @@ impl Hub {
             let readers = self.readers.clone();
             let read = async move {
                 for read in reads {
-                    let _permit = readers.acquire().await;
-                    read.await;
+                    // If a read fails, the view reads the room again, and reports the failure.
+                    let _ = readers.clone().off_task(read).await;
                 }
                 id
             };
