@@ -74,11 +74,20 @@ impl Cell {
     }
 }
 
+/// A header has two characters that could be the delimiter.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct UnclearDelimiter {
+    pub(super) chosen: char,
+    pub(super) other: char,
+}
+
 /// The state of a table that is read line by line.
 #[derive(Default)]
 pub(super) struct Csv {
     /// `None` until a line names it, or the header contains one.
     delimiter: Option<char>,
+    /// A character of the header that could have been the delimiter, too.
+    other_delimiter: Option<char>,
     header: Option<Vec<Cell>>,
     position: CellPosition,
     cells: Vec<Cell>,
@@ -90,6 +99,10 @@ impl Csv {
     /// Returns whether the last line has ended within quotes.
     pub(super) fn is_within_row(&self) -> bool {
         self.position == CellPosition::Quoted
+    }
+
+    pub(super) fn unclear_delimiter(&self) -> Option<UnclearDelimiter> {
+        Some(UnclearDelimiter { chosen: self.delimiter?, other: self.other_delimiter? })
     }
 
     /// Reads a line with its line ending. Returns the row that it completes, unless that is empty.
@@ -107,7 +120,9 @@ impl Csv {
         if self.header.is_none() && self.delimiter.is_none() {
             // The line begins within quotes if the first name has a line break.
             let unquoted = String::from_iter(text.split('"').skip(self.is_within_row().into()).step_by(2));
-            self.delimiter = DELIMITERS.into_iter().find(|delimiter| unquoted.contains(*delimiter));
+            let mut candidates = DELIMITERS.into_iter().filter(|delimiter| unquoted.contains(*delimiter));
+            self.delimiter = candidates.next();
+            self.other_delimiter = candidates.next();
         }
         text.chars().try_for_each(|character| self.push(character))?;
         if self.is_within_row() {

@@ -23,6 +23,7 @@ use conflux_http::client::{Client, random_request_id};
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
+use self::csv::UnclearDelimiter;
 use self::error::ImportProblem;
 use self::journal::{Identity, Journal, Step};
 use self::lane::{ImportLane, Nodes};
@@ -43,6 +44,9 @@ const TIME_LIFE: Duration = Duration::from_secs(2);
 
 /// The bytes that a message may have beside its call.
 const ENVELOPE_BYTES: usize = 256;
+
+/// A stopped import with a progress file lists at most this many ranges of the lines that are left.
+const RANGES_SHOWN_MAX: usize = 12;
 
 /// The arguments of `import`.
 #[derive(Debug, Args)]
@@ -193,10 +197,16 @@ impl ImportOptions {
         });
         progress.finish();
         let file = if self.is_stdin() { Path::new("standard input") } else { &self.file };
-        let guessed_line =
-            read.map_err(|why| Refusal::new(format!("nothing was imported: {}: {why}", file.display())))?;
-        if let Some(line) = guessed_line {
+        let guesses = read.map_err(|why| Refusal::new(format!("nothing was imported: {}: {why}", file.display())))?;
+        if let Some(line) = guesses.windows_1252_line {
             tell!("{} is not UTF-8, and is read as Windows-1252, as in {:?}", file.display(), shortened(&line, 100));
+        }
+        if let Some(UnclearDelimiter { chosen, other }) = guesses.delimiter {
+            tell!(
+                "the first row of {} has both {chosen:?} and {other:?}, and the columns are split at {chosen:?}; to split \
+                 them at {other:?}, begin the file with the line sep={other}",
+                file.display()
+            );
         }
         Ok(spool.into_plan().map_err(of_spool)?)
     }
@@ -370,11 +380,12 @@ impl ImportRun<'_> {
         let waiting = BTreeSet::from_iter(waiting.filter(|line| *line <= self.last_line));
         let has_rest = self.finished + ((sent.len() + waiting.len()) as u64) < calls;
         let rest = has_rest.then(|| format!("{} to the end", self.last_line + 1));
-        for (what, lines) in
-            [("sent without an answer", ranges(&sent)), ("not sent", [ranges(&waiting), Vec::from_iter(rest)].concat())]
-        {
+        let not_sent = [ranges(&waiting), Vec::from_iter(rest)].concat();
+        // Without a progress file, these lists are the only record of what is left.
+        let ranges_max = if path.is_some() { RANGES_SHOWN_MAX } else { usize::MAX };
+        for (what, lines) in [("sent without an answer", ranges(&sent)), ("not sent", not_sent)] {
             if !lines.is_empty() {
-                tell!("{what}: lines {}", lines.join(", "));
+                tell!("{what}: lines {}", abridged(&lines, ranges_max));
             }
         }
         match (path, sent.is_empty()) {
@@ -397,4 +408,24 @@ fn ranges(lines: &BTreeSet<u64>) -> Vec<String> {
         _ => range[0].to_string(),
     };
     lines.chunk_by(|one, next| one + 1 == *next).map(describe).collect()
+}
+
+/// Joins at most `count_max` ranges. The last one is always among them, because it says where the list ends.
+fn abridged(ranges: &[String], count_max: usize) -> String {
+    match ranges {
+        [.., last] if ranges.len() > count_max => format!("{}, …, {last}", ranges[..count_max - 1].join(", ")),
+        _ => ranges.join(", "),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_list_of_lines_loses_whole_ranges_from_its_middle() {
+        let ranges = ranges(&BTreeSet::from([1, 2, 3, 50, 700, 9000, 9001]));
+        assert_eq!(abridged(&ranges, 4), "1-3, 50, 700, 9000-9001");
+        assert_eq!(abridged(&ranges, 3), "1-3, 50, …, 9000-9001");
+    }
 }

@@ -8,7 +8,7 @@ use conflux_core::RoomName;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::csv::{Csv, ImportRow, Spaces};
+use super::csv::{Csv, ImportRow, Spaces, UnclearDelimiter};
 use super::error::{ImportError, ImportJsonError, ImportProblem};
 use crate::input::reader::Lines;
 use crate::ui::text::shortened;
@@ -42,6 +42,13 @@ enum Format {
     Csv(Csv),
 }
 
+/// What the reader had to guess about an input, and the user should check.
+pub(super) struct Guesses {
+    /// If the input is read as Windows-1252, its first line that is not ASCII.
+    pub(super) windows_1252_line: Option<String>,
+    pub(super) delimiter: Option<UnclearDelimiter>,
+}
+
 /// Fuzzing hook: returns the line of each call in a file. With `method`, the file may be CSV.
 pub(crate) fn lines_of_calls(bytes: &[u8], method: Option<String>) -> Result<Vec<u64>, String> {
     let template = Template { room: method.as_ref().map(|_| "room/{key}".into()), method };
@@ -55,14 +62,12 @@ pub(crate) fn lines_of_calls(bytes: &[u8], method: Option<String>) -> Result<Vec
 }
 
 /// Passes each call to `take`, and `None` for a barrier. An error names its line.
-///
-/// If the input is in Windows-1252, returns its first line that is not ASCII, by which the user can check that guess.
 pub(super) fn read_calls(
     input: impl BufRead,
     template: &Template,
     has_rooms: bool,
     mut take: impl FnMut(Option<Call>, u64) -> Result<(), ImportProblem>,
-) -> Result<Option<String>, ImportError> {
+) -> Result<Guesses, ImportError> {
     let mut lines = Lines::new(input).or_windows_1252();
     let mut format = None;
     let mut guessed_line = None;
@@ -99,7 +104,11 @@ pub(super) fn read_calls(
     if is_within_row(&format) {
         return Err(ImportError { line: start, source: ImportProblem::UnclosedQuote });
     }
-    Ok(guessed_line)
+    let delimiter = match format {
+        Some(Format::Csv(csv)) => csv.unclear_delimiter(),
+        Some(Format::Json) | None => None,
+    };
+    Ok(Guesses { windows_1252_line: guessed_line, delimiter })
 }
 
 fn parse(text: &str) -> Result<Value, ImportJsonError> {
@@ -291,12 +300,22 @@ mod tests {
     fn without_rooms_a_column_named_room_is_data() {
         let template = Template { method: Some("add".into()), room: None };
         let mut calls = Vec::new();
-        let guessed_line = read_calls(&b"price,room\n5 \x80,B12\n"[..], &template, false, |call, _| {
+        let guesses = read_calls(&b"price,room\n5 \x80,B12\n"[..], &template, false, |call, _| {
             calls.extend(call);
             Ok(())
         });
         assert_eq!(json!(calls), json!([{"line": 2, "method": "add", "args": [{"price": "5 €", "room": "B12"}]}]));
-        assert_eq!(guessed_line.unwrap().as_deref(), Some("5 €,B12"));
+        assert_eq!(guesses.unwrap().windows_1252_line.as_deref(), Some("5 €,B12"));
+    }
+
+    #[test]
+    fn a_header_with_two_possible_delimiters_is_reported() {
+        let template = Template { method: Some("add".into()), room: None };
+        let guess = |text: &str| read_calls(text.as_bytes(), &template, false, |_, _| Ok(())).unwrap().delimiter;
+        assert_eq!(guess("id,tags (a;b)\n1,x;y"), Some(UnclearDelimiter { chosen: ';', other: ',' }));
+        for clear in ["id,\"tags (a;b)\"\n1,x;y", "sep=,\nid,tags (a;b)\n1,x;y", "id;price\n1;2,50"] {
+            assert_eq!(guess(clear), None, "{clear}");
+        }
     }
 
     #[test]
