@@ -14,6 +14,9 @@ use crate::usage::resident_bytes;
 /// The number of changes. With their pauses they span more than 5 s, so that some of them coincide with pings.
 pub(super) const CHANGES: u64 = 20;
 
+/// The first value that is announced. The Rust bank rejects the value 13, because the conformance suite needs a rejection.
+const FIRST_NOTICE: u64 = 100;
+
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// The number of sockets that connect at the same time.
@@ -44,15 +47,18 @@ pub(super) async fn measure(cluster: &Cluster, sockets: u32) -> Result<Broadcast
     watchers.buffer_unordered(CONNECTING).try_collect::<Vec<()>>().await?;
     let mut halves = Vec::new();
     let mut alls = Vec::new();
-    for notice in 1..=CHANGES {
+    for notice in FIRST_NOTICE..FIRST_NOTICE + CHANGES {
         sleep(PAUSE).await;
         let begun = Instant::now();
-        announcer.perform(None, "announce", format!("[{notice}]")).await?;
+        let is_done = announcer.perform(None, "announce", format!("[{notice}]")).await?;
+        if !is_done {
+            return Err(format!("the bank rejected the value {notice}"));
+        }
         let mut times = Vec::new();
         while times.len() < sockets as usize {
             let arrival = timeout(PATIENCE, arrivals.recv()).await.ok().flatten();
             let (value, at) = arrival
-                .ok_or_else(|| format!("change {notice} reached only {} of {sockets} sockets", times.len()))??;
+                .ok_or_else(|| format!("the value {notice} reached only {} of {sockets} sockets", times.len()))??;
             if value != notice {
                 return Err(format!("a socket got the value {value} instead of {notice}"));
             }
