@@ -42,7 +42,7 @@ enum Format {
     Csv(Csv),
 }
 
-/// What the reader had to guess about an input, and the user should check.
+/// The guesses that the reader made about an input. The user should check them.
 pub(super) struct Guesses {
     /// If the input is read as Windows-1252, its first line that is not ASCII.
     pub(super) windows_1252_line: Option<String>,
