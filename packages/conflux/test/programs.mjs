@@ -15,7 +15,7 @@ export const BY_NODE = (({ CONFLUX_NODE, CONFLUX_BUNDLER }) => ({ CONFLUX_NODE, 
   programEnvironment(),
 )
 
-const TIMEOUT_MS = 120_000
+export const TIMEOUT_MS = 120_000
 
 export class Programs {
   directory = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-programs-'))

@@ -4,12 +4,13 @@ import { once } from 'node:events'
 import http from 'node:http'
 import https from 'node:https'
 import { test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import zlib from 'node:zlib'
 import conflux from 'conflux'
 import { freePort } from 'conflux/testing'
 import { APP, load } from './chat.mjs'
-import { BY_NODE, Programs } from './programs.mjs'
+import { BY_NODE, Programs, TIMEOUT_MS } from './programs.mjs'
 import * as server from './routes/handlers.mjs'
 
 const HANDLERS = new URL('routes/handlers.mjs', import.meta.url)
@@ -195,39 +196,63 @@ async function targetsOf(t) {
   }
 }
 
+/** Returns a variant of a plan that avoids the peer's own defects. */
+function planForPeer(plan) {
+  const isRead = plan.reads === 'all' || !plan.upload
+  return {
+    ...plan,
+    // The peer may reset a connection whose upload it has not read, and lose its answer.
+    upload: isRead ? plan.upload : Math.min(plan.upload, 1000),
+    // It reads the whole body of a response to HEAD. Until then, it does not notice that the next request is aborted.
+    keepsAlive: plan.keepsAlive && plan.method !== 'HEAD',
+  }
+}
+
+/** Asserts that each of our servers handles the request of a seed as the peer does. */
+async function compare({ seed, ours, peer, node }) {
+  const plan = planOf(seed)
+  const isLost = ({ client }) => !plan.failure && (client === 'failed' || client?.status === 502)
+  let expected = await peer.run(planForPeer(plan))
+  for (let tries = 0; tries < 10 && isLost(expected); tries++) expected = await peer.run(planForPeer(plan))
+  assert.equal(expected.client === 'failed', plan.failure !== null, `the peer, with seed ${seed}`)
+  // Its context lasts for a whole connection, and its signal may also abort just after a whole response.
+  expected.handler.signal &&= plan.abort !== null
+  expected.handler.store = null
+  for (const target of ours) {
+    const seen = await target.run(plan)
+    assert.deepEqual(
+      seen,
+      expected,
+      `seed ${seed} at ${target.url}: ${JSON.stringify(plan)}\n${node.log.slice(-300)}`,
+    )
+  }
+}
+
+/** Returns the result of `work`, or fails with its description if it hangs. */
+function inTime(description, work) {
+  const timeout = sleep(TIMEOUT_MS, undefined, { ref: false })
+  const failure = timeout.then(() => assert.fail(`${description} did not finish in ${TIMEOUT_MS} ms`))
+  return Promise.race([work, failure])
+}
+
 test('routes behave as under a plain Node server', async (t) => {
   t.mock.method(console, 'error', () => {})
   const { programs, own, direct, inside, behind, pairs } = await targetsOf(t)
 
   await t.test('for generated requests', async () => {
     for (let seed = FIRST_SEED; seed < END_SEED; seed++) {
-      const plan = planOf(seed)
-      await Promise.all(
-        pairs.map(async ([ours, peer]) => {
-          // The peer may reset a connection whose upload it has not read, and lose its answer. It therefore gets a small one, and further tries.
-          const ask = () =>
-            peer.run(
-              plan.reads === 'all' || !plan.upload ? plan : { ...plan, upload: Math.min(plan.upload, 1000) },
-            )
-          let expected = await ask()
-          for (
-            let tries = 0;
-            tries < 10 && !plan.failure && (expected.client === 'failed' || expected.client?.status === 502);
-            tries++
-          )
-            expected = await ask()
-          assert.equal(expected.client === 'failed', plan.failure !== null, `the peer, with seed ${seed}`)
-          // Its context lasts for a whole connection, and its signal may also abort just after a whole response.
-          expected.handler.signal &&= plan.abort !== null
-          expected.handler.store = null
-          for (const target of ours)
-            assert.deepEqual(
-              await target.run(plan),
-              expected,
-              `seed ${seed} at ${target.url}: ${JSON.stringify(plan)}\n${own.log.slice(-300)}`,
-            )
-        }),
-      )
+      const compared = Promise.all(pairs.map(([ours, peer]) => compare({ seed, ours, peer, node: own })))
+      await inTime(`seed ${seed}`, compared)
+    }
+  })
+
+  await t.test('the body of a response to HEAD does not hold up the connection', async () => {
+    const plan = { upload: null, reads: 'all', path: '', keepsAlive: true }
+    for (const target of [direct, inside]) {
+      const head = await inTime('HEAD', target.run({ ...plan, method: 'HEAD', stalls: true }))
+      assert.equal(head.client.status, 200)
+      const next = await inTime('the next request', target.run({ ...plan, method: 'GET', abort: 'waiting' }))
+      assert.equal(next.handler.signal, true)
     }
   })
 

@@ -85,9 +85,9 @@ async function read(request, how) {
   return 'unread'
 }
 
-/** Resolves once a condition holds. */
+/** Resolves once a condition holds. It does not keep a failed test's process alive. */
 async function until(condition) {
-  while (!condition()) await sleep(5)
+  while (!condition()) await sleep(5, undefined, { ref: false })
 }
 
 export async function fetch(request, { address }) {
@@ -129,6 +129,7 @@ export async function fetch(request, { address }) {
     })
   if (plan.reads !== 'afterwards') await reading
   if (plan.failure) return { ...FAILURES, ...ODDITIES }[plan.failure]()
+  if (plan.stalls) return new Response(new ReadableStream())
   if (plan.abort === 'waiting') await until(() => request.signal.aborted)
   if (plan.abort === 'download') {
     let cancel
