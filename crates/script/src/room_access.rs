@@ -1,8 +1,10 @@
 //! Gives a node access to the rooms of a script, whose state is an object of all rooms by name.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use conflux_core::json_patch::Diff;
+use conflux_core::laps::Lap;
 use conflux_core::sleep::{Saved, Transition};
 use conflux_core::{
     Agenda, Agendas, Bookmark, CallError, Payload, PayloadError, RoomAccess, RoomKind, RoomName, laps, panics,
@@ -120,15 +122,20 @@ impl Agendas<ScriptState, Method> for SharedHeap {
         let script = &self.script;
         let agenda = |nth: usize, room: &Option<RoomName>| {
             let room = room.as_ref();
-            let may_ask = script.has_mutations || script.kind(room).has_hooks.contains(&true);
-            if !may_ask || script.has_rooms != room.is_some() {
+            let has_hooks = script.kind(room).has_hooks.contains(&true);
+            if !(has_hooks || script.has_mutations) || script.has_rooms != room.is_some() {
                 return None;
             }
-            Some(self.agenda(script.existing(state.tree(), room)?, room, is_whole, since.get(nth)))
+            let own = script.existing(state.tree(), room).filter(|own| has_hooks || own.schedule().is_some())?;
+            Some(self.agenda(own, room, is_whole, since.get(nth)))
         };
         let mut agendas = Vec::with_capacity(rooms.len());
         for (nth, room) in rooms.iter().enumerate() {
-            let agenda = agenda(nth, room).unwrap_or_default();
+            let agenda = agenda(nth, room).unwrap_or_else(|| {
+                // The leader assigns the laps to the rooms by their order, so each room needs one.
+                laps::record(Lap::Wake, Duration::ZERO);
+                Agenda::default()
+            });
             let was_stopped = agenda.failure().is_some_and(went_over_a_limit);
             agendas.push(agenda);
             if was_stopped || laps::is_over() {

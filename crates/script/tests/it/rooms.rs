@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use conflux_core::laps::{self, Lap};
 use conflux_core::room_access::NEEDS_ROOM;
 use conflux_core::runtime::Submission;
 use conflux_core::{Call, Caller, Container, Decision, EffectOutcome, Payload, Random, Requester, RoomName};
@@ -253,7 +254,10 @@ fn one_batch_runs_each_room_with_its_kind() {
     apply(&app, &mut follower, &actions, 0).unwrap();
     assert_eq!(follower, state);
 
-    let agendas = app.runtime().agendas(&state, &[Some(room("notes")), Some(room("game/1"))], true, &[]);
+    let ask = || app.runtime().agendas(&state, &[Some(room("notes")), Some(room("game/1"))], true, &[]);
+    let (agendas, laps) = laps::timed(|| Duration::ZERO, Duration::MAX, ask);
+    let first_laps = laps.iter().filter(|(lap, _)| *lap == Lap::Wake);
+    assert_eq!(first_laps.count(), 2, "a room without hooks needs a lap, or it gets the times of the next room");
     let hooks = agendas.into_iter().map(|it| (it.wake.unwrap().is_some(), it.presence.unwrap().is_some()));
     assert_eq!(Vec::from_iter(hooks), [(false, false), (true, true)]);
     let users = app.users();
