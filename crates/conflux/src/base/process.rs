@@ -7,12 +7,16 @@
 use std::cell::RefCell;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
 use futures_util::future::BoxFuture;
+use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
 use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinError, JoinHandle};
+
+/// The threads of [`read_off_task`], which all nodes of a process share. The limits of one node's reads add up to 26.
+const READERS_MAX: usize = 32;
 
 thread_local! {
     /// The process whose task is being polled.
@@ -53,24 +57,55 @@ pub(crate) fn has_threads() -> bool {
 /// Runs slow or blocking work, such as disk I/O, on a separate thread. In a simulation, it runs as a task on the only
 /// thread.
 pub(crate) async fn off_task<R: Send + 'static>(work: impl FnOnce() -> R + Send + 'static) -> Result<R, JoinError> {
+    in_pool(None, work).await
+}
+
+/// Like [`off_task`], for reads of sleeping rooms, of which there may be thousands a second.
+///
+/// On a busy machine, they would make the runtime's pool grow to several times the number that run at once. Its threads take
+/// turns as workers, and the allocator then keeps megabytes for each. The reads therefore have a bounded pool of their own.
+pub(crate) async fn read_off_task<R: Send + 'static>(
+    work: impl FnOnce() -> R + Send + 'static,
+) -> Result<R, JoinError> {
+    static READERS: LazyLock<Option<Runtime>> = LazyLock::new(|| {
+        Builder::new_current_thread().max_blocking_threads(READERS_MAX).thread_name("conflux-reader").build().ok()
+    });
+    // In a single-threaded runtime, the pool's threads never become workers. A paused clock must also wait for the read.
+    let has_workers = Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread;
+    in_pool(if has_workers { READERS.as_ref() } else { None }, work).await
+}
+
+/// Runs `work` on a thread of `pool`, or by default of the current runtime.
+async fn in_pool<R: Send + 'static>(
+    pool: Option<&Runtime>,
+    work: impl FnOnce() -> R + Send + 'static,
+) -> Result<R, JoinError> {
     let done = Arc::new(Mutex::new(None));
     let place = done.clone();
-    do_off_task(Box::new(move || *place.lock().unwrap_or_else(PoisonError::into_inner) = Some(work()))).await?;
+    start(pool, Box::new(move || *place.lock().unwrap_or_else(PoisonError::into_inner) = Some(work()))).await?;
     let done = done.lock().unwrap_or_else(PoisonError::into_inner).take();
     Ok(done.expect("it has come to its end"))
 }
 
-/// The non-generic part of `off_task`. It takes a boxed closure, so that the runtime's code is compiled only once.
-async fn do_off_task(work: Box<dyn FnOnce() + Send>) -> Result<(), JoinError> {
-    match current() {
+/// The non-generic part of `in_pool`. It takes a boxed closure, so that the runtime's code is compiled only once.
+fn start(pool: Option<&Runtime>, work: Box<dyn FnOnce() + Send>) -> JoinHandle<()> {
+    match (current(), pool) {
+        (Some(process), _) => process.spawn(async move { work() }),
         #[expect(clippy::disallowed_methods, reason = "outside of a simulation there are threads")]
-        None => tokio::task::spawn_blocking(work).await,
-        Some(process) => process.spawn(async move { work() }).await,
+        (None, None) => tokio::task::spawn_blocking(work),
+        (None, Some(pool)) => {
+            // A container's code must find the node's runtime, because that of the pool runs no tasks.
+            let own = Handle::current();
+            pool.spawn_blocking(move || {
+                let _entered = own.enter();
+                work();
+            })
+        }
     }
 }
 
-/// Bounds the threads for a kind of work that users can ask for at will. The runtime would start hundreds, and the allocator
-/// keeps megabytes for each. Clones share the bound.
+/// Bounds the threads for a kind of read that users can ask for at will, so that it cannot take all of them. Clones share
+/// the bound.
 #[derive(Clone)]
 pub(crate) struct ThreadLimit(Arc<Semaphore>);
 
@@ -79,13 +114,13 @@ impl ThreadLimit {
         ThreadLimit(Arc::new(Semaphore::new(threads)))
     }
 
-    /// Like [`off_task`], once one of the threads is free.
+    /// Like [`read_off_task`], once one of the threads is free.
     pub(crate) async fn off_task<R: Send + 'static>(
         self,
         work: impl FnOnce() -> R + Send + 'static,
     ) -> Result<R, JoinError> {
         let permit = self.0.acquire_owned().await;
-        off_task(move || {
+        read_off_task(move || {
             // The thread keeps the permit even if the caller gives up.
             let _permit = permit;
             work()
@@ -306,6 +341,19 @@ mod tests {
 
         drop(finish);
         assert_eq!(limit.off_task(|| 7).await.unwrap(), 7);
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn reads_have_a_bounded_pool_of_their_own() {
+        let read = || {
+            assert_eq!(Handle::current().runtime_flavor(), RuntimeFlavor::MultiThread);
+            let thread = std::thread::current();
+            assert_eq!(thread.name(), Some("conflux-reader"));
+            format!("{:?}", thread.id())
+        };
+        let threads = futures_util::future::join_all((0..1000).map(|_| read_off_task(read))).await;
+        let threads = std::collections::BTreeSet::from_iter(threads.into_iter().map(Result::unwrap));
+        assert!(threads.len() <= READERS_MAX, "{} threads", threads.len());
     }
 
     async fn counting(count: Arc<AtomicU64>) {

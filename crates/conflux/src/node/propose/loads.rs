@@ -167,7 +167,7 @@ impl<C: Container> Sleep<C> {
         work: impl FnOnce() -> EndedRead + Send + 'static,
         failed: impl FnOnce(RoomError) -> EndedRead + Send + 'static,
     ) {
-        let task = process::spawn(process::off_task(work));
+        let task = process::spawn(process::read_off_task(work));
         let ended = task.map(|done| done.flatten().unwrap_or_else(|error| failed(RoomError(error.to_string()))));
         self.reads.push(ended.boxed());
     }
