@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use conflux::FileDisk;
 use conflux::disk::contract::Plain;
-use conflux::disk::{Disk, SimulatedFiles};
+use conflux::disk::{Disk, SimulatedFiles, fuzz_layout};
 use libfuzzer_sys::fuzz_target;
 
 /// Files that were written by a node: see `golden.rs`.
 const GOLDEN: &str = include_str!("../../crates/conflux/src/disk/tests/golden.txt");
 
 fuzz_target!(|data: &[u8]| {
+    fuzz_layout(data);
     let files = SimulatedFiles::new(0);
     let directory = Path::new("/data/a");
     let mut data = data;

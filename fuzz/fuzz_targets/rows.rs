@@ -3,7 +3,7 @@
 
 use std::io::Read;
 
-use conflux_core::sleep::{RowChange, RowsHead, Sleeping, Transition};
+use conflux_core::sleep::{InNameOrder, RowChange, RowsHead, Sleeping, Transition};
 use conflux_core::{InRoom, Index, Payload, RoomError};
 use libfuzzer_sys::fuzz_target;
 
@@ -12,6 +12,10 @@ fn all_rows(sleeping: &Sleeping) -> Result<Vec<(conflux_core::RoomName, RowChang
 }
 
 fuzz_target!(|bytes: &[u8]| {
+    let mut merged = Vec::new();
+    if InNameOrder::new(0..bytes.len() as u64, |offset, _| &bytes[offset as usize..]).read_to_end(&mut merged).is_ok() {
+        assert_eq!(merged.len(), bytes.len());
+    }
     let _ = RowsHead::decode(bytes, bytes.len() as u64);
     if let Ok(Some((room, transition))) = Transition::decode(bytes) {
         let mut again = Vec::new();

@@ -114,7 +114,8 @@ pub mod sleep {
         has_same_versions, save_room, state_of, unreadable,
     };
     pub use crate::state::damage::{Gap, Patch};
-    pub use crate::state::rows::{ColdRows, ROW_BYTES_MAX, RowChange, Stream, Totals, after, entries};
+    pub use crate::state::row_runs::InNameOrder;
+    pub use crate::state::rows::{ColdRows, ROW_BYTES_MAX, RowChange, RowRuns, Stream, Totals, after, entries};
     pub use crate::state::sleeping::Sleeping;
     pub use crate::state::snapshot_rows::RowsHead;
 }

@@ -11,6 +11,10 @@ use crate::base::platform;
 /// Free space reserved for the log, because a node cannot run without writing its log.
 pub(super) const LEFT_BYTES: u64 = 256 * 1024;
 
+/// A large file is synced after this many bytes. Otherwise it could stall the log: on some file systems, a sync of the log
+/// waits for all pending writes to other files.
+pub(super) const UNSYNCED_MAX: usize = 4 << 20;
+
 /// How a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Open {

@@ -8,6 +8,7 @@
 mod cold;
 pub mod contract;
 mod directory;
+mod error;
 mod file;
 mod files;
 pub(crate) mod history;
@@ -19,13 +20,13 @@ mod replay;
 mod segments;
 mod simulated;
 mod snapshot;
+pub(crate) mod streams;
 #[cfg(test)]
 mod tests;
 mod writer;
 
 use std::fmt;
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -34,7 +35,8 @@ use crate::base::histogram::Distribution;
 
 pub(crate) use self::cold::ColdError;
 #[doc(hidden)]
-pub use self::cold::ColdStore;
+pub use self::cold::{ColdStore, fuzz_layout};
+pub use self::error::DiskError;
 pub use self::file::FileDisk;
 pub use self::files::{Exclusive, FileHandle, Files, Open, RealFiles};
 #[doc(hidden)]
@@ -43,6 +45,7 @@ pub(crate) use self::memory::InMemory;
 pub use self::memory::MemoryDisk;
 pub(crate) use self::replay::proven;
 pub use self::simulated::{Keep, Losses, SimulatedFiles};
+pub use self::streams::{Draft, Finished, SnapshotBytes};
 
 /// Metrics of a disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -130,40 +133,12 @@ pub struct Contents {
 }
 
 /// The metadata of a snapshot.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotHead {
     /// The last log entry that the snapshot includes.
     pub last: Option<EntryId>,
     /// Further metadata, defined by the engine.
     pub meta: Bytes,
-}
-
-/// Read access to a snapshot's content. The content stays readable while this value is held, even after a newer
-/// snapshot has replaced it.
-pub trait SnapshotBytes: Send + Sync + fmt::Debug {
-    /// Returns the length in bytes.
-    fn length(&self) -> u64;
-
-    /// Reads at least one and at most `max` bytes at `offset`. Returns no bytes at the end of the content.
-    ///
-    /// # Errors
-    /// Fails if the bytes cannot be read or are corrupt.
-    fn read(&self, offset: u64, max: usize) -> Result<Bytes, DiskError>;
-
-    /// Reads the whole content.
-    ///
-    /// # Errors
-    /// As for [`read`](Self::read).
-    fn read_all(&self) -> Result<Bytes, DiskError> {
-        let mut all = Vec::new();
-        loop {
-            let bytes = self.read(all.len() as u64, 1 << 20)?;
-            if bytes.is_empty() {
-                return Ok(all.into());
-            }
-            all.extend_from_slice(&bytes);
-        }
-    }
 }
 
 /// A snapshot stored on a disk.
@@ -173,35 +148,6 @@ pub struct KeptSnapshot {
     pub head: SnapshotHead,
     /// The snapshot's content.
     pub bytes: Arc<dyn SnapshotBytes>,
-}
-
-/// A snapshot that is being written. Dropping it discards the data written so far.
-pub trait Draft: Send {
-    /// Appends bytes.
-    ///
-    /// # Errors
-    /// Fails if the bytes cannot be written.
-    fn write(&mut self, bytes: &[u8]) -> Result<(), DiskError>;
-
-    /// Finishes writing. The content becomes readable, but is not the disk's snapshot until [`Finished::keep`] is
-    /// called.
-    ///
-    /// # Errors
-    /// Fails if the remaining data cannot be written.
-    fn finish(self: Box<Self>) -> Result<Arc<dyn Finished>, DiskError>;
-}
-
-/// A completely written snapshot that has not yet replaced the disk's current one.
-pub trait Finished: Send + Sync + fmt::Debug {
-    /// Returns the snapshot's content.
-    fn bytes(&self) -> Arc<dyn SnapshotBytes>;
-
-    /// Durably makes this the disk's current snapshot. Returns `false`, and changes nothing, if the disk has a newer
-    /// one. All log changes submitted earlier become durable first. Blocks.
-    ///
-    /// # Errors
-    /// Fails if the snapshot cannot be made durable.
-    fn keep(&self) -> Result<bool, DiskError>;
 }
 
 /// An open disk: it persists changes to the log in order, and stores snapshots.
@@ -302,140 +248,4 @@ pub trait Disk: Send + Sync + 'static {
 
     /// Returns whether `open` takes so long that it must not run on an async task.
     fn blocks(&self) -> bool;
-}
-
-/// The `what` of `DiskError::Moved` when the machine differs.
-const ON_ANOTHER_MACHINE: &str = "on another machine";
-
-/// An error from opening or using a disk.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum DiskError {
-    /// Another node has the disk open.
-    #[error("the disk {} is in use{by}: close that node first, or give this one a disk of its own", disk.display())]
-    InUse {
-        /// The disk's path.
-        disk: PathBuf,
-        /// A description of the process that has the disk open, to append to the message. Empty if it is unknown.
-        by: String,
-    },
-    /// An I/O operation failed.
-    #[error("cannot {doing} {}: {reason}{}", file.display(), advice(*kind))]
-    Io {
-        /// The operation that failed.
-        doing: &'static str,
-        /// The affected file or directory.
-        file: PathBuf,
-        /// The kind of I/O error.
-        kind: io::ErrorKind,
-        /// The operating system's error message.
-        reason: String,
-    },
-    /// Data that was durable is corrupt or missing.
-    #[error(
-        "{} is damaged at byte {offset}{}: {what}. The data after that point is unreliable. Move the directory away \
-         and open the node on an empty one: it joins as a new node while the others keep serving. You can also \
-         replace the directory with a backup of it, and open it with `moved`",
-        file.display(),
-        index.map_or_else(String::new, |index| format!(", in or after the entry with index {index}"))
-    )]
-    Damaged {
-        /// The damaged file.
-        file: PathBuf,
-        /// The byte offset of the damage.
-        offset: u64,
-        /// The log index at that offset, if known.
-        index: Option<u64>,
-        /// A description of the damage.
-        what: String,
-    },
-    /// The file has an unsupported format version.
-    #[error("{} has format {came}, but this version reads format {allowed}: use the version that wrote it", file.display())]
-    Version {
-        /// The file's path.
-        file: PathBuf,
-        /// The format version of the file.
-        came: u32,
-        /// The supported format version.
-        allowed: u32,
-    },
-    /// The disk belongs to another node.
-    #[error("the disk {} belongs to node {was:?}, not to {asked:?}: give each node a disk of its own", disk.display())]
-    OtherNode {
-        /// The disk's path.
-        disk: PathBuf,
-        /// The node that owns the disk.
-        was: String,
-        /// The node that tried to open it.
-        asked: String,
-    },
-    /// The path is neither a data directory nor an empty directory.
-    #[error("{} is not a data directory: {what}; specify a directory that is empty or does not exist yet", disk.display())]
-    Foreign {
-        /// The disk's path.
-        disk: PathBuf,
-        /// A description of what was found there.
-        what: String,
-    },
-    /// The directory was copied or moved.
-    #[error(
-        "the disk {} was made {what}: if it is a copy, the same node could run twice, which must not happen. If the \
-         original is permanently gone, open it with `moved`: it joins as a new node, which keeps the data but not the \
-         vote{}",
-        disk.display(),
-        advice_on_place(what)
-    )]
-    Moved {
-        /// The disk's path.
-        disk: PathBuf,
-        /// How the original location differs from the current one.
-        what: &'static str,
-    },
-    /// A completion callback or the writer thread panicked, so the outcome of a change is unknown.
-    #[error(
-        "the result of a write to the disk {} could not be delivered: {reason}. The node has stopped writing to this \
-         disk, and no acknowledged write is lost: restart the node, and report this as a bug",
-        disk.display()
-    )]
-    Unheard {
-        /// The disk's path.
-        disk: PathBuf,
-        /// The panic message.
-        reason: String,
-    },
-    /// The disk was closed.
-    #[error("the disk is closed")]
-    Closed,
-}
-
-fn advice_on_place(what: &str) -> &'static str {
-    if what == ON_ANOTHER_MACHINE {
-        ". If /etc/machine-id changes at each start, as under Docker, set the machine's name with `machine`"
-    } else {
-        ""
-    }
-}
-
-fn advice(kind: io::ErrorKind) -> &'static str {
-    match kind {
-        kind if files::is_full(kind) => {
-            ". No acknowledged write is lost: make room, and open the node again if it has stopped"
-        }
-        io::ErrorKind::PermissionDenied => ". The node must be allowed to read and write there",
-        _ => "",
-    }
-}
-
-impl DiskError {
-    pub(crate) fn is_full(&self) -> bool {
-        matches!(self, DiskError::Io { kind, .. } if files::is_full(*kind))
-    }
-
-    /// Returns a closure for `map_err` that adds the operation and the path to an I/O error.
-    fn io(doing: &'static str, file: &Path) -> impl Fn(io::Error) -> DiskError {
-        move |error| DiskError::Io { doing, file: file.to_owned(), kind: error.kind(), reason: error.to_string() }
-    }
-
-    fn damaged(file: &Path, offset: u64, index: Option<u64>, what: impl Into<String>) -> DiskError {
-        DiskError::Damaged { file: file.to_owned(), offset, index, what: what.into() }
-    }
 }

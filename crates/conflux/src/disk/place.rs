@@ -12,8 +12,8 @@ use conflux_core::Digest;
 use serde_json::{Value, json};
 
 use super::directory::Directory;
+use super::error::{DiskError, ON_ANOTHER_MACHINE};
 use super::files::Open;
-use super::{DiskError, ON_ANOTHER_MACHINE};
 
 pub(super) const NAME: &str = "disk";
 const VERSION: u32 = 1;

@@ -20,16 +20,15 @@ use conflux_core::bugs::{self, Bug};
 use conflux_core::codec::{Reader, Writer as _};
 
 use super::directory::Directory;
-use super::files::{FileHandle, LEFT_BYTES, Open};
+use super::files::{FileHandle, LEFT_BYTES, Open, UNSYNCED_MAX};
 use super::writer::LogWriter;
 use super::{Change, DiskError, Draft, EntryId, Finished, KeptSnapshot, SnapshotBytes, SnapshotHead};
 
 const MAGIC: &[u8; 8] = b"CNFLXSNP";
 const VERSION: u32 = 1;
 const CHUNK_BYTES: usize = 64 * 1024;
-/// A snapshot is synced after every this many chunks (1 MiB). Otherwise it could stall the log: on some file systems, a
-/// sync of the log waits for all pending writes to other files.
-const CHUNKS_SYNCED: u64 = 16;
+/// A snapshot is synced after every this many chunks.
+const CHUNKS_SYNCED: u64 = (UNSYNCED_MAX / CHUNK_BYTES) as u64;
 pub(super) const PREFIX: &str = "snapshot-";
 /// Limit on the metadata size. A membership of hundreds of nodes is far smaller.
 const META_BYTES_MAX: usize = 16 * 1024 * 1024;

@@ -14,7 +14,7 @@ use super::snapshot_rows::{self, SnapshotRows};
 use super::types::{
     CommittedLeaderId, EngineVote, LeaderId, LogId, Membership, Payload, SnapshotMeta, StoredMembership,
 };
-use crate::disk::{Change, Contents, Journal};
+use crate::disk::{Change, Contents, Journal, streams};
 use crate::identity::Identity;
 use crate::member::Member;
 use crate::message::Source;
@@ -178,7 +178,7 @@ impl<C: Container> DiskImage<C> {
                 let rows = SnapshotRows::of(journal, &kept.bytes)?;
                 let mut bytes = Vec::new();
                 let mut content =
-                    rows.as_ref().map_or_else(|| snapshot_rows::stream(&kept.bytes, 0), SnapshotRows::without_rows);
+                    rows.as_ref().map_or_else(|| streams::stream(&kept.bytes, 0), SnapshotRows::without_rows);
                 content.reader.read_to_end(&mut bytes).map_err(|error| snapshot_rows::read_error(&error))?;
                 let mut image = DiskImage::restored(container, &bytes, code)?;
                 if let Some(rows) = &rows {

@@ -19,7 +19,7 @@ use super::types::{
     Entry, EntryResult, LogId, Payload, Proposal, Snapshot, SnapshotData, SnapshotMeta, StoredMembership, Types,
 };
 use crate::base::watch;
-use crate::disk::{DiskError, Draft, Finished, InMemory, Journal, KeptSnapshot, SnapshotBytes, SnapshotHead};
+use crate::disk::{DiskError, Draft, Finished, InMemory, Journal, KeptSnapshot, SnapshotBytes, SnapshotHead, streams};
 use crate::stop::Stop;
 
 /// A closure that serializes a captured state. Capturing needs the state's lock, but calling the closure does not.
@@ -225,7 +225,7 @@ impl Restored {
         bytes: &Arc<dyn SnapshotBytes>,
     ) -> Result<Restored, Stop> {
         let rows = SnapshotRows::of(journal, bytes)?;
-        let content = rows.as_ref().map_or_else(|| snapshot_rows::stream(bytes, 0), SnapshotRows::without_rows);
+        let content = rows.as_ref().map_or_else(|| streams::stream(bytes, 0), SnapshotRows::without_rows);
         let mut watched = Watched { input: content.reader, failed: None };
         let restored = replica.restore(&mut watched, content.length);
         // Report a read failure as a disk error, not as invalid content.
@@ -348,7 +348,7 @@ impl RaftStateMachine<Types> for Machine {
             };
             let restored = Restored::decode(replica.clone(), &*journal, &bytes).map_err(stopped)?;
             // In openraft's test suite, a snapshot does not arrive over the network.
-            let copy = || snapshot_rows::write(&*journal, head, snapshot_rows::stream(&bytes, 0));
+            let copy = || snapshot_rows::write(&*journal, head, streams::stream(&bytes, 0));
             finished.map_or_else(copy, Ok).and_then(|finished| Ok(finished.keep()?)).map_err(io::Error::other)?;
             restored.flush(&*journal).map_err(stopped)
         });

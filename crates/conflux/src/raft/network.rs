@@ -28,12 +28,12 @@ use super::pace::ElectionPace;
 use super::rpc::{Addressed, Candidacy, Message, Piece};
 use super::runtime::lengthened;
 use super::seen::AcknowledgedData;
-use super::snapshot_rows::{self, SnapshotRows};
+use super::snapshot_rows::SnapshotRows;
 use super::types::{
     AppendRequest, AppendResponse, AppendResult, EngineVote, LeaderId, LogId, Snapshot, SnapshotData, SnapshotResponse,
     TransferRequest, Types, VoteRequest, VoteResponse, bytes_of,
 };
-use crate::disk::{Journal, SnapshotBytes};
+use crate::disk::{Journal, SnapshotBytes, streams};
 use crate::member::Member;
 use crate::wire::{Head, Kind, Wire, kind};
 
@@ -255,7 +255,7 @@ impl MemberLink {
     /// Returns what to send of a snapshot. Of the sleeping rooms, that is what the member's cold store lacks.
     async fn content(&self, bytes: Arc<dyn SnapshotBytes>) -> Result<ByteStream, RpcError> {
         let journal = self.peers.journal.clone();
-        let whole = snapshot_rows::stream(&bytes, 0);
+        let whole = streams::stream(&bytes, 0);
         let rows = off_task(&self.peers.journal, move || SnapshotRows::of(&*journal, &bytes)).await;
         let Some(rows) = rows.map_err(unreachable)?.map_err(unreachable)? else { return Ok(whole) };
         let since = self.cold_index().await?;

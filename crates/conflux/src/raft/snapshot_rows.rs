@@ -1,17 +1,14 @@
 //! Moves the sleeping rooms between snapshots and the cold store. All functions block.
 
-use std::io::{self, Read};
+use std::io;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use conflux_core::Index;
 use conflux_core::sleep::{Patch, RowsHead, Sleeping, Stream};
 
+use crate::disk::streams::{self, stream};
 use crate::disk::{ColdStore, DiskError, Finished, Journal, SnapshotBytes, SnapshotHead};
 use crate::stop::Stop;
-
-/// The number of snapshot bytes read at a time.
-const PIECE_BYTES: usize = 1 << 20;
 
 /// The size of changes that a node holds in memory while it cannot flush them.
 pub(crate) const UNFLUSHED_BYTES_MAX: u64 = 256 << 20;
@@ -19,35 +16,9 @@ pub(crate) const UNFLUSHED_BYTES_MAX: u64 = 256 << 20;
 /// A snapshot from another node with more rows than this is written again without them, once they are flushed.
 pub(super) const KEPT_ROWS_MAX: u64 = 1 << 20;
 
-/// Adapts a snapshot to `Read`. A failure is a [`DiskError`].
-struct SnapshotReader {
-    bytes: Arc<dyn SnapshotBytes>,
-    offset: u64,
-    piece: Bytes,
-}
-
-impl Read for SnapshotReader {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        if self.piece.is_empty() {
-            self.piece = self.bytes.read(self.offset, PIECE_BYTES).map_err(io::Error::other)?;
-            self.offset += self.piece.len() as u64;
-        }
-        let taken = self.piece.split_to(into.len().min(self.piece.len()));
-        into[..taken.len()].copy_from_slice(&taken);
-        Ok(taken.len())
-    }
-}
-
-/// Returns the bytes of a snapshot from `offset` on.
-pub(super) fn stream(bytes: &Arc<dyn SnapshotBytes>, offset: u64) -> Stream {
-    let reader = Box::new(SnapshotReader { bytes: bytes.clone(), offset, piece: Bytes::new() });
-    Stream { length: bytes.length().saturating_sub(offset), reader }
-}
-
-/// Converts the error of reading a [`stream`].
+/// Converts the error of reading or writing a [`stream`].
 pub(super) fn read_error(error: &io::Error) -> Stop {
-    let of_disk = error.get_ref().and_then(|error| error.downcast_ref::<DiskError>());
-    of_disk.map_or_else(|| unusable(error), |error| error.clone().into())
+    DiskError::within(error).map_or_else(|| unusable(error), |error| error.clone().into())
 }
 
 fn unusable(why: impl ToString) -> Stop {
@@ -56,15 +27,7 @@ fn unusable(why: impl ToString) -> Stop {
 
 /// Writes a snapshot.
 pub(super) fn write(journal: &dyn Journal, head: SnapshotHead, mut content: Stream) -> Result<Arc<dyn Finished>, Stop> {
-    let mut draft = journal.draft(head)?;
-    let mut piece = vec![0; 64 << 10];
-    while content.length > 0 {
-        let length = content.length.min(piece.len() as u64) as usize;
-        content.reader.read_exact(&mut piece[..length]).map_err(|error| read_error(&error))?;
-        draft.write(&piece[..length])?;
-        content.length -= length as u64;
-    }
-    Ok(draft.finish()?)
+    streams::write(journal.draft(head)?, &mut content.reader, content.length).map_err(|error| read_error(&error))
 }
 
 /// A snapshot of format level 4, on a node that has a cold store.
@@ -93,7 +56,12 @@ impl SnapshotRows {
 
     /// Flushes the rows, and returns whether that succeeded. The cold store reports a failure. See [`ColdStore::flush`].
     pub(super) fn flush(&self, is_base: bool) -> bool {
-        self.cold.flush(&self.head, &mut stream(&self.bytes, RowsHead::BYTES).reader, is_base).is_ok()
+        let mut rows: Box<dyn io::Read> = match self.head.since {
+            Index(0) => Box::new(self.cold.in_name_order(self.bytes.clone(), RowsHead::BYTES..self.head.end())),
+            // Changes are in name order already.
+            _ => stream(&self.bytes, RowsHead::BYTES).reader,
+        };
+        self.cold.flush(&self.head, &mut rows, is_base).is_ok()
     }
 
     /// Returns the rooms that sleep at the snapshot's index. Those in the cold store are unreadable if it is damaged.

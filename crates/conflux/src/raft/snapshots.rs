@@ -17,7 +17,7 @@ use super::rpc::RpcRefusal;
 use super::snapshot_rows::{SnapshotRows, drop_flushed_rows, patch_rows};
 use super::types::LogId;
 use crate::base::watch;
-use crate::disk::{ColdError, EntryId};
+use crate::disk::{ColdError, EntryId, SnapshotHead};
 use crate::stop::Stop;
 
 /// How long to wait for a snapshot before triggering it again.
@@ -185,7 +185,7 @@ impl Engine {
                 return Err(EraseRowsError::NotFlushed { notice });
             }
             drop_flushed_rows(&*journal, 0).map_err(EraseRowsError::Snapshot)?;
-            cold.erase(before_ms).map_err(EraseRowsError::Cold)?;
+            cold.erase(before_ms, &|| journal.draft(SnapshotHead::default())).map_err(EraseRowsError::Cold)?;
             replica.rebase(cold.view());
             Ok(())
         });

@@ -7,6 +7,7 @@ pub mod history;
 pub mod outcome;
 pub(crate) mod receipts;
 pub(crate) mod request_ids;
+pub(crate) mod row_runs;
 pub(crate) mod rows;
 pub mod session;
 pub(crate) mod sleeping;

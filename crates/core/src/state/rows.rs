@@ -142,6 +142,10 @@ impl Totals {
     }
 }
 
+/// All rows of a cold store in *runs*: lists that are each in the order of their names. Each step may block. It must not be
+/// advanced after an error.
+pub type RowRuns = Box<dyn Iterator<Item = Result<Vec<(RoomName, RowChange)>, RoomError>> + Send>;
+
 /// The cold store as of one flush. Later flushes do not change it. Each method may block, and fails if the rows cannot be read.
 #[allow(clippy::missing_errors_doc, reason = "the trait's documentation says when")]
 pub trait ColdRows: Send + Sync {
@@ -166,6 +170,11 @@ pub trait ColdRows: Send + Sync {
 
     /// Returns at least the rooms whose rows have changed after `since`, or `None` if they are no longer known.
     fn changed_since(&self, since: Index) -> Result<Option<Vec<RoomName>>, RoomError>;
+
+    /// Returns all rows in the order of the file, or `None` if they can only be read by name.
+    fn runs(&self) -> Result<Option<RowRuns>, RoomError> {
+        Ok(None)
+    }
 }
 
 /// Bytes that are produced as they are read, because they may not fit into memory. Reading blocks.

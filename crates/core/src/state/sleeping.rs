@@ -12,7 +12,7 @@ use crate::base::ids::Index;
 use crate::base::room::RoomName;
 use crate::base::transition::{Clock, Due, Transition};
 use crate::state::damage::{self, Gap, Patch, Patched};
-use crate::state::rows::{ColdRows, RoomError, RowChange, Stream, Totals, after, entries, entry_bytes};
+use crate::state::rows::{ColdRows, RoomError, RowChange, RowRuns, Stream, Totals, after, entries, entry_bytes};
 
 /// An export reads this many rooms at a time, or this many bytes.
 const EXPORT_CHUNK: (usize, usize) = (256, 1 << 20);
@@ -289,7 +289,8 @@ impl Sleeping {
     }
 
     /// Returns the entries that turn the rows of any index from `since` on into these, and the index that they start from. That
-    /// is 0 if they are all rows, because the changes are no longer known. May block.
+    /// is 0 if they are all rows, because the changes are no longer known. All rows come in the order of the file, so pass
+    /// them through [`InNameOrder`](super::row_runs::InNameOrder) to fill a new file. May block.
     ///
     /// # Errors
     /// Fails if the cold store cannot be read.
@@ -300,10 +301,10 @@ impl Sleeping {
             Some(flushed) => flushed.changed_since(since)?,
             None => None,
         };
-        let mut export = Export { sleeping: self.clone(), names: None, next: Some(String::new()), ..Export::default() };
+        let export = |left| Box::new(Export { sleeping: self.clone(), left, buffer: io::Cursor::default() });
         let Some(earlier) = earlier else {
             self.flushed()?;
-            return Ok((Index(0), Stream { length: self.totals.bytes, reader: Box::new(export) }));
+            return Ok((Index(0), Stream { length: self.totals.bytes, reader: export(Unexported::All) }));
         };
         let mut names = BTreeSet::from_iter(self.changes.keys().cloned());
         let mut length = self.changed_bytes;
@@ -314,49 +315,84 @@ impl Sleeping {
                 names.insert(room);
             }
         }
-        export.names = Some(names);
-        Ok((since.min(self.since), Stream { length, reader: Box::new(export) }))
+        Ok((since.min(self.since), Stream { length, reader: export(Unexported::Named(names)) }))
     }
 }
 
-#[derive(Default)]
+/// The entries that an export has yet to write.
+enum Unexported {
+    /// The changes of these rooms.
+    Named(BTreeSet<RoomName>),
+    /// All rows. Nothing has been read, because the caller of [`Sleeping::export`] may not want to wait for that.
+    All,
+    /// The rest of the cold store, and then the rows that are in memory.
+    Runs(RowRuns),
+    /// The rows from this name on.
+    From(String),
+    Nothing,
+}
+
 struct Export {
     sleeping: Sleeping,
-    /// The rooms that are left, unless all rows are exported.
-    names: Option<BTreeSet<RoomName>>,
-    /// Otherwise, the name at which to continue.
-    next: Option<String>,
+    left: Unexported,
     buffer: io::Cursor<Vec<u8>>,
 }
 
 impl Export {
+    /// Puts the next entries into the buffer. A step may have none, although more follow.
     fn fill(&mut self) -> Result<(), RoomError> {
-        let mut bytes = Vec::new();
-        if let Some(names) = &mut self.names {
-            while bytes.len() < EXPORT_CHUNK.1
-                && let Some(room) = names.pop_first()
-            {
-                let change = match self.sleeping.changes.get(&room) {
-                    Some(change) => change.clone(),
-                    None => self.sleeping.get(&room)?.unwrap_or(RowChange { index: self.sleeping.since, row: None }),
-                };
-                change.write_entry(&room, &mut bytes);
+        let Export { sleeping, left, buffer } = self;
+        buffer.set_position(0);
+        let bytes = buffer.get_mut();
+        bytes.clear();
+        // After an error, the export ends short of its length.
+        *left = match std::mem::replace(left, Unexported::Nothing) {
+            Unexported::Named(mut names) => {
+                while bytes.len() < EXPORT_CHUNK.1
+                    && let Some(room) = names.pop_first()
+                {
+                    let change = match sleeping.changes.get(&room) {
+                        Some(change) => change.clone(),
+                        None => sleeping.get(&room)?.unwrap_or(RowChange { index: sleeping.since, row: None }),
+                    };
+                    change.write_entry(&room, bytes);
+                }
+                if names.is_empty() { Unexported::Nothing } else { Unexported::Named(names) }
             }
-        } else if let Some(from) = &self.next {
-            let rows = self.sleeping.rows_from(from, EXPORT_CHUNK)?;
-            self.next = rows.last().map(|(room, _)| after(room));
-            for (room, change) in rows.iter() {
-                change.write_entry(room, &mut bytes);
+            Unexported::All => {
+                let runs = sleeping.flushed()?.map_or(Ok(None), ColdRows::runs)?;
+                runs.map_or(Unexported::From(String::new()), Unexported::Runs)
             }
-        }
-        self.buffer = io::Cursor::new(bytes);
+            Unexported::Runs(mut runs) => match runs.next().transpose()? {
+                Some(run) => {
+                    for (room, stored) in run.iter().filter(|(room, _)| !sleeping.changes.contains_key(room)) {
+                        stored.write_entry(room, bytes);
+                    }
+                    Unexported::Runs(runs)
+                }
+                None => {
+                    sleeping.flushed = None;
+                    sleeping.since = Index(0);
+                    Unexported::From(String::new())
+                }
+            },
+            Unexported::From(from) => {
+                let rows = sleeping.rows_from(&from, EXPORT_CHUNK)?;
+                for (room, change) in &rows {
+                    change.write_entry(room, bytes);
+                }
+                rows.last().map_or(Unexported::Nothing, |(room, _)| Unexported::From(after(room)))
+            }
+            Unexported::Nothing => Unexported::Nothing,
+        };
         Ok(())
     }
 }
 
 impl Read for Export {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        if self.buffer.position() == self.buffer.get_ref().len() as u64 {
+        while self.buffer.position() == self.buffer.get_ref().len() as u64 && !matches!(self.left, Unexported::Nothing)
+        {
             self.fill().map_err(io::Error::other)?;
         }
         self.buffer.read(into)

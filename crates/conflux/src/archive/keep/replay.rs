@@ -16,7 +16,7 @@ use crate::archive::keep::names::{self, BATCHES, Base, Batches, Series};
 use crate::archive::keep::stream::ContinuousBackup;
 use crate::archive::keep::{cipher, objects};
 use crate::disk::history::segment::{BatchKey, HistoryPoint, Lineage};
-use crate::disk::{ColdStore, Disk, Journal};
+use crate::disk::{ColdStore, Disk, DiskError, Journal, SnapshotHead, streams};
 use crate::replica::recorder::place_of;
 
 /// The number of objects with batches that are requested at once.
@@ -25,7 +25,7 @@ const WINDOW: usize = 16;
 /// Receives the number of objects that have been read, and the number that are known to be needed.
 pub type Progress<'a> = &'a mut dyn FnMut(u64, u64);
 
-/// An open scratch disk. Only its cold store is used.
+/// An open scratch disk. Only its cold store and its drafts are used.
 pub(super) struct Scratch(Arc<dyn Journal>);
 
 /// Describes a failed `step` on the scratch disk. The released variant has room for a text only.
@@ -185,7 +185,7 @@ impl<C: Container> PastState<C> {
     ) -> Result<PastState<C>, KeepError> {
         counter.needed += base.parts;
         let mut parts = BaseReader { backup, base, next: 0, part: Cursor::default(), counter, failed: None };
-        let loaded = Self::load(&mut parts, base.place.index, container.clone(), scratch.0.cold());
+        let loaded = Self::load(&mut parts, base.place.index, container.clone(), &*scratch.0);
         // If a part could not be fetched, an error of `load` is only the consequence.
         if let Some(error) = parts.failed {
             return Err(error);
@@ -193,12 +193,13 @@ impl<C: Container> PastState<C> {
         Ok(PastState { store: loaded?, cluster: base.series.cluster, scratch: scratch.clone() })
     }
 
-    /// Loads the base at `index` from `input`. With a cold store, the sleeping rooms go there instead of into memory.
+    /// Loads the base at `index` from `input`. If the `scratch` disk has a cold store, the sleeping rooms go there instead
+    /// of into memory.
     fn load(
         input: &mut dyn Read,
         index: Index,
         container: Arc<C>,
-        cold: Option<Arc<ColdStore>>,
+        scratch: &dyn Journal,
     ) -> Result<Store<C>, KeepError> {
         let read_failed =
             |error: io::Error| RebuildError::ReadBase { index, kind: error.kind(), message: error.to_string() };
@@ -208,13 +209,16 @@ impl<C: Container> PastState<C> {
         let mut start = Vec::new();
         input.take(length.min(RowsHead::BYTES)).read_to_end(&mut start).map_err(read_failed)?;
         let head = RowsHead::decode(&start, length).map_err(|source| RebuildError::DecodeRooms { index, source })?;
-        let Some((head, cold)) = head.zip(cold) else {
+        let Some((head, cold)) = head.zip(scratch.cold()) else {
             return Store::restore_from(container, &mut start.chain(input), length, Code::Same).map_err(load_failed);
         };
-        let mut rows = input.take(head.length);
-        let sleeping = Scratch::flush(&cold, &head, &mut rows)?;
-        // A cold store that has these rows already does not read them.
-        io::copy(&mut rows, &mut io::sink()).map_err(read_failed)?;
+        let sort_failed = |error: &DiskError| scratch_failed("sorting the sleeping rooms", error);
+        let draft = scratch.draft(SnapshotHead::default()).map_err(|error| sort_failed(&error))?;
+        let runs = streams::write(draft, input, head.length).map_err(|error| match DiskError::within(&error) {
+            Some(error) => sort_failed(error),
+            None => read_failed(error).into(),
+        })?;
+        let sleeping = Scratch::flush(&cold, &head, &mut cold.in_name_order(runs.bytes(), 0..head.length))?;
         let mut rest = head.without_rows(Stream::of(Vec::new())).reader.chain(input);
         let mut store =
             Store::restore_from(container, &mut rest, length - head.length, Code::Same).map_err(load_failed)?;

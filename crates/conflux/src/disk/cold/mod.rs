@@ -3,23 +3,30 @@
 //! It follows the snapshots. Each has the changes since the last flush, and becomes durable before they are flushed, so
 //! a crash at any point leaves a file that the snapshot continues.
 
+mod layout;
+mod leaves;
 mod pages;
 mod prefetch;
 mod tables;
 #[cfg(test)]
 mod tests;
 
-use std::io::Read;
+use std::io::{self, Read};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use conflux_core::sleep::{ColdRows, Due, RowChange, RowsHead, Totals, entries};
+use conflux_core::sleep::{ColdRows, Due, InNameOrder, RowChange, RowRuns, RowsHead, Totals, entries};
 use conflux_core::{Index, RoomError, RoomName};
 
+pub use self::layout::fuzz_layout;
+use self::leaves::Leaves;
 pub(super) use self::tables::Tuning;
 use self::tables::{ColdFault, ColdSummary, ColdTables, RowFile, guarded, take_bytes};
+use super::error::DiskError;
 use super::files::{Files, LEFT_BYTES, Open};
+use super::streams::{self, Draft, SnapshotBytes};
 use crate::base::notice::Notice;
 
 pub(super) const NAME: &str = "rooms";
@@ -35,8 +42,29 @@ const SPACE_STEP: u64 = 4 << 20;
 /// The rows that a flush writes.
 type RowChanges<'a> = &'a mut dyn Iterator<Item = Result<(RoomName, RowChange), ColdFault>>;
 
+/// Creates the temporary file through which a purge sorts the rows.
+type NewDraft<'a> = &'a dyn Fn() -> Result<Box<dyn Draft>, DiskError>;
+
+/// Reads the entries in the next `length` bytes of `rows`. A failure to read them is not damage to the cold store.
+fn changes_in(rows: &mut dyn Read, length: u64) -> impl Iterator<Item = Result<(RoomName, RowChange), ColdFault>> {
+    entries(rows, length).map(|entry| entry.map_err(ColdFault::other))
+}
+
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// An input that fails once its cold store is closed.
+struct WhileOpen<'a, Input> {
+    input: Input,
+    store: &'a ColdStore,
+}
+
+impl<Input: Read> Read for WhileOpen<'_, Input> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        self.store.check_open().map_err(io::Error::other)?;
+        self.input.read(into)
+    }
 }
 
 /// A failed operation on the file of sleeping rooms.
@@ -168,12 +196,19 @@ impl ColdStore {
         error
     }
 
+    /// Returns the entries at `offsets` of a snapshot in the order of their names, in which a new file is filled fastest.
+    pub(crate) fn in_name_order(&self, snapshot: Arc<dyn SnapshotBytes>, offsets: Range<u64>) -> impl Read {
+        // The first read passes over all entries, and `close` must not have to wait for that.
+        let open =
+            move |offset, readers| WhileOpen { input: streams::merged_part(&snapshot, offset, readers), store: self };
+        InNameOrder::new(offsets, open)
+    }
+
     /// Brings the file to the index of a durable snapshot, whose rows are the next bytes of `rows`. `is_base` is whether the
     /// node's state starts from that snapshot, so that a later file is of no use.
     pub(crate) fn flush(&self, head: &RowsHead, rows: &mut dyn Read, is_base: bool) -> Result<(), ColdError> {
-        let mut changes =
-            entries(rows, head.length).map(|entry| entry.map_err(|error| ColdFault::Other(error.to_string())));
-        let flushed = self.try_flush(head, &mut changes, is_base).map_err(|fault| self.report(fault));
+        let flushed =
+            self.try_flush(head, &mut changes_in(rows, head.length), is_base).map_err(|fault| self.report(fault));
         // Damage has a notice of its own.
         let notice = match &flushed {
             Err(error @ ColdError::Failed { .. }) => {
@@ -257,7 +292,7 @@ impl ColdStore {
         let ColdStore { files, temporary, .. } = self;
         let written = guarded(|| {
             let created = files.open(temporary, Open::Create).and_then(|_| files.reopen(temporary));
-            let file = RowFile::open(created.map_err(|it| ColdFault::Other(it.to_string()))?, self.tuning)?;
+            let file = RowFile::open(created.map_err(ColdFault::other)?, self.tuning)?;
             let mut rows = self.with_space(rows).peekable();
             loop {
                 file.commit(&mut summary, &mut take_bytes(&mut rows, FILL_BYTES, 64), |_| Ok(()))?;
@@ -271,28 +306,68 @@ impl ColdStore {
         let placed = files.rename(temporary, &self.path).and_then(|()| files.sync_directory(self.directory()));
         // After an error, either file may have the name.
         self.has_failed.store(placed.is_err(), Ordering::Release);
-        placed.map_err(|error| ColdFault::Other(error.to_string()))?;
+        placed.map_err(ColdFault::other)?;
         *lock(&self.latest) = Some(tables);
         Ok(())
     }
 
     /// Rewrites the file without the remains of earlier rows, unless that was done for this purge. `before_ms` is the purge's
     /// cutoff time. It selects no rows: all current rows are copied.
-    pub(crate) fn erase(&self, before_ms: u64) -> Result<(), ColdError> {
+    pub(crate) fn erase(&self, before_ms: u64, new_draft: NewDraft<'_>) -> Result<(), ColdError> {
         let mut writing = lock(&self.writing);
         let rewritten = self.current(&mut writing).and_then(|tables| match tables {
             Some(tables) if tables.summary.purged_before < before_ms => {
-                let ColdSummary { disk, index, totals, .. } = tables.summary;
+                let ColdSummary { disk, index, .. } = tables.summary;
                 let summary =
                     ColdSummary { disk, index, horizon: index, purged_before: before_ms, ..ColdSummary::default() };
-                let check = |sum| (sum == totals).then_some(()).ok_or(ColdFault::Damage("rooms are missing".into()));
-                let replaced = guarded(|| self.replace(summary, &mut tables.rows_from("")?, check));
+                let replaced = self.replace_by_copy(summary, tables, new_draft);
                 replaced.inspect_err(|_| self.has_failed.store(true, Ordering::Release))
             }
             None if self.damage.get().is_some() => Err(ColdFault::Other("it must be repaired first".into())),
             _ => Ok(()),
         });
         rewritten.map_err(|fault| self.report(fault))
+    }
+
+    /// Writes a new file with the rows of `tables`, and puts it in place.
+    fn replace_by_copy(
+        &self,
+        summary: ColdSummary,
+        tables: Arc<ColdTables>,
+        new_draft: NewDraft<'_>,
+    ) -> Result<(), ColdFault> {
+        let totals = tables.summary.totals;
+        // `Leaves` reports missing rooms as damage, so any further difference has arisen in the copy.
+        let check = |copied| (copied == totals).then_some(()).ok_or(ColdFault::other("the copy differs from the file"));
+        let leaves = Leaves::list(tables)?;
+        let free = self.files.room(self.directory())?.unwrap_or(u64::MAX);
+        let can_sort = free / SPACE_FACTOR > totals.bytes + leaves.bytes();
+        if !can_sort || !leaves.are_scattered() {
+            return self.replace(summary, &mut leaves.rows(), check);
+        }
+
+        let mut draft = new_draft().map_err(ColdFault::other)?;
+        let mut entry = Vec::new();
+        for row in leaves.in_file_order().rows() {
+            self.check_open()?;
+            let (room, stored) = row?;
+            entry.clear();
+            stored.write_entry(&room, &mut entry);
+            draft.write(&entry).map_err(ColdFault::other)?;
+        }
+        let runs = draft.finish().map_err(ColdFault::other)?;
+        let mut rows = self.in_name_order(runs.bytes(), 0..totals.bytes);
+        self.replace(summary, &mut changes_in(&mut rows, totals.bytes), check)
+    }
+
+    /// Converts the fault of a read of `tables`. If their file is the current one, it records the fault.
+    fn report_read(&self, tables: &ColdTables, fault: ColdFault) -> RoomError {
+        let is_current = lock(&self.latest).as_ref().is_some_and(|latest| Arc::ptr_eq(&latest.file, &tables.file));
+        if !is_current {
+            return RoomError(self.damage.get().unwrap_or_else(|| format!("the file was replaced: {fault}")));
+        }
+        self.has_failed.store(true, Ordering::Release);
+        RoomError(self.report(fault).to_string())
     }
 }
 
@@ -304,27 +379,23 @@ struct ColdView {
 }
 
 impl ColdView {
-    /// Runs `read`. After a failure, it continues with the reopened file, if that still has this index.
-    fn read<T>(&self, read: impl FnOnce(&ColdTables) -> Result<T, ColdFault>) -> Result<T, RoomError> {
+    /// Returns the store and the tables. After a failure, those are of the reopened file, if that still has this index.
+    fn current(&self) -> Result<(Arc<ColdStore>, Arc<ColdTables>), RoomError> {
         let store = self.store.upgrade().ok_or_else(|| RoomError("the disk is closed".into()))?;
         if store.has_failed.load(Ordering::Acquire) {
             store.open();
         }
         let latest = lock(&store.latest).clone();
-        let tables = {
-            let mut own = lock(&self.tables);
-            if let Some(latest) = latest.as_ref().filter(|latest| latest.summary.index == self.index) {
-                *own = latest.clone();
-            }
-            own.clone()
-        };
-        guarded(|| read(&tables)).map_err(|fault| {
-            if latest.is_none_or(|latest| !Arc::ptr_eq(&latest.file, &tables.file)) {
-                return RoomError(store.damage.get().unwrap_or_else(|| format!("the file was replaced: {fault}")));
-            }
-            store.has_failed.store(true, Ordering::Release);
-            RoomError(store.report(fault).to_string())
-        })
+        let mut own = lock(&self.tables);
+        if let Some(latest) = latest.filter(|latest| latest.summary.index == self.index) {
+            *own = latest;
+        }
+        Ok((store, own.clone()))
+    }
+
+    fn read<T>(&self, read: impl FnOnce(&ColdTables) -> Result<T, ColdFault>) -> Result<T, RoomError> {
+        let (store, tables) = self.current()?;
+        guarded(|| read(&tables)).map_err(|fault| store.report_read(&tables, fault))
     }
 }
 
@@ -370,5 +441,19 @@ impl ColdRows for ColdView {
 
     fn changed_since(&self, since: Index) -> Result<Option<Vec<RoomName>>, RoomError> {
         self.read(|tables| tables.changed_since(since))
+    }
+
+    fn runs(&self) -> Result<Option<RowRuns>, RoomError> {
+        let (store, tables) = self.current()?;
+        let leaves = Leaves::list(tables.clone()).map_err(|fault| store.report_read(&tables, fault))?;
+        let mut leaves = leaves.in_file_order();
+        let view = ColdView { index: self.index, tables: Mutex::new(tables), store: self.store.clone() };
+        let mut next_run = move || {
+            let (store, tables) = view.current()?;
+            leaves.continue_in(tables);
+            leaves.next_run().map_err(|fault| store.report_read(leaves.tables(), fault))
+        };
+        // As in `get`, a read is repeated in case another thread has closed the file.
+        Ok(Some(Box::new(std::iter::from_fn(move || next_run().or_else(|_| next_run()).transpose()))))
     }
 }

@@ -18,13 +18,10 @@ use std::{fmt, io};
 use redb::{BackendError, StorageBackend};
 
 use super::prefetch;
-use crate::disk::FileHandle;
+use crate::disk::files::{FileHandle, UNSYNCED_MAX};
 
-const PAGE: u64 = 4096;
+pub(super) const PAGE: u64 = 4096;
 const GROUP_PAGES: u64 = PAGE / 4;
-
-/// The file is synced after this many bytes. On some file systems, a sync of the log waits for all other writes.
-const UNSYNCED_MAX: usize = 4 << 20;
 
 /// One write has at most this many pages. Linux caches a longer one in large units, and writes a unit back whole when one of
 /// its pages changes.
@@ -111,19 +108,24 @@ fn first_page(offset: u64, length: usize) -> io::Result<Option<u64>> {
     }
 }
 
-/// Reads pages that are contiguous in the file, and verifies each.
-fn read_run(file: &dyn FileHandle, first: u64, into: &mut [u8]) -> io::Result<()> {
+/// Reads pages that are contiguous in the file, and verifies each one for which `is_used` returns `true`.
+fn read_run(file: &dyn FileHandle, first: u64, into: &mut [u8], is_used: impl Fn(u64) -> bool) -> io::Result<()> {
     let (at, sums_at) = place(first);
     let mut sums = [0; PAGE as usize];
     let sums = &mut sums[..4 * into.len() / PAGE as usize];
     read_exactly(file, at, into)?;
     read_exactly(file, sums_at, sums)?;
     for ((page, bytes), sum) in (first..).zip(into.chunks(PAGE as usize)).zip(sums.chunks(4)) {
-        if sum != checksum(page, bytes) {
+        if is_used(page) && sum != checksum(page, bytes) {
             return Err(damaged(format!("the checksum of the page at byte {} does not match", place(page).0)));
         }
     }
     Ok(())
+}
+
+/// Returns where `pages` lie in a buffer that starts with the page `first`.
+pub(super) fn bytes_of(pages: &Range<u64>, first: u64) -> Range<usize> {
+    ((pages.start - first) * PAGE) as usize..((pages.end - first) * PAGE) as usize
 }
 
 /// Writes pages that are contiguous in the file, and their checksums.
@@ -209,19 +211,38 @@ impl Pages {
             Vec::from_iter(held.starts.range(pages.clone()).map(|(page, start)| (*page, held.page_at(*start).to_vec())))
         };
 
-        let bytes_of =
-            |pages: &Range<u64>| ((pages.start - first) * PAGE) as usize..((pages.end - first) * PAGE) as usize;
         let read = |pages: Range<u64>, into: &mut [u8]| {
-            let mut runs = within_groups(pages);
-            self.with(|file| runs.try_for_each(|run| read_run(file, run.start, &mut into[bytes_of(&run)])))
+            self.read_written(pages.start, &mut into[bytes_of(&pages, first)], |_| true)
         };
         let mut next = first;
         for (page, bytes) in held {
             read(next..page, into)?;
             next = page + 1;
-            into[bytes_of(&(page..next))].copy_from_slice(&bytes);
+            into[bytes_of(&(page..next), first)].copy_from_slice(&bytes);
         }
         read(next..pages.end, into)
+    }
+
+    /// Reads whole pages from the number `first` on, as the file has them. The pages of a durable commit are never held back.
+    /// Only those for which `is_used` returns `true` are verified, because any other may lack its checksum.
+    pub(super) fn read_written(
+        &self,
+        first: u64,
+        into: &mut [u8],
+        is_used: impl Fn(u64) -> bool,
+    ) -> Result<(), BackendError> {
+        let mut runs = within_groups(first..first + into.len() as u64 / PAGE);
+        self.with(|file| runs.try_for_each(|run| read_run(file, run.start, &mut into[bytes_of(&run, first)], &is_used)))
+    }
+
+    /// Notifies the disk that these pages will be read soon.
+    pub(super) fn announce(&self, runs: impl IntoIterator<Item = Range<u64>>) -> Result<(), BackendError> {
+        self.with(|file| {
+            for run in runs.into_iter().flat_map(within_groups) {
+                file.prefetch(place(run.start).0, (run.end - run.start) * PAGE);
+            }
+            Ok(())
+        })
     }
 }
 
@@ -235,15 +256,7 @@ impl StorageBackend for Pages {
             return self.with(|file| read_exactly(file, PAGE + offset, into));
         };
         self.read_pages(first, into)?;
-        if !prefetch::is_in_pass() {
-            return Ok(());
-        }
-        self.with(|file| {
-            for run in prefetch::children(into).into_iter().flat_map(within_groups) {
-                file.prefetch(place(run.start).0, (run.end - run.start) * PAGE);
-            }
-            Ok(())
-        })
+        if prefetch::is_in_pass() { self.announce(prefetch::children(into)) } else { Ok(()) }
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {

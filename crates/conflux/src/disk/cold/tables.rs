@@ -9,6 +9,7 @@
 
 use std::io;
 use std::iter::Peekable;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use conflux_core::bugs::{self, Bug};
@@ -16,17 +17,18 @@ use conflux_core::codec::{CodecError, Reader, Writer};
 use conflux_core::sleep::{Clock, Due, Row, RowChange, Totals};
 use conflux_core::{Digest, Index, RoomName, panics};
 use redb::{
-    AccessGuard, Database, Durability, ReadOnlyTable, ReadableDatabase, ReadableTable, TableDefinition,
-    WriteTransaction,
+    AccessGuard, BackendError, CursorError, Database, Durability, ReadOnlyTable, ReadableDatabase, ReadableTable,
+    StorageBackend, Table, TableDefinition, WriteTransaction,
 };
 
+use super::layout::HEADER_BYTES;
 use super::pages::Pages;
 use super::prefetch;
 use crate::disk::FileHandle;
 
 type TimerKey = (u8, u64, &'static str);
 
-const ROWS: TableDefinition<&str, &[u8]> = TableDefinition::new("rows");
+pub(super) const ROWS: TableDefinition<&str, &[u8]> = TableDefinition::new("rows");
 const TIMERS: TableDefinition<TimerKey, ()> = TableDefinition::new("timers");
 const CHANGES: TableDefinition<(u64, u64), &[u8]> = TableDefinition::new("changes");
 const SUMMARY: TableDefinition<(), &[u8]> = TableDefinition::new("summary");
@@ -46,16 +48,20 @@ pub(crate) struct Tuning {
     readers: usize,
     /// While a new file is filled, pages are held back up to this size, so that neighbours are written together.
     held_bytes: usize,
+    /// A copy reads leaves of this total size at a time, and sorts their rows into one run.
+    pub(super) run_bytes: u64,
 }
 
 impl Tuning {
-    pub(crate) const REAL: Tuning = Tuning { part_bytes: CACHE_BYTES / 4, readers: 8, held_bytes: CACHE_BYTES / 2 };
-    /// Has no threads, and several parts even for a few rooms.
-    pub(crate) const SIMULATED: Tuning = Tuning { part_bytes: 48 << 10, readers: 0, held_bytes: 32 << 10 };
+    pub(crate) const REAL: Tuning =
+        Tuning { part_bytes: CACHE_BYTES / 4, readers: 8, held_bytes: CACHE_BYTES / 2, run_bytes: 16 << 20 };
+    /// Has no threads, and several parts and runs even for a few rooms.
+    pub(crate) const SIMULATED: Tuning =
+        Tuning { part_bytes: 48 << 10, readers: 0, held_bytes: 32 << 10, run_bytes: 8 << 10 };
 }
 
 /// A room, and the change of its row.
-type NamedRowChange = (RoomName, RowChange);
+pub(super) type NamedRowChange = (RoomName, RowChange);
 
 /// The table of changes keeps about this many names. A follower that has missed more receives all rooms.
 const CHANGED_NAMES_MAX: u64 = 1_000_000;
@@ -69,6 +75,13 @@ pub(crate) enum ColdFault {
     Damage(String),
     #[error("{0}")]
     Other(String),
+}
+
+impl ColdFault {
+    /// Returns a fault that says nothing about the contents of the file.
+    pub(super) fn other(error: impl ToString) -> ColdFault {
+        ColdFault::Other(error.to_string())
+    }
 }
 
 impl From<redb::Error> for ColdFault {
@@ -93,6 +106,12 @@ impl From<io::Error> for ColdFault {
     }
 }
 
+impl From<BackendError> for ColdFault {
+    fn from(error: BackendError) -> ColdFault {
+        io::Error::from(error).into()
+    }
+}
+
 impl From<CodecError> for ColdFault {
     fn from(error: CodecError) -> ColdFault {
         ColdFault::Damage(error.to_string())
@@ -108,7 +127,15 @@ macro_rules! convert_redb_errors {
         }
     )+};
 }
-convert_redb_errors!(CommitError, DatabaseError, SetDurabilityError, StorageError, TableError, TransactionError);
+convert_redb_errors!(
+    CommitError,
+    CursorError,
+    DatabaseError,
+    SetDurabilityError,
+    StorageError,
+    TableError,
+    TransactionError
+);
 
 /// Runs `work`, and turns a panic into a fault, because redb asserts some properties of its file.
 pub(super) fn guarded<T>(work: impl FnOnce() -> Result<T, ColdFault>) -> Result<T, ColdFault> {
@@ -159,7 +186,7 @@ impl ColdSummary {
 pub(super) struct RowFile {
     pub(super) pages: Pages,
     database: Database,
-    tuning: Tuning,
+    pub(super) tuning: Tuning,
 }
 
 impl Drop for RowFile {
@@ -172,7 +199,7 @@ fn timer_key<'a>(row: &Row, room: &'a str) -> Option<(u8, u64, &'a str)> {
     row.alarms.timer.map(|due| (due.clock as u8, due.at_ms, room))
 }
 
-fn name_of(text: &str) -> Result<RoomName, ColdFault> {
+pub(super) fn name_of(text: &str) -> Result<RoomName, ColdFault> {
     RoomName::new(text).map_err(|error| ColdFault::Damage(error.to_string()))
 }
 
@@ -214,7 +241,8 @@ impl RowFile {
                 self.read_ahead(&part)?;
             }
             let mut transaction = self.database.begin_write()?;
-            apply(&transaction, &part, &mut summary.totals)?;
+            let left = if is_new_file { append(&transaction, &part, &mut summary.totals)? } else { &part };
+            apply(&transaction, left, &mut summary.totals)?;
             for (room, _) in part.iter().filter(|_| !is_new_file) {
                 names.extend(names.last().is_some_and(|last| last.len() > NAMES_BYTES).then(Vec::new));
                 names.last_mut().expect("it starts with one").put_bytes(room.as_bytes());
@@ -272,6 +300,40 @@ pub(super) fn take_bytes(
     })
 }
 
+/// Adds a new row to the totals, and its timer to the index.
+fn note_row(room: &str, row: &Row, timers: &mut Table<TimerKey, ()>, totals: &mut Totals) -> Result<(), ColdFault> {
+    totals.add(room, row);
+    if let Some(key) = timer_key(row, room).filter(|_| !bugs::is(Bug::TimersNotIndexed)) {
+        timers.insert(key, ())?;
+    }
+    Ok(())
+}
+
+/// Adds rows for as long as each follows all others, and returns the changes that are left. Unlike [`apply`], it builds each
+/// leaf and branch once.
+fn append<'a>(
+    transaction: &WriteTransaction,
+    mut changes: &'a [NamedRowChange],
+    totals: &mut Totals,
+) -> Result<&'a [NamedRowChange], ColdFault> {
+    let mut rows = transaction.open_table(ROWS)?;
+    let mut timers = transaction.open_table(TIMERS)?;
+    let mut end = rows.upper_bound_mut(Bound::<&str>::Unbounded)?;
+    let mut bytes = Vec::new();
+    while let [(room, change @ RowChange { row: Some(row), .. }), rest @ ..] = changes {
+        bytes.clear();
+        change.encode(&mut bytes);
+        match end.insert_before(&**room, &*bytes) {
+            Err(CursorError::UnorderedKey) => break,
+            inserted => inserted?,
+        }
+        note_row(room, row, &mut timers, totals)?;
+        changes = rest;
+    }
+    end.close()?;
+    Ok(changes)
+}
+
 /// Changes rows and their timers.
 fn apply(transaction: &WriteTransaction, changes: &[NamedRowChange], totals: &mut Totals) -> Result<(), ColdFault> {
     let mut rows = transaction.open_table(ROWS)?;
@@ -286,9 +348,7 @@ fn apply(transaction: &WriteTransaction, changes: &[NamedRowChange], totals: &mu
             timer_key(&old, room).map(|key| timers.remove(key)).transpose()?;
         }
         if let Some(row) = &change.row {
-            totals.add(room, row);
-            let key = timer_key(row, room).filter(|_| !bugs::is(Bug::TimersNotIndexed));
-            key.map(|key| timers.insert(key, ())).transpose()?;
+            note_row(room, row, &mut timers, totals)?;
         }
     }
     Ok(())
@@ -320,10 +380,13 @@ pub(super) struct ColdTables {
     rows: ReadOnlyTable<&'static str, &'static [u8]>,
     timers: ReadOnlyTable<TimerKey, ()>,
     changes: ReadOnlyTable<(u64, u64), &'static [u8]>,
+    /// The header of the file as of this commit. It leads a copy to the pages of the rows.
+    pub(super) header: [u8; HEADER_BYTES],
     pub(super) file: Arc<RowFile>,
 }
 
 impl ColdTables {
+    /// Returns the last commit, which must be durable. No other commit may run meanwhile.
     pub(super) fn latest(file: Arc<RowFile>) -> Result<Arc<ColdTables>, ColdFault> {
         let transaction = file.database.begin_read()?;
         let summary = transaction.open_table(SUMMARY)?;
@@ -331,7 +394,10 @@ impl ColdTables {
         let summary = ColdSummary::decode(&mut Reader::new(bytes.value()))?;
         let rows = transaction.open_table(ROWS)?;
         let timers = transaction.open_table(TIMERS)?;
-        Ok(Arc::new(ColdTables { summary, rows, timers, changes: transaction.open_table(CHANGES)?, file }))
+        let changes = transaction.open_table(CHANGES)?;
+        let mut header = [0; HEADER_BYTES];
+        file.pages.read(0, &mut header)?;
+        Ok(Arc::new(ColdTables { summary, rows, timers, changes, header, file }))
     }
 
     pub(super) fn get(&self, room: &str) -> Result<Option<RowChange>, ColdFault> {

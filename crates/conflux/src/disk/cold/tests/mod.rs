@@ -1,5 +1,7 @@
 //! Tests the cold store, together with the changes in memory, against a plain map.
 
+mod copies;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::path::Path;
@@ -13,7 +15,7 @@ use redb::StorageBackend;
 use super::pages::Pages;
 use super::tables::{ColdTables, RowFile};
 use super::{ColdStore, Tuning};
-use crate::disk::{FileHandle, Files, Keep, Open, SimulatedFiles};
+use crate::disk::{Disk, FileHandle, Files, InMemory, Keep, MemoryDisk, Open, SimulatedFiles};
 
 const FILE: &str = "/data/rooms";
 
@@ -38,7 +40,13 @@ fn new_files(seed: u64) -> SimulatedFiles {
 }
 
 fn flush(cold: &ColdStore, (head, bytes): &Rows) -> Result<(), super::ColdError> {
-    cold.flush(head, &mut &**bytes, true)
+    let snapshot = Arc::new(InMemory(bytes.clone().into()));
+    cold.flush(head, &mut cold.in_name_order(snapshot, 0..head.length), true)
+}
+
+fn erase(cold: &ColdStore, before_ms: u64) -> Result<(), super::ColdError> {
+    let (_, journal) = MemoryDisk::new().open("drafts").unwrap();
+    cold.erase(before_ms, &|| journal.draft(Default::default()))
 }
 
 struct Subject {
@@ -147,7 +155,7 @@ fn reads_transfers_and_earlier_views_agree_with_a_map() {
                     compare(&subject.stored_in(&follower), &subject.model).unwrap();
                 }
                 4 => earlier = (subject.sleeping.clone(), subject.model.clone()),
-                5 => cold.erase(step).unwrap(),
+                5 => erase(&cold, step).unwrap(),
                 _ => {}
             }
             compare(&subject.sleeping, &subject.model).unwrap();
@@ -205,8 +213,8 @@ fn a_flush_that_exceeds_the_cache_is_atomic_and_reports_damage() {
     let (head, bytes) = subject.rows(subject.sleeping.since());
 
     let image = files.image();
-    let cut_short = (head, bytes[..bytes.len() - 1].to_vec());
-    assert!(flush(&open_with(&image, Tuning::REAL), &cut_short).is_err());
+    let mut cut_short = &bytes[..bytes.len() - 1];
+    assert!(open_with(&image, Tuning::REAL).flush(&head, &mut cut_short, true).is_err());
     assert!(image.content(Path::new(FILE)) != files.content(Path::new(FILE)), "no part has reached the file");
     let cold = open_with(&image, Tuning::REAL);
     let mut stored = before;
@@ -396,7 +404,11 @@ struct Counts {
     announced: BTreeSet<u64>,
     announced_reads: usize,
     other_reads: usize,
+    /// The offsets of both kinds of reads.
+    read_offsets: Vec<u64>,
     writes: usize,
+    /// Whether every read of more than one page fails.
+    has_bad_gaps: bool,
 }
 
 impl FileHandle for CountedFile {
@@ -406,11 +418,16 @@ impl FileHandle for CountedFile {
 
     fn read_at(&self, offset: u64, into: &mut [u8]) -> std::io::Result<usize> {
         let mut counts = self.counts.lock().unwrap();
-        match into.len() {
-            // These are checksums.
-            ..4096 => {}
-            _ if counts.announced.contains(&offset) => counts.announced_reads += 1,
-            _ => counts.other_reads += 1,
+        if counts.has_bad_gaps && into.len() > 4096 {
+            return Err(std::io::Error::from_raw_os_error(5));
+        }
+        // Shorter reads are of checksums.
+        if into.len() >= 4096 {
+            counts.read_offsets.push(offset);
+            match counts.announced.contains(&offset) {
+                true => counts.announced_reads += 1,
+                false => counts.other_reads += 1,
+            }
         }
         self.file.read_at(offset, into)
     }
