@@ -6,6 +6,7 @@ const { chosen, ...run } = parseRun('sleep', [
   'calls',
   'restart',
   'away',
+  'scatter',
   'repair',
   'backup',
   'purge',
@@ -16,12 +17,13 @@ const { chosen, ...run } = parseRun('sleep', [
 // `--check` runs before the dependencies of this module are installed.
 const { SECTIONS, fillCluster } = await import('./sections.js')
 
-const sections = chosen.filter((name) => name !== 'small')
+// `scatter` and `small` each take longer than all the rest, so they run only by name.
+const isNamed = process.argv.includes('--only')
+const sections = chosen.filter((name) => name !== 'small').filter((name) => name !== 'scatter' || isNamed)
 /** @type {[title: string, rooms: number, method: string, sections: (keyof typeof SECTIONS)[]][]} */
 const sizes = []
 if (sections.length > 0) sizes.push(['rooms of 2 KB', 2_000_000, 'fill', sections])
-// This size takes longer than all the rest, so it runs only by name.
-if (chosen.includes('small') && process.argv.includes('--only'))
+if (chosen.includes('small') && isNamed)
   sizes.push(['small rooms', 10_000_000, 'count', ['calls', 'restart', 'away', 'repair']])
 
 for (const [title, rooms, method, names] of sizes) {

@@ -251,6 +251,20 @@ async function away(run, full) {
   ]
 }
 
+/** Loads each sleeping room once, which leaves the file in no order. @param {Run} _run @param {Cluster} full */
+async function scatter(_run, full) {
+  const ms = await timed(() =>
+    full.perform(
+      (nth) => nth < full.rooms - WARM,
+      (nth) => {
+        if (nth % 100_000 === 99_999) console.log(`  ${shown(nth + 1)} rooms are loaded`)
+        return [full.cold(), 'count']
+      },
+    ),
+  )
+  return [['each room was loaded and put to sleep again', `${shown(ms / 1000)} s`]]
+}
+
 /**
  * Times work that copies all rooms, with a cold cache. A plain copy of the leader's file precedes it in each round.
  *
@@ -286,7 +300,7 @@ async function repair(run, full) {
     const repairing = timed(async () => {
       await full.launch(follower)
       const query = `/state?linearizable=true&room=${nameOf(full.cold())}`
-      await until('the repair', () => full.ask(query, undefined, follower).catch(() => sleep(1000)), 3600)
+      await until('the repair', () => full.ask(query, undefined, follower).catch(() => sleep(100)), 3600)
       progress.isRepaired = true
     })
     while (!progress.isRepaired) results.push(await full.load(REPAIR_COLD_SHARE, 5))
@@ -377,4 +391,4 @@ async function upgrade(run, full) {
   ]
 }
 
-export const SECTIONS = { calls, restart, away, repair, backup, purge, upgrade }
+export const SECTIONS = { calls, restart, away, scatter, repair, backup, purge, upgrade }

@@ -56,7 +56,7 @@ Options:
                          server: any of signals, routes and effects; scale: any of cards and calls; writes: any of transfers, list and cards;
                          tables: any of boards, page, search, live, calls, import and rebuild;
                          keep: any of calls, loss, outage and restore;
-                         sleep: any of calls, restart, away, repair, backup, purge and upgrade, or small for ten million small rooms
+                         sleep: any of calls, restart, away, repair, backup, purge and upgrade; scatter ages the file first, and small has ten million small rooms
   --subjects NAME,...    users: rust, script, postgres; cards: ws, colyseus, objects, rust, script, mutations, one, single. A partial run writes no page
   --sockets N            the number of sockets with a shared view (default: 10000)
   --connections N,...    the numbers of players; N:ACTIVE also sets the number of active rooms (default: 3000:100,10000:500)
