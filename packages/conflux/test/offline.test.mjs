@@ -17,6 +17,7 @@ import { compileScript, parse } from 'vue/compiler-sfc'
 import { WebSocket } from 'ws'
 import { launchBrowser, openPage } from './devtools.mjs'
 import { BY_NODE, Programs, blockOf, manualPage } from './programs.mjs'
+import { LOGIN, claimsOf, tokenOf } from './token.js'
 
 const GUIDE = manualPage('guide/offline.md')
 const CLIENTS = manualPage('guide/other-clients.md')
@@ -88,7 +89,7 @@ const notesOffline = (store, more) =>
   })
 
 async function startNotes(t, flags = []) {
-  const programs = new Programs(t, { 'app.js': NOTES })
+  const programs = new Programs(t, { 'app.js': NOTES, key: LOGIN.secret })
   const { users } = await programs.node(['--guests', ...flags])
   const open = (store, options, more) =>
     programs.connect(users, { offline: notesOffline(store, more), ...options })
@@ -270,6 +271,48 @@ test('a user who becomes known after the welcome gets a new socket', async (t) =
   name = null
   await client.enqueue('add', ['a', 'a'])
   assert.equal((await client.query('notes')).length, 1)
+})
+
+const SIGN_IN = ['--issuer', `login=${LOGIN.url}`, '--audience', LOGIN.audience, '--issuer-key', 'key']
+
+for (const [cause, begin] of Object.entries({
+  connecting: () => {},
+  'a call': (client) => void client.perform('add', ['x', 'x']).catch(() => {}),
+}))
+  test(`a token that ${cause} has requested never serves the next user's outbox`, async (t) => {
+    const { open } = await startNotes(t, SIGN_IN)
+    const store = asyncStore()
+    let name = 'anna'
+    let isAsked = false
+    let hasArrived = false
+    const token = async () => {
+      const owner = name
+      isAsked = true
+      await until(() => hasArrived)
+      return tokenOf(claimsOf(owner))
+    }
+    const background = open(store, { token }, { user: () => name })
+    begin(background)
+    await until(() => isAsked)
+    name = 'ben'
+    const front = open(store, { token: failing('there is no network') }, { user: () => name })
+    await front.enqueue('add', ['a', 'of Ben'])
+    hasArrived = true
+    await until(() => front.outbox.waiting.length === 0)
+    const notes = await background.query('notes')
+    assert.deepEqual(notes, [{ id: 'a', text: 'of Ben', owner: 'login:ben' }])
+    await front.enqueue('add', ['b', 'a second note'])
+  })
+
+test('a number that may have been rounded is named as the cause', async (t) => {
+  const { open } = await startNotes(t)
+  const client = open(asyncStore())
+  const args = ['a', { amount: 2 ** 54 }]
+  const cause = /the method add cannot take the number 18014398509481984.*pass it as a string/
+  await assert.rejects(client.perform('add', args), { code: 'invalid', message: cause })
+  await client.enqueue('add', args)
+  await until(() => client.outbox.failed.length === 1)
+  assert.match(client.outbox.failed[0].error.message, cause)
 })
 
 test('a sign-out reaches another tab that is offline', async (t) => {

@@ -181,7 +181,12 @@ export class Account {
     ]) {
       const its = before.get(call.tag) ?? this.#parse(call)
       if (call.answer && hasFailed(call) && its.listed.error === undefined) {
-        const error = refusalOf(`the method ${its.listed.method}`, call.answer.outcome, call.answer)
+        const error = refusalOf(
+          `the method ${its.listed.method}`,
+          call.answer.outcome,
+          call.answer,
+          its.listed.args,
+        )
         its.listed = Object.freeze({ ...its.listed, error })
       }
       this.#calls.set(call, its)

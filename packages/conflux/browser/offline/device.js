@@ -53,6 +53,10 @@ export class Device {
     this.#settings = settings
     this.#host = host
     this.#guest = new Guest(settings.storage, host.identity)
+    host.identity.accountNow = () => {
+      this.followUser()
+      return this.#account
+    }
   }
 
   /** Returns the account, unless the page shows another user. */
@@ -118,11 +122,17 @@ export class Device {
     return Promise.all([inTime(loaded, STORAGE_MS_MAX), this.#guest.load(isGuest)])
   }
 
-  /** Returns the fields that `hello` gets. */
-  hello() {
+  /**
+   * Returns the fields that `hello` gets. If the user has changed since the token was requested, the token may be either user's. The socket
+   * then gets no outbox, and its `welcome` replaces it.
+   *
+   * @param {object | null} tokenAccount the account at the time of that request
+   */
+  hello(tokenAccount) {
+    const account = this.#account === tokenAccount ? this.#account : null
     this.#greeted = this.#host.connection.link
     this.#isKeptGuest = this.#guest.isKept
-    this.#sender = this.#account && new Sender(this.#host.connection, this.#account.outbox)
+    this.#sender = account && new Sender(this.#host.connection, account.outbox)
     this.#isStoring = false
     return { outboxId: this.#sender?.id }
   }

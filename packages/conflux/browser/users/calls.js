@@ -103,7 +103,10 @@ export class Calls {
       if (answer.outbox) continue
       const call = this.#connection.endedBy(answer)
       if (answer.outcome === 'done') call?.settle(undefined, answer.result)
-      else call?.settle(refusalOf(`the method ${call.method}`, answer.outcome, answer))
+      else
+        call?.settle(
+          refusalOf(`the method ${call.method}`, answer.outcome, answer, JSON.parse(call.body).args),
+        )
     }
   }
 

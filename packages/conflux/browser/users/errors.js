@@ -25,8 +25,25 @@ const REASONS = {
   forgotten: 'had no effect, and the cluster no longer remembers why',
 }
 
-/** @param {string} subject @param {string} code @param {{ message?: string, data?: unknown, reason?: string, at?: string }} details */
-export function refusalOf(subject, code, { message = '', data, reason, at }) {
+/** Returns an integer in a value that is beyond the safe range, and that JSON writes in digits. @param {unknown} value @returns {unknown} */
+function unsafeIntegerIn(value) {
+  if (typeof value === 'object' && value !== null)
+    return Object.values(value).map(unsafeIntegerIn).find(Boolean)
+  const size = typeof value === 'number' ? Math.abs(value) : 0
+  return size > Number.MAX_SAFE_INTEGER && size < 1e21 ? value : undefined
+}
+
+/**
+ * @param {string} subject @param {string} code @param {{ message?: string, data?: unknown, reason?: string, at?: string }} details
+ * @param {unknown} [args] those of the refused call
+ */
+export function refusalOf(subject, code, { message = '', data, reason, at }, args) {
+  // A container in JavaScript never accepts such a number, so no earlier try has run. The node hides whether the method exists.
+  const number = reason === 'unknown_method' ? unsafeIntegerIn(args) : undefined
+  if (number !== undefined)
+    return overLimit(
+      `${subject} cannot take the number ${number}, which may have been rounded: pass it as a string`,
+    )
   if (code === 'rejected') return new ConfluxError(message, code, data === undefined ? {} : { data })
   if (code === 'failed') {
     // Only a node in development sends the message.

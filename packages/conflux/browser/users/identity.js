@@ -20,6 +20,12 @@ const TOKEN_BYTES_MAX = 64 * 1024 - 2 * ENVELOPE_BYTES
 
 const GUEST_KEY = 'conflux:guest'
 
+/**
+ * @typedef {object} TokenRequest
+ * @property {object | null} account the device's account when the request began. The token may be used with no other account
+ * @property {Promise<string | null>} token `null` if there is none
+ */
+
 export class Identity {
   /** The owner of new calls. */
   user = unknownUser(true)
@@ -32,8 +38,10 @@ export class Identity {
   /** Whether the application has chosen that secret. */
   hasGivenGuest
   #token
-  /** The result of `prefetch`, which the next `ask` takes. @type {Promise<string | null> | null} */
+  /** The result of `prefetch`, which the next `ask` takes. @type {TokenRequest | null} */
   #prefetched = null
+  /** Returns the account of the device's user, if the client stores data. @type {() => object | null} */
+  accountNow = () => null
 
   /** @param {string | null | undefined | TokenFunction} token @param {string | undefined} guest */
   constructor(token, guest) {
@@ -55,14 +63,14 @@ export class Identity {
   prefetch() {
     if (this.user.isAsked) return
     this.#prefetched = this.ask()
-    this.#prefetched.catch(() => {})
+    this.#prefetched.token.catch(() => {})
   }
 
-  /** Returns the current token, or `null` if there is none. */
+  /** Asks for the current token. @returns {TokenRequest} */
   ask() {
-    const token = this.#prefetched ?? this.#askFor(this.user)
+    const request = this.#prefetched ?? { account: this.accountNow(), token: this.#askFor(this.user) }
     this.#prefetched = null
-    return token
+    return request
   }
 
   /** Whether a token is absent although the page was signed in. @param {string | null} token */

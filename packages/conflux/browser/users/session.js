@@ -217,7 +217,8 @@ export class Session {
     const { link } = this.#connection
     // Without a network, the token function may fail, so the user is asked before it, too.
     this.device?.followUser()
-    const token = await identity.ask().catch((error) => {
+    const request = identity.ask()
+    const token = await request.token.catch((error) => {
       if (link === this.#connection.link) this.#report(error)
       throw error
     })
@@ -231,7 +232,7 @@ export class Session {
       else this.#adopt(token)
     }
     if (this.device && link === this.#connection.link) await this.device.prepare(token === null)
-    return () => ({ ...identity.credentials(token), ...this.device?.hello() })
+    return () => ({ ...identity.credentials(token), ...this.device?.hello(request.account) })
   }
 
   /** Drops what the user of this token must not get. @param {string | null} token */
@@ -282,7 +283,7 @@ export class Session {
       'renew',
       Math.min(Math.max(left - RENEW_AHEAD_MS, left / 2, RENEW_MS_MIN), RENEW_MS_MAX),
       async () => {
-        const token = await this.#identity.ask().catch((error) => {
+        const token = await this.#identity.ask().token.catch((error) => {
           if (link === this.#connection.link) this.#report(error)
           return null
         })
