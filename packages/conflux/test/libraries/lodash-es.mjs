@@ -6,14 +6,20 @@ import {
   groupBy,
   isEqual,
   merge,
+  omit,
   orderBy,
+  pick,
+  pullAt,
+  remove,
   sortBy,
   sumBy,
   uniqBy,
-} from 'es-toolkit'
-import { callsOf } from './rows.js'
+} from 'lodash-es'
+import { sharedCases } from './support/team.mjs'
 
-export default callsOf({
+export { TEAM_STATE as initialState } from './support/team.mjs'
+
+export const cases = sharedCases({
   camelCase,
   chunk,
   cloneDeep,
@@ -21,7 +27,11 @@ export default callsOf({
   groupBy,
   isEqual,
   merge,
+  omit,
   orderBy,
+  pick,
+  pullAt,
+  remove,
   sortBy,
   sumBy,
   uniqBy,
