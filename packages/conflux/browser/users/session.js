@@ -158,7 +158,7 @@ export class Session {
   async authorization() {
     const identity = this.#identity
     const owner = identity.user
-    let token = await identity.ask()
+    let token = await identity.ask().token
     // After `reconnect`, the token may be the next user's.
     if (owner.token === undefined && owner !== identity.user)
       throw new ConfluxError('the request was not sent, because the user has changed', 'unauthorized')
