@@ -23,6 +23,16 @@ pub(super) enum CsvError {
     LoneCarriageReturn,
     #[error("the row has several values, but the first row has one; {HEADER_HINT}")]
     SingleColumnHeader,
+    #[error(
+        "all rows after the first have the same number of `|`; {HEADER_HINT}. If the file has one column, begin it \
+         with the line sep=,"
+    )]
+    BarsInEveryRow,
+    #[error(
+        "the rows can be split into columns at {chosen:?} as well as at {other:?}; begin the file with the line \
+         sep={chosen} or sep={other}"
+    )]
+    TwoDelimiters { chosen: char, other: char },
     #[error("text follows the closing quote in column {column}; write a quote within quotes as \"\"")]
     TextAfterQuote { column: usize },
     #[error("two columns have the name {:?}; rename one", shortened(name, 60))]
@@ -81,6 +91,35 @@ pub(super) struct UnclearDelimiter {
     pub(super) other: char,
 }
 
+/// The numbers of vertical bars in the values of a table with one column. A value may contain bars, but the same
+/// number in every row shows a table whose first row is a title.
+#[derive(Clone, Copy, Default, PartialEq)]
+enum Bars {
+    #[default]
+    NoRows,
+    InOneRow(usize),
+    InEveryRow(usize),
+    Irregular,
+}
+
+impl Bars {
+    fn with_row(self, cell: &Cell) -> Bars {
+        let count = cell.text.matches('|').count();
+        match self {
+            _ if count == 0 || cell.is_quoted => Bars::Irregular,
+            Bars::NoRows => Bars::InOneRow(count),
+            Bars::InOneRow(before) | Bars::InEveryRow(before) if before == count => Bars::InEveryRow(count),
+            _ => Bars::Irregular,
+        }
+    }
+}
+
+/// Returns whether each comma of a line stands between two digits, as in `2,50`.
+fn has_only_decimal_commas(line: &str) -> bool {
+    let is_digit = |character: char| character.is_ascii_digit();
+    line.match_indices(',').all(|(at, _)| line[..at].ends_with(is_digit) && line[at + 1..].starts_with(is_digit))
+}
+
 /// The state of a table that is read line by line.
 #[derive(Default)]
 pub(super) struct Csv {
@@ -88,6 +127,11 @@ pub(super) struct Csv {
     delimiter: Option<char>,
     /// A character of the header that could have been the delimiter, too.
     other_delimiter: Option<char>,
+    /// Reads the same lines with `other_delimiter`, until one of them does not fit it.
+    other_reading: Option<Box<Csv>>,
+    /// Whether a row has a character that only `other_delimiter` explains, unlike a decimal comma.
+    has_other_columns: bool,
+    bars: Bars,
     header: Option<Vec<Cell>>,
     position: CellPosition,
     cells: Vec<Cell>,
@@ -101,8 +145,16 @@ impl Csv {
         self.position == CellPosition::Quoted
     }
 
-    pub(super) fn unclear_delimiter(&self) -> Option<UnclearDelimiter> {
-        Some(UnclearDelimiter { chosen: self.delimiter?, other: self.other_delimiter? })
+    /// Checks what only the whole table shows. Returns the guess about its delimiter, if one was needed.
+    pub(super) fn finish(self) -> Result<Option<UnclearDelimiter>, CsvError> {
+        if let Bars::InEveryRow(_) = self.bars {
+            return Err(CsvError::BarsInEveryRow);
+        }
+        let (Some(chosen), Some(other)) = (self.delimiter, self.other_delimiter) else { return Ok(None) };
+        if self.other_reading.is_some() && self.has_other_columns {
+            return Err(CsvError::TwoDelimiters { chosen, other });
+        }
+        Ok(Some(UnclearDelimiter { chosen, other }))
     }
 
     /// Reads a line with its line ending. Returns the row that it completes, unless that is empty.
@@ -123,6 +175,14 @@ impl Csv {
             let mut candidates = DELIMITERS.into_iter().filter(|delimiter| unquoted.contains(*delimiter));
             self.delimiter = candidates.next();
             self.other_delimiter = candidates.next();
+            // Nobody types a tab into a name, so a tab leaves no doubt.
+            if self.other_delimiter.is_some() && self.delimiter != Some('\t') {
+                self.other_reading = Some(Box::new(Csv { delimiter: self.other_delimiter, ..Csv::default() }));
+            }
+        }
+        self.other_reading.take_if(|other| other.read(line).is_err());
+        if self.other_reading.is_some() && self.header.is_some() {
+            self.has_other_columns |= self.other_delimiter != Some(',') || !has_only_decimal_commas(text);
         }
         text.chars().try_for_each(|character| self.push(character))?;
         if self.is_within_row() {
@@ -151,7 +211,7 @@ impl Csv {
             }
             _ if Some(character) == self.delimiter => self.end_cell(),
             (_, '\r') => return Err(CsvError::LoneCarriageReturn),
-            _ if self.delimiter.is_none() && DELIMITERS.contains(&character) => {
+            _ if self.delimiter.is_none() && character != '|' && DELIMITERS.contains(&character) => {
                 return Err(CsvError::SingleColumnHeader);
             }
             (AfterQuote, ' ') => {}
@@ -181,6 +241,9 @@ impl Csv {
             self.header = Some(cells);
             return Ok(None);
         };
+        if self.delimiter.is_none() {
+            self.bars = self.bars.with_row(&cells[0]);
+        }
         let columns = Vec::from_iter(header.iter().map(|name| name.text.trim()));
         if columns.len() > 1 && cells.iter().map(|cell| cell.text.trim()).eq(columns.iter().copied()) {
             return Err(CsvError::RepeatedHeader);
@@ -216,9 +279,8 @@ mod tests {
     fn rows(text: &str) -> Result<Value, String> {
         let mut csv = Csv::default();
         let rows = text.split_inclusive('\n').filter_map(|line| csv.read(line).transpose());
-        rows.map(|row| Ok(row.map_err(|error| error.to_string())?.fields))
-            .collect::<Result<Vec<_>, _>>()
-            .map(Value::from)
+        let rows = rows.map(|row| Ok(row?.fields)).collect::<Result<Vec<_>, CsvError>>();
+        rows.and_then(|rows| csv.finish().map(|_| Value::from(rows))).map_err(|error| error.to_string())
     }
 
     #[test]
@@ -237,6 +299,13 @@ mod tests {
     }
 
     #[test]
+    fn a_value_of_the_only_column_may_contain_bars() {
+        assert_eq!(rows("title\nNews | Home"), Ok(json!([{"title": "News | Home"}])));
+        assert_eq!(rows("title\na|b\nc"), Ok(json!([{"title": "a|b"}, {"title": "c"}])));
+        assert_eq!(rows("sep=,\ntitle\na|b\nc|d"), Ok(json!([{"title": "a|b"}, {"title": "c|d"}])));
+    }
+
+    #[test]
     fn an_ambiguous_table_is_refused_with_its_cause() {
         for (text, cause) in [
             ("Issues\nid;title\n", "the first row has one"),
@@ -244,6 +313,8 @@ mod tests {
             ("id,title\n1,a, b\n", "column 3 has a value but no name"),
             ("id,title\nTotal\n", "ends before the column \"title\""),
             ("id,title\n1,a\nid,title\n", "repeats the names"),
+            ("Issues\nid|title\n1|a\n", "the same number of `|`"),
+            ("id,tags (a;b)\n1,x;y\n2,u;v\n", "sep=; or sep=,"),
             ("id,id\n", "two columns"),
             ("id,title\n1,\"a\n2,\"b\"\n", "follows the closing quote in column 2"),
             ("id,title\r1,a\r", "carriage return"),

@@ -105,7 +105,9 @@ pub(super) fn read_calls(
         return Err(ImportError { line: start, source: ImportProblem::UnclosedQuote });
     }
     let delimiter = match format {
-        Some(Format::Csv(csv)) => csv.unclear_delimiter(),
+        Some(Format::Csv(csv)) => {
+            csv.finish().map_err(|error| ImportError { line: 1, source: ImportProblem::Csv(error) })?
+        }
         Some(Format::Json) | None => None,
     };
     Ok(Guesses { windows_1252_line: guessed_line, delimiter })
@@ -312,7 +314,9 @@ mod tests {
     fn a_header_with_two_possible_delimiters_is_reported() {
         let template = Template { method: Some("add".into()), room: None };
         let guess = |text: &str| read_calls(text.as_bytes(), &template, false, |_, _| Ok(())).unwrap().delimiter;
-        assert_eq!(guess("id,tags (a;b)\n1,x;y"), Some(UnclearDelimiter { chosen: ';', other: ',' }));
+        for unclear in ["name;price, net\ntea;2,50", "id;last, first\n1;Doe, J\n2;Prince"] {
+            assert_eq!(guess(unclear), Some(UnclearDelimiter { chosen: ';', other: ',' }), "{unclear}");
+        }
         for clear in ["id,\"tags (a;b)\"\n1,x;y", "sep=,\nid,tags (a;b)\n1,x;y", "id;price\n1;2,50"] {
             assert_eq!(guess(clear), None, "{clear}");
         }
