@@ -137,6 +137,26 @@ function zoneMarks(tree, fileOf) {
   return marks
 }
 
+/** A `crypto` with the random numbers of the context, which only a mutation or a method has. */
+const CRYPTO_OF_CONTEXT =
+  '{ getRandomValues(list) { list.set(list.map(() => Math.random() * 2 ** 32)); return list } }'
+
+/**
+ * Returns the insertions that let Yjs load. Its package lib0 reads `crypto` while it loads, and takes the ids of documents from it.
+ * All other code still has no `crypto`, because it may need secrets. The ciphers of lib0 fail, since they need `subtle`.
+ *
+ * @param {any} tree @param {FileOf} fileOf
+ */
+function yjsMarks(tree, fileOf) {
+  /** @type {Insertion[]} */
+  const marks = []
+  walk(tree, (node) => {
+    if (node.name === 'crypto' && /^node_modules\/lib0\/(?:dist\/)?webcrypto\.c?js$/.test(fileOf(node)))
+      marks.push(around(node, `(typeof crypto === "undefined" ? ${CRYPTO_OF_CONTEXT} : `, ')'))
+  })
+  return marks
+}
+
 /**
  * Returns the text that goes in front of a bundle, and the insertions into it.
  *
@@ -152,6 +172,7 @@ function additionsTo(tree, code, { fileOf, hasZones }) {
     ...(insertions.length > 0 ? ['packages'] : []),
   ]
   if (hasZones) insertions.push(...zoneMarks(tree, fileOf))
+  insertions.push(...yjsMarks(tree, fileOf))
   return { front: names.map(addition).join(''), insertions }
 }
 

@@ -22,8 +22,18 @@ const portable = (file) => file.replace(/^.*[/:]node_modules\//, 'node_modules/'
 
 const NODE_MODULE = Symbol('the error of an import of a Node module')
 
-/** Explains the imports that a script cannot have. @type {esbuild.Plugin} */
-const unsupported = {
+/** Returns whether the package of a directory does without a module in browsers, as with `"browser": { "fs": false }`. @param {string} directory @param {string} name @returns {boolean} */
+function isOptional(directory, name) {
+  const file = path.join(directory, 'package.json')
+  const manifest = fs.existsSync(file) ? JSON.parse(fs.readFileSync(file, 'utf8')) : {}
+  // A package's folders may have manifests that only set `type`.
+  if (manifest.name !== undefined || manifest.browser !== undefined) return manifest.browser?.[name] === false
+  const parent = path.dirname(directory)
+  return parent !== directory && isOptional(parent, name)
+}
+
+/** Explains the imports that a script cannot have. @param {boolean} isForBrowsers @returns {esbuild.Plugin} */
+const unsupported = (isForBrowsers) => ({
   name: 'conflux',
   setup(build) {
     build.onResolve({ filter: /^[^.]/ }, async ({ path: name, resolveDir, kind, pluginData }) => {
@@ -47,15 +57,19 @@ const unsupported = {
         (await build.resolve(name, { resolveDir, kind, pluginData: true })).errors.length === 0
       )
         return null
+      if (isForBrowsers && isOptional(resolveDir, name))
+        return { path: 'node_modules/conflux/empty.js', namespace: 'conflux' }
       return {
         errors: [{ text: `"${name}" is a Node module, which scripts cannot import`, detail: NODE_MODULE }],
       }
     })
     build.onLoad({ filter: /./, namespace: 'conflux' }, ({ pluginData }) => ({
-      contents: fs.readFileSync(path.join(__dirname, '..', 'browser', pluginData), 'utf8'),
+      contents: pluginData
+        ? fs.readFileSync(path.join(__dirname, '..', 'browser', pluginData), 'utf8')
+        : 'module.exports = {}',
     }))
   },
-}
+})
 
 /** @param {string} entry @param {'esm' | 'cjs'} format @param {string[]} preferred the builds of packages, in the terms of `package.json` */
 const build = (entry, format, preferred) =>
@@ -69,7 +83,7 @@ const build = (entry, format, preferred) =>
     metafile: true,
     sourcemap: 'external',
     logLevel: 'silent',
-    plugins: [unsupported],
+    plugins: [unsupported(preferred.includes('browser'))],
     platform: 'neutral',
     mainFields: [...preferred, 'main'],
     conditions: preferred,

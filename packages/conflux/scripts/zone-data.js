@@ -20,6 +20,35 @@ const WEEK_SECONDS = 7 * 24 * HOUR_SECONDS
 /** The source spells out the yearly changes for centuries. No other change is this late. */
 const RECURRING_FROM = Date.UTC(2200, 0, 1) / 1000
 
+/** Node also accepts these names, which come from ICU and are not in the database. */
+const ICU_ALIASES = {
+  ACT: 'Australia/Darwin',
+  AET: 'Australia/Sydney',
+  AGT: 'America/Buenos_Aires',
+  ART: 'Africa/Cairo',
+  AST: 'America/Anchorage',
+  BET: 'America/Sao_Paulo',
+  BST: 'Asia/Dhaka',
+  CAT: 'Africa/Maputo',
+  CNT: 'America/St_Johns',
+  CST: 'America/Chicago',
+  CTT: 'Asia/Shanghai',
+  EAT: 'Africa/Nairobi',
+  ECT: 'Europe/Paris',
+  IET: 'America/Indianapolis',
+  IST: 'Asia/Calcutta',
+  JST: 'Asia/Tokyo',
+  MIT: 'Pacific/Apia',
+  NET: 'Asia/Yerevan',
+  NST: 'Pacific/Auckland',
+  PLT: 'Asia/Karachi',
+  PNT: 'America/Phoenix',
+  PRT: 'America/Puerto_Rico',
+  PST: 'America/Los_Angeles',
+  SST: 'Pacific/Guadalcanal',
+  VST: 'Asia/Saigon',
+}
+
 /** @typedef {{ time: number, offset: number }} Change */
 
 /** @param {number} number */
@@ -100,7 +129,7 @@ function textOf(name) {
 /** Returns the canonical name for each alias of a zone. */
 function canonicalNames() {
   /** @type {Map<string, string>} */
-  const names = new Map()
+  const names = new Map(Object.entries(ICU_ALIASES))
   for (const entry of Object.values(keyword.u.tz)) {
     const [canonical, ...aliases] = /** @type {any} */ (entry)['_alias']?.split(' ') ?? []
     for (const alias of aliases) names.set(alias, canonical)
@@ -116,8 +145,9 @@ function zoneData() {
   /** @type {Map<string, string[]>} */
   const namesByText = new Map()
   const canonical = canonicalNames()
-  for (const name of tz.names()) {
-    const text = textOf(name)
+  const zones = [...tz.names().map((name) => [name, name]), ...Object.entries(ICU_ALIASES)]
+  for (const [name, source] of zones) {
+    const text = textOf(source)
     const word = canonical.has(name) ? `${name}=${canonical.get(name)}` : name
     namesByText.set(text, [...(namesByText.get(text) ?? []), word])
   }

@@ -1,4 +1,4 @@
-// Compares the time zones of scripts with their source and with Node, and runs the recipe. `tools/packages` tests more libraries.
+// Compares the time zones of scripts with their source and with Node, and runs the recipe. `libraries.test.mjs` tests more libraries.
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import fs from 'node:fs'
@@ -14,7 +14,7 @@ import { BY_NODE, Programs, blockOf, manualPage } from './programs.mjs'
 const RECIPE = blockOf(manualPage('guide/recipes.md').split('## Every day at nine\n')[1], 'js')
 
 const addition = fs.readFileSync(new URL('../cjs/additions/zones.js', import.meta.url), 'utf8')
-const { DateTimeFormat } = vm.runInNewContext(`${addition}; Intl`)
+const [{ DateTimeFormat, NumberFormat }, ScriptDate] = vm.runInNewContext(`${addition}; [Intl, Date]`)
 
 /** These zones have had the same rules in all databases that a supported version of Node may have. */
 const SETTLED = [
@@ -104,12 +104,31 @@ test('seeded options give the text of Node, or throw', () => {
   assert.ok(compared > 1000, `only ${compared} were compared`)
 })
 
+test('Swedish times and plain numbers have the text of Node', () => {
+  const times = [0, -1, 1.9e12, -5e13, 8.64e15, Number.NaN]
+  for (const timeZone of [...SETTLED, 'PST', 'ist', 'BST']) {
+    for (const time of times) {
+      const [actual, expected] = [ScriptDate, Date].map((Class) =>
+        new Class(time).toLocaleString('sv-SE', { timeZone }),
+      )
+      assert.equal(actual, expected, `${timeZone} at ${time}`)
+    }
+  }
+  const sizes = [0, 1e-7, 0.0005, 0.9995, 1.0005, 1.5, 7, 99.9999, 1234.5678, 2 ** 53 - 1]
+  for (const signDisplay of ['auto', 'always', 'never']) {
+    const options = { useGrouping: false, minimumIntegerDigits: 2, signDisplay }
+    const formats = [NumberFormat, Intl.NumberFormat].map((Class) => new Class('en-US', options))
+    for (const number of sizes.flatMap((size) => [size, -size]))
+      assert.equal(formats[0].format(number), formats[1].format(number))
+  }
+})
+
 test('a script throws where it would show a wrong time', async (t) => {
   const uses = {
     locale: "new Intl.DateTimeFormat('de').format(0)",
     month: "Intl.DateTimeFormat('en', { month: 'long' }).format(0)",
     style: "new Intl.DateTimeFormat('en', { dateStyle: 'short' }).format(0)",
-    week: "DateTime.fromMillis(0).startOf('week', { useLocaleWeeks: true }).toISO()",
+    week: "DateTime.fromMillis(0, { locale: 'de' }).startOf('week', { useLocaleWeeks: true }).toISO()",
     number: 'new Intl.NumberFormat().format(0)',
     date: "new Date(0).toLocaleDateString('en-US', { timeZone: 'Asia/Tokyo' })",
     both: "new Date(0).toLocaleString('en-US', { timeZone: 'Asia/Tokyo' })",

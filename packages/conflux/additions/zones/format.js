@@ -122,7 +122,7 @@ function failingText(error) {
 }
 
 /** @param {string | string[] | undefined} locales */
-function localeOf(locales = []) {
+export function localeOf(locales = []) {
   const [first = 'en-US'] = [locales].flat()
   const match = LOCALE.exec(first)
   if (match === null) throw unsupported(`the locale ${JSON.stringify(first)}`)
@@ -130,14 +130,14 @@ function localeOf(locales = []) {
   return { locale: `en${match[1] ? '-US' : ''}${hourCycle ? `-u-hc-${hourCycle}` : ''}`, hourCycle }
 }
 
-/** Returns the options of a table that are given, and refuses other values. @param {Options} options @param {Record<string, string[]>} table */
-function chosen(options, table) {
+/** Returns the options of a table that are given, and refuses other values. @param {Options} options @param {Record<string, any[]>} table */
+export function chosen(options, table, className = 'DateTimeFormat') {
   /** @type {Options} */
   const given = {}
   for (const [name, values] of Object.entries(table)) {
     const value = options[name]
     if (value === undefined) continue
-    if (!values.includes(value)) throw unsupported(`${name}: ${JSON.stringify(value)} in Intl.DateTimeFormat`)
+    if (!values.includes(value)) throw unsupported(`${name}: ${JSON.stringify(value)} in Intl.${className}`)
     given[name] = value
   }
   return given
