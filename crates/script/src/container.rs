@@ -454,7 +454,9 @@ impl Container for ScriptContainer {
     fn extends(&self, earlier: &ScriptState, state: &ScriptState) -> bool {
         self.engine.script.parts(earlier.tree()).into_iter().all(|(room, earlier)| {
             let own = room.map_or(Some(state.tree()), |room| state.tree().get(key(room)));
-            own.is_some_and(|own| own.extends(earlier))
+            // Code without mutations drops their timers and effects, which the trial of an upgrade reports by itself.
+            let earlier = if self.engine.script.has_mutations { earlier.clone() } else { earlier.without_schedule() };
+            own.is_some_and(|own| own.extends(&earlier))
         })
     }
 

@@ -81,8 +81,7 @@ pub(crate) fn convert(
         let kind = script.kind_named(room);
         let earlier = room.and_then(|room| sorted.get(key(room))).unwrap_or(&sorted);
         if may_refuse && is_null(next) && !is_null(earlier) && !is_null(&kind.initial) {
-            let message = "migrate returned null, which would delete everything: return the state".into();
-            return Err(placed(refusal(message), &kind.migrator_place));
+            return Err(placed(engine.failure("migrate", "deletesState"), &kind.migrator_place));
         }
         let mut next = next.clone();
         next.complete(&kind.initial, before.map(|before| &before.kind_named(room).initial));

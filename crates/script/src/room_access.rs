@@ -19,6 +19,9 @@ use crate::runtime::shared_heap::SharedHeap;
 use crate::state::ScriptState;
 use crate::tree::{Name, ObjectBuilder};
 
+/// No larger room is written into memory. An earlier release could commit one whose shared parts have gigabytes of JSON.
+const SAVED_BYTES_MAX: usize = 256 << 20;
+
 impl RoomAccess<ScriptState, Method, Action> for SharedHeap {
     fn kinds(&self) -> &[RoomKind] {
         &self.script.named_kinds
@@ -84,8 +87,18 @@ impl RoomAccess<ScriptState, Method, Action> for SharedHeap {
     }
 
     fn save_room(&self, state: &ScriptState, room: &RoomName) -> Result<Vec<u8>, PayloadError> {
+        self.script.check_room(Some(room)).map_err(PayloadError::new)?;
         let mut text = Vec::new();
-        self.write_room(state, room, &mut text).map(|()| text)
+        match self.script.state_of(state.tree(), Some(room)).append_text_within(&mut text, SAVED_BYTES_MAX) {
+            Ok(()) => Ok(text),
+            Err(_) => {
+                Err(PayloadError::new(format!("its JSON has more than {SAVED_BYTES_MAX} bytes: shrink the room")))
+            }
+        }
+    }
+
+    fn json_length(&self, state: &ScriptState, room: &RoomName) -> usize {
+        self.script.state_of(state.tree(), Some(room)).text_length()
     }
 
     fn state_of(&self, _: &ScriptState, rooms: &Saved) -> Result<ScriptState, PayloadError> {

@@ -6,7 +6,8 @@
 
 const { isArray } = Array
 const { hasOwn, keys } = Object
-const { ceil, floor, max } = Math
+const { stringify } = JSON
+const { ceil, floor, max, min } = Math
 
 /** The key of a room's state that holds its schedule, while that has timers or effects. */
 const SCHEDULE = '$conflux'
@@ -16,8 +17,11 @@ const TIMER = '(timer)'
 const OUTCOME = '(outcome)'
 const RESCHEDULE = '(reschedule)'
 
-/** A timer whose mutation has failed runs again after this many milliseconds. */
-const RETRY_MS = 60_000
+/** A timer whose mutation has failed runs again after a minute. The pause doubles with each failure, up to an hour. */
+const RETRY_MINUTES_MAX = 60
+
+/** A time before this one, in 1973, is more likely a duration, a time of `elapsed` or a number of seconds. */
+const PLAUSIBLE_TIME_MIN = 1e11
 
 /** The latest time of a timer, as for `wake`. */
 const TIME_MAX = 1.8e13
@@ -27,7 +31,15 @@ const PATIENCE_MS_MAX = 6.3e11
 
 const ID_LENGTH_MAX = 256
 
-/** @typedef {{ time: number, turn: number, mutation: string, args: unknown[] }} Timer `turn` orders the timers of one time */
+/**
+ * @typedef {object} Timer
+ * @property {number} time
+ * @property {number} turn orders the timers of one time
+ * @property {string} mutation
+ * @property {unknown[]} args
+ * @property {number} [minutes] the length of the last pause, if the mutation has failed
+ */
+
 /** @typedef {{ run: string, args: unknown, method: string, done?: string, until?: number }} Effect */
 
 /**
@@ -40,10 +52,13 @@ const ID_LENGTH_MAX = 256
  */
 
 /**
- * A change to a schedule. A timer may have the id of an effect, so the leader's own calls end only one of the two.
+ * A change to a schedule. A timer may have the id of an effect, so the leader's own calls end only one of the two. In their requests,
+ * the id `null` stands for the earliest timer. `rejection` is the message with which the mutation has rejected, and `error` that of an
+ * effect without `done`.
  *
  * @typedef {{ id: string, timer: Omit<Timer, 'turn'> } | { id: string, effect: Effect } | { cancel: string }
- *   | { fired: string } | { closed: string } | { postpone: string, failure: string }} Request
+ *   | { fired: string | null, rejection?: string } | { closed: string, rejection?: string, error?: unknown }
+ *   | { postpone: string | null, failure: string }} Request
  */
 
 /**
@@ -52,6 +67,7 @@ const ID_LENGTH_MAX = 256
  * @property {boolean} hasWake
  * @property {boolean} hasEffects
  * @property {(value: unknown) => string} show
+ * @property {(text: string) => void} warn logs each text once
  * @property {(caller: string, args: unknown) => any} copy returns a copy of JSON, and throws a `TypeError` for any other value
  */
 
@@ -76,13 +92,14 @@ function checkedMutation(caller, name, { mutations, show }) {
  * Returns the request of `schedule`.
  *
  * @param {Kind} kind
+ * @param {number} now
  * @param {unknown} id
  * @param {unknown} time
  * @param {unknown} name
  * @param {unknown} args
  * @returns {Request}
  */
-function timerRequest(kind, id, time, name, args) {
+function timerRequest(kind, now, id, time, name, args) {
   if (kind.hasWake)
     throw new TypeError(
       'schedule cannot be used beside the export "wake": move those timers to schedule, too',
@@ -92,6 +109,11 @@ function timerRequest(kind, id, time, name, args) {
     throw new TypeError(`schedule takes a time in milliseconds since 1970, not ${kind.show(time)}`)
   const mutation = checkedMutation('schedule', name, kind)
   if (!isArray(args)) throw new TypeError(`schedule takes an array of arguments, not ${kind.show(args)}`)
+  if (time > 0 && time < PLAUSIBLE_TIME_MIN && now >= 2 * PLAUSIBLE_TIME_MIN)
+    kind.warn(
+      `schedule got a time before 1974 for the mutation ${mutation}, which therefore runs at once. It takes milliseconds since 1970, ` +
+        'and not a duration or a time of `elapsed`: write time + 60000',
+    )
   return { id: checked, timer: { time: max(0, ceil(time)), mutation, args: kind.copy('schedule', args) } }
 }
 
@@ -127,6 +149,11 @@ function effectRequest(kind, { id, elapsed }, name, args, options) {
   if (!(typeof until === 'number' && until > -Infinity && until <= elapsed + PATIENCE_MS_MAX))
     throw new TypeError(
       `run takes \`until\` in milliseconds of \`elapsed\`, as in elapsed + 60000, not ${kind.show(until)}`,
+    )
+  if (until <= elapsed)
+    kind.warn(
+      `run got an \`until\` in the past for the effect ${stringify(name.slice(0, 80))}, which therefore ends without an attempt. ` +
+        'It takes a time of `elapsed`, and not a duration: write elapsed + 60000',
     )
   effect.until = until
   return { id, effect }
@@ -173,19 +200,22 @@ function removeEffect(schedule, id) {
  * @param {string} id
  * @param {Omit<Timer, 'turn'>} timer
  */
-function setTimer(schedule, id, { time, mutation, args }) {
+function setTimer(schedule, id, { time, ...rest }) {
   removeTimer(schedule, id)
   const position = search(schedule, time, Infinity)
   const previous = position === 0 ? undefined : schedule.timers[schedule.order[position - 1]]
-  schedule.timers[id] = { time, turn: previous?.time === time ? previous.turn + 1 : 0, mutation, args }
+  schedule.timers[id] = { time, turn: previous?.time === time ? previous.turn + 1 : 0, ...rest }
   schedule.order.splice(position, 0, id)
 }
 
 /** @param {Schedule} schedule @param {string} id @param {string} failure @param {number} now */
 function postponeTimer(schedule, id, failure, now) {
-  const { mutation, args } = schedule.timers[id]
-  setTimer(schedule, id, { time: now + RETRY_MS, mutation, args })
-  schedule.failures[id] = `the timer "${id}" has failed, and is tried again each minute: ${failure}`
+  const { mutation, args, minutes: last } = schedule.timers[id]
+  const minutes = last === undefined ? 1 : min(2 * last, RETRY_MINUTES_MAX)
+  setTimer(schedule, id, { time: now + minutes * 60_000, mutation, args, minutes })
+  const pause = minutes === 1 ? 'a minute' : `${minutes} minutes`
+  schedule.failures[id] =
+    `the timer "${id}" has failed in the mutation ${mutation}, and is tried again after ${pause}: ${failure}`
 }
 
 /**
@@ -213,15 +243,17 @@ function applyRequests(draft, requests, now) {
     draft.effectCount = 0
   }
   const first = requests[0]
-  const fired = 'fired' in first ? { id: first.fired, time: draft.timers[first.fired]?.time } : undefined
+  const firedId = 'fired' in first ? (first.fired ?? draft.order[0]) : undefined
+  const fired = firedId === undefined ? undefined : { id: firedId, time: draft.timers[firedId]?.time }
   for (let i = 0; i < requests.length; i++) {
     const request = requests[i]
     if ('timer' in request) setTimer(draft, request.id, laterThan(fired, request, now))
-    else if ('postpone' in request) postponeTimer(draft, request.postpone, request.failure, now)
+    else if ('postpone' in request)
+      postponeTimer(draft, request.postpone ?? draft.order[0], request.failure, now)
     else if ('effect' in request) {
       draft.effects[request.id] = request.effect
       draft.effectCount += 1
-    } else if ('fired' in request) removeTimer(draft, request.fired)
+    } else if ('fired' in request) removeTimer(draft, firedId)
     else if ('closed' in request) removeEffect(draft, request.closed)
     else {
       removeTimer(draft, request.cancel)
@@ -229,6 +261,32 @@ function applyRequests(draft, requests, now) {
     }
   }
   return draft.order.length > 0 || draft.effectCount > 0
+}
+
+/**
+ * Returns the result of one of the leader's own calls, or `undefined` if it has none. The call has no caller, so the leader reports that
+ * result. `isThrown` says whether a rejection was an error that the mutation has thrown, and not a call of `reject`.
+ *
+ * @param {Schedule} schedule before the call @param {Request} request @param {boolean} isThrown
+ * @returns {{ problem: string, isThrown: boolean } | undefined}
+ */
+function problemOf({ timers, order, effects }, request, isThrown) {
+  const how = isThrown ? 'has thrown' : 'has rejected'
+  if ('fired' in request && request.rejection !== undefined) {
+    const id = request.fired ?? order[0]
+    const problem = `the timer "${id}" was removed, because its mutation ${timers[id].mutation} ${how}: ${request.rejection}`
+    return { problem, isThrown }
+  }
+  if (!('closed' in request)) return undefined
+  const { run, done } = effects[request.closed]
+  const effect = `the effect ${stringify(run.slice(0, 80).toWellFormed())}`
+  if (request.rejection !== undefined)
+    return {
+      problem: `${effect} was closed, because its mutation ${done} ${how}: ${request.rejection}`,
+      isThrown,
+    }
+  if (request.error === undefined) return undefined
+  return { problem: `${effect} has ended with the error ${stringify(request.error)}`, isThrown: false }
 }
 
 module.exports = {
@@ -239,5 +297,6 @@ module.exports = {
   applyRequests,
   cancelRequest,
   effectRequest,
+  problemOf,
   timerRequest,
 }

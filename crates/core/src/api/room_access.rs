@@ -123,6 +123,14 @@ pub trait RoomAccess<S, M, A>: Agendas<S, M> + Send + Sync {
     #[doc(hidden)]
     fn write_room(&self, state: &S, room: &RoomName, text: &mut Vec<u8>) -> Result<(), PayloadError>;
 
+    /// Returns the length of a room's JSON. A state that is not JSON counts up to the place where writing fails.
+    #[doc(hidden)]
+    fn json_length(&self, state: &S, room: &RoomName) -> usize {
+        let mut text = Vec::new();
+        let _ = self.write_room(state, room, &mut text);
+        text.len()
+    }
+
     /// Serializes a room's state for sleeping. A room that does not exist has the initial state.
     ///
     /// # Errors

@@ -18,3 +18,23 @@ pub const PATCH_LENGTH_MAX: usize = 1 << 20;
 
 /// The key of a room's state that holds its timers and effects. `schedule.js` describes the value, and has these names, too.
 pub const SCHEDULE: &str = "$conflux";
+
+/// The call `(timer)(id, followers)` runs the mutation of a timer, behind which the room has that many others. `(timer)(null)` runs
+/// the earliest timer, if it is due. No method can have this name, so only the leader makes these calls.
+pub const TIMER: &str = "(timer)";
+
+/// The call `(outcome)(id, outcome)` closes an effect, and runs its mutation.
+pub const OUTCOME: &str = "(outcome)";
+
+/// The call `(reschedule)(request)` changes only the schedule. It replaces a scheduled call that had no effect.
+pub const RESCHEDULE: &str = "(reschedule)";
+
+/// The result of a call that has ended a timer or an effect with an error. The call has no caller, so the leader reports it.
+#[derive(Clone, Debug, serde::Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ScheduleProblem {
+    /// A sentence that names the timer or the effect, its mutation and the error.
+    pub problem: String,
+    /// Whether the mutation has thrown an error, which is less likely to be deliberate than a call of `reject`.
+    pub is_thrown: bool,
+}

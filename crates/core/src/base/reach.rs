@@ -59,6 +59,11 @@ impl Reach {
         Ok(is_new)
     }
 
+    /// Forgets that a method is to run in a room. The room still counts as reached.
+    pub fn withdraw(&mut self, room: &RoomName) {
+        self.called.retain(|called| called != room);
+    }
+
     /// Takes the rooms other than the own one, in the order in which they were reached.
     pub fn take_others(&mut self) -> Vec<RoomName> {
         std::mem::take(&mut self.others)

@@ -26,8 +26,12 @@ pub const PATCH_BYTES_MAX: usize = 1 << 20;
 /// The longest run of inserted or removed items that is recognized between two other changes of an array.
 const RUN_MAX: usize = 64;
 
-/// An array that needs more operations than this may be cheaper to describe by `keep`.
-const KEEP_FROM: usize = 64;
+/// The number of searches for such a run that may fail in a row. After that, the distance between two searches doubles, because
+/// each search compares many items in depth.
+const MISSES_MAX: u32 = 8;
+
+/// A value that needs more operations than this may be cheaper to describe by `keep`, or to replace.
+pub const FEW_OPERATIONS: usize = 64;
 
 /// A representation of JSON, such as text or a parsed value, for which a JSON patch can be computed.
 pub trait Diff {
@@ -42,11 +46,21 @@ pub trait Diff {
 
     /// Appends the JSON text.
     fn append_json(&self, json: &mut Vec<u8>);
+
+    /// Like [`append_json`](Self::append_json), but may stop once `json` has more than `bytes_max` bytes. A representation that
+    /// shares parts must stop, because its text can be far larger than its memory.
+    ///
+    /// # Errors
+    /// Fails if `json` would be longer than that. It then ends with a part of the text.
+    fn append_json_within(&self, json: &mut Vec<u8>, bytes_max: usize) -> Result<(), TooLarge> {
+        self.append_json(json);
+        if json.len() <= bytes_max { Ok(()) } else { Err(TooLarge) }
+    }
 }
 
 /// Returns the JSON patch that turns `before` into `after`, or `None` if sending the whole value is cheaper.
 pub fn patch_between<V: Diff>(before: &V, after: &V) -> Option<Vec<u8>> {
-    let mut patch = Patch { json: vec![b'['], operations: 0, path: String::new(), bytes_max: None };
+    let mut patch = Patch { json: vec![b'['], operations: 0, path: String::new(), bytes_max: None, omitted: 0 };
     before.diff(after, &mut patch).ok()?;
     Some(patch.into_json())
 }
@@ -66,6 +80,8 @@ pub struct Patch {
     path: String,
     /// The only limit of a mutation's patch. `None` in a patch for clients.
     bytes_max: Option<usize>,
+    /// The least size of the last operation's value, if that has exceeded the limit. The operation has `null` in its place.
+    omitted: usize,
 }
 
 /// The error for a patch with too many operations or bytes. The whole value should be sent instead.
@@ -77,7 +93,7 @@ impl Patch {
     #[must_use]
     pub fn of_mutation(mut head: Vec<u8>, bytes_max: usize) -> Patch {
         head.push(b'[');
-        Patch { json: head, operations: 0, path: String::new(), bytes_max: Some(bytes_max) }
+        Patch { json: head, operations: 0, path: String::new(), bytes_max: Some(bytes_max), omitted: 0 }
     }
 
     /// Returns whether the patch has no operations.
@@ -93,25 +109,57 @@ impl Patch {
         self.json
     }
 
+    /// Returns the least size of the value that an error has left out of the last operation, or 0.
+    #[must_use]
+    pub fn omitted_bytes(&self) -> usize {
+        self.omitted
+    }
+
     /// Like [`items`](Self::items), for slices that `behind` further items follow. If that takes many operations, the patch
     /// of a mutation uses `keep` instead, provided that this is shorter.
     pub fn array<V: Diff>(&mut self, start: usize, before: &[&V], after: &[&V], behind: usize) -> Result<(), TooLarge> {
+        self.shorter_of(|patch| patch.items(start, before, after), |patch| patch.keep(start, before, after, behind))
+    }
+
+    /// Returns whether a changed object or array at the current path may be replaced to save bytes. That holds in the patch of a
+    /// mutation, except for the state itself, which its caller compares in several steps.
+    #[must_use]
+    pub fn may_replace(&self) -> bool {
+        self.bytes_max.is_some() && !self.path.is_empty()
+    }
+
+    /// Adds the operations of `usual`. If these are many or too large, the patch of a mutation gets those of `other` instead,
+    /// provided that they are shorter.
+    pub fn shorter_of(
+        &mut self,
+        usual: impl FnOnce(&mut Patch) -> Result<(), TooLarge>,
+        other: impl FnOnce(&mut Patch) -> Result<(), TooLarge>,
+    ) -> Result<(), TooLarge> {
         let length = self.json.len();
         let operations = self.operations;
-        let compared = self.items(start, before, after);
-        if self.bytes_max.is_none() || (compared.is_ok() && self.operations - operations <= KEEP_FROM) {
-            return compared;
+        let result = usual(self);
+        let Some(bytes_max) = self.bytes_max else { return result };
+        if result.is_ok() && self.operations - operations <= FEW_OPERATIONS {
+            return result;
         }
-        let compared_json = self.json.split_off(length);
-        let compared_operations = std::mem::replace(&mut self.operations, operations);
-        let kept = self.keep(start, before, after, behind);
-        if kept.is_ok() && self.json.len() - length < compared_json.len() {
-            return kept;
+
+        // A lower limit stops `other` as soon as it has lost.
+        if result.is_ok() {
+            self.bytes_max = Some(self.json.len() - 1);
+        }
+        let usual_json = self.json.split_off(length);
+        let usual_operations = std::mem::replace(&mut self.operations, operations);
+        let usual_omitted = std::mem::take(&mut self.omitted);
+        let is_shorter = other(self).is_ok();
+        self.bytes_max = Some(bytes_max);
+        if is_shorter {
+            return Ok(());
         }
         self.json.truncate(length);
-        self.json.extend(compared_json);
-        self.operations = compared_operations;
-        compared
+        self.json.extend(usual_json);
+        self.operations = usual_operations;
+        self.omitted = usual_omitted;
+        result
     }
 
     /// Adds a `keep` with the items that `after` has from `before`, and then an `add` for each other item.
@@ -160,7 +208,12 @@ impl Patch {
 
     /// Replaces the value at the current path, unless it is unchanged.
     pub fn replace<V: Diff>(&mut self, before: &V, after: &V) -> Result<(), TooLarge> {
-        if before.has_same_json(after) { Ok(()) } else { self.push("replace", Some(after), None) }
+        if before.has_same_json(after) { Ok(()) } else { self.replace_by(after) }
+    }
+
+    /// Replaces the value at the current path.
+    pub fn replace_by<V: Diff>(&mut self, value: &V) -> Result<(), TooLarge> {
+        self.push("replace", Some(value), None)
     }
 
     /// Adds a key at the end of an object, or inserts an item.
@@ -183,13 +236,21 @@ impl Patch {
         let mut before = &before[..before.len() - tail];
         let mut after = &after[..after.len() - tail];
         let mut index = start + head;
+        let mut changed_in_place: u32 = 0;
         while !before.is_empty() || !after.is_empty() {
             let (removed, added) = match (before.first(), after.first()) {
                 (Some(old), Some(new)) if old.has_same_json(new) => (1, 1),
-                (Some(old), Some(new)) => match shift(before, after) {
-                    Some(shift) => shift,
-                    None => self.at(&index.to_string(), |patch| old.diff(new, patch)).map(|()| (1, 1))?,
-                },
+                (Some(old), Some(new)) => {
+                    let searches = changed_in_place < MISSES_MAX || changed_in_place.is_power_of_two();
+                    if searches && let Some(shift) = shift(before, after) {
+                        changed_in_place = 0;
+                        shift
+                    } else {
+                        changed_in_place += 1;
+                        self.at(&index.to_string(), |patch| old.diff(new, patch))?;
+                        (1, 1)
+                    }
+                }
                 _ => (before.len(), after.len()),
             };
             if added == 0 {
@@ -216,7 +277,7 @@ impl Patch {
         let kept = before.iter().map(|(name, _)| name).filter(|name| new.contains_key(*name));
         if !kept.eq(after.iter().map(|(name, _)| name).filter(|name| old.contains_key(*name))) {
             if self.bytes_max.is_none() {
-                return self.push("replace", Some(whole), None);
+                return self.replace_by(whole);
             }
             let mut unpassed = before.iter().map(|(name, _)| *name);
             let mut passed: BTreeSet<&str> = BTreeSet::new();
@@ -250,7 +311,14 @@ impl Patch {
         self.begin(op);
         if let Some(value) = value {
             self.json.extend_from_slice(b",\"value\":");
-            value.append_json(&mut self.json);
+            let start = self.json.len();
+            let bytes_max = self.bytes_max.unwrap_or(PATCH_BYTES_MAX);
+            if value.append_json_within(&mut self.json, bytes_max).is_err() {
+                self.omitted = bytes_max.saturating_sub(start);
+                self.json.truncate(start);
+                self.json.extend_from_slice(b"null");
+                return self.end().and(Err(TooLarge));
+            }
         }
         if let Some(before) = before {
             self.json.extend_from_slice(b",\"before\":");
@@ -451,6 +519,28 @@ mod tests {
         ] {
             assert_eq!(between(&before, &after).to_string(), patch.to_string(), "{before} {after}");
         }
+    }
+
+    #[test]
+    fn changed_rows_are_compared_a_bounded_number_of_times() {
+        struct Row<'a>(u32, &'a std::cell::Cell<usize>);
+        impl Diff for Row<'_> {
+            fn diff(&self, after: &Self, patch: &mut Patch) -> Result<(), TooLarge> {
+                patch.replace_by(after)
+            }
+            fn has_same_json(&self, other: &Self) -> bool {
+                self.1.set(self.1.get() + 1);
+                self.0 == other.0
+            }
+            fn append_json(&self, json: &mut Vec<u8>) {
+                json.extend_from_slice(self.0.to_string().as_bytes());
+            }
+        }
+        let comparisons = std::cell::Cell::new(0);
+        let [before, after] = [0, 1].map(|value| Vec::from_iter((0..5_000).map(|_| Row(value, &comparisons))));
+        let mut patch = Patch::of_mutation(Vec::new(), usize::MAX);
+        patch.items(0, &Vec::from_iter(&before), &Vec::from_iter(&after)).unwrap();
+        assert!(comparisons.get() < 2 * before.len(), "{comparisons:?}");
     }
 
     #[test]

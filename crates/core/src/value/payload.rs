@@ -194,6 +194,19 @@ pub trait Payload: Sized + Send + Sync + 'static {
         None
     }
 
+    /// If this is the call of a timer that a mutation has set, returns the number of timers behind it, and a call that runs the
+    /// earliest one if that is due.
+    #[doc(hidden)]
+    fn following_timers(&self) -> Option<(usize, Self)> {
+        None
+    }
+
+    /// Returns whether this action changes the timers or the effects of mutations.
+    #[doc(hidden)]
+    fn changes_schedule(&self) -> bool {
+        false
+    }
+
     /// If this action has patches, returns a copy without them. A request id remembers that copy, which is never applied.
     #[doc(hidden)]
     fn without_patches(&self) -> Option<Self> {

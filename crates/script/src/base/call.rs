@@ -6,6 +6,7 @@ use std::sync::Arc;
 use conflux_core::room_access::REMOVAL;
 use conflux_core::sleep::Transition;
 use conflux_core::{CallError, Digest, Payload, PayloadError, Requester, RoomName, parts};
+use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use crate::base::argument;
@@ -108,6 +109,14 @@ impl Payload for Method {
         let arguments: Vec<Value> = conflux_core::plain_json::from_str(self.arguments()).ok()?;
         let request = serde_json::json!({"postpone": arguments.first()?, "failure": failure});
         Some(Method::new(mutation::RESCHEDULE, vec![request]).with_room(self.room()))
+    }
+
+    fn following_timers(&self) -> Option<(usize, Self)> {
+        if self.name() != mutation::TIMER {
+            return None;
+        }
+        let (_, count): (IgnoredAny, usize) = conflux_core::plain_json::from_str(self.arguments()).ok()?;
+        Some((count, Method::new(mutation::TIMER, vec![Value::Null]).with_room(self.room())))
     }
 
     fn encode(&self, bytes: &mut Vec<u8>) -> Result<(), PayloadError> {
@@ -413,6 +422,11 @@ impl Payload for Action {
             .filter(|part| part.is_mutation())
             .map(|part| part.json.len())
             .reduce(usize::saturating_add)
+    }
+
+    fn changes_schedule(&self) -> bool {
+        // A user's text cannot contain this, because its quotes are escaped.
+        self.in_each_room().iter().any(|part| part.is_mutation() && part.json.contains(r#""path":"/$conflux"#))
     }
 
     fn mutation_result(&self) -> Option<&str> {

@@ -11,5 +11,6 @@ pub(crate) mod json;
 pub(crate) mod line_table;
 pub(crate) mod mutation;
 pub(crate) mod options;
+pub(crate) mod rules;
 pub(crate) mod source_location;
 pub(crate) mod stopwatch;

@@ -3,6 +3,7 @@
 //! The action's JSON is `{"type":NAME,"result":RESULT,"patch":[...]}`, without white space. It lacks `result` if the mutation has
 //! returned nothing, and `patch` in the copy that a request id remembers.
 
+pub(crate) use conflux_core::mutation::{OUTCOME, RESCHEDULE, TIMER};
 use conflux_core::plain_json;
 use serde::de::IgnoredAny;
 use serde_json::Value;
@@ -10,18 +11,6 @@ use serde_json::Value;
 /// Precedes the JSON of a mutation's action in the log. A method cannot forge it, because no JSON begins with this byte. Earlier
 /// releases cannot decode it, so none passes a patch to its reducer.
 pub(crate) const MARK: u8 = 0xC2;
-
-/// The size limit of a result, in bytes of JSON. `mutations.js` of the npm package has the same limit.
-pub(crate) const RESULT_BYTES_MAX: usize = 64 << 10;
-
-/// The call `(timer)(id)` runs the mutation of a timer. No method can have this name, so only the leader makes that call.
-pub(crate) const TIMER: &str = "(timer)";
-
-/// The call `(outcome)(id, outcome)` closes an effect, and runs its mutation.
-pub(crate) const OUTCOME: &str = "(outcome)";
-
-/// The call `(reschedule)(request)` changes only the schedule. It replaces a scheduled call that had no effect.
-pub(crate) const RESCHEDULE: &str = "(reschedule)";
 
 /// The parts of the JSON of a mutation's action.
 pub(crate) struct MutationJson<'a> {
@@ -65,15 +54,19 @@ fn next_value(text: &str) -> Option<(&str, &str)> {
     text.split_at_checked(values.byte_offset())
 }
 
-/// Returns the longest path below which more than half of a patch's bytes lie. `mutations.js` of the npm package does the same.
-pub(crate) fn largest_path(patch: &str) -> String {
+/// Returns the longest path below which more than half of a patch's bytes lie. The last operation lacks `omitted` bytes.
+pub(crate) fn largest_path(patch: &str, omitted: usize) -> String {
     let path_of = |operation: &str| {
         let fields = plain_json::entries(operation)?;
         let (_, path) = fields.iter().find(|(name, _)| name == "path")?;
         Some((plain_json::from_str::<Value>(path).ok()?.as_str()?.to_owned(), operation.len()))
     };
     let mut sizes = std::collections::BTreeMap::<String, usize>::new();
-    for (path, bytes) in plain_json::items(patch).into_iter().flatten().filter_map(path_of) {
+    let mut operations = Vec::from_iter(plain_json::items(patch).into_iter().flatten().filter_map(path_of));
+    if let Some((_, bytes)) = operations.last_mut() {
+        *bytes += omitted;
+    }
+    for (path, bytes) in operations {
         for (end, _) in path.match_indices('/').chain([(path.len(), "")]) {
             *sizes.entry(path[..end].into()).or_default() += bytes;
         }

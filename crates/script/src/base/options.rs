@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::base::rules::LENGTH_MAX;
+
 /// Limits and checks for a script. The limits apply only on the leader, before anything is proposed. Committed
 /// actions are applied without them, because nodes behave differently near a limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,7 +40,7 @@ impl Default for Options {
             load_time: Duration::from_secs(5),
             memory_bytes: 256 << 20,
             stack_bytes: 512 << 10,
-            action_length_max: 1 << 20,
+            action_length_max: LENGTH_MAX,
             check: false,
             count_steps: false,
         }

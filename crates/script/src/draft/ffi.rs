@@ -320,6 +320,21 @@ impl<'a> JsEngine<'a> {
         if done < 0 { Err(Thrown) } else { Ok(done > 0) }
     }
 
+    /// Changes the value of an existing data property, unless it is read-only.
+    pub(super) fn assign(self, object: &OwnedValue, name: &Atom, value: &OwnedValue) -> Result<(), Thrown> {
+        let none = qjs::JS_UNDEFINED;
+        let flags = qjs::JS_PROP_HAS_VALUE as c_int;
+        // SAFETY: all are alive, and the engine takes no ownership.
+        let done = unsafe { qjs::JS_DefineProperty(self.raw(), object.raw, name.raw, value.raw, none, none, flags) };
+        if done < 0 { Err(Thrown) } else { Ok(()) }
+    }
+
+    /// Deletes a property, unless it is not configurable.
+    pub(super) fn delete(self, object: &OwnedValue, name: &Atom) -> Result<(), Thrown> {
+        // SAFETY: both are alive.
+        if unsafe { qjs::JS_DeleteProperty(self.raw(), object.raw, name.raw, 0) } < 0 { Err(Thrown) } else { Ok(()) }
+    }
+
     /// Makes an object non-extensible.
     pub(super) fn close(self, object: &OwnedValue) {
         // SAFETY: the value is alive. Only a proxy can refuse.
@@ -381,6 +396,18 @@ impl<'a> JsEngine<'a> {
         Thrown
     }
 
+    /// Returns the message of this name in `DRAFT_ERRORS` of `json-rules.js`.
+    pub(super) fn draft_error(self, name: &str) -> Result<String, Thrown> {
+        let message = self.property(&self.lent("DRAFT_ERRORS")?, &self.name(name.as_bytes())?)?;
+        assert!(message.kind() == JsValueKind::Text, "there is no message {name}");
+        self.with_text(&message, |text| String::from_utf8_lossy(text).into_owned())
+    }
+
+    /// Throws a `TypeError` with a [`draft_error`](Self::draft_error).
+    pub(super) fn throw_draft_error(self, name: &str) -> Thrown {
+        self.draft_error(name).map_or(Thrown, |message| self.throw(&message))
+    }
+
     /// Looks up a function of the prelude, this crate's own JavaScript.
     pub(super) fn lent(self, name: &str) -> Result<OwnedValue, Thrown> {
         // SAFETY: the context is alive, and this thread has exclusive access to the engine.
@@ -421,6 +448,18 @@ impl<'a> JsEngine<'a> {
         // SAFETY: it only sets the exception.
         unsafe { qjs::JS_ThrowOutOfMemory(self.raw()) };
         Thrown
+    }
+
+    /// Returns whether QuickJS stores reference counts and numbers its classes as [`OwnedValue`] assumes. Both are internal to
+    /// QuickJS, so each heap checks them once.
+    pub(super) fn checks_objects(self) -> bool {
+        [self.new_object(), self.new_list(Vec::new())].into_iter().all(|object| {
+            object.is_ok_and(|object| {
+                let alone = object.references();
+                let other = object.clone();
+                object.is_ordinary() && (alone, other.references()) == (1, 2)
+            })
+        })
     }
 
     /// Returns whether QuickJS encodes array indexes in atoms (interned property names) as `with_key` assumes. The
@@ -464,6 +503,29 @@ impl OwnedValue {
         // SAFETY: pointers are read only from objects, and only compared.
         let at = |held: &OwnedValue| unsafe { qjs::JS_VALUE_GET_PTR(held.raw) };
         self.kind() == JsValueKind::Object && other.kind() == JsValueKind::Object && at(self) == at(other)
+    }
+
+    /// Returns whether this is an object or an array without special behaviour, unlike a view, a proxy, a function or a `Map`.
+    pub(super) fn is_ordinary(&self) -> bool {
+        const OBJECT_CLASS: qjs::JSClassID = 1;
+        const ARRAY_CLASS: qjs::JSClassID = 2;
+        // SAFETY: the value is alive. The engine returns 0 for a value that is not an object.
+        matches!(unsafe { qjs::JS_GetClassID(self.raw) }, OBJECT_CLASS | ARRAY_CLASS)
+    }
+
+    /// Returns the address of an object or a string.
+    pub(super) fn identity(&self) -> usize {
+        debug_assert!(matches!(self.kind(), JsValueKind::Object | JsValueKind::Text));
+        // SAFETY: the pointer is only turned into a number.
+        unsafe { qjs::JS_VALUE_GET_PTR(self.raw) }.addr()
+    }
+
+    /// Returns the number of references to an object, including this one.
+    pub(super) fn references(&self) -> c_int {
+        assert!(self.kind() == JsValueKind::Object, "only an object is known to have a header");
+        // SAFETY: the object is alive, and this thread has exclusive access to the engine. The pinned version of QuickJS
+        // allocates each object behind a `JSMallocBlockHeader` of 8 bytes, whose last field is the aligned `int ref_count`.
+        unsafe { qjs::JS_VALUE_GET_PTR(self.raw).cast::<c_int>().sub(1).read() }
     }
 
     pub(super) fn raw(&self) -> JSValue {

@@ -4,6 +4,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::lookup::with_name;
+use crate::base::rules::{DEPTH_MAX, VALUE_WEIGHT};
 use crate::draft::access::Lent;
 use crate::draft::copy_lint::LARGE;
 use crate::draft::ffi::{Atom, JsEngine, JsValueKind, OwnedValue, PropertyKey, Thrown};
@@ -11,9 +12,6 @@ use crate::draft::overlay::OverlayEntry;
 use crate::draft::recording::StateAccess;
 use crate::draft::types::{Drafts, Inner, TreeView};
 use crate::tree::{Edit, Name, ObjectBuilder, Tree};
-
-/// Maximum nesting depth, as in `values.js`. Like all limits, it applies only on the leader.
-pub(crate) const DEPTH_MAX: usize = 100;
 
 /// A string with more bytes than this triggers an immediate check of the limits.
 const TEXT_LONG: usize = 4096;
@@ -27,6 +25,8 @@ pub(crate) enum ValueRefusal {
     /// The reducer changed the state in place, but returned a value that lacks the change or is only a part of the
     /// state.
     ChangeIsLost,
+    /// The value exceeds its limit of weight or length.
+    TooLarge,
 }
 
 impl From<Thrown> for ValueRefusal {
@@ -58,9 +58,14 @@ struct ChangedObject {
 pub(super) struct Settling<'a> {
     pub(super) engine: JsEngine<'a>,
     pub(super) drafts: &'a Drafts,
-    is_limited: bool,
+    /// Whether the depth of the state's own parts and the new keys are checked.
+    pub(super) is_limited: bool,
     /// Whether lone surrogates pass, because the caller replaces them.
     pub(super) keeps_surrogates: bool,
+    /// The limit of the result's weight.
+    weight_max: u64,
+    /// The weight of the parts so far, which ends the conversion of an endless value early.
+    weight: u64,
     /// Number of values visited.
     pub(super) steps: usize,
     /// Approximate size of the tree so far, in bytes.
@@ -73,8 +78,20 @@ pub(super) struct Settling<'a> {
 }
 
 impl<'a> Settling<'a> {
-    pub(super) fn new(engine: JsEngine<'a>, drafts: &'a Drafts, is_limited: bool) -> Settling<'a> {
-        Settling { engine, drafts, is_limited, keeps_surrogates: false, steps: 0, bytes: 0, path: None, seen: 0 }
+    /// Begins a conversion for the leader.
+    pub(super) fn new(engine: JsEngine<'a>, drafts: &'a Drafts, weight_max: u64) -> Settling<'a> {
+        Settling {
+            engine,
+            drafts,
+            is_limited: true,
+            keeps_surrogates: false,
+            weight_max,
+            weight: 0,
+            steps: 0,
+            bytes: 0,
+            path: None,
+            seen: 0,
+        }
     }
 
     /// Computes the next state from the reducer's return value `returned`, or from `draft`, its writable state
@@ -89,7 +106,8 @@ impl<'a> Settling<'a> {
         let returned_nothing = returned.kind() == JsValueKind::Undefined;
         let is_draft = returned.is(draft) || returned_nothing && root.is_some();
         let left = if is_draft { draft } else { &returned };
-        let (mut tree, changes) = match self.left(left, is_draft) {
+        let left = self.left(left, is_draft);
+        let (mut tree, changes) = match left.and_then(|(tree, changes)| self.within_weight(tree, changes)) {
             Ok(left) => left,
             Err(why) => return Err((why, returned)),
         };
@@ -108,6 +126,16 @@ impl<'a> Settling<'a> {
         }
     }
 
+    /// Returns its arguments, unless the changes would make the tree too heavy.
+    fn within_weight(&self, mut tree: Tree, changes: PropertyChanges) -> Result<(Tree, PropertyChanges), ValueRefusal> {
+        if tree.weight().saturating_add(added_weight(&changes)) <= self.weight_max {
+            return Ok((tree, changes));
+        }
+        // The changes may replace as much as they add. The draft still holds the tree, so they are applied to a copy.
+        apply(self.engine, &mut tree, changes)?;
+        if tree.weight() <= self.weight_max { Ok((tree, Vec::new())) } else { Err(ValueRefusal::TooLarge) }
+    }
+
     /// Returns the changes that a mutation has made to `draft`, its writable state.
     pub(super) fn edit(&mut self, draft: &OwnedValue) -> Result<Edit, ValueRefusal> {
         let root = self.drafts.view(draft).expect("the state of a mutation is an object");
@@ -122,9 +150,9 @@ impl<'a> Settling<'a> {
             if !has_other_names {
                 return edit_of(self.engine, &tree, changes);
             }
-            apply(self.engine, &mut tree, changes).map(|()| Edit::Whole(tree))
-        });
-        Ok(edit?)
+            apply(self.engine, &mut tree, changes).map(|()| Edit::Whole(tree.clone()))
+        })?;
+        if edit.weight_after(&tree) <= self.weight_max { Ok(edit) } else { Err(ValueRefusal::TooLarge) }
     }
 
     /// Returns the tree of `value` and the changes that remain to be applied to it.
@@ -150,6 +178,7 @@ impl<'a> Settling<'a> {
     /// Converts `value`, which is nested `depth` levels deep, to a tree.
     pub(super) fn value(&mut self, value: &OwnedValue, depth: usize) -> Result<Tree, ValueRefusal> {
         self.steps(1)?;
+        self.weigh(VALUE_WEIGHT)?;
         match value.kind() {
             JsValueKind::Null => Ok(Tree::Null),
             JsValueKind::Bool(flag) => Ok(Tree::Bool(flag)),
@@ -158,8 +187,14 @@ impl<'a> Settling<'a> {
             JsValueKind::Object => match self.drafts.view(value) {
                 Some(view) => self.view(view, depth),
                 None if depth >= DEPTH_MAX || self.engine.is_function(value) => Err(ValueRefusal::NotJson),
-                None if self.engine.is_array(value) => self.list(value, depth),
-                None => self.object(value, depth),
+                None => {
+                    // The call may have put a constant into a plain object that it had stored before. Only the parent and
+                    // this conversion refer to any other object.
+                    if value.references() > 2 && value.is_ordinary() && self.engine.is_extensible(value) {
+                        self.drafts.note_stored(self.engine, value)?;
+                    }
+                    if self.engine.is_array(value) { self.list(value, depth) } else { self.object(value, depth) }
+                }
             },
             JsValueKind::Undefined | JsValueKind::Number(_) | JsValueKind::Other => Err(ValueRefusal::NotJson),
         }
@@ -168,6 +203,7 @@ impl<'a> Settling<'a> {
     fn text(&mut self, text: &OwnedValue) -> Result<Tree, ValueRefusal> {
         let (tree, length) =
             self.engine.with_text(text, |text| (self.accepts(text).then(|| Tree::text(text)), text.len()))?;
+        self.weigh(length as u64)?;
         self.takes(length)?;
         tree.ok_or(ValueRefusal::NotJson)
     }
@@ -183,6 +219,9 @@ impl<'a> Settling<'a> {
             return Err(ValueRefusal::NotJson);
         }
         let ChangedObject { mut tree, changes, .. } = self.changes(view, depth)?;
+        if changes.is_empty() {
+            self.weigh(tree.weight().saturating_sub(VALUE_WEIGHT))?;
+        }
         if self.is_limited && depth > view.depth {
             let mut checked = Ok(());
             let is_deeper = tree.is_deeper_than(DEPTH_MAX - depth, &mut |values| {
@@ -219,7 +258,12 @@ impl<'a> Settling<'a> {
                 continue;
             }
             let value = self.below(&name, |settling| settling.value(&value, depth + 1))?;
-            self.named(&name, |name| properties.add(name, value))?;
+            let mut length = 0;
+            self.named(&name, |name| {
+                length = name.len();
+                properties.add(name, value);
+            })?;
+            self.weigh(length as u64)?;
         }
         let object = properties.build();
         self.lint_copy(&object);
@@ -250,6 +294,12 @@ impl<'a> Settling<'a> {
 
     /// Returns the length of a plain array. Refuses arrays with holes or extra properties.
     pub(super) fn length(&self, list: &OwnedValue) -> Result<usize, ValueRefusal> {
+        // Listing the names of an endless array would take long.
+        if let JsValueKind::Number(length) = self.engine.property(list, &self.engine.length())?.kind()
+            && length as u64 > self.weight_max / VALUE_WEIGHT
+        {
+            return Err(ValueRefusal::TooLarge);
+        }
         let names = self.engine.names(list)?;
         let length = names.len().saturating_sub(1);
         let is_plain = self.engine.prototype(list)?.is(&self.engine.class_prototype(self.drafts.classes.list))
@@ -339,6 +389,11 @@ impl<'a> Settling<'a> {
         Ok(changes)
     }
 
+    fn weigh(&mut self, weight: u64) -> Result<(), ValueRefusal> {
+        self.weight = self.weight.saturating_add(weight);
+        if self.weight <= self.weight_max { Ok(()) } else { Err(ValueRefusal::TooLarge) }
+    }
+
     /// Counts visited values and periodically checks the limits, which the engine cannot do while Rust code runs.
     pub(super) fn steps(&mut self, count: usize) -> Result<(), ValueRefusal> {
         let before = self.steps;
@@ -363,6 +418,16 @@ impl<'a> Settling<'a> {
         }
         Err(ValueRefusal::Thrown)
     }
+}
+
+/// Returns the weight of the values that some changes put into a tree.
+fn added_weight(changes: &PropertyChanges) -> u64 {
+    let weights = changes.iter().map(|(_, change)| match change {
+        PropertyChange::Put(value) => value.weight(),
+        PropertyChange::Inside(changes) => added_weight(changes),
+        PropertyChange::Remove => 0,
+    });
+    weights.fold(0, u64::saturating_add)
 }
 
 /// Applies the script's changes to one object or list of the state.

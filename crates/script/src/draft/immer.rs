@@ -5,6 +5,8 @@
 //! alone. If Immer inspected the draft and the reducer then throws or returns nothing, the reducer is taken to be an
 //! Immer recipe, which mutates its argument. It runs again, and the draft appears as one of Immer's own. Only that
 //! second run depends on Immer's private fields, and only for `current` and `original`.
+//!
+//! A mutation always changes its argument, so its draft appears as one of Immer's own from the start.
 
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
@@ -19,6 +21,7 @@ pub(crate) struct Immer {
     /// draft.
     is_mangled: AtomicBool,
     is_second_run: AtomicBool,
+    is_mutation: AtomicBool,
     was_probed: AtomicBool,
 }
 
@@ -31,7 +34,14 @@ impl Immer {
     /// Starts the first or the second run of a reducer.
     pub(crate) fn start(&self, is_second_run: bool) {
         self.is_second_run.store(is_second_run, Relaxed);
+        self.is_mutation.store(false, Relaxed);
         self.was_probed.store(false, Relaxed);
+    }
+
+    /// Starts the run of a mutation. It lasts until the next [`start`](Self::start).
+    pub(crate) fn start_mutation(&self) {
+        self.start(true);
+        self.is_mutation.store(true, Relaxed);
     }
 
     /// Returns whether running the reducer again, with the state posing as an Immer draft, could give a different
@@ -47,6 +57,7 @@ impl Immer {
     /// Records that Immer tested whether a part of the state is one of its drafts, and returns whether to answer yes.
     pub(super) fn probe(&self) -> bool {
         self.was_probed.store(true, Relaxed);
-        !self.sees_frozen_state() && !self.is_mangled.load(Relaxed)
+        // A library that took a mutation's draft for a plain value would change a copy, and the call would succeed without it.
+        self.is_mutation.load(Relaxed) || !self.sees_frozen_state() && !self.is_mangled.load(Relaxed)
     }
 }

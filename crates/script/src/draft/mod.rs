@@ -15,6 +15,7 @@ mod immer;
 mod lookup;
 mod overlay;
 pub(crate) mod recording;
+mod stored;
 mod to_json;
 pub(crate) mod types;
 mod view;
@@ -31,11 +32,12 @@ use self::copy_lint::Advice;
 use self::copy_lint::LARGE;
 use self::ffi::{Atom, JsEngine, OwnedValue, Thrown};
 use self::finalize::Settling;
-pub(crate) use self::finalize::{DEPTH_MAX, ValueRefusal};
+pub(crate) use self::finalize::ValueRefusal;
 use self::from_json::NameCache;
 use self::immer::Immer;
 pub(crate) use self::types::Drafts;
 use self::types::{Classes, Inner, METHODS, Symbols, TreeView};
+use crate::base::rules::VALUE_WEIGHT;
 use crate::tree::{Edit, Tree};
 use crate::world::memory::Memory;
 use crate::world::watchdog::ScriptWatchdog;
@@ -52,6 +54,7 @@ impl Drafts {
             engine.checks_numbers(),
             "the JavaScript engine numbers property names differently than this crate expects"
         );
+        assert!(engine.checks_objects(), "the JavaScript engine stores objects differently than this crate expects");
         let prototype = |kind: &str| -> rquickjs::Result<OwnedValue> {
             let kind: Object<'_> = ctx.globals().get(kind)?;
             Ok(engine.hold_value(&kind.get("prototype")?))
@@ -83,6 +86,8 @@ impl Drafts {
             names: NameCache::default(),
             closely: AtomicBool::new(false),
             hides_schedule: AtomicBool::new(false),
+            has_fingerprints: AtomicBool::new(false),
+            second_runs: Default::default(),
             immer: Immer::default(),
             advice: Advice::default(),
         }))
@@ -227,21 +232,12 @@ impl Drafts {
     pub(crate) fn initial<'js>(self: &Arc<Self>, value: &Value<'js>) -> rquickjs::Result<Value<'js>> {
         let ctx = value.ctx();
         let engine = JsEngine::of(ctx);
-        let mut settling = Settling::new(engine, self, true);
+        let mut settling = Settling::new(engine, self, u64::MAX);
         match settling.value(&engine.hold_value(value), 0) {
             Ok(tree) if settling.steps >= LARGE => self.shown(ctx, tree, Lent::Copy),
+            Err(ValueRefusal::Thrown) => Err(rquickjs::Error::Exception),
             // An invalid value is reported later, when the initial state is read.
-            Ok(_) | Err(ValueRefusal::NotJson | ValueRefusal::ChangeIsLost) => Ok(Value::new_undefined(ctx.clone())),
-            Err(ValueRefusal::Thrown) => Err(rquickjs::Error::Exception),
-        }
-    }
-
-    /// Serializes `value` as JSON. Returns `None` if JSON cannot represent it.
-    pub(crate) fn text(&self, value: &Value<'_>) -> rquickjs::Result<Option<String>> {
-        match self.json(value) {
-            Ok(text) => Ok(Some(text)),
-            Err(ValueRefusal::NotJson | ValueRefusal::ChangeIsLost) => Ok(None),
-            Err(ValueRefusal::Thrown) => Err(rquickjs::Error::Exception),
+            Ok(_) | Err(_) => Ok(Value::new_undefined(ctx.clone())),
         }
     }
 
@@ -327,46 +323,53 @@ impl Drafts {
         draft: &Value<'js>,
         returned: Value<'js>,
         is_limited: bool,
+        weight_max: u64,
     ) -> Result<Tree, (ValueRefusal, Value<'js>)> {
         let ctx = &draft.ctx().clone();
         let engine = JsEngine::of(ctx);
         let draft = engine.hold_value(draft);
         let returned = engine.take_value(returned);
-        let finished = Settling::new(engine, self, is_limited).finish(&draft, returned);
-        finished.map_err(|(why, returned)| (why, engine.value(ctx, returned)))
+        let mut settling = Settling::new(engine, self, weight_max);
+        settling.is_limited = is_limited;
+        settling.finish(&draft, returned).map_err(|(why, returned)| (why, engine.value(ctx, returned)))
     }
 
     /// Like [`finish`](Self::finish) for the draft of a mutation, but returns only its changes.
-    pub(crate) fn edit(&self, draft: &Value<'_>) -> Result<Edit, ValueRefusal> {
+    pub(crate) fn edit(&self, draft: &Value<'_>, weight_max: u64) -> Result<Edit, ValueRefusal> {
         let engine = JsEngine::of(draft.ctx());
-        Settling::new(engine, self, true).edit(&engine.hold_value(draft))
+        Settling::new(engine, self, weight_max).edit(&engine.hold_value(draft))
     }
 
     pub(crate) fn tree(&self, value: &Value<'_>) -> Result<Tree, ValueRefusal> {
         let engine = JsEngine::of(value.ctx());
-        Settling::new(engine, self, true).value(&engine.hold_value(value), 0)
+        Settling::new(engine, self, u64::MAX).value(&engine.hold_value(value), 0)
     }
 
-    /// Like [`tree`](Self::tree), but does not visit the parts of the state in `value`. The caller must limit the depth.
-    pub(crate) fn shared_tree(&self, value: &Value<'_>) -> Result<Tree, ValueRefusal> {
+    /// Like [`tree`](Self::tree), but does not visit the parts of the state in `value`, and may stop if its JSON would exceed
+    /// `bytes_max`. The caller must limit the depth and the length.
+    pub(crate) fn shared_tree(&self, value: &Value<'_>, bytes_max: usize) -> Result<Tree, ValueRefusal> {
         let engine = JsEngine::of(value.ctx());
-        Settling::new(engine, self, false).value(&engine.hold_value(value), 0)
+        let mut settling = Settling::new(engine, self, weight_of_text(bytes_max));
+        settling.is_limited = false;
+        settling.value(&engine.hold_value(value), 0)
     }
 
-    pub(crate) fn json(&self, value: &Value<'_>) -> Result<String, ValueRefusal> {
+    /// Serializes `value`. The text can be slightly longer than `bytes_max`.
+    pub(crate) fn json(&self, value: &Value<'_>, bytes_max: usize) -> Result<String, ValueRefusal> {
         let engine = JsEngine::of(value.ctx());
         let mut text = Vec::with_capacity(128);
-        Settling::new(engine, self, true).write(&engine.hold_value(value), 0, &mut text)?;
+        let mut settling = Settling::new(engine, self, weight_of_text(bytes_max));
+        settling.write(&engine.hold_value(value), 0, &mut text, bytes_max)?;
         String::from_utf8(text).map_err(|_| ValueRefusal::NotJson)
     }
 
     /// Like [`json`](Self::json), but replaces each lone surrogate with U+FFFD, in strings and in keys.
-    pub(crate) fn lossy_json(&self, value: &Value<'_>) -> Result<String, ValueRefusal> {
+    pub(crate) fn lossy_json(&self, value: &Value<'_>, bytes_max: usize) -> Result<String, ValueRefusal> {
         let engine = JsEngine::of(value.ctx());
         let mut text = Vec::with_capacity(128);
-        let mut settling = Settling::new(engine, self, true);
+        let mut settling = Settling::new(engine, self, weight_of_text(bytes_max));
         settling.keeps_surrogates = true;
-        settling.write(&engine.hold_value(value), 0, &mut text)?;
+        settling.write(&engine.hold_value(value), 0, &mut text, bytes_max)?;
         String::from_utf8(text).or_else(|error| to_json::well_formed(error.into_bytes()))
     }
 
@@ -382,4 +385,9 @@ impl Drafts {
         let engine = JsEngine::of(ctx);
         self.names.action(engine, text).map(|action| engine.value(ctx, action))
     }
+}
+
+/// Returns the greatest weight of a value whose JSON has this many bytes. Each value needs at least two, with its comma.
+fn weight_of_text(bytes: usize) -> u64 {
+    (bytes as u64 / 2 + 1).saturating_mul(VALUE_WEIGHT)
 }

@@ -1,14 +1,24 @@
 //! Serializes script values directly to JSON, without building a tree. Used for actions, which are small and
 //! frequent.
 
+use crate::base::rules::DEPTH_MAX;
 use crate::draft::ffi::{JsValueKind, OwnedValue};
-use crate::draft::finalize::{DEPTH_MAX, Settling, ValueRefusal};
+use crate::draft::finalize::{Settling, ValueRefusal};
 use crate::tree::{self, push_number, push_quoted};
 
 impl Settling<'_> {
-    /// Appends the JSON of `value`, which is nested `depth` levels deep.
-    pub(super) fn write(&mut self, value: &OwnedValue, depth: usize, text: &mut Vec<u8>) -> Result<(), ValueRefusal> {
+    /// Appends the JSON of `value`, which is nested `depth` levels deep. It stops soon after `text` has more than `bytes_max` bytes.
+    pub(super) fn write(
+        &mut self,
+        value: &OwnedValue,
+        depth: usize,
+        text: &mut Vec<u8>,
+        bytes_max: usize,
+    ) -> Result<(), ValueRefusal> {
         self.steps(1)?;
+        if text.len() > bytes_max {
+            return Err(ValueRefusal::TooLarge);
+        }
         match value.kind() {
             JsValueKind::Null => text.extend_from_slice(b"null"),
             JsValueKind::Bool(flag) => text.extend_from_slice(if flag { b"true" } else { b"false" }),
@@ -16,14 +26,19 @@ impl Settling<'_> {
             JsValueKind::Text => {
                 let length = text.len();
                 let is_whole = self.engine.with_text(value, |string| {
+                    if length + string.len() > bytes_max {
+                        return Err(ValueRefusal::TooLarge);
+                    }
                     push_quoted(text, string);
-                    self.accepts(string)
-                })?;
+                    Ok(self.accepts(string))
+                })??;
                 self.takes(text.len() - length)?;
                 return if is_whole { Ok(()) } else { Err(ValueRefusal::NotJson) };
             }
             // A part of the state.
-            JsValueKind::Object if self.drafts.view(value).is_some() => self.value(value, depth)?.append_text(text),
+            JsValueKind::Object if self.drafts.view(value).is_some() => {
+                self.value(value, depth)?.append_text_within(text, bytes_max).map_err(|_| ValueRefusal::TooLarge)?;
+            }
             JsValueKind::Object if depth >= DEPTH_MAX || self.engine.is_function(value) => {
                 return Err(ValueRefusal::NotJson);
             }
@@ -31,7 +46,7 @@ impl Settling<'_> {
                 let mut separator = b'[';
                 for nth in (0..).take(self.length(value)?) {
                     text.push(std::mem::replace(&mut separator, b','));
-                    self.write(&self.engine.item(value, nth)?, depth + 1, text)?;
+                    self.write(&self.engine.item(value, nth)?, depth + 1, text, bytes_max)?;
                 }
                 text.extend_from_slice(if separator == b'[' { b"[]" } else { b"]" });
             }
@@ -45,7 +60,7 @@ impl Settling<'_> {
                     text.push(std::mem::replace(&mut separator, b','));
                     self.named(&name, |name| push_quoted(text, name))?;
                     text.push(b':');
-                    self.write(&inner, depth + 1, text)?;
+                    self.write(&inner, depth + 1, text, bytes_max)?;
                 }
                 text.extend_from_slice(if separator == b'{' { b"{}" } else { b"}" });
             }

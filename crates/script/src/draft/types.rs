@@ -3,8 +3,8 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Mutex};
 
 use rquickjs::qjs::{JSAtom, JSClassID};
 
@@ -36,6 +36,10 @@ pub(crate) struct Drafts {
     pub(crate) closely: AtomicBool,
     /// Set if states keep the timers and effects of mutations, which the script must not see.
     pub(super) hides_schedule: AtomicBool,
+    /// Set once a stored object has outlived its call. See `stored.rs`.
+    pub(super) has_fingerprints: AtomicBool,
+    /// How often each mutation was to run again because it had stored such an object.
+    pub(super) second_runs: Mutex<BTreeMap<String, u8>>,
     pub(crate) immer: Immer,
     pub(super) advice: Advice,
 }

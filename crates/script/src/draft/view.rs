@@ -103,9 +103,7 @@ impl TreeView {
     /// Throws if the view was given to a reducer run that has ended.
     pub(super) fn holds(&self, engine: JsEngine<'_>) -> Result<(), Thrown> {
         match self.lent() {
-            Lent::Draft(action) if action != self.drafts.action.load(Relaxed) => Err(engine.throw(
-                "this part of the state was lent for one action, which is over; keep a copy of what you need, by structuredClone",
-            )),
+            Lent::Draft(action) if action != self.drafts.action.load(Relaxed) => Err(engine.throw_draft_error("over")),
             _ => Ok(()),
         }
     }
@@ -255,6 +253,7 @@ impl TreeView {
         if self.lent() == Lent::Read {
             return refuse(&self.read_only(engine, name)?);
         }
+        self.note_stored(engine, value)?;
         let is_known = {
             let inner = self.inner.borrow();
             !inner.is_frozen
@@ -273,13 +272,13 @@ impl TreeView {
         }
         let tree = self.inner.borrow().tree.clone();
         let place = engine.with_key(name, |key| match (key, tree.is_list()) {
-            (PropertyKey::Symbol, _) => Err("the state cannot have a property with a symbol as its key"),
-            (PropertyKey::Index(nth), true) if nth as usize > tree.len() => Err(HOLES),
+            (PropertyKey::Symbol, _) => Err(Some("symbolKey")),
+            (PropertyKey::Index(nth), true) if nth as usize > tree.len() => Err(None),
             (PropertyKey::Index(nth), true) => Ok(tree.item(nth as usize).is_some()),
-            (PropertyKey::Name(_), true) => Err("a list in the state cannot have a named property"),
+            (PropertyKey::Name(_), true) => Err(Some("namedItem")),
             (key, false) => match with_name(key, |name| tree.get(name).is_some()) {
                 false if matches!(key, PropertyKey::Name(b"__proto__")) && flags & qjs::JS_PROP_HAS_VALUE == 0 => {
-                    Err("an object in the state cannot have another prototype")
+                    Err(Some("prototype"))
                 }
                 is_there => Ok(is_there),
             },
@@ -289,7 +288,8 @@ impl TreeView {
             _ if name.is_length() && self.is_list() && self.is_writable() => {
                 return self.set_length(engine, value, refuse);
             }
-            Err(why) => return refuse(why),
+            Err(Some(error)) => return refuse(&engine.draft_error(error)?),
+            Err(None) => return refuse(HOLES),
             Ok(false) if !engine.is_extensible(object) => return refuse("object is not extensible"),
             Ok(true) if !self.is_writable() => return refuse(&self.read_only(engine, name)?),
             Ok(false) => self.change_names(engine, name, |tree, key| match tree.is_list() {
@@ -356,8 +356,13 @@ impl TreeView {
         if at > length || removed > length - at {
             return Err(engine.throw(HOLES));
         }
+        items.iter().try_for_each(|item| self.note_stored(engine, item))?;
         self.splice(engine, at, removed, items);
         Ok(())
+    }
+
+    fn note_stored(&self, engine: JsEngine<'_>, value: &OwnedValue) -> Result<(), Thrown> {
+        if matches!(self.lent(), Lent::Draft(_)) { self.drafts.note_stored(engine, value) } else { Ok(()) }
     }
 
     fn splice(&self, engine: JsEngine<'_>, at: usize, removed: usize, items: &[OwnedValue]) {
@@ -414,12 +419,12 @@ impl TreeView {
     ) -> Result<bool, Thrown> {
         let has = |flag| flags & flag != 0;
         if has(qjs::JS_PROP_HAS_GET | qjs::JS_PROP_HAS_SET) {
-            return Err(engine.throw("the state cannot hold a getter: store the value"));
+            return Err(engine.throw_draft_error("getter"));
         }
         if has(qjs::JS_PROP_HAS_VALUE) {
             let shows = has(qjs::JS_PROP_ENUMERABLE) || !has(qjs::JS_PROP_HAS_ENUMERABLE) && self.has(engine, name)?;
             if !shows && !name.is_length() {
-                return Err(engine.throw("the state cannot have a property that is not enumerable"));
+                return Err(engine.throw_draft_error("hidden"));
             }
             return self.set(engine, object, name, value, flags | qjs::JS_PROP_THROW);
         }

@@ -11,16 +11,15 @@ use std::sync::Arc;
 use conflux_core::bugs::{self, Bug};
 use conflux_core::laps::{self, Lap};
 use conflux_core::mutation::NO_REDUCER;
-use conflux_core::reason::ACTION_TOO_LARGE;
 use conflux_core::{BatchContext, Call, Decision, Failure, Index, NodeName, Reduction, Reject, Requester, RoomName};
-use rquickjs::function::Args;
+use rquickjs::function::{Args, IntoArgs};
 use rquickjs::{Array, Atom, Ctx, Function, Object, Value};
 
 use crate::base::call::{Action, Method};
-use crate::base::json::quoted;
+use crate::base::rules::{Growth, text_bytes_max};
 use crate::draft::ValueRefusal;
 use crate::draft::types::Drafts;
-use crate::runtime::exports::{Hook, Script, ScriptKind, failure, function, placed, thrown, world};
+use crate::runtime::exports::{Hook, Script, ScriptKind, failure, function, message, placed, thrown, world};
 use crate::runtime::host::{HeapParts, PartPosition, Randomness};
 use crate::runtime::reach::{Reacher, Reaching};
 use crate::runtime::rooms::{key, named, read_room};
@@ -64,6 +63,8 @@ pub(crate) struct BatchRunner<'js, 'a> {
     pub(crate) state: Tree,
     drafts: &'a Arc<Drafts>,
     is_limited: bool,
+    /// Whether the growth of a state is limited. A committed action or upgrade must not fail.
+    pub(crate) limits_growth: bool,
     /// Whether each patch is compared with the draft from which it was computed.
     pub(crate) verifies_patches: bool,
     /// The method functions of `kind`, cached on first call.
@@ -101,6 +102,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
             reports_rooms,
             drafts: parts.drafts,
             is_limited,
+            limits_growth: is_limited,
             verifies_patches: false,
             seal_text: world.get("sealText")?,
             state: Tree::Null,
@@ -233,12 +235,8 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         }
         let length = || parts.iter().map(|part| part.json().encode_utf16().count()).sum::<usize>();
         if written > length_max && length() > length_max {
-            let name = call.method.name();
-            let length = length();
-            let message = format!(
-                "the methods of {name} returned actions of {length} {ACTION_TOO_LARGE} {length_max} are allowed"
-            );
-            return Ok((Decision::Failed(Failure { message, at: None }), 0));
+            let subject = format!("the methods of {}", call.method.name());
+            return Ok((Decision::Failed(self.failure(&subject, "longActions", (length(), length_max))?), 0));
         }
         Ok((Decision::Action(Action::of_parts(room, parts)), written))
     }
@@ -256,17 +254,17 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         let room = called.room();
         let Some(method) = self.kind.methods.iter().position(|known| known == name) else {
             let known = self.kind.methods.join(", ");
-            let message = format!("there is no method {}; the methods are {known}", quoted(name));
+            let message = message(&self.ctx, "noMethod", (name, known))?;
             return Ok((Decision::Failed(Failure { message, at: None }), 0));
         };
-        self.randomness.begin_part(Turn::Method, position);
-        let arguments = self.read_arguments(called.arguments())?;
         if self.plain_this.is_none() {
             self.fill_context(call, room, place)?;
         }
         if self.kind.is_mutation[method] {
-            return self.run_called_mutation(called, method, position, length_max, arguments);
+            return self.run_called_mutation(called, method, position, length_max);
         }
+        self.randomness.begin_part(Turn::Method, position);
+        let arguments = self.read_arguments(called.arguments())?;
         let lent = &self.lent;
         lent.object.set(lent.state.clone(), self.drafts.lend(&self.ctx, self.script.state_of(&self.state, room))?)?;
         let mut args = Args::new(self.ctx.clone(), arguments.len() + 1);
@@ -288,8 +286,9 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         self.lent.object.set(self.lent.state.clone(), ())?;
         let returned = match returned {
             Ok(action) if action.is_undefined() || action.is_null() => return Ok((Decision::Nothing, 0)),
-            Ok(action) => match self.drafts.json(&action) {
-                Ok(json) => return Ok(self.of_length(method, &json, room, length_max)),
+            Ok(action) => match self.drafts.json(&action, text_bytes_max(length_max)) {
+                Ok(json) => return self.of_length(method, &json, room, length_max),
+                Err(ValueRefusal::TooLarge) => return self.fail(method, "endlessReturn", (length_max,)),
                 Err(ValueRefusal::Thrown) => Err(rquickjs::Error::Exception),
                 Err(_) => Ok(action),
             },
@@ -396,16 +395,24 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         json: &str,
         room: Option<&RoomName>,
         length_max: usize,
-    ) -> (ScriptDecision, usize) {
+    ) -> rquickjs::Result<(ScriptDecision, usize)> {
         let length = || json.encode_utf16().count();
         if json.len() <= length_max || length() <= length_max {
-            return (Decision::Action(Action::of_trusted(json, room)), json.len());
+            return Ok((Decision::Action(Action::of_trusted(json, room)), json.len()));
         }
-        let name = &self.kind.methods[method];
-        let at = self.kind.places[method].clone();
-        let message = format!("{name} returned an action of {} {ACTION_TOO_LARGE} {length_max} are allowed", length());
-        let written = message.len();
-        (Decision::Failed(Failure { message, at }), written)
+        self.fail(method, "longAction", (length(), length_max))
+    }
+
+    /// Returns a failure whose text is `subject`, followed by the [`message`] of this name.
+    fn failure(&self, subject: &str, name: &str, args: impl IntoArgs<'js>) -> rquickjs::Result<Failure> {
+        Ok(Failure { message: format!("{subject} {}", message(&self.ctx, name, args)?), at: None })
+    }
+
+    /// Returns the decision that a method has failed with the [`message`] of this name, and the length of its text.
+    fn fail(&self, method: usize, name: &str, args: impl IntoArgs<'js>) -> rquickjs::Result<(ScriptDecision, usize)> {
+        let failure = placed(self.failure(&self.kind.methods[method], name, args)?, &self.kind.places[method]);
+        let length = failure.message.len();
+        Ok((Decision::Failed(failure), length))
     }
 
     /// Applies an action. If it has parts and one of them fails or is stopped, none is applied.
@@ -450,12 +457,12 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
             return Ok(Err(failure));
         }
         if action.is_mutation() {
-            return Ok(self.apply_patch(action));
+            return self.apply_patch(action);
         }
         if bugs::is(Bug::MethodForgesPatch)
             && let Ok(forged) = Action::of_mutation(action.json().as_bytes())
         {
-            return Ok(self.apply_patch(&forged));
+            return self.apply_patch(&forged);
         }
         let Some(room) = action.room() else { return self.run_reducer(action, position, place, node) };
         self.select(self.script.kind(Some(room)))?;
@@ -494,13 +501,39 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         }
         let origin = self.name_of(node)?;
         self.randomness.begin_part(Turn::Reducer, position);
+        let growth = if self.script.has_rooms { Growth::RoomAction(action.json().len()) } else { Growth::Call };
         let action = self.read_action(action.json())?;
-        self.without_schedule("reduce", |runner| {
-            let reduce = |it: &Self, draft| it.reduce.call((draft, action.clone(), number(place.0), origin.clone()));
-            let (draft, returned) = runner.on_draft(position, reduce)?;
-            let next = returned.map(|returned| runner.drafts.finish(&draft, returned, runner.is_limited));
-            runner.settle("reduce", &draft, next)
-        })
+        let reduce = |it: &Self, draft| it.reduce.call((draft, action.clone(), number(place.0), origin.clone()));
+        self.change_state("reduce", position, growth, reduce)
+    }
+
+    /// Calls the script's function `name` with a draft, and stores the state that it makes.
+    fn change_state(
+        &mut self,
+        name: &str,
+        position: PartPosition,
+        growth: Growth,
+        call: impl Fn(&Self, Value<'js>) -> rquickjs::Result<Value<'js>>,
+    ) -> rquickjs::Result<Result<(), Failure>> {
+        let before = self.state.weight();
+        let growth_max = if self.limits_growth { growth.max(before) } else { u64::MAX };
+        let change = |runner: &mut Self| {
+            let (draft, returned) = runner.on_draft(position, call)?;
+            let next = returned.map(|returned| {
+                let has_forgotten_state = name == "migrate" && returned.is_undefined() && !runner.drafts.are_changed();
+                match has_forgotten_state {
+                    true => Err((ValueRefusal::NotJson, returned)),
+                    false => {
+                        runner.drafts.finish(&draft, returned, runner.is_limited, before.saturating_add(growth_max))
+                    }
+                }
+            });
+            runner.settle(name, &draft, next, growth_max)
+        };
+        let ctx = self.ctx.clone();
+        let drafts = self.drafts;
+        let (changed, _) = drafts.undoing_stored(&ctx, self.limits_growth, || self.without_schedule(name, change))?;
+        Ok(changed)
     }
 
     /// Runs `migrate` on a state of an earlier version, or on each of its rooms. `versions` has the earlier version of each kind
@@ -550,15 +583,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         let Some(migrate) = self.world.get::<_, Option<Function>>("migrate")? else { return Ok(Ok(())) };
         self.randomness.begin(Turn::Reducer, 0);
         let position = PartPosition { nth: 0, part: 0 };
-        self.without_schedule("migrate", |runner| {
-            let (draft, returned) = runner.on_draft(position, |_, draft| migrate.call((draft, version)))?;
-            let next = returned.map(|returned| match returned.is_undefined() && !runner.drafts.are_changed() {
-                // `migrate` forgot to return the state.
-                true => Err((ValueRefusal::NotJson, returned)),
-                false => runner.drafts.finish(&draft, returned, runner.is_limited),
-            });
-            runner.settle("migrate", &draft, next)
-        })
+        self.change_state("migrate", position, Growth::Migration, |_, draft| migrate.call((draft, version)))
     }
 
     /// Calls a function with the state as a writable JavaScript value (a draft), and again if it turns out to mutate
@@ -595,6 +620,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         name: &str,
         draft: &Value<'js>,
         next: rquickjs::Result<Result<Tree, (ValueRefusal, Value<'js>)>>,
+        growth_max: u64,
     ) -> rquickjs::Result<Result<(), Failure>> {
         let failed = match next {
             Ok(Ok(next)) => {
@@ -609,6 +635,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
             Ok(Err((ValueRefusal::ChangeIsLost, _))) => {
                 function(&self.ctx, "changeIsLost").and_then(|lost| lost.call((name,)))
             }
+            Ok(Err((ValueRefusal::TooLarge, _))) => self.grown_line(name, growth_max),
             Ok(Err((ValueRefusal::Thrown, _))) => self.broke(name, rquickjs::Error::Exception),
             Err(error) => self.broke(name, error),
         };
@@ -616,6 +643,11 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         self.drafts.over();
         let place = if name == "migrate" { &self.kind.migrator_place } else { &self.kind.reducer_place };
         Ok(Err(placed(failure(&failed?), place)))
+    }
+
+    /// Says that the script's function `name` has added too much to the state, in the encoding that `failure` parses.
+    fn grown_line(&self, name: &str, growth_max: u64) -> rquickjs::Result<String> {
+        function(&self.ctx, "failed")?.call((self.failure(name, "grown", (number(growth_max),))?.message,))
     }
 
     /// Describes the exception that the script's function `name` threw, in the encoding that `failure` parses.

@@ -6,6 +6,7 @@ use conflux_core::reason::{Reason, STOPPED};
 use conflux_core::runtime::Reader;
 use conflux_core::tables::Declared;
 use conflux_core::{Failure, RoomKind};
+use rquickjs::function::IntoArgs;
 use rquickjs::{Ctx, Exception, Function, Object, Value};
 
 use crate::base::error_hints::explain;
@@ -182,6 +183,11 @@ pub(crate) fn world<'js>(ctx: &Ctx<'js>) -> rquickjs::Result<Object<'js>> {
 /// Looks up a function of the prelude, this crate's own JavaScript.
 pub(crate) fn function<'js>(ctx: &Ctx<'js>, name: &str) -> rquickjs::Result<Function<'js>> {
     world(ctx)?.get(name)
+}
+
+/// Returns the text of this name in `MESSAGES` of `call-rules.js`.
+pub(crate) fn message<'js>(ctx: &Ctx<'js>, name: &str, args: impl IntoArgs<'js>) -> rquickjs::Result<String> {
+    world(ctx)?.get::<_, Object<'js>>("MESSAGES")?.get::<_, Function<'js>>(name)?.call(args)
 }
 
 /// Returns whether a call failed by exceeding its time or memory limit. Such calls are slow to repeat.

@@ -15,7 +15,7 @@ use crate::base::options::{MIGRATION_TIME, Options};
 use crate::base::source_location;
 use crate::draft::types::Drafts;
 use crate::runtime::batch::{BatchPosition, BatchRunner, Outcomes};
-use crate::runtime::exports::{Cut, Hook, Script, ScriptKind, function, name};
+use crate::runtime::exports::{Cut, Hook, Script, ScriptKind, function, message, name};
 use crate::runtime::host::{HeapParts, HeapPurpose, Randomness};
 use crate::runtime::load::{ModuleLoader, caught_limit_message, load_script};
 use crate::runtime::reach::{Reacher, Reaching};
@@ -297,9 +297,12 @@ impl Heap {
         }
         let batch = BatchContext { base: Index(0), stamps: Stamps::default(), seed: 0 };
         let before = state.clone();
-        let (returned, hit, _) = self.run(state, &batch, false, |running| match step {
-            Conversion::Sort => running.sort(),
-            Conversion::Migrate(versions) => running.migrate(versions),
+        let (returned, hit, _) = self.run(state, &batch, false, |running| {
+            running.limits_growth = is_limited;
+            match step {
+                Conversion::Sort => running.sort(),
+                Conversion::Migrate(versions) => running.migrate(versions),
+            }
         });
         // A script that catches a limit's error may compute a different result on each node.
         let done = unless_hit(returned, hit).and_then(|returned| returned.map_err(Cut::Other));
@@ -389,6 +392,12 @@ impl Heap {
         self.enter(Some(self.options.method_time));
         let (returned, hit) = watched(&mut self.quickjs, &self.watch, |ctx| kind.select(ctx).and_then(|()| run(ctx)));
         unless_hit(returned, hit)
+    }
+
+    /// Returns the text of this name in `MESSAGES` of `call-rules.js`.
+    pub(crate) fn message(&mut self, name: &str) -> Result<String, Cut> {
+        self.enter(None);
+        watched(&mut self.quickjs, &self.watch, |ctx| message(ctx, name, ())).0
     }
 
     /// Collects garbage and returns the number of bytes in use.

@@ -32,9 +32,18 @@ impl SharedHeap {
         let presence = laps::run(Lap::Present, || self.consult(kind, Hook::Present, state, present));
         let ended = laps::run(Lap::Ended, || self.consult(kind, Hook::Ended, state, |_| Ok(())));
         if !matches!(ended, Ok(Some(()))) {
-            effects.listing.failed_timer = self.script.failed_timer(state);
+            effects.listing.failed_timer = self.stranded(kind, state).or_else(|| self.script.failed_timer(state));
         }
         Agenda { wake, presence, is_ended: ended.map(|ended| ended.is_some()), ..effects }
+    }
+
+    /// Returns a failure if an upgrade has added `wake` or `effects` to a room that still has timers or effects of mutations.
+    fn stranded(&self, kind: &ScriptKind, state: &Tree) -> Option<Failure> {
+        let is_stranded = |(hook, part): &(Hook, &str)| {
+            kind.has_hooks[*hook as usize] && self.script.scheduled(state, part).is_some_and(|all| all.len() > 0)
+        };
+        let (hook, _) = [(Hook::Wake, "timers"), (Hook::Effects, "effects")].into_iter().find(is_stranded)?;
+        Some(self.failure(hook.name(), "strands"))
     }
 
     /// Returns the next wake-up time of one room's state, and the call to make then.

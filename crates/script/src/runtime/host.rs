@@ -1,5 +1,6 @@
 //! The functions that Rust provides to the prelude, this crate's own JavaScript: randomness, files, math and logging.
 
+use std::cell::Cell;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use conflux_core::{BatchContext, CallNumber, Incarnation, Index, Origin, Random, SessionId};
@@ -10,8 +11,11 @@ use rquickjs::{Array, Ctx, Exception, Object, Result, Value};
 use crate::base::barrier;
 use crate::base::error_hints::{self};
 use crate::base::json;
+use crate::base::rules::text_bytes_max;
 use crate::base::source_location;
+use crate::draft::ValueRefusal;
 use crate::draft::types::Drafts;
+use crate::runtime::exports::message;
 use crate::runtime::reach::Reaching;
 use crate::source::Sources;
 use crate::source::spread;
@@ -140,7 +144,8 @@ pub(crate) fn object<'js>(
     let known = drafts.clone();
     host.set("initial", barrier::function(ctx, move |value: Value<'js>| known.initial(&value))?)?;
     let known = drafts.clone();
-    host.set("text", barrier::function(ctx, move |value: Value<'js>| known.text(&value))?)?;
+    let text = move |value: Value<'js>, what: Opt<String>| text_of(&known, &value, what.0, length_max);
+    host.set("text", barrier::function(ctx, text)?)?;
     host.set("placeOf", barrier::function(ctx, |stack: String| source_location::of_stack(&stack))?)?;
     let known = drafts.clone();
     host.set("lookClosely", barrier::function(ctx, move || known.enable_property_checks())?)?;
@@ -223,6 +228,20 @@ pub(crate) fn object<'js>(
     host.set("spread", spread::GLOBAL)?;
     host.set("compile", barrier::function(ctx, compile)?)?;
     Ok(host)
+}
+
+/// Serializes `value`, or returns `None` if JSON cannot represent it. If the value is named by `what`, it must not be far longer
+/// than an action, or a `RangeError` is thrown.
+fn text_of(drafts: &Drafts, value: &Value<'_>, what: Option<String>, length_max: usize) -> Result<Option<String>> {
+    let ctx = value.ctx();
+    match drafts.json(value, if what.is_some() { text_bytes_max(length_max) } else { usize::MAX }) {
+        Ok(text) => Ok(Some(text)),
+        Err(ValueRefusal::NotJson | ValueRefusal::ChangeIsLost) => Ok(None),
+        Err(ValueRefusal::Thrown) => Err(rquickjs::Error::Exception),
+        Err(ValueRefusal::TooLarge) => {
+            Err(Exception::throw_range(ctx, &message(ctx, "endlessValue", (what, length_max))?))
+        }
+    }
 }
 
 /// Formats a stack trace. The engine calls this for every error that it gives one, wherever that is created or
@@ -310,6 +329,23 @@ pub(crate) fn compile<'js>(ctx: &Ctx<'js>, name: &str, text: &str) -> Result<Val
     ctx.eval_with_options(format!("(function (exports, require, module, __filename, __dirname) {{{body}\n}})"), options)
 }
 
+thread_local! {
+    static IS_MUTED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Runs `work` without the output of the script's `console`.
+pub(crate) fn muted<T>(work: impl FnOnce() -> T) -> T {
+    struct Unmute;
+    impl Drop for Unmute {
+        fn drop(&mut self) {
+            IS_MUTED.set(false);
+        }
+    }
+    let _unmute = Unmute;
+    IS_MUTED.set(true);
+    work()
+}
+
 #[expect(clippy::needless_pass_by_value, reason = "what the engine hands over is owned")]
 fn log(level: u8, text: String, stack: String) {
     // A message from Conflux itself rather than the script. It is the same for every instance.
@@ -317,7 +353,7 @@ fn log(level: u8, text: String, stack: String) {
         return tracing::warn!("{text}");
     }
     // Rebuilding a past state would repeat the output of thousands of actions.
-    if conflux_core::on_copy::is_active() {
+    if conflux_core::on_copy::is_active() || IS_MUTED.get() {
         return;
     }
     conflux_core::laps::log(None, &text);

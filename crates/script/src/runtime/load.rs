@@ -190,9 +190,7 @@ fn adopt_kind<'js>(
             Ok(Ok(ScriptKind { initial: tree, ..kind }))
         }
         Err(ValueRefusal::Thrown) => Err(rquickjs::Error::Exception),
-        Err(ValueRefusal::NotJson | ValueRefusal::ChangeIsLost) => {
-            function(ctx, "notInitial")?.call((initial,)).map(Err)
-        }
+        Err(_) => function(ctx, "notInitial")?.call((initial,)).map(Err),
     }
 }
 

@@ -9,7 +9,7 @@ use rquickjs::{Array, Ctx, Exception, Value};
 
 use crate::base::call::Method;
 use crate::draft::types::Drafts;
-use crate::runtime::exports::{Script, world};
+use crate::runtime::exports::{Script, message, world};
 use crate::tree::Tree;
 use crate::tree::reads::ReadSet;
 
@@ -69,6 +69,20 @@ impl Reaching {
         }
     }
 
+    /// Returns the number of methods that are queued.
+    pub(crate) fn queued(&self) -> usize {
+        self.script.get().map_or(0, |_| self.run().as_ref().map_or(0, |run| run.queue.len()))
+    }
+
+    /// Withdraws the methods behind the first `kept`, because the function that has queued them runs again.
+    pub(crate) fn withdraw(&self, kept: usize) {
+        if let Some(ReachingRun { queue, reach, .. }) = self.run().as_mut() {
+            for method in queue.drain(kept..) {
+                reach.withdraw(method.room().expect("a queued method has a room"));
+            }
+        }
+    }
+
     /// Takes the next method that `also` has queued.
     pub(crate) fn next_call(&self) -> Option<Method> {
         self.script.get()?;
@@ -111,7 +125,7 @@ impl Reaching {
             let mut run = self.run();
             let is_called = name == "also";
             let run = run.as_mut().filter(|run| !is_called || matches!(run.reacher, Reacher::Call(_)));
-            let run = run.ok_or("it works only while its method or view runs")?;
+            let run = run.ok_or_else(|| message(ctx, "keptContext", ()).unwrap_or_default())?;
             let room = RoomName::new(room).map_err(|error| error.to_string())?;
             script.check_room(Some(&room)).map_err(|failure| failure.message)?;
             if let (true, Reacher::Call(Some(nth))) = (run.reach.add(&room, is_called)?, run.reacher) {

@@ -1,11 +1,13 @@
 //! Reads the timers and effects that mutations have put into a room's state. `schedule.js` writes them, and describes their form.
 
 use conflux_core::bugs::{self, Bug};
+use conflux_core::tables::Entries;
 use conflux_core::{Decision, Failure, Payload, Reject, RoomName, Wake};
 use serde_json::Value;
 
 use crate::base::call::{Action, Method};
 use crate::base::mutation::{OUTCOME, RESCHEDULE, TIMER};
+use crate::base::rules::MESSAGE_MAX;
 use crate::runtime::exports::Script;
 use crate::tree::{self, Tree};
 
@@ -15,6 +17,8 @@ pub(super) struct ScheduledCall {
     pub(super) mutation: Option<Method>,
     /// The JSON of the request that removes the timer or the effect, in the same action.
     pub(super) request: String,
+    /// Whether the call runs whichever timer follows those that the batch has run.
+    pub(super) is_follower: bool,
 }
 
 impl Script {
@@ -25,11 +29,12 @@ impl Script {
 
     /// Returns the earliest timer of a room's state.
     pub(super) fn next_timer(&self, own: &Tree, room: Option<&RoomName>) -> Option<Wake<Method>> {
-        let id = self.scheduled(own, "order")?.item(0)?.as_str()?;
+        let order = self.scheduled(own, "order")?;
+        let id = order.item(0)?.as_str()?;
         let Tree::Number(time) = self.scheduled(own, "timers")?.field(id)?.field("time")? else { return None };
         #[expect(clippy::cast_sign_loss, reason = "`schedule` stores whole numbers from 0 on")]
         let time_ms = *time as u64;
-        Some(Wake::at_time(time_ms, Method::new(TIMER, vec![id.into()]).with_room(room)))
+        Some(Wake::at_time(time_ms, Method::new(TIMER, vec![id.into(), (order.len() - 1).into()]).with_room(room)))
     }
 
     /// Returns the failure of one timer that was postponed, if there is any.
@@ -39,31 +44,49 @@ impl Script {
         first.map(|message| Failure { message: message.into(), at: None })
     }
 
-    /// Resolves a call for which [`is_scheduled`] holds. Returns `None` if its timer or effect no longer exists.
-    pub(super) fn scheduled_call(&self, own: &Tree, call: &Method) -> Option<ScheduledCall> {
+    /// Returns the name of the method or mutation that a call runs in `state`, which has all rooms.
+    pub(super) fn name_of_call(&self, state: &Tree, call: &Method) -> String {
+        let own = self.state_of(state, call.room());
+        let scheduled = if is_scheduled(call) { self.scheduled_call(own, call, |_| true) } else { None };
+        scheduled.and_then(|scheduled| scheduled.mutation).as_ref().unwrap_or(call).name().into()
+    }
+
+    /// Resolves a call for which [`is_scheduled`] holds. Returns `None` if its timer or effect no longer exists, or if it is for the
+    /// earliest timer and that is not due.
+    pub(super) fn scheduled_call(
+        &self,
+        own: &Tree,
+        call: &Method,
+        is_due: impl Fn(f64) -> bool,
+    ) -> Option<ScheduledCall> {
         let text = |value: &Tree| String::from_utf8_lossy(&value.to_json()).into_owned();
         let arguments = tree::read(call.arguments()).ok()?;
         let first = arguments.item(0)?;
         if call.name() == RESCHEDULE {
-            return Some(ScheduledCall { mutation: None, request: text(first) });
+            return Some(ScheduledCall { mutation: None, request: text(first), is_follower: false });
         }
-        let id = first.as_str()?;
+        let is_follower = matches!(first, Tree::Null);
+        let id = if is_follower { self.scheduled(own, "order")?.item(0)? } else { first }.as_str()?;
         let method = |name: &Tree, arguments: &Tree| {
             Some(Method::of_text(name.as_str()?, &text(arguments), call.room().cloned()))
         };
+        let mut request = ending(call, id.into());
         let mutation = if call.name() == TIMER {
             let timer = self.scheduled(own, "timers")?.field(id)?;
+            if is_follower && !matches!(timer.field("time")?, Tree::Number(time) if is_due(*time)) {
+                return None;
+            }
             method(timer.field("mutation")?, timer.field("args")?)
         } else {
             let effect = self.scheduled(own, "effects")?.field(id)?;
             let outcome = arguments.item(1)?;
             if let (None, Some(error)) = (effect.field("done"), outcome.field("error")) {
-                tracing::error!("the effect {} has ended with the error {}", text(effect.field("run")?), text(error));
+                request["error"] = error.to_value();
             }
             let arguments = Tree::list([outcome.clone(), effect.field("args")?.clone()]);
             effect.field("done").and_then(|done| method(done, &arguments))
         };
-        Some(ScheduledCall { mutation, request: ending(call, id.into()).to_string() })
+        Some(ScheduledCall { mutation, request: request.to_string(), is_follower })
     }
 }
 
@@ -88,8 +111,10 @@ pub(super) fn replacement(call: &Method, decision: &Decision<Action, Reject>) ->
     match (call.name(), decision) {
         (_, Decision::Action(_) | Decision::Nothing) => None,
         _ if !is_scheduled(call) => None,
-        (TIMER | OUTCOME, Decision::Rejected(_)) if !bugs::is(Bug::RejectedTimerStays) => {
-            Some(Method::new(RESCHEDULE, vec![ending(call, id()?)]).with_room(call.room()))
+        (TIMER | OUTCOME, Decision::Rejected(rejection)) if !bugs::is(Bug::RejectedTimerStays) => {
+            let mut request = ending(call, id()?);
+            request["rejection"] = String::from_iter(rejection.to_string().chars().take(MESSAGE_MAX)).into();
+            Some(Method::new(RESCHEDULE, vec![request]).with_room(call.room()))
         }
         (_, Decision::Failed(failure)) => call.postponement(&failure.to_string()),
         _ => None,

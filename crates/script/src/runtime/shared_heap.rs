@@ -159,7 +159,7 @@ impl SharedHeap {
             let options = &self.options;
             decisions.push(Decision::Failed(self.script.kind(method.room()).failure_of(
                 cut,
-                method.name(),
+                &self.script.name_of_call(state, method),
                 turn,
                 options,
             )));
@@ -233,7 +233,7 @@ impl SharedHeap {
             Ended::Whole(mut outcomes) => outcomes.decisions.pop().expect("a call that was not cut short is decided"),
             Ended::Short { cut, .. } => Decision::Failed(self.script.kind(call.method.room()).failure_of(
                 cut,
-                call.method.name(),
+                &self.script.name_of_call(state, &call.method),
                 Turn::Method,
                 &self.options,
             )),
@@ -313,6 +313,14 @@ impl SharedHeap {
             }
             cut => cut.into_failure(name, &self.options),
         })
+    }
+
+    /// Returns a failure whose text is `subject`, followed by the message of this name in `call-rules.js`.
+    pub(crate) fn failure(&self, subject: &str, name: &str) -> Failure {
+        match self.enter().message(name) {
+            Ok(message) => Failure { message: format!("{subject} {message}"), at: None },
+            Err(cut) => cut.into_failure(subject, &self.options),
+        }
     }
 
     pub(crate) fn watch_copies(&self) {

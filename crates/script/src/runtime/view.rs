@@ -8,8 +8,9 @@ use conflux_core::runtime::{Liveness, SharedJson, ViewValue};
 use conflux_core::{RoomName, VIEW_BYTES_MAX, Viewer};
 use rquickjs::{Ctx, Function, Value};
 
+use crate::base::rules::{DEPTH_MAX, text_bytes_max};
+use crate::draft::ValueRefusal;
 use crate::draft::types::Drafts;
-use crate::draft::{DEPTH_MAX, ValueRefusal};
 use crate::runtime::exports::{function, thrown, world};
 use crate::runtime::reach::{Reached, Reaching};
 use crate::tree::Tree;
@@ -82,6 +83,7 @@ pub(super) fn run<'js>(
         Ok(value) => match convert(drafts, &value, viewer.liveness()) {
             Ok(value) => Ok(value),
             Err(ValueRefusal::Thrown) => Err(threw(rquickjs::Error::Exception)?),
+            Err(ValueRefusal::TooLarge) => Err(function(ctx, "viewIsEndless")?.call((nth, VIEW_BYTES_MAX))?),
             Err(_) => Err(function(ctx, "viewReturned")?.call::<_, String>((nth, value))?),
         },
         Err(error) => Err(threw(error)?),
@@ -94,14 +96,14 @@ pub(super) fn run<'js>(
 
 /// Converts a view's result. A large one stays a tree, so that the parts of the state in it are not visited again.
 fn convert(drafts: &Drafts, value: &Value<'_>, liveness: Liveness<'_>) -> Result<ViewValue, ValueRefusal> {
-    let as_text = || drafts.lossy_json(value).map(ViewValue::Text);
+    let as_text = || drafts.lossy_json(value, text_bytes_max(VIEW_BYTES_MAX)).map(ViewValue::Text);
     let earlier = match liveness {
         Liveness::Once => return as_text(),
         Liveness::Live(Some(ViewValue::Text(text))) if text.len() <= TEXT_BYTES_MAX => return as_text(),
         Liveness::Live(Some(ViewValue::Shared(earlier))) => SharedTree::of(&**earlier).map(|it| (&it.tree, it.bytes)),
         Liveness::Live(_) => None,
     };
-    let measured = match drafts.shared_tree(value) {
+    let measured = match drafts.shared_tree(value, VIEW_BYTES_MAX) {
         Ok(tree) => tree.json_length(earlier, VIEW_BYTES_MAX, DEPTH_MAX).map(|bytes| SharedTree { tree, bytes }),
         Err(ValueRefusal::Thrown) => return Err(ValueRefusal::Thrown),
         Err(_) => None,

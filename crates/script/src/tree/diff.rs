@@ -1,7 +1,8 @@
 //! Computes JSON patches between trees. Shared parts are skipped, so the cost depends on the size of the change.
 
-use conflux_core::json_patch::{Diff, Patch, TooLarge};
+use conflux_core::json_patch::{Diff, FEW_OPERATIONS, Patch, TooLarge};
 
+use super::list::UnsharedRun;
 use super::map::MapChange;
 use super::{Name, Tree};
 
@@ -10,28 +11,23 @@ impl Diff for Tree {
         if self.is_same(after) {
             return Ok(());
         }
-        if self.is_list() && after.is_list() {
-            let mut runs = self.unshared_runs(after).into_iter();
-            return runs
-                .try_for_each(|(start, [old, new])| patch.array(start, &old, &new, self.len() - start - old.len()));
+        let is_list = self.is_list() && after.is_list();
+        if !(is_list || self.is_object() && after.is_object()) {
+            return patch.replace(self, after);
         }
-        if let (Tree::Map(old), Tree::Map(new)) = (self, after)
-            && let Some(changes) = old.changes(new)
-        {
-            return changes.into_iter().try_for_each(|(name, change)| match change {
-                MapChange::Kept(old, new) => patch.at(text(name)?, |patch| old.diff(new, patch)),
-                MapChange::Removed => patch.remove(text(name)?),
-                MapChange::Appended(value) => patch.add(text(name)?, value),
-            });
+        let compare = |patch: &mut Patch| match is_list {
+            true => self.diff_items(after, patch),
+            false => self.diff_properties(after, patch),
+        };
+        if !patch.may_replace() {
+            return compare(patch);
         }
-        if self.is_object() && after.is_object() {
-            let [old, new] = [self, after].map(|tree| {
-                let entries = tree.entries().into_iter().map(|(name, value)| Ok((text(name)?, value)));
-                entries.collect::<Result<Vec<_>, _>>()
-            });
-            return patch.entries(&old?, &new?, after);
+        // If so much is removed, the rest is certain to be shorter, and the removed parts need not be visited.
+        let removed = self.len().saturating_sub(after.len());
+        if removed > FEW_OPERATIONS && after.weight() <= removed as u64 {
+            return patch.replace_by(after);
         }
-        patch.replace(self, after)
+        patch.shorter_of(compare, |patch| patch.replace_by(after))
     }
 
     fn has_same_json(&self, other: &Tree) -> bool {
@@ -41,12 +37,15 @@ impl Diff for Tree {
             (Tree::Number(one), Tree::Number(other)) => one.to_bits() == other.to_bits(),
             (Tree::Short(..) | Tree::Text(_), _) => self.as_text() == other.as_text(),
             _ if self.is_same(other) => true,
-            _ if self.len() != other.len() => false,
+            _ if self.len() != other.len() || self.weight() != other.weight() => false,
+            (Tree::Vector(_), Tree::Vector(_)) => self.aligned_runs(other).into_iter().all(|run| {
+                self.items_in(run.old).zip(other.items_in(run.new)).all(|(one, other)| one.has_same_json(other))
+            }),
             _ if self.is_list() && other.is_list() => {
                 self.items().zip(other.items()).all(|(one, other)| one.has_same_json(other))
             }
             _ if self.is_object() && other.is_object() => {
-                if let (Tree::Map(one), Tree::Map(other)) = (self, other)
+                if let (Tree::Map(one, _), Tree::Map(other, _)) = (self, other)
                     && let Some(changes) = one.changes(other)
                 {
                     let values = changes.iter().map(|(_, change)| match change {
@@ -68,9 +67,45 @@ impl Diff for Tree {
     fn append_json(&self, json: &mut Vec<u8>) {
         self.append_text(json);
     }
+
+    fn append_json_within(&self, json: &mut Vec<u8>, bytes_max: usize) -> Result<(), TooLarge> {
+        self.append_text_within(json, bytes_max)
+    }
 }
 
 impl Tree {
+    fn diff_items(&self, after: &Tree, patch: &mut Patch) -> Result<(), TooLarge> {
+        let mut runs = self.unshared_runs(after);
+        // Many items may have moved from one run to another. `keep` finds them only if both runs are compared together.
+        let added: usize = runs.iter().map(|run| run.new.len().saturating_sub(run.old.len())).sum();
+        let removed: usize = runs.iter().map(|run| run.old.len().saturating_sub(run.new.len())).sum();
+        if added.min(removed) > FEW_OPERATIONS / 2 {
+            runs = self.aligned_runs(after);
+        }
+        runs.into_iter().try_for_each(|UnsharedRun { old, new }| {
+            let start = new.start;
+            let behind = self.len() - old.end;
+            patch.array(start, &Vec::from_iter(self.items_in(old)), &Vec::from_iter(after.items_in(new)), behind)
+        })
+    }
+
+    fn diff_properties(&self, after: &Tree, patch: &mut Patch) -> Result<(), TooLarge> {
+        if let (Tree::Map(old, _), Tree::Map(new, _)) = (self, after)
+            && let Some(changes) = old.changes(new)
+        {
+            return changes.into_iter().try_for_each(|(name, change)| match change {
+                MapChange::Kept(old, new) => patch.at(text(name)?, |patch| old.diff(new, patch)),
+                MapChange::Removed => patch.remove(text(name)?),
+                MapChange::Appended(value) => patch.add(text(name)?, value),
+            });
+        }
+        let [old, new] = [self, after].map(|tree| {
+            let entries = tree.entries().into_iter().map(|(name, value)| Ok((text(name)?, value)));
+            entries.collect::<Result<Vec<_>, _>>()
+        });
+        patch.entries(&old?, &new?, after)
+    }
+
     /// Visits the names of the properties that were added, changed or removed since `before`.
     /// `before` counts as empty unless it is an object.
     pub(crate) fn each_change<'a>(&'a self, before: &'a Tree, mut see: impl FnMut(Name<'a>)) {
@@ -78,7 +113,7 @@ impl Tree {
             return;
         }
         // Maps of very different sizes share little.
-        if let (Tree::Map(old), Tree::Map(new)) = (before, self)
+        if let (Tree::Map(old, _), Tree::Map(new, _)) = (before, self)
             && old.len().abs_diff(new.len()) < old.len().min(new.len())
         {
             let mut names = Vec::new();
@@ -100,55 +135,6 @@ impl Tree {
                 see(name);
             }
         });
-    }
-
-    /// Skips the storage that two lists share at both ends. Returns the index of the first other item, and those items of each.
-    pub(super) fn unshared_items<'a>(&'a self, after: &'a Tree) -> (usize, [Vec<&'a Tree>; 2]) {
-        let old = self.chunks();
-        let new = after.chunks();
-        let is_shared = |(old, new): &(&&[Tree], &&[Tree])| std::ptr::eq(**old, **new);
-        let head = old.iter().zip(&new).take_while(is_shared).count();
-        let tail = old[head..].iter().rev().zip(new[head..].iter().rev()).take_while(is_shared).count();
-        let start = old[..head].iter().map(|chunk| chunk.len()).sum();
-        (start, [old, new].map(|all| Vec::from_iter(all[head..all.len() - tail].iter().copied().flatten())))
-    }
-
-    /// Like [`unshared_items`](Self::unshared_items), but also skips the storage that two lists share at equal indexes, so that
-    /// distant changes do not cost the items between them. In each run but the last, both lists have equally many items.
-    fn unshared_runs<'a>(&'a self, after: &'a Tree) -> Vec<(usize, [Vec<&'a Tree>; 2])> {
-        let mut old = self.chunks();
-        let mut new = after.chunks();
-        while old.last().zip(new.last()).is_some_and(|(old, new)| std::ptr::eq(*old, *new)) {
-            old.pop();
-            new.pop();
-        }
-        let mut runs = Vec::new();
-        let mut start = 0;
-        let mut run: [Vec<&Tree>; 2] = Default::default();
-        for position in 0..old.len().max(new.len()) {
-            let [old, new] = [&old, &new].map(|chunks| chunks.get(position).copied().unwrap_or_default());
-            if !std::ptr::eq(old, new) || run[0].len() != run[1].len() {
-                run[0].extend(old);
-                run[1].extend(new);
-                continue;
-            }
-            let length = run[0].len();
-            if length > 0 {
-                runs.push((start, std::mem::take(&mut run)));
-            }
-            start += length + old.len();
-        }
-        runs.push((start, run));
-        runs
-    }
-
-    /// Returns the items of a list in the slices in which they are stored.
-    fn chunks(&self) -> Vec<&[Tree]> {
-        match self {
-            Tree::Row(row) => vec![&row.slice],
-            Tree::Vector(vector) => vector.leaves().collect(),
-            _ => Vec::new(),
-        }
     }
 
     fn entries(&self) -> Vec<(Name<'_>, &Tree)> {

@@ -17,13 +17,20 @@ const KEPT: &str = "an edit of properties names only keys that exist";
 impl Edit {
     /// Adds the operations that make this change to `before`.
     pub(crate) fn diff(&self, before: &Tree, patch: &mut Patch) -> Result<(), TooLarge> {
-        let edits = match self {
-            Edit::Whole(after) => return before.diff(after, patch),
-            Edit::Properties(edits) => edits,
-        };
+        match self {
+            Edit::Whole(after) => before.diff(after, patch),
+            Edit::Properties(edits) if patch.may_replace() => patch.shorter_of(
+                |patch| Edit::diff_properties(edits, before, patch),
+                |patch| patch.replace_by(&self.applied_to(before.clone())),
+            ),
+            Edit::Properties(edits) => Edit::diff_properties(edits, before, patch),
+        }
+    }
+
+    fn diff_properties(edits: &[(String, Edit)], before: &Tree, patch: &mut Patch) -> Result<(), TooLarge> {
         // The operations get the order that a comparison of the two objects would give them.
         let mut ordered = Vec::with_capacity(edits.len());
-        if matches!(before, Tree::Map(_)) {
+        if matches!(before, Tree::Map(..)) {
             ordered.extend(edits);
             ordered.sort_unstable_by_key(|(name, _)| name);
         } else {
@@ -35,15 +42,27 @@ impl Edit {
         Ok(())
     }
 
-    /// Makes this change to a tree.
-    pub(crate) fn apply(&self, tree: &mut Tree) {
+    /// Returns the weight of `before` after this change.
+    pub(crate) fn weight_after(&self, before: &Tree) -> u64 {
         match self {
-            Edit::Whole(after) => *tree = after.clone(),
-            Edit::Properties(edits) => {
-                for (name, edit) in edits {
-                    tree.change(Name::new(name.as_bytes()), |value| edit.apply(value)).expect(KEPT);
-                }
-            }
+            Edit::Whole(after) => after.weight(),
+            Edit::Properties(edits) => edits.iter().fold(before.weight(), |weight, (name, edit)| {
+                let value = before.field(name).expect(KEPT);
+                weight.wrapping_sub(value.weight()).wrapping_add(edit.weight_after(value))
+            }),
         }
+    }
+
+    /// Makes this change to a tree.
+    pub(crate) fn applied_to(&self, mut tree: Tree) -> Tree {
+        let edits = match self {
+            Edit::Whole(after) => return after.clone(),
+            Edit::Properties(edits) => edits,
+        };
+        for (name, edit) in edits {
+            let change = |value: &mut Tree| *value = edit.applied_to(std::mem::take(value));
+            tree.change(Name::new(name.as_bytes()), change).expect(KEPT);
+        }
+        tree
     }
 }

@@ -44,12 +44,14 @@ impl Entries for Tree {
         if !(self.is_list() && earlier.is_list()) {
             return None;
         }
-        let (start, [old, new]) = earlier.unshared_items(self);
         // If the length changes, the shared items at the end have other positions.
-        let end = if old.len() == new.len() { start + new.len() } else { self.len().max(earlier.len()) };
+        let positions = earlier.aligned_runs(self).into_iter().flat_map(|run| match run.old.len() == run.new.len() {
+            true => run.new,
+            false => run.new.start..self.len().max(earlier.len()),
+        });
         let differs =
             |nth: &usize| !earlier.item(*nth).zip(self.item(*nth)).is_some_and(|(old, new)| old.has_same_json(new));
-        Some((start..end).filter(differs).map(|nth| nth.to_string()).collect())
+        Some(positions.filter(differs).map(|nth| nth.to_string()).collect())
     }
 
     fn to_value(&self) -> Value {

@@ -2,8 +2,11 @@
 
 use std::io::{self, Write};
 
+use conflux_core::json_patch::TooLarge;
+
 use super::{ObjectBuilder, Tree};
 use crate::base::json::{self, BuildResult, Maker, Scalar};
+use crate::base::rules::VALUE_WEIGHT;
 
 /// Number of bytes that are buffered before a write.
 const PIECE: usize = 64 << 10;
@@ -18,6 +21,31 @@ impl Tree {
 
     pub(crate) fn append_text(&self, text: &mut Vec<u8>) {
         self.push_json(text, &mut |_| Ok(())).expect("writing to memory cannot fail");
+    }
+
+    /// Like `append_text`, but stops soon after `text` has more than `bytes_max` bytes.
+    pub(crate) fn append_text_within(&self, text: &mut Vec<u8>, bytes_max: usize) -> Result<(), TooLarge> {
+        // Each value has at least one byte. This check spares a large object the sorting of its keys.
+        if self.weight() / VALUE_WEIGHT > bytes_max.saturating_sub(text.len()) as u64 {
+            return Err(TooLarge);
+        }
+        let check = &mut |text: &mut Vec<u8>| match text.len() <= bytes_max {
+            true => Ok(()),
+            false => Err(io::ErrorKind::FileTooLarge.into()),
+        };
+        self.push_json(text, check).map_err(|_| TooLarge)
+    }
+
+    /// Returns the length of the JSON, without keeping the text.
+    pub(crate) fn text_length(&self) -> usize {
+        let mut length = 0;
+        let count = &mut |text: &mut Vec<u8>| {
+            length += text.len();
+            text.clear();
+            Ok(())
+        };
+        self.push_json(&mut Vec::new(), count).expect("counting cannot fail");
+        length
     }
 
     /// Like `to_json`, but streams the text to `output`.
@@ -40,7 +68,7 @@ impl Tree {
             Tree::Bool(false) => text.extend_from_slice(b"false"),
             Tree::Number(number) => push_number(text, *number),
             Tree::Short(..) | Tree::Text(_) => push_quoted(text, self.as_text().unwrap_or_default()),
-            Tree::Record(_) | Tree::Map(_) => {
+            Tree::Record(..) | Tree::Map(..) => {
                 let mut separator = b'{';
                 let mut done = Ok(());
                 self.each_property(|name, value| {
@@ -54,7 +82,7 @@ impl Tree {
                 done?;
                 text.extend_from_slice(if separator == b'{' { b"{}" } else { b"}" });
             }
-            Tree::Row(_) | Tree::Vector(_) => {
+            Tree::Row(..) | Tree::Vector(_) => {
                 let mut separator = b'[';
                 for item in self.items() {
                     text.push(std::mem::replace(&mut separator, b','));

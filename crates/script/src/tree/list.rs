@@ -1,43 +1,58 @@
-//! List operations on trees. A short list is a slice, and a long one is a persistent vector.
+//! List operations on trees. A short list is a slice, and a long one is a [`Rope`].
 
-use imbl::Vector;
+use std::ops::Range;
+
 use triomphe::{Arc, ThinArc};
 
 use super::Tree;
+use super::rope::{Rope, RopeItems, SharedRun};
+use super::weight::Weight;
 
-/// Maximum number of items in a `Row`. A vector allocates space for 64 items at once.
+/// Maximum number of items in a `Row`.
 const ROW_MAX: usize = 32;
 
-/// Up to this many items are pushed onto a vector one by one, which is faster than joining two vectors.
-const FEW: usize = 64;
+/// The items of two versions of a list that lie between the storage that both share.
+pub(super) struct UnsharedRun {
+    pub(super) old: Range<usize>,
+    pub(super) new: Range<usize>,
+}
 
 impl Tree {
     pub(crate) fn list(items: impl IntoIterator<Item = Tree>) -> Tree {
-        let mut items = items.into_iter();
-        let row: Vec<_> = items.by_ref().take(ROW_MAX + 1).collect();
-        match row.len() {
-            ..=ROW_MAX => Tree::Row(ThinArc::from_header_and_iter((), row.into_iter())),
-            _ => Tree::Vector(Arc::new(row.into_iter().chain(items).collect())),
+        let items = Vec::from_iter(items);
+        if items.len() > ROW_MAX {
+            return Tree::Vector(Arc::new(Rope::new(items)));
         }
+        let weight = Weight::of_parts(items.iter().map(Tree::weight));
+        Tree::Row(ThinArc::from_header_and_iter((), items.into_iter()), weight)
     }
 
     pub(crate) fn is_list(&self) -> bool {
-        matches!(self, Tree::Row(_) | Tree::Vector(_))
+        matches!(self, Tree::Row(..) | Tree::Vector(_))
     }
 
     /// Iterates over the items of a list. Empty for other values.
-    pub(crate) fn items(&self) -> ListItems<'_> {
+    pub(crate) fn items(&self) -> RopeItems<'_> {
+        self.items_from(0)
+    }
+
+    /// Iterates over some items of a list. Panics if the range begins behind its end.
+    pub(super) fn items_in(&self, range: Range<usize>) -> impl Iterator<Item = &Tree> {
+        self.items_from(range.start).take(range.len())
+    }
+
+    fn items_from(&self, start: usize) -> RopeItems<'_> {
         match self {
-            Tree::Row(row) => ListItems::Row(row.slice.iter()),
-            Tree::Vector(vector) => ListItems::Vector(vector.iter()),
-            _ => ListItems::Row([].iter()),
+            Tree::Row(row, _) => RopeItems::of_slice(&row.slice[start..]),
+            Tree::Vector(rope) => rope.items_from(start),
+            _ => RopeItems::of_slice(&[]),
         }
     }
 
     pub(crate) fn item(&self, nth: usize) -> Option<&Tree> {
         match self {
-            Tree::Row(row) => row.slice.get(nth),
-            Tree::Vector(vector) => vector.get(nth),
+            Tree::Row(row, _) => row.slice.get(nth),
+            Tree::Vector(rope) => rope.get(nth),
             _ => None,
         }
     }
@@ -45,85 +60,89 @@ impl Tree {
     /// Changes an item in place. Returns `None` if the item does not exist.
     pub(crate) fn change_item<R>(&mut self, nth: usize, change: impl FnOnce(&mut Tree) -> R) -> Option<R> {
         match self {
-            Tree::Row(row) if nth < row.slice.len() => {
+            Tree::Row(row, weight) if nth < row.slice.len() => {
                 if ThinArc::strong_count(row) != 1 {
                     *row = ThinArc::from_header_and_iter((), row.slice.iter().cloned());
                 }
                 row.with_arc_mut(|row| {
                     let row = Arc::get_mut(row).expect("it was copied if it was shared");
-                    Some(change(&mut row.slice_mut()[nth]))
+                    Some(weight.follow(&mut row.slice_mut()[nth], change))
                 })
             }
-            Tree::Vector(vector) if nth < vector.len() => Arc::make_mut(vector).get_mut(nth).map(change),
+            Tree::Vector(rope) if nth < rope.len() => Some(Arc::make_mut(rope).change(nth, change)),
             _ => None,
         }
     }
 
     pub(crate) fn push(&mut self, item: Tree) {
-        match self {
-            Tree::Vector(vector) => Arc::make_mut(vector).push_back(item),
-            _ => *self = Tree::list(self.items().cloned().chain([item])),
-        }
+        self.replace_items(self.len()..self.len(), vec![item]);
     }
 
-    pub(crate) fn splice(&mut self, at: usize, removed: usize, items: Tree) {
-        if self.len() + items.len() <= ROW_MAX {
-            let head = self.items().take(at);
-            let tail = self.items().skip(at + removed);
-            *self = Tree::list(head.chain(items.items()).chain(tail).cloned());
-            return;
+    /// Replaces `removed` items from the index `at` on by those of the list `items`.
+    pub(crate) fn splice(&mut self, at: usize, removed: usize, mut items: Tree) {
+        if items.len() <= self.len() - removed {
+            return self.replace_items(at..at + removed, items.items().cloned().collect());
         }
-        let behind = self.len() - at - removed;
-        let mut vector = std::mem::take(self).into_vector();
-        if behind + items.len() <= FEW {
-            let tail = vector.split_off(at);
-            vector.extend(items.items().chain(tail.iter().skip(removed)).cloned());
-        } else if at + items.len() <= FEW {
-            let tail = vector.split_off(at + removed);
-            let head = std::mem::replace(&mut vector, tail);
-            let ahead: Vec<_> = head.iter().take(at).chain(items.items()).cloned().collect();
-            for item in ahead.into_iter().rev() {
-                vector.push_front(item);
+        // The longer list keeps its storage, so the cost is that of the shorter one.
+        items.replace_items(0..0, self.items_in(0..at).cloned().collect());
+        items.replace_items(items.len()..items.len(), self.items_from(at + removed).cloned().collect());
+        *self = items;
+    }
+
+    pub(super) fn replace_items(&mut self, range: Range<usize>, added: Vec<Tree>) {
+        match self {
+            Tree::Vector(rope) => Arc::make_mut(rope).splice(range, added),
+            _ => {
+                let head = self.items_in(0..range.start).cloned();
+                let tail = self.items_from(range.end).cloned();
+                *self = Tree::list(head.chain(added).chain(tail));
             }
-        } else {
-            let tail = vector.split_off(at).split_off(removed);
-            vector.append(items.into_vector());
-            vector.append(tail);
         }
-        *self = Tree::Vector(Arc::new(vector));
     }
 
     /// Returns the items `from..to` as a new list.
     pub(crate) fn part(&self, from: usize, to: usize) -> Tree {
-        match self {
-            Tree::Vector(vector) if to - from > ROW_MAX => {
-                Tree::Vector(Arc::new(Vector::clone(vector).slice(from..to)))
+        let to = to.min(self.len());
+        let from = from.min(to);
+        if to - from <= ROW_MAX {
+            return Tree::list(self.items_in(from..to).cloned());
+        }
+        let mut part = self.clone();
+        part.replace_items(to..self.len(), Vec::new());
+        part.replace_items(0..from, Vec::new());
+        part
+    }
+
+    /// Returns the parts of this list and of `after` that may differ, in order. The items between them are the same in both.
+    pub(super) fn unshared_runs(&self, after: &Tree) -> Vec<UnsharedRun> {
+        let shared = match (self, after) {
+            (Tree::Vector(old), Tree::Vector(new)) => old.shared_runs(new),
+            _ => Vec::new(),
+        };
+        let end = SharedRun { starts: [self.len(), after.len()], length: 0 };
+        let mut runs = Vec::new();
+        let mut passed = [0, 0];
+        for SharedRun { starts, length } in shared.into_iter().chain([end]) {
+            if starts != passed {
+                runs.push(UnsharedRun { old: passed[0]..starts[0], new: passed[1]..starts[1] });
             }
-            _ => Tree::list((from..to).filter_map(|nth| self.item(nth)).cloned()),
+            passed = starts.map(|start| start + length);
         }
+        runs
     }
 
-    fn into_vector(self) -> Vector<Tree> {
-        match self {
-            Tree::Vector(vector) => Arc::unwrap_or_clone(vector),
-            _ => self.items().cloned().collect(),
+    /// Like [`unshared_runs`](Self::unshared_runs), but each run except the last has equally many items in both lists.
+    pub(super) fn aligned_runs(&self, after: &Tree) -> Vec<UnsharedRun> {
+        let mut runs = Vec::<UnsharedRun>::new();
+        for run in self.unshared_runs(after) {
+            match runs.last_mut() {
+                Some(last) if last.old.len() != last.new.len() => {
+                    last.old.end = run.old.end;
+                    last.new.end = run.new.end;
+                }
+                _ => runs.push(run),
+            }
         }
-    }
-}
-
-/// An iterator over the items of a list.
-pub(crate) enum ListItems<'a> {
-    Row(std::slice::Iter<'a, Tree>),
-    Vector(imbl::vector::Iter<'a, Tree, imbl::shared_ptr::DefaultSharedPtr>),
-}
-
-impl<'a> Iterator for ListItems<'a> {
-    type Item = &'a Tree;
-
-    fn next(&mut self) -> Option<&'a Tree> {
-        match self {
-            ListItems::Row(items) => items.next(),
-            ListItems::Vector(items) => items.next(),
-        }
+        runs
     }
 }

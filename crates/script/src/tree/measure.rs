@@ -67,7 +67,12 @@ impl Measure {
     }
 
     fn items(&mut self, old: &Tree, new: &Tree, levels: usize) -> Result<(), Exceeded> {
-        let (_, [old, new]) = old.unshared_items(new);
+        old.unshared_runs(new).into_iter().try_for_each(|run| {
+            self.run(&Vec::from_iter(old.items_in(run.old)), &Vec::from_iter(new.items_in(run.new)), levels)
+        })
+    }
+
+    fn run(&mut self, old: &[&Tree], new: &[&Tree], levels: usize) -> Result<(), Exceeded> {
         // An insertion or a removal moves the later items, so those are paired from the end.
         let tail = old.iter().rev().zip(new.iter().rev()).take_while(|(old, new)| old.is_same(new)).count();
         let old = &old[..old.len() - tail];
@@ -83,7 +88,7 @@ impl Measure {
                 done = self.property(name, old, new, levels);
             }
         };
-        if let (Tree::Map(old), Tree::Map(new)) = (old, new) {
+        if let (Tree::Map(old, _), Tree::Map(new, _)) = (old, new) {
             old.each_unshared(new, |name, old, new| see(name, old.map(|it| it.1), new.map(|it| it.1)));
         } else {
             old.each_property(|name, value| see(name, Some(value), new.get(name)));

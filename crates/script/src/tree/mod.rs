@@ -13,11 +13,12 @@ mod map;
 mod measure;
 pub(crate) mod patch;
 pub(crate) mod reads;
+mod rope;
 mod schedule;
 mod slots;
+mod weight;
 
 use conflux_core::json_patch::Diff;
-use imbl::Vector;
 use smallvec::SmallVec;
 use triomphe::{Arc, ThinArc};
 
@@ -26,7 +27,9 @@ pub(crate) use json::{push_number, push_quoted, read};
 pub(crate) use keys::Name;
 
 use map::Map;
+use rope::Rope;
 use slots::Slots;
+use weight::Weight;
 
 /// A JSON value.
 #[derive(Clone, Default)]
@@ -40,13 +43,13 @@ pub(crate) enum Tree {
     Short(u8, [u8; SHORT_MAX]),
     Text(ThinArc<(), u8>),
     /// A small object, with its properties in JavaScript's order.
-    Record(Slots<Tree>),
+    Record(Slots<Tree>, Weight),
     /// A large object.
-    Map(Arc<Map<Tree>>),
+    Map(Arc<Map<Tree>>, Weight),
     /// A short list.
-    Row(ThinArc<(), Tree>),
+    Row(ThinArc<(), Tree>, Weight),
     /// A long list.
-    Vector(Arc<Vector<Tree>>),
+    Vector(Arc<Rope>),
 }
 
 /// Maximum length of an inline string, in bytes.
@@ -84,24 +87,24 @@ impl Tree {
     }
 
     pub(crate) fn is_object(&self) -> bool {
-        matches!(self, Tree::Record(_) | Tree::Map(_))
+        matches!(self, Tree::Record(..) | Tree::Map(..))
     }
 
     /// Returns the number of properties or items.
     pub(crate) fn len(&self) -> usize {
         match self {
-            Tree::Record(slots) => slots.values().len(),
-            Tree::Map(map) => map.len(),
-            Tree::Row(row) => row.slice.len(),
-            Tree::Vector(vector) => vector.len(),
+            Tree::Record(slots, _) => slots.values().len(),
+            Tree::Map(map, _) => map.len(),
+            Tree::Row(row, _) => row.slice.len(),
+            Tree::Vector(rope) => rope.len(),
             _ => 0,
         }
     }
 
     pub(crate) fn get(&self, name: Name<'_>) -> Option<&Tree> {
         match self {
-            Tree::Record(slots) => slots.get(name),
-            Tree::Map(map) => map.get(name),
+            Tree::Record(slots, _) => slots.get(name),
+            Tree::Map(map, _) => map.get(name),
             _ => None,
         }
     }
@@ -109,11 +112,13 @@ impl Tree {
     /// Changes a property's value in place. Returns `None` if the property does not exist.
     pub(crate) fn change<R>(&mut self, name: Name<'_>, change: impl FnOnce(&mut Tree) -> R) -> Option<R> {
         match self {
-            Tree::Record(slots) => {
+            Tree::Record(slots, weight) => {
                 let nth = slots.keys().position(name)?;
-                Some(slots.change(nth, change))
+                Some(slots.change(nth, |value| weight.follow(value, change)))
             }
-            Tree::Map(map) if map.get(name).is_some() => Arc::make_mut(map).change(name, change),
+            Tree::Map(map, weight) if map.get(name).is_some() => {
+                Arc::make_mut(map).change(name, |value| weight.follow(value, change))
+            }
             _ => None,
         }
     }
@@ -125,8 +130,13 @@ impl Tree {
             return;
         }
         let value = value.unwrap_or_default();
+        let (Tree::Record(_, weight) | Tree::Map(_, weight)) = self else {
+            unreachable!("only an object has properties")
+        };
+        weight.exchange(0, weight::of_property(name, &value));
+        let weight = *weight;
         match self {
-            Tree::Record(slots) if slots.values().len() < RECORD_MAX => {
+            Tree::Record(slots, _) if slots.values().len() < RECORD_MAX => {
                 let keys = slots.keys().clone();
                 let smaller =
                     |index| keys.iter().take_while(|(name, _)| name.index().is_some_and(|its| its < index)).count();
@@ -135,14 +145,14 @@ impl Tree {
                 names.insert(nth, (name, 0));
                 *slots = slots.resized(keys::shape(&names), nth, Some(value));
             }
-            Tree::Record(slots) => {
+            Tree::Record(slots, _) => {
                 let keys = slots.keys().clone();
                 let values = slots.take();
                 let names = keys.iter().map(|(name, _)| name).chain([name]);
-                *self = Tree::Map(Arc::new(Map::new(names.zip(values.into_iter().chain([value])).collect())));
+                *self = Tree::Map(Arc::new(Map::new(names.zip(values.into_iter().chain([value])).collect())), weight);
             }
-            Tree::Map(map) => Arc::make_mut(map).add(name, value),
-            _ => unreachable!("only an object has properties"),
+            Tree::Map(map, _) => Arc::make_mut(map).add(name, value),
+            _ => {}
         }
     }
 
@@ -173,15 +183,20 @@ impl Tree {
     }
 
     pub(crate) fn remove(&mut self, name: Name<'_>) {
+        let Some(removed) = self.get(name).map(|value| weight::of_property(name, value)) else { return };
         match self {
-            Tree::Record(slots) => {
+            Tree::Record(slots, weight) => {
+                weight.exchange(removed, 0);
                 let keys = slots.keys().clone();
                 let Some(at) = keys.position(name) else { return };
                 let mut names: Vec<_> = keys.iter().collect();
                 names.remove(at);
                 *slots = slots.resized(keys::shape(&names), at, None);
             }
-            Tree::Map(map) if map.get(name).is_some() => drop(Arc::make_mut(map).remove(name)),
+            Tree::Map(map, weight) => {
+                weight.exchange(removed, 0);
+                Arc::make_mut(map).remove(name);
+            }
             _ => {}
         }
     }
@@ -189,12 +204,12 @@ impl Tree {
     /// Visits the properties of an object in JavaScript's order.
     pub(crate) fn each_property<'a>(&'a self, mut see: impl FnMut(Name<'a>, &'a Tree)) {
         match self {
-            Tree::Record(slots) => {
+            Tree::Record(slots, _) => {
                 for ((name, _), value) in slots.keys().iter().zip(slots.values()) {
                     see(name, value);
                 }
             }
-            Tree::Map(map) => map.each(Tree::len, see),
+            Tree::Map(map, _) => map.each(Tree::len, see),
             _ => {}
         }
     }
@@ -202,9 +217,9 @@ impl Tree {
     /// Returns whether both are the same object or list in memory.
     pub(crate) fn is_same(&self, other: &Tree) -> bool {
         match (self, other) {
-            (Tree::Record(a), Tree::Record(b)) => a.is_same(b),
-            (Tree::Map(a), Tree::Map(b)) => Arc::ptr_eq(a, b),
-            (Tree::Row(a), Tree::Row(b)) => a.heap_ptr() == b.heap_ptr(),
+            (Tree::Record(a, _), Tree::Record(b, _)) => a.is_same(b),
+            (Tree::Map(a, _), Tree::Map(b, _)) => Arc::ptr_eq(a, b),
+            (Tree::Row(a, _), Tree::Row(b, _)) => a.heap_ptr() == b.heap_ptr(),
             (Tree::Vector(a), Tree::Vector(b)) => Arc::ptr_eq(a, b),
             _ => false,
         }
@@ -221,9 +236,9 @@ impl Tree {
         }
         let mut is_deeper = |inner: &Tree| inner.is_deeper_than(levels - 1, is_enough);
         match self {
-            Tree::Record(slots) => slots.values().iter().any(is_deeper),
-            Tree::Map(map) => map.any(&mut is_deeper),
-            Tree::Row(_) | Tree::Vector(_) => self.items().any(is_deeper),
+            Tree::Record(slots, _) => slots.values().iter().any(is_deeper),
+            Tree::Map(map, _) => map.any(&mut is_deeper),
+            Tree::Row(..) | Tree::Vector(_) => self.items().any(is_deeper),
             _ => false,
         }
     }
@@ -266,15 +281,29 @@ impl ObjectBuilder {
             start = end;
         }
         if properties.len() > RECORD_MAX {
-            return Tree::Map(Arc::new(Map::new(properties)));
+            let count = properties.len();
+            let mut weight = weight_of(&properties);
+            let map = Map::new(properties);
+            // Some names were duplicates.
+            if map.len() < count {
+                let mut parts = Vec::with_capacity(map.len());
+                map.each(Tree::len, |name, value| parts.push(weight::of_property(name, value)));
+                weight = Weight::of_parts(parts.into_iter());
+            }
+            return Tree::Map(Arc::new(map), weight);
         }
         unite(&mut properties);
+        let weight = weight_of(&properties);
         if properties.iter().any(|(name, _)| name.index().is_some()) {
             properties.sort_by_key(|(name, _)| name.index().map_or(1 << 32, u64::from));
         }
         let names: SmallVec<[_; RECORD_MAX]> = properties.iter().map(|(name, _)| (*name, 0)).collect();
-        Tree::Record(Slots::new(keys::shape(&names), properties.into_iter().map(|(_, value)| value)))
+        Tree::Record(Slots::new(keys::shape(&names), properties.into_iter().map(|(_, value)| value)), weight)
     }
+}
+
+fn weight_of(properties: &[(Name<'_>, Tree)]) -> Weight {
+    Weight::of_parts(properties.iter().map(|(name, value)| weight::of_property(*name, value)))
 }
 
 /// Merges duplicate names. Takes quadratic time, so it is only for small objects.

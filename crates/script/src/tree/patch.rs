@@ -16,7 +16,7 @@ use crate::base::json::{DEPTH_MAX, JsonWalk};
 pub(crate) enum PatchError {
     #[error("its patch cannot be read: {0}")]
     Unreadable(#[from] serde_json::Error),
-    #[error("its patch does not fit the state at {path:?}")]
+    #[error("there is no place for the operation at {path:?}")]
     Unfit { path: String },
 }
 
@@ -102,9 +102,8 @@ impl Tree {
         if self.is_list() {
             let at: usize = key.parse().ok()?;
             match added {
-                Some(item) if at == self.len() => self.push(item),
-                Some(item) if at < self.len() => self.splice(at, 0, Tree::list([item])),
-                None if at < self.len() => self.splice(at, 1, Tree::list([])),
+                Some(item) if at <= self.len() => self.replace_items(at..at, vec![item]),
+                None if at < self.len() => self.replace_items(at..at + 1, Vec::new()),
                 _ => return None,
             }
             return Some(());
@@ -121,13 +120,26 @@ impl Tree {
     /// Replaces a list by runs of its items. It never grows.
     fn keep(&mut self, runs: &[usize]) -> Option<()> {
         let (runs, []) = runs.as_chunks::<2>() else { return None };
-        let items = self.is_list().then(|| Vec::from_iter(self.items()))?;
-        let mut kept = Vec::new();
+        let length = self.is_list().then(|| self.len())?;
+        let mut kept_length = 0;
         for &[from, count] in runs {
-            let run = items.get(from..from.checked_add(count)?).filter(|_| kept.len() + count <= items.len())?;
-            kept.extend(run.iter().copied().cloned());
+            if from.checked_add(count)? > length || kept_length + count > length {
+                return None;
+            }
+            kept_length += count;
         }
-        *self = Tree::list(kept);
+
+        // The runs at both ends keep their storage, so that a change in one part of a long list costs only that part.
+        let (head, runs) = match runs {
+            [[0, count], rest @ ..] => (*count, rest),
+            _ => (0, runs),
+        };
+        let (tail, runs) = match runs {
+            [rest @ .., [from, count]] if from + count == length && *from >= head => (*from, rest),
+            _ => (length, runs),
+        };
+        let kept = runs.iter().flat_map(|&[from, count]| self.items_in(from..from + count)).cloned().collect();
+        self.replace_items(head..tail, kept);
         Some(())
     }
 

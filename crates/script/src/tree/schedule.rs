@@ -46,11 +46,20 @@ impl Tree {
     }
 }
 
-/// The reason that a state cannot keep timers and effects. The message follows the name of the function that made the state.
-#[derive(Debug, thiserror::Error)]
+/// The reason that a state cannot keep timers and effects.
+#[derive(Clone, Copy, Debug)]
 pub(crate) enum ScheduleError {
-    #[error("set state.{SCHEDULE}, which conflux reserves for timers and effects: use another key")]
+    /// The script has set their key.
     Reserved,
-    #[error("returned a state that is not an object, and so cannot keep the timers and effects of mutations")]
     NotAnObject,
+}
+
+impl ScheduleError {
+    /// Returns the name of the message in `call-rules.js`.
+    pub(crate) fn message_name(self) -> &'static str {
+        match self {
+            ScheduleError::Reserved => "reservedKey",
+            ScheduleError::NotAnObject => "losesSchedule",
+        }
+    }
 }

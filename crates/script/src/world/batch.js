@@ -43,7 +43,7 @@ const place = (fn) => {
 function returned(name, action) {
   if (action instanceof Error) return outcomeOfThrown(name, action);
   if (action instanceof Promise) {
-    return failed(name + ' returned a Promise; a method is synchronous: fetch first, then perform with the result');
+    return failed(name + ' ' + MESSAGES.asyncMethod());
   }
   return failed(name + ' returned ' + complaint(action, 'action'));
 }
@@ -70,7 +70,7 @@ function broke(name, error) {
 }
 function unsettled(name, state) {
   const isReducer = name === 'reduce';
-  const what = state === undefined ? 'undefined: return the state' + (isReducer ? ', unchanged when the action is unknown' : '')
+  const what = state === undefined ? (isReducer ? NOT_JSON.nothing : 'undefined: return the state')
     : state instanceof Promise ? 'a Promise; ' + (isReducer ? 'a reducer' : 'it') + ' is synchronous'
       : complaint(state, 'state');
   return failed(name + ' returned ' + what);
@@ -101,7 +101,7 @@ function holds(state, ask = invariant) {
 const holdsForAll = (rooms) => holds(rooms, invariantOfAll);
 
 // An empty text would say that it holds.
-const messageOf = (error) => String(error.message) || 'it is an Error without a message';
+const messageOf = (error) => String(error.message) || MESSAGES.emptyViolation();
 
 // A call that the script makes up: S and the JSON of its name and arguments; '' where there is none this time; or a
 // failure.
@@ -123,7 +123,7 @@ function invent() {
         'sample returned a call of ' + show(call[0]) + ', and there is no such method; the methods are ' + join(names, ', '),
       );
     }
-    const text = host.text(call);
+    const text = host.text(call, 'the call');
     return text === undefined ? failed('sample returned ' + complaint(call, 'call')) : 'S' + text;
   } catch (error) {
     if (isOutOfMemory(error)) throw error;

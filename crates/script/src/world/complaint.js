@@ -1,7 +1,7 @@
 // What JSON cannot hold, and where: for messages.
 
 const FOREIGN = freeze({
-  __proto__: null, bigint: 'a BigInt (use a number or a string)', undefined: 'undefined (use null)', function: 'a function', symbol: 'a symbol',
+  __proto__: null, bigint: NOT_JSON.bigint, undefined: NOT_JSON.undefined, function: NOT_JSON.function, symbol: NOT_JSON.symbol,
 });
 function complaint(value, root) {
   // In a view, a lone surrogate is replaced.
@@ -10,16 +10,16 @@ function complaint(value, root) {
   const find = (value, path) => {
     const foreign = FOREIGN[typeof value];
     if (foreign !== undefined) return [foreign, path];
-    if (typeof value === 'string') return isWhole(value) ? null : ['a string with a lone surrogate (half of a character)', path];
+    if (typeof value === 'string') return isWhole(value) ? null : [NOT_JSON.string, path];
     if (typeof value === 'number') return value - value === 0 ? null : [String(value), path];
     if (typeof value === 'boolean' || value === null) return null;
     for (let i = 0; i < above.length; i++) if (above[i] === value) return ['a cycle', path];
     if (above.length >= DEPTH_MAX) return ['values nested more than ' + DEPTH_MAX + ' deep', path];
     const prototype = getPrototypeOf(value);
     if (!isArray(value) && prototype !== ObjectPrototype && prototype !== null) {
-      if (value instanceof NativeDate) return ['a Date (use its number of milliseconds)', path];
-      if (value instanceof Map) return ['a Map (use a plain object)', path];
-      if (value instanceof Set) return ['a Set (use an array or a plain object)', path];
+      if (value instanceof NativeDate) return [NOT_JSON.Date, path];
+      if (value instanceof Map) return [NOT_JSON.Map, path];
+      if (value instanceof Set) return [NOT_JSON.Set, path];
       return [instanceName(value), path];
     }
     if (isArray(value) && prototype !== ArrayPrototype) return [instanceName(value), path];
@@ -29,12 +29,12 @@ function complaint(value, root) {
       const name = names[i];
       if (typeof name === 'symbol') return ['a property with a symbol as its key', path];
       if (isArray(value) && name === 'length') continue;
-      if (!isWhole(name)) return ['a key with a lone surrogate (half of a character)', path];
+      if (!isWhole(name)) return [NOT_JSON.key, path];
       const isIndex = isArray(value) && matches(/^(0|[1-9][0-9]*)$/, name);
       const inside = isIndex ? path + '[' + name + ']' : path + key(name);
-      if (isArray(value) && !isIndex) return ['an array with a named property', inside];
+      if (isArray(value) && !isIndex) return [NOT_JSON.namedItem, inside];
       const property = getOwnPropertyDescriptor(value, name);
-      if (!('value' in property)) return ['a getter (store the value)', inside];
+      if (!('value' in property)) return [NOT_JSON.getter, inside];
       if (!property.enumerable) return ['a property that is not enumerable', inside];
       if (property.value === undefined && !isArray(value)) continue;
       const found = find(property.value, inside);
@@ -42,7 +42,7 @@ function complaint(value, root) {
     }
     if (isArray(value)) {
       for (let i = 0; i < value.length; i++) {
-        if (!(i in value)) return ['a hole in an array (use null)', path + '[' + i + ']'];
+        if (!(i in value)) return [NOT_JSON.hole, path + '[' + i + ']'];
       }
     }
     above.length--;

@@ -2,6 +2,10 @@
 
 // What Immer finds by its symbol: so it takes a draft of ours for one of its own, and hands it to the reducer as it is.
 const draftState = (draft) => ({
+  // The production builds of Immer 7 to 9 have these names for `type_`, `modified_` and `base_`.
+  i: isArray(draft) ? 1 : 0,
+  P: true,
+  get t() { return this.base_; },
   type_: isArray(draft) ? 1 : 0,
   modified_: true,
   base_: host.original(draft),

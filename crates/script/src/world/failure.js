@@ -12,9 +12,9 @@ function rejectionText(message) {
   if (message instanceof Error) return String(message.message) || String(message.name) + ' without a message';
   if (typeof message !== 'object' || message === null) return String(message);
   try {
-    return stringify(message) ?? show(message);
+    return boundedJson(message, 'the message of reject', lengthMax) ?? show(message);
   } catch (error) {
-    if (isOutOfMemory(error)) throw error;
+    if (isOutOfMemory(error) || error instanceof RangeError) throw error;
     return show(message);
   }
 }
@@ -30,7 +30,7 @@ const isBug = (error) =>
 // Rust knows of it, too; here there is no memory left to do anything about it.
 const isOutOfMemory = (error) => error instanceof InternalError && error.message === 'out of memory';
 
-const MESSAGE_MAX = [0, 4096];
+const MESSAGE_MAX = [0, MESSAGE_LENGTH_MAX];
 const String_slice = String.prototype.slice;
 const shortened = (text) => (text.length > MESSAGE_MAX[1] ? apply(String_slice, text, MESSAGE_MAX) + '…' : text);
 
@@ -60,16 +60,28 @@ function outcomeOfThrown(name, error) {
   return failed(name + ' ' + thrownText(error));
 }
 
+// Whether the last rejection was an error that the script has thrown, and not a call of `reject`.
+let wasRejectionThrown = false;
+
 function rejection(name, message, data, strict) {
+  wasRejectionThrown = !strict;
+  if (message.length > lengthMax) return failed(name + ' ' + MESSAGES.longRejection(message.length, lengthMax), undefined, 'limit');
   message = message.toWellFormed();
-  if (data !== undefined && host.text(data) === undefined) {
+  let text;
+  try {
+    text = data === undefined ? '' : host.text(data, 'the data of the rejection');
+  } catch (error) {
+    if (!(error instanceof RangeError)) throw error;
+    return failed(name + ': ' + error.message, undefined, 'limit');
+  }
+  if (text === undefined) {
     if (strict) return failed(name + ' rejected with ' + complaint(data, 'data'));
     data = undefined;
   }
   const json = stringify({ message, data });
   // What is logged is bounded, whatever it says.
   if (json.length > lengthMax) {
-    return failed(name + ' rejected with ' + json.length + ' characters of JSON; at most ' + lengthMax + ' are allowed', undefined, 'limit');
+    return failed(name + ' ' + MESSAGES.longRejection(json.length, lengthMax), undefined, 'limit');
   }
   return 'R' + json;
 }

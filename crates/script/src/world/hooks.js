@@ -34,7 +34,7 @@ function consult(hook, state, id) {
     const asked = rules.HOOKS[name](value ?? null, hookReader);
     if (asked === null) return '';
     if (hook === EFFECTS) return id === undefined ? asked : getOwnPropertyDescriptor(asked, id) === undefined ? '' : 'S';
-    const text = host.text(asked);
+    const text = host.text(asked, 'its result');
     return text === undefined ? failed(name + ' returned ' + complaint(asked.args ?? asked, asked.args ? 'call' : 'result')) : 'S' + text;
   } catch (error) {
     return error instanceof rules.InvalidResult ? failed(name + ' ' + error.message) : broke(name, error);
@@ -50,7 +50,7 @@ function listEffects(all) {
     const ids = keys(all), items = [];
     for (let i = 0; i < ids.length; i++) {
       const effect = rules.fieldsOfEffect(all[ids[i]]);
-      const text = host.text(effect), id = ids[i].toWellFormed();
+      const text = host.text(effect, 'an effect'), id = ids[i].toWellFormed();
       items[i] = stringify([id, text ?? complaint(effect, 'effect').toWellFormed(), text !== undefined]);
     }
     return 'S[' + join(items, ',') + ']';

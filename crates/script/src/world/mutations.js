@@ -7,21 +7,32 @@ let mutationNames = [];
 // The requests that the running mutation has made of its schedule. Rust empties the list.
 const requests = [];
 
+// The texts name mutations and kinds of effect. A user may choose the latter, so their number is limited.
+const warnings = own(new Set(), Set.prototype, 'has', 'add');
+let warningsLeft = 100;
+function warnOnce(text) {
+  if (warnings.has(text) || warningsLeft === 0) return;
+  warningsLeft--;
+  warnings.add(text);
+  warn(text);
+}
+
 const selectedKind = {
   get mutations() { return mutationNames; },
   get hasWake() { return hooks[WAKE] !== null; },
   get hasEffects() { return hooks[EFFECTS] !== null; },
   show,
+  warn: warnOnce,
   copy(caller, args) {
-    const text = host.text(args);
+    const text = host.text(args, 'the value of the arguments for ' + caller);
     if (text === undefined) throw new TypeError(caller + ' got ' + complaint(args, 'args'));
     return parse(text);
   },
 };
 
 const planning = {
-  schedule(id, time, name, args = []) {
-    requests[requests.length] = scheduling.timerRequest(selectedKind, id, time, name, args);
+  schedule(id, at, name, args = []) {
+    requests[requests.length] = scheduling.timerRequest(selectedKind, time, id, at, name, args);
   },
   cancel(id) {
     requests[requests.length] = scheduling.cancelRequest(selectedKind, id);
@@ -47,11 +58,17 @@ const updateSchedule = (draft) => scheduling.applyRequests(draft, requests, time
 function mutationReturned(name, result) {
   if (result instanceof Error) return outcomeOfThrown(name, result);
   if (result instanceof Promise) {
-    return failed(name + ' returned a Promise; a mutation is synchronous: start other work with run');
+    return failed(name + ' ' + MESSAGES.asyncMutation());
   }
   return failed(name + ' returned ' + complaint(result, 'result'));
 }
 
 const mutationLeft = (name, draft) => failed(name + ' stored ' + complaint(draft, 'state'));
 
-const replacedState = (name) => failed(name + ' replaced its state: change the properties instead, as in state.list = []');
+// Looks at the result of a mutation that has changed nothing.
+function checkResult(name, result, draft) {
+  if (isChangedCopy(result, draft)) warnOnce(name + ' ' + MESSAGES.returnedState());
+}
+
+// The JSON of the result of a scheduled call whose only request is the leader's, or an empty text.
+const problemOf = (schedule) => stringify(scheduling.problemOf(schedule, requests[0], wasRejectionThrown)) ?? '';

@@ -11,7 +11,7 @@ const random = () => host.random();
 const uuid = () => host.uuid();
 
 function clockError(what, instead) {
-  if (isViewing) return new TypeError(what + ' in a view: it runs only when the state changes; let a method store the value');
+  if (isViewing) return new TypeError(what + ' ' + MESSAGES.clockInView());
   if (host.turn() === INVARIANT) {
     return new TypeError(what + ' in an invariant: it is asked about the state, and nothing else');
   }

@@ -47,7 +47,7 @@ function adoptUsers(parts) {
 let wasMissingRoomRead = false;
 function requireRoom() {
   wasMissingRoomRead = true;
-  throw new TypeError('the request names no room');
+  throw new TypeError(MESSAGES.noRoom());
 }
 
 // Calls a view. `argumentsText` is undefined if there are no arguments, and `state` if a select has no room. Rust serializes the value.
@@ -83,10 +83,11 @@ function runView(nth, state, room, argumentsText, caller, claimsText) {
 
 // The outcomes of a view that returned a value that is not JSON, and of one that threw.
 const viewReturned = (nth, value) => failed(
-  viewSubjects[nth] + ' returned ' + (value instanceof Promise ? 'a Promise; a view is synchronous' : complaint(value, 'view')),
+  viewSubjects[nth] + ' ' + (value instanceof Promise ? MESSAGES.asyncView() : 'returned ' + complaint(value, 'view')),
 );
+const viewIsEndless = (nth, bytesMax) => failed(viewSubjects[nth] + ' ' + MESSAGES.endlessReturn(bytesMax), undefined, 'limit');
 const viewThrew = (nth, error) => (wasMissingRoomRead
-  ? failed(viewSubjects[nth] + ' reads the state or the name of its room, so name one', undefined, 'room_required')
+  ? failed(viewSubjects[nth] + ' ' + MESSAGES.needsRoom(), undefined, 'room_required')
   : threw(viewSubjects[nth], error));
 
 // Returns S and the JSON of the disguised state, or a failure. `disguise` gets a copy that it may change.

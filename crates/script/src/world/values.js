@@ -1,8 +1,5 @@
 // JSON values: what is known of them, and freezing them.
 
-// Values nest at most this deep: serde_json, which shows them to people and programs, stops at 128.
-const DEPTH_MAX = 100;
-
 // Whether there may be getters, or properties that do not show: Rust is told, and looks at every property closely then.
 const look = {
   isClose: false,
@@ -42,3 +39,8 @@ function seal(value) {
 
 // An action that Rust does not read by itself.
 const sealText = (text) => seal(parse(text));
+
+// The objects that were stored in a state and have outlived their call: see draft/stored.rs.
+const fingerprints = own(new WeakMap(), WeakMap.prototype, 'get', 'set');
+const fingerprintOf = (object) => fingerprints.get(object);
+const setFingerprint = (pair) => fingerprints.set(pair[0], pair[1]);

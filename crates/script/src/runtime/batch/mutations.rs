@@ -7,28 +7,33 @@
 use conflux_core::bugs::{self, Bug};
 use conflux_core::json_patch::{Diff, Patch, TooLarge};
 use conflux_core::mutation::SCHEDULE;
-use conflux_core::reason::ACTION_TOO_LARGE;
 use conflux_core::{Call, Decision, Failure, Index, RoomName};
-use rquickjs::function::Args;
+use rquickjs::function::{Args, IntoArgs};
 use rquickjs::{Array, Object, Value};
 
-use super::{BatchRunner, ScriptDecision};
+use super::{BatchRunner, ScriptDecision, number};
 use crate::base::call::{Action, Method};
 use crate::base::json::quoted;
-use crate::base::mutation::{MutationJson, RESULT_BYTES_MAX, largest_path};
+use crate::base::mutation::{MutationJson, largest_path};
+use crate::base::rules::{Growth, RESULT_BYTES_MAX, text_bytes_max};
 use crate::draft::ValueRefusal;
-use crate::runtime::exports::{function, placed, thrown};
-use crate::runtime::host::PartPosition;
+use crate::runtime::exports::{Hook, function, message, placed, thrown};
+use crate::runtime::host::{PartPosition, muted};
 use crate::runtime::rooms::key;
 use crate::runtime::schedule::ScheduledCall;
+use crate::tree::patch::PatchError;
 use crate::tree::{Edit, ObjectBuilder, Tree};
 use crate::world::watchdog::Turn;
+
+/// A heap runs each mutation a second time at most this often, to find out whether it changes a constant before it stores it.
+const SECOND_RUNS_MAX: u8 = 8;
 
 /// One run of a mutation.
 struct MutationRun<'a> {
     called: &'a Method,
     /// The position of the mutation among the methods of its kind.
     method: usize,
+    position: PartPosition,
     /// Whether a caller gets the result. Queued and scheduled mutations have no caller.
     keeps_result: bool,
     /// The JSON of a change to the schedule that precedes the mutation's own.
@@ -59,28 +64,39 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
     ) -> rquickjs::Result<(ScriptDecision, usize)> {
         let room = call.method.room();
         let own = self.script.state_of(&self.state, room).clone();
-        let Some(ScheduledCall { mutation, request }) = self.script.scheduled_call(&own, &call.method) else {
+        let is_due = |time_ms| time_ms <= self.lent.time_ms;
+        let Some(ScheduledCall { mutation, request, is_follower }) =
+            self.script.scheduled_call(&own, &call.method, is_due)
+        else {
             return Ok((Decision::Nothing, 0));
         };
+        // An earlier timer of the batch may have ended the room.
+        if is_follower && self.has_ended(&own)? {
+            return Ok((Decision::Nothing, 0));
+        }
         let Some(called) = mutation else {
             self.begin_requests(Some(&request))?;
-            let unchanged = Mutated { edit: Edit::Properties(Vec::new()), result: String::new() };
-            let action = self.action_of(&call.method, &own, &unchanged, length_max)?;
-            return Ok(decided(action));
+            let schedule = self.drafts.lend_value(&self.ctx, own.schedule().cloned().unwrap_or_default())?;
+            let result = function(&self.ctx, "problemOf")?.call((schedule,))?;
+            let unchanged = Mutated { edit: Edit::Properties(Vec::new()), result };
+            return Ok(decided(self.action_of(&call.method, &own, &unchanged, length_max)?));
         };
         let method = self.kind.methods.iter().position(|name| name == called.name());
         let Some(method) = method.filter(|method| self.kind.is_mutation[*method]) else {
-            let message = format!(
-                "there is no mutation {}: keep it until its timers and effects are over",
-                quoted(called.name())
-            );
-            return Ok((Decision::Failed(failed(message)), 0));
+            return Ok((Decision::Failed(failed(message(&self.ctx, "noMutation", (called.name(),))?)), 0));
         };
-        self.randomness.begin_part(Turn::Method, position);
-        let arguments = self.read_arguments(called.arguments())?;
         self.fill_context(call, room, place)?;
         let request = Some(&*request).filter(|_| !bugs::is(Bug::TimerOutlivesItsCall));
-        self.run_mutation(&MutationRun { called: &called, method, keeps_result: false, request, length_max }, arguments)
+        self.run_mutation(&MutationRun { called: &called, method, position, keeps_result: false, request, length_max })
+    }
+
+    fn has_ended(&self, own: &Tree) -> rquickjs::Result<bool> {
+        let hook = Hook::Ended as usize;
+        if !self.kind.has_hooks[hook] {
+            return Ok(false);
+        }
+        let line: String = function(&self.ctx, "consult")?.call((hook, self.drafts.lend(&self.ctx, own)?))?;
+        Ok(line.starts_with('S'))
     }
 
     /// Runs the mutation that a call names or has queued. `method` is its position among the methods of its kind.
@@ -90,54 +106,69 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         method: usize,
         position: PartPosition,
         length_max: usize,
-        arguments: Vec<Value<'js>>,
     ) -> rquickjs::Result<(ScriptDecision, usize)> {
-        let run = MutationRun { called, method, keeps_result: position.part == 0, request: None, length_max };
-        self.run_mutation(&run, arguments)
+        let keeps_result = position.part == 0;
+        self.run_mutation(&MutationRun { called, method, position, keeps_result, request: None, length_max })
     }
 
     /// Runs a mutation, whose context is filled. Returns its decision, and the length of that decision's text.
-    fn run_mutation(
-        &mut self,
-        run: &MutationRun<'_>,
-        arguments: Vec<Value<'js>>,
-    ) -> rquickjs::Result<(ScriptDecision, usize)> {
-        let name = run.called.name();
+    fn run_mutation(&mut self, run: &MutationRun<'_>) -> rquickjs::Result<(ScriptDecision, usize)> {
         let own = self.script.state_of(&self.state, run.called.room()).clone();
-        let place = &self.kind.places[run.method];
         if !own.is_object() {
-            let message = format!("{name} is a mutation, which needs a state that is an object");
-            return Ok((Decision::Failed(placed(failed(message), place)), 0));
+            return self.fail(run.method, "needsObject", ());
         }
-        self.begin_requests(run.request)?;
-        self.drafts.immer.start(false);
-        let draft = self.drafts.draft(&self.ctx, &mut own.without_schedule())?;
-        let mutated = self.mutate(run, &draft, arguments);
-        if bugs::is(Bug::DraftSurvivesRejection)
-            && matches!(mutated, Ok(Err(_)))
-            && let Ok(changed) = self.drafts.tree(&draft)
-        {
-            self.state = changed;
+        let queued = self.reaching.queued();
+        let (mut mutated, has_stored_constant) = self.mutate_draft(run, &own)?;
+        // If the mutation has changed that constant before it stored it, the second run throws.
+        if has_stored_constant && self.drafts.count_second_run(run.called.name()) <= SECOND_RUNS_MAX {
+            self.reaching.withdraw(queued);
+            (mutated, _) = muted(|| self.mutate_draft(run, &own))?;
         }
-        self.drafts.over();
-        let mutated = match mutated? {
+        let mutated = match mutated {
             Ok(mutated) => mutated,
             Err(line) => return Ok(self.refusal(run.method, &line)),
         };
         let action = self.action_of(run.called, &own, &mutated, run.length_max)?;
-        Ok(decided(action.map_err(|failure| placed(failure, place))))
+        Ok(decided(action.map_err(|failure| placed(failure, &self.kind.places[run.method]))))
     }
 
-    /// Calls a mutation with a draft. The inner error is a rejection or a failure, as this crate's JavaScript writes it.
+    /// Calls a mutation with a new draft of `own`. Also returns whether it was the first to store some object that outlives it.
+    fn mutate_draft(&mut self, run: &MutationRun<'_>, own: &Tree) -> rquickjs::Result<(Result<Mutated, String>, bool)> {
+        let ctx = self.ctx.clone();
+        let drafts = self.drafts;
+        self.randomness.begin_part(Turn::Method, run.position);
+        self.begin_requests(run.request)?;
+        drafts.undoing_stored(&ctx, true, || {
+            let mut visible = own.without_schedule();
+            let weight = visible.weight();
+            let draft = drafts.draft(&ctx, &mut visible)?;
+            drafts.immer.start_mutation();
+            let mutated = self.mutate(run, &draft, weight);
+            drafts.immer.start(false);
+            if bugs::is(Bug::DraftSurvivesRejection)
+                && matches!(mutated, Ok(Err(_)))
+                && let Ok(changed) = drafts.tree(&draft)
+            {
+                self.state = changed;
+            }
+            drafts.over();
+            mutated
+        })
+    }
+
+    /// Calls a mutation with the draft of a state of this weight. The inner error is a rejection or a failure, as this crate's
+    /// JavaScript writes it.
     fn mutate(
         &mut self,
         run: &MutationRun<'_>,
         draft: &Value<'js>,
-        arguments: Vec<Value<'js>>,
+        weight: u64,
     ) -> rquickjs::Result<Result<Mutated, String>> {
         let ctx = self.ctx.clone();
         let name = run.called.name();
         let threw = |error| function(&ctx, "threw")?.call((name, thrown(&ctx, error)?)).map(Err);
+        let refuse = |failure: Failure| function(&ctx, "failed")?.call((failure.message,)).map(Err);
+        let arguments = self.read_arguments(run.called.arguments())?;
         let context: Object<'js> = function(&ctx, "mutationContext")?.call((draft.clone(),))?;
         let mut args = Args::new(ctx.clone(), arguments.len() + 1);
         args.push_arg(context.clone())?;
@@ -147,19 +178,26 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
             Err(error) => return threw(error),
         };
         if context.get::<_, Value<'js>>(self.lent.state.clone())? != *draft {
-            return function(&ctx, "replacedState")?.call((name,)).map(Err);
+            return refuse(self.failure(name, "replacedState", ())?);
         }
 
         // The result may hold parts of the draft, so it is read first.
-        let result = match (!returned.is_undefined()).then(|| self.drafts.json(&returned)) {
+        let json = (!returned.is_undefined()).then(|| self.drafts.json(&returned, text_bytes_max(run.length_max)));
+        let result = match json {
             Some(Ok(result)) if run.keeps_result => result,
             Some(Ok(_)) | None => String::new(),
             Some(Err(ValueRefusal::Thrown)) => return threw(rquickjs::Error::Exception),
+            Some(Err(ValueRefusal::TooLarge)) => return refuse(self.failure(name, "endlessResult", ())?),
             Some(Err(_)) => return function(&ctx, "mutationReturned")?.call((name, returned)).map(Err),
         };
-        match self.drafts.edit(draft) {
+        if returned.is_object() && !self.drafts.are_changed() {
+            function(&ctx, "checkResult")?.call::<_, ()>((name, returned, draft.clone()))?;
+        }
+        let growth_max = Growth::Call.max(weight);
+        match self.drafts.edit(draft, weight.saturating_add(growth_max)) {
             Ok(edit) => Ok(Ok(Mutated { edit, result })),
             Err(ValueRefusal::Thrown) => threw(rquickjs::Error::Exception),
+            Err(ValueRefusal::TooLarge) => self.grown_line(name, growth_max).map(Err),
             Err(_) => function(&ctx, "mutationLeft")?.call((name, draft.clone())).map(Err),
         }
     }
@@ -179,9 +217,10 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
             return Ok(Ok(before.cloned()));
         }
         let mut schedule = before.cloned().unwrap_or_else(|| ObjectBuilder::default().build());
+        let weight_max = schedule.weight().saturating_add(Growth::Call.max(0));
         let draft = self.drafts.draft(&self.ctx, &mut schedule)?;
         let is_left: rquickjs::Result<bool> = function(&self.ctx, "updateSchedule")?.call((draft.clone(),));
-        let finish = || self.drafts.finish(&draft, Value::new_undefined(self.ctx.clone()), true);
+        let finish = || self.drafts.finish(&draft, Value::new_undefined(self.ctx.clone()), true, weight_max);
         let after = is_left.map(|is_left| is_left.then(finish).transpose().map_err(|(refusal, _)| refusal));
         self.drafts.over();
         match after? {
@@ -200,17 +239,18 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
     ) -> rquickjs::Result<Result<Option<Action>, Failure>> {
         let name = called.name();
         let Mutated { edit, result } = mutated;
-        let refuse = |why: String| Ok(Err(failed(format!("{name} {why}"))));
         if result.len() > RESULT_BYTES_MAX {
-            return refuse(format!("returned {} bytes of JSON; at most {RESULT_BYTES_MAX} are allowed", result.len()));
+            return self.refuse(name, "longResult", (result.len(),));
         }
         if let Edit::Whole(state) = edit
             && let Err(error) = state.clone().restore_schedule(None)
         {
-            return refuse(error.to_string());
+            return self.refuse(name, error.message_name(), ());
         }
-        let Ok(schedule) = self.next_schedule(own.schedule())? else {
-            return refuse("passed arguments to `schedule` or `run` that nest too deeply".into());
+        let schedule = match self.next_schedule(own.schedule())? {
+            Ok(schedule) => schedule,
+            Err(ValueRefusal::TooLarge) => return self.refuse(name, "grown", (number(Growth::Call.max(0)),)),
+            Err(_) => return self.refuse(name, "deepArguments", ()),
         };
 
         let head = MutationJson::head(&quoted(name), result) + r#","patch":"#;
@@ -221,32 +261,33 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         if is_whole && patch.is_empty() && result.is_empty() {
             return Ok(Ok(None));
         }
+        let omitted = patch.omitted_bytes();
         let mut json = patch.into_json();
         json.push(b'}');
         let Ok(json) = String::from_utf8(json) else {
-            return refuse("changed a part of the state that has a lone surrogate".into());
+            return Ok(Err(failed(format!("{name} changed a part of the state that has a lone surrogate"))));
         };
         let patch = &json[start..json.len() - 1];
         if !is_whole || (json.len() > length_max && json.encode_utf16().count() > length_max) {
-            return refuse(format!(
-                "made a patch of at least {} {ACTION_TOO_LARGE} {length_max} are allowed. Most of it changes state{}: \
-                 change fewer items in each call, or use a method and a reducer",
-                json.encode_utf16().count(),
-                largest_path(patch)
-            ));
+            // The omitted bytes are at least a third as many characters.
+            let length = (json.encode_utf16().count() + omitted / 3).max(length_max.saturating_add(1));
+            return self.refuse(name, "longPatch", (length, length_max, largest_path(patch, omitted)));
         }
         if self.verifies_patches && !leads_to(own, patch, edit) {
-            return refuse(
-                "made a patch that does not lead to the state that it left; this is a bug in conflux".into(),
-            );
+            return self.refuse(name, "wrongPatch", ());
         }
         Ok(Ok(Some(Action::of_trusted_mutation(&json, called.room()))))
     }
 
+    /// Like [`failure`](Self::failure), as the result of a step that the script can make fail.
+    fn refuse<T>(&self, subject: &str, name: &str, args: impl IntoArgs<'js>) -> rquickjs::Result<Result<T, Failure>> {
+        self.failure(subject, name, args).map(Err)
+    }
+
     /// Applies the action of a mutation, without entering JavaScript. An empty patch creates no room.
-    pub(super) fn apply_patch(&mut self, action: &Action) -> Result<(), Failure> {
+    pub(super) fn apply_patch(&mut self, action: &Action) -> rquickjs::Result<Result<(), Failure>> {
         if action.is_only_result() {
-            return Ok(());
+            return Ok(Ok(()));
         }
         let MutationJson { name, patch, .. } = action.mutation().expect("only such an action has a patch");
         let apply = |own: &mut Tree| own.apply_patch(patch);
@@ -260,7 +301,12 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
             Some(room) => in_room(&mut self.state, room),
             None => apply(&mut self.state),
         };
-        applied.map_err(|error| failed(format!("the mutation {name} cannot be applied: {error}")))
+        let why = match applied {
+            Ok(()) => return Ok(Ok(())),
+            Err(PatchError::Unfit { path }) => message(&self.ctx, "misfit", (path,))?,
+            Err(error) => error.to_string(),
+        };
+        Ok(Err(failed(format!("the mutation {name} cannot be applied: {why}"))))
     }
 
     /// Runs `work`, which calls the script's function `name` and stores its result, on the state without its timers and effects.
@@ -274,9 +320,10 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         }
         let before = self.state.clone();
         let schedule = self.state.take_schedule();
-        let done = work(self).map(|done| {
-            done?;
-            self.state.restore_schedule(schedule).map_err(|error| failed(format!("{name} {error}")))
+        let done = work(self).and_then(|done| match done.map(|()| self.state.restore_schedule(schedule)) {
+            Ok(Ok(())) => Ok(Ok(())),
+            Ok(Err(error)) => self.refuse(name, error.message_name(), ()),
+            Err(failure) => Ok(Err(failure)),
         });
         if !matches!(done, Ok(Ok(()))) {
             self.state = before;
@@ -287,19 +334,25 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
 
 /// Adds the operations that make `edit` to a room's state `own`, and give it `schedule`.
 fn compare(own: &Tree, edit: &Edit, schedule: Option<&Tree>, patch: &mut Patch) -> Result<(), TooLarge> {
-    edit.diff(&own.without_schedule(), patch)?;
-    match (own.schedule(), schedule) {
-        (Some(before), Some(after)) => patch.at(SCHEDULE, |patch| before.diff(after, patch)),
-        (Some(_), None) => patch.remove(SCHEDULE),
-        (None, Some(after)) => patch.add(SCHEDULE, after),
-        (None, None) => Ok(()),
-    }
+    let compare_parts = |patch: &mut Patch| {
+        edit.diff(&own.without_schedule(), patch)?;
+        match (own.schedule(), schedule) {
+            (Some(before), Some(after)) => patch.at(SCHEDULE, |patch| before.diff(after, patch)),
+            (Some(_), None) => patch.remove(SCHEDULE),
+            (None, Some(after)) => patch.add(SCHEDULE, after),
+            (None, None) => Ok(()),
+        }
+    };
+    patch.shorter_of(compare_parts, |patch| {
+        let mut whole = edit.applied_to(own.without_schedule());
+        whole.restore_schedule(schedule.cloned()).map_err(|_| TooLarge)?;
+        patch.replace_by(&whole)
+    })
 }
 
 /// Returns whether a patch changes a room's state `own` as `edit` does, including the order of keys.
 fn leads_to(own: &Tree, patch: &str, edit: &Edit) -> bool {
-    let mut state = own.without_schedule();
-    edit.apply(&mut state);
+    let state = edit.applied_to(own.without_schedule());
     let mut patched = own.clone();
     patched.apply_patch(patch).is_ok() && patched.without_schedule().has_same_json(&state)
 }

@@ -179,6 +179,6 @@ fn depth_is_reported_exactly() {
 fn memory_is_in_proportion_to_the_text() {
     let flat: Vec<_> = (0..20_000).map(|nth| format!(r#""account-{nth}":{}"#, nth * 7)).collect();
     let flat = format!("{{{}}}", flat.join(","));
-    let Tree::Map(map) = read(&flat) else { panic!("it is large") };
+    let Tree::Map(map, _) = read(&flat) else { panic!("it is large") };
     assert!(map.bytes() < flat.len() * 3, "{} bytes for {} of text", map.bytes(), flat.len());
 }

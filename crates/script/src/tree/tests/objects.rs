@@ -58,7 +58,7 @@ impl Model for Plain {
 
     fn check(&self, tree: &Tree) {
         match tree {
-            Tree::Map(map) => map.check(),
+            Tree::Map(map, _) => map.check(),
             _ => assert!(tree.is_object() && tree.len() <= RECORD_MAX),
         }
         for (name, (_, value)) in &self.properties {
@@ -105,7 +105,7 @@ impl Pair<'_> {
             self.plain.put(name, self.steps);
         }
         assert_eq!(self.tree.len(), self.plain.properties.len());
-        if let Tree::Map(map) = &self.tree {
+        if let Tree::Map(map, _) = &self.tree {
             self.height = self.height.max(map.height());
         }
         // A comparison takes linear time, so its probability falls with the size.
@@ -148,7 +148,7 @@ impl Pair<'_> {
         self.versions.add(self.random, &self.tree, &self.plain);
         match (below(self.random, 3), &mut self.tree) {
             (0, tree) => *tree = read(&shown(tree)),
-            (1, Tree::Map(map)) => Arc::make_mut(map).age(pick(self.random, &[0, 1, 20])),
+            (1, Tree::Map(map, _)) => Arc::make_mut(map).age(pick(self.random, &[0, 1, 20])),
             _ => return,
         }
         self.versions.add(self.random, &self.tree, &self.plain);

@@ -38,7 +38,7 @@ fn an_endless_method_is_stopped_and_others_continue() {
 fn limits_apply_when_serializing_a_heavily_shared_action() {
     let container = script_with("() => Array(100000).fill('x'.repeat(1 << 20))", "(s, a) => s", patient());
     let failure = failure(go(&container));
-    assert!(failure.message.contains("needed more than 16 MiB of memory"), "{failure}");
+    assert!(failure.message.contains("returned far too many characters of JSON"), "{failure}");
     // If the JSON fits into memory, the error states its length.
     let list = "() => { let a = 'x'.repeat(1000); for (let i = 0; i < 4; i++) a = Array(9).fill(a); return a }";
     let container = script_with(

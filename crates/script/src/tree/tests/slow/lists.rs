@@ -25,6 +25,10 @@ impl Model for Vec<u32> {
 
     fn check(&self, tree: &Tree) {
         assert!(tree.is_list() && tree.item(self.len()).is_none());
+        if let Tree::Vector(rope) = tree {
+            // A tree that is higher than this has lost its balance.
+            assert!(rope.check() <= 1 + self.len().max(1).ilog(4) as usize);
+        }
         assert!((0..self.len()).all(|nth| tree.item(nth).map(number_in) == Some(self[nth])));
     }
 }

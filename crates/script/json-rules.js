@@ -1,0 +1,1 @@
+../../packages/conflux/browser/json-rules.js

@@ -1,0 +1,142 @@
+// The limits and messages of calls, for both hosts.
+//
+// Scripts evaluate this file in their prelude, and the npm package requires a copy. It imports nothing, and captures the built-ins that
+// it needs, because a script may replace them while it loads. The build turns each number into a constant of Rust.
+'use strict'
+
+const { isArray } = Array
+const { stringify } = JSON
+const { hasOwn, is, keys } = Object
+
+/** The length limit of the JSON of an action or a rejection, in characters. */
+const LENGTH_MAX = 1 << 20
+
+/** A value is written out only up to this many times `LENGTH_MAX`. It can have one part many times, so its text has no other bound. */
+const TEXT_FACTOR = 8
+
+/** The size limit of a mutation's result, in bytes of JSON. */
+const RESULT_BYTES_MAX = 64 << 10
+
+/** The message of a failure is shortened to this many characters. */
+const MESSAGE_MAX = 4096
+
+/** The weight that one call may add to a state. `json-rules.js` defines the weight. */
+const GROWTH_MAX = 64 << 20
+
+/**
+ * The leader measures a room only a moment after it has changed, and many calls can run meanwhile. Beyond the weight `ROOM_WEIGHT`, a
+ * reducer may therefore add only `ROOM_STEP` to the weight that its action can have.
+ */
+const ROOM_WEIGHT = 128 << 20
+const ROOM_STEP = 1 << 20
+
+/** Besides `GROWTH_MAX`, a migration may add this many times the weight of its state. */
+const MIGRATION_FACTOR = 3
+
+/** A failure with these words has the reason `limit`, as `reason.rs` reads it. */
+const TOO_LONG = 'characters of JSON; at most'
+const STOPPED = 'and was stopped'
+
+/** @param {number | string} length @param {number} lengthMax */
+const tooLong = (length, lengthMax) => `${length} ${TOO_LONG} ${lengthMax} are allowed`
+
+/** Unless its name says otherwise, a message follows the name of the function that has failed. */
+const MESSAGES = {
+  /** @param {string} what @param {number} lengthMax */
+  endlessValue: (what, lengthMax) => `${what} has ${tooLong('far too many', lengthMax)}`,
+  /** @param {number} lengthMax */
+  endlessReturn: (lengthMax) => `returned ${tooLong('far too many', lengthMax)}`,
+  /** @param {number} growthMax */
+  grown: (growthMax) =>
+    `would have added more than ${Math.floor(growthMax / 2 ** 20)} MiB to the state, ${STOPPED}. ` +
+    'A part counts each time that the state has it: store it once, and refer to it by an id',
+  /** @param {number} length @param {number} lengthMax */
+  longAction: (length, lengthMax) => `returned an action of ${tooLong(length, lengthMax)}`,
+  /** @param {number} length @param {number} lengthMax */
+  longActions: (length, lengthMax) => `returned actions of ${tooLong(length, lengthMax)}`,
+  /** @param {number} length @param {number} lengthMax */
+  longRejection: (length, lengthMax) => `rejected with ${tooLong(length, lengthMax)}`,
+  /** @param {number} length @param {number} lengthMax @param {string} path */
+  longPatch: (length, lengthMax, path) =>
+    `made a patch of at least ${tooLong(length, lengthMax)}. Most of it changes state${path}: ` +
+    'change fewer items in each call, or use a method and a reducer',
+  /** @param {number} bytes */
+  longResult: (bytes) => `returned ${bytes} bytes of JSON; at most ${RESULT_BYTES_MAX} are allowed`,
+  endlessResult: () =>
+    `returned a result that is far too large, ${STOPPED}; at most ${RESULT_BYTES_MAX} bytes of JSON are allowed`,
+  deepArguments: () => 'passed arguments to `schedule` or `run` that nest too deeply',
+  asyncMethod: () => 'returned a Promise; a method is synchronous: fetch first, then perform with the result',
+  asyncMutation: () => 'returned a Promise; a mutation is synchronous: start other work with run',
+  asyncView: () => 'returned a Promise; a view is synchronous',
+  needsObject: () => 'is a mutation, which needs a state that is an object',
+  replacedState: () => 'replaced its state: change the properties instead, as in state.list = []',
+  returnedState: () =>
+    'changed nothing, and returned a changed copy of its state. That copy is sent to the caller, and is not stored: ' +
+    'change the properties instead, as in state.list = []',
+  wrongPatch: () => 'made a patch that does not lead to the state that it left; this is a bug in conflux',
+  reservedKey: () => 'set state.$conflux, which conflux reserves for timers and effects: use another key',
+  losesSchedule: () =>
+    'returned a state that is not an object, and so cannot keep the timers and effects of mutations',
+  strands: () =>
+    'is exported, so the timers or effects that mutations have started earlier do not run: deploy code without that export, or cancel them',
+  deletesState: () => 'returned null, which would delete everything: return the state',
+  needsRoom: () => 'reads the state or the name of its room, so name one',
+  /** @param {string} shown */
+  wrongRoom: (shown) => `takes the name of a room, not ${shown}`,
+  /** @param {string} method @param {string} args */
+  wrongAlso: (method, args) =>
+    `takes a room, the name of a method and an array of arguments, not ${method} and ${args}`,
+  keptContext: () => 'it works only while its method or view runs',
+  clockInView: () => 'in a view: it runs only when the state changes; let a method store the value',
+
+  // These are whole messages.
+  noRoom: () => 'the request names no room',
+  emptyViolation: () => 'it is an Error without a message',
+  /** @param {string} name @param {string} names */
+  noMethod: (name, names) => `there is no method ${stringify(name)}; the methods are ${names}`,
+  /** @param {string} name */
+  noMutation: (name) =>
+    `there is no mutation ${stringify(name)}: keep it until its timers and effects are over`,
+  /** @param {string} path */
+  misfit: (path) => `its patch does not fit the state at ${stringify(path)}`,
+}
+
+/**
+ * Returns the JSON of any value, as `JSON.stringify` does. Throws a `RangeError` as soon as that is certain to be far too long.
+ *
+ * @param {unknown} value @param {string} what names the value @param {number} lengthMax
+ */
+function boundedJson(value, what, lengthMax) {
+  let length = 0
+  return stringify(value, (key, part) => {
+    // A value counts for more than its shortest text, because visiting it takes time.
+    length += key.length + (typeof part === 'string' ? part.length : 0) + 16
+    if (length > lengthMax * TEXT_FACTOR) throw new RangeError(MESSAGES.endlessValue(what, lengthMax))
+    return part
+  })
+}
+
+/** Returns whether the result of a mutation looks like that of a reducer. @param {any} result @param {any} state */
+function isChangedCopy(result, state) {
+  if (typeof result !== 'object' || result === null || result === state || isArray(result)) return false
+  const names = keys(result)
+  // Most results fail this test, which spares a large state the listing of its keys.
+  if (names.length === 0 || !hasOwn(state, names[0])) return false
+  return (
+    keys(state).every((name) => hasOwn(result, name)) && names.some((name) => !is(result[name], state[name]))
+  )
+}
+
+module.exports = {
+  GROWTH_MAX,
+  LENGTH_MAX,
+  MESSAGES,
+  MESSAGE_MAX,
+  MIGRATION_FACTOR,
+  RESULT_BYTES_MAX,
+  ROOM_STEP,
+  ROOM_WEIGHT,
+  TEXT_FACTOR,
+  boundedJson,
+  isChangedCopy,
+}
