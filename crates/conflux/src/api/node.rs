@@ -366,6 +366,7 @@ impl<C: Container> Node<C> {
             rooms: rooms.map(|page| page.rooms.iter().map(ToString::to_string).collect()),
             violation,
             failure: self.core().failing_own_call(),
+            thrown: self.core().take_unheard_error(),
         })
     }
 

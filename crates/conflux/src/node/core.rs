@@ -64,6 +64,11 @@ impl Core {
         waking_notice.get().filter(|_| is_failing)
     }
 
+    /// Returns the first error that has ended a timer or an effect since the last call, unless it was a deliberate rejection.
+    pub(crate) fn take_unheard_error(&self) -> Option<String> {
+        self.proposer.unheard.take_thrown()
+    }
+
     pub(crate) async fn take_base(&self, request: BaseRequest) -> Result<(), MemberError> {
         let no_backup =
             || MemberError::Refused("this node has no continuous backup: start all voters with --keep".into());

@@ -24,6 +24,7 @@ impl Core {
         let notices = [
             self.health.obstacle(),
             self.proposer.waking_notice.get(),
+            self.proposer.unheard.notice(self.node.now()),
             self.proposer.patch_sizes.notice(),
             self.effects.notice.get(),
             self.node.activity.notice.get(),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use conflux_core::addressing::{kinds, method_in, methods_beyond, sorts_rooms};
 use conflux_core::difference::{Difference, missing_paths, paths_in_texts};
-use conflux_core::mutation::{NO_REDUCER, SCHEDULE};
+use conflux_core::mutation::{NO_REDUCER, SCHEDULE, TIMER};
 use conflux_core::sleep::{self, Row, Transition};
 use conflux_core::{Committed, Container, Failure, Payload, RoomName, SharedAction, Store, all_agendas};
 use conflux_core::{hints, room_kind};
@@ -140,7 +140,9 @@ impl LostWork {
             return;
         }
         if sleep::has_mutations(new) && !methods_beyond(&**store.container(), new).is_empty() {
-            let rooms = BTreeSet::from_iter(after.timers.iter().chain(after.effects.keys().map(|(room, _)| room)));
+            let rooms = BTreeSet::from_iter(
+                after.timers.iter().map(|(room, _)| room).chain(after.effects.keys().map(|(room, _)| room)),
+            );
             for room in rooms.into_iter().map(Option::as_ref) {
                 let names = scheduled_mutations(&state_text(new, converted, room).unwrap_or_default());
                 let is_removed = |name: &String| method_in(new, room, name, Vec::new()).is_err();
@@ -190,8 +192,8 @@ fn scheduled_mutations(state: &str) -> BTreeSet<String> {
 struct AskedWork {
     /// The kind of each open effect, by its room and id.
     effects: BTreeMap<(Option<RoomName>, Arc<str>), Arc<str>>,
-    /// The rooms that have a timer.
-    timers: BTreeSet<Option<RoomName>>,
+    /// The rooms that have a timer, each with whether a mutation has set it. A timer of `wake` cannot stand in for such a one.
+    timers: BTreeSet<(Option<RoomName>, bool)>,
     has_failed: bool,
 }
 
@@ -200,7 +202,9 @@ impl AskedWork {
         let mut work = AskedWork::default();
         for (room, agenda) in all_agendas(container, state, elapsed) {
             work.has_failed |= agenda.failure().is_some();
-            work.timers.extend(agenda.wake.ok().flatten().map(|_| room.clone()));
+            if let Ok(Some(wake)) = &agenda.wake {
+                work.timers.insert((room.clone(), wake.method.call_name().as_deref() == Some(TIMER)));
+            }
             let effects = agenda.effects.into_iter().flatten();
             work.effects.extend(effects.map(|effect| ((room.clone().filter(|_| has_names), effect.id), effect.kind)));
         }

@@ -27,6 +27,9 @@ const PAGE_VALUES_MAX: usize = 64;
 /// The application's values outlast their publisher by this long, so that they stay until an effect's result is shown.
 const LINGER: Duration = Duration::from_secs(1);
 
+/// The number of an attempt's sender has the leader's term above this many bits. One run of a node creates fewer senders.
+const TERM_SHIFT: u32 = 40;
+
 /// Sends signals on behalf of the application, without running their functions. Subscribers see the caller `null`.
 ///
 /// Each publisher has one value for each room and name. Its values vanish a second after it is dropped. See
@@ -60,6 +63,14 @@ impl Publisher {
         let id = board.new_sender();
         let keys = Mutex::new((BTreeSet::new(), PAGE_VALUES_MAX));
         Publisher { board, id, caller: json!(caller).to_string(), is_page: caller.is_some(), source: 0, keys }
+    }
+
+    /// Creates the sender for an attempt of an effect, on the leader of `term`. Its values follow those of all earlier attempts,
+    /// which an earlier leader may have made.
+    pub(crate) fn of_attempt(board: Arc<Board>, term: u64) -> Publisher {
+        let mut publisher = Publisher::new(board, None);
+        publisher.id.number |= term << TERM_SHIFT;
+        publisher
     }
 
     /// Counts the values against the share of the network address with this hash.

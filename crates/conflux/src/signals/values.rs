@@ -21,11 +21,11 @@ pub(super) const ITEM_BYTES_MAX: usize = PUBLISHED_BYTES_MAX + 4096;
 /// `None` is the only state of a container without rooms.
 pub(super) type Room = Option<RoomName>;
 
-/// A page or another publisher, in one run of one node.
+/// A page or another publisher, in one run of one node. The order of the fields is that of the values that a page gets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SenderId {
-    pub(super) start: u64,
     pub(super) number: u64,
+    pub(super) start: u64,
 }
 
 impl fmt::Display for SenderId {

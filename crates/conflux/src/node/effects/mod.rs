@@ -9,7 +9,7 @@ mod turns;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -21,11 +21,11 @@ use futures_util::{FutureExt, StreamExt};
 use serde_json::Value;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep_until};
 
 use crate::base::notice::Notice;
-use crate::base::process;
 use crate::base::test_clock::Idle;
+use crate::base::{process, watch};
 use crate::node::effect_call::{
     EFFECT_ATTEMPT_MAX, EFFECT_TIMEOUT_MAX, EffectCall, EffectError, EffectMetrics, ROOM_EFFECT, Runner,
 };
@@ -46,10 +46,10 @@ pub(crate) struct EffectRunner {
     node: Arc<Handle>,
     queue: Mutex<EffectQueue>,
     changed: Notify,
-    /// Set when a term as the leader has begun or ended, so that the attempts from before are aborted.
-    is_reset: AtomicBool,
+    /// The term in which this node leads, or has last led.
+    term: AtomicU64,
     /// The time limits that server functions declare. Those of the options take precedence.
-    declared_timeouts: Mutex<BTreeMap<String, Duration>>,
+    declared_timeouts: watch::Sender<BTreeMap<String, Duration>>,
     /// When the queue next has work, or `None` if it has changed since the task last looked at it.
     next_work: Mutex<Option<Option<Instant>>>,
     /// The status warning about effects that are stuck.
@@ -69,15 +69,17 @@ impl Attempt {
         let task = process::spawn(async move {
             let start = Instant::now();
             let kind = call.kind.clone();
-            let mut limit = effects.timeout_of(&kind);
-            call.deadline = Some(start + limit);
+            let mut declared = effects.declared_timeouts.subscribe();
+            call.deadline = Some(start + effects.timeout_of(&kind));
             let mut attempt = runner(call);
             loop {
-                match timeout_at(start + limit, &mut attempt).await {
-                    Ok(result) => return result,
-                    // Server functions declare their limits once they have loaded.
-                    Err(_) if effects.timeout_of(&kind) > limit => limit = effects.timeout_of(&kind),
-                    Err(_) => return Err(EffectError::retry(format!("no answer within {limit:?}"))),
+                let limit = effects.timeout_of(&kind);
+                tokio::select! {
+                    biased;
+                    result = &mut attempt => return result,
+                    // Server functions declare their limits once they have loaded, which may be after an attempt has begun.
+                    Ok(()) = declared.changed() => {}
+                    () = sleep_until(start + limit) => return Err(EffectError::retry(format!("no answer within {limit:?}"))),
                 }
             }
         });
@@ -116,8 +118,8 @@ impl EffectRunner {
             node,
             queue: Mutex::new(queue),
             changed: Notify::new(),
-            is_reset: Default::default(),
-            declared_timeouts: Default::default(),
+            term: AtomicU64::new(0),
+            declared_timeouts: watch::channel(BTreeMap::new()).0,
             next_work: Default::default(),
             notice: Default::default(),
         }
@@ -159,11 +161,14 @@ impl EffectRunner {
     }
 
     pub(crate) fn declare_timeouts(&self, timeouts: BTreeMap<String, Duration>) {
-        *self.declared_timeouts.lock().unwrap_or_else(PoisonError::into_inner) = timeouts;
+        self.declared_timeouts.modify(|declared| {
+            *declared = timeouts;
+            true
+        });
     }
 
     fn timeout_of(&self, kind: &str) -> Duration {
-        let declared = self.declared_timeouts.lock().unwrap_or_else(PoisonError::into_inner);
+        let declared = self.declared_timeouts.borrow();
         // An attempt waits for a test for as long as that takes.
         let default = if self.node.options.test_clock.is_some() { EFFECT_TIMEOUT_MAX } else { EFFECT_ATTEMPT_MAX };
         *self.node.options.effect_timeouts.get(kind).or(declared.get(kind)).unwrap_or(&default)
@@ -179,9 +184,9 @@ impl EffectRunner {
         if let Some(named) = self.node.options.settings.release_effects().filter(|_| !is_released) {
             tracing::warn!("effects are released for generation {named}, but the cluster has generation {generation}");
         }
+        self.term.fetch_max(self.node.engine.leading().unwrap_or(0), Ordering::Relaxed);
         self.change(|queue| {
             queue.clear();
-            self.is_reset.store(true, Ordering::Relaxed);
             queue.held = (!is_released).then_some(generation);
         });
     }
@@ -227,14 +232,15 @@ impl EffectRunner {
         loop {
             let again = {
                 let mut queue = self.lock();
+                let term = self.term.load(Ordering::Relaxed);
                 let begin = |begun, mut call: EffectCall, runner: &Runner| {
-                    call.publisher = Some(Arc::new(Publisher::new(self.node.signals.clone(), None)));
+                    call.publisher = Some(Arc::new(Publisher::of_attempt(self.node.signals.clone(), term)));
                     attempts.push(Attempt::begin(begun, call, runner, self.clone()));
                 };
                 let now = self.now();
                 let again = queue.advance(now, begin);
-                // A test must not be left with the attempt of an effect that is over.
-                if self.is_reset.swap(false, Ordering::Relaxed) || self.node.options.test_clock.is_some() {
+                // The attempt of an effect that is over would keep its place, and its receiver would go on working.
+                if queue.take_has_orphans() {
                     let is_awaited = |attempt: &Attempt| attempt.begun.as_ref().is_none_or(|begun| queue.awaits(begun));
                     let (kept, aborted): (Vec<_>, Vec<_>) =
                         std::mem::take(&mut attempts).into_iter().partition(is_awaited);

@@ -48,6 +48,8 @@ struct QueuedEffect {
     last_error: Option<String>,
     /// A blocked effect counts as open and stuck, and gets no attempts.
     is_blocked: bool,
+    /// Whether an attempt is in progress.
+    is_running: bool,
 }
 
 /// The runner and the open effects of one kind.
@@ -82,6 +84,8 @@ pub(super) struct EffectQueue {
     entries: BTreeMap<Ticket, QueuedEffect>,
     deadlines: BTreeSet<(Instant, Ticket)>,
     last_ticket: Ticket,
+    /// Whether an effect was removed during its attempt.
+    has_orphans: bool,
 }
 
 /// Returns whether effects of a kind wait for their release. Calls between rooms never leave the cluster.
@@ -98,8 +102,10 @@ impl EffectQueue {
         let (ticket, kind) = self.open(&call.kind);
         kind.turns.open(&call.room, ticket);
         self.deadlines.extend(until.filter(|_| !is_held(self.held, &call.kind)).map(|until| (until, ticket)));
-        self.entries
-            .insert(ticket, QueuedEffect { call, opened: now, until, due: now, last_error: None, is_blocked: false });
+        self.entries.insert(
+            ticket,
+            QueuedEffect { call, opened: now, until, due: now, last_error: None, is_blocked: false, is_running: false },
+        );
         ticket
     }
 
@@ -116,7 +122,15 @@ impl EffectQueue {
         let (ticket, kind) = self.open(&call.kind);
         kind.blocked.insert(ticket);
         kind.metrics.stuck += 1;
-        let entry = QueuedEffect { call, opened: now, until: None, due: now, last_error: Some(why), is_blocked: true };
+        let entry = QueuedEffect {
+            call,
+            opened: now,
+            until: None,
+            due: now,
+            last_error: Some(why),
+            is_blocked: true,
+            is_running: false,
+        };
         self.entries.insert(ticket, entry);
         ticket
     }
@@ -128,9 +142,10 @@ impl EffectQueue {
         (self.last_ticket, kind)
     }
 
-    /// Removes an effect. An attempt in progress continues, and its result is dropped.
+    /// Removes an effect. An attempt in progress becomes an *orphan*, which the runner aborts.
     pub(super) fn remove(&mut self, ticket: Ticket) -> Option<EffectCall> {
-        let QueuedEffect { call, until, due, last_error, is_blocked, .. } = self.entries.remove(&ticket)?;
+        let QueuedEffect { call, until, due, last_error, is_blocked, is_running, .. } = self.entries.remove(&ticket)?;
+        self.has_orphans |= is_running;
         if let Some(until) = until {
             self.deadlines.remove(&(until, ticket));
         }
@@ -193,7 +208,9 @@ impl EffectQueue {
                 if let Some((_, begun)) = &mut kind.round {
                     begun.add(place);
                 }
-                let call = &mut self.entries.get_mut(&ticket).expect("a due effect is open").call;
+                let QueuedEffect { call, is_running, .. } =
+                    self.entries.get_mut(&ticket).expect("a due effect is open");
+                *is_running = true;
                 call.attempt += 1;
                 let begun = StartedAttempt { ticket, kind: call.kind.clone(), room: call.room.clone(), place, at: now };
                 begin(begun, call.clone(), runner);
@@ -208,6 +225,9 @@ impl EffectQueue {
     pub(super) fn end(&mut self, begun: StartedAttempt, result: Result<Value, EffectError>, now: Instant) {
         self.release(&begun, result.as_ref().is_err_and(|error| !error.is_permanent), now);
         let StartedAttempt { ticket, kind, room, .. } = begun;
+        if let Some(entry) = self.entries.get_mut(&ticket) {
+            entry.is_running = false;
+        }
         let kind = self.kinds.get_mut(&kind).expect("a kind with a runner is never removed");
         let error = match result {
             Ok(value) => {
@@ -267,6 +287,11 @@ impl EffectQueue {
         let kind = self.kinds.get_mut(&begun.kind).expect("a kind with a runner is never removed");
         kind.running.remove(begun.place);
         kind.turns.end(&begun.room, begun.place, now - begun.at, has_failed);
+    }
+
+    /// Returns whether an effect was removed during its attempt since the last call.
+    pub(super) fn take_has_orphans(&mut self) -> bool {
+        std::mem::take(&mut self.has_orphans)
     }
 
     /// Returns whether the effect of an attempt is still open.

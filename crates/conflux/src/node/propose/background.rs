@@ -51,11 +51,12 @@ impl<C: Container> Term<C> {
         if self.planner.collect_changes(now) {
             let is_long = self.planner.may_list_backlog(now);
             let ask = || self.planner.ask(store, leadership.handed_in, &proposer.usage, now);
-            if is_long {
-                proposer.planning.run(true, ask);
+            let asked = if is_long {
+                proposer.planning.run_long(ask)
             } else {
-                proposer.planning.run_of(&**store.container(), ask);
-            }
+                proposer.planning.run(&**store.container(), ask)
+            };
+            asked.pay(|costs, _| self.charge_hooks(costs, proposer.node.now()));
         }
         self.planner.start_effects(leadership.applied, now);
         // A visit matters only if its room may sleep.

@@ -30,9 +30,10 @@ use crate::message::{Expect, Message, Postponed, Predicted};
 use crate::node::handle::OWN_SESSION;
 use crate::node::mailbox::marks::Mark;
 use crate::node::propose::Proposer;
+use crate::node::propose::meter::Unpaid;
 use crate::node::propose::plan::Now;
 use crate::node::propose::timing::{self, BatchTimes};
-use crate::node::scheduler::BATCH_TIME_MAX;
+use crate::node::scheduler::{BATCH_TIME_MAX, Receipt};
 use crate::raft::{Engine, Proposal, Proposed};
 use crate::replica::local::{Local, Precomputed};
 use crate::stop::Stop;
@@ -268,7 +269,7 @@ impl<'a, C: Container> Leadership<'a, C> {
 
     /// Runs the methods of `work`. If that gives a batch, it must be [submitted](Self::submit) next, because the fork has
     /// applied it.
-    pub(super) fn decide(&mut self, work: Work<'_, C>, stamps: Stamps) -> Result<DecidedBatch<C>, Stop> {
+    pub(super) fn decide(&mut self, work: Work<'_, C>, stamps: Stamps) -> Unpaid<Result<DecidedBatch<C>, Stop>> {
         let Work { mut requests, first_tries, user_calls, is_timed, trial_state, draw, accepts } = work;
         let proposer = self.proposer;
         let compare = self.is_comparison_due();
@@ -287,9 +288,8 @@ impl<'a, C: Container> Leadership<'a, C> {
         let container = self.store().container().clone();
         // A batch ends early only so that other rooms get their turn.
         let time_max = if container.rooms().is_some() { BATCH_TIME_MAX } else { Duration::MAX };
-        let begun = Instant::now();
         let stopwatch = is_timed.then(StallStopwatch::start);
-        let ((tried, lines), laps) = proposer.deciding.run_of(&container, || {
+        let run = proposer.deciding.run(&container, || {
             if proposer.node.options.audit {
                 add_audit(&*container, &mut requests, user_calls);
             }
@@ -302,12 +302,13 @@ impl<'a, C: Container> Leadership<'a, C> {
             };
             if is_timed { timing::timed(time_max, decide) } else { (decide(), Vec::new()) }
         });
-        let took = begun.elapsed();
-        let stalled = match stopwatch {
-            Some(stopwatch) if took > BATCH_TIME_MAX => stopwatch.stalled(),
-            _ => Duration::ZERO,
-        };
-        Ok(DecidedBatch { tried: tried?, times: BatchTimes { took, stalled, laps }, lines })
+        run.map(|((tried, lines), laps), took| {
+            let stalled = match stopwatch {
+                Some(stopwatch) if took > BATCH_TIME_MAX => stopwatch.stalled(),
+                _ => Duration::ZERO,
+            };
+            Ok(DecidedBatch { tried: tried?, times: BatchTimes { took, stalled, laps }, lines })
+        })
     }
 
     /// Returns whether the next batch is to make the replicas compare their state digests.
@@ -350,7 +351,8 @@ impl<'a, C: Container> Leadership<'a, C> {
             draw: &mut None,
             accepts: &mut |_, _| true,
         };
-        let decided = self.decide(work, stamps)?;
+        // The batch has no calls, so no method runs.
+        let decided = self.decide(work, stamps).pay(|_, _| Receipt::of_operator())?;
         let Tried::Batch(Some(batch)) = decided.tried else { return Ok(()) };
         self.submit(batch, calls, decided.times.took).await
     }
@@ -376,6 +378,7 @@ impl<'a, C: Container> Leadership<'a, C> {
     pub(super) async fn propose_transitions(
         &mut self,
         transitions: &[(RoomName, Transition)],
+        charge: impl FnOnce() -> Receipt,
     ) -> Result<Result<(), TransitionError>, Stop> {
         let Some((_, session)) = self.own_session(self.stamps()).await? else {
             return Ok(Err(TransitionError::NoSession));
@@ -386,7 +389,7 @@ impl<'a, C: Container> Leadership<'a, C> {
         let stamps = self.stamps();
         self.attach(Mark::default());
         let build = || self.fork.transitions((counter, stamps, seed), session, transitions);
-        match proposer.deciding.run_of(&*container, build) {
+        match proposer.deciding.run(&*container, build).pay(|_, _| charge()) {
             Ok(batch) => self.hand_in(batch, 0, drop).await.map(Ok),
             Err(halt) => Ok(Err(TransitionError::Container(halt))),
         }

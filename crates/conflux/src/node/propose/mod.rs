@@ -19,17 +19,20 @@
 //! 5. `received_calls` runs its method. `trials` discards that run if the method has reached a room that was not ready.
 //! 6. `leadership` proposes the batch to Raft.
 //!
-//! Between batches, `background` does the work that no call waits for, and `upgrading` proposes new code.
+//! Between batches, `background` does the work that no call waits for, and `upgrading` proposes new code. All of them run the
+//! container's code through the `meter`, and `billing` says who pays for it.
 //!
 //! The tests in `stories` show the batches that these steps produce.
 
 mod background;
+mod billing;
 mod delays;
 mod forward;
 mod gathering;
 mod intake;
 mod leadership;
 mod loads;
+mod meter;
 mod open_effects;
 mod own_calls;
 mod patch_sizes;
@@ -49,6 +52,7 @@ mod timer_budget;
 mod timing;
 mod transitions;
 mod trials;
+mod unheard;
 mod upgrading;
 
 use std::sync::Arc;
@@ -56,7 +60,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 
 use crate::base::histogram::Histogram;
 use crate::base::notice::Notice;
-use crate::base::offload::Offload;
 use crate::base::usage::Usage;
 use crate::node::discovery::Discovery;
 use crate::node::divergence::Divergence;
@@ -65,6 +68,7 @@ use crate::node::handle::Handle;
 use crate::node::mailbox::Mailbox;
 use crate::node::presence::Attendance;
 use crate::node::propose::delays::Delays;
+use crate::node::propose::meter::Meter;
 use crate::node::upgrade::Upgrades;
 
 /// The state that outlives a leader's term, shared by the tasks that forward calls and that decide them.
@@ -76,14 +80,15 @@ pub(crate) struct Proposer {
     discovery: Arc<Discovery>,
     effects: Arc<EffectRunner>,
     attendance: Arc<Attendance>,
-    /// Runs methods on the leader without stalling the thread's other tasks.
-    deciding: Offload,
+    /// Runs methods and reducers.
+    deciding: Meter,
     /// Runs `wake` and the other functions that tell the leader what to do.
-    planning: Offload,
+    planning: Meter,
     pub(crate) meters: Arc<SequencerMeters>,
     /// The status warning about problems with the calls that the leader makes by itself, such as timers.
     pub(crate) waking_notice: Notice,
     pub(crate) patch_sizes: patch_sizes::PatchSizes,
+    pub(crate) unheard: unheard::UnheardErrors,
     /// Whether the container's `wake`, or the timer call that it requests, fails on this leader.
     pub(crate) is_wake_failing: AtomicBool,
     /// Whether `present` or `ended`, or the call that one of them requests, fails on this leader.
@@ -110,11 +115,12 @@ impl Proposer {
             discovery,
             effects,
             attendance,
-            deciding: Offload::in_tasks(),
-            planning: Offload::in_tasks(),
+            deciding: Meter::new(),
+            planning: Meter::new(),
             meters: Arc::default(),
             waking_notice: Notice::default(),
             patch_sizes: patch_sizes::PatchSizes::default(),
+            unheard: unheard::UnheardErrors::default(),
             is_wake_failing: AtomicBool::new(false),
             is_presence_failing: AtomicBool::new(false),
             usage: Arc::default(),

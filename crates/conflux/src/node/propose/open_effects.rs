@@ -16,6 +16,9 @@ use crate::node::propose::timer_budget::{Try, next_pause, no_effect};
 /// With this many open effects, the work for one listing can delay heartbeats.
 const BACKLOG: usize = 4096;
 
+/// The longest backoff of a call that records an outcome. An upgrade ends it.
+const OUTCOME_PAUSE_MAX: Duration = Duration::from_secs(3600);
+
 /// How far the leader is with an open effect.
 enum EffectStage {
     /// The effect waits for the commit of the state that lists it.
@@ -117,7 +120,7 @@ impl<M> OpenEffects<M> {
         self.runner.block(known, self.call(id, &kind, ""), one_line(&why).into_owned())
     }
 
-    /// Forgets an effect, and cancels its further attempts. An attempt in progress continues, and its result is dropped.
+    /// Forgets an effect, and aborts its attempt.
     fn close(&mut self, id: &Arc<str>) {
         let is_running = |open: &OpenEffect<M>| matches!(open.valid, Some((_, EffectStage::Running(_))));
         if bugs::is(Bug::ClosedEffectRecorded) && self.open.get(id).is_some_and(is_running) {
@@ -222,7 +225,7 @@ impl<M> OpenEffects<M> {
             let Some(OpenEffect { valid, stuck, .. }) = self.open.get_mut(&id) else { continue };
             let Some((effect, EffectStage::Finished { at, pause, .. })) = valid else { continue };
             self.outcomes.remove(&(*at, id.clone()));
-            let backoff = next_pause(*pause);
+            let backoff = next_pause(*pause, OUTCOME_PAUSE_MAX);
             *pause = Some(backoff);
             *at = now + backoff;
             self.outcomes.insert((*at, id.clone()));
@@ -230,6 +233,18 @@ impl<M> OpenEffects<M> {
             let kind = effect.kind.clone();
             let ticket = self.report(known, &id, Some(kind), &no_effect(tried, "effects"));
             self.open.entry(id).and_modify(|open| open.stuck = Some(ticket));
+        }
+    }
+
+    /// Makes the outcomes that back off due at once.
+    pub(super) fn forget_backoffs(&mut self, now: Instant) {
+        for (_, id) in std::mem::take(&mut self.outcomes) {
+            let open = self.open.get_mut(&id).and_then(|open| open.valid.as_mut());
+            if let Some((_, EffectStage::Finished { at, pause, .. })) = open {
+                *at = now.min(*at);
+                *pause = None;
+                self.outcomes.insert((*at, id));
+            }
         }
     }
 

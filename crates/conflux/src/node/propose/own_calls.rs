@@ -10,11 +10,11 @@ use conflux_core::{
 
 use crate::node::propose::leadership::Leadership;
 use crate::node::propose::plan::{Now, OwnCallJob};
-use crate::node::propose::planner::{OwnCall, Room};
+use crate::node::propose::planner::{Admission, OwnCall, Room};
 use crate::node::propose::sleep::is_disk_full;
-use crate::node::propose::term::{BatchRun, BatchSummary, Term};
+use crate::node::propose::term::{BatchRun, Term};
 use crate::node::propose::trials::{CallOrigin, Called, Objection, Reviewed, is_awake};
-use crate::node::scheduler::{Cause, ReadResult, Sleeper};
+use crate::node::scheduler::{Cause, Charge, Hold, Party, ReadResult, Sleeper};
 use crate::stop::Stop;
 
 /// Maximum time that due timer calls may delay other calls.
@@ -97,6 +97,9 @@ impl<C: Container> Term<C> {
         // The cluster's time stands still for all rounds. Otherwise new timers could become due forever.
         let stamps = leadership.stamps();
         let begun = leadership.proposer.node.now();
+        let payers = called;
+        // A test's clock would skip a hold, and so run a timer late that was only slow on this machine.
+        let has_holds = leadership.proposer.node.options.test_clock.is_none();
         let called: BTreeSet<Room> = match leadership.store().container().rooms() {
             Some(_) => called.keys().cloned().map(Some).collect(),
             None => BTreeSet::from([None]),
@@ -108,27 +111,42 @@ impl<C: Container> Term<C> {
             }
             let reached = self.plan_for_calls(leadership, &called);
             let now = Now { instant: leadership.proposer.node.now(), stamps };
-            let urgent = self.urgent_timers(&reached, &called, now);
+            let urgent = self.urgent_timers(&reached, &called, has_holds, now);
             // The first round always runs, so that the leader's own calls advance under any load.
             if round > 0 && (urgent.is_empty() || now.instant - begun > HOLD_MAX) {
                 self.planner.exhaust_timers(&urgent, now);
                 break;
             }
 
-            let allowance = |room: &RoomName| {
-                let awaits_rooms = self.trials.awaited.contains_key(room);
-                (!awaits_rooms).then(|| self.scheduler.allowance(room, others_wait, now.instant))
+            let yields_until = self.scheduler.own_calls_yield_until(now.instant).filter(|_| has_holds);
+            self.planner.yield_until(yields_until);
+            let hold = |room: &RoomName| self.scheduler.hold(room, now.instant).filter(|_| has_holds);
+            let admit = |room: &Room| match room {
+                None => Admission::AtMost(usize::MAX),
+                Some(room) if self.trials.awaited.contains_key(room) => Admission::NotYet,
+                Some(room) => match hold(room) {
+                    Some(hold) => Admission::Held(hold),
+                    None => Admission::AtMost(self.scheduler.allowance(room, others_wait, now.instant)),
+                },
             };
+            // A timer that runs despite a debt, because a call waits for it, is charged to that call, too.
+            let is_in_debt = |room: &&RoomName| yields_until.is_some() || hold(room).is_some();
+            let hurried =
+                Vec::from_iter(urgent.iter().flatten().filter(is_in_debt).filter_map(|room| *payers.get(room)?));
             // Each received call may cause one of the leader's, such as the outcome of an effect. Those must keep up.
             let share = self.scheduler.own_calls_max(now.instant).unwrap_or(usize::MAX);
             let calls_max = share.max(2 * received).max(urgent.len()).min(leadership.batch_calls_max);
-            let mut calls = self.planner.take_due(leadership.store(), &urgent, now, calls_max, &allowance);
+            let mut calls = self.planner.take_due(leadership.store(), &urgent, now, calls_max, &admit);
             if calls.is_empty() {
                 break;
             }
             while !calls.is_empty() {
                 calls = self.propose_own(leadership, calls, stamps).await?;
             }
+            let ended = leadership.proposer.node.now();
+            let time = (ended - now.instant) / hurried.len().max(1) as u32;
+            let charges = hurried.into_iter().map(|payer| Charge { party: Party::Caller(payer), room: None, time });
+            self.scheduler.charge(charges, ended);
         }
         Ok(Some(stamps))
     }
@@ -151,9 +169,25 @@ impl<C: Container> Term<C> {
 
     /// Returns the rooms whose timers must run now, because other calls wait for them. A timer that itself waits for sleeping
     /// rooms is left out, and is marked so that its room's calls wait, too.
-    fn urgent_timers(&mut self, reached: &BTreeSet<Room>, called: &BTreeSet<Room>, now: Now) -> Vec<Room> {
+    fn urgent_timers(
+        &mut self,
+        reached: &BTreeSet<Room>,
+        called: &BTreeSet<Room>,
+        has_holds: bool,
+        now: Now,
+    ) -> Vec<Room> {
         let mut urgent = Vec::new();
-        for room in reached.iter().chain(called).filter(|room| self.planner.has_due_timer(room, now)) {
+        for room in reached.iter().chain(called) {
+            if !self.planner.has_due_timer(room, now) {
+                continue;
+            }
+            if has_holds
+                && let Some(name) = room
+                && let Some(hold @ Hold { is_firm: true, .. }) = self.scheduler.hold(name, now.instant)
+            {
+                self.planner.hold(room, hold, now);
+                continue;
+            }
             match room.as_ref().and_then(|room| self.trials.awaited.get_mut(room)) {
                 Some(awaited) => awaited.is_timer = true,
                 None => urgent.push(room.clone()),
@@ -174,17 +208,34 @@ impl<C: Container> Term<C> {
         let requests = self.own_requests(session, first, &calls);
         let rooms = Vec::from_iter(calls.iter().map(|call| call.room.clone()));
         let origin = CallOrigin::Leader(&rooms);
-        let run = BatchRun { requests, origin, loads: &[], trial_state: None, draw: &mut None, stamps };
+        let run = BatchRun {
+            requests,
+            origin,
+            loads: &[],
+            loaded: &BTreeSet::new(),
+            trial_state: None,
+            draw: &mut None,
+            stamps,
+        };
         let (decided, discarded) = self.decide(leadership, run)?;
         leadership.adapt_batch_size(calls.len(), decided.times.took);
-        let summary = BatchSummary { calls: calls.len(), loaded: BTreeSet::new(), is_own: true };
-        self.submit(leadership, decided, summary).await?;
+        self.submit(leadership, decided, calls.len()).await?;
 
         let mut again = Vec::new();
         for (position, call) in calls.into_iter().enumerate() {
             let number = CallNumber(first.0 + position as u64);
             let user = self.intake.user_calls.remove(&(session, number));
             let reviewed = discarded.get(position);
+            // Such a call is for whichever timer the earlier calls have left, so it has no meaning in another batch.
+            if matches!(call.job, OwnCallJob::FollowingTimer) && !discarded.is_empty() {
+                self.planner.rest_followers(&call.room);
+                continue;
+            }
+            let found = leadership.fork.find(&id, number);
+            if let Found::Decided(Outcome::Committed { action, .. }) = &found {
+                let node = &leadership.proposer.node;
+                leadership.proposer.unheard.record(&node.me().name, call.room.as_ref(), &**action, node.now());
+            }
             // A refused timer of a mutation must not hold up the room's other timers.
             if let Some(Reviewed { objection: Some(Objection::Fails(failure)), .. }) = reviewed
                 && let Some(method) = call.method.postponement(failure)
@@ -192,7 +243,7 @@ impl<C: Container> Term<C> {
                 again.push(OwnCall { method, ..call });
                 continue;
             }
-            if let Some(why) = why_ineffective(leadership.fork.find(&id, number), reviewed) {
+            if let Some(why) = why_ineffective(found, reviewed) {
                 let OwnCall { room, job, method } = call;
                 let describe = move || (method.to_json().unwrap_or_default(), why);
                 self.planner.record_try(room, job, Box::new(describe));
@@ -229,7 +280,7 @@ impl<C: Container> Term<C> {
             let trial = room.as_ref().and_then(|room| self.trials.unpark(room, method, None));
             let requester = match job {
                 OwnCallJob::Outcome(id) => Requester::Effect(id.clone()),
-                OwnCallJob::Timer(_) | OwnCallJob::Upkeep(_) => Requester::Operator,
+                OwnCallJob::Timer(_) | OwnCallJob::FollowingTimer | OwnCallJob::Upkeep(_) => Requester::Operator,
             };
             if trial.is_some() || requester != Requester::Operator {
                 self.intake.user_calls.insert((session, number), UserCall { requester, trial, ..UserCall::default() });

@@ -10,7 +10,10 @@ use conflux_core::{Digest, Failure, Payload, Presence, Stamps, Wake};
 use tokio::time::Instant;
 
 use crate::node::propose::open_effects::OpenEffects;
-use crate::node::propose::timer_budget::{TOO_MANY, TimerCallKey, Try, Waking, key, no_effect};
+use crate::node::propose::timer_budget::{
+    TOO_MANY, TOO_MANY_SCHEDULED, TOO_SLOW, TimerCallKey, Try, Waking, key, no_effect,
+};
+use crate::node::scheduler::Hold;
 
 /// A presence call names at most this many users who arrived, and as many who left.
 const USERS_PER_CALL_MAX: usize = 1000;
@@ -26,6 +29,15 @@ const SHORT_LIST: usize = 64;
 const LIST_PAUSE: Duration = Duration::from_micros(40);
 const SLOW_LIST: Duration = Duration::from_millis(2);
 const SLOW_LIST_PAUSES: u32 = 2;
+
+/// A hold is reported if it lasts longer than this.
+const LONG_HOLD: Duration = Duration::from_secs(5);
+
+/// The most timers of one room that follow its first one in a batch.
+const FOLLOWERS_MAX: i32 = 255;
+
+/// After a discarded run, a room's timers run one by one for this many batches, because they may all reach other rooms.
+const FOLLOWERS_REST: i32 = 32;
 
 /// Returns the events that must wake a room with this timer and presence.
 pub(super) fn alarms<M>(wake: Option<&Wake<M>>, presence: Option<&Presence<M>>) -> Alarms {
@@ -48,6 +60,8 @@ pub(super) struct Now {
 /// The purpose of a call that the leader makes by itself.
 pub(super) enum OwnCallJob {
     Timer(TimerCallKey),
+    /// Runs the next timer of a mutation behind a `Timer` in the same batch, if one is due.
+    FollowingTimer,
     /// Records the outcome of the effect with this id.
     Outcome(Arc<str>),
     /// Updates the present users, or removes the room.
@@ -99,6 +113,11 @@ impl Outlook {
 pub(super) struct Plan<M> {
     wake: Result<Option<Wake<M>>, Failure>,
     pub(super) timer: Repeated,
+    /// The number of timers that the next batch tries behind the first, if it is positive. The leader does not know how many are
+    /// due, so this doubles for as long as a batch leaves one.
+    followers: i32,
+    /// Set while the room's calls wait for their payer.
+    pub(super) hold: Option<Hold>,
     pub(super) effects: OpenEffects<M>,
     pub(super) presence: Option<Presence<M>>,
     /// The users who are present, and whom the state has not recorded yet.
@@ -124,6 +143,8 @@ impl<M: Payload + Clone> Plan<M> {
         Plan {
             wake: Ok(None),
             timer: Repeated::default(),
+            followers: 0,
+            hold: None,
             effects,
             presence: None,
             arrived: Vec::new(),
@@ -156,13 +177,33 @@ impl<M: Payload + Clone> Plan<M> {
     }
 
     /// Takes in the room's timer, which also shows whether the last timer call has had an effect.
-    pub(super) fn set_wake(&mut self, wake: Result<Option<Wake<M>>, Failure>, now: Instant) {
+    pub(super) fn set_wake(&mut self, wake: Result<Option<Wake<M>>, Failure>, now: Now) {
         self.wake = wake;
         // A key costs a digest of the call, so it is computed only when it is needed.
         if self.timer.tried.is_some() {
             let wanted = self.wake.as_ref().ok().and_then(|wake| wake.as_ref().map(key));
-            self.timer.settle(wanted, "wake", now);
+            self.timer.settle(wanted, "wake", now.instant);
+            self.followers = match (self.is_timer_due(now), self.followers) {
+                (false, _) => 0,
+                (true, resting @ ..0) => resting + 1,
+                (true, followers) => (2 * followers + 1).min(FOLLOWERS_MAX),
+            };
         }
+    }
+
+    fn is_timer_due(&self, now: Now) -> bool {
+        matches!(&self.wake, Ok(Some(wake)) if wake.remaining(now.stamps.time_ms, now.stamps.elapsed).is_zero())
+    }
+
+    /// Returns the calls for up to `most` timers that may be due behind `first`.
+    pub(super) fn following_timers(&self, first: &Wake<M>, most: usize) -> Vec<M> {
+        let wanted = usize::try_from(self.followers).unwrap_or(0).min(most);
+        let following = if wanted > 0 { first.method.following_timers() } else { None };
+        following.map_or_else(Vec::new, |(count, method)| vec![method; count.min(wanted)])
+    }
+
+    pub(super) fn rest_followers(&mut self) {
+        self.followers = -FOLLOWERS_REST;
     }
 
     /// Marks the lists as current, and sets the time for the next listing. `effects` is the length of a whole list of
@@ -178,8 +219,9 @@ impl<M: Payload + Clone> Plan<M> {
     /// Returns the timer, if it is due and may run.
     pub(super) fn due_timer(&self, now: Now) -> Option<&Wake<M>> {
         let wake = self.wake.as_ref().ok()?.as_ref()?;
-        let is_due = wake.remaining(now.stamps.time_ms, now.stamps.elapsed).is_zero();
-        (is_due && self.timer.waking.waits(key(wake), now.instant).is_none()).then_some(wake)
+        let is_held = self.hold.is_some_and(|hold| hold.is_firm && now.instant < hold.until);
+        (self.is_timer_due(now) && !is_held && self.timer.waking.waits(key(wake), now.instant).is_none())
+            .then_some(wake)
     }
 
     /// Returns the users who have arrived and those who have left, for the next presence call.
@@ -225,6 +267,16 @@ impl<M: Payload + Clone> Plan<M> {
         }
         // The deadlines of effects are elapsed times, too.
         outlook.awaits_elapsed |= !self.effects.is_empty();
+
+        self.hold.take_if(|hold| hold.until <= now.instant);
+        if let Some(Hold { until, .. }) = self.hold
+            && let Some(at) = outlook.at
+        {
+            outlook.at = Some(at.max(until));
+            if outlook.problem.is_none() && until.saturating_duration_since(at) > LONG_HOLD {
+                outlook.problem = Some(TOO_SLOW.into());
+            }
+        }
         outlook
     }
 
@@ -253,7 +305,8 @@ impl<M: Payload + Clone> Plan<M> {
         };
         outlook.wake_by(now.instant + wait.time);
         outlook.is_wake_failing = wait.failure.is_some();
-        outlook.problem = Some(wait.failure.unwrap_or(TOO_MANY).to_owned());
+        let too_many = || if wake.method.following_timers().is_some() { TOO_MANY_SCHEDULED } else { TOO_MANY };
+        outlook.problem = Some(wait.failure.unwrap_or_else(too_many).to_owned());
     }
 
     fn add_upkeep(&mut self, outlook: &mut Outlook, now: Instant) {

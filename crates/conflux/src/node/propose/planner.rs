@@ -21,18 +21,29 @@ use crate::node::propose::open_effects::{NewEffect, OpenEffects};
 use crate::node::propose::plan::{Now, Outlook, OwnCallJob, Plan, Repeated};
 use crate::node::propose::timer_budget::{Try, key};
 use crate::node::propose::timing::{self, HookTimes, SlowHooks};
-use crate::node::scheduler::BATCH_TIME_MAX;
+use crate::node::scheduler::{BATCH_TIME_MAX, Hold};
 
 pub(super) type Room = Option<RoomName>;
 
 /// The number of rooms that a new leader asks between two batches.
 const BACKGROUND_ROOMS: usize = 128;
 
+/// Quicker hooks cost nothing, because each run follows a change, which has had its payer.
+const HOOKS_FREE_TIME: Duration = Duration::from_millis(4);
+
 /// A call that the leader makes by itself.
 pub(super) struct OwnCall<M> {
     pub(super) room: Room,
     pub(super) job: OwnCallJob,
     pub(super) method: M,
+}
+
+/// How many calls the leader may make for a room in the next batch.
+pub(super) enum Admission {
+    AtMost(usize),
+    /// The room's calls wait for other rooms, and are offered again.
+    NotYet,
+    Held(Hold),
 }
 
 /// Whether a room can go to sleep.
@@ -82,6 +93,8 @@ pub(super) struct Planner<M> {
     failing_wakes: usize,
     failing_presences: usize,
     slow_hooks: SlowHooks,
+    /// Until when only the timers that other calls wait for may run.
+    yields_until: Option<Instant>,
 }
 
 impl<M> Drop for Planner<M> {
@@ -114,6 +127,7 @@ impl<M: Payload + Clone> Planner<M> {
             failing_wakes: 0,
             failing_presences: 0,
             slow_hooks: SlowHooks::default(),
+            yields_until: None,
         }
     }
 
@@ -142,11 +156,13 @@ impl<M: Payload + Clone> Planner<M> {
     }
 
     /// Clears the backoffs and rate limits, because an upgrade may have fixed a failing call.
-    pub(super) fn forget_backoffs(&mut self) {
+    pub(super) fn forget_backoffs(&mut self, now: Instant) {
         self.slow_hooks = SlowHooks::default();
         for plan in self.plans.values_mut() {
             plan.timer = Repeated::default();
             plan.upkeep = Repeated::default();
+            plan.hold = None;
+            plan.effects.forget_backoffs(now);
         }
     }
 
@@ -254,8 +270,15 @@ impl<M: Payload + Clone> Planner<M> {
     }
 
     /// Updates the plans of the changed rooms from `store`, which is the result of the first `batches` batches on this
-    /// fork.
-    pub(super) fn ask<C: Container<Method = M>>(&mut self, store: &Store<C>, batches: u64, usage: &Usage, now: Now) {
+    /// fork. Returns the rooms whose hooks were slow, each with their time.
+    pub(super) fn ask<C: Container<Method = M>>(
+        &mut self,
+        store: &Store<C>,
+        batches: u64,
+        usage: &Usage,
+        now: Now,
+    ) -> Vec<(Room, Duration)> {
+        let mut costs = Vec::new();
         let mut whole = Vec::new();
         let mut timer_only = Vec::new();
         for room in std::mem::take(&mut self.changed) {
@@ -282,6 +305,10 @@ impl<M: Payload + Clone> Planner<M> {
                 // The parts of a backlog are slow by their size, which the container cannot help.
                 if !agenda.listing.has_more {
                     longest = std::array::from_fn(|hook| longest[hook].max(times[hook]));
+                    let time = times.iter().sum();
+                    if time >= HOOKS_FREE_TIME {
+                        costs.push((room.clone(), time));
+                    }
                 }
                 let [_wake, lists @ ..] = times;
                 let listed_in = (extent == AgendaExtent::Whole).then(|| lists.iter().sum());
@@ -294,6 +321,7 @@ impl<M: Payload + Clone> Planner<M> {
             }
         }
         self.slow_hooks.observe(longest);
+        costs
     }
 
     /// Runs the container's hooks for `rooms`, and returns each agenda with the times that it took. The container may stop
@@ -339,7 +367,7 @@ impl<M: Payload + Clone> Planner<M> {
         let new_plan = || Plan::new(OpenEffects::new(self.effects.clone(), room.clone()));
         let plan = self.plans.entry(room.clone()).or_insert_with(new_plan);
         let Agenda { wake, effects, listing, presence, is_ended } = agenda;
-        plan.set_wake(wake, now.instant);
+        plan.set_wake(wake, now);
         plan.is_listed = false;
         if let Some(took) = listed_in {
             let failure = presence.as_ref().err().or(is_ended.as_ref().err()).or(listing.failed_timer.as_ref());
@@ -437,7 +465,9 @@ impl<M: Payload + Clone> Planner<M> {
         let wall_clock_timer = self.by_wall_clock.first().map(|(at_ms, _)| at_ms.saturating_sub(now.stamps.time_ms));
         let listing = self.deferred.first().map(|(at, _)| until(*at));
         let backlog = self.unfinished.front().map(|_| until(self.continue_at));
-        [call, wall_clock_timer.map(Duration::from_millis), listing, backlog].into_iter().flatten().min()
+        let call = call.into_iter().chain(wall_clock_timer.map(Duration::from_millis)).min();
+        let call = call.map(|call| call.max(self.yields_until.map_or(Duration::ZERO, until)));
+        [call, listing, backlog].into_iter().flatten().min()
     }
 
     /// Returns whether a room's timer may run now.
@@ -451,6 +481,26 @@ impl<M: Payload + Clone> Planner<M> {
         self.has_due_timer(&room, now) || self.unplanned.contains(&room) || self.changed.contains(&room)
     }
 
+    /// Lets the calls of a room wait for their payer.
+    pub(super) fn hold(&mut self, room: &Room, hold: Hold, now: Now) {
+        if let Some(plan) = self.plans.get_mut(room) {
+            plan.hold = Some(hold);
+            self.update_outlook(room, now);
+        }
+    }
+
+    /// Lets the calls of all rooms wait, except the timers that other calls wait for.
+    pub(super) fn yield_until(&mut self, until: Option<Instant>) {
+        self.yields_until = until;
+    }
+
+    /// Lets the timers of a room run one by one for a while.
+    pub(super) fn rest_followers(&mut self, room: &Room) {
+        if let Some(plan) = self.plans.get_mut(room) {
+            plan.rest_followers();
+        }
+    }
+
     /// Uses up the rate limit of the timers of `rooms`, because they have delayed other calls for too long.
     pub(super) fn exhaust_timers(&mut self, rooms: &[Room], now: Now) {
         for room in rooms {
@@ -462,18 +512,16 @@ impl<M: Payload + Clone> Planner<M> {
     }
 
     /// Returns up to `most` due calls for one batch, first those of the `urgent` rooms. A room makes either one call, or
-    /// several that record outcomes, so each call meets the state that asked for it. `allowance` limits those. It
-    /// returns `None` for a room that must make no call yet.
+    /// several that check for themselves whether the state still asks for them.
     pub(super) fn take_due<C: Container<Method = M>>(
         &mut self,
         store: &Store<C>,
         urgent: &[Room],
         now: Now,
         most: usize,
-        allowance: &dyn Fn(&RoomName) -> Option<usize>,
+        admit: &dyn Fn(&Room) -> Admission,
     ) -> Vec<OwnCall<M>> {
-        let may_call = |room: &Room| room.as_ref().is_none_or(|room| allowance(room).is_some());
-        let rooms = self.due_rooms(urgent, now, most, may_call);
+        let rooms = self.due_rooms(urgent, now, most, |room| !matches!(admit(room), Admission::NotYet));
         let room_count = rooms.len();
         let mut calls = Vec::new();
         for (position, room) in rooms.into_iter().enumerate() {
@@ -483,7 +531,16 @@ impl<M: Payload + Clone> Planner<M> {
             }
             // Leave an equal share for each of the rooms that follow.
             let share = free.div_ceil(room_count - position);
-            let calls_max = share.min(room.as_ref().and_then(allowance).unwrap_or(free));
+            let calls_max = match admit(&room) {
+                Admission::AtMost(allowance) => share.min(allowance),
+                // The caller has checked that the timer of an urgent room may run.
+                Admission::Held(_) if urgent.contains(&room) => 1,
+                Admission::Held(hold) => {
+                    self.hold(&room, hold, now);
+                    continue;
+                }
+                Admission::NotYet => continue,
+            };
             for (job, method) in self.calls_of(store, &room, now, calls_max) {
                 match method {
                     Ok(method) => calls.push(OwnCall { room: room.clone(), job, method }),
@@ -501,6 +558,7 @@ impl<M: Payload + Clone> Planner<M> {
     /// Returns the `urgent` rooms, and then up to `most` from each clock's index that are due. Each room appears once, and only
     /// if it `may_call`.
     fn due_rooms(&self, urgent: &[Room], now: Now, most: usize, may_call: impl Fn(&Room) -> bool) -> Vec<Room> {
+        let most = if self.yields_until.is_some_and(|until| now.instant < until) { 0 } else { most };
         let by_wall_clock = self.by_wall_clock.iter().take_while(|(at, _)| *at <= now.stamps.time_ms);
         let by_wall_clock = by_wall_clock.map(|(_, room)| room).filter(|room| may_call(room)).take(most);
         let by_instant = self.by_instant.iter().take_while(|(at, _)| *at <= now.instant);
@@ -513,7 +571,7 @@ impl<M: Payload + Clone> Planner<M> {
         due.filter(|room| seen.insert(*room)).cloned().collect()
     }
 
-    /// Returns the next calls of a room: its timer, or else its removal or presence call, or else up to `most` outcomes.
+    /// Returns the next calls of a room: up to `most` timers, or else its removal or presence call, or else up to `most` outcomes.
     fn calls_of<C: Container<Method = M>>(
         &self,
         store: &Store<C>,
@@ -523,7 +581,12 @@ impl<M: Payload + Clone> Planner<M> {
     ) -> Vec<(OwnCallJob, Result<M, Failure>)> {
         let Some(plan) = self.plans.get(room) else { return Vec::new() };
         if let Some(wake) = plan.due_timer(now) {
-            return vec![(OwnCallJob::Timer(key(wake)), Ok(wake.method.clone()))];
+            let first = (OwnCallJob::Timer(key(wake)), Ok(wake.method.clone()));
+            let following = plan.following_timers(wake, most.saturating_sub(1)).into_iter();
+            return [first]
+                .into_iter()
+                .chain(following.map(|method| (OwnCallJob::FollowingTimer, Ok(method))))
+                .collect();
         }
         // Presence goes before the outcomes, because those may never run out.
         let upkeep = plan.wanted_upkeep(now.instant);
@@ -552,6 +615,7 @@ impl<M: Payload + Clone> Planner<M> {
                 plan.timer.waking.spend(now);
                 plan.timer.tried = Some((key, tried));
             }
+            OwnCallJob::FollowingTimer => {}
             OwnCallJob::Upkeep(key) => {
                 plan.upkeep.waking.spend(now);
                 plan.upkeep.tried = Some((key, tried));

@@ -8,18 +8,13 @@
 //!   may have a due timer.
 //! - If a call reaches a room that is not ready, the run is discarded, and all calls return to the scheduler.
 
-use std::collections::BTreeSet;
-use std::time::Duration;
-
 use conflux_core::sleep::{Transition, TrialState, Tried};
 use conflux_core::{Container, Refusal, Request, RoomName, Stamps};
-use tokio::time::Instant;
 
 use crate::node::propose::intake::{CallKey, Selected, call_of, key_of, payer_of, room_of};
 use crate::node::propose::leadership::Leadership;
-use crate::node::propose::term::{BatchRun, BatchSummary, Term};
-use crate::node::propose::trials::{CallOrigin, Called, Reviewed};
-use crate::node::scheduler::Maker;
+use crate::node::propose::term::{BatchRun, Term};
+use crate::node::propose::trials::{CallOrigin, Called};
 use crate::stop::Stop;
 
 impl<C: Container> Term<C> {
@@ -75,7 +70,8 @@ impl<C: Container> Term<C> {
             let may_run_again = trial_state.is_some() || self.has_reached || has_unnumbered;
             let copy = may_run_again.then(|| requests.clone());
             let origin = CallOrigin::Nodes(&called);
-            let run = BatchRun { requests, origin, loads: &loads, trial_state, draw: &mut draw, stamps };
+            let run =
+                BatchRun { requests, origin, loads: &loads, loaded: &needed, trial_state, draw: &mut draw, stamps };
             let (decided, discarded) = self.decide(leadership, run)?;
             if let Tried::Needs(rooms) = decided.tried {
                 needed.extend(rooms);
@@ -83,16 +79,14 @@ impl<C: Container> Term<C> {
                 continue;
             }
 
-            let summary = BatchSummary { calls, loaded: needed, is_own: false };
             if !discarded.is_empty() {
                 if let Some(requests) = copy {
-                    self.charge_discard(leadership, &requests, &discarded, decided.times.took);
                     self.intake.put_back(requests, leadership.proposer.node.now());
                 } else {
                     // This was the first call of the term to reach another room.
                     self.ask_for_undecided(leadership, &last_calls);
                 }
-                self.submit(leadership, decided, summary).await?;
+                self.submit(leadership, decided, calls).await?;
                 break;
             }
 
@@ -107,7 +101,7 @@ impl<C: Container> Term<C> {
             }
             leadership.adapt_batch_size(calls - voided, decided.times.took);
             let has_ended_early = self.ask_for_undecided(leadership, &last_calls);
-            self.submit(leadership, decided, summary).await?;
+            self.submit(leadership, decided, calls).await?;
             return Ok(has_ended_early);
         }
         Ok(false)
@@ -150,46 +144,13 @@ impl<C: Container> Term<C> {
         called: &Called,
         stamps: Stamps,
     ) -> Result<Option<TrialState<C>>, Stop> {
-        let begun = Instant::now();
         // A trial expires no session, so a leader that ran only trials would keep them all.
         if leadership.fork.is_due(stamps.elapsed) {
             leadership.propose_plain(None, stamps).await?;
         }
         let proposer = leadership.proposer;
-        let state = proposer.deciding.run_of(&**leadership.store().container(), || leadership.fork.trial_state(loads));
-
-        // Each room pays for the time in proportion to its size.
-        let took = begun.elapsed();
-        let now = proposer.node.now();
-        let bytes = |load: &Transition| load.loaded().map_or(0, |state| state.len());
-        let all_bytes = loads.iter().map(|(_, load)| bytes(load)).sum::<usize>().max(1);
-        for (room, load) in loads {
-            let time = took.mul_f64(bytes(load) as f64 / all_bytes as f64);
-            self.scheduler.charge_call(called[room], || Maker::Operator, time, now);
-            self.scheduler.charge_room(room, 1, time, now);
-        }
-        Ok(state.ok())
-    }
-
-    /// Charges a discarded run, which `took` this long, in equal parts to the calls that have caused that.
-    fn charge_discard(
-        &mut self,
-        leadership: &Leadership<'_, C>,
-        requests: &[Request<C>],
-        reviewed: &[Reviewed],
-        took: Duration,
-    ) {
-        let objected = reviewed.iter().filter(|call| call.objection.is_some());
-        let causes = BTreeSet::from_iter(objected.map(|call| call.ran.call));
-        let time = took / causes.len().max(1) as u32;
-        let now = leadership.proposer.node.now();
-        for request in requests.iter().filter(|request| key_of(request).is_some_and(|call| causes.contains(&call))) {
-            let user = self.intake.user(request);
-            self.scheduler.charge_discard(user.and_then(payer_of), time, now);
-            if let Some(room) = room_of(&**leadership.store().container(), request) {
-                self.scheduler.charge_room(room, 1, time, now);
-            }
-        }
+        let state = proposer.deciding.run(&**leadership.store().container(), || leadership.fork.trial_state(loads));
+        Ok(state.pay(|_, took| self.charge_loads(loads, called, took, proposer.node.now())).ok())
     }
 
     /// Keeps the trials of those `requests` that their nodes will send again, because they were logged as void or not at all.

@@ -96,10 +96,6 @@ fn start<C: Container>(rooms: Vec<RoomName>, store: &Store<C>) -> Option<Measuri
 
 /// Returns the length of a room's JSON.
 pub(super) fn json_length<C: Container>(container: &C, state: &C::State, room: &RoomName) -> usize {
-    let mut text = Vec::new();
-    if let Some(rooms) = container.rooms().filter(|rooms| rooms.contains(state, room)) {
-        // A state that is not JSON counts up to the place where writing fails.
-        let _ = panics::caught("writing it", || rooms.write_room(state, room, &mut text));
-    }
-    text.len()
+    let Some(rooms) = container.rooms().filter(|rooms| rooms.contains(state, room)) else { return 0 };
+    panics::caught("writing it", || rooms.json_length(state, room)).unwrap_or(0)
 }

@@ -17,6 +17,7 @@ use crate::node::propose::Proposer;
 use crate::node::propose::leadership::Leadership;
 use crate::node::propose::serving::{AfterFork, Serving};
 use crate::node::propose::term::Term;
+use crate::node::scheduler::Receipt;
 use crate::raft::Watcher;
 use crate::replica::local::Local;
 use crate::stop::Stop;
@@ -48,7 +49,7 @@ impl<C: Container> Sequencer<C> {
             let leading = engine.leading();
             if let Some(ended) = inherited.term.take_if(|term| Some(term.number) != leading || engine.is_diverged()) {
                 // Freeing a backlog of effects takes long.
-                self.proposer.planning.run(true, || drop(ended));
+                self.proposer.planning.run_long(|| drop(ended)).pay(|(), _| Receipt::of_operator());
             }
             let after = match leading {
                 None => self.await_leadership(&mut watcher).await,

@@ -10,15 +10,16 @@ use conflux_core::sleep::{Ran, Transition, TrialState, Tried};
 use conflux_core::{Batch, Container, Record, Request, RoomName, Stamps, Store, Verdict};
 
 use crate::node::propose::Proposer;
+use crate::node::propose::billing::Changers;
 use crate::node::propose::intake::{Intake, Selected, WAITING_MAX, call_of, encoded_length, payer_of, room_of};
 use crate::node::propose::leadership::{DecidedBatch, Draw, Leadership, Work};
 use crate::node::propose::plan::Now;
 use crate::node::propose::planner::Planner;
 use crate::node::propose::room_sizes::{Measuring, json_length};
 use crate::node::propose::sleep::{Sleep, is_disk_full};
-use crate::node::propose::timing::{self, BatchTimes, CallTimer};
+use crate::node::propose::timing::{self, CallTimer};
 use crate::node::propose::trials::{CallOrigin, Objection, Review, Reviewed, Trials, is_awake, remember};
-use crate::node::scheduler::{Facts, Scheduler};
+use crate::node::scheduler::{Facts, Receipt, Scheduler};
 use crate::stop::Stop;
 
 /// The state that lasts for a whole term as the leader, across its forks.
@@ -30,11 +31,12 @@ pub(super) struct Term<C: Container> {
     pub(super) measuring: Measuring,
     /// Whether a call has reached another room. Until then, calls are not copied for a second run.
     pub(super) has_reached: bool,
+    pub(super) changers: Changers,
 
     // The remaining fields belong to the present fork.
     pub(super) intake: Intake<C>,
     pub(super) trials: Trials,
-    call_timer: CallTimer,
+    pub(super) call_timer: CallTimer,
 }
 
 /// One run of the methods of a batch. A batch may need several before one stands.
@@ -43,20 +45,13 @@ pub(super) struct BatchRun<'a, C: Container> {
     pub(super) origin: CallOrigin<'a>,
     /// The sleeping rooms that the calls see, sorted by name.
     pub(super) loads: &'a [(RoomName, Transition)],
-    /// A copy of the state that has those rooms, unless there are none.
+    /// The rooms that a trial has caused to be loaded. They pay for both runs of their methods.
+    pub(super) loaded: &'a BTreeSet<RoomName>,
+    /// A copy of the state that has the rooms of `loads`, unless there are none.
     pub(super) trial_state: Option<TrialState<C>>,
     /// The random numbers of an earlier run. The first run sets them.
     pub(super) draw: &'a mut Option<Draw>,
     pub(super) stamps: Stamps,
-}
-
-/// Describes the calls of a batch.
-pub(super) struct BatchSummary {
-    pub(super) calls: usize,
-    /// The rooms that a trial has caused to be loaded. They pay for both runs of their methods.
-    pub(super) loaded: BTreeSet<RoomName>,
-    /// Whether the leader has made the calls by itself.
-    pub(super) is_own: bool,
 }
 
 impl<C: Container> Term<C> {
@@ -70,6 +65,7 @@ impl<C: Container> Term<C> {
             sleep: Sleep::new(settings),
             measuring: Measuring::default(),
             has_reached: false,
+            changers: Changers::default(),
             intake: Intake::default(),
             trials: Trials::default(),
             call_timer: CallTimer::default(),
@@ -166,10 +162,12 @@ impl<C: Container> Term<C> {
         leadership: &mut Leadership<'_, C>,
         run: BatchRun<'_, C>,
     ) -> Result<(DecidedBatch<C>, Vec<Reviewed>), Stop> {
-        let BatchRun { requests, origin, loads, trial_state, draw, stamps } = run;
+        let BatchRun { requests, origin, loads, loaded, trial_state, draw, stamps } = run;
         let proposer = leadership.proposer;
         let Intake { first_tries, user_calls, .. } = &self.intake;
-        let must_time = proposer.node.options.audit || user_calls.values().any(|user| payer_of(user).is_some());
+        let has_payers =
+            matches!(origin, CallOrigin::Leader(_)) || user_calls.values().any(|user| payer_of(user).is_some());
+        let must_time = has_payers || proposer.node.options.audit;
         let is_timed = self.call_timer.begin(&**leadership.store().container(), &requests, must_time);
 
         // The fork asks for a review only if a call has reached another room.
@@ -181,7 +179,11 @@ impl<C: Container> Term<C> {
             reviewed.iter().all(|call| call.objection.is_none())
         };
         let work = Work { requests, first_tries, user_calls, is_timed, trial_state, draw, accepts };
-        let decided = leadership.decide(work, stamps)?;
+        let decided = leadership.decide(work, stamps).pay(|decided, _| match decided {
+            Ok(decided) => self.charge_run(proposer, decided, origin, loaded, &reviewed),
+            // The node stops.
+            Err(_) => Receipt::of_operator(),
+        })?;
         self.has_reached |= !reviewed.is_empty();
 
         if matches!(decided.tried, Tried::Discarded(_)) {
@@ -202,12 +204,12 @@ impl<C: Container> Term<C> {
         Ok((decided, Vec::new()))
     }
 
-    /// Charges the calls of a batch, notes the rooms that it has changed, and proposes it.
+    /// Notes the rooms that a batch of `calls` calls has changed, and proposes it.
     pub(super) async fn submit(
         &mut self,
         leadership: &mut Leadership<'_, C>,
         decided: DecidedBatch<C>,
-        summary: BatchSummary,
+        calls: usize,
     ) -> Result<(), Stop> {
         let DecidedBatch { tried, times, lines } = decided;
         let batch = match tried {
@@ -217,39 +219,14 @@ impl<C: Container> Term<C> {
             Tried::Batch(None) | Tried::Discarded(None) | Tried::Needs(_) => return Ok(()),
         };
         let proposer = leadership.proposer;
-        if self.call_timer.is_timing() {
-            self.charge_batch(proposer, &batch, &times, &summary);
-            if proposer.node.options.audit {
-                timing::keep_notes(&batch, &times.laps, lines, &proposer.node.activity);
-            }
+        if self.call_timer.is_timing() && proposer.node.options.audit {
+            timing::keep_notes(&batch, &times.laps, lines, &proposer.node.activity);
         }
+        self.note_payers(leadership.store(), &batch);
         proposer.patch_sizes.record(&batch);
         self.touch_rooms(leadership.store(), &batch);
         leadership.send_decisions(&batch, &mut self.intake.wanted);
-        leadership.submit(batch, summary.calls, times.took).await
-    }
-
-    /// Charges the time of each call to its payer and its room, and adds it to the node's statistics.
-    fn charge_batch(&mut self, proposer: &Proposer, batch: &Batch<C>, times: &BatchTimes, summary: &BatchSummary) {
-        let now = proposer.node.now();
-        let mut calls = self.call_timer.end(batch, times, &summary.loaded);
-        // The leader's own calls have no payer.
-        if !summary.is_own {
-            calls.retain(|timed| {
-                let user = self.intake.user_calls.get(&timed.call.key);
-                // A call that the scheduler has failed has a record, but has not run.
-                let has_run = user.is_none_or(|user| user.refusal.is_none());
-                if has_run {
-                    timed.charge_payer(&mut self.scheduler, user, times.stalled, now);
-                }
-                has_run
-            });
-        }
-        let rooms = timing::sum_by_room(&calls);
-        self.call_timer.report(&calls, &rooms, &proposer.usage);
-        for (room, sum) in rooms {
-            self.scheduler.charge_room(room, sum.calls, sum.time, now);
-        }
+        leadership.submit(batch, calls, times.took).await
     }
 
     /// Notes the rooms that the actions of `batch` have changed. `store` is the state after that batch.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use conflux_core::mutation::OUTCOME;
 use conflux_core::text::one_line;
 use conflux_core::{Digest, Payload, Wake};
 use serde_json::Value;
@@ -20,6 +21,12 @@ const SAVED_MAX: Duration = Duration::from_secs(10);
 pub(crate) const TOO_MANY: &str = "`wake` asks for more calls than the leader performs (100 a second at most), so \
     they are late, and other calls go first. Let one call handle everything that is due";
 
+pub(crate) const TOO_MANY_SCHEDULED: &str = "timers keep setting others that are due at once, faster than the leader runs \
+    them (100 rounds a second at most), so they are late, and other calls go first. Let one mutation handle everything that is due";
+
+pub(crate) const TOO_SLOW: &str = "timers and the outcomes of effects are late, because their calls have used up their share \
+    of the leader's time. Make those calls faster, or do their work in an effect";
+
 /// The interval at which a leader commits the elapsed time while a timer is pending. The next leader continues from
 /// that time instead of the last call's.
 pub(crate) const TICK: Duration = Duration::from_secs(10);
@@ -37,15 +44,20 @@ pub(super) type Try = Box<dyn FnOnce() -> (Value, String) + Send + Sync>;
 /// Describes a call that the container's function `requester` still asks for after it was decided.
 pub(super) fn no_effect(tried: Try, requester: &str) -> String {
     let (call, why) = tried();
+    let is_outcome = call["method"] == OUTCOME;
     let mut call = call.to_string();
+    // The reason names the mutation.
+    if is_outcome {
+        return one_line(&format!("its outcome could not be recorded, and is retried later: {why}")).into_owned();
+    }
     call.truncate(call.floor_char_boundary(400));
     one_line(&format!("the call {call} that `{requester}` asks for had no effect, and is retried later: {why}"))
         .into_owned()
 }
 
 /// Returns the backoff that follows `last`.
-pub(crate) fn next_pause(last: Option<Duration>) -> Duration {
-    last.map_or(PAUSE_MIN, |last| (last * 2).min(PAUSE_MAX))
+pub(crate) fn next_pause(last: Option<Duration>, longest: Duration) -> Duration {
+    last.map_or(PAUSE_MIN, |last| (last * 2).min(longest))
 }
 
 /// The rate limit and backoff of one room's timer calls.
@@ -101,7 +113,7 @@ impl Waking {
     /// Delays a timer call that failed or is still due after it ran. The delay doubles with each repeat.
     pub(crate) fn record_stall(&mut self, key: TimerCallKey, now: Instant, why: String) {
         let before = self.stuck.take().filter(|stuck| stuck.key == key);
-        let pause = next_pause(before.map(|stuck| stuck.pause));
+        let pause = next_pause(before.map(|stuck| stuck.pause), PAUSE_MAX);
         self.stuck = Some(Stuck { key, pause, again: now + pause, why });
     }
 }

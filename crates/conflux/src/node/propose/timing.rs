@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use conflux_core::laps::{self, Lap};
-use conflux_core::{Batch, Container, Record, Request, RoomName, UserCall, Verdict, panics};
+use conflux_core::mutation::{OUTCOME, RESCHEDULE, TIMER};
+use conflux_core::{Batch, Container, Payload, Record, Request, RoomName, UserCall, Verdict, panics};
 use tokio::time::Instant;
 
 use crate::base::activity::{Activity, CallNotes};
@@ -106,7 +107,7 @@ pub(super) struct BatchTimes {
 /// The facts about a call that its run consumes, and that are needed afterwards.
 pub(super) struct NamedCall {
     pub(super) key: CallKey,
-    room: Option<RoomName>,
+    pub(super) room: Option<RoomName>,
     method: Option<String>,
 }
 
@@ -119,7 +120,7 @@ pub(super) struct TimedCall<'a> {
     reported: Option<Duration>,
     runs: u32,
     /// The time of all runs.
-    time: Duration,
+    pub(super) time: Duration,
 }
 
 impl TimedCall<'_> {
@@ -136,9 +137,13 @@ impl TimedCall<'_> {
         if self.is_waste
             && let Some((user, payer)) = user.zip(payer)
         {
-            let worked = self.time.saturating_sub(stalled * self.runs);
-            scheduler.charge_waste(payer, || use_of(user, self.call.method.as_deref()), worked, now);
+            scheduler.charge_waste(payer, || use_of(user, self.call.method.as_deref()), self.wasted(stalled), now);
         }
+    }
+
+    /// Returns the time of a call that was rejected or has failed, without the `stalled` time of its batch.
+    pub(super) fn wasted(&self, stalled: Duration) -> Duration {
+        if self.is_waste { self.time.saturating_sub(stalled * self.runs) } else { Duration::ZERO }
     }
 }
 
@@ -197,6 +202,10 @@ impl CallTimer {
         self.is_timing()
     }
 
+    pub(super) fn calls(&self) -> &[NamedCall] {
+        &self.calls
+    }
+
     pub(super) fn is_timing(&self) -> bool {
         !self.calls.is_empty()
     }
@@ -224,6 +233,12 @@ impl CallTimer {
         // Those calls share the rest of the time.
         let unreported = calls.iter().filter(|timed| timed.reported.is_none()).count() as u32;
         let estimate = times.took.saturating_sub(all_reported) / unreported.max(1);
+        // The call that has replaced a stopped timer reports only its own time, so the rest is the timer's.
+        if unreported == 0
+            && let Some(stopped) = calls.iter_mut().rfind(|timed| timed.is_waste)
+        {
+            *stopped.reported.get_or_insert_default() += estimate;
+        }
         for timed in &mut calls {
             if timed.call.room.as_ref().is_some_and(|room| loaded.contains(room)) {
                 timed.runs = 2;
@@ -241,7 +256,14 @@ impl CallTimer {
         for record in batch.records.iter().filter(|record| has_run(record)) {
             let Record::Call { session, number, verdict, .. } = record else { continue };
             let Some(call) = noted.find(|call| call.key == (*session, *number)) else { continue };
-            let is_waste = matches!(verdict, Verdict::Rejected(_) | Verdict::Failed(_));
+            let is_waste = match verdict {
+                Verdict::Rejected(_) | Verdict::Failed(_) => true,
+                // This action takes the place of such a verdict for a timer or an outcome.
+                Verdict::Action(action) if matches!(call.method.as_deref(), Some(TIMER | OUTCOME)) => {
+                    action.call_name().as_deref() == Some(RESCHEDULE)
+                }
+                _ => false,
+            };
             calls.push(TimedCall { call, is_waste, reported: None, runs: 1, time: Duration::ZERO });
         }
         calls

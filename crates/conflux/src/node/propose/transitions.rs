@@ -112,7 +112,7 @@ impl<C: Container> Term<C> {
         let timer_near = proposer.node.options.timer_near;
         let mut bytes = 0;
         let mut seen = BTreeSet::new();
-        proposer.planning.run_of(&**store.container(), || {
+        let saving = proposer.planning.run(&**store.container(), || {
             // Rooms that must stay awake leave the order, so each round reaches further than the last.
             while sleeps.len() < excess && bytes < SLEEP_BYTES && seen.len() < CANDIDATES_MAX {
                 // The rooms that were selected already are still the oldest.
@@ -134,6 +134,8 @@ impl<C: Container> Term<C> {
                 }
             }
         });
+        // A room sleeps to make space for another, whose load is charged for both.
+        saving.pay(|(), _| self.scheduler.charge([], now.instant));
         sleeps
     }
 
@@ -184,7 +186,9 @@ impl<C: Container> Term<C> {
         let mut are_called_loaded = true;
         while !rest.is_empty() {
             let (batch, later) = rest.split_at(batch_length(rest, rooms_max));
-            match (leadership.propose_transitions(batch).await?, batch) {
+            // A load is charged by its bytes, once it has succeeded.
+            let charge = || self.scheduler.charge([], now.instant);
+            match (leadership.propose_transitions(batch, charge).await?, batch) {
                 (Ok(()), _) => {
                     for (room, transition) in batch {
                         self.follow_transition(room, transition, called, now);

@@ -8,6 +8,7 @@ use crate::message::Source;
 use crate::node::mailbox::{ReadyUpgrade, UpgradeAnswer};
 use crate::node::propose::serving::Serving;
 use crate::node::propose::term::Term;
+use crate::node::scheduler::Receipt;
 use crate::raft::Proposed;
 use crate::stop::Stop;
 
@@ -22,7 +23,8 @@ impl<C: Container> Serving<'_, C> {
             sleep.end_step(step, scheduler.rooms_mut(), proposer.node.now());
         }
         if let Some(ready) = proposer.mailbox.take_upgrade()
-            && let Some(admitted) = proposer.deciding.run(true, || sleep.admit_upgrade(ready, store))
+            && let Some(admitted) =
+                proposer.deciding.run_long(|| sleep.admit_upgrade(ready, store)).pay(|_, _| Receipt::of_operator())
         {
             return Ok(Some(admitted));
         }
@@ -55,14 +57,14 @@ impl<C: Container> Serving<'_, C> {
         let container = self.leadership.store().container().clone();
         let fork = &mut self.leadership.fork;
         let begun = Instant::now();
-        let built = proposer.deciding.run_of(&container, || {
+        let built = proposer.deciding.run(&container, || {
             if is_careful {
                 fork.upgrade_safely(counter, stamps, seed, upgrade)
             } else {
                 fork.upgrade(counter, stamps, seed, upgrade)
             }
         });
-        let batch = match built {
+        let batch = match built.pay(|_, _| Receipt::of_operator()) {
             Ok(batch) => batch,
             Err(failure) => {
                 let _ = answer.send(UpgradeAnswer::Refused(failure.to_string()));
@@ -76,7 +78,9 @@ impl<C: Container> Serving<'_, C> {
         );
 
         // The new code may have fixed the calls that failed.
-        self.term.planner.forget_backoffs();
+        self.term.planner.forget_backoffs(proposer.node.now());
+        self.term.scheduler.forget_own_pauses();
+        proposer.unheard.clear();
         proposer.waking_notice.set(None);
         // Each node converts the state by itself, so the results are compared at once.
         proposer.divergence.comparison.want();

@@ -11,6 +11,7 @@
 
 mod ask;
 mod examination;
+mod own_calls;
 mod pace;
 mod payers;
 mod placement;
@@ -29,6 +30,8 @@ use tokio::time::Instant;
 
 pub(crate) use self::ask::{Ask, CalledRoom, Facts};
 use self::examination::{BatchClaims, CallFinding, Examination};
+pub(crate) use self::own_calls::Hold;
+use self::own_calls::OwnCalls;
 use self::pace::LoadPace;
 pub(crate) use self::payers::{Maker, MethodUse, Payer};
 use self::payers::{Payers, RowUse};
@@ -41,11 +44,49 @@ use self::turns::{Share, Turns};
 /// Calls from pages, and those of paused methods, are failed at most once in this time, because such a failure ends its batch.
 const FAILURE_PAUSE: Duration = Duration::from_millis(10);
 
+/// The party that pays for a run of the container's code.
+#[derive(Clone, Copy)]
+pub(crate) enum Party<'a> {
+    /// The address or the user whose call has caused the run.
+    Caller(Payer),
+    /// The room whose state has asked for the run, and its sponsor. `None` is the state of a container without rooms.
+    Schedule(Option<&'a RoomName>),
+    /// An operator or the program itself. They are trusted, and have no account.
+    Operator,
+}
+
+impl Party<'_> {
+    /// Returns the party of a received call.
+    pub(crate) fn of_call(payer: Option<Payer>) -> Self {
+        payer.map_or(Party::Operator, Party::Caller)
+    }
+}
+
+/// A part of the time of a run.
+pub(crate) struct Charge<'a> {
+    pub(crate) party: Party<'a>,
+    /// The room whose turn the time counts against.
+    pub(crate) room: Option<&'a RoomName>,
+    pub(crate) time: Duration,
+}
+
+/// The proof that a run of the container's code was charged. Only the scheduler can issue one.
+pub(crate) struct Receipt(());
+
+impl Receipt {
+    /// Returns the receipt for a run that an operator has asked for, or that the leader needs for its own upkeep. Users must not be
+    /// able to cause such a run at will.
+    pub(crate) fn of_operator() -> Receipt {
+        Receipt(())
+    }
+}
+
 /// The scheduler of one term as the leader.
 pub(crate) struct Scheduler {
     rooms: Rooms,
     pace: LoadPace,
     payers: Payers,
+    own_calls: OwnCalls,
     turns: Turns,
     rooms_max: usize,
     /// The end of the [`FAILURE_PAUSE`] after the last failure.
@@ -61,6 +102,7 @@ impl Scheduler {
             rooms: Rooms::new(room_bytes_max),
             pace: LoadPace::default(),
             payers: Payers::default(),
+            own_calls: OwnCalls::default(),
             turns: Turns::default(),
             rooms_max,
             next_failure_at: None,
@@ -122,6 +164,16 @@ impl Scheduler {
     /// Returns how many of the leader's own calls go into one batch, or `None` if no caller is likely to wait behind them.
     pub(crate) fn own_calls_max(&self, now: Instant) -> Option<usize> {
         self.pace.has_calls(now).then(|| self.turns.own_calls())
+    }
+
+    /// Returns how long the leader's own calls in a room must wait for their payers.
+    pub(crate) fn hold(&self, room: &RoomName, now: Instant) -> Option<Hold> {
+        self.own_calls.hold(&self.payers, room, now)
+    }
+
+    /// Returns until when the leader's own calls in all rooms must yield to its callers.
+    pub(crate) fn own_calls_yield_until(&self, now: Instant) -> Option<Instant> {
+        self.own_calls.pool_debt(now)
     }
 
     /// Charges each row that has been read to the first payer who needs it.
@@ -220,7 +272,7 @@ impl Scheduler {
     }
 
     /// Records that `calls` calls of a room took `time` in a batch that has just ended.
-    pub(crate) fn charge_room(&mut self, room: &RoomName, calls: u32, time: Duration, now: Instant) {
+    fn charge_room(&mut self, room: &RoomName, calls: u32, time: Duration, now: Instant) {
         let turn = self.turns.length();
         if let Some(share) = self.rooms.share_mut(room) {
             share.observe(calls, time, turn, now);
@@ -237,12 +289,46 @@ impl Scheduler {
         time: Duration,
         now: Instant,
     ) {
+        self.own_calls.note_caller(now);
         self.payers.charge_time(payer, maker, time, now);
     }
 
-    /// Records that a call has caused this `time` of a run that was discarded.
-    pub(crate) fn charge_discard(&mut self, payer: Option<Payer>, time: Duration, now: Instant) {
-        self.payers.charge_discard(payer, time, now);
+    /// Records that the leader's own calls in a room took `time` in one batch. `wasted` is the time of one that was rejected or
+    /// has failed.
+    pub(crate) fn charge_own_calls(&mut self, room: Option<&RoomName>, time: Duration, wasted: Duration, now: Instant) {
+        self.own_calls.charge(&mut self.payers, room, time, wasted, now);
+    }
+
+    /// Lets the payer of a call pay for the timers and effects of the room, which that call has changed.
+    pub(crate) fn set_sponsor(&mut self, room: &RoomName, payer: Payer, method: MethodUse) {
+        self.own_calls.set_sponsor(room, payer, method);
+    }
+
+    /// Charges work other than the calls of a batch, such as hooks, or a run that was discarded.
+    pub(crate) fn charge<'a>(&mut self, charges: impl IntoIterator<Item = Charge<'a>>, now: Instant) -> Receipt {
+        for Charge { party, room, time } in charges {
+            match party {
+                Party::Caller(payer) => self.payers.charge_besides(Some(payer), time, now),
+                Party::Operator => self.payers.charge_besides(None, time, now),
+                Party::Schedule(room) => self.charge_own_calls(room, time, Duration::ZERO, now),
+            }
+            if let Some(room) = room {
+                self.charge_room(room, 1, time, now);
+            }
+        }
+        Receipt(())
+    }
+
+    /// Ends the charges of a batch, whose rooms have each made a number of calls in a time.
+    pub(crate) fn charge_rooms<'a>(
+        &mut self,
+        rooms: impl IntoIterator<Item = (&'a RoomName, u32, Duration)>,
+        now: Instant,
+    ) -> Receipt {
+        for (room, calls, time) in rooms {
+            self.charge_room(room, calls, time, now);
+        }
+        Receipt(())
     }
 
     /// Records that a call that was [charged](Self::charge_call) this `time` was rejected or has failed.
@@ -259,6 +345,11 @@ impl Scheduler {
     /// Records that a row of this size was loaded for a call.
     pub(crate) fn charge_load(&mut self, payer: Payer, bytes: usize, now: Instant) {
         self.payers.charge_bytes(payer, bytes, RowUse::Load, now);
+    }
+
+    /// Ends the pauses of the leader's own calls, because an upgrade may have fixed them.
+    pub(crate) fn forget_own_pauses(&mut self) {
+        self.payers.forget_own_pauses();
     }
 
     /// Forgets the rooms and payers that no longer matter.

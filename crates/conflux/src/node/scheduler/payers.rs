@@ -13,10 +13,10 @@ use super::turns::{MEMORY, calls_in, predict};
 
 /// A payer may use `1 / TIME_SHARES` of the leader's time, after a burst of `TIME_BURST`.
 const TIME_SHARES: u32 = 4;
-const TIME_BURST: Duration = Duration::from_millis(100);
+pub(super) const TIME_BURST: Duration = Duration::from_millis(100);
 
 /// A quicker call costs nothing, because the rate limits of the users' port already bound the sum of such calls.
-const FREE_TIME: Duration = Duration::from_micros(500);
+pub(super) const FREE_TIME: Duration = Duration::from_micros(500);
 
 /// A slow call predicts others only if it follows one within this many calls. A single one may have been interrupted by the
 /// operating system.
@@ -63,6 +63,10 @@ pub(crate) enum Payer {
     /// The address pays if it is known, because a guest can take a new identity at will.
     Address(u64),
     User(u64),
+    /// A room, for the calls that the leader makes in it by itself.
+    Room(u64),
+    /// An address or a user, for such calls in the rooms whose timers or effects it has set.
+    Sponsor(u64),
 }
 
 /// A hash of a method's name and its caller. All guests count as one caller.
@@ -122,11 +126,20 @@ impl Payers {
     }
 
     pub(super) fn owes_time(&self, payer: Payer, now: Instant) -> bool {
-        self.accounts.get(&payer).is_some_and(|account| account.time_paid_at > now + TIME_BURST * TIME_SHARES)
+        self.owes_time_until(payer, now).is_some()
+    }
+
+    pub(super) fn owes_time_until(&self, payer: Payer, now: Instant) -> Option<Instant> {
+        let until = self.accounts.get(&payer)?.time_paid_at.checked_sub(TIME_BURST * TIME_SHARES)?;
+        (now < until).then_some(until)
     }
 
     pub(super) fn has_pauses(&self) -> bool {
         !self.pauses.is_empty()
+    }
+
+    pub(super) fn forget_own_pauses(&mut self) {
+        self.pauses.retain(|(payer, _), _| !matches!(payer, Payer::Room(_) | Payer::Sponsor(_)));
     }
 
     /// Returns the time that is left of a method's pause.
@@ -181,24 +194,32 @@ impl Payers {
         self.shared_at.is_some_and(|at| now - at < MEMORY)
     }
 
-    /// Adds `time` to a payer's debt, and returns its account. Returns `None` if the time is free.
-    fn add_debt(&mut self, payer: Option<Payer>, time: Duration, now: Instant) -> Option<&mut PayerAccount> {
+    /// Records whose call has run. `None` stands for an operator.
+    pub(super) fn note_party(&mut self, payer: Option<Payer>, now: Instant) {
         if self.last.is_some_and(|last| last != payer) {
             self.shared_at = Some(now);
         }
         self.last = Some(payer);
-        let free_time = if self.is_shared(now) { FREE_TIME } else { SLOW_CALL };
-        let payer = payer.filter(|_| time >= free_time && !bugs::is(Bug::AddressNeverPays))?;
-
-        let account = self.account(payer, now);
-        account.time_paid_at = account.time_paid_at.max(now) + time * TIME_SHARES;
-        Some(account)
     }
 
-    /// Records that a payer has caused a run of `time` to be discarded. Most of that time was spent on the calls of
-    /// others, so it does not predict the payer's next calls.
-    pub(super) fn charge_discard(&mut self, payer: Option<Payer>, time: Duration, now: Instant) {
-        self.add_debt(payer, time, now);
+    /// Adds `time` to a payer's debt. Returns `false` if the time is free.
+    pub(super) fn add_debt(&mut self, payer: Payer, time: Duration, now: Instant) -> bool {
+        let free_time = if self.is_shared(now) { FREE_TIME } else { SLOW_CALL };
+        if time < free_time || bugs::is(Bug::AddressNeverPays) {
+            return false;
+        }
+        let account = self.account(payer, now);
+        account.time_paid_at = account.time_paid_at.max(now) + time * TIME_SHARES;
+        true
+    }
+
+    /// Records that a payer has caused work of this `time` besides its calls, such as a run that was discarded. That does not
+    /// predict its next calls.
+    pub(super) fn charge_besides(&mut self, payer: Option<Payer>, time: Duration, now: Instant) {
+        self.note_party(payer, now);
+        if let Some(payer) = payer {
+            self.add_debt(payer, time, now);
+        }
     }
 
     /// Records that a call of `maker` took `time`.
@@ -209,14 +230,16 @@ impl Payers {
         time: Duration,
         now: Instant,
     ) {
-        let Some(account) = self.add_debt(payer, time, now) else {
-            if let Some(account) = payer.and_then(|payer| self.accounts.get_mut(&payer)) {
-                // The prediction falls slowly, so that a few quick calls do not hide the slow ones among them.
-                account.per_call -= account.per_call / 16;
-                account.quick_calls = account.quick_calls.saturating_add(1);
-            }
+        self.note_party(payer, now);
+        let Some(payer) = payer else { return };
+        let is_charged = self.add_debt(payer, time, now);
+        let Some(account) = self.accounts.get_mut(&payer) else { return };
+        if !is_charged {
+            // The prediction falls slowly, so that a few quick calls do not hide the slow ones among them.
+            account.per_call -= account.per_call / 16;
+            account.quick_calls = account.quick_calls.saturating_add(1);
             return;
-        };
+        }
 
         if account.quick_calls < SLOW_RUN {
             account.per_call = predict(account.per_call, time);
@@ -228,7 +251,7 @@ impl Payers {
     }
 
     /// Records a call that was rejected or has failed. The first slow one is forgiven, because it may have included other
-    /// work, such as a garbage collection. Only addresses pause, because a server may act as one user for all its visitors.
+    /// work, such as a garbage collection. A user does not pause, because a server may act as one user for all its visitors.
     pub(super) fn charge_waste(
         &mut self,
         payer: Payer,
@@ -236,7 +259,7 @@ impl Payers {
         time: Duration,
         now: Instant,
     ) {
-        if time > WASTE && matches!(payer, Payer::Address(_)) && self.is_shared(now) {
+        if time > WASTE && !matches!(payer, Payer::User(_)) && self.is_shared(now) {
             let pause = (time * WASTE_SHARES).min(PAUSE_MAX);
             // The first call gets a pause that has ended already.
             self.pauses.entry((payer, method())).and_modify(|until| *until = now + pause).or_insert(now);

@@ -113,11 +113,11 @@ fn a_discarded_run_is_a_debt_but_predicts_no_call() {
     scheduler.charge_call(None, || Maker::Operator, Duration::ZERO, now);
 
     for _ in 0..10 {
-        scheduler.charge_discard(asks[0].payer, 10 * MS, now);
+        scheduler.charge([Charge { party: Party::of_call(asks[0].payer), room: None, time: 10 * MS }], now);
     }
     assert_eq!(rulings(&mut scheduler, &asks, now), [RUN; 4]);
 
-    scheduler.charge_discard(asks[0].payer, 10 * MS, now);
+    scheduler.charge([Charge { party: Party::of_call(asks[0].payer), room: None, time: 10 * MS }], now);
     assert_eq!(rulings(&mut scheduler, &asks, now), [STAYS; 4]);
 }
 

@@ -1,0 +1,91 @@
+//! Reports the errors that have ended a timer or an effect of a mutation. Such a call has no caller who would hear of them.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use conflux_core::mutation::{OUTCOME, RESCHEDULE, ScheduleProblem};
+use conflux_core::text::one_line;
+use conflux_core::{Payload, RoomName, plain_json};
+use tokio::time::Instant;
+
+/// The status shows the last error for this long.
+const SHOWN_FOR: Duration = Duration::from_secs(24 * 3600);
+
+/// The log gets at most this many errors in a minute, because users can cause any number of them.
+const LOGGED_MAX: u32 = 60;
+const MINUTE: Duration = Duration::from_secs(60);
+
+/// The status has this many bytes of an error. The action in the cluster's log has all of it.
+const TEXT_BYTES_MAX: usize = 600;
+
+#[derive(Default)]
+pub(crate) struct UnheardErrors(Mutex<Errors>);
+
+#[derive(Default)]
+struct Errors {
+    last: Option<(Instant, String)>,
+    /// The last error that a mutation has thrown. A call of `reject`, which may be routine, does not displace it.
+    last_thrown: Option<(Instant, String)>,
+    count: u64,
+    /// The start of the present minute, and the number of errors in it.
+    minute: Option<(Instant, u32)>,
+    /// The first thrown error that no test has taken yet.
+    untested: Option<String>,
+}
+
+impl UnheardErrors {
+    fn errors(&self) -> MutexGuard<'_, Errors> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Looks at the action of one of the leader's own calls.
+    pub(super) fn record(&self, node: &str, room: Option<&RoomName>, action: &impl Payload, now: Instant) {
+        let Some(result) = action.mutation_result().filter(|result| !result.is_empty()) else { return };
+        if !matches!(action.call_name().as_deref(), Some(RESCHEDULE | OUTCOME)) {
+            return;
+        }
+        let Ok(ScheduleProblem { mut problem, is_thrown }) = plain_json::from_str(result) else { return };
+        problem.truncate(problem.floor_char_boundary(TEXT_BYTES_MAX));
+        let problem = match room {
+            Some(room) => format!("room {room:?}: {}", one_line(&problem)),
+            None => one_line(&problem).into_owned(),
+        };
+
+        let errors = &mut *self.errors();
+        errors.count += 1;
+        errors.minute.take_if(|(start, _)| now - *start >= MINUTE);
+        let (_, in_minute) = errors.minute.get_or_insert((now, 0));
+        *in_minute += 1;
+        if *in_minute < LOGGED_MAX {
+            tracing::warn!(target: "conflux::wake", node, "{problem}");
+        } else if *in_minute == LOGGED_MAX {
+            tracing::warn!(target: "conflux::wake", node, "{problem}. Further such errors of this minute are only in `conflux log`");
+        }
+        if is_thrown {
+            errors.untested.get_or_insert_with(|| problem.clone());
+            errors.last_thrown = Some((now, problem.clone()));
+        }
+        errors.last = Some((now, problem));
+    }
+
+    /// Forgets the errors, because an upgrade may have fixed their cause.
+    pub(super) fn clear(&self) {
+        *self.errors() = Errors::default();
+    }
+
+    /// Returns the warning for the node's status.
+    pub(crate) fn notice(&self, now: Instant) -> Option<String> {
+        let errors = self.errors();
+        let mut candidates = errors.last_thrown.iter().chain(&errors.last);
+        let (_, problem) = candidates.find(|(at, _)| now - *at < SHOWN_FOR)?;
+        Some(match errors.count - 1 {
+            0 => problem.clone(),
+            more => format!("{problem} ({more} more timers or effects have ended with an error; see the log)"),
+        })
+    }
+
+    /// Returns the first error that a mutation has thrown since the last call.
+    pub(crate) fn take_thrown(&self) -> Option<String> {
+        self.errors().untested.take()
+    }
+}
