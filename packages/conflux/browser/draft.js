@@ -2,9 +2,11 @@
 // The browser store and nodes inside Node both use this file.
 //
 // A state is a tree. Each path has its own draft, even if two paths lead to one frozen object.
+import { DEPTH_MAX, DRAFT_ERRORS, NOT_JSON } from './json-rules.js'
+import { StoredObjects } from './stored.js'
 import {
-  DEPTH_MAX,
   DRAFT,
+  TooHeavy,
   Unfit,
   checkName,
   classOf,
@@ -13,11 +15,12 @@ import {
   settled,
   tooDeep,
   untouched,
+  weigh,
 } from './values.js'
 
 /**
  * @typedef {object} DraftOptions
- * @property {(state: any, recipe: (draft: any) => any) => any} [produce] Immer's function of this name
+ * @property {() => void} [onStored] is called after a run that has stored a plain object or array
  * @property {(before: object, after: object, keys: Map<string, boolean>, path: string) => void} [onChange] is called for each object that was changed
  *   in place, with the keys that may differ. The value of a key says whether it was appended. An array has its first and last changed index
  */
@@ -37,10 +40,12 @@ class Scope {
   /** The number of drafts that were changed, and how many of those the result contains. */
   changed = 0
   kept = 0
+  stored = new StoredObjects()
 
   /** @param {DraftOptions} options @param {Mode} mode */
-  constructor({ onChange }, mode) {
+  constructor({ onChange, onStored }, mode) {
     this.onChange = onChange
+    this.onStored = onStored
     this.mode = mode
   }
 
@@ -71,9 +76,7 @@ class Draft {
   /** Returns the value that holds the present keys. */
   source() {
     if (this.scope.isOver) {
-      throw new TypeError(
-        'this part of the state was lent for one action, which is over; keep a copy made by structuredClone',
-      )
+      throw new TypeError(DRAFT_ERRORS.over)
     }
     return this.copy ?? this.base
   }
@@ -94,16 +97,17 @@ class Draft {
   get(_, key) {
     if (key === DRAFT) return this
     if (key !== IMMER) return this.read(/** @type {string} */ (key))
-    if (this.scope.mode !== 'draft') return this.scope.mode === 'recipe' ? {} : undefined
+    if (this.scope.mode !== 'draft') return this.scope.mode === 'recipe' ? immerStateOf(this) : undefined
     this.scope.usesImmer = true
     throw USES_IMMER
   }
 
   /** @param {any} _ @param {string | symbol} key @param {any} value */
   set(_, key, value) {
-    if (key === '__proto__') throw new TypeError('an object in the state cannot have another prototype')
+    if (key === '__proto__') throw new TypeError(DRAFT_ERRORS.prototype)
     if (key === 'length' && this instanceof ArrayDraft && value === this.source().length) return true
     this.willWrite(key)
+    this.scope.stored.note(value)
     return Reflect.set(this.copy, key, value)
   }
 
@@ -116,12 +120,13 @@ class Draft {
 
   /** @param {any} target @param {string | symbol} key @param {PropertyDescriptor} property */
   defineProperty(target, key, property) {
-    if (property.get || property.set) throw new TypeError('the state cannot hold a getter: store the value')
+    if (property.get || property.set) throw new TypeError(DRAFT_ERRORS.getter)
     if (!(property.enumerable ?? Object.hasOwn(this.source(), key)) && key !== 'length') {
-      throw new TypeError('the state cannot have a property that is not enumerable')
+      throw new TypeError(DRAFT_ERRORS.hidden)
     }
     this.pin(target)
     if ('value' in property) this.willWrite(key)
+    this.scope.stored.note(property.value)
     return Reflect.defineProperty(target, key, property)
   }
 
@@ -138,9 +143,9 @@ class Draft {
   getOwnPropertyDescriptor(_, key) {
     const property = Reflect.getOwnPropertyDescriptor(this.source(), key)
     if (property === undefined || this.isPinned) return property
-    // An object is left frozen here, not drafted: `Object.keys` asks for every descriptor.
+    // An object that has no draft yet is left frozen, because `Object.keys` asks for every descriptor.
     return {
-      value: property.value,
+      value: this.draftOf(key) ?? property.value,
       writable: true,
       enumerable: property.enumerable,
       configurable: property.enumerable,
@@ -187,6 +192,9 @@ class Draft {
   /** @abstract @param {string} _key @returns {any} */
   read(_key) {}
 
+  /** Returns the draft of a part if there is one, unless the copy holds it. @param {string} _key @returns {any} */
+  draftOf(_key) {}
+
   /** Makes the copy, and records the key. @abstract @param {string | symbol} _key */
   willWrite(_key) {}
 
@@ -200,8 +208,28 @@ class Draft {
 }
 
 /** @param {any} value @param {number} levels @returns {boolean} */
-const isDeeper = (value, levels) =>
-  isObject(value) && (levels === 0 || Object.values(value).some((part) => isDeeper(part, levels - 1)))
+function isDeeper(value, levels) {
+  weigh(0)
+  return isObject(value) && (levels === 0 || Object.values(value).some((part) => isDeeper(part, levels - 1)))
+}
+
+/** Immer needs a scope to read its settings, and leaves the drafts of other scopes alone. */
+const IMMER_SCOPE = { immer_: { useStrictShallowCopy_: false, shouldUseStrictIteration: () => false } }
+
+/** Returns the private fields that Immer's `current`, `original` and `produce` read from a draft. @param {Draft} draft */
+function immerStateOf(draft) {
+  const type = Array.isArray(draft.base) ? 1 : 0
+  const isModified = !draft.isUnread()
+  const fields = {
+    type_: type,
+    modified_: isModified,
+    base_: draft.base,
+    copy_: draft.proxy,
+    scope_: IMMER_SCOPE,
+  }
+  // The production builds of Immer 7 to 9 have short names.
+  return { ...fields, i: type, P: isModified, t: draft.base, o: draft.proxy }
+}
 
 /** @param {any} base @param {Scope} scope @param {number} depth @returns {any} */
 const proxyOf = (base, scope, depth) =>
@@ -216,17 +244,25 @@ class ObjectDraft extends Draft {
 
   /** @param {string} key */
   read(key) {
-    const value = this.source()[key]
+    const source = this.source()
+    const value = source[key]
+    if (typeof value === 'function' || key === '__proto__') {
+      if (!Object.hasOwn(source, key)) this.scope.stored.noteInherited(value)
+    }
     if (!isObject(value) || this.written?.has(key) || !Object.hasOwn(this.base, key)) return value
     let part = (this.parts ??= new Map()).get(key)
     if (part === undefined) this.parts.set(key, (part = proxyOf(value, this.scope, this.depth + 1)))
     return part
   }
 
+  /** @param {string} key */
+  draftOf(key) {
+    return this.written?.has(key) ? undefined : this.parts?.get(key)
+  }
+
   /** @param {string | symbol} key */
   willWrite(key) {
-    if (typeof key === 'symbol')
-      throw new TypeError('the state cannot have a property with a symbol as its key')
+    if (typeof key === 'symbol') throw new TypeError(DRAFT_ERRORS.symbolKey)
     const isNew = !Object.hasOwn(this.ownCopy(), key)
     this.written ??= new Map()
     // Appended keys keep their order in the map.
@@ -259,7 +295,10 @@ class ObjectDraft extends Draft {
       const [old, given] = [base, this.copy].map((object) =>
         Object.hasOwn(object, key) ? object[key] : undefined,
       )
-      const value = given === undefined ? undefined : settled(given, old, inside(path, key), depth + 1)
+      const value =
+        given === undefined
+          ? undefined
+          : settled(this.scope.stored.copyOf(given), old, inside(path, key), depth + 1)
       values.push([key, value])
       if (value !== old || (isAppended && value !== undefined)) keys.set(key, isAppended)
     }
@@ -331,6 +370,7 @@ for (const name of [
         const draft = this?.[DRAFT]
         if (!(draft instanceof ArrayDraft)) return native.apply(this, args)
         if (mutates) draft.scope.checkWritable()
+        if (mutates) for (const item of args) draft.scope.stored.note(item)
         const items = draft.allItems()
         const length = items.length
         const unsorted = name === 'sort' ? [...items] : null
@@ -354,6 +394,7 @@ class ArrayDraft extends Draft {
   /** @param {string} key */
   read(key) {
     const value = this.source()[key]
+    if (key === 'constructor' || key === '__proto__') this.scope.stored.noteInherited(value)
     if (typeof value === 'function') {
       const isLazy = PARTIAL.has(key) && !this.isDrafted && this.base.some(isObject)
       return (!isLazy && ON_COPY.get(key)) || value
@@ -386,7 +427,7 @@ class ArrayDraft extends Draft {
   /** @param {string | symbol} key */
   willWrite(key) {
     if (typeof key === 'symbol' || (key !== 'length' && String(Number(key) >>> 0) !== key)) {
-      throw new TypeError('a list in the state cannot have a named property')
+      throw new TypeError(DRAFT_ERRORS.namedItem)
     }
     this.shortest = Math.min(this.shortest, this.ownCopy().length)
     if (!this.isDrafted) (this.written ??= new Set()).add(key)
@@ -405,8 +446,10 @@ class ArrayDraft extends Draft {
     const settleItem = (/** @type {number} */ i) => {
       const item = next[i]
       if (item !== undefined && Object.is(item, base[i])) return
-      if (!(i in next)) throw new Unfit(`a hole in an array (use null) at ${path}[${i}]`)
-      next[i] = untouched(item, depth + 1) ?? settled(item, base[i], `${path}[${i}]`, depth + 1)
+      if (!(i in next)) throw new Unfit(`${NOT_JSON.hole} at ${path}[${i}]`)
+      next[i] =
+        untouched(item, depth + 1) ??
+        settled(this.scope.stored.copyOf(item), base[i], `${path}[${i}]`, depth + 1)
       if (next[i] !== base[i]) [first, last] = [Math.min(first, i), Math.max(last, i)]
     }
     // In front of this index, only the items that were drafted or written can differ.
@@ -442,6 +485,15 @@ function undrafted(value, seen) {
   return copy
 }
 
+/** @param {(state: any) => any} reduce @param {any} proxy @param {Scope} scope */
+function calledOn(reduce, proxy, scope) {
+  try {
+    return reduce(proxy)
+  } finally {
+    scope.stored.restoreBuiltIns()
+  }
+}
+
 /** @param {any} state @param {(state: any) => any} reduce @param {Scope} scope */
 function onDraft(state, reduce, scope) {
   const proxy = proxyOf(state, scope, 0)
@@ -464,7 +516,7 @@ function onDraft(state, reduce, scope) {
     )
   }
   try {
-    const returned = reduce(proxy)
+    const returned = calledOn(reduce, proxy, scope)
     if (scope.usesImmer) throw USES_IMMER
     if (returned === undefined && scope.mode === 'frozen') return undefined
     if (returned === undefined || returned === proxy) return settled(proxy, undefined, 'state')
@@ -474,6 +526,8 @@ function onDraft(state, reduce, scope) {
     return next
   } finally {
     scope.isOver = true
+    scope.stored.undo()
+    if (!scope.stored.isEmpty) scope.onStored?.()
     if (clone) Reflect.set(globalThis, 'structuredClone', clone)
     if (scope.mode === 'frozen') Object.assign(Object, { freeze, isFrozen })
   }
@@ -484,8 +538,7 @@ export class ChangeIsLost extends Error {}
 
 /** Checks and freezes the value that a reducer returned. @param {any} returned @param {any} state */
 export function returnedState(returned, state) {
-  if (returned === undefined)
-    throw new Unfit('undefined: return the state, unchanged when the action is unknown')
+  if (returned === undefined) throw new Unfit(NOT_JSON.nothing)
   if (isObject(returned) && typeof returned.then === 'function')
     throw new Unfit('a Promise; a reducer is synchronous')
   return settled(returned, state, 'state')
@@ -518,9 +571,16 @@ export function reduced(state, reduce, options = {}) {
     if (next !== undefined) return next
   } catch (error) {
     // The next run throws again if the frozen state was not the cause.
-    if (error instanceof Unfit) throw error
+    if (error instanceof Unfit || error instanceof TooHeavy) throw error
   }
-  return options.produce
-    ? returnedState(options.produce(state, reduce), state)
-    : onDraft(state, reduce, new Scope(options, 'recipe'))
+  return mutatedState(state, reduce, options)
+}
+
+/**
+ * Like `reduced`, for a function that changes its argument. Immer takes the draft for one of its own, so Redux Toolkit changes it in place.
+ *
+ * @param {any} state @param {(state: any) => any} mutate @param {DraftOptions} [options]
+ */
+export function mutatedState(state, mutate, options = {}) {
+  return onDraft(state, mutate, new Scope(options, 'recipe'))
 }

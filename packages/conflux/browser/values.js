@@ -1,11 +1,50 @@
 // States and actions are JSON. Other values are refused, with their path. New parts of a state are frozen.
 // The browser store and nodes inside Node both use this file.
-
-/** Values nest at most this deep, as in scripts. */
-export const DEPTH_MAX = 100
+import { DEPTH_MAX, NOT_JSON, VALUE_WEIGHT } from './json-rules.js'
 
 /** A value that JSON cannot hold. */
 export class Unfit extends Error {}
+
+/** The work on a value has exceeded the limit of `withinWeight`. */
+export class TooHeavy extends RangeError {}
+
+/**
+ * The weight that the running work may still visit. A value can have one part many times, so nothing else bounds that work.
+ *
+ * @type {{ left: number, more?: () => number }}
+ */
+let budget = { left: Infinity }
+
+/**
+ * Runs `work`, in which the functions of this file throw `TooHeavy` once they have visited more than `weight`.
+ *
+ * @template T @param {number} weight @param {() => T} work
+ * @param {() => number} [more] returns a further weight. It is called only once the first is used up
+ */
+export function withinWeight(weight, work, more) {
+  const outer = budget
+  budget = { left: weight, more }
+  try {
+    return work()
+  } finally {
+    budget = outer
+  }
+}
+
+/** Returns whether the running work has a limit. A committed action has none, because it must not fail. */
+export const isLimited = () => budget.left !== Infinity
+
+/** Counts one value with a text of this length, such as its key. @param {number} length */
+export function weigh(length) {
+  budget.left -= VALUE_WEIGHT + length
+  if (budget.left >= 0) return
+  budget.left += budget.more?.() ?? 0
+  budget.more = undefined
+  if (budget.left < 0) throw new TooHeavy('the value is far too large')
+}
+
+/** @param {unknown} value */
+export const lengthOfText = (value) => (typeof value === 'string' ? value.length : 0)
 
 /** The key under which a proxy of `draft.js` returns its draft. */
 export const DRAFT = Symbol('draft')
@@ -47,24 +86,10 @@ export const classOf = (value) => Object.prototype.toString.call(value).slice(8,
 
 /** @param {any} value @param {string} path @returns {never} */
 function refuse(value, path) {
-  /** @type {Record<string, string>} */
-  const names = {
-    bigint: 'a BigInt (use a number or a string)',
-    undefined: 'undefined (use null)',
-    function: 'a function',
-    symbol: 'a symbol',
-    number: String(value),
-    string: 'a string with a lone surrogate (half of a character)',
-  }
-  /** @type {Record<string, string>} */
-  const classes = {
-    Date: 'a Date (use its number of milliseconds)',
-    Map: 'a Map (use a plain object)',
-    Set: 'a Set (use an array or a plain object)',
-    Promise: 'a Promise',
-  }
+  /** @type {Record<string, string | undefined>} */
+  const names = { ...NOT_JSON, number: String(typeof value === 'number' && value), Promise: 'a Promise' }
   const name =
-    names[typeof value] ?? classes[classOf(value)] ?? `an instance of ${value.constructor?.name || 'a class'}`
+    names[typeof value] ?? names[classOf(value)] ?? `an instance of ${value.constructor?.name || 'a class'}`
   throw new Unfit(`${name} at ${path}`)
 }
 
@@ -78,6 +103,7 @@ function refuse(value, path) {
  * @returns {any}
  */
 export function settled(value, before, path, depth = 0) {
+  weigh(lengthOfText(value))
   if (!isObject(value)) return scalar(value, path)
   if (value === before || known.has(value)) return value
   if (depth >= DEPTH_MAX) tooDeep(path)
@@ -100,6 +126,9 @@ function scalar(value, path) {
   }
 }
 
+/** Returns whether a value is known to be frozen JSON. @param {object} value */
+export const isSettled = (value) => known.has(value)
+
 /** @param {string} path @returns {never} */
 export function tooDeep(path) {
   throw new Unfit(`values nested more than ${DEPTH_MAX} deep, or a cycle, at ${path.slice(0, 80)}`)
@@ -121,12 +150,12 @@ function settledItems(value, before, path, depth) {
   let isLeaf = true
   // That of a match of a regular expression has more than its items. Long ones are not looked at: that would take too long.
   if (value.length <= 64 && Object.keys(value).length > value.length)
-    throw new Unfit(`an array with a named property at ${path}`)
+    throw new Unfit(`${NOT_JSON.namedItem} at ${path}`)
   for (let i = 0; i < value.length; i++) {
     const item = value[i]
     if (isObject(item)) isLeaf = false
     if (item !== undefined && Object.is(item, before[i])) continue
-    if (item === undefined && !(i in value)) throw new Unfit(`a hole in an array (use null) at ${path}[${i}]`)
+    if (item === undefined && !(i in value)) throw new Unfit(`${NOT_JSON.hole} at ${path}[${i}]`)
     const good = untouched(item, depth + 1) ?? settled(item, before[i], `${path}[${i}]`, depth + 1)
     if (Object.is(good, item)) continue
     if (next === value) next = value.slice()
@@ -146,11 +175,12 @@ function settledProperties(value, before, path, depth) {
     if (isObject(property)) isLeaf = false
     if (Object.is(property, before[name]) && typeof property !== 'function' && property !== undefined)
       continue
+    weigh(name.length - VALUE_WEIGHT)
     checkName(name, path)
     let good = untouched(property, depth + 1)
     if (good === undefined) {
       if (Object.getOwnPropertyDescriptor(value, name)?.get)
-        throw new Unfit(`a getter (store the value) at ${inside(path, name)}`)
+        throw new Unfit(`${NOT_JSON.getter} at ${inside(path, name)}`)
       if (property !== undefined) good = settled(property, before[name], inside(path, name), depth + 1)
     }
     if (good !== undefined && Object.is(good, property)) continue
@@ -172,7 +202,7 @@ function isPlain(value, path) {
 
 /** @param {string} name @param {string} path */
 export function checkName(name, path) {
-  if (!isWellFormed(name)) throw new Unfit(`a key with a lone surrogate (half of a character) at ${path}`)
+  if (!isWellFormed(name)) throw new Unfit(`${NOT_JSON.key} at ${path}`)
   if (name === '__proto__') throw new Unfit(`a property called __proto__ at ${path}`)
 }
 
@@ -193,8 +223,8 @@ export function copied(value, path, depth = 0, isLossy = false) {
     const items = []
     for (let i = 0; i < value.length; i++) {
       const item = value[i]
-      if (item === undefined && !(i in value))
-        throw new Unfit(`a hole in an array (use null) at ${path}[${i}]`)
+      weigh(lengthOfText(item))
+      if (item === undefined && !(i in value)) throw new Unfit(`${NOT_JSON.hole} at ${path}[${i}]`)
       items.push(isSimple(item) ? item : copied(item, `${path}[${i}]`, depth + 1, isLossy))
     }
     return items
@@ -203,9 +233,10 @@ export function copied(value, path, depth = 0, isLossy = false) {
   /** @type {Record<string, any>} */
   const copy = {}
   for (const name of Object.keys(value)) {
+    const property = value[name]
+    weigh(name.length + lengthOfText(property))
     const key = isLossy ? name.toWellFormed() : name
     checkName(key, path)
-    const property = value[name]
     if (property !== undefined)
       copy[key] = isSimple(property) ? property : copied(property, inside(path, key), depth + 1, isLossy)
   }

@@ -3,12 +3,14 @@
 
 const { performance } = require('node:perf_hooks')
 const { types } = require('node:util')
+const { MESSAGES } = require('../cjs/call-rules')
 const { HOOKS, InvalidResult, fieldsOfEffect } = require('../cjs/exports')
 const { TIMER } = require('../cjs/schedule')
-const { Unfit, copied } = require('../cjs/values')
-const { failed } = require('./container')
+const { Unfit } = require('../cjs/values')
+const { NOTHING, failed, lineOf } = require('./decision')
 const { thrownText } = require('./error')
 const { show } = require('./mutations')
+const { namedCopy } = require('./weight')
 
 /** @typedef {InstanceType<typeof import('./container').Container>} Container */
 
@@ -42,7 +44,7 @@ function resultOf(container, name, state) {
 /** Returns an effect as `EffectReader::read_list` reads it. Rust checks its fields. @param {[string, any]} entry */
 function listed([id, found]) {
   try {
-    return [id.toWellFormed(), JSON.stringify(copied(fieldsOfEffect(found), 'effect')), true]
+    return [id.toWellFormed(), JSON.stringify(namedCopy(fieldsOfEffect(found), 'effect', 'an effect')), true]
   } catch (error) {
     if (!(error instanceof Unfit)) throw error
     return [id.toWellFormed(), error.message.toWellFormed(), false]
@@ -52,7 +54,7 @@ function listed([id, found]) {
 /** Converts the checked result of each hook to its line. @type {Record<keyof typeof HOOKS, (result: any) => string>} */
 const LINES = {
   wake: ({ at, isWall, method, args }) =>
-    `${isWall ? 'T' : 'W'}${Math.ceil(at)} ${JSON.stringify([method, ...copied(args, 'args')])}`,
+    `${isWall ? 'T' : 'W'}${Math.ceil(at)} ${JSON.stringify([method, ...namedCopy(args, 'args', 'its result')])}`,
   effects: (effects) => `E${JSON.stringify(Object.entries(effects).map(listed))}`,
   present: (users) => `P${JSON.stringify(users)}`,
   ended: () => 'Y',
@@ -74,7 +76,15 @@ function scheduledResult(name, schedule) {
   if (name === 'effects') return schedule?.effects ?? null
   if (name !== 'wake' || !schedule?.order.length) return null
   const [id] = schedule.order
-  return { at: schedule.timers[id].time, isWall: true, method: TIMER, args: [id] }
+  return { at: schedule.timers[id].time, isWall: true, method: TIMER, args: [id, schedule.order.length - 1] }
+}
+
+/** Returns why a timer or an effect of a mutation does not run, or `undefined`. @param {Container} container @param {Schedule} schedule */
+function failureOf({ hooks }, { order, effectCount, failures }) {
+  // An upgrade has added the export.
+  if (hooks.wake !== undefined && order.length > 0) return `wake ${MESSAGES.strands()}`
+  if (hooks.effects !== undefined && effectCount > 0) return `effects ${MESSAGES.strands()}`
+  return Object.values(failures)[0]
 }
 
 /**
@@ -95,14 +105,14 @@ function agendaOf(container, state, schedule, isWhole) {
       const result = isWhole || name === 'wake' ? asked(name) : null
       return result === null ? '' : LINES[name](result)
     } catch (error) {
-      return failedHook(name, error).line
+      return lineOf(failedHook(name, error))
     } finally {
       times.push(performance.now())
     }
   })
-  const [failure] = isWhole && !isEnded ? Object.values(schedule?.failures ?? {}) : []
+  const failure = isWhole && !isEnded && schedule !== undefined ? failureOf(container, schedule) : undefined
   const micros = PARTS.map((_, nth) => Math.round((times[nth + 1] - times[nth]) * 1000))
-  return [...lines, failure === undefined ? '' : failed(failure).line, micros.join(' ')]
+  return [...lines, failure === undefined ? '' : lineOf(failed(failure)), micros.join(' ')]
 }
 
 /**
@@ -112,10 +122,10 @@ function agendaOf(container, state, schedule, isWhole) {
  */
 function unlessOpen(container, state, id) {
   try {
-    return Object.hasOwn(resultOf(container, 'effects', state) ?? {}, id) ? undefined : { line: 'N' }
+    return Object.hasOwn(resultOf(container, 'effects', state) ?? {}, id) ? undefined : NOTHING
   } catch (error) {
     return failedHook('effects', error)
   }
 }
 
-module.exports = { agendaOf, unlessOpen }
+module.exports = { agendaOf, hasEnded, unlessOpen }

@@ -2,7 +2,8 @@
 // Differences between two frozen states, found by identity: as a JSON patch for `/follow` or for a mutation, and as a short hash
 // for the log.
 
-const { countCopy, isObject } = require('../cjs/values')
+const { VALUE_WEIGHT } = require('../cjs/json-rules')
+const { countCopy, isObject, lengthOfText } = require('../cjs/values')
 
 /** Scanning an object of this many keys takes long enough to remember its changes instead. */
 const WIDE = 256
@@ -10,12 +11,16 @@ const WIDE = 256
 /** The changes of this many versions of an object are remembered at least, and of twice as many at most. */
 const VERSIONS = 256
 
-/** The limits of a patch, and the longest shift that is recognized in an array, as in `json_patch.rs`. */
+/** The limits of a patch for clients and of the search for a shift in an array, as in `json_patch.rs`. */
 const OPERATIONS_MAX = 1000
 const RUN_MAX = 64
+const MISSES_MAX = 8
 
-/** An array that needs more operations than this may be cheaper to describe by `keep`. */
-const KEEP_FROM = 64
+/** A value that needs more operations than this may be cheaper to describe by `keep`, or to replace. */
+const FEW_OPERATIONS = 64
+
+/** An operation has at least this many characters besides its path. */
+const OPERATION_LENGTH_MIN = 24
 
 /** The hash of an array covers this many changed items. */
 const HASHED_ITEMS = 32
@@ -140,10 +145,28 @@ const areSameKind = (one, other) =>
 /** Returns `true` only if both have the same JSON text. @param {any} one @param {any} other @returns {boolean} */
 function isSame(one, other) {
   if (one === other || !areSameKind(one, other)) return one === other
-  if (Array.isArray(one)) return one.length === other.length && one.every((item, i) => isSame(item, other[i]))
+  if (Array.isArray(one)) {
+    if (one.length !== other.length) return false
+    // `every` is several times as slow on a frozen array.
+    for (let i = 0; i < one.length; i++) if (one[i] !== other[i] && !isSame(one[i], other[i])) return false
+    return true
+  }
   for (const [key, isAdded] of changedKeys(one, other))
     if (isAdded !== false || !isSame(one[key], own(other, key))) return false
   return true
+}
+
+/** Returns the weight of a value, or some number above `limit`. @param {any} value @param {number} limit @returns {number} */
+function weightOf(value, limit) {
+  let weight = VALUE_WEIGHT + lengthOfText(value)
+  if (Array.isArray(value))
+    for (let i = 0; i < value.length && weight <= limit; i++) weight += weightOf(value[i], limit - weight)
+  else if (isObject(value))
+    for (const key of Object.keys(value)) {
+      weight += key.length + weightOf(value[key], limit - weight)
+      if (weight > limit) break
+    }
+  return weight
 }
 
 /** Returns a `keep` with the items that `after` has from `before`, and an `add` for each other item. @param {any[]} before @param {any[]} after @param {string} path */
@@ -176,36 +199,75 @@ function keeping(before, after, path) {
 class Patch {
   /** @type {import('../cjs/patch').Change[]} */
   operations = []
-  #operationsMax
-  #mayKeep
+  /** A lower bound of the length of their JSON. */
+  #length = 0
+  #lengthMax
 
-  /** @param {{ operationsMax?: number, mayKeep?: boolean }} [options] only the patch of a mutation may use `keep` */
-  constructor({ operationsMax = OPERATIONS_MAX, mayKeep = false } = {}) {
-    this.#operationsMax = operationsMax
-    this.#mayKeep = mayKeep
+  /** @param {number} [lengthMax] the only limit of a mutation's patch, which may use `keep` and replace objects. A patch for clients has none */
+  constructor(lengthMax) {
+    this.#lengthMax = lengthMax
   }
 
   get isTooLarge() {
-    return this.operations.length > this.#operationsMax
+    return this.#lengthMax === undefined
+      ? this.operations.length > OPERATIONS_MAX
+      : this.#length > this.#lengthMax
+  }
+
+  /** @param {import('../cjs/patch').Change} operation */
+  #add(operation) {
+    this.operations.push(operation)
+    this.#length += OPERATION_LENGTH_MIN + operation.path.length
   }
 
   /** @param {any} before @param {any} after @param {string} path */
   compare(before, after, path) {
     if (before === after || this.isTooLarge) return
-    if (!areSameKind(before, after)) this.operations.push({ op: 'replace', path, value: after })
-    else if (Array.isArray(before)) this.#array(before, after, path)
-    else this.#entries(before, after, path)
+    if (!areSameKind(before, after)) return this.#add({ op: 'replace', path, value: after })
+    const compareParts = Array.isArray(before)
+      ? () =>
+          this.#shorterOf(
+            () => this.#items(before, after, path),
+            () => keeping(before, after, path),
+          )
+      : () => this.#entries(before, after, path)
+    // The state itself is compared in several steps, so only its caller may replace it.
+    if (path === '') compareParts()
+    else this.orWhole(path, () => after, compareParts)
   }
 
-  /** @param {any[]} before @param {any[]} after @param {string} path */
-  #array(before, after, path) {
+  /** Calls `compare`. A mutation's patch replaces the value at `path` instead, if that is shorter. @param {string} path @param {() => any} whole @param {() => void} compare */
+  orWhole(path, whole, compare) {
+    this.#shorterOf(compare, (lengthMax) => {
+      const value = whole()
+      // Each value has at least two characters, with its comma.
+      const weightMax = (lengthMax / 2) * VALUE_WEIGHT
+      return weightOf(value, weightMax) <= weightMax ? [{ op: 'replace', path, value }] : undefined
+    })
+  }
+
+  /**
+   * Calls `usual`. If that adds many operations, a mutation's patch gets those of `other` instead, provided that they are shorter.
+   *
+   * @param {() => void} usual @param {(lengthMax: number) => import('../cjs/patch').Change[] | undefined} other
+   */
+  #shorterOf(usual, other) {
     const start = this.operations.length
-    this.#items(before, after, path)
-    if (!this.#mayKeep || this.operations.length - start <= KEEP_FROM) return
-    const kept = keeping(before, after, path)
-    const compared = this.operations.slice(start)
-    if (!this.isTooLarge && JSON.stringify(compared).length <= JSON.stringify(kept).length) return
-    this.operations = [...this.operations.slice(0, start), ...kept]
+    const length = this.#length
+    usual()
+    if (
+      this.#lengthMax === undefined ||
+      (this.operations.length - start <= FEW_OPERATIONS && !this.isTooLarge)
+    )
+      return
+    const lengthMax = this.isTooLarge ? this.#lengthMax : JSON.stringify(this.operations.slice(start)).length
+    const others = other(lengthMax)
+    if (others === undefined) return
+    const otherLength = others.reduce((sum, { path }) => sum + OPERATION_LENGTH_MIN + path.length, 0)
+    if (otherLength >= lengthMax || JSON.stringify(others).length >= lengthMax) return
+    this.operations.length = start
+    this.#length = length
+    for (const operation of others) this.#add(operation)
   }
 
   /** @param {any} before @param {any} after @param {string} parent */
@@ -219,9 +281,9 @@ class Patch {
         this.compare(old, value, path)
         continue
       }
-      if (old !== undefined) this.operations.push({ op: 'remove', path })
+      if (old !== undefined) this.#add({ op: 'remove', path })
       if (value !== undefined)
-        this.operations.push({
+        this.#add({
           op: 'add',
           path,
           value,
@@ -230,7 +292,12 @@ class Patch {
     }
   }
 
-  /** @param {any[]} before @param {any[]} after @param {string} path */
+  /**
+   * Walks through both arrays, at `i` and at `j`. Where they differ, it looks for a few removed or inserted items, behind which two items
+   * match again. Without those, the item has changed in place.
+   *
+   * @param {any[]} before @param {any[]} after @param {string} path
+   */
   #items(before, after, path) {
     const [start, stop] = changedRange(before, after)
     let i = start
@@ -244,22 +311,27 @@ class Patch {
       now + 1 < end &&
       isSame(before[old], after[now]) &&
       isSame(before[old + 1], after[now + 1])
+    let changedInPlace = 0
     while ((i < oldEnd || j < end) && !this.isTooLarge) {
-      let removed = Number(j === end)
-      let added = Number(i === oldEnd)
-      const isReplaced = removed + added === 0 && (isSame(before[i], after[j]) || matches(i + 1, j + 1))
-      for (let run = 1, last = isReplaced ? 0 : RUN_MAX; run <= last && removed + added === 0; run++) {
-        if (matches(i + run, j)) removed = run
-        else if (matches(i, j + run)) added = run
+      let removed = j === end ? 1 : 0
+      let added = i === oldEnd ? 1 : 0
+      if (removed + added === 0 && !isSame(before[i], after[j])) {
+        // A search compares many items in depth, so the distance between searches doubles while they fail.
+        const isPowerOfTwo = (changedInPlace & (changedInPlace - 1)) === 0
+        const searches = (changedInPlace < MISSES_MAX || isPowerOfTwo) && !matches(i + 1, j + 1)
+        for (let run = 1, last = searches ? RUN_MAX : 0; run <= last && removed + added === 0; run++) {
+          if (matches(i + run, j)) removed = run
+          else if (matches(i, j + run)) added = run
+        }
+        changedInPlace = removed + added === 0 ? changedInPlace + 1 : 0
       }
       if (removed + added === 0) {
         if (before[i] !== after[j]) this.compare(before[i], after[j], `${path}/${j}`)
         i += 1
         j += 1
       }
-      for (; removed > 0; removed--, i++) this.operations.push({ op: 'remove', path: `${path}/${j}` })
-      for (; added > 0; added--, j++)
-        this.operations.push({ op: 'add', path: `${path}/${j}`, value: after[j] })
+      for (; removed > 0; removed--, i++) this.#add({ op: 'remove', path: `${path}/${j}` })
+      for (; added > 0; added--, j++) this.#add({ op: 'add', path: `${path}/${j}`, value: after[j] })
     }
   }
 }
@@ -339,4 +411,14 @@ const BYTES = Array.from({ length: 256 }, (_, byte) =>
 /** Writes a change hash as 16 spaces and tabs. Behind an action they leave it valid JSON for every reader of the log. @param {number} changeHash */
 const changeHashText = (changeHash) => BYTES[changeHash >> 8] + BYTES[changeHash & 255]
 
-module.exports = { Patch, changeHashOf, changeHashText, noteChange, patchBetween }
+module.exports = {
+  Patch,
+  areSameKind,
+  changeHashOf,
+  changeHashText,
+  changedKeys,
+  changedRange,
+  noteChange,
+  patchBetween,
+  weightOf,
+}

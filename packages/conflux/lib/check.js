@@ -2,6 +2,7 @@
 // The development check of the leader. It runs reducers again as on another machine, checks the invariant, and reports costly copies.
 
 const { performance } = require('node:perf_hooks')
+const { MESSAGES } = require('../cjs/call-rules')
 const { copies, inside, isObject } = require('../cjs/values')
 const { Broken } = require('./container')
 const { warnOnce } = require('./options')
@@ -124,9 +125,7 @@ class Check {
       const state = edition.completed(next)
       const isComparable = left !== undefined && edition.missing.length === 0
       if (isComparable && JSON.stringify(left) !== JSON.stringify(state))
-        throw new Broken(
-          `${name} made a patch that does not lead to the state that it left; this is a bug in conflux`,
-        )
+        throw new Broken(`${name} ${MESSAGES.wrongPatch()}`)
       this.invariant(edition.container, state, `after the mutation ${name}`)
     })
   }

@@ -1,5 +1,5 @@
 'use strict'
-// Copies what methods and reducers log, for the devtools.
+// Copies what methods and reducers log, for the devtools, or hides it.
 
 const { format } = require('node:util')
 
@@ -40,4 +40,17 @@ function withConsole(work, running) {
   }
 }
 
-module.exports = { withConsole }
+/** Runs synchronous `work` without any output of the console. @template T @param {() => T} work */
+function withoutConsole(work) {
+  const originals = LEVELS.map((level) => console[level])
+  for (const level of LEVELS) console[level] = () => {}
+  try {
+    return work()
+  } finally {
+    LEVELS.forEach((level, nth) => {
+      console[level] = originals[nth]
+    })
+  }
+}
+
+module.exports = { withConsole, withoutConsole }

@@ -3,18 +3,23 @@
 
 const { types } = require('node:util')
 const { produce } = require('immer')
+const { MESSAGES, boundedJson } = require('../cjs/call-rules')
 const { ChangeIsLost, reduced, returnedState } = require('../cjs/draft')
 const { partsOf, writesOf } = require('../cjs/exports')
-const { Unfit, copied, isObject, settled } = require('../cjs/values')
+const { TooHeavy, Unfit, isObject, settled } = require('../cjs/values')
 const { noteChange } = require('./changes')
+const { withoutConsole } = require('./console')
+const { NOTHING, failed, lineOf, placeOf } = require('./decision')
 const { LENGTH_MAX, isError, textOf, thrownText } = require('./error')
-const { Misuse, actionJson, mutated, schedulingKind } = require('./mutations')
+const { Misuse, actionJson, mutated, problemOf, schedulingKind } = require('./mutations')
 const { warnOnce } = require('./options')
 const { DECIDE, REDUCE, randomOf } = require('./random')
+const { Overgrown, boundedCopy, namedCopy } = require('./weight')
 
-const MESSAGE_MAX = 4096
+const DRAFT_OPTIONS = { onChange: noteChange }
 
-const DRAFT_OPTIONS = { produce, onChange: noteChange }
+/** A mutation is watched for this many calls. The first of them that stores an object runs twice, which shows a changed constant. */
+const WATCHED_CALLS = 64
 
 /**
  * @typedef {object} Batch what the calls of one batch share
@@ -39,16 +44,14 @@ const DRAFT_OPTIONS = { produce, onChange: noteChange }
  * @property {Reach} reach
  * @property {any} [schedule] the timers and effects of the room
  * @property {import('../cjs/schedule').Request} [request] for a scheduled call: the change to the schedule that precedes its own
+ * @property {boolean} [isThrown] for a call that replaces a rejected one: whether that one has thrown an error of its own
  * @property {boolean} [dropsResult] whether no caller gets the result, as for a queued mutation
  */
 
-/** @typedef {{ line: string, action?: any, isSilent?: boolean, left?: any }} Decision `line` is a letter and JSON, as `answers.rs` reads it. `left` is the state that a mutation has left */
+/** @typedef {import('./decision').Decision} Decision */
 
-/** There is nothing to do. */
-const NOTHING = { line: 'N' }
-
-/** The same of a method that returned nothing at all. */
-const SILENT = { line: 'N', isSilent: true }
+/** The decision of a method that has returned nothing at all. @type {Decision} */
+const SILENT = { kind: 'nothing', isSilent: true }
 
 /** What `reject` throws. */
 class Rejected extends Error {
@@ -64,7 +67,7 @@ function reject(message, data) {
   const text = isError(message)
     ? message.message
     : isObject(message)
-      ? JSON.stringify(message)
+      ? boundedJson(message, 'the message of reject', LENGTH_MAX)
       : String(message)
   throw new Rejected(message === undefined ? 'rejected' : text, data)
 }
@@ -72,19 +75,6 @@ function reject(message, data) {
 /** A mistake in the program, and no refusal. @param {unknown} error */
 const isBug = (error) =>
   !isError(error) || /^(?:Type|Reference|Range|Syntax|URI|Eval)Error$/.test(textOf(error, 'name'))
-
-/** The file and line that threw, but for those of Immer, of drafts and of the functions in a context. @param {unknown} error */
-function placeOf(error) {
-  const lines = textOf(error, 'stack').split('\n')
-  const own = lines.find(
-    (line) =>
-      /^\s+at /.test(line) &&
-      !/[\\/](?:node_modules[\\/]immer[\\/]|cjs[\\/]draft\.js|cjs[\\/]schedule\.js|conflux[\\/]lib[\\/](?:reach|mutations)\.js)|<anonymous>\)$/.test(
-        line,
-      ),
-  )
-  return /\(?((?:file:\/\/)?[^()\s]+:\d+):\d+\)?$/.exec(own ?? '')?.[1]
-}
 
 /** Whether a function is written as `(state) => { n: 1 }`: its braces begin a body, in which `n` is a label. @param {Function} written */
 const hasLabel = (written) =>
@@ -100,19 +90,11 @@ function violationOf(invariant, state) {
     result = error
   }
   if (result === undefined || result === null || result === true) return ''
-  if (isError(result)) return textOf(result, 'message') || 'it is an Error without a message'
+  if (isError(result)) return textOf(result, 'message') || MESSAGES.emptyViolation()
   if (typeof result === 'string') return result
   return result === false
     ? 'it is false'
     : 'it returned a value that is not true, false, a string or an Error'
-}
-
-/** A failure as Rust reads it. @param {string} message @param {unknown} [error] @param {'limit' | 'room_required'} [reason] */
-function failed(message, error, reason) {
-  const text = message.length > MESSAGE_MAX ? `${message.slice(0, MESSAGE_MAX)}…` : message
-  return {
-    line: `F${JSON.stringify({ message: text.toWellFormed(), at: placeOf(error)?.toWellFormed() ?? null, reason })}`,
-  }
 }
 
 /** An action must stay as it is, as the reducer may run again. @param {any} value @returns {any} */
@@ -143,7 +125,8 @@ const isRecord = (value) => isObject(value) && !Array.isArray(value)
 
 /** Describes why a function that was given a draft did not lead to a state. @param {string} name @param {unknown} error */
 function broken(name, error) {
-  if (error instanceof Broken) return error
+  // The limit of growth is around this function, and makes its own message.
+  if (error instanceof Broken || error instanceof TooHeavy) return error
   if (error instanceof Unfit) return new Broken(`${name} returned ${error.message}`)
   if (
     error instanceof ChangeIsLost ||
@@ -201,6 +184,8 @@ class Container {
   #reduce
   /** The names of the mutations, and what `schedule` and `run` need to know. */
   #scheduling
+  /** The number of calls for which each mutation has been watched. @type {Map<string, number>} */
+  #watchedCalls = new Map()
 
   /** @param {Definition} definition */
   constructor(definition) {
@@ -332,7 +317,7 @@ class Container {
     }
   }
 
-  /** @param {any} state @param {Call} call @param {number} index @param {Batch} batch @param {number} nth */
+  /** @param {any} state @param {Call} call @param {number} index @param {Batch} batch @param {number} nth @returns {Decision} */
   #judged(state, call, index, batch, nth) {
     const { name } = call
     if (this.isMutation(name) || call.request !== undefined)
@@ -350,22 +335,19 @@ class Container {
     if (isError(returned)) return this.#refused(name, returned)
     if (types.isPromise(returned)) {
       returned.catch(() => {})
-      return failed(
-        `${name} returned a Promise; a method is synchronous: fetch first, then perform with the result`,
-      )
+      return failed(`${name} ${MESSAGES.asyncMethod()}`)
     }
     let action
     try {
-      action = copied(returned, 'action')
+      action = boundedCopy(returned, 'action')
     } catch (error) {
       if (error instanceof Unfit) return failed(`${name} returned ${error.message}`)
+      if (error instanceof TooHeavy) return failed(`${name} ${MESSAGES.endlessReturn(LENGTH_MAX)}`)
       throw error
     }
-    const text = JSON.stringify(action)
-    if (text.length <= LENGTH_MAX) return { line: `A${text}`, action }
-    return failed(
-      `${name} returned an action of ${text.length} characters of JSON; at most ${LENGTH_MAX} are allowed`,
-    )
+    const json = JSON.stringify(action)
+    if (json.length <= LENGTH_MAX) return { kind: 'action', json, action }
+    return failed(`${name} ${MESSAGES.longAction(json.length, LENGTH_MAX)}`)
   }
 
   /**
@@ -374,26 +356,47 @@ class Container {
    * @param {any} state @param {Call} call @param {number} index @param {Batch} batch @param {number} nth @returns {Decision}
    */
   #mutated(state, call, index, batch, nth) {
-    const { name, args, schedule, request, dropsResult, reach } = call
-    const mutation = this.#methods.get(name)
+    const { name, schedule, request, dropsResult, isThrown = false, reach } = call
     const queued = reach.queue.length
     const newContext = () => {
       reach.queue.splice(queued)
       return this.#call((/** @type {any} */ context) => context, state, call, index, batch, nth)
     }
     try {
-      const after =
-        mutation === undefined
-          ? { state, result: undefined, requests: [] }
-          : mutated(mutation, state, args, this.#scheduling, newContext)
+      const after = this.#methods.has(name)
+        ? this.#watched(state, call, newContext)
+        : { state, result: request && problemOf(schedule, request, isThrown), requests: [] }
       if (request !== undefined) after.requests.unshift(request)
-      if (dropsResult) after.result = undefined
+      if (dropsResult && this.#methods.has(name)) after.result = undefined
       const json = actionJson(name, { state, schedule }, after, batch.time)
       // The leader applies the patch as its followers read it.
-      return json === undefined ? NOTHING : { line: `M${json}`, action: JSON.parse(json), left: after.state }
+      return json === undefined
+        ? NOTHING
+        : { kind: 'mutation', json, action: JSON.parse(json), left: after.state }
     } catch (error) {
-      return error instanceof Misuse ? failed(`${name} ${error.message}`) : this.#refused(name, error)
+      const isMisuse = error instanceof Misuse || error instanceof Overgrown
+      return isMisuse ? failed(`${name} ${error.message}`) : this.#refused(name, error)
     }
+  }
+
+  /**
+   * Calls a mutation. If it has changed a constant before it stored it, only a second run can notice that, and throws.
+   *
+   * @param {any} state @param {Call} call @param {() => any} newContext
+   */
+  #watched(state, { name, args }, newContext) {
+    const mutation = /** @type {Function} */ (this.#methods.get(name))
+    const run = (/** @type {any[]} */ given) =>
+      mutated({ name, mutation, args: given }, state, this.#scheduling, newContext)
+    const calls = this.#watchedCalls.get(name) ?? 0
+    if (calls >= WATCHED_CALLS) return run(args)
+    // The first run may change its arguments.
+    const copy = JSON.stringify(args)
+    this.#watchedCalls.set(name, calls + 1)
+    const after = run(args)
+    if (!after.hasStored) return after
+    this.#watchedCalls.set(name, WATCHED_CALLS)
+    return withoutConsole(() => run(JSON.parse(copy)))
   }
 
   /**
@@ -458,7 +461,7 @@ class Container {
     const requirePlace = () => {
       if (place !== null) return place
       wasMissingRoomRead = true
-      throw new TypeError('the request names no room')
+      throw new TypeError(MESSAGES.noRoom())
     }
     const context = Object.freeze({
       get state() {
@@ -477,50 +480,49 @@ class Container {
       read: reach.read,
     })
     const view = /** @type {Function} */ (this.#views.get(name))
+    const subject = `the ${name}`
     let line
     try {
       const value = view(context, ...freezeAll(args)) ?? null
       if (types.isPromise(value)) {
         value.catch(() => {})
-        throw new Unfit('a Promise; a view is synchronous')
-      }
-      line = `V${JSON.stringify(copied(value, 'view', 0, true))}`
+        line = lineOf(failed(`${subject} ${MESSAGES.asyncView()}`))
+      } else line = `V${JSON.stringify(boundedCopy(value, 'view', true))}`
     } catch (error) {
-      line = (
-        error instanceof Unfit
-          ? failed(`the ${name} returned ${error.message}`)
-          : this.#refused(`the ${name}`, error)
-      ).line
+      if (error instanceof Unfit) line = lineOf(failed(`${subject} returned ${error.message}`))
+      else if (error instanceof TooHeavy)
+        line = lineOf(failed(`${subject} ${MESSAGES.endlessReturn(LENGTH_MAX)}`, undefined, 'limit'))
+      else line = lineOf(this.#refused(subject, error))
     }
     // The select fails even if it has caught the error.
-    if (wasMissingRoomRead) {
-      const message = `the ${name} reads the state or the name of its room, so name one`
-      line = failed(message, undefined, 'room_required').line
-    }
+    if (wasMissingRoomRead)
+      line = lineOf(failed(`${subject} ${MESSAGES.needsRoom()}`, undefined, 'room_required'))
     return `${wasRead ? 1 : 0}${line}`
   }
 
-  /** @param {string} name @param {unknown} error */
+  /** @param {string} name @param {unknown} error @returns {Decision} */
   #refused(name, error) {
     const isOwn = error instanceof Rejected
     if (!isOwn && isBug(error)) return failed(`${name}: ${thrownText(error)}`, error)
-    const message = textOf(error, 'message') || `${textOf(error, 'name')} without a message`
+    const tooLong = (/** @type {number} */ length) =>
+      failed(`${name} ${MESSAGES.longRejection(length, LENGTH_MAX)}`, undefined, 'limit')
+    const text = textOf(error, 'message') || `${textOf(error, 'name')} without a message`
+    if (text.length > LENGTH_MAX) return tooLong(text.length)
     let data = /** @type {{ data?: unknown }} */ (error).data
     if (data !== undefined) {
       try {
-        data = copied(data, 'data')
+        data = namedCopy(data, 'data', 'the data of the rejection')
       } catch (unfit) {
+        if (unfit instanceof RangeError) return failed(`${name}: ${unfit.message}`, undefined, 'limit')
         if (isOwn) return failed(`${name} rejected with ${textOf(unfit, 'message')}`)
         data = undefined
       }
     }
-    const text = JSON.stringify({ message: message.toWellFormed(), data })
-    if (text.length <= LENGTH_MAX) return { line: `R${text}` }
-    return failed(
-      `${name} rejected with ${text.length} characters of JSON; at most ${LENGTH_MAX} are allowed`,
-      undefined,
-      'limit',
-    )
+    const message = text.toWellFormed()
+    const json = JSON.stringify({ message, data })
+    return json.length <= LENGTH_MAX
+      ? { kind: 'rejected', json, message, isThrown: !isOwn }
+      : tooLong(json.length)
   }
 
   /**
@@ -573,7 +575,7 @@ class Container {
       const next = reduced(state, (draft) => (returned = migrate(draft, version)), DRAFT_OPTIONS)
       if (returned === undefined && next === state) throw new Unfit('undefined: return the state')
       if (next === null && state !== null && this.initial !== null)
-        throw new Unfit('null, which would delete everything: return the state')
+        throw new Broken(`migrate ${MESSAGES.deletesState()}`)
       return next
     } catch (error) {
       throw broken('migrate', error)
@@ -586,4 +588,4 @@ class Container {
   }
 }
 
-module.exports = { Broken, Container, failed, isRecord, violationOf }
+module.exports = { Broken, Container, isRecord, violationOf }

@@ -69,7 +69,7 @@ class Edition {
   checkPatch(state, patch) {
     const isChanged = (/** @type {string} */ key) => {
       const step = key.replaceAll('~', '~0').replaceAll('/', '~1')
-      return patch.some(({ path }) => path.split('/')[1] === step)
+      return patch.some(({ path }) => path === '' || path.split('/')[1] === step)
     }
     const changed = this.missing.filter((key) => !Object.hasOwn(state, key) && isChanged(key))
     if (changed.length > 0) throw tooEarly(changed)

@@ -1,9 +1,11 @@
 'use strict'
 // Checks and runs the application's effect functions, in a node's process or in that of its server functions.
 
-const { DEPTH_MAX, Unfit, classOf, copied, tooDeep } = require('../cjs/values')
+const { DEPTH_MAX } = require('../cjs/json-rules')
+const { Unfit, classOf, copied, lengthOfText, tooDeep, weigh, withinWeight } = require('../cjs/values')
 const { newContext } = require('./async-context')
 const { LENGTH_MAX, isError, shown, textOf, thrownText, wrong } = require('./error')
+const { COPY_WEIGHT_MAX } = require('./weight')
 
 /** @typedef {(args: any, context: object) => unknown} EffectFunction */
 
@@ -46,16 +48,24 @@ function checkEffects(name, effects, timeouts) {
  * Converts a value as JSON does, as far as that loses nothing unnoticed. A `Date` becomes its text, and a row of a database a plain object.
  * Half a character is replaced. A `Map` or a `Response` remains, so that it is refused.
  *
- * @param {any} given @param {number} [depth] @returns {unknown}
+ * Throws a `RangeError` for a value that is far too large to be sent.
+ *
+ * @param {any} value
  */
-function asJson(given, depth = 0) {
+const asJson = (value) => withinWeight(COPY_WEIGHT_MAX, () => converted(value, 0))
+
+/** @param {any} given @param {number} depth @param {string} [key] @returns {unknown} */
+function converted(given, depth, key = '') {
   const value = typeof given?.toJSON === 'function' ? given.toJSON() : given
+  weigh(key.length + lengthOfText(value))
   if (typeof value === 'string') return value.toWellFormed()
   if (typeof value !== 'object' || value === null) return value
   if (depth >= DEPTH_MAX) tooDeep('the value')
-  if (Array.isArray(value)) return Array.from(value, (item) => asJson(item, depth + 1))
+  if (Array.isArray(value)) return Array.from(value, (item) => converted(item, depth + 1))
   return classOf(value) === 'Object'
-    ? Object.fromEntries(Object.entries(value).map(([key, item]) => [key, asJson(item, depth + 1)]))
+    ? Object.fromEntries(
+        Object.entries(value).map(([name, item]) => [name, converted(item, depth + 1, name)]),
+      )
     : value
 }
 

@@ -1,9 +1,7 @@
 'use strict'
 
 const { types } = require('node:util')
-
-/** How long the JSON of an action or a rejection may be, in characters, as in scripts. */
-const LENGTH_MAX = 1 << 20
+const { LENGTH_MAX } = require('../cjs/call-rules')
 
 /**
  * Why something was not done: an `Error` whose `code` is the word for programs. `rejected`, `failed`, `unknown_method`,

@@ -1,29 +1,29 @@
 'use strict'
-// Mutations inside Node: runs one on a draft, turns its change into a patch, and applies patches. The rules and the messages are those of
-// `runtime/batch/mutations.rs` in the crate for scripts.
+// Mutations inside Node: runs one on a draft, turns its change into a patch, and applies patches. `runtime/batch/mutations.rs` does the same
+// for scripts.
 
 const { inspect, types } = require('node:util')
-const { produce } = require('immer')
-const { reduced } = require('../cjs/draft')
+const { LENGTH_MAX, MESSAGES, MESSAGE_MAX, RESULT_BYTES_MAX, isChangedCopy } = require('../cjs/call-rules')
+const { mutatedState } = require('../cjs/draft')
 const { patched } = require('../cjs/patch')
 const scheduling = require('../cjs/schedule')
-const { Unfit, copied, isObject } = require('../cjs/values')
+const { TooHeavy, Unfit, isObject } = require('../cjs/values')
 const { Patch, noteChange } = require('./changes')
-const { LENGTH_MAX, isError } = require('./error')
+const { isError, textOf } = require('./error')
+const { warnOnce } = require('./options')
+const { CALL, boundedCopy, namedCopy, withinGrowth } = require('./weight')
 
-const { OUTCOME, RESCHEDULE, SCHEDULE, TIMER } = scheduling
-
-/** The size limit of a result, in bytes of JSON. */
-const RESULT_BYTES_MAX = 64 << 10
-
-/** No operation is shorter than 24 characters, so a patch with more of them is too long. */
-const OPERATIONS_MAX = LENGTH_MAX / 24
-
-const DRAFT_OPTIONS = { produce, onChange: noteChange }
+const { OUTCOME, RESCHEDULE, SCHEDULE, TIMER, problemOf } = scheduling
 
 /** @typedef {import('../cjs/patch').Change} Change */
 /** @typedef {import('../cjs/schedule').Request} Request */
-/** @typedef {{ state: any, result: unknown, requests: Request[] }} Mutated what a mutation has left. The state lacks its schedule */
+/**
+ * @typedef {object} Mutated what a mutation has left
+ * @property {any} state without its schedule
+ * @property {unknown} result
+ * @property {Request[]} requests
+ * @property {boolean} [hasStored] whether it has stored a plain object or array
+ */
 
 /** The error for a mutation that has broken a rule. Its message follows the mutation's name. */
 class Misuse extends Error {}
@@ -46,7 +46,8 @@ const isRecord = (value) => isObject(value) && !Array.isArray(value)
  * @param {any} state
  * @returns {import('../cjs/schedule').Schedule | undefined}
  */
-const scheduleOf = (state) => (isRecord(state) ? state[SCHEDULE] : undefined)
+const scheduleOf = (state) =>
+  isRecord(state) && Object.hasOwn(state, SCHEDULE) ? state[SCHEDULE] : undefined
 
 /** Memoized selectors compare states by identity. @type {WeakMap<object, object>} */
 const visibleStates = new WeakMap()
@@ -68,13 +69,9 @@ function withoutSchedule(state) {
  * @param {unknown} schedule
  */
 function withSchedule(state, schedule) {
-  if (scheduleOf(state) !== undefined)
-    throw new Misuse(`set state.${SCHEDULE}, which conflux reserves for timers and effects: use another key`)
+  if (scheduleOf(state) !== undefined) throw new Misuse(MESSAGES.reservedKey())
   if (schedule === undefined) return state
-  if (!isRecord(state))
-    throw new Misuse(
-      'returned a state that is not an object, and so cannot keep the timers and effects of mutations',
-    )
+  if (!isRecord(state)) throw new Misuse(MESSAGES.losesSchedule())
   const whole = Object.freeze({ ...state, [SCHEDULE]: schedule })
   visibleStates.set(whole, state)
   return whole
@@ -92,9 +89,10 @@ const schedulingKind = (mutations, { wake, effects }) => ({
   hasWake: wake !== undefined,
   hasEffects: effects !== undefined,
   show,
+  warn: warnOnce,
   copy(caller, args) {
     try {
-      return copied(args, 'args')
+      return namedCopy(args, 'args', `the value of the arguments for ${caller}`)
     } catch (error) {
       throw error instanceof Unfit ? new TypeError(`${caller} got ${error.message}`) : error
     }
@@ -110,48 +108,54 @@ function resultOf(returned) {
   if (isError(returned)) throw returned
   if (types.isPromise(returned)) {
     returned.catch(() => {})
-    throw new Misuse('returned a Promise; a mutation is synchronous: start other work with run')
+    throw new Misuse(MESSAGES.asyncMutation())
   }
   try {
-    return returned === undefined ? undefined : copied(returned, 'result')
+    return returned === undefined ? undefined : boundedCopy(returned, 'result')
   } catch (error) {
+    if (error instanceof TooHeavy) throw new Misuse(MESSAGES.endlessResult())
     throw error instanceof Unfit ? new Misuse(`returned ${error.message}`) : error
   }
 }
 
-/** Copies the `data` of a rejection, which may hold parts of a draft that ends with the call. @param {any} error */
-function withCopiedData(error) {
+/** Prepares an error of a mutation for its caller. Its `data` may hold parts of a draft that ends with the call. @param {any} error */
+function detached(error) {
+  // A native function, such as `v8.serialize`, has refused the draft. That is no rejection.
+  if (/^(?:#<|\[object )\w+. could not be cloned/.test(textOf(error, 'message')))
+    return new TypeError(`${error.message} Pass it a structuredClone of this part of the state`)
   try {
-    if (error.data !== undefined) error.data = copied(error.data, 'data')
-  } catch {
+    if (error.data !== undefined) error.data = namedCopy(error.data, 'data', 'the data of the rejection')
+  } catch (unfit) {
     // The container reports data that is not JSON.
+    if (unfit instanceof RangeError) return unfit
   }
   return error
 }
 
 /**
- * Runs a mutation on a draft. Throws `Misuse`, or the mutation's own error.
+ * Runs a mutation on a draft. Throws `Misuse`, `Overgrown`, or the mutation's own error.
  *
- * @param {Function} mutation @param {any} state without its schedule @param {any[]} args @param {import('../cjs/schedule').Kind} kind
- * @param {() => { elapsed: number, uuid: () => string }} newContext returns that of a method. A mutation that uses Immer runs several times
+ * @param {{ name: string, mutation: Function, args: any[] }} call @param {any} state without its schedule
+ * @param {import('../cjs/schedule').Kind} kind
+ * @param {() => { time: number, elapsed: number, uuid: () => string }} newContext returns that of a method
  * @returns {Mutated}
  */
-function mutated(mutation, state, args, kind, newContext) {
-  if (!isRecord(state)) throw new Misuse('is a mutation, which needs a state that is an object')
+function mutated({ name: own, mutation, args }, state, kind, newContext) {
+  if (!isRecord(state)) throw new Misuse(MESSAGES.needsObject())
   /** @type {Request[]} */
-  let requests = []
+  const requests = []
+  /** @type {unknown} */
   let result
+  let isCopy = false
   const mutate = (/** @type {any} */ draft) => {
-    requests = []
-    const { elapsed, uuid, ...ofMethod } = newContext()
+    const ofMethod = newContext()
+    const { time: now, elapsed, uuid } = ofMethod
     const context = {
       ...ofMethod,
-      elapsed,
-      uuid,
       state: draft,
       /** @param {unknown} id @param {unknown} time @param {unknown} name @param {unknown} [given] */
       schedule(id, time, name, given = []) {
-        requests.push(scheduling.timerRequest(kind, id, time, name, given))
+        requests.push(scheduling.timerRequest(kind, now, id, time, name, given))
       },
       /** @param {unknown} id */
       cancel(id) {
@@ -166,16 +170,19 @@ function mutated(mutation, state, args, kind, newContext) {
     }
     try {
       const returned = mutation(context, ...args)
-      if (context.state !== draft)
-        throw new Misuse('replaced its state: change the properties instead, as in state.list = []')
+      if (context.state !== draft) throw new Misuse(MESSAGES.replacedState())
       result = resultOf(returned)
+      isCopy = isChangedCopy(returned, draft)
     } catch (error) {
-      throw withCopiedData(error)
+      throw detached(error)
     }
   }
+  let hasStored = false
+  const options = { onChange: noteChange, onStored: () => void (hasStored = true) }
   try {
-    const next = reduced(state, mutate, DRAFT_OPTIONS)
-    return { state: withSchedule(next, undefined), result, requests }
+    const next = withinGrowth(state, CALL, () => mutatedState(state, mutate, options))
+    if (isCopy && next === state) warnOnce(`${own} ${MESSAGES.returnedState()}`)
+    return { state: withSchedule(next, undefined), result, requests, hasStored }
   } catch (error) {
     throw error instanceof Unfit ? new Misuse(`stored ${error.message}`) : error
   }
@@ -195,12 +202,11 @@ function nextSchedule(schedule, requests, now) {
     isLeft = scheduling.applyRequests(draft, requests, now)
   }
   try {
-    const next = reduced(schedule ?? Object.freeze({}), update, DRAFT_OPTIONS)
+    const before = schedule ?? Object.freeze({})
+    const next = withinGrowth(before, CALL, () => mutatedState(before, update, { onChange: noteChange }))
     return isLeft ? next : undefined
   } catch (error) {
-    throw error instanceof Unfit
-      ? new Misuse('passed arguments to `schedule` or `run` that nest too deeply')
-      : error
+    throw error instanceof Unfit ? new Misuse(MESSAGES.deepArguments()) : error
   }
 }
 
@@ -227,27 +233,26 @@ function largestPath(patch) {
  */
 function actionJson(name, before, { state, result, requests }, now) {
   const resultBytes = Buffer.byteLength(JSON.stringify(result) ?? '')
-  if (resultBytes > RESULT_BYTES_MAX)
-    throw new Misuse(`returned ${resultBytes} bytes of JSON; at most ${RESULT_BYTES_MAX} are allowed`)
+  if (resultBytes > RESULT_BYTES_MAX) throw new Misuse(MESSAGES.longResult(resultBytes))
   const schedule = nextSchedule(before.schedule, requests, now)
-  const patch = new Patch({ operationsMax: OPERATIONS_MAX, mayKeep: true })
-  patch.compare(before.state, state, '')
-  if (schedule !== before.schedule) {
-    const holding = (/** @type {unknown} */ value) => (value === undefined ? {} : { [SCHEDULE]: value })
-    patch.compare(holding(before.schedule), holding(schedule), '')
+  const patch = new Patch(LENGTH_MAX)
+  const holding = (/** @type {unknown} */ value) => (value === undefined ? {} : { [SCHEDULE]: value })
+  const compareParts = () => {
+    patch.compare(before.state, state, '')
+    if (schedule !== before.schedule) patch.compare(holding(before.schedule), holding(schedule), '')
   }
+  patch.orWhole('', () => withSchedule(state, schedule), compareParts)
   if (patch.operations.length === 0 && result === undefined) return undefined
   const json = JSON.stringify({ type: name, result, patch: patch.operations })
   if (json.length <= LENGTH_MAX && !patch.isTooLarge) return json
   throw new Misuse(
-    `made a patch of at least ${json.length} characters of JSON; at most ${LENGTH_MAX} are allowed. Most of it changes ` +
-      `state${largestPath(patch.operations)}: change fewer items in each call, or use a method and a reducer`,
+    MESSAGES.longPatch(Math.max(json.length, LENGTH_MAX + 1), LENGTH_MAX, largestPath(patch.operations)),
   )
 }
 
 /** Checks one step of a change, and performs a `keep`. @type {NonNullable<Parameters<typeof patched>[2]>} */
 function checkedStep(value, [key, ...rest], { op, path, runs = [] }) {
-  const misfit = () => new Misfit(`its patch does not fit the state at ${JSON.stringify(path)}`)
+  const misfit = () => new Misfit(MESSAGES.misfit(path))
   if (key !== undefined) {
     if (!isObject(value)) throw misfit()
     const exists = Object.prototype.propertyIsEnumerable.call(value, key)
@@ -282,43 +287,44 @@ const isScheduled = ({ name, user, dropsResult }) =>
  * Returns the request that removes the timer or the effect of a scheduled call.
  *
  * @param {string} name
- * @param {string} id
- * @returns {Request}
+ * @param {any} id
+ * @returns {{ fired: string | null } | { closed: string }}
  */
 const ending = (name, id) => (name === TIMER ? { fired: id } : { closed: id })
 
 /**
  * Resolves a scheduled call to its mutation, if it has one, and to the request that is part of its action. Returns `undefined` if its timer
- * or effect no longer exists.
+ * or effect no longer exists, or if it is for the earliest timer and that is not due.
  *
- * @param {ReturnType<typeof scheduleOf>} schedule @param {string} name @param {any[]} args
+ * @param {ReturnType<typeof scheduleOf>} schedule @param {string} name @param {any[]} args @param {number} now
  * @returns {{ mutation?: string, args?: any[], request: Request } | undefined}
  */
-function scheduledCall(schedule, name, [id, outcome]) {
-  if (name === RESCHEDULE) return { request: id }
-  if (schedule === undefined || !Object.hasOwn(name === TIMER ? schedule.timers : schedule.effects, id))
-    return undefined
+function scheduledCall(schedule, name, [first, outcome], now) {
+  if (name === RESCHEDULE) return { request: first }
+  const id = first ?? schedule?.order[0]
+  if (schedule === undefined || id === undefined) return undefined
+  if (!Object.hasOwn(name === TIMER ? schedule.timers : schedule.effects, id)) return undefined
   const request = ending(name, id)
   if (name === TIMER) {
-    const { mutation, args } = schedule.timers[id]
-    return { mutation, args: structuredClone(args), request }
+    const { time, mutation, args } = schedule.timers[id]
+    return first === null && time > now ? undefined : { mutation, args: structuredClone(args), request }
   }
-  const { run, args, done } = schedule.effects[id]
-  if (done === undefined && outcome.error !== undefined)
-    console.error('conflux: the effect %j has ended with the error %j', run, outcome.error)
+  const { args, done } = schedule.effects[id]
+  if (done === undefined) return { request: { closed: id, error: outcome.error } }
   return { mutation: done, args: [outcome, structuredClone(args)], request }
 }
 
 /**
- * Returns the arguments of the call `RESCHEDULE` that takes the place of a scheduled call without an effect, or `undefined`.
+ * Returns the request of the call `RESCHEDULE` that takes the place of a scheduled call without an effect, or `undefined`.
  *
- * @param {{ name: string, args: any[] }} call @param {string} line its decision @returns {[Request] | undefined}
+ * @param {{ name: string, args: any[] }} call @param {import('./decision').Decision} decision @returns {Request | undefined}
  */
-function replacementOf({ name, args: [id] }, line) {
-  if ((name === TIMER || name === OUTCOME) && line.startsWith('R')) return [ending(name, id)]
-  if (name !== TIMER || !line.startsWith('F')) return undefined
-  const { message, at } = JSON.parse(line.slice(1))
-  return [{ postpone: id, failure: at === null ? message : `${message} at ${at}` }]
+function replacementOf({ name, args: [id] }, decision) {
+  if (name !== RESCHEDULE && decision.kind === 'rejected')
+    return { ...ending(name, id), rejection: decision.message.slice(0, MESSAGE_MAX).toWellFormed() }
+  if (name !== TIMER || decision.kind !== 'failed') return undefined
+  const { message, at } = decision
+  return { postpone: id, failure: at === null ? message : `${message} at ${at}` }
 }
 
 module.exports = {
@@ -327,6 +333,7 @@ module.exports = {
   actionJson,
   isScheduled,
   mutated,
+  problemOf,
   replacementOf,
   scheduleOf,
   scheduledCall,

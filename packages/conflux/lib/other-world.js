@@ -1,6 +1,8 @@
 'use strict'
 // Runs a function as on another machine, by replacing globals until it returns.
 
+const { MESSAGES } = require('../cjs/call-rules')
+
 /** A time and a random number that the application does not have. */
 const LATER = 1_234_567_890_123
 const DRAW = 0.123456789
@@ -80,7 +82,7 @@ const CLOCK = [
 
 /** @param {string} what @returns {never} */
 function refuseInView(what) {
-  throw new TypeError(`${what} in a view: it runs only when the state changes; let a method store the value`)
+  throw new TypeError(`${what} ${MESSAGES.clockInView()}`)
 }
 
 /** @type {Replacement[]} */

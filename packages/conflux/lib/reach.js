@@ -1,9 +1,11 @@
 'use strict'
-// Other rooms: `read` and `also`, with the rules and the messages of `reach.rs`.
+// Other rooms: `read` and `also`, with the rules of `reach.rs`.
 
 const { inspect } = require('node:util')
-const { Unfit, copied } = require('../cjs/values')
+const { MESSAGES } = require('../cjs/call-rules')
+const { Unfit } = require('../cjs/values')
 const { isRoomName, roomMismatch, stateIn } = require('./rooms')
+const { namedCopy } = require('./weight')
 
 /** The number of rooms that one call or view may reach, including its own. */
 const ROOMS_MAX = 16
@@ -38,7 +40,7 @@ class Reach {
   /** @param {'read' | 'also'} name @param {any} room @returns {string} */
   #add(name, room) {
     if (typeof room !== 'string' || !room.isWellFormed())
-      throw new TypeError(`${name} takes the name of a room, not ${show(room)}`)
+      throw new TypeError(`${name} ${MESSAGES.wrongRoom(show(room))}`)
     const why = this.#obstacle(room, name === 'also')
     if (why !== undefined) throw new TypeError(`${name}: ${why}`)
     if (room !== this.#own && !this.rooms.includes(room)) this.rooms.push(room)
@@ -48,7 +50,7 @@ class Reach {
   /** @param {string} room @param {boolean} isCalled */
   #obstacle(room, isCalled) {
     if (this.#own === null) return 'the container has no rooms'
-    if (this.#whole === undefined) return 'it works only while its method or view runs'
+    if (this.#whole === undefined) return MESSAGES.keptContext()
     if (!isRoomName(room))
       return `a room's name must have 1 to 128 bytes, and no control character or reserved prefix, got ${show(room)}`
     if (this.rooms.length + 1 >= ROOMS_MAX && room !== this.#own && !this.rooms.includes(room)) {
@@ -70,12 +72,10 @@ class Reach {
   /** @param {unknown} room @param {unknown} name @param {unknown} [args] */
   also = (room, name, args = []) => {
     if (typeof name !== 'string' || !name.isWellFormed() || !Array.isArray(args)) {
-      throw new TypeError(
-        `also takes a room, the name of a method and an array of arguments, not ${show(name)} and ${show(args)}`,
-      )
+      throw new TypeError(`also ${MESSAGES.wrongAlso(show(name), show(args))}`)
     }
     try {
-      const copy = copied(args, 'args')
+      const copy = namedCopy(args, 'args', 'the array of arguments for also')
       this.queue.push({ room: this.#add('also', room), name, args: copy })
     } catch (error) {
       throw error instanceof Unfit ? new TypeError(`also got ${error.message}`) : error

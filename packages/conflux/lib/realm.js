@@ -5,7 +5,9 @@
 const { performance } = require('node:perf_hooks')
 const { clearInterval, setImmediate, setInterval } = require('node:timers')
 const { Realm: Native } = require('./native').load()
-const { Broken, failed } = require('./container')
+const { Broken } = require('./container')
+const { failed, lineOf } = require('./decision')
+const { operationOf } = require('./step')
 const { Attempts } = require('./effects')
 const { failure } = require('./error')
 const { named } = require('./options')
@@ -172,7 +174,7 @@ class Realm {
     const moment = this.#moment(number)
     // Release the actions before it.
     if (room !== null || action !== null) moment.step = null
-    return moment.replica.event(moment, index, room, action, kind)
+    return moment.replica.event(moment, index, operationOf(kind, room, action))
   }
 
   /** @param {number} number */
@@ -253,7 +255,7 @@ class Realm {
       const moment = this.#moment(from)
       this.#moments.set(to, moment)
       try {
-        if (moment.fault !== undefined) answer += `\n${failed(moment.fault).line}`
+        if (moment.fault !== undefined) answer += `\n${lineOf(failed(moment.fault))}`
         if (moment.isBroken) return
         const judged = this.#replica(node).judge(
           edition,
@@ -365,7 +367,7 @@ class Realm {
         ticket,
         [number],
         (moment) => this.#replica(node).agendas(edition, moment, rooms, isWhole),
-        (why) => `${failed(why).line}\n\n\n\n\n`.repeat(rooms.length),
+        (why) => `${lineOf(failed(why))}\n\n\n\n\n`.repeat(rooms.length),
       ),
 
     /**
@@ -401,7 +403,7 @@ class Realm {
           const answer = this.#replica(node).view(edition, moment, room, name, args, user)
           return `${Math.round((performance.now() - begun) * 1000)} ${answer}`
         },
-        (why) => `0 0${failed(why).line}`,
+        (why) => `0 0${lineOf(failed(why))}`,
       ),
 
     /**

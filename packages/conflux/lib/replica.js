@@ -2,23 +2,17 @@
 // The states of one node: runs methods and reducers for Rust, and verifies that each action makes the change that it made on the leader.
 
 const { performance } = require('node:perf_hooks')
-const { OUTCOME, RESCHEDULE } = require('../cjs/schedule')
-const { Unfit, copies, settled } = require('../cjs/values')
-const { agendaOf, unlessOpen } = require('./agenda')
-const { changeHashOf, changeHashText, patchBetween } = require('./changes')
+const { LENGTH_MAX, MESSAGES } = require('../cjs/call-rules')
+const { OUTCOME, RESCHEDULE, TIMER } = require('../cjs/schedule')
+const { Unfit, copies } = require('../cjs/values')
+const { agendaOf, hasEnded, unlessOpen } = require('./agenda')
+const { changeHashOf, patchBetween } = require('./changes')
 const { Check } = require('./check')
 const { withConsole } = require('./console')
-const { Broken, failed, violationOf } = require('./container')
-const { LENGTH_MAX } = require('./error')
+const { Broken, violationOf } = require('./container')
+const { NOTHING, REMOVAL, failed, isChange, isRefusal, lineOf, lineOfParts } = require('./decision')
 const { Kinds } = require('./kinds')
-const {
-  Misfit,
-  isScheduled,
-  replacementOf,
-  scheduledCall,
-  withPatch,
-  withoutSchedule,
-} = require('./mutations')
+const { isScheduled, replacementOf, scheduledCall, withoutSchedule } = require('./mutations')
 const { WAY_FORWARD, warnOnce } = require('./options')
 const { atTime, withoutClock } = require('./other-world')
 const { positionOf } = require('./random')
@@ -34,17 +28,21 @@ const {
   stateIn,
   withState,
 } = require('./rooms')
+const { applied, loaded, mutatedIn, partsOf, stepAt } = require('./step')
+const { CALL, MIGRATION, Overgrown, roomAction, withinGrowth } = require('./weight')
 
 /** @typedef {import('./container').Batch} Batch */
 /** @typedef {import('./container').Call} Call */
-/** @typedef {import('./container').Decision} Decision */
+/** @typedef {Omit<Call, 'reach'> & { reach: InstanceType<typeof Reach> }} ReachingCall */
+/** @typedef {import('./decision').Change} Change */
+/** @typedef {import('./decision').Decision} Decision */
+/** @typedef {import('./step').Operation} Operation */
+/** @typedef {import('./step').Step} Step */
 /** @typedef {import('./container').User} User */
 /** @typedef {import('./rooms').Room} Room */
 /** @typedef {InstanceType<typeof import('./editions').Editions>['all'][number]} Edition */
 
 /** @typedef {Record<number, [seed: string, nth: number]>} KeptSeeds by position: the calls whose methods draw what they drew in an earlier run */
-
-/** @typedef {[changeHash: number, room: Room, action: any]} Part */
 
 /**
  * @typedef {object} Turn the place of one call in its batch
@@ -55,6 +53,7 @@ const {
  * @property {number} nth
  * @property {Batch} drawn the batch whose random numbers its methods draw, which is that of its first run
  * @property {number} position its position in that batch
+ * @property {any} whole the state of all rooms before the call
  */
 
 /**
@@ -77,19 +76,6 @@ const {
  */
 
 /**
- * @typedef {object} Step an action of which subscribers may still have to be notified
- * @property {any} state the whole state after it; `undefined` if it is reduced again for them
- * @property {Room} room
- * @property {any} action `null` removes the room. For a load, it is the text of the room's state, and with `PARTS` an array of them
- * @property {string} origin
- * @property {number} index
- * @property {Batch} batch
- * @property {number} nth
- * @property {number} changeHash its recorded change hash, -1, `SLEEP`, `LOAD`, `PARTS` or `PATCH`
- * @property {Step | null} previous
- */
-
-/**
  * @typedef {object} ReplicaOptions
  * @property {string} id
  * @property {boolean} checks whether the development check runs
@@ -100,12 +86,6 @@ const {
  * @property {(why: string, index: number) => void} [onDivergence] a new action made another change here than on the leader
  * @property {number} [divergedAt] the last index for which an earlier run reported that
  */
-
-/** These stand in place of the change hash of an action that puts a room to sleep, loads it, changes several rooms, or is a mutation's. */
-const SLEEP = -2
-const LOAD = -3
-const PARTS = -4
-const PATCH = -5
 
 /** A batch takes about so many milliseconds; the calls behind it come with the next. */
 const BATCH_MS = 5
@@ -127,74 +107,18 @@ const typeOf = (action) =>
 const describeAction = (action, room) =>
   room === null ? typeOf(action) : `${typeOf(action)} in room ${JSON.stringify(room)}`
 
-/** Parses the state of a room that has slept. @param {string} text */
-function loaded(text) {
-  try {
-    return settled(JSON.parse(text), undefined, 'state')
-  } catch (error) {
-    throw error instanceof Unfit || error instanceof SyntaxError
-      ? new Broken(`the state cannot be read: ${error.message}`)
-      : error
-  }
-}
-
-/** Returns what an action does in each of its rooms. @param {Pick<Step, 'room' | 'action' | 'changeHash'>} step @returns {Part[]} */
-const partsOf = ({ room, action, changeHash }) =>
-  changeHash === PARTS ? action : [[changeHash, room, action]]
-
 /** Returns the change hash of one room between two whole states. @param {Edition} edition @param {Room} room @param {any} before @param {any} after */
 const changeHashIn = (edition, room, before, after) =>
   changeHashOf(stateIn(before, room, edition.in(room).initial), stateIn(after, room))
 
-/** Adds its room to the line of a queued method's failure. @param {string} room @param {string} line */
-const failedIn = (room, line) =>
-  line.replace(
-    /^F\{"message":"/,
-    (start) => start + JSON.stringify(`room ${JSON.stringify(room)}: `).slice(1, -1),
-  )
-
-/** Returns the whole state after the action of a mutation. An empty patch creates no room. @param {Edition} edition @param {any} whole @param {Room} room @param {any} action */
-function mutatedIn(edition, whole, room, { type, patch }) {
-  if (patch.length === 0) return whole
+/** Like `withinGrowth`, for a reducer or `migrate`. Throws `Broken`. @template T @param {string} name @param {any} before @param {import('./weight').Growth} growth @param {() => T} change */
+function bounded(name, before, growth, change) {
   try {
-    return withState(whole, room, withPatch(stateIn(whole, room, edition.in(room).initial), patch))
+    return withinGrowth(before, growth, change)
   } catch (error) {
-    throw error instanceof Misfit
-      ? new Broken(`the mutation ${JSON.stringify(type)} cannot be applied: ${error.message}`)
-      : error
+    if (error instanceof Unfit) throw new Broken(`${name} returned ${error.message}`)
+    throw error instanceof Overgrown ? new Broken(`${name} ${error.message}`) : error
   }
-}
-
-/** Returns the line of an action, which keeps its letter, with the change hash that it may have. @param {Decision} decision @param {number} changeHash */
-const lineOf = ({ line }, changeHash) => (changeHash >= 0 ? line + changeHashText(changeHash) : line)
-
-/** Returns the whole state after a committed action. Throws `Broken` if there is none. @param {Edition} edition @param {any} whole @param {Step} step @returns {any} */
-function applied(edition, whole, step) {
-  const { room, action, origin, index, batch, nth, changeHash } = step
-  if (changeHash === PARTS) {
-    return partsOf(step).reduce(
-      (state, [hash, its, part], at) =>
-        applied(edition, state, {
-          ...step,
-          changeHash: hash,
-          room: its,
-          action: part,
-          nth: positionOf(nth, at),
-        }),
-      whole,
-    )
-  }
-  if (edition.container.hasRooms !== (room !== null))
-    throw new Broken('only one of the action and the container has rooms')
-  if (room !== null && action === null) return withState(whole, room, undefined)
-  if (changeHash === LOAD) return withState(whole, room, loaded(action))
-  if (changeHash === PATCH) return mutatedIn(edition, whole, room, action)
-  const own = edition.in(room)
-  return withState(
-    whole,
-    room,
-    own.next(stateIn(whole, room, own.initial), action, origin, index, batch, nth, changeHash),
-  )
 }
 
 class Replica {
@@ -258,7 +182,7 @@ class Replica {
         hasSchedule: old?.hasSchedule,
       }
       const convert = () => this.editions.converted(state, from, own)
-      const next = convert()
+      const next = isTrial ? bounded('migrate', state, MIGRATION, convert) : convert()
       if (isTrial && from.version !== own.container.version) {
         const found = Check.rerun(convert, next)
         if (found !== null)
@@ -400,19 +324,22 @@ class Replica {
       const call = { origin, room, name, args, user: typeof requester === 'string' ? null : requester, reach }
       const [drawn, position] =
         kept[nth] === undefined ? [batch, nth] : [{ ...batch, seed: kept[nth][0] }, kept[nth][1]]
-      const turn = { check, edition, index, batch, nth, drawn, position }
-      let { line, step } = this.#performed(turn, moment, call, requester)
+      const turn = { check, edition, index, batch, nth, drawn, position, whole: moment.state }
+      let performed = this.#performed(turn, call, requester, moment.step)
       // A scheduled call without an effect must not hold up the room's other timers.
-      const replacement = isScheduled(call) ? replacementOf(call, line) : undefined
+      const { decision } = performed
+      const replacement = isScheduled(call) ? replacementOf(call, decision) : undefined
       if (replacement !== undefined) {
         const replacing = {
           ...call,
           name: RESCHEDULE,
-          args: replacement,
+          args: [replacement],
+          isThrown: decision.kind === 'rejected' && decision.isThrown,
           reach: new Reach(edition, moment.state, room),
         }
-        ;({ line, step } = this.#performed(turn, moment, replacing, null))
+        performed = this.#performed(turn, replacing, null, moment.step)
       }
+      const { line = lineOf(performed.decision), step } = performed
       if (step !== undefined) {
         moment = this.#after(moment, edition, step)
         index += 1
@@ -430,182 +357,165 @@ class Replica {
   }
 
   /**
-   * Decides one call. Returns the line of its decision and, if it has an action, the step with the state after it.
+   * Decides one call. If it has an action, also returns its line, and the step with the state after it.
    *
-   * @param {Turn} turn @param {Moment} moment @param {Call & { reach: InstanceType<typeof Reach> }} call @param {User | string | null} requester
-   * @returns {{ line: string, step?: Step }}
+   * @param {Turn} turn @param {ReachingCall} call @param {User | string | null} requester @param {Step | null} previous
+   * @returns {{ decision: Decision, line?: string, step?: Step }}
    */
-  #performed(
-    { check, edition, index, batch, nth, drawn, position },
-    { state, step: previous },
-    call,
-    requester,
-  ) {
-    const { origin, room, name, reach } = call
+  #performed(turn, call, requester, previous) {
+    const { index, batch, nth, whole } = turn
+    const { origin, room, reach } = call
     try {
-      const own =
-        this.#withoutMethod(edition, state, room, name, requester) ??
-        this.#decided(check, edition, state, call, index, drawn, position)
-      const [decision, parts] =
-        reach.queue.length > 0
-          ? this.#withQueued(check, edition, state, call, reach, own, index, drawn, position)
-          : [own]
+      const own = this.#withoutMethod(turn, call, requester) ?? this.#decided(turn, call, turn.position)
+      const { decision, parts } =
+        reach.queue.length > 0 ? this.#withQueued(turn, call, own) : { decision: own }
       reach.end()
-      if (parts === undefined && decision.action === undefined) return { line: decision.line }
-
+      copies.slots = 0
       /** @type {Step} */
       const step = {
-        state,
+        kind: 'parts',
         room,
-        action: decision.action,
+        action: null,
+        changeHash: -1,
         origin,
         index,
         batch,
         nth,
-        changeHash: PARTS,
+        state: whole,
         previous,
       }
-      copies.slots = 0
       if (parts === undefined) {
-        step.changeHash = this.#reduceNew(check, edition, step, room, decision, nth)
-        return { line: lineOf(decision, step.changeHash), step }
+        if (!isChange(decision)) return { decision }
+        Object.assign(step, this.#applyNew(turn, step, room, decision, nth))
+        return { decision, line: lineOf(decision, step.changeHash), step }
       }
       step.action = parts.map(([its, part], at) => {
-        const reduce = () => this.#reduceNew(check, edition, step, its, part, positionOf(nth, at))
-        return [its === room ? reduce() : inRoom(/** @type {string} */ (its), reduce), its, part.action]
+        const apply = () => this.#applyNew(turn, step, its, part, positionOf(nth, at))
+        return its === room ? apply() : inRoom(/** @type {string} */ (its), apply)
       })
-      return {
-        line: `P${JSON.stringify(parts.map(([its, part], at) => [its, lineOf(part, step.action[at][0])]))}`,
-        step,
-      }
+      const line = lineOfParts(
+        parts.map(([its, part], at) => [its, lineOf(part, step.action[at].changeHash)]),
+      )
+      return { decision, line, step }
     } catch (error) {
       if (!(error instanceof Broken)) throw error
-      return { line: failed(error.message).line }
+      return { decision: failed(error.message) }
     }
   }
 
   /**
-   * Applies an action that a method has just returned to `step.state`, and returns its change hash, -1 or `PATCH`. Throws `Broken` if that fails.
+   * Applies an action that a method has just returned to `step.state`. Throws `Broken` if that fails.
    *
-   * @param {InstanceType<typeof Check> | null} check @param {Edition} edition @param {Step} step @param {Room} room @param {Decision} decision @param {number} nth
+   * @param {Turn} turn @param {Step} step @param {Room} room @param {Change} change @param {number} nth @returns {Operation}
    */
-  #reduceNew(check, edition, step, room, { line, action, left }, nth) {
-    if (line.startsWith('M')) {
-      const own = edition.in(room)
-      own.checkPatch(stateIn(step.state, room, own.initial), action.patch)
-      step.state = mutatedIn(edition, step.state, room, action)
-      check?.mutation(own, action.type, left, stateIn(step.state, room, own.initial))
-      return PATCH
-    }
+  #applyNew({ check, edition }, step, room, change, nth) {
+    const { action } = change
     const own = edition.in(room)
     const before = stateIn(step.state, room, own.initial)
-    const reduce = () => own.next(before, action, step.origin, step.index, step.batch, nth)
+    if (change.kind === 'removal') {
+      step.state = withState(step.state, room, undefined)
+      return { kind: 'remove', room, action, changeHash: -1 }
+    }
+    if (change.kind === 'mutation') {
+      own.checkPatch(before, action.patch)
+      step.state = mutatedIn(edition, step.state, room, action)
+      check?.mutation(own, action.type, change.left, stateIn(step.state, room, own.initial))
+      return { kind: 'patch', room, action, changeHash: -1 }
+    }
+    const growth = room === null ? CALL : roomAction(change.json.length)
+    const reduce = () =>
+      bounded('reduce', before, growth, () =>
+        own.next(before, action, step.origin, step.index, step.batch, nth),
+      )
     const next =
-      action === null
-        ? undefined
-        : check === null
-          ? reduce()
-          : check.reducer(own, before, reduce, `after an action${describeAction(action, room)}`)
+      check === null
+        ? reduce()
+        : check.reducer(own, before, reduce, `after an action${describeAction(action, room)}`)
     step.state = withState(step.state, room, next)
-    return action === null || edition.isLegacy ? -1 : changeHashOf(before, next)
+    return { kind: 'reduce', room, action, changeHash: edition.isLegacy ? -1 : changeHashOf(before, next) }
   }
 
   /**
    * Runs the methods that `also` has queued. Returns the call's decision and, if it changes other rooms, the decision in each room.
    *
-   * @param {InstanceType<typeof Check> | null} check @param {Edition} edition @param {any} whole @param {Call} call
-   * @param {InstanceType<typeof Reach>} reach @param {Decision} own that of the call's own method @param {number} index @param {Batch} batch @param {number} nth
-   * @returns {[Decision, [Room, Decision][]?]}
+   * @param {Turn} turn @param {ReachingCall} call @param {Decision} own that of the call's own method
+   * @returns {{ decision: Decision, parts?: [Room, Change][] }}
    */
-  #withQueued(check, edition, whole, call, { queue }, own, index, batch, nth) {
-    if (/^[RF]/.test(own.line)) return [own]
-    /** @type {[Room, Decision][]} */
+  #withQueued(turn, call, own) {
+    if (isRefusal(own)) return { decision: own }
+    /** @type {[Room, Change][]} */
     const parts = []
     // The methods can extend the queue.
-    for (const [at, queued] of queue.entries()) {
+    for (const [at, queued] of call.reach.queue.entries()) {
       const decision =
-        this.#withoutMethod(edition, whole, queued.room, queued.name, null) ??
-        this.#decided(
-          check,
-          edition,
-          whole,
-          { ...call, ...queued, dropsResult: true },
-          index,
-          batch,
-          positionOf(nth, at + 1),
-        )
-      if (/^[RF]/.test(decision.line)) return [{ line: failedIn(queued.room, decision.line) }]
-      if (decision.action !== undefined) parts.push([queued.room, decision])
+        this.#withoutMethod(turn, queued, null) ??
+        this.#decided(turn, { ...call, ...queued, dropsResult: true }, positionOf(turn.position, at + 1))
+      if (decision.kind === 'failed')
+        return {
+          decision: { ...decision, message: `room ${JSON.stringify(queued.room)}: ${decision.message}` },
+        }
+      if (decision.kind === 'rejected') return { decision }
+      if (isChange(decision)) parts.push([queued.room, decision])
     }
-    if (parts.length === 0) return [own]
-    if (own.action !== undefined) parts.unshift([call.room, own])
-    else if (edition.in(call.room).container.isMutation(call.name)) {
+    if (parts.length === 0) return { decision: own }
+    if (isChange(own)) parts.unshift([call.room, own])
+    else if (turn.edition.in(call.room).container.isMutation(call.name)) {
       // Its caller must get a result, and not the actions of the other rooms.
       const action = { type: call.name, patch: [] }
-      parts.unshift([call.room, { line: `M${JSON.stringify(action)}`, action }])
+      parts.unshift([call.room, { kind: 'mutation', json: JSON.stringify(action), action }])
     }
-    const length = parts.reduce((sum, [, { line }]) => sum + line.length - 1, 0)
-    return length <= LENGTH_MAX
-      ? [own, parts]
-      : [
-          failed(
-            `the methods of ${call.name} returned actions of ${length} characters of JSON; at most ${LENGTH_MAX} are allowed`,
-          ),
-        ]
+    const length = parts.reduce((sum, [, { json }]) => sum + json.length, 0)
+    if (length <= LENGTH_MAX) return { decision: own, parts }
+    return { decision: failed(`the methods of ${call.name} ${MESSAGES.longActions(length, LENGTH_MAX)}`) }
   }
 
   /**
    * Returns the decision of a call whose method does not run, or `undefined` if it must run.
    *
-   * @param {Edition} edition @param {any} whole @param {Room} room @param {string | null} name @param {User | string | null} requester
+   * @param {Turn} turn @param {{ room: Room, name: string | null }} call a call without a name removes its room
+   * @param {User | string | null} requester a string is the id of the effect that the call completes
    * @returns {Decision | undefined}
    */
-  #withoutMethod(edition, whole, room, name, requester) {
+  #withoutMethod({ edition, whole }, { room, name }, requester) {
     const { container } = edition
     const { own } = this.editions
     const why = roomMismatch(container, room)
     if (why !== undefined) return failed(why)
-    if (name === null) return stateIn(whole, room) === undefined ? { line: 'N' } : { line: 'X', action: null }
+    if (name === null) return stateIn(whole, room) === undefined ? NOTHING : REMOVAL
     const part = edition.in(room)
     if (!part.container.has(name) && own.has(name)) {
-      if (container === own)
-        return failed(
-          `there is no method ${JSON.stringify(name)}; the methods are ${part.container.names.join(', ')}`,
-        )
+      if (container === own) return failed(MESSAGES.noMethod(name, part.container.names.join(', ')))
       return failed(
         `${name} needs version ${own.version}. The cluster runs version ${container.version} until all voters run the new code`,
       )
     }
     // A scheduled call looks for its effect by itself.
-    return typeof requester === 'string' && name !== OUTCOME
-      ? unlessOpen(part.container, part.completed(stateIn(whole, room)), requester)
-      : undefined
+    if (typeof requester !== 'string' || name === OUTCOME) return undefined
+    return unlessOpen(part.container, part.completed(stateIn(whole, room)), requester)
   }
 
   /**
-   * Runs a method. Throws `Broken` if it fails the development check.
+   * Runs a method, with the random numbers of `position`. Throws `Broken` if it fails the development check.
    *
-   * @param {InstanceType<typeof Check> | null} check
-   * @param {Edition} edition @param {any} whole @param {Call} given @param {number} index @param {Batch} batch @param {number} nth
-   * @returns {Decision}
+   * @param {Turn} turn @param {Call} given @param {number} position @returns {Decision}
    */
-  #decided(check, edition, whole, given, index, batch, nth) {
+  #decided({ check, edition, whole, index, drawn: batch }, given, position) {
     const own = edition.in(given.room)
     const { container } = own
     const stored = stateIn(whole, given.room, own.initial)
     const state = own.completed(stored)
     let call = own.hasSchedule ? { ...given, schedule: own.scheduleIn(stored) } : given
     if (own.hasSchedule && isScheduled(call)) {
-      const scheduled = scheduledCall(call.schedule, call.name, call.args)
-      if (scheduled === undefined) return { line: 'N' }
+      const scheduled = scheduledCall(call.schedule, call.name, call.args, batch.time)
+      // An earlier timer of the batch may have ended the room.
+      const isFollower = call.name === TIMER && call.args[0] === null
+      if (scheduled === undefined || (isFollower && hasEnded(container, state))) return NOTHING
       const { mutation, args = [], request } = scheduled
       if (mutation !== undefined && !container.isMutation(mutation))
-        return failed(
-          `there is no mutation ${JSON.stringify(mutation)}: keep it until its timers and effects are over`,
-        )
+        return failed(MESSAGES.noMutation(mutation))
       call = { ...call, name: mutation ?? call.name, args, request, dropsResult: true }
     }
-    const judge = () => container.judge(state, call, index, batch, nth)
+    const judge = () => container.judge(state, call, index, batch, position)
     // In production, the host's clock is that of the call.
     const decision = this.#options.hasTestClock ? atTime(batch.time, judge) : judge()
     const again = () =>
@@ -614,9 +524,9 @@ class Replica {
         { ...call, reach: new Reach(edition, whole, call.room) },
         index,
         batch,
-        nth,
+        position,
       )
-    if (decision.isSilent) check?.method(call.name, state, again)
+    if (decision.kind === 'nothing' && decision.isSilent) check?.method(call.name, state, again)
     return decision
   }
 
@@ -628,7 +538,7 @@ class Replica {
   view(which, { state }, room, name, args, user) {
     const edition = this.editions.all[which]
     const why = roomMismatch(edition.container, room)
-    if (why !== undefined) return `0${failed(why).line}`
+    if (why !== undefined) return `0${lineOf(failed(why))}`
     const own = edition.in(room)
     const reach = new Reach(edition, state, room)
     const place = isStandIn(room) ? null : { state: own.completed(stateIn(state, room, own.initial)), room }
@@ -677,29 +587,13 @@ class Replica {
    * Applies committed actions. Throws `Broken` if the log cannot be continued.
    *
    * @param {number} which the edition @param {Moment} moment @param {Batch} batch
-   * @param {any[]} actions index, position in the batch, origin, recorded change hash or -1, room and action, one after the other
+   * @param {any[]} actions as `stepAt` reads them
    */
   reduce(which, moment, batch, actions) {
     const edition = this.editions.all[which]
     for (let i = 0; i < actions.length; i += 6) {
-      const index = actions[i]
-      const nth = actions[i + 1]
-      const origin = actions[i + 2]
-      const changeHash = actions[i + 3]
-      const room = actions[i + 4]
-      const action = actions[i + 5]
-      /** @type {Step} */
-      const step = {
-        state: undefined,
-        room,
-        action,
-        origin,
-        index,
-        batch,
-        nth,
-        changeHash,
-        previous: moment.step,
-      }
+      const step = stepAt(actions, i, batch, moment.step)
+      const { kind, room, action, changeHash, index } = step
       copies.slots = 0
       try {
         step.state = applied(edition, moment.state, step)
@@ -709,10 +603,10 @@ class Replica {
           `the reducer fails on the committed action${describeAction(action, room)} at index ${index} (${error.message}). ${CAUSES}`,
         )
       }
-      if ((changeHash >= 0 || changeHash === PARTS) && !this.#options.isChanged) {
+      if ((changeHash >= 0 || kind === 'parts') && !this.#options.isChanged) {
         for (const part of partsOf(step))
-          if (part[0] >= 0)
-            this.#verify(moment, changeHashIn(edition, part[1], moment.state, step.state), part, step)
+          if (part.changeHash >= 0)
+            this.#verify(moment, changeHashIn(edition, part.room, moment.state, step.state), part, step)
       } else if (edition.isLegacy && this.#storedTypes?.get(typeOf(action)) !== true)
         this.#storedTypes?.set(typeOf(action), step.state !== moment.state)
       moment = this.#after(moment, edition, step)
@@ -726,20 +620,10 @@ class Replica {
    * @param {number} which the edition @param {Moment} moment @param {Batch} batch @param {any[]} parts one action, as for `reduce`
    * @returns {Moment}
    */
-  tried(which, moment, batch, [index, nth, origin, changeHash, room, action]) {
+  tried(which, moment, batch, parts) {
     if (moment.isBroken) throw new Broken(moment.fault ?? 'the reducer failed before')
     const edition = this.editions.all[which]
-    const state = applied(edition, moment.state, {
-      state: undefined,
-      room,
-      action,
-      origin,
-      index,
-      batch,
-      nth,
-      changeHash,
-      previous: null,
-    })
+    const state = applied(edition, moment.state, stepAt(parts, 0, batch, null))
     return { ...moment, state, shown: undefined, edition, step: null }
   }
 
@@ -753,11 +637,12 @@ class Replica {
     const edition = this.editions.all[which]
     for (let i = 0; i < actions.length && !moment.isBroken; i += 6) {
       const parts = actions.slice(i, i + 6)
-      const [index, , , changeHash, room, action] = parts
+      const step = stepAt(parts, 0, batch, null)
+      const { index, room, action } = step
       try {
         const before = moment.state
         moment = this.tried(which, moment, batch, parts)
-        for (const [recorded, its] of partsOf({ room, action, changeHash })) {
+        for (const { changeHash: recorded, room: its } of partsOf(step)) {
           if (recorded >= 0 && recorded !== changeHashIn(edition, its, before, moment.state))
             throw new Broken('it has a different effect than it had')
         }
@@ -774,9 +659,9 @@ class Replica {
    * Refuses other code: it changes the result of a stored action, or ignores a new one. Any other difference may be the leader's fault,
    * and is left to the comparison of states.
    *
-   * @param {Moment} before @param {number} changeHash @param {Part} part @param {Step} step
+   * @param {Moment} before @param {number} changeHash @param {Operation} part @param {Step} step
    */
-  #verify({ line }, changeHash, [recorded, room, action], { index, batch }) {
+  #verify({ line }, changeHash, { changeHash: recorded, room, action }, { index, batch }) {
     if (changeHash === recorded) return
     const how =
       changeHash === 0
@@ -831,17 +716,16 @@ class Replica {
 
   /** @param {any} state @param {Moment} last @param {number} lastIndex @param {Step[] | null} steps the newest first */
   *#events(state, last, lastIndex, steps) {
-    if (steps === null) yield this.event(last, lastIndex, null, null)
+    if (steps === null)
+      yield this.event(last, lastIndex, { kind: 'reduce', room: null, action: null, changeHash: -1 })
     for (let step = steps?.pop(); step !== undefined; step = steps?.pop()) {
-      const { room, action, index, changeHash } = step
+      const { index } = step
       if (index === lastIndex) state = last.state
       else state = step.state === undefined ? applied(last.edition, state, step) : step.state
       yield this.event(
         index === lastIndex ? last : { ...last, state, shown: undefined, step: null },
         index,
-        room,
-        action,
-        changeHash,
+        step,
       )
     }
   }
@@ -849,11 +733,10 @@ class Replica {
   /**
    * Returns the event for subscribers about the action that led to a state. With rooms, `state` is built when it is first read.
    *
-   * @param {Moment} moment @param {number} index @param {Room} room
-   * @param {any} action `null` if the room was removed or, without a room, if the state was replaced
-   * @param {number} [kind] `SLEEP`, `LOAD`, `PARTS`, or any other number
+   * @param {Moment} moment @param {number} index @param {Operation} operation without a room and an action, the state was replaced
    */
-  event(moment, index, room, action, kind) {
+  event(moment, index, operation) {
+    const { kind, room, action } = operation
     if (!this.editions.hasRooms)
       return action === null
         ? { index, state: this.shown(moment), reset: true }
@@ -867,7 +750,7 @@ class Replica {
         },
         reset: true,
       }
-    if (kind === SLEEP)
+    if (kind === 'sleep')
       return {
         index,
         room,
@@ -876,7 +759,7 @@ class Replica {
         },
         asleep: true,
       }
-    if (kind === LOAD)
+    if (kind === 'load')
       return {
         index,
         room,
@@ -886,8 +769,8 @@ class Replica {
         loaded: true,
         roomState: this.shownIn(moment, room),
       }
-    if (kind === PARTS) {
-      const parts = partsOf({ room, action, changeHash: kind }).map(([, its, part]) => ({
+    if (kind === 'parts') {
+      const parts = partsOf(operation).map(({ room: its, action: part }) => ({
         room: its,
         action: part,
         roomState: this.shownIn(moment, its),
@@ -904,7 +787,7 @@ class Replica {
         parts,
       }
     }
-    if (action === null)
+    if (kind === 'remove')
       return {
         index,
         room,

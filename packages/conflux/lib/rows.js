@@ -51,8 +51,8 @@ function replacementsOf(table, step, keys, earlier, value) {
   if (!part.startsWith('$'))
     return replacementsOf(table, step + 1, keys, entryOf(earlier, part), entryOf(value, part))
   const changed = [
-    ...keysOf(value).filter((key) => value[key] !== earlier[key]),
-    ...keysOf(earlier).filter((key) => !Object.hasOwn(value, key)),
+    ...keysOf(value).filter((key) => value[key] !== entryOf(earlier, key)),
+    ...keysOf(earlier).filter((key) => entryOf(value, key) === undefined),
   ]
   return changed.flatMap((key) =>
     replacementsOf(table, step + 1, [...keys, key], entryOf(earlier, key), entryOf(value, key)),

@@ -15,7 +15,7 @@ const { openScript } = require('./test-script')
 
 /** @typedef {import('./server-context').User} User */
 /** @typedef {{ time: number, seed: number, effectFunction: (kind: string) => import('./effects').EffectFunction }} Settings */
-/** @typedef {{ runningEffects: number, nextMs: number | null, rooms: string[] | null, violation: string | null, failure: string | null }} Report as `Settled` in Rust */
+/** @typedef {{ runningEffects: number, nextMs: number | null, rooms: string[] | null, violation: string | null, failure: string | null, thrown: string | null }} Report as `Settled` in Rust */
 /** @typedef {{ operator: InstanceType<typeof import('./server-context').Operator>, advanceClock: (ms: number) => Promise<Report>, close: () => Promise<void> }} TestNode */
 
 /** The default start of the clock: 2030-01-01 at 00:00 UTC. */
@@ -201,13 +201,14 @@ class Test {
   /** Throws the problems that are new in a report. @param {Report} report */
   #check(report) {
     const before = this.#report
-    const { violation, failure: failing } = report
+    const { violation, failure: failing, thrown } = report
     this.#report = report
     const problems =
       violation !== null && violation !== before?.violation
         ? [`the state violates the invariant: ${violation}`]
         : []
     if (failing !== null && failing !== before?.failure) problems.push(failing)
+    if (thrown !== null) problems.push(thrown)
     if (problems.length > 0) throw failure('failed', problems.join('\n'))
   }
 

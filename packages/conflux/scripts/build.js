@@ -1,5 +1,5 @@
 'use strict'
-// Converts the browser modules to CommonJS, for `require`, copies the rules for exports and schedules, which scripts also use, and builds the
+// Converts the browser modules to CommonJS, for `require`, copies the rules for calls, exports and schedules, which scripts also use, and builds the
 // parser and the additions for bundles.
 
 const fs = require('node:fs')
@@ -30,7 +30,7 @@ for (const found of fs
     `export * from '${path.posix.relative(folder, `browser/${name}`)}'\n`,
   )
 }
-for (const name of ['exports.js', 'schedule.js'])
+for (const name of ['call-rules.js', 'exports.js', 'schedule.js'])
   fs.copyFileSync(`../../crates/script/src/${name}`, `cjs/${name}`)
 
 /** Returns the licenses of the packages that some files belong to, as comments. @param {string[]} files */

@@ -1,0 +1,78 @@
+'use strict'
+// The outcome of running a method, and the lines in which `answers.rs` reads it.
+
+const { MESSAGE_MAX } = require('../cjs/call-rules')
+const { changeHashText } = require('./changes')
+const { textOf } = require('./error')
+
+/** @typedef {{ kind: 'failed', message: string, at: string | null, reason?: 'limit' | 'room_required' }} Failure */
+
+/**
+ * `json` is that of the action or the rejection. `left` is the state that a mutation has left. `isSilent` marks a method that has returned
+ * nothing at all, and `isThrown` a rejection that is an error of its own, and not a call of `reject`.
+ *
+ * @typedef {Failure
+ *   | { kind: 'rejected', json: string, message: string, isThrown: boolean }
+ *   | { kind: 'nothing', isSilent?: boolean }
+ *   | Change} Decision
+ */
+
+/**
+ * @typedef {{ kind: 'action', json: string, action: any }
+ *   | { kind: 'mutation', json: string, action: any, left?: any }
+ *   | { kind: 'removal', json: '', action: null }} Change a decision with an action
+ */
+
+/** @type {Decision} */
+const NOTHING = { kind: 'nothing' }
+
+/** @type {Change} */
+const REMOVAL = { kind: 'removal', json: '', action: null }
+
+/** @param {Decision} decision @returns {decision is Change} */
+const isChange = (decision) => 'action' in decision
+
+/** @param {Decision} decision */
+const isRefusal = ({ kind }) => kind === 'rejected' || kind === 'failed'
+
+/** The file and line that threw, but for those of Immer, of drafts and of the functions in a context. @param {unknown} error */
+function placeOf(error) {
+  const lines = textOf(error, 'stack').split('\n')
+  const own = lines.find(
+    (line) =>
+      /^\s+at /.test(line) &&
+      !/[\\/](?:node_modules[\\/]immer[\\/]|cjs[\\/](?:call-rules|draft|schedule|stored)\.js|conflux[\\/]lib[\\/](?:reach|mutations|weight)\.js)|<anonymous>\)$/.test(
+        line,
+      ),
+  )
+  return /\(?((?:file:\/\/)?[^()\s]+:\d+):\d+\)?$/.exec(own ?? '')?.[1]
+}
+
+/** @param {string} message @param {unknown} [error] @param {Failure['reason']} [reason] @returns {Failure} */
+function failed(message, error, reason) {
+  const text = message.length > MESSAGE_MAX ? `${message.slice(0, MESSAGE_MAX)}…` : message
+  return { kind: 'failed', message: text.toWellFormed(), at: placeOf(error)?.toWellFormed() ?? null, reason }
+}
+
+/** Returns the line of a decision. That of an action ends with its change hash, if it has one. @param {Decision} decision @param {number} [changeHash] */
+function lineOf(decision, changeHash = -1) {
+  switch (decision.kind) {
+    case 'nothing':
+      return 'N'
+    case 'removal':
+      return 'X'
+    case 'action':
+      return `A${decision.json}${changeHash >= 0 ? changeHashText(changeHash) : ''}`
+    case 'mutation':
+      return `M${decision.json}`
+    case 'rejected':
+      return `R${decision.json}`
+    case 'failed':
+      return `F${JSON.stringify({ message: decision.message, at: decision.at, reason: decision.reason })}`
+  }
+}
+
+/** Returns the line of a call that changes several rooms. @param {[room: string | null, line: string][]} parts */
+const lineOfParts = (parts) => `P${JSON.stringify(parts)}`
+
+module.exports = { NOTHING, REMOVAL, failed, isChange, isRefusal, lineOf, lineOfParts, placeOf }
