@@ -32,7 +32,7 @@ Usage: node bench/npm/compare.js [OPTIONS]
 Example, in the root of the repository. Nothing else should run meanwhile:
   cargo xtask npm
   npm install --prefix bench/npm
-  node bench/npm/compare.js --rounds 3 --package conflux-2.3.0.tgz
+  node bench/npm/compare.js --rounds 3 --package conflux-2.4.0.tgz
 
 redis-server must be installed. The defaults take about 10 minutes.`
 

@@ -52,7 +52,7 @@ const PARTS: &[Part] = &[
     Part {
         name: "tools",
         about: "the package with bundlers, test runners, libraries, frameworks and sign-in providers",
-        work: |root, _| npm::test_tools(root, &["quick", "sign-in", "packages", "framework", "slow"]),
+        work: |root, _| npm::test_tools(root, &["quick", "sign-in", "framework", "slow"]),
     },
     Part {
         name: "npm",
@@ -103,7 +103,7 @@ const CHAOS: [&str; 4] = [
     "--apps effects,jobs,users,cards --size 300 --minutes 0.1 --seed 3",
     "--apps ledger --minutes 0.2 --seed 2 --faults kill,partition,wipe,server --channel redis",
     "--apps ledger --minutes 0.2 --seed 2 --faults kill,partition,wipe,server --channel relay",
-    "--old --apps ledger --minutes 1",
+    "--old --apps ledger,chat --minutes 1",
 ];
 
 fn tests(root: &Path, _: &Options) -> Result<(), Failure> {

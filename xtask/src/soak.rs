@@ -89,8 +89,9 @@ const APPLICATIONS: [&str; 3] = [
     "--apps ledger,cards --learners 3",
 ];
 
-const RELEASES: [&str; 7] = [
-    "--old --apps ledger,cards,bank",
+const RELEASES: [&str; 8] = [
+    "--old --apps ledger,chat,jobs",
+    "--release 47574abc --apps ledger,cards,bank",
     "--old --apps rooms --rooms-awake 20 --size 200",
     "--release 7f9c41fe --apps ledger,cards",
     "--release 7f9c41fe --apps rooms --rooms-awake 20 --size 200",

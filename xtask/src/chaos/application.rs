@@ -95,6 +95,7 @@ impl Application {
     pub(super) fn source(self, root: &Path, release: Option<Release>) -> Result<String, Failure> {
         let has_users = release.is_none_or(|release| release >= Release::Third);
         let has_kinds = release.is_none_or(|release| release >= Release::Fourth);
+        let has_mutations = release.is_none_or(|release| release >= Release::Sixth);
         match self {
             Application::Ledger if has_users => Ok(LEDGER.to_owned()),
             Application::Ledger => {
@@ -109,11 +110,8 @@ impl Application {
             Application::Jobs => read(&root.join("examples/jobs/queue.js")),
             Application::Users | Application::Rooms | Application::Effects => {
                 let page = format!("docs/guide/{}.md", self.word());
-                // No release has the mutations that today's guides use.
-                let text = match release {
-                    Some(_) => Release::NEWEST.file(root, &page)?,
-                    None => read(&root.join(&page))?,
-                };
+                // Today's guides use mutations.
+                let text = if has_mutations { read(&root.join(&page))? } else { Release::Fifth.file(root, &page)? };
                 container_in(&text).map(str::to_owned).ok_or_else(|| format!("{page} has no container in a js block"))
             }
         }

@@ -68,7 +68,8 @@ Usage: cargo xtask chaos [--apps NAME,...] [--size N] [--minutes N] [--seed N] [
   --release COMMIT
                   found the cluster with that release, and restart nodes with the release or the current build. A release
                   is built from the git history, and needs --channel tcp. Each also has the limits of the later ones:
-                  47574abc   has no chat or restore. It lacks mutations, so it runs the containers of its own guides
+                  a5ee91b8   has no restore
+                  47574abc   has no chat. It lacks mutations, so it runs the containers of its own guides
                   7f9c41fe   has no bank or damage
                   fa43cd89   has no learners, sleeping rooms or purges. --size is at most 12, because that release aborts
                              on a large object that was emptied
@@ -216,7 +217,7 @@ impl Options {
                 // `also` needs format level 5.
                 Application::Bank => run.has_level_5(),
                 // Mutations need format level 6.
-                Application::Chat => run.release.is_none(),
+                Application::Chat => run.has_features_of(Release::Sixth),
                 _ => true,
             };
             run.faults = run.applicable(faults);
@@ -336,14 +337,15 @@ mod tests {
         assert_eq!(some, [("ledger", vec![Kind::Members]), ("cards", vec![Kind::Restore])]);
         assert_eq!(runs(&["--release", "b5819b3", "--faults", "kill"]), [("ledger", vec![Kind::Kill])]);
         let old = runs(&["--old"]);
-        assert_eq!((old.len(), &old[0]), (7, &all[0]));
-        assert!(old[1..].iter().all(|(_, faults)| *faults == APPLICATION_FAULTS[..4]), "{old:?}");
+        assert_eq!((old.len(), &old[0]), (8, &all[0]));
+        assert!(old[1..7].iter().all(|(_, faults)| *faults == APPLICATION_FAULTS[..4]), "{old:?}");
+        assert_eq!(runs(&["--release", "47574abc"]), old[..7]);
     }
 
     #[test]
     fn a_commit_or_its_prefix_selects_a_release() {
         let release = |words: &[&str]| Options::parse(words).expect("they are good").remove(0).release;
-        assert_eq!(release(&["--old"]), release(&["--release", "47574abc"]));
+        assert_eq!(release(&["--old"]), release(&["--release", "a5ee91b8"]));
         assert_eq!(release(&["--release=7f9c41f"]), Some(Release::Fourth));
         assert_eq!(release(&["--release", "d724e57d594006e521a7da01641f633ee0bb0aa0"]), Some(Release::First));
     }

@@ -22,16 +22,19 @@ pub(crate) enum Release {
     Fourth,
     /// It adds format level 5, calls across rooms, tables, and the repair of a damaged file of rooms.
     Fifth,
+    /// It adds format level 6 and mutations.
+    Sixth,
 }
 
 /// The fewest digits that name a commit.
 const DIGITS_MIN: usize = 7;
 
 impl Release {
-    const ALL: [Release; 5] = [Release::First, Release::Second, Release::Third, Release::Fourth, Release::Fifth];
+    const ALL: [Release; 6] =
+        [Release::First, Release::Second, Release::Third, Release::Fourth, Release::Fifth, Release::Sixth];
 
     /// The release that `--old` selects.
-    pub(super) const NEWEST: Release = Release::Fifth;
+    pub(super) const NEWEST: Release = Release::Sixth;
 
     /// Parses the value of `--release`, which is a commit or its first digits.
     pub(super) fn parse(word: &str) -> Result<Release, String> {
@@ -54,6 +57,7 @@ impl Release {
             Release::Third => "fa43cd8956e7847d4772c67a3d6db720640b2ddd",
             Release::Fourth => "7f9c41fec14896552fdaf883afdc99a11ce8bd64",
             Release::Fifth => "47574abc5e6aca54c071f0eef9801bff964659eb",
+            Release::Sixth => "a5ee91b8c293d3faa3554565d7da885fe7451c65",
         }
     }
 

@@ -56,7 +56,7 @@ const AGENTS: &str = "AGENTS.md";
 const CONTAINER_RULES: &str = include_str!("../../templates/agents/container.md");
 
 /// The version of the npm package in the template's `package.json`.
-const DEPENDENCY: &str = r#""conflux": "^2.3.0""#;
+const DEPENDENCY: &str = r#""conflux": "^2.4.0""#;
 
 /// Returns the command that runs this program. If npm installed it, only `npx` finds it.
 fn command() -> &'static str {
