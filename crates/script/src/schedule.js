@@ -111,7 +111,7 @@ function timerRequest(kind, now, id, time, name, args) {
   if (!isArray(args)) throw new TypeError(`schedule takes an array of arguments, not ${kind.show(args)}`)
   if (time > 0 && time < PLAUSIBLE_TIME_MIN && now >= 2 * PLAUSIBLE_TIME_MIN)
     kind.warn(
-      `schedule got a time before 1974 for the mutation ${mutation}, which therefore runs at once. It takes milliseconds since 1970, ` +
+      `schedule got a time in the early 1970s for the mutation ${mutation}, which therefore runs at once. It takes milliseconds since 1970, ` +
         'and not a duration or a time of `elapsed`: write time + 60000',
     )
   return { id: checked, timer: { time: max(0, ceil(time)), mutation, args: kind.copy('schedule', args) } }

@@ -20,6 +20,7 @@ import {
 
 /**
  * @typedef {object} DraftOptions
+ * @property {(state: any, recipe: (draft: any) => any) => any} [produce] Immer's function of this name, for a reducer that uses Immer
  * @property {() => void} [onStored] is called after a run that has stored a plain object or array
  * @property {(before: object, after: object, keys: Map<string, boolean>, path: string) => void} [onChange] is called for each object that was changed
  *   in place, with the keys that may differ. The value of a key says whether it was appended. An array has its first and last changed index
@@ -488,7 +489,12 @@ function undrafted(value, seen) {
 /** @param {(state: any) => any} reduce @param {any} proxy @param {Scope} scope */
 function calledOn(reduce, proxy, scope) {
   try {
-    return reduce(proxy)
+    const returned = reduce(proxy)
+    scope.stored.check()
+    return returned
+  } catch (error) {
+    scope.stored.noteLaterParts()
+    throw error
   } finally {
     scope.stored.restoreBuiltIns()
   }
@@ -551,7 +557,7 @@ export function returnedState(returned, state) {
  * Scripts do the same.
  *
  * @param {any} state
- * @param {(state: any) => any} reduce may be called up to three times, and must start with the same random numbers each time
+ * @param {(state: any) => any} reduce may be called up to four times, and must start with the same random numbers each time
  * @param {DraftOptions} [options]
  */
 export function reduced(state, reduce, options = {}) {
@@ -571,6 +577,12 @@ export function reduced(state, reduce, options = {}) {
     if (next !== undefined) return next
   } catch (error) {
     // The next run throws again if the frozen state was not the cause.
+    if (error instanceof Unfit || error instanceof TooHeavy) throw error
+  }
+  try {
+    // Earlier releases have committed actions with the results of Immer's own draft, so that goes first.
+    if (options.produce) return returnedState(options.produce(state, reduce), state)
+  } catch (error) {
     if (error instanceof Unfit || error instanceof TooHeavy) throw error
   }
   return mutatedState(state, reduce, options)

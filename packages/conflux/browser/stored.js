@@ -42,6 +42,12 @@ function areEqual(one, other) {
   )
 }
 
+/** @param {any[]} items */
+function hasHole(items) {
+  for (let i = 0; i < items.length; i++) if (!(i in items)) return true
+  return false
+}
+
 /** @param {any} value */
 const isNotDraft = (value) => isObject(value) && value[DRAFT] === undefined
 
@@ -57,6 +63,7 @@ export class StoredObjects {
   /** @type {Map<any, Contents>} */
   #notes = new Map()
   #properties = 0
+  #hasRefused = false
   /** @type {Map<object, any> | null} */
   #copies = null
   /** The built-in objects that the call has reached, each with its properties. @type {Map<object, ReturnType<typeof propertiesOf>> | null} */
@@ -66,8 +73,26 @@ export class StoredObjects {
     return this.#notes.size === 0
   }
 
+  /** Throws if the call has stored a changed constant. Only the leader refuses that, so a reducer must not be able to catch it. */
+  check() {
+    if (this.#hasRefused) throw new TypeError(DRAFT_ERRORS.constant)
+  }
+
   /** Notes the contents of a value that is being stored, and of all plain objects inside it. @param {any} value */
   note(value) {
+    this.#noteAll(value)
+    this.check()
+  }
+
+  /** Notes the objects that a failed call has put into those that it had stored. After a success, `copyOf` has done that. */
+  noteLaterParts() {
+    for (const object of Array.from(this.#notes.keys()))
+      if (!isArray(object) || object.length <= PROPERTIES_MAX)
+        for (const part of Object.values(contentsOf(object) ?? {})) this.#noteAll(part)
+  }
+
+  /** @param {any} value */
+  #noteAll(value) {
     if (!isNotDraft(value)) return
     const waiting = [value]
     for (const object of waiting) {
@@ -80,7 +105,7 @@ export class StoredObjects {
       if (first === undefined) firstContents.set(object, contents)
       else if (first === null || !areEqual(first, contents)) {
         firstContents.set(object, null)
-        if (isLimited()) throw new TypeError(DRAFT_ERRORS.constant)
+        this.#hasRefused ||= isLimited()
       }
       this.#notes.set(object, contents)
       const parts = Object.values(contents)
@@ -100,6 +125,8 @@ export class StoredObjects {
     if (known !== undefined) return known
     // The call may have put a constant into a plain object that it had stored before.
     if (!this.#notes.has(value)) this.note(value)
+    // Copying a sparse array takes time in proportion to its length, and settling refuses it.
+    if (isArray(value) && value.length > PROPERTIES_MAX && hasHole(value)) return value
     const copy = contentsOf(value)
     if (copy === undefined) return value
     this.#copies.set(value, copy)

@@ -16,9 +16,9 @@ const { warnOnce } = require('./options')
 const { DECIDE, REDUCE, randomOf } = require('./random')
 const { Overgrown, boundedCopy, namedCopy } = require('./weight')
 
-const DRAFT_OPTIONS = { onChange: noteChange }
+const DRAFT_OPTIONS = { produce, onChange: noteChange }
 
-/** A mutation is watched for this many calls. The first of them that stores an object runs twice, which shows a changed constant. */
+/** A mutation is watched for this many calls. Each of them that stores an object runs twice, which shows a changed constant. */
 const WATCHED_CALLS = 64
 
 /**
@@ -386,16 +386,21 @@ class Container {
    */
   #watched(state, { name, args }, newContext) {
     const mutation = /** @type {Function} */ (this.#methods.get(name))
+    let hasStored = false
+    const onStored = () => void (hasStored = true)
     const run = (/** @type {any[]} */ given) =>
-      mutated({ name, mutation, args: given }, state, this.#scheduling, newContext)
+      mutated({ name, mutation, args: given, onStored }, state, this.#scheduling, newContext)
     const calls = this.#watchedCalls.get(name) ?? 0
     if (calls >= WATCHED_CALLS) return run(args)
     // The first run may change its arguments.
     const copy = JSON.stringify(args)
     this.#watchedCalls.set(name, calls + 1)
-    const after = run(args)
-    if (!after.hasStored) return after
-    this.#watchedCalls.set(name, WATCHED_CALLS)
+    try {
+      const after = run(args)
+      if (!hasStored) return after
+    } catch (error) {
+      if (!hasStored || error instanceof Overgrown) throw error
+    }
     return withoutConsole(() => run(JSON.parse(copy)))
   }
 

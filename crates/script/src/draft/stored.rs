@@ -36,6 +36,8 @@ struct Notes {
     properties: usize,
     /// Whether storing a spoiled object throws. A committed action must not fail.
     is_strict: bool,
+    /// Whether it has thrown.
+    has_refused: bool,
 }
 
 struct NotedObject {
@@ -58,32 +60,67 @@ impl Drop for NotesGuard {
 impl Drafts {
     /// Runs `work`, which calls a function with a draft and releases that draft. Then undoes the changes to the stored objects.
     /// Also returns whether one of them has outlived a call for the first time.
-    pub(crate) fn undoing_stored<T>(
+    pub(crate) fn undoing_stored<T, E>(
         &self,
         ctx: &Ctx<'_>,
         is_strict: bool,
-        work: impl FnOnce() -> rquickjs::Result<T>,
-    ) -> rquickjs::Result<(T, bool)> {
+        work: impl FnOnce() -> rquickjs::Result<Result<T, E>>,
+    ) -> rquickjs::Result<(Result<T, E>, bool)> {
         let engine = JsEngine::of(ctx);
         let _guard = NotesGuard;
         NOTES.set(Some(Notes { is_strict, ..Notes::default() }));
         let result = work();
-        let notes = NOTES.take().expect("runs do not nest");
+        let mut notes = NOTES.take().expect("runs do not nest");
+        if notes.objects.is_empty() {
+            return Ok((result?, false));
+        }
 
+        // `work` may have changed the state already, so no limit must turn its success into a failure.
+        let has_new_survivor = self.watch.shield(|| {
+            if is_strict && matches!(result, Ok(Err(_))) {
+                self.note_later_parts(engine, &mut notes)?;
+            }
+            // A run that a limit has stopped cannot call the prelude.
+            self.undo(engine, notes.objects, is_strict && result.is_ok())
+        })?;
+        Ok((result?, has_new_survivor))
+    }
+
+    /// Throws if the running function has stored a spoiled object. Only the leader refuses that, so a reducer that has caught the
+    /// error would have another result there than on the followers.
+    pub(crate) fn check_stored(&self, ctx: &Ctx<'_>) -> rquickjs::Result<()> {
+        let has_refused = NOTES.with_borrow(|notes| notes.as_ref().is_some_and(|notes| notes.has_refused));
+        if has_refused { Err(JsEngine::of(ctx).throw_draft_error("constant").into()) } else { Ok(()) }
+    }
+
+    /// Restores the objects that outlive the call. Returns whether one of them has got its first fingerprint.
+    fn undo(&self, engine: JsEngine<'_>, objects: Vec<NotedObject>, sets_fingerprints: bool) -> Result<bool, Thrown> {
         let mut has_new_survivor = false;
-        for NotedObject { object, contents } in notes.objects {
+        for NotedObject { object, contents } in objects {
             // Dropping an object also releases those inside it.
             if object.references() == 1 {
                 continue;
             }
-            self.memory.without_bound(|| self.restore(engine, &object, &contents))?;
-            // A run that a limit has stopped cannot call the prelude.
-            if result.is_ok() && engine.ask("fingerprintOf", &object)?.kind() == JsValueKind::Undefined {
+            self.restore(engine, &object, &contents)?;
+            if sets_fingerprints && engine.ask("fingerprintOf", &object)?.kind() == JsValueKind::Undefined {
                 self.set_fingerprint(engine, &object, fingerprint(&contents))?;
                 has_new_survivor = true;
             }
         }
-        Ok((result?, has_new_survivor))
+        Ok(has_new_survivor)
+    }
+
+    /// Notes the objects that a failed call has put into those that it had stored. After a success, the conversion of the state
+    /// has done that.
+    fn note_later_parts(&self, engine: JsEngine<'_>, notes: &mut Notes) -> Result<(), Thrown> {
+        notes.is_strict = false;
+        for nth in 0..notes.objects.len() {
+            let contents = self.contents(engine, &notes.objects[nth].object)?;
+            for (_, part) in contents.iter().flatten().filter(|(_, part)| part.is_ordinary()) {
+                self.note_all(engine, part, notes)?;
+            }
+        }
+        Ok(())
     }
 
     /// Counts a second run of a mutation, and returns its number.
@@ -134,6 +171,7 @@ impl Drafts {
         {
             self.set_fingerprint(engine, object, SPOILED)?;
             if notes.is_strict {
+                notes.has_refused = true;
                 return Err(engine.throw_draft_error("constant"));
             }
         }

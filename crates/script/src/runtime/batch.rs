@@ -503,7 +503,8 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         self.randomness.begin_part(Turn::Reducer, position);
         let growth = if self.script.has_rooms { Growth::RoomAction(action.json().len()) } else { Growth::Call };
         let action = self.read_action(action.json())?;
-        let reduce = |it: &Self, draft| it.reduce.call((draft, action.clone(), number(place.0), origin.clone()));
+        // The closure owns the action, so that its parts do not seem to outlive the call.
+        let reduce = move |it: &Self, draft| it.reduce.call((draft, action.clone(), number(place.0), origin.clone()));
         self.change_state("reduce", position, growth, reduce)
     }
 
@@ -519,6 +520,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         let growth_max = if self.limits_growth { growth.max(before) } else { u64::MAX };
         let change = |runner: &mut Self| {
             let (draft, returned) = runner.on_draft(position, call)?;
+            let returned = returned.and_then(|returned| runner.drafts.check_stored(&runner.ctx).map(|()| returned));
             let next = returned.map(|returned| {
                 let has_forgotten_state = name == "migrate" && returned.is_undefined() && !runner.drafts.are_changed();
                 match has_forgotten_state {

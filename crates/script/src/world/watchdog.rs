@@ -51,6 +51,8 @@ struct WatchedRun {
     /// Number of times that the code was interrupted. More than one means that an interrupt was swallowed.
     stops: u32,
     is_late: bool,
+    /// Whether this crate's own cleanup runs, which must not be stopped halfway.
+    is_shielded: bool,
     /// The kind of function that overflowed the stack.
     stack: Option<Turn>,
 }
@@ -97,7 +99,17 @@ impl WatchedRun {
     fn new(limit: Option<Duration>) -> WatchedRun {
         let started = CpuStopwatch::start();
         let long_after = LONG;
-        WatchedRun { started, long_after, limit, is_reported: false, asked: 0, stops: 0, is_late: false, stack: None }
+        WatchedRun {
+            started,
+            long_after,
+            limit,
+            is_reported: false,
+            asked: 0,
+            stops: 0,
+            is_late: false,
+            is_shielded: false,
+            stack: None,
+        }
     }
 }
 
@@ -112,9 +124,20 @@ impl ScriptWatchdog {
         *self.task() = WatchedRun::new(limit);
     }
 
+    /// Runs `work` without the limits on time and memory. It must be bounded, and must run none of the script's code.
+    pub(crate) fn shield<T>(&self, work: impl FnOnce() -> T) -> T {
+        self.task().is_shielded = true;
+        let done = self.memory.without_bound(work);
+        self.task().is_shielded = false;
+        done
+    }
+
     /// The interrupt handler. Returns whether the running code must stop.
     pub(crate) fn stops(&self) -> bool {
         let mut task = *self.task();
+        if task.is_shielded {
+            return false;
+        }
         task.asked = task.asked.saturating_add(1);
         let runs = task.started.elapsed();
         if runs >= task.long_after {

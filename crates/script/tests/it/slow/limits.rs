@@ -33,6 +33,23 @@ fn an_endless_method_is_stopped_and_others_continue() {
     assert_eq!(&*state.json().unwrap(), r#"{"n":4}"#);
 }
 
+/// After a reducer has stored a constant, the heap notes each of its objects. The time limit can end during that work.
+#[test]
+fn a_reducer_has_an_effect_exactly_if_its_call_succeeds() {
+    let reduce = "((items) => (s) => { s.n += 1; s.items = items })(Array.from({ length: 20000 }, () => ({})))";
+    let mut successes = 0;
+    for micros in (20..400).step_by(20) {
+        let options = Options { method_time: Duration::from_micros(micros), count_steps: true, ..Options::default() };
+        let container = script_with("() => 1", reduce, options);
+        let mut state = container.initial();
+        let decided = container.decide_batch(&mut state, &batch(0), vec![call(&container, "go", &json!([]))]);
+        let has_succeeded = matches!(decided.decisions[..], [Decision::Action(_)]);
+        assert_eq!(state.json().unwrap().starts_with(r#"{"n":1"#), has_succeeded, "{micros} µs");
+        successes += u32::from(has_succeeded);
+    }
+    assert!(successes > 0);
+}
+
 /// The action takes a megabyte of memory, but its JSON would be a hundred gigabytes.
 #[test]
 fn limits_apply_when_serializing_a_heavily_shared_action() {
