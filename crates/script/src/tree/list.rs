@@ -79,14 +79,19 @@ impl Tree {
     }
 
     /// Replaces `removed` items from the index `at` on by those of the list `items`.
-    pub(crate) fn splice(&mut self, at: usize, removed: usize, mut items: Tree) {
-        if items.len() <= self.len() - removed {
+    pub(crate) fn splice(&mut self, at: usize, removed: usize, items: Tree) {
+        if items.len() <= ROW_MAX {
             return self.replace_items(at..at + removed, items.items().cloned().collect());
         }
-        // The longer list keeps its storage, so the cost is that of the shorter one.
-        items.replace_items(0..0, self.items_in(0..at).cloned().collect());
-        items.replace_items(items.len()..items.len(), self.items_from(at + removed).cloned().collect());
-        *self = items;
+        let [head, middle, tail] = [&self.part(0, at), &items, &self.part(at + removed, self.len())].map(Tree::to_rope);
+        *self = Tree::Vector(Arc::new(head.followed_by(middle).followed_by(tail)));
+    }
+
+    fn to_rope(&self) -> Rope {
+        match self {
+            Tree::Vector(rope) => Rope::clone(rope),
+            _ => Rope::new(self.items().cloned().collect()),
+        }
     }
 
     pub(super) fn replace_items(&mut self, range: Range<usize>, added: Vec<Tree>) {

@@ -3,6 +3,7 @@
 //! All leaves have the same depth, and a splice costs its items and the height of the tree, wherever it is. Two versions are
 //! compared by the addresses of their nodes, so that also costs only what has changed.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -171,6 +172,46 @@ impl Rope {
                 balance(children, first);
             }
         }
+        self.recount();
+    }
+
+    /// Returns the items of both lists. Their nodes are shared, so that costs only the height of the trees.
+    pub(super) fn followed_by(self, back: Rope) -> Rope {
+        match (self.length, back.length) {
+            (0, _) => back,
+            (_, 0) => self,
+            _ => {
+                let mut joined = Rope::joined(self, back);
+                joined.balance_root();
+                joined
+            }
+        }
+    }
+
+    /// Returns a node that is as high as the higher of two nodes, and that may be too wide.
+    fn joined(mut front: Rope, mut back: Rope) -> Rope {
+        match front.height().cmp(&back.height()) {
+            Ordering::Equal => {
+                front.merge(back);
+                front
+            }
+            Ordering::Greater => {
+                front.replace_child(front.width() - 1, |last| Rope::joined(last, back));
+                front
+            }
+            Ordering::Less => {
+                back.replace_child(0, |first| Rope::joined(front, first));
+                back
+            }
+        }
+    }
+
+    fn replace_child(&mut self, position: usize, replace: impl FnOnce(Rope) -> Rope) {
+        let RopeNode::Branch(children) = &mut self.node else { unreachable!("a leaf is never the higher node") };
+        let children = Arc::make_mut(children);
+        let child = children.remove(position);
+        children.insert(position, replace(child));
+        balance(children, position);
         self.recount();
     }
 

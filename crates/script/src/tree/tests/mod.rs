@@ -10,6 +10,7 @@ use conflux_core::json_patch::{Diff, patch_between};
 use serde_json::Value;
 
 use super::{Name, Tree, json};
+use crate::base::rules::VALUE_WEIGHT;
 
 /// A plain collection of numbers that a tree is compared with.
 trait Model: Clone {
@@ -31,6 +32,7 @@ impl<M: Model> Versions<M> {
         let json = model.json();
         model.check(tree);
         assert!(shown(tree) == json, "the tree differs from its model");
+        assert_eq!(tree.weight(), weight_of(&serde_json::from_str(&json).unwrap()));
         let now = (tree.clone(), model.clone(), json);
         if let Some(last) = self.0.last() {
             compare(last, &now);
@@ -46,6 +48,16 @@ impl<M: Model> Versions<M> {
             assert!(shown(&tree) == json, "an earlier version has changed");
         }
     }
+}
+
+fn weight_of(value: &Value) -> u64 {
+    let parts = match value {
+        Value::String(text) => text.len() as u64,
+        Value::Array(items) => items.iter().map(weight_of).sum(),
+        Value::Object(fields) => fields.iter().map(|(name, field)| name.len() as u64 + weight_of(field)).sum(),
+        Value::Null | Value::Bool(_) | Value::Number(_) => 0,
+    };
+    VALUE_WEIGHT + parts
 }
 
 /// Checks equality and the patch between two versions.
