@@ -11,7 +11,9 @@ export class TooHeavy extends RangeError {}
 /**
  * The weight that the running work may still visit. A value can have one part many times, so nothing else bounds that work.
  *
- * @type {{ left: number, more?: () => number }}
+ * `replaced` has the copy of each value that settling had to change, such as one that holds a draft, so that it is copied only once.
+ *
+ * @type {{ left: number, more?: () => number, replaced?: Map<object, object> }}
  */
 let budget = { left: Infinity }
 
@@ -104,12 +106,16 @@ function refuse(value, path) {
  */
 export function settled(value, before, path, depth = 0) {
   weigh(lengthOfText(value))
+  // A reducer may run again within one budget, and change the value in between.
+  if (depth === 0) budget.replaced = undefined
   if (!isObject(value)) return scalar(value, path)
   if (value === before || known.has(value)) return value
   if (depth >= DEPTH_MAX) tooDeep(path)
   if (value[DRAFT] !== undefined) return value[DRAFT].settle(path, depth)
   const parts = Array.isArray(value) ? settledItems : settledProperties
-  return parts(value, isObject(before) ? before : NOTHING, path, depth)
+  const next = budget.replaced?.get(value) ?? parts(value, isObject(before) ? before : NOTHING, path, depth)
+  if (next !== value && depth > 1 && isLimited()) (budget.replaced ??= new Map()).set(value, next)
+  return next
 }
 
 /** @param {any} value @param {string} path */
@@ -206,6 +212,9 @@ export function checkName(name, path) {
   if (name === '__proto__') throw new Unfit(`a property called __proto__ at ${path}`)
 }
 
+/** A copy is made to be written as JSON, in which one character of a text can become six. */
+const COPIED_TEXT_FACTOR = 4
+
 /**
  * A copy of what JSON text of the value would be read as. The value stays the application's, which may change it later.
  *
@@ -223,7 +232,7 @@ export function copied(value, path, depth = 0, isLossy = false) {
     const items = []
     for (let i = 0; i < value.length; i++) {
       const item = value[i]
-      weigh(lengthOfText(item))
+      weigh(COPIED_TEXT_FACTOR * lengthOfText(item))
       if (item === undefined && !(i in value)) throw new Unfit(`${NOT_JSON.hole} at ${path}[${i}]`)
       items.push(isSimple(item) ? item : copied(item, `${path}[${i}]`, depth + 1, isLossy))
     }
@@ -234,7 +243,7 @@ export function copied(value, path, depth = 0, isLossy = false) {
   const copy = {}
   for (const name of Object.keys(value)) {
     const property = value[name]
-    weigh(name.length + lengthOfText(property))
+    weigh(COPIED_TEXT_FACTOR * (name.length + lengthOfText(property)))
     const key = isLossy ? name.toWellFormed() : name
     checkName(key, path)
     if (property !== undefined)

@@ -2,6 +2,7 @@
 // Differences between two frozen states, found by identity: as a JSON patch for `/follow` or for a mutation, and as a short hash
 // for the log.
 
+const { LENGTH_MAX, TEXT_FACTOR } = require('../cjs/call-rules')
 const { VALUE_WEIGHT } = require('../cjs/json-rules')
 const { countCopy, isObject, lengthOfText } = require('../cjs/values')
 
@@ -21,6 +22,9 @@ const FEW_OPERATIONS = 64
 
 /** An operation has at least this many characters besides its path. */
 const OPERATION_LENGTH_MIN = 24
+
+/** A patch that is certain to be longer than this is not written out. */
+const TEXT_MAX = LENGTH_MAX * TEXT_FACTOR
 
 /** The hash of an array covers this many changed items. */
 const HASHED_ITEMS = 32
@@ -156,18 +160,30 @@ function isSame(one, other) {
   return true
 }
 
-/** Returns the weight of a value, or some number above `limit`. @param {any} value @param {number} limit @returns {number} */
-function weightOf(value, limit) {
-  let weight = VALUE_WEIGHT + lengthOfText(value)
+/**
+ * Returns the weight of a value, or some number above `limit`.
+ *
+ * @param {any} value @param {number} limit @param {number} [ofValue] what each value weighs besides its text @returns {number}
+ */
+function weightOf(value, limit, ofValue = VALUE_WEIGHT) {
+  let weight = ofValue + lengthOfText(value)
   if (Array.isArray(value))
-    for (let i = 0; i < value.length && weight <= limit; i++) weight += weightOf(value[i], limit - weight)
+    for (let i = 0; i < value.length && weight <= limit; i++)
+      weight += weightOf(value[i], limit - weight, ofValue)
   else if (isObject(value))
     for (const key of Object.keys(value)) {
-      weight += key.length + weightOf(value[key], limit - weight)
+      weight += key.length + weightOf(value[key], limit - weight, ofValue)
       if (weight > limit) break
     }
   return weight
 }
+
+/** Returns a lower bound of the length of a value's JSON with a comma, or some number above `limit`. @param {any} value @param {number} limit */
+const leastLength = (value, limit) => weightOf(value, limit, 2)
+
+/** Returns a lower bound of the length of an operation's JSON. @param {import('../cjs/patch').Change} operation */
+const lengthOfOperation = ({ path, value }) =>
+  OPERATION_LENGTH_MIN - 2 + path.length + leastLength(value, TEXT_MAX)
 
 /** Returns a `keep` with the items that `after` has from `before`, and an `add` for each other item. @param {any[]} before @param {any[]} after @param {string} path */
 function keeping(before, after, path) {
@@ -214,10 +230,15 @@ class Patch {
       : this.#length > this.#lengthMax
   }
 
+  /** A lower bound of the length of a mutation's patch. */
+  get length() {
+    return this.#length
+  }
+
   /** @param {import('../cjs/patch').Change} operation */
   #add(operation) {
     this.operations.push(operation)
-    this.#length += OPERATION_LENGTH_MIN + operation.path.length
+    if (this.#lengthMax !== undefined) this.#length += lengthOfOperation(operation)
   }
 
   /** @param {any} before @param {any} after @param {string} path */
@@ -240,9 +261,7 @@ class Patch {
   orWhole(path, whole, compare) {
     this.#shorterOf(compare, (lengthMax) => {
       const value = whole()
-      // Each value has at least two characters, with its comma.
-      const weightMax = (lengthMax / 2) * VALUE_WEIGHT
-      return weightOf(value, weightMax) <= weightMax ? [{ op: 'replace', path, value }] : undefined
+      return leastLength(value, lengthMax) <= lengthMax ? [{ op: 'replace', path, value }] : undefined
     })
   }
 
@@ -263,7 +282,8 @@ class Patch {
     const lengthMax = this.isTooLarge ? this.#lengthMax : JSON.stringify(this.operations.slice(start)).length
     const others = other(lengthMax)
     if (others === undefined) return
-    const otherLength = others.reduce((sum, { path }) => sum + OPERATION_LENGTH_MIN + path.length, 0)
+    let otherLength = 0
+    for (const operation of others) if (otherLength < lengthMax) otherLength += lengthOfOperation(operation)
     if (otherLength >= lengthMax || JSON.stringify(others).length >= lengthMax) return
     this.operations.length = start
     this.#length = length
@@ -413,11 +433,13 @@ const changeHashText = (changeHash) => BYTES[changeHash >> 8] + BYTES[changeHash
 
 module.exports = {
   Patch,
+  TEXT_MAX,
   areSameKind,
   changeHashOf,
   changeHashText,
   changedKeys,
   changedRange,
+  leastLength,
   noteChange,
   patchBetween,
   weightOf,

@@ -41,7 +41,7 @@ function placeOf(error) {
   const own = lines.find(
     (line) =>
       /^\s+at /.test(line) &&
-      !/[\\/](?:node_modules[\\/]immer[\\/]|cjs[\\/](?:call-rules|draft|schedule|stored)\.js|conflux[\\/]lib[\\/](?:reach|mutations|weight)\.js)|<anonymous>\)$/.test(
+      !/[\\/](?:node_modules[\\/]immer[\\/]|cjs[\\/](?:call-rules|draft|schedule|stored|values)\.js|conflux[\\/]lib[\\/](?:reach|mutations|weight)\.js)|<anonymous>\)$/.test(
         line,
       ),
   )

@@ -1,6 +1,7 @@
 'use strict'
 // Checks and runs the application's effect functions, in a node's process or in that of its server functions.
 
+const { MESSAGE_MAX } = require('../cjs/call-rules')
 const { DEPTH_MAX } = require('../cjs/json-rules')
 const { Unfit, classOf, copied, lengthOfText, tooDeep, weigh, withinWeight } = require('../cjs/values')
 const { newContext } = require('./async-context')
@@ -10,9 +11,6 @@ const { COPY_WEIGHT_MAX } = require('./weight')
 /** @typedef {(args: any, context: object) => unknown} EffectFunction */
 
 const TIMEOUT_MS_MAX = 86_400_000
-
-/** An error's message is shortened to this many characters. */
-const MESSAGE_LENGTH_MAX = 4096
 
 /** @param {any} value */
 const isTable = (value) => typeof value === 'object' && value !== null && !(Symbol.iterator in value)
@@ -91,9 +89,7 @@ function succeeded(run, result) {
 
 /** @param {unknown} error */
 const messageOf = (error) =>
-  ((isError(error) && textOf(error, 'message')) || thrownText(error))
-    .slice(0, MESSAGE_LENGTH_MAX)
-    .toWellFormed()
+  ((isError(error) && textOf(error, 'message')) || thrownText(error)).slice(0, MESSAGE_MAX).toWellFormed()
 
 /** Returns the JSON of a failed attempt. @param {unknown} error */
 function threw(error) {

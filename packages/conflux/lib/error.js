@@ -36,11 +36,14 @@ function checkNames(what, given, known) {
 /** @param {unknown} value @returns {value is Error} */
 const isError = (value) => types.isNativeError(value) || value instanceof Error
 
+/** Like `String`, except for an array. That can have one part many times, and `String` would write out each. @param {unknown} value */
+const described = (value) => (Array.isArray(value) ? 'an array' : String(value))
+
 /** A property of something that was thrown, which can be anything. @param {any} thrown @param {string} name */
 function textOf(thrown, name) {
   try {
     const text = thrown?.[name]
-    return typeof text === 'string' ? text : text === undefined ? '' : String(text)
+    return typeof text === 'string' ? text : text === undefined ? '' : described(text)
   } catch {
     return ''
   }
@@ -51,7 +54,7 @@ function thrownText(error) {
   if (isError(error)) return `${textOf(error, 'name') || 'Error'}: ${textOf(error, 'message')}`
   let description = typeof error
   try {
-    description = /** @type {any} */ (String(error))
+    description = /** @type {any} */ (described(error))
   } catch {
     // An object that cannot be a text.
   }

@@ -8,10 +8,10 @@ const { mutatedState } = require('../cjs/draft')
 const { patched } = require('../cjs/patch')
 const scheduling = require('../cjs/schedule')
 const { TooHeavy, Unfit, isObject } = require('../cjs/values')
-const { Patch, noteChange } = require('./changes')
+const { Patch, TEXT_MAX, leastLength, noteChange } = require('./changes')
 const { isError, textOf } = require('./error')
 const { warnOnce } = require('./options')
-const { CALL, boundedCopy, namedCopy, withinGrowth } = require('./weight')
+const { CALL, boundedCopy, keptCopy, namedCopy, withinGrowth } = require('./weight')
 
 const { OUTCOME, RESCHEDULE, SCHEDULE, TIMER, problemOf } = scheduling
 
@@ -22,7 +22,6 @@ const { OUTCOME, RESCHEDULE, SCHEDULE, TIMER, problemOf } = scheduling
  * @property {any} state without its schedule
  * @property {unknown} result
  * @property {Request[]} requests
- * @property {boolean} [hasStored] whether it has stored a plain object or array
  */
 
 /** The error for a mutation that has broken a rule. Its message follows the mutation's name. */
@@ -92,7 +91,7 @@ const schedulingKind = (mutations, { wake, effects }) => ({
   warn: warnOnce,
   copy(caller, args) {
     try {
-      return namedCopy(args, 'args', `the value of the arguments for ${caller}`)
+      return keptCopy(args, `the value of the arguments for ${caller}`)
     } catch (error) {
       throw error instanceof Unfit ? new TypeError(`${caller} got ${error.message}`) : error
     }
@@ -135,12 +134,13 @@ function detached(error) {
 /**
  * Runs a mutation on a draft. Throws `Misuse`, `Overgrown`, or the mutation's own error.
  *
- * @param {{ name: string, mutation: Function, args: any[] }} call @param {any} state without its schedule
+ * @param {{ name: string, mutation: Function, args: any[], onStored: () => void }} call `onStored` hears of a stored object or array
+ * @param {any} state without its schedule
  * @param {import('../cjs/schedule').Kind} kind
  * @param {() => { time: number, elapsed: number, uuid: () => string }} newContext returns that of a method
  * @returns {Mutated}
  */
-function mutated({ name: own, mutation, args }, state, kind, newContext) {
+function mutated({ name: own, mutation, args, onStored }, state, kind, newContext) {
   if (!isRecord(state)) throw new Misuse(MESSAGES.needsObject())
   /** @type {Request[]} */
   const requests = []
@@ -177,12 +177,11 @@ function mutated({ name: own, mutation, args }, state, kind, newContext) {
       throw detached(error)
     }
   }
-  let hasStored = false
-  const options = { onChange: noteChange, onStored: () => void (hasStored = true) }
+  const options = { onChange: noteChange, onStored }
   try {
     const next = withinGrowth(state, CALL, () => mutatedState(state, mutate, options))
     if (isCopy && next === state) warnOnce(`${own} ${MESSAGES.returnedState()}`)
-    return { state: withSchedule(next, undefined), result, requests, hasStored }
+    return { state: withSchedule(next, undefined), result, requests }
   } catch (error) {
     throw error instanceof Unfit ? new Misuse(`stored ${error.message}`) : error
   }
@@ -210,12 +209,15 @@ function nextSchedule(schedule, requests, now) {
   }
 }
 
+/** Returns a state that has only a schedule. @param {unknown} schedule */
+const holding = (schedule) => (schedule === undefined ? {} : { [SCHEDULE]: schedule })
+
 /** Returns the longest path below which more than half of a patch's text lies. @param {Change[]} patch */
 function largestPath(patch) {
   /** @type {Map<string, number>} */
   const sizes = new Map()
   for (const change of patch) {
-    const { length } = JSON.stringify(change)
+    const length = leastLength(change, TEXT_MAX)
     const steps = change.path.split('/')
     for (let end = 1; end <= steps.length; end++) {
       const path = steps.slice(0, end).join('/')
@@ -236,18 +238,16 @@ function actionJson(name, before, { state, result, requests }, now) {
   if (resultBytes > RESULT_BYTES_MAX) throw new Misuse(MESSAGES.longResult(resultBytes))
   const schedule = nextSchedule(before.schedule, requests, now)
   const patch = new Patch(LENGTH_MAX)
-  const holding = (/** @type {unknown} */ value) => (value === undefined ? {} : { [SCHEDULE]: value })
   const compareParts = () => {
     patch.compare(before.state, state, '')
     if (schedule !== before.schedule) patch.compare(holding(before.schedule), holding(schedule), '')
   }
   patch.orWhole('', () => withSchedule(state, schedule), compareParts)
   if (patch.operations.length === 0 && result === undefined) return undefined
-  const json = JSON.stringify({ type: name, result, patch: patch.operations })
+  const json = patch.length > TEXT_MAX ? '' : JSON.stringify({ type: name, result, patch: patch.operations })
   if (json.length <= LENGTH_MAX && !patch.isTooLarge) return json
-  throw new Misuse(
-    MESSAGES.longPatch(Math.max(json.length, LENGTH_MAX + 1), LENGTH_MAX, largestPath(patch.operations)),
-  )
+  const length = Math.max(json.length, patch.length, LENGTH_MAX + 1)
+  throw new Misuse(MESSAGES.longPatch(length, LENGTH_MAX, largestPath(patch.operations)))
 }
 
 /** Checks one step of a change, and performs a `keep`. @type {NonNullable<Parameters<typeof patched>[2]>} */

@@ -2,8 +2,9 @@
 // Other rooms: `read` and `also`, with the rules of `reach.rs`.
 
 const { inspect } = require('node:util')
-const { MESSAGES } = require('../cjs/call-rules')
+const { GROWTH_MAX, LENGTH_MAX, MESSAGES } = require('../cjs/call-rules')
 const { Unfit } = require('../cjs/values')
+const { weightOf } = require('./changes')
 const { isRoomName, roomMismatch, stateIn } = require('./rooms')
 const { namedCopy } = require('./weight')
 
@@ -17,6 +18,8 @@ const show = (value) => inspect(value, { depth: 0, breakLength: Infinity, maxStr
 
 /** The rooms that one call or view reaches. */
 class Reach {
+  /** The weight of all arguments that `also` has copied. */
+  #weight = 0
   /** The other rooms, in the order in which they were reached. @type {string[]} */
   rooms = []
   /** The methods that `also` has queued. @type {{ room: string, name: string, args: any[] }[]} */
@@ -76,6 +79,9 @@ class Reach {
     }
     try {
       const copy = namedCopy(args, 'args', 'the array of arguments for also')
+      this.#weight += weightOf(copy, Infinity)
+      if (this.#weight > GROWTH_MAX)
+        throw new RangeError(MESSAGES.endlessValue('the queue of also', LENGTH_MAX))
       this.queue.push({ room: this.#add('also', room), name, args: copy })
     } catch (error) {
       throw error instanceof Unfit ? new TypeError(`also got ${error.message}`) : error

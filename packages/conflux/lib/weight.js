@@ -3,7 +3,7 @@
 
 const rules = require('../cjs/call-rules')
 const { DEPTH_MAX, VALUE_WEIGHT } = require('../cjs/json-rules')
-const { TooHeavy, copied, isObject, lengthOfText, tooDeep, withinWeight } = require('../cjs/values')
+const { TooHeavy, copied, isObject, lengthOfText, tooDeep, weigh, withinWeight } = require('../cjs/values')
 const { areSameKind, changedKeys, changedRange, weightOf } = require('./changes')
 
 const { GROWTH_MAX, LENGTH_MAX, MESSAGES } = rules
@@ -25,6 +25,13 @@ function namedCopy(value, path, what) {
   } catch (error) {
     throw error instanceof TooHeavy ? new RangeError(MESSAGES.endlessValue(what, LENGTH_MAX)) : error
   }
+}
+
+/** Like `namedCopy`, for arguments that a call keeps until it ends. All such copies count against its growth. @param {any} args @param {string} what */
+function keptCopy(args, what) {
+  const copy = namedCopy(args, 'args', what)
+  weigh(weightOf(copy, Infinity))
+  return copy
 }
 
 /**
@@ -113,6 +120,7 @@ module.exports = {
   MIGRATION,
   Overgrown,
   boundedCopy,
+  keptCopy,
   namedCopy,
   roomAction,
   withinGrowth,

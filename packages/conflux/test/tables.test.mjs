@@ -442,6 +442,19 @@ test('a query without a room hides no leak from the access table', async (t) => 
   assert.doesNotMatch(await site.access({ open: ['add', 'site.news', 'peek'] }), /untested/)
 })
 
+test('the rows of an object end when an array replaces it, whatever its keys are', async (t) => {
+  const site = await start({
+    initialState: { sizes: {} },
+    mutations: { set: ({ state }, sizes) => void (state.sizes = sizes) },
+    tables: { sizes: { from: 'sizes.$name', columns: { value: 'integer' } } },
+  })
+  t.after(site.close)
+  await site.perform('set', [{ width: 2, length: 5 }])
+  assert.equal((await site.sql('select name from sizes')).length, 2)
+  await site.perform('set', [[7]])
+  assert.deepEqual(await site.sql('select name, value from sizes'), [{ name: '0', value: 7 }])
+})
+
 test('the view of a node inside Node runs a select without a room', async (t) => {
   const channel = { name: 'memory', channelName: 'roomless' }
   const node = conflux({ ...(await load(ROOMLESS)), id: 'a', clusterSize: 1, channel })
