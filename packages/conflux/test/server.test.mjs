@@ -602,6 +602,20 @@ describe('three processes', { concurrency: true }, () => {
     )
   })
 
+  test('a declared timeout also holds for an attempt that began before the server functions had loaded', async (t) => {
+    const effects = `await new Promise((resolve) => setTimeout(resolve, 1000))
+export const effectTimeouts = { wait: 200 }
+export const effects = { wait: () => new Promise(() => {}) }`
+    const programs = new Programs(t, { ...FILES, 'server.js': effects })
+    const flags = ['--server', 'server.js', '--data', 'data', ...SIGN_IN]
+    const first = await programs.node(flags, BY_NODE)
+    await (await member(programs, first.users, 'anna')).perform('ask', ['wait', null])
+    await first.stop()
+    const second = await programs.node(flags, BY_NODE)
+    const [, limit] = await second.prints(/no answer within (\w+)/)
+    assert.equal(limit, '200ms')
+  })
+
   test('--forget-after erases in an idle cluster', async (t) => {
     const programs = new Programs(t, FILES)
     const { nodes } = await cluster(programs, ['--forget-after', '10s'])

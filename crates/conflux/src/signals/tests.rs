@@ -177,3 +177,22 @@ async fn one_address_cannot_take_the_memory_for_signals() {
     net.run(SIGNAL_LIFE + Duration::from_millis(300)).await;
     assert!(send(&greedy[999], 999));
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_value_of_a_later_leaders_attempt_comes_last() {
+    for (earlier, later) in [(0, 1), (1, 0)] {
+        let mut net = Net::new();
+        net.boards[2].watch(room(0), true);
+        let attempts = [(earlier, 7), (later, 8)].map(|(node, term)| {
+            let attempt = Publisher::of_attempt(net.boards[node].clone(), term);
+            attempt.send(room(0).as_ref(), "n", &term.to_string(), SIGNAL_LIFE_MAX).unwrap();
+            attempt
+        });
+        net.run(Duration::from_secs(3)).await;
+        let values = net.boards[2].values(&room(0), "n");
+        let json = values.json();
+        let [first, second] = [7, 8].map(|term| json.find(&format!("\"value\":{term}")).unwrap());
+        assert!(first < second, "{json}");
+        drop(attempts);
+    }
+}

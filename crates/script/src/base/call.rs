@@ -425,8 +425,10 @@ impl Payload for Action {
     }
 
     fn changes_schedule(&self) -> bool {
-        // A user's text cannot contain this, because its quotes are escaped.
-        self.in_each_room().iter().any(|part| part.is_mutation() && part.json.contains(r#""path":"/$conflux"#))
+        // The second form is in a patch that replaces the whole state. A user who stores a value that looks like one of them
+        // only becomes the room's sponsor, as by a call of `schedule`.
+        let names_schedule = |json: &str| json.contains(r#""path":"/$conflux"#) || json.contains(r#""$conflux":{"#);
+        self.in_each_room().iter().any(|part| part.is_mutation() && names_schedule(&part.json))
     }
 
     fn mutation_result(&self) -> Option<&str> {

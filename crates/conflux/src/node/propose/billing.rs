@@ -76,8 +76,10 @@ impl<C: Container> Term<C> {
                 });
                 self.scheduler.charge(charges, now)
             }
-            // A batch that is not timed has only calls of operators. A trial is paid for with the run that follows it.
-            Tried::Batch(_) | Tried::Needs(_) => self.scheduler.charge([], now),
+            // A batch that is not timed has only calls of operators.
+            Tried::Batch(_) => Receipt::of_operator(),
+            // A trial is paid for with the run that follows it.
+            Tried::Needs(_) => Receipt::of_included_run(),
         }
     }
 

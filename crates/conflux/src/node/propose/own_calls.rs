@@ -2,7 +2,6 @@
 //! Puts them in order with the calls of others.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use conflux_core::{
     CallNumber, Container, Found, Outcome, Payload, Request, Requester, RoomName, SessionKey, Stamps, UserCall,
@@ -14,11 +13,8 @@ use crate::node::propose::planner::{Admission, OwnCall, Room};
 use crate::node::propose::sleep::is_disk_full;
 use crate::node::propose::term::{BatchRun, Term};
 use crate::node::propose::trials::{CallOrigin, Called, Objection, Reviewed, is_awake};
-use crate::node::scheduler::{Cause, Charge, Hold, Party, ReadResult, Sleeper};
+use crate::node::scheduler::{Cause, Charge, HOLD_MAX, Party, ReadResult, Sleeper};
 use crate::stop::Stop;
-
-/// Maximum time that due timer calls may delay other calls.
-const HOLD_MAX: Duration = Duration::from_millis(250);
 
 impl<C: Container> Term<C> {
     /// Advances the leader's own calls that wait for sleeping rooms. It starts to read the rooms that are missing. If a call
@@ -83,25 +79,24 @@ impl<C: Container> Term<C> {
         released.into_keys().collect()
     }
 
-    /// Runs the due timers of the `called` rooms, so that, for example, an expired lock is not renewed. One batch of the
+    /// Runs the due timers in the rooms of `callers`, so that, for example, an expired lock is not renewed. One batch of the
     /// leader's other calls goes first, too. `received` is the number of calls that wait.
     ///
     /// Returns the time for the next batch, or `None` if the fork is damaged.
     pub(super) async fn run_own_calls(
         &mut self,
         leadership: &mut Leadership<'_, C>,
-        called: &Called,
+        callers: &Called,
         received: usize,
     ) -> Result<Option<Stamps>, Stop> {
         let others_wait = received > 0;
         // The cluster's time stands still for all rounds. Otherwise new timers could become due forever.
         let stamps = leadership.stamps();
         let begun = leadership.proposer.node.now();
-        let payers = called;
         // A test's clock would skip a hold, and so run a timer late that was only slow on this machine.
         let has_holds = leadership.proposer.node.options.test_clock.is_none();
         let called: BTreeSet<Room> = match leadership.store().container().rooms() {
-            Some(_) => called.keys().cloned().map(Some).collect(),
+            Some(_) => callers.keys().cloned().map(Some).collect(),
             None => BTreeSet::from([None]),
         };
         // A timer's action may set another timer that is due already, so this takes rounds.
@@ -111,7 +106,7 @@ impl<C: Container> Term<C> {
             }
             let reached = self.plan_for_calls(leadership, &called);
             let now = Now { instant: leadership.proposer.node.now(), stamps };
-            let urgent = self.urgent_timers(&reached, &called, has_holds, now);
+            let urgent = self.urgent_timers(reached.iter().chain(&called), callers, has_holds, now);
             // The first round always runs, so that the leader's own calls advance under any load.
             if round > 0 && (urgent.is_empty() || now.instant - begun > HOLD_MAX) {
                 self.planner.exhaust_timers(&urgent, now);
@@ -132,7 +127,7 @@ impl<C: Container> Term<C> {
             // A timer that runs despite a debt, because a call waits for it, is charged to that call, too.
             let is_in_debt = |room: &&RoomName| yields_until.is_some() || hold(room).is_some();
             let hurried =
-                Vec::from_iter(urgent.iter().flatten().filter(is_in_debt).filter_map(|room| *payers.get(room)?));
+                Vec::from_iter(urgent.iter().flatten().filter(is_in_debt).filter_map(|room| *callers.get(room)?));
             // Each received call may cause one of the leader's, such as the outcome of an effect. Those must keep up.
             let share = self.scheduler.own_calls_max(now.instant).unwrap_or(usize::MAX);
             let calls_max = share.max(2 * received).max(urgent.len()).min(leadership.batch_calls_max);
@@ -169,22 +164,20 @@ impl<C: Container> Term<C> {
 
     /// Returns the rooms whose timers must run now, because other calls wait for them. A timer that itself waits for sleeping
     /// rooms is left out, and is marked so that its room's calls wait, too.
-    fn urgent_timers(
+    fn urgent_timers<'a>(
         &mut self,
-        reached: &BTreeSet<Room>,
-        called: &BTreeSet<Room>,
+        rooms: impl Iterator<Item = &'a Room>,
+        callers: &Called,
         has_holds: bool,
         now: Now,
     ) -> Vec<Room> {
         let mut urgent = Vec::new();
-        for room in reached.iter().chain(called) {
+        for room in rooms {
             if !self.planner.has_due_timer(room, now) {
                 continue;
             }
-            if has_holds
-                && let Some(name) = room
-                && let Some(hold @ Hold { is_firm: true, .. }) = self.scheduler.hold(name, now.instant)
-            {
+            let caller = room.as_ref().and_then(|room| *callers.get(room)?);
+            if has_holds && let Some(hold) = self.scheduler.firm_hold(room.as_ref(), caller, now.instant) {
                 self.planner.hold(room, hold, now);
                 continue;
             }
@@ -243,8 +236,12 @@ impl<C: Container> Term<C> {
                 again.push(OwnCall { method, ..call });
                 continue;
             }
+            let has_failed = matches!(found, Found::Decided(Outcome::Failed { .. }));
             if let Some(why) = why_ineffective(found, reviewed) {
                 let OwnCall { room, job, method } = call;
+                if has_failed {
+                    leadership.proposer.unheard.record_failure(room.as_ref(), &method, &why);
+                }
                 let describe = move || (method.to_json().unwrap_or_default(), why);
                 self.planner.record_try(room, job, Box::new(describe));
                 continue;

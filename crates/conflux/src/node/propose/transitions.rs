@@ -14,7 +14,7 @@ use crate::node::propose::planner::Readiness;
 use crate::node::propose::sleep::{BUSY_PAUSE, awake_count, flush_pause, may_precede_call};
 use crate::node::propose::term::Term;
 use crate::node::propose::trials::{Called, is_awake};
-use crate::node::scheduler::Unloaded;
+use crate::node::scheduler::{Receipt, Unloaded};
 use crate::stop::Stop;
 
 /// A batch has at most this many transitions, and takes no further one after this many bytes.
@@ -135,7 +135,7 @@ impl<C: Container> Term<C> {
             }
         });
         // A room sleeps to make space for another, whose load is charged for both.
-        saving.pay(|(), _| self.scheduler.charge([], now.instant));
+        saving.pay(|(), _| Receipt::of_included_run());
         sleeps
     }
 
@@ -187,7 +187,7 @@ impl<C: Container> Term<C> {
         while !rest.is_empty() {
             let (batch, later) = rest.split_at(batch_length(rest, rooms_max));
             // A load is charged by its bytes, once it has succeeded.
-            let charge = || self.scheduler.charge([], now.instant);
+            let charge = Receipt::of_included_run;
             match (leadership.propose_transitions(batch, charge).await?, batch) {
                 (Ok(()), _) => {
                     for (room, transition) in batch {

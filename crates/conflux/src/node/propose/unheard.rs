@@ -33,6 +33,13 @@ struct Errors {
     untested: Option<String>,
 }
 
+fn in_room(room: Option<&RoomName>, problem: &str) -> String {
+    match room {
+        Some(room) => format!("room {room:?}: {}", one_line(problem)),
+        None => one_line(problem).into_owned(),
+    }
+}
+
 impl UnheardErrors {
     fn errors(&self) -> MutexGuard<'_, Errors> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
@@ -46,10 +53,7 @@ impl UnheardErrors {
         }
         let Ok(ScheduleProblem { mut problem, is_thrown }) = plain_json::from_str(result) else { return };
         problem.truncate(problem.floor_char_boundary(TEXT_BYTES_MAX));
-        let problem = match room {
-            Some(room) => format!("room {room:?}: {}", one_line(&problem)),
-            None => one_line(&problem).into_owned(),
-        };
+        let problem = in_room(room, &problem);
 
         let errors = &mut *self.errors();
         errors.count += 1;
@@ -66,6 +70,15 @@ impl UnheardErrors {
             errors.last_thrown = Some((now, problem.clone()));
         }
         errors.last = Some((now, problem));
+    }
+
+    /// Keeps the failure of one of the leader's own calls for a test, if it is that of an effect's mutation. The log and the
+    /// status already report that effect as stuck.
+    pub(super) fn record_failure(&self, room: Option<&RoomName>, method: &impl Payload, why: &str) {
+        if method.call_name().as_deref() == Some(OUTCOME) {
+            let problem = || in_room(room, &format!("the outcome of an effect was not recorded, because {why}"));
+            self.errors().untested.get_or_insert_with(problem);
+        }
     }
 
     /// Forgets the errors, because an upgrade may have fixed their cause.

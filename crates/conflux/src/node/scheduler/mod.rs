@@ -11,12 +11,12 @@
 
 mod ask;
 mod examination;
-mod own_calls;
 mod pace;
 mod payers;
 mod placement;
 mod rooms;
 mod schedule;
+mod schedule_accounts;
 mod sizes;
 #[cfg(test)]
 mod tests;
@@ -30,14 +30,14 @@ use tokio::time::Instant;
 
 pub(crate) use self::ask::{Ask, CalledRoom, Facts};
 use self::examination::{BatchClaims, CallFinding, Examination};
-pub(crate) use self::own_calls::Hold;
-use self::own_calls::OwnCalls;
 use self::pace::LoadPace;
 pub(crate) use self::payers::{Maker, MethodUse, Payer};
 use self::payers::{Payers, RowUse};
 pub(crate) use self::placement::READ_GRACE;
 pub(crate) use self::rooms::{Cause, ReadResult, Rooms, Sleeper, Unloaded};
 pub(crate) use self::schedule::{Delay, Ruling, Schedule, WaitAt};
+use self::schedule_accounts::ScheduleAccounts;
+pub(crate) use self::schedule_accounts::{HOLD_MAX, Hold};
 pub(crate) use self::turns::BATCH_TIME_MAX;
 use self::turns::{Share, Turns};
 
@@ -79,6 +79,11 @@ impl Receipt {
     pub(crate) fn of_operator() -> Receipt {
         Receipt(())
     }
+
+    /// Returns the receipt for a run whose cost is part of another charge, which the caller must name in a comment.
+    pub(crate) fn of_included_run() -> Receipt {
+        Receipt(())
+    }
 }
 
 /// The scheduler of one term as the leader.
@@ -86,7 +91,7 @@ pub(crate) struct Scheduler {
     rooms: Rooms,
     pace: LoadPace,
     payers: Payers,
-    own_calls: OwnCalls,
+    schedule_accounts: ScheduleAccounts,
     turns: Turns,
     rooms_max: usize,
     /// The end of the [`FAILURE_PAUSE`] after the last failure.
@@ -102,7 +107,7 @@ impl Scheduler {
             rooms: Rooms::new(room_bytes_max),
             pace: LoadPace::default(),
             payers: Payers::default(),
-            own_calls: OwnCalls::default(),
+            schedule_accounts: ScheduleAccounts::default(),
             turns: Turns::default(),
             rooms_max,
             next_failure_at: None,
@@ -168,12 +173,17 @@ impl Scheduler {
 
     /// Returns how long the leader's own calls in a room must wait for their payers.
     pub(crate) fn hold(&self, room: &RoomName, now: Instant) -> Option<Hold> {
-        self.own_calls.hold(&self.payers, room, now)
+        self.schedule_accounts.hold(&self.payers, room, now)
+    }
+
+    /// Returns the wait that also holds a timer for which a call of `caller` is waiting. That call then goes first.
+    pub(crate) fn firm_hold(&self, room: Option<&RoomName>, caller: Option<Payer>, now: Instant) -> Option<Hold> {
+        self.schedule_accounts.firm_hold(&self.payers, room, caller, now)
     }
 
     /// Returns until when the leader's own calls in all rooms must yield to its callers.
     pub(crate) fn own_calls_yield_until(&self, now: Instant) -> Option<Instant> {
-        self.own_calls.pool_debt(now)
+        self.schedule_accounts.pool_debt(now)
     }
 
     /// Charges each row that has been read to the first payer who needs it.
@@ -289,19 +299,19 @@ impl Scheduler {
         time: Duration,
         now: Instant,
     ) {
-        self.own_calls.note_caller(now);
+        self.schedule_accounts.note_caller(now);
         self.payers.charge_time(payer, maker, time, now);
     }
 
     /// Records that the leader's own calls in a room took `time` in one batch. `wasted` is the time of one that was rejected or
     /// has failed.
     pub(crate) fn charge_own_calls(&mut self, room: Option<&RoomName>, time: Duration, wasted: Duration, now: Instant) {
-        self.own_calls.charge(&mut self.payers, room, time, wasted, now);
+        self.schedule_accounts.charge(&mut self.payers, room, time, wasted, now);
     }
 
     /// Lets the payer of a call pay for the timers and effects of the room, which that call has changed.
     pub(crate) fn set_sponsor(&mut self, room: &RoomName, payer: Payer, method: MethodUse) {
-        self.own_calls.set_sponsor(room, payer, method);
+        self.schedule_accounts.set_sponsor(room, payer, method);
     }
 
     /// Charges work other than the calls of a batch, such as hooks, or a run that was discarded.

@@ -130,7 +130,12 @@ impl Payers {
     }
 
     pub(super) fn owes_time_until(&self, payer: Payer, now: Instant) -> Option<Instant> {
-        let until = self.accounts.get(&payer)?.time_paid_at.checked_sub(TIME_BURST * TIME_SHARES)?;
+        self.exceeds_burst_until(payer, TIME_BURST, now)
+    }
+
+    /// Returns until when a payer has used more than `burst` beyond its share of the leader's time.
+    pub(super) fn exceeds_burst_until(&self, payer: Payer, burst: Duration, now: Instant) -> Option<Instant> {
+        let until = self.accounts.get(&payer)?.time_paid_at.checked_sub(burst * TIME_SHARES)?;
         (now < until).then_some(until)
     }
 
