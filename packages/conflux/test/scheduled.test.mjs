@@ -60,6 +60,13 @@ onBothHosts((host) => {
     }
   })
 
+  test('a test waits for all due timers of a container without rooms, however long they take', async (t) => {
+    const site = await startOn(t, host, APP.replace('export const rooms = true', ''))
+    await site.perform('plan', [Array.from({ length: 1500 }, (_, nth) => [`t${nth}`, 10, 'note'])])
+    await site.advance(10)
+    assert.equal((await site.state()).done.length, 1500)
+  })
+
   test('a test hears of an error that a timer throws, but not of a rejection', async (t) => {
     const { site, room, done } = await roomOf(t)
     await room.perform('plan', [
@@ -87,7 +94,10 @@ onBothHosts((host) => {
       /the effect "mail" .* mutation throwing has thrown/,
     )
     await room.perform('send', ['failing'])
-    await assert.rejects(site.effects('mail')[0].answer(1), /room "room": the outcome .* failing stored NaN/)
+    await assert.rejects(
+      site.effects('mail')[0].answer(1),
+      /room "room": an effect is stuck .* failing stored NaN/,
+    )
   })
 
   test('a failing timer is repeated less and less often', async (t) => {

@@ -108,7 +108,8 @@ impl<C: Container> Term<C> {
             let now = Now { instant: leadership.proposer.node.now(), stamps };
             let urgent = self.urgent_timers(reached.iter().chain(&called), callers, has_holds, now);
             // The first round always runs, so that the leader's own calls advance under any load.
-            if round > 0 && (urgent.is_empty() || now.instant - begun > HOLD_MAX) {
+            let has_run_long = has_holds && now.instant - begun > HOLD_MAX;
+            if round > 0 && (urgent.is_empty() || has_run_long) {
                 self.planner.exhaust_timers(&urgent, now);
                 break;
             }

@@ -76,7 +76,7 @@ impl UnheardErrors {
     /// status already report that effect as stuck.
     pub(super) fn record_failure(&self, room: Option<&RoomName>, method: &impl Payload, why: &str) {
         if method.call_name().as_deref() == Some(OUTCOME) {
-            let problem = || in_room(room, &format!("the outcome of an effect was not recorded, because {why}"));
+            let problem = || in_room(room, &format!("an effect is stuck in the call for its outcome, because {why}"));
             self.errors().untested.get_or_insert_with(problem);
         }
     }
