@@ -83,6 +83,8 @@ function checkedId(caller, id, { show }) {
 /** @param {string} caller @param {any} name @param {Kind} kind @returns {string} */
 function checkedMutation(caller, name, { mutations, show }) {
   if (mutations.includes(name)) return name
+  if (typeof name === 'function')
+    throw new TypeError(`${caller} takes the name of a mutation as a string, not the function`)
   throw new TypeError(
     `${caller} names the unknown mutation ${show(name)}; the mutations are ${mutations.join(', ')}`,
   )
@@ -105,6 +107,8 @@ function timerRequest(kind, now, id, time, name, args) {
       'schedule cannot be used beside the export "wake": move those timers to schedule, too',
     )
   const checked = checkedId('schedule', id, kind)
+  if (typeof time === 'object' && typeof (/** @type {any} */ (time)?.getTime) === 'function')
+    throw new TypeError('schedule takes a time in milliseconds since 1970, not a Date: write date.getTime()')
   if (!(typeof time === 'number' && time > -Infinity && time <= TIME_MAX))
     throw new TypeError(`schedule takes a time in milliseconds since 1970, not ${kind.show(time)}`)
   const mutation = checkedMutation('schedule', name, kind)
@@ -112,7 +116,7 @@ function timerRequest(kind, now, id, time, name, args) {
   if (time > 0 && time < PLAUSIBLE_TIME_MIN && now >= 2 * PLAUSIBLE_TIME_MIN)
     kind.warn(
       `schedule got a time in the early 1970s for the mutation ${mutation}, which therefore runs at once. It takes milliseconds since 1970, ` +
-        'and not a duration or a time of `elapsed`: write time + 60000',
+        'and not seconds, a duration or a time of `elapsed`: write time + 60000',
     )
   return { id: checked, timer: { time: max(0, ceil(time)), mutation, args: kind.copy('schedule', args) } }
 }
@@ -135,12 +139,11 @@ function effectRequest(kind, { id, elapsed }, name, args, options) {
     throw new TypeError('run cannot be used beside the export "effects": move those effects to run, too')
   if (typeof name !== 'string' || name === '' || !name.isWellFormed())
     throw new TypeError(`run takes the name of a kind of effect, not ${kind.show(name)}`)
-  if (
-    typeof options !== 'object' ||
-    options === null ||
-    keys(options).some((key) => key !== 'done' && key !== 'until')
-  )
+  if (typeof options !== 'object' || options === null)
     throw new TypeError(`run takes the options { done, until }, not ${kind.show(options)}`)
+  const unknown = keys(options).find((key) => key !== 'done' && key !== 'until')
+  if (unknown !== undefined)
+    throw new TypeError(`run takes the options { done, until }, not ${kind.show(unknown)}`)
   /** @type {Effect} */
   const effect = { run: name, args: kind.copy('run', args), method: OUTCOME }
   const { done, until } = options

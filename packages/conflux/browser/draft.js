@@ -250,7 +250,11 @@ class ObjectDraft extends Draft {
     if (typeof value === 'function' || key === '__proto__') {
       if (!Object.hasOwn(source, key)) this.scope.stored.noteInherited(value)
     }
-    if (!isObject(value) || this.written?.has(key) || !Object.hasOwn(this.base, key)) return value
+    if (!isObject(value)) return value
+    if (this.written?.has(key) || !Object.hasOwn(this.base, key)) {
+      this.scope.stored.noteRead(value)
+      return value
+    }
     let part = (this.parts ??= new Map()).get(key)
     if (part === undefined) this.parts.set(key, (part = proxyOf(value, this.scope, this.depth + 1)))
     return part
@@ -400,14 +404,11 @@ class ArrayDraft extends Draft {
       const isLazy = PARTIAL.has(key) && !this.isDrafted && this.base.some(isObject)
       return (!isLazy && ON_COPY.get(key)) || value
     }
-    if (
-      !isObject(value) ||
-      this.isDrafted ||
-      value !== this.base[key] ||
-      this.written?.has(key) ||
-      key === '__proto__'
-    )
+    if (!isObject(value) || key === '__proto__') return value
+    if (this.isDrafted || value !== this.base[key] || this.written?.has(key)) {
+      this.scope.stored.noteRead(value)
       return value
+    }
     this.drafted.push(Number(key))
     return (this.ownCopy()[key] = proxyOf(value, this.scope, this.depth + 1))
   }

@@ -28,7 +28,7 @@ export const NOT_JSON = Object.freeze({
 })
 
 /** The messages of the errors that a draft throws. */
-export const DRAFT_ERRORS = Object.freeze({
+export const DRAFT_ERRORS = /* @__PURE__ */ Object.freeze({
   symbolKey: 'the state cannot have a property with a symbol as its key',
   namedItem: 'a list in the state cannot have a named property',
   prototype: 'an object in the state cannot have another prototype',
@@ -36,6 +36,6 @@ export const DRAFT_ERRORS = Object.freeze({
   hidden: 'the state cannot have a property that is not enumerable',
   over: 'this part of the state was lent for one action, which is over; keep a copy made by structuredClone',
   constant:
-    'this value has an object that outlives the call, such as a part of a constant, and that was changed before it was stored. ' +
-    'It would carry data from one call to the next: change a structuredClone of the constant',
+    'this value has an object that outlives the call, such as a part of a constant, and that was changed before it was stored, in this call or ' +
+    'in an earlier one. It would carry data from one call to the next: change a structuredClone of the constant',
 })

@@ -17,6 +17,9 @@ const getterOf = /** @type {any} */ (Object.prototype).__lookupGetter__
 /** One call notes at most this many properties. */
 const PROPERTIES_MAX = 1 << 16
 
+/** One call looks at this many properties again, when it reads the objects that it has stored. */
+const REREAD_MAX = 1 << 10
+
 /** @typedef {Record<string, any>} Contents a shallow copy of an object or an array */
 
 /** The contents with which each object was first stored, or `null` if it has been stored with others. @type {WeakMap<object, Contents | null>} */
@@ -30,6 +33,10 @@ function contentsOf(value) {
   if (prototype !== null && getPrototypeOf(prototype) !== null) return undefined
   return keys(value).some((key) => getterOf.call(value, key)) ? undefined : { ...value }
 }
+
+/** Returns the present values in a stored object, unless it is too large to note. @param {any} object @returns {any[]} */
+const partsOf = (object) =>
+  isArray(object) && object.length > PROPERTIES_MAX ? [] : Object.values(contentsOf(object) ?? {})
 
 /** @param {Contents} one @param {Contents} other */
 function areEqual(one, other) {
@@ -63,6 +70,7 @@ export class StoredObjects {
   /** @type {Map<any, Contents>} */
   #notes = new Map()
   #properties = 0
+  #rereadProperties = 0
   #hasRefused = false
   /** @type {Map<object, any> | null} */
   #copies = null
@@ -84,11 +92,29 @@ export class StoredObjects {
     this.check()
   }
 
+  /**
+   * Notes the objects that the call has put into a stored value, which it now reads from its draft. After `state.carts = {}`, the draft
+   * does not see the assignment `state.carts[user] = { ...EMPTY }`.
+   *
+   * @param {object} value
+   */
+  noteRead(value) {
+    if (this.#rereadProperties >= REREAD_MAX || !this.#notes.has(value)) return
+    const waiting = [value]
+    while (this.#rereadProperties < REREAD_MAX && waiting.length > 0) {
+      const parts = partsOf(waiting.pop())
+      this.#rereadProperties += parts.length + 1
+      for (const part of parts) {
+        if (this.#notes.has(part)) waiting.push(part)
+        else this.note(part)
+      }
+    }
+  }
+
   /** Notes the objects that a failed call has put into those that it had stored. After a success, `copyOf` has done that. */
   noteLaterParts() {
     for (const object of Array.from(this.#notes.keys()))
-      if (!isArray(object) || object.length <= PROPERTIES_MAX)
-        for (const part of Object.values(contentsOf(object) ?? {})) this.#noteAll(part)
+      for (const part of partsOf(object)) this.#noteAll(part)
   }
 
   /** @param {any} value */

@@ -9,6 +9,9 @@ const FORMS = {
   whole: 'state.cart ??= EMPTY; state.cart.items.push(item)',
   assigned: 'state.cart ??= Object.assign({}, EMPTY); state.cart.items.push(item)',
   variable: 'const cart = (state.cart ??= { ...EMPTY }); cart.items.push(item)',
+  nested: 'state.cart ??= {}; state.cart.items ??= EMPTY.items; state.cart.items.push(item)',
+  pushed:
+    'state.all = []; state.all.push(state.cart ?? { ...EMPTY }); state.all[0].items.push(item); state.cart = state.all.pop()',
   listed:
     'const carts = (state.carts = [state.cart ?? { ...EMPTY }]); carts[0].items.push(item); state.cart = carts.pop()',
 }
@@ -16,7 +19,7 @@ const FORMS = {
 /** These change a constant before the state sees it, which cannot be undone. */
 const EARLY_FORMS = {
   before: 'const cart = { ...EMPTY }; cart.items.push(item); state.cart = cart',
-  nested: 'state.cart = {}; state.cart.items = EMPTY.items; state.cart.items.push(item)',
+  nested: 'const cart = (state.cart = {}); cart.items = EMPTY.items; cart.items.push(item)',
 }
 
 const appOf = (change) => `const EMPTY = { items: [] }

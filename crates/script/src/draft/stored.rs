@@ -20,6 +20,9 @@ use crate::draft::types::Drafts;
 /// One run notes at most this many properties, because the heap's limit does not count the notes.
 const PROPERTIES_MAX: usize = 1 << 16;
 
+/// One run looks at this many properties again, when it reads the objects that it has stored.
+const REREAD_MAX: usize = 1 << 10;
+
 /// The fingerprint of an object that was changed between two calls. No contents have it.
 const SPOILED: usize = 0;
 
@@ -34,6 +37,7 @@ struct Notes {
     objects: Vec<NotedObject>,
     addresses: BTreeSet<usize>,
     properties: usize,
+    reread_properties: usize,
     /// Whether storing a spoiled object throws. A committed action must not fail.
     is_strict: bool,
     /// Whether it has thrown.
@@ -55,6 +59,15 @@ impl Drop for NotesGuard {
     fn drop(&mut self) {
         drop(NOTES.take());
     }
+}
+
+/// Runs `work` on the notes, if a function is running. They are taken out, because the engine must not be called while they are
+/// borrowed.
+fn with_notes(work: impl FnOnce(&mut Notes) -> Result<(), Thrown>) -> Result<(), Thrown> {
+    let Some(mut notes) = NOTES.take() else { return Ok(()) };
+    let done = work(&mut notes);
+    NOTES.set(Some(notes));
+    done
 }
 
 impl Drafts {
@@ -136,11 +149,29 @@ impl Drafts {
         if !value.is_ordinary() {
             return Ok(());
         }
-        // The notes are taken out, because the engine must not be called while they are borrowed.
-        let Some(mut notes) = NOTES.take() else { return Ok(()) };
-        let noted = self.note_all(engine, value, &mut notes);
-        NOTES.set(Some(notes));
-        noted
+        with_notes(|notes| self.note_all(engine, value, notes))
+    }
+
+    /// Notes the objects that the running function has put into a stored value, which it now reads from its draft. After
+    /// `state.carts = {}`, the draft does not see the assignment `state.carts[user] = { ...EMPTY }`.
+    pub(super) fn note_read(&self, engine: JsEngine<'_>, value: &OwnedValue) -> Result<(), Thrown> {
+        with_notes(|notes| {
+            let mut waiting = vec![value.clone()];
+            while notes.reread_properties < REREAD_MAX
+                && let Some(object) = waiting.pop()
+            {
+                let contents = self.contents(engine, &object)?.unwrap_or_default();
+                notes.reread_properties += contents.len() + 1;
+                for (_, part) in contents.into_iter().filter(|(_, part)| part.is_ordinary()) {
+                    if notes.addresses.contains(&part.identity()) {
+                        waiting.push(part);
+                    } else {
+                        self.note_all(engine, &part, notes)?;
+                    }
+                }
+            }
+            Ok(())
+        })
     }
 
     fn note_all(&self, engine: JsEngine<'_>, value: &OwnedValue, notes: &mut Notes) -> Result<(), Thrown> {

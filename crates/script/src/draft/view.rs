@@ -147,7 +147,13 @@ impl TreeView {
             let inner = self.inner.borrow();
             let flags = if self.lent() == Lent::Read || inner.is_frozen { READ_ONLY } else { WRITABLE };
             if let Some(entry) = inner.values.get(name) {
-                return Ok(Some((entry.value.clone(), flags)));
+                let value = entry.value.clone();
+                let is_stored = entry.is_written && value.is_ordinary() && matches!(self.lent(), Lent::Draft(_));
+                drop(inner);
+                if is_stored {
+                    self.drafts.note_read(engine, &value)?;
+                }
+                return Ok(Some((value, flags)));
             }
             if inner.tree.is_list() && name.is_length() {
                 return Ok(Some((engine.number(inner.tree.len()), flags & qjs::JS_PROP_WRITABLE)));
