@@ -2,6 +2,7 @@
 //! Puts them in order with the calls of others.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use conflux_core::{
     CallNumber, Container, Found, Outcome, Payload, Request, Requester, RoomName, SessionKey, Stamps, UserCall,
@@ -13,8 +14,11 @@ use crate::node::propose::planner::{Admission, OwnCall, Room};
 use crate::node::propose::sleep::is_disk_full;
 use crate::node::propose::term::{BatchRun, Term};
 use crate::node::propose::trials::{CallOrigin, Called, Objection, Reviewed, is_awake};
-use crate::node::scheduler::{Cause, Charge, HOLD_MAX, Party, ReadResult, Sleeper};
+use crate::node::scheduler::{Cause, Charge, HOLD_MAX, Hold, Party, ReadResult, Scheduler, Sleeper};
 use crate::stop::Stop;
+
+/// Timers whose room or sponsor is in debt delay one batch of calls for at most this long, because all other rooms wait, too.
+const HURRY_MAX: Duration = Duration::from_millis(25);
 
 impl<C: Container> Term<C> {
     /// Advances the leader's own calls that wait for sleeping rooms. It starts to read the rooms that are missing. If a call
@@ -99,6 +103,7 @@ impl<C: Container> Term<C> {
             Some(_) => callers.keys().cloned().map(Some).collect(),
             None => BTreeSet::from([None]),
         };
+        let mut hurried_for = Duration::ZERO;
         // A timer's action may set another timer that is due already, so this takes rounds.
         for round in 0.. {
             if leadership.fork.is_damaged() {
@@ -106,7 +111,13 @@ impl<C: Container> Term<C> {
             }
             let reached = self.plan_for_calls(leadership, &called);
             let now = Now { instant: leadership.proposer.node.now(), stamps };
-            let urgent = self.urgent_timers(reached.iter().chain(&called), callers, has_holds, now);
+            let firm_hold = |scheduler: &Scheduler, room: &Room| {
+                let caller = room.as_ref().and_then(|room| *callers.get(room)?);
+                let after_hurry = || scheduler.hold(room.as_ref().filter(|_| hurried_for > HURRY_MAX)?, now.instant);
+                let hold = scheduler.firm_hold(room.as_ref(), caller, now.instant).or_else(after_hurry)?;
+                has_holds.then_some(Hold { is_firm: true, ..hold })
+            };
+            let urgent = self.urgent_timers(reached.iter().chain(&called), firm_hold, now);
             // The first round always runs, so that the leader's own calls advance under any load.
             let has_run_long = has_holds && now.instant - begun > HOLD_MAX;
             if round > 0 && (urgent.is_empty() || has_run_long) {
@@ -129,6 +140,7 @@ impl<C: Container> Term<C> {
             let is_in_debt = |room: &&RoomName| yields_until.is_some() || hold(room).is_some();
             let hurried =
                 Vec::from_iter(urgent.iter().flatten().filter(is_in_debt).filter_map(|room| *callers.get(room)?));
+            let is_hurry = urgent.iter().flatten().any(|room| hold(room).is_some());
             // Each received call may cause one of the leader's, such as the outcome of an effect. Those must keep up.
             let share = self.scheduler.own_calls_max(now.instant).unwrap_or(usize::MAX);
             let calls_max = share.max(2 * received).max(urgent.len()).min(leadership.batch_calls_max);
@@ -140,6 +152,9 @@ impl<C: Container> Term<C> {
                 calls = self.propose_own(leadership, calls, stamps).await?;
             }
             let ended = leadership.proposer.node.now();
+            if is_hurry {
+                hurried_for += ended - now.instant;
+            }
             let time = (ended - now.instant) / hurried.len().max(1) as u32;
             let charges = hurried.into_iter().map(|payer| Charge { party: Party::Caller(payer), room: None, time });
             self.scheduler.charge(charges, ended);
@@ -168,8 +183,7 @@ impl<C: Container> Term<C> {
     fn urgent_timers<'a>(
         &mut self,
         rooms: impl Iterator<Item = &'a Room>,
-        callers: &Called,
-        has_holds: bool,
+        firm_hold: impl Fn(&Scheduler, &Room) -> Option<Hold>,
         now: Now,
     ) -> Vec<Room> {
         let mut urgent = Vec::new();
@@ -177,8 +191,7 @@ impl<C: Container> Term<C> {
             if !self.planner.has_due_timer(room, now) {
                 continue;
             }
-            let caller = room.as_ref().and_then(|room| *callers.get(room)?);
-            if has_holds && let Some(hold) = self.scheduler.firm_hold(room.as_ref(), caller, now.instant) {
+            if let Some(hold) = firm_hold(&self.scheduler, room) {
                 self.planner.hold(room, hold, now);
                 continue;
             }
