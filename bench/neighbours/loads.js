@@ -8,7 +8,9 @@ import { startRooms } from './rooms.js'
 
 /**
  * @typedef {object} Load
- * @property {'methods' | 'views' | 'effects' | 'payers' | 'timers'} section
+ * @property {'methods' | 'views' | 'effects' | 'payers' | 'timers' | 'scheduled'} section
+ * @property {string} [container] the script, if it is not the usual one
+ * @property {boolean} [needsNewCluster] whether each round starts its own cluster
  * @property {string[]} [flags] more flags for the nodes
  * @property {import('./rooms.js').Quiet} [quiet]
  * @property {number} [turns] the length of a round with the load, for one that the leader lets run only rarely
@@ -178,8 +180,16 @@ export const LOADS = [
  *
  * @param {import('../launcher/options.js').Run} run @param {Load} load
  */
-export async function measureLoad({ conflux, rounds, scale }, load) {
-  const rooms = await startRooms(conflux, load.flags)
+export async function measureLoad(run, load) {
+  const rounds = load.needsNewCluster ? 1 : run.rounds
+  const results = []
+  while (results.length < run.rounds) results.push(...(await measureInOneCluster({ ...run, rounds }, load)))
+  return results
+}
+
+/** @param {import('../launcher/options.js').Run} run @param {Load} load */
+async function measureInOneCluster({ conflux, rounds, scale }, load) {
+  const rooms = await startRooms(conflux, load.flags, load.container)
   try {
     let work = 0
     const measure = await rooms.openQuietRoom(rooms.nodes, load.quiet)

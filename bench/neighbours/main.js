@@ -9,6 +9,7 @@ const SECTIONS = /** @type {const} */ ([
   'effects',
   'payers',
   'timers',
+  'scheduled',
   'tables',
   'backlog',
 ])
@@ -16,12 +17,14 @@ const SECTIONS = /** @type {const} */ ([
 const { chosen, ...run } = parseRun('neighbours', SECTIONS)
 
 // `--check` runs before the dependencies of these modules are installed.
-const [{ drainBacklog }, { LOADS, measureLoad }, { PAYER_LOADS, TIMER_LOADS }, tables] = await Promise.all([
-  import('./backlog.js'),
-  import('./loads.js'),
-  import('./payers.js'),
-  import('./tables.js'),
-])
+const [{ drainBacklog }, { LOADS, measureLoad }, { PAYER_LOADS, TIMER_LOADS }, scheduled, tables] =
+  await Promise.all([
+    import('./backlog.js'),
+    import('./loads.js'),
+    import('./payers.js'),
+    import('./scheduled.js'),
+    import('./tables.js'),
+  ])
 
 /** @type {Record<'loads' | 'tables' | 'backlog', string[][]>} */
 const rows = { loads: [], tables: [], backlog: [] }
@@ -35,14 +38,20 @@ async function attempt(title, measure) {
   })
 }
 
-for (const load of [...LOADS, ...PAYER_LOADS, ...TIMER_LOADS].filter(({ section }) =>
-  chosen.includes(section),
+for (const load of [...LOADS, ...PAYER_LOADS, ...TIMER_LOADS, ...scheduled.SCHEDULED_LOADS].filter(
+  ({ section }) => chosen.includes(section),
 )) {
   const title = `${load.section}: ${load.title(run.scale)}`
   await attempt(title, async () => {
     const row = loadRow(title, load.unit, await measureLoad(run, load))
     rows.loads.push(row)
     console.log(`  ${row.slice(1).join(' | ')}`)
+  })
+}
+let reminders = ''
+if (chosen.includes('scheduled')) {
+  await attempt('reminders', async () => {
+    reminders = await scheduled.timeReminders(run)
   })
 }
 for (const load of chosen.includes('tables') ? tables.TABLE_LOADS : []) {
@@ -61,6 +70,6 @@ if (chosen.includes('backlog')) {
 }
 
 console.log(`\n${run.conflux}, scale ${run.scale}, rounds ${run.rounds}, ${Math.round(process.uptime())} s`)
-console.log(`${LEGEND}${table(LOAD_HEAD, rows.loads)}${table(BACKLOG_HEAD, rows.backlog)}`)
+console.log(`${LEGEND}${table(LOAD_HEAD, rows.loads)}${table(BACKLOG_HEAD, rows.backlog)}${reminders}`)
 if (rows.tables.length > 0) console.log(`${tables.TABLE_LEGEND}${table(tables.TABLE_HEAD, rows.tables)}`)
 process.exit()

@@ -23,8 +23,8 @@ const ITEMS_PER_ACTION = 500
 
 let started = 0
 
-/** @param {string} conflux @param {string[]} [moreFlags] */
-export async function startRooms(conflux, moreFlags = []) {
+/** @param {string} conflux @param {string[]} [moreFlags] @param {string} [container] */
+export async function startRooms(conflux, moreFlags = [], container = 'containers/rooms.js') {
   /** Notifies the quiet room of the first attempt of an effect, by its address. @type {Map<string, () => void>} */
   const awaited = new Map()
   /** `answer` handles the webhooks of the busy room. @type {{ answer: Answer }} */
@@ -48,7 +48,7 @@ export async function startRooms(conflux, moreFlags = []) {
   const prefix = `c${started++}`
   const cluster = await startCluster(
     { subject: 'script', conflux, server: '' },
-    new URL('containers/rooms.js', import.meta.url),
+    new URL(container, import.meta.url),
     flags,
     ['a', 'b', 'c'].map((id) => prefix + id),
   )

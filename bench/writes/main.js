@@ -5,10 +5,12 @@ import { spread, table } from '../launcher/figures.js'
 import { parseRun } from '../launcher/options.js'
 import { cpuOf, fail } from '../launcher/processes.js'
 
-const { conflux, rounds, scale, chosen } = parseRun('writes', ['transfers', 'list', 'cards'])
+const { chosen, ...run } = parseRun('writes', ['transfers', 'list', 'cards', 'sizes'])
+const { conflux, rounds, scale } = run
 
 // `--check` runs before the dependencies of this module are installed.
 const { startCluster } = await import('../launcher/cluster.js')
+const { measureSizes } = await import('./sizes.js')
 
 /** @typedef {Awaited<ReturnType<typeof startCluster>>} Cluster */
 /** @typedef {(nth: number) => Promise<unknown>} Caller makes its `nth` call, counted from 0 */
@@ -100,8 +102,10 @@ async function prepare(name, form) {
   return { turn, state }
 }
 
+const sizes = chosen.includes('sizes') ? await measureSizes(run) : ''
+
 const rows = []
-for (const name of chosen) {
+for (const name of chosen.filter((section) => section in WORKLOADS)) {
   const sides = [await prepare(name, 'reducer'), await prepare(name, 'mutations')]
   /** @type {number[][][]} the mean CPU time by round, side and role */
   const results = []
@@ -123,4 +127,5 @@ for (const name of chosen) {
 }
 console.log(`\n${conflux}: three synced nodes and ${CALLERS} callers`)
 console.log(table(['CPU time for each call', 'method and reducer', 'mutation', 'ratio'], rows))
+console.log(sizes)
 process.exit()

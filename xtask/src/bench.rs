@@ -19,7 +19,7 @@ Commands:
   neighbours
             how much a busy room, a greedy stranger or a backlog of effects delays a quiet user; prints tables
   large     a post among 300 viewers, in a room with 200,000 messages and in one with 200; prints a table
-  writes    the CPU time of the leader and of a follower, with mutations and with a reducer; prints a table
+  writes    the CPU time of the leader and of a follower, with mutations and with a reducer, and in small and large collections; prints tables
   sleep     two million rooms of 2 KB on nodes with 512 MB; prints a table. It needs root, and 30 GB of disk
   scale     3, 6 and 9 nodes with 0.15 cores each, with one log and with three; prints tables. It needs root
   server    signals against Colyseus, routes against Node alone, and effects by server functions; prints a table
@@ -52,8 +52,8 @@ Options:
   --callers N,...        the numbers of concurrent callers, one row each (default: 1,16,64,256,1024,4096; transfer: 1,16,64,256)
   --accounts N           the number of accounts (default: 100000)
   --only SECTION         transfer: stores or rooms; users: sockets or transfers; cards: any of load, quiet, cost, size, failover, timers and webhooks;
-                         neighbours: any of methods, views, effects, payers, timers, tables and backlog; devtools: any of load, audit, history, past and large;
-                         server: any of signals, routes and effects; scale: any of cards and calls; writes: any of transfers, list and cards;
+                         neighbours: any of methods, views, effects, payers, timers, scheduled, tables and backlog; devtools: any of load, audit, history, past and large;
+                         server: any of signals, routes and effects; scale: any of cards and calls; writes: any of transfers, list, cards and sizes;
                          tables: any of boards, page, search, live, calls, import and rebuild;
                          keep: any of calls, loss, outage and restore;
                          sleep: any of calls, restart, away, repair, backup, purge and upgrade; scatter ages the file first, and small has ten million small rooms
