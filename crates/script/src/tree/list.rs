@@ -5,8 +5,8 @@ use std::ops::Range;
 use triomphe::{Arc, ThinArc};
 
 use super::Tree;
-use super::rope::{Rope, RopeItems, SharedRun};
-use super::weight::Weight;
+use super::rope::{RopeItems, SharedRun};
+use super::{Rope, Weight};
 
 /// Maximum number of items in a `Row`.
 const ROW_MAX: usize = 32;

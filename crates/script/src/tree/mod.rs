@@ -27,9 +27,7 @@ pub(crate) use json::{push_number, push_quoted, read};
 pub(crate) use keys::Name;
 
 use map::Map;
-use rope::Rope;
 use slots::Slots;
-use weight::Weight;
 
 /// A JSON value.
 #[derive(Clone, Default)]
@@ -51,6 +49,26 @@ pub(crate) enum Tree {
     /// A long list.
     Vector(Arc<Rope>),
 }
+
+/// A long list, or a part of one. `rope.rs` has its operations.
+#[derive(Clone)]
+pub(crate) struct Rope {
+    node: RopeNode,
+    length: usize,
+    /// The sum of the items' weights.
+    weight: u64,
+}
+
+#[derive(Clone)]
+enum RopeNode {
+    Leaf(Arc<Vec<Tree>>),
+    /// The children are never empty, and have equal heights.
+    Branch(Arc<Vec<Rope>>),
+}
+
+/// The weight of an object or a short list. Its seven bytes fit beside the tag of a [`Tree`], so it takes no memory.
+#[derive(Clone, Copy)]
+pub(crate) struct Weight([u8; 7]);
 
 /// Maximum length of an inline string, in bytes.
 const SHORT_MAX: usize = 14;
@@ -133,7 +151,7 @@ impl Tree {
         let (Tree::Record(_, weight) | Tree::Map(_, weight)) = self else {
             unreachable!("only an object has properties")
         };
-        weight.exchange(0, weight::of_property(name, &value));
+        weight.exchange(0, Weight::of_property(name, &value));
         let weight = *weight;
         match self {
             Tree::Record(slots, _) if slots.values().len() < RECORD_MAX => {
@@ -183,7 +201,7 @@ impl Tree {
     }
 
     pub(crate) fn remove(&mut self, name: Name<'_>) {
-        let Some(removed) = self.get(name).map(|value| weight::of_property(name, value)) else { return };
+        let Some(removed) = self.get(name).map(|value| Weight::of_property(name, value)) else { return };
         match self {
             Tree::Record(slots, weight) => {
                 weight.exchange(removed, 0);
@@ -287,7 +305,7 @@ impl ObjectBuilder {
             // Some names were duplicates.
             if map.len() < count {
                 let mut parts = Vec::with_capacity(map.len());
-                map.each(Tree::len, |name, value| parts.push(weight::of_property(name, value)));
+                map.each(Tree::len, |name, value| parts.push(Weight::of_property(name, value)));
                 weight = Weight::of_parts(parts.into_iter());
             }
             return Tree::Map(Arc::new(map), weight);
@@ -303,7 +321,7 @@ impl ObjectBuilder {
 }
 
 fn weight_of(properties: &[(Name<'_>, Tree)]) -> Weight {
-    Weight::of_parts(properties.iter().map(|(name, value)| weight::of_property(*name, value)))
+    Weight::of_parts(properties.iter().map(|(name, value)| Weight::of_property(*name, value)))
 }
 
 /// Merges duplicate names. Takes quadratic time, so it is only for small objects.

@@ -10,29 +10,13 @@ use std::ops::Range;
 use smallvec::SmallVec;
 use triomphe::Arc;
 
-use super::Tree;
+use super::{Rope, RopeNode, Tree};
 
 /// A node has at most this many items or children. A change copies one node on each level.
 const WIDTH_MAX: usize = 32;
 
 /// A node that a splice has left with fewer items or children is merged with a neighbour.
 const WIDTH_MIN: usize = WIDTH_MAX / 4;
-
-/// A list, or a part of one.
-#[derive(Clone)]
-pub(crate) struct Rope {
-    node: RopeNode,
-    length: usize,
-    /// The sum of the items' weights.
-    weight: u64,
-}
-
-#[derive(Clone)]
-enum RopeNode {
-    Leaf(Arc<Vec<Tree>>),
-    /// The children are never empty, and have equal heights.
-    Branch(Arc<Vec<Rope>>),
-}
 
 /// Consecutive items that two versions of a list store in the same node.
 pub(super) struct SharedRun {

@@ -3,17 +3,18 @@
 //! A tree can have one part many times, so a small call can make a value that no node could write. Each object and list therefore
 //! keeps its weight up to date, and a limit on it is checked in constant time. `json-rules.js` defines the weight for both hosts.
 
-use super::{Name, Tree};
+use super::{Name, Tree, Weight};
 use crate::base::rules::VALUE_WEIGHT;
-
-/// The weight of an object or a short list. Its seven bytes fit beside the tag of a [`Tree`], so it takes no memory.
-#[derive(Clone, Copy)]
-pub(crate) struct Weight([u8; 7]);
 
 impl Weight {
     /// Returns the weight of an object or a list whose properties or items have the given weights.
     pub(super) fn of_parts(parts: impl Iterator<Item = u64>) -> Weight {
         Weight::new(parts.fold(VALUE_WEIGHT, u64::wrapping_add))
+    }
+
+    /// Returns the weight that a property adds to its object.
+    pub(super) fn of_property(name: Name<'_>, value: &Tree) -> u64 {
+        name.text().len() as u64 + value.weight()
     }
 
     // The arithmetic wraps, because the log of an earlier release can build a state of any weight.
@@ -44,11 +45,6 @@ impl Weight {
         self.exchange(before, part.weight());
         result
     }
-}
-
-/// Returns the weight that a property adds to its object.
-pub(super) fn of_property(name: Name<'_>, value: &Tree) -> u64 {
-    name.text().len() as u64 + value.weight()
 }
 
 impl Tree {

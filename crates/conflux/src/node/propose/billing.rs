@@ -15,15 +15,7 @@ use crate::node::propose::planner::Room;
 use crate::node::propose::term::Term;
 use crate::node::propose::timing::{self, TimedCall};
 use crate::node::propose::trials::{CallOrigin, Called, Reviewed};
-use crate::node::scheduler::{Charge, Party, Payer, Receipt};
-
-/// The payers of the calls that have changed rooms since their hooks last ran.
-#[derive(Default)]
-pub(super) struct Changers {
-    /// Set once a hook has been slow. Most containers never have one, and are spared the map.
-    is_kept: bool,
-    by_room: BTreeMap<Room, Payer>,
-}
+use crate::node::scheduler::{Charge, Party, Receipt};
 
 impl<C: Container> Term<C> {
     /// Charges one run of the methods of a batch. The `loaded` rooms have had a trial, which is paid for now.

@@ -1,7 +1,7 @@
 //! The leader's state for one term, and the steps that all of its batches share: selecting calls, deciding them, and
 //! submitting the result.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use conflux_core::level::PARTS_NEED_LEVEL;
@@ -10,16 +10,15 @@ use conflux_core::sleep::{Ran, Transition, TrialState, Tried};
 use conflux_core::{Batch, Container, Record, Request, RoomName, Stamps, Store, Verdict};
 
 use crate::node::propose::Proposer;
-use crate::node::propose::billing::Changers;
 use crate::node::propose::intake::{Intake, Selected, WAITING_MAX, call_of, encoded_length, payer_of, room_of};
 use crate::node::propose::leadership::{DecidedBatch, Draw, Leadership, Work};
 use crate::node::propose::plan::Now;
-use crate::node::propose::planner::Planner;
+use crate::node::propose::planner::{Planner, Room};
 use crate::node::propose::room_sizes::{Measuring, json_length};
 use crate::node::propose::sleep::{Sleep, is_disk_full};
 use crate::node::propose::timing::{self, CallTimer};
 use crate::node::propose::trials::{CallOrigin, Objection, Review, Reviewed, Trials, is_awake, remember};
-use crate::node::scheduler::{Facts, Receipt, Scheduler};
+use crate::node::scheduler::{Facts, Payer, Receipt, Scheduler};
 use crate::stop::Stop;
 
 /// The state that lasts for a whole term as the leader, across its forks.
@@ -37,6 +36,14 @@ pub(super) struct Term<C: Container> {
     pub(super) intake: Intake<C>,
     pub(super) trials: Trials,
     pub(super) call_timer: CallTimer,
+}
+
+/// The payers of the calls that have changed rooms since their hooks last ran.
+#[derive(Default)]
+pub(super) struct Changers {
+    /// Set once a hook has been slow. Most containers never have one, and are spared the map.
+    pub(super) is_kept: bool,
+    pub(super) by_room: BTreeMap<Room, Payer>,
 }
 
 /// One run of the methods of a batch. A batch may need several before one stands.
