@@ -240,5 +240,6 @@ fn a_timer_that_the_leader_refuses_holds_up_no_other() {
     while node.ask(&["state", "--room", "a"]).answers()[0]["state"]["isMarked"] != true {
         assert!(Instant::now() < deadline, "the next timer has not run");
     }
-    node.ask(&["state", "--room", "a"]).prints(&["has failed, and is tried again each minute"]);
+    node.ask(&["state", "--room", "a"])
+        .prints(&["has failed in the mutation spread, and is tried again after a minute"]);
 }
