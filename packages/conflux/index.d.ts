@@ -232,7 +232,7 @@ declare namespace conflux {
     readonly state: State
     /**
      * Runs a mutation of this room, without a caller, once the wall clock reaches `time`, in milliseconds since 1970. A timer with the same
-     * `id` is replaced. If the mutation rejects, the timer is removed. If it fails, it is tried again each minute.
+     * `id` is replaced. If the mutation rejects, the timer is removed. If it fails, it is tried again after growing pauses.
      */
     schedule<Name extends keyof Scheduled & string>(
       id: string,

@@ -38,7 +38,7 @@ fn an_endless_method_is_stopped_and_others_continue() {
 fn a_reducer_has_an_effect_exactly_if_its_call_succeeds() {
     let reduce = "((items) => (s) => { s.n += 1; s.items = items })(Array.from({ length: 20000 }, () => ({})))";
     let mut successes = 0;
-    for micros in (20..400).step_by(20) {
+    for micros in (100..2000).step_by(60) {
         let options = Options { method_time: Duration::from_micros(micros), count_steps: true, ..Options::default() };
         let container = script_with("() => 1", reduce, options);
         let mut state = container.initial();
