@@ -275,7 +275,9 @@ class Replica {
     const own = this.editions.all[0].in(room)
     if (container === own.container && missing.length === 0) return state
     try {
-      return this.editions.converted(state, { version: container.version, initial, hasSchedule }, own)
+      const from = { version: container.version, initial, hasSchedule }
+      // No trial has accepted this migration yet.
+      return bounded('migrate', state, MIGRATION, () => this.editions.converted(state, from, own))
     } catch (error) {
       if (!(error instanceof Broken)) throw error
       warnOnce(`the state is shown in the format of version ${container.version}: ${error.message}`)
