@@ -1,11 +1,11 @@
 'use strict'
 // Checks and runs the application's effect functions, in a node's process or in that of its server functions.
 
-const { MESSAGE_MAX } = require('../cjs/call-rules')
+const { LENGTH_MAX, MESSAGE_MAX } = require('../cjs/call-rules')
 const { DEPTH_MAX } = require('../cjs/json-rules')
 const { Unfit, classOf, copied, lengthOfText, tooDeep, weigh, withinWeight } = require('../cjs/values')
 const { newContext } = require('./async-context')
-const { LENGTH_MAX, isError, shown, textOf, thrownText, wrong } = require('./error')
+const { isError, shown, textOf, thrownText, wrong } = require('./error')
 const { COPY_WEIGHT_MAX } = require('./weight')
 
 /** @typedef {(args: any, context: object) => unknown} EffectFunction */

@@ -1,7 +1,7 @@
 'use strict'
+// The errors of the package. This file needs no build, because `launcher.js` imports it.
 
 const { types } = require('node:util')
-const { LENGTH_MAX } = require('../cjs/call-rules')
 
 /**
  * Why something was not done: an `Error` whose `code` is the word for programs. `rejected`, `failed`, `unknown_method`,
@@ -61,4 +61,4 @@ function thrownText(error) {
   return `threw ${description}, which is not an Error; throw an Error instead`
 }
 
-module.exports = { LENGTH_MAX, checkNames, failure, isError, shown, textOf, thrownText, wrong }
+module.exports = { checkNames, failure, isError, shown, textOf, thrownText, wrong }

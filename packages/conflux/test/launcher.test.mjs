@@ -2,7 +2,9 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import fs from 'node:fs'
+import { createRequire } from 'node:module'
 import net from 'node:net'
+import os from 'node:os'
 import path from 'node:path'
 import { test } from 'node:test'
 import { eventually, filesWith, freePort, launch, until } from 'conflux/testing'
@@ -167,4 +169,11 @@ test('the example of the guide passes against a real node', async (t) => {
   const program = programs.start(['--test', '--test-reporter=tap'], { program: process.execPath, env })
   assert.equal(await program.ended, 0, program.log)
   assert.match(program.log, /pass 1/)
+})
+
+test('the launcher loads without a build of the package', (t) => {
+  const copy = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-unbuilt-'))
+  t.after(() => fs.rmSync(copy, { recursive: true }))
+  fs.cpSync(path.join(PACKAGE, 'lib'), path.join(copy, 'lib'), { recursive: true })
+  assert.equal(typeof createRequire(import.meta.url)(path.join(copy, 'lib/launcher.js')).freePort, 'function')
 })
