@@ -38,6 +38,24 @@ pub(super) enum CallFinding {
     BehindPage,
 }
 
+impl CallFinding {
+    /// Returns whether the call has to wait for a cause of its own.
+    pub(super) fn is_delay(&self) -> bool {
+        matches!(self, CallFinding::Delayed(_) | CallFinding::BeginsReads)
+    }
+
+    /// Returns whether the later calls of the session must wait behind the call `ask`, which has this finding.
+    pub(super) fn blocks_session(&self, ask: &Ask<'_>) -> bool {
+        match self {
+            // A call that waits for the disk blocks no other. The disk may not recover, so that call returns to its
+            // caller even if it keeps an order.
+            CallFinding::Delayed(delay) => !ask.may_wait && *delay != Delay::Disk,
+            CallFinding::BeginsReads => true,
+            _ => false,
+        }
+    }
+}
+
 /// Examines the calls of one batch in order.
 pub(super) struct Examination<'s, 'a> {
     pub(super) rooms: &'s Rooms,

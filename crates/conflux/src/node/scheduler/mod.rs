@@ -22,7 +22,7 @@ mod sizes;
 mod tests;
 mod turns;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use conflux_core::RoomName;
@@ -428,16 +428,30 @@ impl Scheduler {
     }
 }
 
-/// Returns the positions of the ready calls that others may pass, grouped by `group_of`. Calls without a group are left out.
+/// Returns the positions of the calls that compete for turns, grouped by `group_of`. Calls without a group are left out.
+///
+/// These are the ready calls that others may pass. A call that must stay behind a delayed one is left out, because it could not
+/// use its turn. The delayed call may wait for a claim of the very call that would lose the turn, and then none would run.
 fn movable_calls<'a, G: Ord>(
     asks: &[Ask<'a>],
     findings: &[CallFinding],
     group_of: impl Fn(&Ask<'a>) -> Option<G>,
 ) -> BTreeMap<G, Vec<usize>> {
     let mut groups = BTreeMap::<G, Vec<usize>>::new();
+    let mut blocked_sessions = BTreeSet::new();
+    let mut delayed_pages = BTreeSet::new();
     for (position, (ask, finding)) in asks.iter().zip(findings).enumerate() {
+        if finding.blocks_session(ask) {
+            blocked_sessions.insert(ask.session);
+        }
+        if finding.is_delay() {
+            delayed_pages.extend(ask.page);
+        }
+        let is_behind_page = ask.page.is_some_and(|page| delayed_pages.contains(&page));
+        let is_behind = is_behind_page || blocked_sessions.contains(&ask.session);
         if ask.may_wait
             && matches!(finding, CallFinding::Ready)
+            && !is_behind
             && let Some(group) = group_of(ask)
         {
             groups.entry(group).or_default().push(position);

@@ -54,7 +54,7 @@ fn keep_order_of_pages(asks: &[Ask<'_>], findings: &mut [CallFinding]) {
     let mut delayed_pages = BTreeSet::new();
     for (ask, finding) in asks.iter().zip(findings) {
         let Some(page) = ask.page else { continue };
-        if let CallFinding::Delayed(_) | CallFinding::BeginsReads = finding {
+        if finding.is_delay() {
             delayed_pages.insert(page);
         } else if delayed_pages.contains(&page) {
             *finding = CallFinding::BehindPage;
@@ -68,16 +68,11 @@ fn find_passers(asks: &[Ask<'_>], findings: &[CallFinding], now: Instant) -> BTr
     // The sessions with a delayed call that no other may pass.
     let mut blocked = BTreeSet::new();
     for (position, (ask, finding)) in asks.iter().zip(findings).enumerate() {
+        if finding.blocks_session(ask) {
+            blocked.insert(ask.session);
+        }
         match finding {
-            // A call that waits for the disk blocks no other. The disk may not recover, so that call returns to its
-            // caller even if it keeps an order.
-            CallFinding::Delayed(delay) if !ask.may_wait && *delay != Delay::Disk => {
-                blocked.insert(ask.session);
-            }
-            CallFinding::BeginsReads => {
-                blocked.insert(ask.session);
-            }
-            CallFinding::Delayed(_) | CallFinding::BehindPage => {}
+            CallFinding::Delayed(_) | CallFinding::BeginsReads | CallFinding::BehindPage => {}
             _ if blocked.contains(&ask.session) => {}
             CallFinding::Ready | CallFinding::Failed(_) | CallFinding::Paused(_) => {
                 let of_session = passers.entry(ask.session).or_default();

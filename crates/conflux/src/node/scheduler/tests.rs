@@ -229,6 +229,36 @@ fn an_address_gets_a_quarter_of_the_time_and_its_users_take_turns() {
     assert!((0.24..0.27).contains(&share) && runs[0].abs_diff(runs[1]) < 100, "{share}, {runs:?}");
 }
 
+/// Returns a scheduler in which one call of the address 1 fills a turn, and in which the user 1 has had the last turn.
+fn scheduler_with_costly_address(now: Instant) -> Scheduler {
+    let mut scheduler = Scheduler::new(100, 1 << 30);
+    scheduler.charge_call(None, || Maker::Operator, Duration::ZERO, now);
+    for _ in 0..2 {
+        scheduler.charge_call(Some(Payer::Address(1)), || Maker::User(1), 4 * MS, now);
+    }
+    scheduler
+}
+
+#[test]
+fn a_turn_goes_to_no_call_behind_a_delayed_one() {
+    let now = Instant::now();
+    let [large, other, warm] = ["large", "other", "warm"].map(name);
+    let first = ask(&large, false, (1, 1), now);
+    let of_page = |ask| Ask { page: Some(2), ..ask };
+    let needs_space = ask(&other, false, (1, 2), now);
+    let last = ask(&warm, true, (1, 2), now);
+
+    // The second call waits for the space that the first has claimed. The third cannot pass the second.
+    let in_page = [first, of_page(needs_space), of_page(last)];
+    let in_session = [first, Ask { payer: None, may_wait: false, ..needs_space }, last];
+    for asks in [in_page, in_session] {
+        let mut scheduler = scheduler_with_costly_address(now);
+        read_row(&mut scheduler, &large, 2 << 20, now);
+        read_row(&mut scheduler, &other, 100, now);
+        assert_eq!(rulings(&mut scheduler, &asks, now), [RUN, STAYS, STAYS]);
+    }
+}
+
 #[test]
 fn one_slow_call_among_quick_ones_delays_no_call() {
     let mut scheduler = Scheduler::new(1000, 1000);
@@ -439,6 +469,33 @@ fn seeded_calls_keep_their_order() {
                 );
             }
         }
+    }
+}
+
+/// Checks that the leader is never idle while the first of its calls needs nothing but a turn.
+#[test]
+fn seeded_calls_do_not_wait_for_each_other() {
+    let rooms = ["awake", "large", "small", "unread"].map(name);
+    for seed in 0..2000 {
+        let random = &mut Random::new(seed);
+        let now = Instant::now();
+        let mut scheduler = scheduler_with_costly_address(now);
+        read_row(&mut scheduler, &rooms[1], [100, 100_000, 2 << 20][random.below(3) as usize], now);
+        read_row(&mut scheduler, &rooms[2], 100, now);
+        if random.below(2) == 0 {
+            scheduler.charge_room(&rooms[0], 1, 4 * MS, now);
+        }
+        let asks = Vec::from_iter((0..1 + random.below(8)).map(|position| {
+            let room = random.below(if position == 0 { 3 } else { 4 }) as usize;
+            let user = 1 + random.below(3);
+            let plain = Ask { session: Some(SessionKey(user % 2)), ..ask(&rooms[room], room == 0, (1, user), now) };
+            match random.below(4) {
+                0 => Ask { payer: None, may_wait: false, ..plain },
+                1 => plain,
+                _ => Ask { page: Some(user.into()), ..plain },
+            }
+        }));
+        assert!(rulings(&mut scheduler, &asks, now + READ_GRACE).contains(&RUN), "seed {seed}");
     }
 }
 
