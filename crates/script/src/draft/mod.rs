@@ -35,6 +35,7 @@ use self::finalize::Settling;
 pub(crate) use self::finalize::ValueRefusal;
 use self::from_json::NameCache;
 use self::immer::Immer;
+pub(crate) use self::stored::Undone;
 pub(crate) use self::types::Drafts;
 use self::types::{Classes, Inner, METHODS, Symbols, TreeView};
 use crate::base::rules::VALUE_WEIGHT;

@@ -70,33 +70,39 @@ fn with_notes(work: impl FnOnce(&mut Notes) -> Result<(), Thrown>) -> Result<(),
     done
 }
 
+/// The end of a run whose changes to stored objects were undone.
+pub(crate) struct Undone<T, E> {
+    pub(crate) result: Result<T, E>,
+    /// Whether the run was the first to store some object that outlives it.
+    pub(crate) has_new_constant: bool,
+}
+
 impl Drafts {
     /// Runs `work`, which calls a function with a draft and releases that draft. Then undoes the changes to the stored objects.
-    /// Also returns whether one of them has outlived a call for the first time.
     pub(crate) fn undoing_stored<T, E>(
         &self,
         ctx: &Ctx<'_>,
         is_strict: bool,
         work: impl FnOnce() -> rquickjs::Result<Result<T, E>>,
-    ) -> rquickjs::Result<(Result<T, E>, bool)> {
+    ) -> rquickjs::Result<Undone<T, E>> {
         let engine = JsEngine::of(ctx);
         let _guard = NotesGuard;
         NOTES.set(Some(Notes { is_strict, ..Notes::default() }));
         let result = work();
         let mut notes = NOTES.take().expect("runs do not nest");
         if notes.objects.is_empty() {
-            return Ok((result?, false));
+            return Ok(Undone { result: result?, has_new_constant: false });
         }
 
         // `work` may have changed the state already, so no limit must turn its success into a failure.
-        let has_new_survivor = self.watch.shield(|| {
+        let has_new_constant = self.watch.shield(|| {
             if is_strict && matches!(result, Ok(Err(_))) {
                 self.note_later_parts(engine, &mut notes)?;
             }
             // A run that a limit has stopped cannot call the prelude.
             self.undo(engine, notes.objects, is_strict && result.is_ok())
         })?;
-        Ok((result?, has_new_survivor))
+        Ok(Undone { result: result?, has_new_constant })
     }
 
     /// Throws if the running function has stored a spoiled object. Only the leader refuses that, so a reducer that has caught the

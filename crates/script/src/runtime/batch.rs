@@ -534,7 +534,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         };
         let ctx = self.ctx.clone();
         let drafts = self.drafts;
-        let (changed, _) = drafts.undoing_stored(&ctx, self.limits_growth, || self.without_schedule(name, change))?;
+        let changed = drafts.undoing_stored(&ctx, self.limits_growth, || self.without_schedule(name, change))?.result;
         Ok(changed)
     }
 

@@ -16,7 +16,7 @@ use crate::base::call::{Action, Method};
 use crate::base::json::quoted;
 use crate::base::mutation::{MutationJson, largest_path};
 use crate::base::rules::{Growth, RESULT_BYTES_MAX, text_bytes_max};
-use crate::draft::ValueRefusal;
+use crate::draft::{Undone, ValueRefusal};
 use crate::runtime::exports::{Hook, function, message, placed, thrown};
 use crate::runtime::host::{PartPosition, muted};
 use crate::runtime::rooms::key;
@@ -118,11 +118,11 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
             return self.fail(run.method, "needsObject", ());
         }
         let queued = self.reaching.queued();
-        let (mut mutated, has_stored_constant) = self.mutate_draft(run, &own)?;
+        let Undone { result: mut mutated, has_new_constant } = self.mutate_draft(run, &own)?;
         // If the mutation has changed that constant before it stored it, the second run throws.
-        if has_stored_constant && self.drafts.count_second_run(run.called.name()) <= SECOND_RUNS_MAX {
+        if has_new_constant && self.drafts.count_second_run(run.called.name()) <= SECOND_RUNS_MAX {
             self.reaching.withdraw(queued);
-            (mutated, _) = muted(|| self.mutate_draft(run, &own))?;
+            mutated = muted(|| self.mutate_draft(run, &own))?.result;
         }
         let mutated = match mutated {
             Ok(mutated) => mutated,
@@ -132,8 +132,8 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         Ok(decided(action.map_err(|failure| placed(failure, &self.kind.places[run.method]))))
     }
 
-    /// Calls a mutation with a new draft of `own`. Also returns whether it was the first to store some object that outlives it.
-    fn mutate_draft(&mut self, run: &MutationRun<'_>, own: &Tree) -> rquickjs::Result<(Result<Mutated, String>, bool)> {
+    /// Calls a mutation with a new draft of `own`.
+    fn mutate_draft(&mut self, run: &MutationRun<'_>, own: &Tree) -> rquickjs::Result<Undone<Mutated, String>> {
         let ctx = self.ctx.clone();
         let drafts = self.drafts;
         self.randomness.begin_part(Turn::Method, run.position);
