@@ -23,7 +23,9 @@ const LEAD_MS = 2000
 /**
  * Returns a load in which one guest schedules far more work than the leader can do.
  *
- * @param {string} mutation @param {(steps: number) => unknown[]} argumentsOf @returns {Load['prepare']}
+ * @param {string} mutation
+ * @param {(steps: number) => unknown[]} argumentsOf
+ * @returns {Load['prepare']}
  */
 const scheduling = (mutation, argumentsOf) => async (rooms, _, count) => {
   const steps = await calibrate(rooms)
@@ -58,7 +60,11 @@ export const SCHEDULED_LOADS = [
       : scheduling('send', (steps) => [name, steps]),
 }))
 
-/** Returns a line with the time that one room's reminders for one instant take. @param {import('../launcher/options.js').Run} run */
+/**
+ * Returns a line with the time that one room's reminders for one instant take.
+ *
+ * @param {import('../launcher/options.js').Run} run
+ */
 export async function timeReminders({ conflux, rounds, scale }) {
   const total = scaled(REMINDERS, scale)
   const rooms = await startRooms(conflux, [], CONTAINER)

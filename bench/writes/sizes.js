@@ -24,7 +24,11 @@ const CHANGES = [
   { title: 'set one cell of a grid', mutation: 'setCell', argumentOf: (nth) => nth },
 ]
 
-/** Returns two tables: the cost of small changes, and that of emptying a collection. @param {import('../launcher/options.js').Run} run */
+/**
+ * Returns two tables: the cost of small changes, and that of emptying a collection.
+ *
+ * @param {import('../launcher/options.js').Run} run
+ */
 export async function measureSizes({ conflux, rounds, scale }) {
   const cluster = await startCluster(
     { subject: 'script', conflux, server: '' },
@@ -41,7 +45,12 @@ export async function measureSizes({ conflux, rounds, scale }) {
   /** @param {Room} room @param {string} method @param {unknown[]} args */
   const perform = (room, method, ...args) => cluster.ask('/perform', { room, method, args }, entry)
 
-  /** Calls `add` with the position and the length of each part. @param {number} total @param {(first: number, count: number) => Promise<unknown>} add */
+  /**
+   * Calls `add` with the position and the length of each part.
+   *
+   * @param {number} total
+   * @param {(first: number, count: number) => Promise<unknown>} add
+   */
   async function inParts(total, add, step = VALUES_PER_CALL) {
     for (let first = 0; first < total; first += step) await add(first, Math.min(step, total - first))
   }
@@ -58,7 +67,12 @@ export async function measureSizes({ conflux, rounds, scale }) {
 
   let calls = 0
 
-  /** Returns the leader's CPU time for each call, in microseconds. @param {Room} room @param {typeof CHANGES[0]} change */
+  /**
+   * Returns the leader's CPU time for each call, in microseconds.
+   *
+   * @param {Room} room
+   * @param {typeof CHANGES[0]} change
+   */
   async function turn(room, { mutation, argumentOf }) {
     const before = cpuOf(leader.pid)
     await Promise.all(
@@ -89,7 +103,11 @@ export async function measureSizes({ conflux, rounds, scale }) {
     changeRows.push([change.title, spread(times.small, 'µs'), spread(times.large, 'µs'), spread(ratios)])
   }
 
-  /** @param {string} title @param {() => Promise<unknown>} fill @param {() => Promise<{ action: unknown }>} empty */
+  /**
+   * @param {string} title
+   * @param {() => Promise<unknown>} fill
+   * @param {() => Promise<{ action: unknown }>} empty
+   */
   async function emptyingRow(title, fill, empty) {
     const times = []
     let length = 0

@@ -104,7 +104,9 @@ const MESSAGES = {
 /**
  * Returns the JSON of any value, as `JSON.stringify` does. Throws a `RangeError` as soon as that is certain to be far too long.
  *
- * @param {unknown} value @param {string} what names the value @param {number} lengthMax
+ * @param {unknown} value
+ * @param {string} what names the value
+ * @param {number} lengthMax
  */
 function boundedJson(value, what, lengthMax) {
   let length = 0
@@ -116,7 +118,12 @@ function boundedJson(value, what, lengthMax) {
   })
 }
 
-/** Returns whether the result of a mutation looks like that of a reducer. @param {any} result @param {any} state */
+/**
+ * Returns whether the result of a mutation looks like that of a reducer.
+ *
+ * @param {any} result
+ * @param {any} state
+ */
 function isChangedCopy(result, state) {
   if (typeof result !== 'object' || result === null || result === state || isArray(result)) return false
   const names = keys(result)

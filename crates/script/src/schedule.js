@@ -270,7 +270,9 @@ function applyRequests(draft, requests, now) {
  * Returns the result of one of the leader's own calls, or `undefined` if it has none. The call has no caller, so the leader reports that
  * result. `isThrown` says whether a rejection was an error that the mutation has thrown, and not a call of `reject`.
  *
- * @param {Schedule} schedule before the call @param {Request} request @param {boolean} isThrown
+ * @param {Schedule} schedule before the call
+ * @param {Request} request
+ * @param {boolean} isThrown
  * @returns {{ problem: string, isThrown: boolean } | undefined}
  */
 function problemOf({ timers, order, effects }, request, isThrown) {

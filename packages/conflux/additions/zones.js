@@ -55,7 +55,12 @@ const SWEDISH = {
 /** The format for each zone that was used. @type {Map<string, DateTimeFormat>} */
 const swedishFormats = new Map()
 
-/** Returns a text such as `2030-03-31 09:00:00`. rrule finds a zone's offset in this way. @param {Date} date @param {string} timeZone */
+/**
+ * Returns a text such as `2030-03-31 09:00:00`. rrule finds a zone's offset in this way.
+ *
+ * @param {Date} date
+ * @param {string} timeZone
+ */
 function inSwedish(date, timeZone) {
   if (Number.isNaN(date.getTime())) return 'Invalid Date'
   const format = swedishFormats.get(timeZone) ?? new DateTimeFormat('en-US', { ...SWEDISH, timeZone })

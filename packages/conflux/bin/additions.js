@@ -111,7 +111,8 @@ const HAS_SCRATCH_DATES = /^node_modules\/(?:@date-fns\/tz|@js-temporal\/polyfil
 /**
  * Returns the insertions that remove the needless reads of the clock from libraries for time zones, so that reducers and views can use them.
  *
- * @param {any} tree @param {FileOf} fileOf
+ * @param {any} tree
+ * @param {FileOf} fileOf
  */
 function zoneMarks(tree, fileOf) {
   /** @type {Insertion[]} */
@@ -145,7 +146,8 @@ const CRYPTO_OF_CONTEXT =
  * Returns the insertions that let Yjs load. Its package lib0 reads `crypto` while it loads, and takes the ids of documents from it.
  * All other code still has no `crypto`, because it may need secrets. The ciphers of lib0 fail, since they need `subtle`.
  *
- * @param {any} tree @param {FileOf} fileOf
+ * @param {any} tree
+ * @param {FileOf} fileOf
  */
 function yjsMarks(tree, fileOf) {
   /** @type {Insertion[]} */

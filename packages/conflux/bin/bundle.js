@@ -22,7 +22,13 @@ const portable = (file) => file.replace(/^.*[/:]node_modules\//, 'node_modules/'
 
 const NODE_MODULE = Symbol('the error of an import of a Node module')
 
-/** Returns whether the package of a directory does without a module in browsers, as with `"browser": { "fs": false }`. @param {string} directory @param {string} name @returns {boolean} */
+/**
+ * Returns whether the package of a directory does without a module in browsers, as with `"browser": { "fs": false }`.
+ *
+ * @param {string} directory
+ * @param {string} name
+ * @returns {boolean}
+ */
 function isOptional(directory, name) {
   const file = path.join(directory, 'package.json')
   const manifest = fs.existsSync(file) ? JSON.parse(fs.readFileSync(file, 'utf8')) : {}
@@ -32,7 +38,12 @@ function isOptional(directory, name) {
   return parent !== directory && isOptional(parent, name)
 }
 
-/** Explains the imports that a script cannot have. @param {boolean} isForBrowsers @returns {esbuild.Plugin} */
+/**
+ * Explains the imports that a script cannot have.
+ *
+ * @param {boolean} isForBrowsers
+ * @returns {esbuild.Plugin}
+ */
 const unsupported = (isForBrowsers) => ({
   name: 'conflux',
   setup(build) {

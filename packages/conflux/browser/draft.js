@@ -193,7 +193,12 @@ class Draft {
   /** @abstract @param {string} _key @returns {any} */
   read(_key) {}
 
-  /** Returns the draft of a part if there is one, unless the copy holds it. @param {string} _key @returns {any} */
+  /**
+   * Returns the draft of a part if there is one, unless the copy holds it.
+   *
+   * @param {string} _key
+   * @returns {any}
+   */
   draftOf(_key) {}
 
   /** Makes the copy, and records the key. @abstract @param {string | symbol} _key */
@@ -217,7 +222,11 @@ function isDeeper(value, levels) {
 /** Immer needs a scope to read its settings, and leaves the drafts of other scopes alone. */
 const IMMER_SCOPE = { immer_: { useStrictShallowCopy_: false, shouldUseStrictIteration: () => false } }
 
-/** Returns the private fields that Immer's `current`, `original` and `produce` read from a draft. @param {Draft} draft */
+/**
+ * Returns the private fields that Immer's `current`, `original` and `produce` read from a draft.
+ *
+ * @param {Draft} draft
+ */
 function immerStateOf(draft) {
   const type = Array.isArray(draft.base) ? 1 : 0
   const isModified = !draft.isUnread()
@@ -592,7 +601,9 @@ export function reduced(state, reduce, options = {}) {
 /**
  * Like `reduced`, for a function that changes its argument. Immer takes the draft for one of its own, so Redux Toolkit changes it in place.
  *
- * @param {any} state @param {(state: any) => any} mutate @param {DraftOptions} [options]
+ * @param {any} state
+ * @param {(state: any) => any} mutate
+ * @param {DraftOptions} [options]
  */
 export function mutatedState(state, mutate, options = {}) {
   return onDraft(state, mutate, new Scope(options, 'recipe'))

@@ -25,7 +25,12 @@ const REREAD_MAX = 1 << 10
 /** The contents with which each object was first stored, or `null` if it has been stored with others. @type {WeakMap<object, Contents | null>} */
 const firstContents = new WeakMap()
 
-/** Returns a shallow copy of a plain object or array, or `undefined` for a value that no state can hold. @param {any} value @returns {Contents | undefined} */
+/**
+ * Returns a shallow copy of a plain object or array, or `undefined` for a value that no state can hold.
+ *
+ * @param {any} value
+ * @returns {Contents | undefined}
+ */
 function contentsOf(value) {
   if (isArray(value))
     return value.length <= 64 && keys(value).length > value.length ? undefined : value.slice()
@@ -34,7 +39,12 @@ function contentsOf(value) {
   return keys(value).some((key) => getterOf.call(value, key)) ? undefined : { ...value }
 }
 
-/** Returns the present values in a stored object, unless it is too large to note. @param {any} object @returns {any[]} */
+/**
+ * Returns the present values in a stored object, unless it is too large to note.
+ *
+ * @param {any} object
+ * @returns {any[]}
+ */
 const partsOf = (object) =>
   isArray(object) && object.length > PROPERTIES_MAX ? [] : Object.values(contentsOf(object) ?? {})
 
@@ -86,7 +96,11 @@ export class StoredObjects {
     if (this.#hasRefused) throw new TypeError(DRAFT_ERRORS.constant)
   }
 
-  /** Notes the contents of a value that is being stored, and of all plain objects inside it. @param {any} value */
+  /**
+   * Notes the contents of a value that is being stored, and of all plain objects inside it.
+   *
+   * @param {any} value
+   */
   note(value) {
     this.#noteAll(value)
     this.check()
@@ -143,7 +157,9 @@ export class StoredObjects {
   /**
    * Returns a copy of a stored value for the state, which may freeze it. Drafts, frozen parts and values that are not JSON remain.
    *
-   * @param {any} value @param {number} [depth] @returns {any}
+   * @param {any} value
+   * @param {number} [depth]
+   * @returns {any}
    */
   copyOf(value, depth = 0) {
     if (!isNotDraft(value) || isSettled(value) || depth > DEPTH_MAX) return value

@@ -20,7 +20,9 @@ let budget = { left: Infinity }
 /**
  * Runs `work`, in which the functions of this file throw `TooHeavy` once they have visited more than `weight`.
  *
- * @template T @param {number} weight @param {() => T} work
+ * @template T
+ * @param {number} weight
+ * @param {() => T} work
  * @param {() => number} [more] returns a further weight. It is called only once the first is used up
  */
 export function withinWeight(weight, work, more) {

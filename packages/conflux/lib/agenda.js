@@ -79,7 +79,12 @@ function scheduledResult(name, schedule) {
   return { at: schedule.timers[id].time, isWall: true, method: TIMER, args: [id, schedule.order.length - 1] }
 }
 
-/** Returns why a timer or an effect of a mutation does not run, or `undefined`. @param {Container} container @param {Schedule} schedule */
+/**
+ * Returns why a timer or an effect of a mutation does not run, or `undefined`.
+ *
+ * @param {Container} container
+ * @param {Schedule} schedule
+ */
 function failureOf({ hooks }, { order, effectCount, failures }) {
   // An upgrade has added the export.
   if (hooks.wake !== undefined && order.length > 0) return `wake ${MESSAGES.strands()}`

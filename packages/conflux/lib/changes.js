@@ -163,7 +163,10 @@ function isSame(one, other) {
 /**
  * Returns the weight of a value, or some number above `limit`.
  *
- * @param {any} value @param {number} limit @param {number} [ofValue] what each value weighs besides its text @returns {number}
+ * @param {any} value
+ * @param {number} limit
+ * @param {number} [ofValue] what each value weighs besides its text
+ * @returns {number}
  */
 function weightOf(value, limit, ofValue = VALUE_WEIGHT) {
   let weight = ofValue + lengthOfText(value)
@@ -178,10 +181,19 @@ function weightOf(value, limit, ofValue = VALUE_WEIGHT) {
   return weight
 }
 
-/** Returns a lower bound of the length of a value's JSON with a comma, or some number above `limit`. @param {any} value @param {number} limit */
+/**
+ * Returns a lower bound of the length of a value's JSON with a comma, or some number above `limit`.
+ *
+ * @param {any} value
+ * @param {number} limit
+ */
 const leastLength = (value, limit) => weightOf(value, limit, 2)
 
-/** Returns a lower bound of the length of an operation's JSON. @param {import('../cjs/patch').Change} operation */
+/**
+ * Returns a lower bound of the length of an operation's JSON.
+ *
+ * @param {import('../cjs/patch').Change} operation
+ */
 const lengthOfOperation = ({ path, value }) =>
   OPERATION_LENGTH_MIN - 2 + path.length + leastLength(value, TEXT_MAX)
 
@@ -257,7 +269,13 @@ class Patch {
     else this.orWhole(path, () => after, compareParts)
   }
 
-  /** Calls `compare`. A mutation's patch replaces the value at `path` instead, if that is shorter. @param {string} path @param {() => any} whole @param {() => void} compare */
+  /**
+   * Calls `compare`. A mutation's patch replaces the value at `path` instead, if that is shorter.
+   *
+   * @param {string} path
+   * @param {() => any} whole
+   * @param {() => void} compare
+   */
   orWhole(path, whole, compare) {
     this.#shorterOf(compare, (lengthMax) => {
       const value = whole()
@@ -268,7 +286,8 @@ class Patch {
   /**
    * Calls `usual`. If that adds many operations, a mutation's patch gets those of `other` instead, provided that they are shorter.
    *
-   * @param {() => void} usual @param {(lengthMax: number) => import('../cjs/patch').Change[] | undefined} other
+   * @param {() => void} usual
+   * @param {(lengthMax: number) => import('../cjs/patch').Change[] | undefined} other
    */
   #shorterOf(usual, other) {
     const start = this.operations.length
@@ -316,7 +335,9 @@ class Patch {
    * Walks through both arrays, at `i` and at `j`. Where they differ, it looks for a few removed or inserted items, behind which two items
    * match again. Without those, the item has changed in place.
    *
-   * @param {any[]} before @param {any[]} after @param {string} path
+   * @param {any[]} before
+   * @param {any[]} after
+   * @param {string} path
    */
   #items(before, after, path) {
     const [start, stop] = changedRange(before, after)

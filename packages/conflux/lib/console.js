@@ -40,7 +40,12 @@ function withConsole(work, running) {
   }
 }
 
-/** Runs synchronous `work` without any output of the console. @template T @param {() => T} work */
+/**
+ * Runs synchronous `work` without any output of the console.
+ *
+ * @template T
+ * @param {() => T} work
+ */
 function withoutConsole(work) {
   const originals = LEVELS.map((level) => console[level])
   for (const level of LEVELS) console[level] = () => {}

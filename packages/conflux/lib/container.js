@@ -317,7 +317,14 @@ class Container {
     }
   }
 
-  /** @param {any} state @param {Call} call @param {number} index @param {Batch} batch @param {number} nth @returns {Decision} */
+  /**
+   * @param {any} state
+   * @param {Call} call
+   * @param {number} index
+   * @param {Batch} batch
+   * @param {number} nth
+   * @returns {Decision}
+   */
   #judged(state, call, index, batch, nth) {
     const { name } = call
     if (this.isMutation(name) || call.request !== undefined)
@@ -382,7 +389,9 @@ class Container {
   /**
    * Calls a mutation. If it has changed a constant before it stored it, only a second run can notice that, and throws.
    *
-   * @param {any} state @param {Call} call @param {() => any} newContext
+   * @param {any} state
+   * @param {Call} call
+   * @param {() => any} newContext
    */
   #watched(state, { name, args }, newContext) {
     const mutation = /** @type {Function} */ (this.#methods.get(name))

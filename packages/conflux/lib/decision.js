@@ -35,16 +35,20 @@ const isChange = (decision) => 'action' in decision
 /** @param {Decision} decision */
 const isRefusal = ({ kind }) => kind === 'rejected' || kind === 'failed'
 
-/** The file and line that threw, but for those of Immer, of drafts and of the functions in a context. @param {unknown} error */
+/** The stack frames of code that throws on behalf of the container: Immer, drafts, the functions of a context, and built-ins. */
+const FOREIGN_FRAMES = [
+  /[\\/]node_modules[\\/]immer[\\/]/,
+  /[\\/]cjs[\\/](?:call-rules|draft|schedule|stored|values)\.js/,
+  /[\\/]conflux[\\/]lib[\\/](?:reach|mutations|weight)\.js/,
+  /<anonymous>\)$/,
+]
+
+/** Returns the file and the line in the container's own code that threw. @param {unknown} error */
 function placeOf(error) {
-  const lines = textOf(error, 'stack').split('\n')
-  const own = lines.find(
-    (line) =>
-      /^\s+at /.test(line) &&
-      !/[\\/](?:node_modules[\\/]immer[\\/]|cjs[\\/](?:call-rules|draft|schedule|stored|values)\.js|conflux[\\/]lib[\\/](?:reach|mutations|weight)\.js)|<anonymous>\)$/.test(
-        line,
-      ),
-  )
+  const frames = textOf(error, 'stack')
+    .split('\n')
+    .filter((line) => /^\s+at /.test(line))
+  const own = frames.find((frame) => !FOREIGN_FRAMES.some((pattern) => pattern.test(frame)))
   return /\(?((?:file:\/\/)?[^()\s]+:\d+):\d+\)?$/.exec(own ?? '')?.[1]
 }
 
@@ -54,7 +58,12 @@ function failed(message, error, reason) {
   return { kind: 'failed', message: text.toWellFormed(), at: placeOf(error)?.toWellFormed() ?? null, reason }
 }
 
-/** Returns the line of a decision. That of an action ends with its change hash, if it has one. @param {Decision} decision @param {number} [changeHash] */
+/**
+ * Returns the line of a decision. That of an action ends with its change hash, if it has one.
+ *
+ * @param {Decision} decision
+ * @param {number} [changeHash]
+ */
 function lineOf(decision, changeHash = -1) {
   switch (decision.kind) {
     case 'nothing':
@@ -72,7 +81,11 @@ function lineOf(decision, changeHash = -1) {
   }
 }
 
-/** Returns the line of a call that changes several rooms. @param {[room: string | null, line: string][]} parts */
+/**
+ * Returns the line of a call that changes several rooms.
+ *
+ * @param {[room: string | null, line: string][]} parts
+ */
 const lineOfParts = (parts) => `P${JSON.stringify(parts)}`
 
 module.exports = { NOTHING, REMOVAL, failed, isChange, isRefusal, lineOf, lineOfParts, placeOf }

@@ -36,7 +36,11 @@ function checkNames(what, given, known) {
 /** @param {unknown} value @returns {value is Error} */
 const isError = (value) => types.isNativeError(value) || value instanceof Error
 
-/** Like `String`, except for an array. That can have one part many times, and `String` would write out each. @param {unknown} value */
+/**
+ * Like `String`, except for an array. That can have one part many times, and `String` would write out each.
+ *
+ * @param {unknown} value
+ */
 const described = (value) => (Array.isArray(value) ? 'an array' : String(value))
 
 /** A property of something that was thrown, which can be anything. @param {any} thrown @param {string} name */

@@ -117,7 +117,11 @@ function resultOf(returned) {
   }
 }
 
-/** Prepares an error of a mutation for its caller. Its `data` may hold parts of a draft that ends with the call. @param {any} error */
+/**
+ * Prepares an error of a mutation for its caller. Its `data` may hold parts of a draft that ends with the call.
+ *
+ * @param {any} error
+ */
 function detached(error) {
   // A native function, such as `v8.serialize`, has refused the draft. That is no rejection.
   if (/^(?:#<|\[object )\w+. could not be cloned/.test(textOf(error, 'message')))
@@ -296,7 +300,10 @@ const ending = (name, id) => (name === TIMER ? { fired: id } : { closed: id })
  * Resolves a scheduled call to its mutation, if it has one, and to the request that is part of its action. Returns `undefined` if its timer
  * or effect no longer exists, or if it is for the earliest timer and that is not due.
  *
- * @param {ReturnType<typeof scheduleOf>} schedule @param {string} name @param {any[]} args @param {number} now
+ * @param {ReturnType<typeof scheduleOf>} schedule
+ * @param {string} name
+ * @param {any[]} args
+ * @param {number} now
  * @returns {{ mutation?: string, args?: any[], request: Request } | undefined}
  */
 function scheduledCall(schedule, name, [first, outcome], now) {
@@ -317,7 +324,9 @@ function scheduledCall(schedule, name, [first, outcome], now) {
 /**
  * Returns the request of the call `RESCHEDULE` that takes the place of a scheduled call without an effect, or `undefined`.
  *
- * @param {{ name: string, args: any[] }} call @param {import('./decision').Decision} decision @returns {Request | undefined}
+ * @param {{ name: string, args: any[] }} call
+ * @param {import('./decision').Decision} decision
+ * @returns {Request | undefined}
  */
 function replacementOf({ name, args: [id] }, decision) {
   if (name !== RESCHEDULE && decision.kind === 'rejected')

@@ -111,7 +111,15 @@ const describeAction = (action, room) =>
 const changeHashIn = (edition, room, before, after) =>
   changeHashOf(stateIn(before, room, edition.in(room).initial), stateIn(after, room))
 
-/** Like `withinGrowth`, for a reducer or `migrate`. Throws `Broken`. @template T @param {string} name @param {any} before @param {import('./weight').Growth} growth @param {() => T} change */
+/**
+ * Like `withinGrowth`, for a reducer or `migrate`. Throws `Broken`.
+ *
+ * @template T
+ * @param {string} name
+ * @param {any} before
+ * @param {import('./weight').Growth} growth
+ * @param {() => T} change
+ */
 function bounded(name, before, growth, change) {
   try {
     return withinGrowth(before, growth, change)
@@ -361,7 +369,10 @@ class Replica {
   /**
    * Decides one call. If it has an action, also returns its line, and the step with the state after it.
    *
-   * @param {Turn} turn @param {ReachingCall} call @param {User | string | null} requester @param {Step | null} previous
+   * @param {Turn} turn
+   * @param {ReachingCall} call
+   * @param {User | string | null} requester
+   * @param {Step | null} previous
    * @returns {{ decision: Decision, line?: string, step?: Step }}
    */
   #performed(turn, call, requester, previous) {
@@ -408,7 +419,12 @@ class Replica {
   /**
    * Applies an action that a method has just returned to `step.state`. Throws `Broken` if that fails.
    *
-   * @param {Turn} turn @param {Step} step @param {Room} room @param {Change} change @param {number} nth @returns {Operation}
+   * @param {Turn} turn
+   * @param {Step} step
+   * @param {Room} room
+   * @param {Change} change
+   * @param {number} nth
+   * @returns {Operation}
    */
   #applyNew({ check, edition }, step, room, change, nth) {
     const { action } = change
@@ -440,7 +456,9 @@ class Replica {
   /**
    * Runs the methods that `also` has queued. Returns the call's decision and, if it changes other rooms, the decision in each room.
    *
-   * @param {Turn} turn @param {ReachingCall} call @param {Decision} own that of the call's own method
+   * @param {Turn} turn
+   * @param {ReachingCall} call
+   * @param {Decision} own that of the call's own method
    * @returns {{ decision: Decision, parts?: [Room, Change][] }}
    */
   #withQueued(turn, call, own) {
@@ -474,7 +492,8 @@ class Replica {
   /**
    * Returns the decision of a call whose method does not run, or `undefined` if it must run.
    *
-   * @param {Turn} turn @param {{ room: Room, name: string | null }} call a call without a name removes its room
+   * @param {Turn} turn
+   * @param {{ room: Room, name: string | null }} call a call without a name removes its room
    * @param {User | string | null} requester a string is the id of the effect that the call completes
    * @returns {Decision | undefined}
    */
@@ -499,7 +518,10 @@ class Replica {
   /**
    * Runs a method, with the random numbers of `position`. Throws `Broken` if it fails the development check.
    *
-   * @param {Turn} turn @param {Call} given @param {number} position @returns {Decision}
+   * @param {Turn} turn
+   * @param {Call} given
+   * @param {number} position
+   * @returns {Decision}
    */
   #decided({ check, edition, whole, index, drawn: batch }, given, position) {
     const own = edition.in(given.room)
@@ -661,7 +683,10 @@ class Replica {
    * Refuses other code: it changes the result of a stored action, or ignores a new one. Any other difference may be the leader's fault,
    * and is left to the comparison of states.
    *
-   * @param {Moment} before @param {number} changeHash @param {Operation} part @param {Step} step
+   * @param {Moment} before
+   * @param {number} changeHash
+   * @param {Operation} part
+   * @param {Step} step
    */
   #verify({ line }, changeHash, { changeHash: recorded, room, action }, { index, batch }) {
     if (changeHash === recorded) return
@@ -735,7 +760,9 @@ class Replica {
   /**
    * Returns the event for subscribers about the action that led to a state. With rooms, `state` is built when it is first read.
    *
-   * @param {Moment} moment @param {number} index @param {Operation} operation without a room and an action, the state was replaced
+   * @param {Moment} moment
+   * @param {number} index
+   * @param {Operation} operation without a room and an action, the state was replaced
    */
   event(moment, index, operation) {
     const { kind, room, action } = operation

@@ -37,7 +37,14 @@ const { stateIn, withState } = require('./rooms')
 /** The numbers that `kind_number` in `container.rs` sends in place of a change hash. @type {Record<number, Operation['kind'] | undefined>} */
 const KINDS = { '-2': 'sleep', '-3': 'load', '-4': 'parts', '-5': 'patch' }
 
-/** Reads an action as Rust sends it. @param {number} number its change hash, or its kind @param {Room} room @param {any} action @returns {Operation} */
+/**
+ * Reads an action as Rust sends it.
+ *
+ * @param {number} number its change hash, or its kind
+ * @param {Room} room
+ * @param {any} action
+ * @returns {Operation}
+ */
 function operationOf(number, room, action) {
   const kind =
     (number < -1 ? KINDS[number] : undefined) ?? (room !== null && action === null ? 'remove' : 'reduce')
@@ -51,7 +58,11 @@ function operationOf(number, room, action) {
  * Reads the action at `start` of a list from Rust, which has the index, the position in the batch, the origin, the change hash or kind, the
  * room and the action of each.
  *
- * @param {any[]} actions @param {number} start @param {Batch} batch @param {Step | null} previous @returns {Step}
+ * @param {any[]} actions
+ * @param {number} start
+ * @param {Batch} batch
+ * @param {Step | null} previous
+ * @returns {Step}
  */
 function stepAt(actions, start, batch, previous) {
   const { kind, room, action, changeHash } = operationOf(
@@ -65,7 +76,12 @@ function stepAt(actions, start, batch, previous) {
   return { kind, room, action, changeHash, origin, index, batch, nth, state: undefined, previous }
 }
 
-/** Returns what an action does in each of its rooms. @param {Operation} operation @returns {Operation[]} */
+/**
+ * Returns what an action does in each of its rooms.
+ *
+ * @param {Operation} operation
+ * @returns {Operation[]}
+ */
 const partsOf = (operation) => (operation.kind === 'parts' ? operation.action : [operation])
 
 /** Parses the state of a room that has slept. @param {string} text */
@@ -79,7 +95,14 @@ function loaded(text) {
   }
 }
 
-/** Returns the whole state after the action of a mutation. An empty patch creates no room. @param {Edition} edition @param {any} whole @param {Room} room @param {any} action */
+/**
+ * Returns the whole state after the action of a mutation. An empty patch creates no room.
+ *
+ * @param {Edition} edition
+ * @param {any} whole
+ * @param {Room} room
+ * @param {any} action
+ */
 function mutatedIn(edition, whole, room, { type, patch }) {
   if (patch.length === 0) return whole
   try {
@@ -91,7 +114,14 @@ function mutatedIn(edition, whole, room, { type, patch }) {
   }
 }
 
-/** Returns the whole state after a committed action. Throws `Broken` if there is none. @param {Edition} edition @param {any} whole @param {Operation & Place} step @returns {any} */
+/**
+ * Returns the whole state after a committed action. Throws `Broken` if there is none.
+ *
+ * @param {Edition} edition
+ * @param {any} whole
+ * @param {Operation & Place} step
+ * @returns {any}
+ */
 function applied(edition, whole, step) {
   const { kind, room, action, origin, index, batch, nth, changeHash } = step
   if (kind === 'parts')

@@ -14,11 +14,23 @@ const COPY_WEIGHT_MAX = LENGTH_MAX * VALUE_WEIGHT
 /** The error for a change that adds too much to a state. Its message follows the name of the function that has made it. */
 class Overgrown extends Error {}
 
-/** Like `copied`, for a value that is to be sent or logged. Throws `TooHeavy` if it is far too long for that. @param {any} value @param {string} path @param {boolean} [isLossy] */
+/**
+ * Like `copied`, for a value that is to be sent or logged. Throws `TooHeavy` if it is far too long for that.
+ *
+ * @param {any} value
+ * @param {string} path
+ * @param {boolean} [isLossy]
+ */
 const boundedCopy = (value, path, isLossy = false) =>
   withinWeight(COPY_WEIGHT_MAX, () => copied(value, path, 0, isLossy))
 
-/** Like `boundedCopy`, but throws a `RangeError` that names the value by `what`. @param {any} value @param {string} path @param {string} what */
+/**
+ * Like `boundedCopy`, but throws a `RangeError` that names the value by `what`.
+ *
+ * @param {any} value
+ * @param {string} path
+ * @param {string} what
+ */
 function namedCopy(value, path, what) {
   try {
     return boundedCopy(value, path)
@@ -27,7 +39,12 @@ function namedCopy(value, path, what) {
   }
 }
 
-/** Like `namedCopy`, for arguments that a call keeps until it ends. All such copies count against its growth. @param {any} args @param {string} what */
+/**
+ * Like `namedCopy`, for arguments that a call keeps until it ends. All such copies count against its growth.
+ *
+ * @param {any} args
+ * @param {string} what
+ */
 function keptCopy(args, what) {
   const copy = namedCopy(args, 'args', what)
   weigh(weightOf(copy, Infinity))
@@ -38,7 +55,11 @@ function keptCopy(args, what) {
  * Returns an upper bound of the weight that `after` has more than `before`, or some number above `limit`. It skips the parts that both
  * share, and also checks the depth of the others, because settling visits a shared part only at its first place.
  *
- * @param {any} before @param {any} after @param {number} limit @param {number} depth @returns {number}
+ * @param {any} before
+ * @param {any} after
+ * @param {number} limit
+ * @param {number} depth
+ * @returns {number}
  */
 function addedWeight(before, after, limit, depth) {
   if (before === after) return 0
@@ -82,7 +103,12 @@ const CALL = { least: GROWTH_MAX, of: () => GROWTH_MAX }
 /** @type {Growth} */
 const MIGRATION = { least: GROWTH_MAX, of: (before) => GROWTH_MAX + rules.MIGRATION_FACTOR * before }
 
-/** A reducer in a room, for an action of this length. @param {number} length @returns {Growth} */
+/**
+ * A reducer in a room, for an action of this length.
+ *
+ * @param {number} length
+ * @returns {Growth}
+ */
 function roomAction(length) {
   const least = rules.ROOM_STEP + (length * VALUE_WEIGHT) / 2
   return { least, of: (before) => Math.max(least, Math.min(GROWTH_MAX, rules.ROOM_WEIGHT - before)) }
@@ -91,7 +117,10 @@ function roomAction(length) {
 /**
  * Returns the state that `change` makes of `before`. Throws `Overgrown` if that adds more than `growth` allows.
  *
- * @template T @param {any} before @param {Growth} growth @param {() => T} change
+ * @template T
+ * @param {any} before
+ * @param {Growth} growth
+ * @param {() => T} change
  */
 function withinGrowth(before, growth, change) {
   // Most changes are small, and do not need the weight of the whole state.

@@ -130,7 +130,12 @@ export function localeOf(locales = []) {
   return { locale: `en${match[1] ? '-US' : ''}${hourCycle ? `-u-hc-${hourCycle}` : ''}`, hourCycle }
 }
 
-/** Returns the options of a table that are given, and refuses other values. @param {Options} options @param {Record<string, any[]>} table */
+/**
+ * Returns the options of a table that are given, and refuses other values.
+ *
+ * @param {Options} options
+ * @param {Record<string, any[]>} table
+ */
 export function chosen(options, table, className = 'DateTimeFormat') {
   /** @type {Options} */
   const given = {}

@@ -44,7 +44,11 @@ export function NumberFormat(locales, options = {}) {
   return { format }
 }
 
-/** Returns the digits before and after the point. Node rounds the shortest decimal form, so 1.0005 goes up, unlike in `toFixed`. @param {number} size */
+/**
+ * Returns the digits before and after the point. Node rounds the shortest decimal form, so 1.0005 goes up, unlike in `toFixed`.
+ *
+ * @param {number} size
+ */
 function roundedDigits(size) {
   // Smaller numbers have an exponent in their text.
   const [whole, fraction = ''] = String(size < 1e-6 ? 0 : size).split('.')

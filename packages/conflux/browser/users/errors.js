@@ -25,7 +25,12 @@ const REASONS = {
   forgotten: 'had no effect, and the cluster no longer remembers why',
 }
 
-/** Returns an integer in a value that is beyond the safe range, and that JSON writes in digits. @param {unknown} value @returns {unknown} */
+/**
+ * Returns an integer in a value that is beyond the safe range, and that JSON writes in digits.
+ *
+ * @param {unknown} value
+ * @returns {unknown}
+ */
 function unsafeIntegerIn(value) {
   if (typeof value === 'object' && value !== null)
     return Object.values(value).map(unsafeIntegerIn).find(Boolean)
@@ -34,7 +39,9 @@ function unsafeIntegerIn(value) {
 }
 
 /**
- * @param {string} subject @param {string} code @param {{ message?: string, data?: unknown, reason?: string, at?: string }} details
+ * @param {string} subject
+ * @param {string} code
+ * @param {{ message?: string, data?: unknown, reason?: string, at?: string }} details
  * @param {unknown} [args] those of the refused call
  */
 export function refusalOf(subject, code, { message = '', data, reason, at }, args) {
