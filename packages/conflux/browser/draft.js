@@ -3,6 +3,7 @@
 //
 // A state is a tree. Each path has its own draft, even if two paths lead to one frozen object.
 import { DEPTH_MAX, DRAFT_ERRORS, NOT_JSON } from './json-rules.js'
+import { shallowCopy } from './patch.js'
 import { StoredObjects } from './stored.js'
 import {
   DRAFT,
@@ -85,7 +86,7 @@ class Draft {
   /** Returns the copy, and makes it if there is none. */
   ownCopy() {
     const source = this.source()
-    return (this.copy ??= Array.isArray(source) ? [...source] : { ...source })
+    return (this.copy ??= shallowCopy(source))
   }
 
   markChanged() {

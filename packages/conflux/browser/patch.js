@@ -10,6 +10,19 @@ export function frozen(value) {
   return Object.freeze(value)
 }
 
+/** Spreading an object of more keys than this takes three times as long as copying them one by one. */
+const SPREAD_KEYS_MAX = 128
+
+/** Returns a shallow copy of an object or an array. @param {any} value @returns {any} */
+export function shallowCopy(value) {
+  if (Array.isArray(value)) return [...value]
+  const names = Object.keys(value)
+  if (names.length <= SPREAD_KEYS_MAX) return { ...value }
+  const copy = {}
+  for (const name of names) setMember(copy, name, value[name])
+  return copy
+}
+
 /** Returns a value equal to `next` that reuses the equal parts of `last`. Both are frozen. @param {any} last @param {any} next @returns {any} */
 export function reusing(last, next) {
   if (last === next || !isObject(last) || !isObject(next) || Array.isArray(last) !== Array.isArray(next))
@@ -152,7 +165,7 @@ function withChange(value, path, change, own, step) {
   if (name === undefined) return reusing(value, part)
   const isList = Array.isArray(value)
   if (!own.has(value)) {
-    value = isList ? [...value] : { ...value }
+    value = shallowCopy(value)
     own.set(value, new Map())
   }
   if (rest.length > 0 || (op !== 'add' && op !== 'remove'))

@@ -50,13 +50,25 @@ const versions = new WeakMap()
 /** @param {object} value */
 const sizeOf = (value) => (Array.isArray(value) ? value : Object.keys(value)).length
 
+/**
+ * Returns how many more keys or items `after` has than `before`.
+ *
+ * @param {any} before
+ * @param {any} after
+ * @param {Keys} keys
+ */
+function growthOf(before, after, keys) {
+  if (Array.isArray(after)) return after.length - before.length
+  let growth = 0
+  for (const key of keys.keys())
+    growth += Number(Object.hasOwn(after, key)) - Number(Object.hasOwn(before, key))
+  return growth
+}
+
 /** Records a change in place. The keys of an array are the first and the last changed index. @param {any} before @param {any} after @param {Keys} keys @param {string} path */
 function noteChange(before, after, keys, path) {
-  let size = Array.isArray(after) ? undefined : versions.get(before)?.size
-  if (size === undefined) size = sizeOf(after)
-  else
-    for (const key of keys.keys())
-      size += Number(Object.hasOwn(after, key)) - Number(Object.hasOwn(before, key))
+  const knownSize = Array.isArray(after) ? undefined : versions.get(before)?.size
+  const size = knownSize === undefined ? sizeOf(after) : knownSize + growthOf(before, after, keys)
   countCopy(size, path)
   if (size >= WIDE) remember(before, after, keys, size)
 }
@@ -64,7 +76,8 @@ function noteChange(before, after, keys, path) {
 /** @param {object} before @param {object} after @param {Keys} keys @param {number} size */
 function remember(before, after, keys, size) {
   if (keys.size > OPERATIONS_MAX) return
-  const parent = versions.get(before) ?? { size: sizeOf(before), parent: null, keys: new Map(), ancestors: 0 }
+  const sizeBefore = size - growthOf(before, after, keys)
+  const parent = versions.get(before) ?? { size: sizeBefore, parent: null, keys: new Map(), ancestors: 0 }
   const version = { size, parent, keys, ancestors: parent.ancestors + 1 }
   versions.set(before, parent).set(after, version)
   if (version.ancestors < 2 * VERSIONS) return
