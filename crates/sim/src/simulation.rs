@@ -532,12 +532,11 @@ impl Passed {
         self.simulated += run.simulated;
     }
 
-    /// Returns whether the container went untested: no action was committed, and either calls failed or there were
-    /// none. Also returns `true` if the leak check compared nothing or ended early.
+    /// Returns whether the container went untested: no action was committed, or the leak check compared nothing or ended
+    /// early.
     #[must_use]
     pub fn is_idle(&self) -> bool {
-        let did_nothing = self.actions == 0 && (self.failures.calls > 0 || self.tally.get("perform") == 0);
-        did_nothing || self.tally.leak_coverage().why_inconclusive().is_some()
+        self.actions == 0 || self.tally.leak_coverage().why_inconclusive().is_some()
     }
 
     /// Returns a sentence that names the views and methods that the leak check has not tested, if there are any.
@@ -559,6 +558,10 @@ impl Passed {
         if *actions == 0 {
             let calls = if tally.get("perform") > 0 { "no call made an action" } else { "there was no call" };
             text += &format!("\nWARNING: {calls}, so nothing is known of what the container does");
+        }
+        if self.is_idle() {
+            text +=
+                "\nIf the container admits only users who have signed in, add such users, as with --user login:anna";
         }
         if tally.get(RECEIVED) > 0 {
             let [received, repeats, errors] = [RECEIVED, REPEATED, ERROR_AFTER_RECEIPT].map(|what| tally.get(what));

@@ -236,9 +236,30 @@ mod full {
         for options in [["--seeds", "2", "--seconds", "5"], ["--seed", "1", "--seconds", "5"]] {
             sim(&app, &options).ended_with(1).prints(&["WARNING: no call made an action"]);
         }
-        // That nobody wants anything is no failure.
         place.write("app.js", COUNTER.replace("({ d: 1 })", "null").replace("({ d: -1 })", "null"));
-        sim(&app, &["--seeds", "2", "--seconds", "5"]).ended_with(0).prints(&["WARNING: no call made an action"]);
+        sim(&app, &["--seeds", "2", "--seconds", "5"]).ended_with(1).prints(&["WARNING: no call made an action"]);
+    }
+
+    #[test]
+    fn a_container_for_accounts_is_tested_only_with_such_users() {
+        let place = TestDir::new("sim-accounts");
+        let app = place.write(
+            "app.js",
+            "export const initialState = { stock: 1 }
+             export const mutations = {
+               take({ state, caller, claims, reject }) {
+                 if (!caller?.startsWith('login:') || claims.role !== 'buyer') reject('Sign in first.')
+                 state.stock -= 1
+               },
+             }
+             export const views = { stock: ({ state }) => state.stock }
+             export const invariant = ({ stock }) => stock >= 0 || 'the stock is negative'
+             export const sample = () => ['take']",
+        );
+        let options = ["--seeds", "1", "--seconds", "5"];
+        sim(&app, &options).ended_with(1).prints(&["Inconclusive", "--user login:anna"]);
+        let with_user = [&options[..], &["--user", r#"login:ben {"role":"buyer"}"#]].concat();
+        sim(&app, &with_user).ended_with(1).prints(&["the stock is negative", "--user 'login:ben {"]);
     }
 
     #[test]

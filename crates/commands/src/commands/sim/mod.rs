@@ -40,6 +40,13 @@ const FIRST_ADDED_USER: usize = 4;
 
 type Claims = Map<String, Value>;
 
+/// A value of `--user`, and the user that it names.
+#[derive(Clone, Debug)]
+struct AddedUser {
+    written: String,
+    caller: Caller,
+}
+
 /// Options of `sim`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct SimOptions {
@@ -70,6 +77,10 @@ pub(crate) struct SimOptions {
     /// and the added ones are u4, u5 and so on
     #[arg(long, value_name = "JSON", value_parser = claims)]
     claims: Vec<Claims>,
+    /// Add a user with this id, and perhaps with claims, such as login:anna or 'login:ben {"role":"admin"}'; may be
+    /// repeated
+    #[arg(long, value_name = "USER", value_parser = user)]
+    user: Vec<AddedUser>,
     /// The result with which the receiver of one kind of effect answers, such as 'charge={"paid":true}'; may be repeated
     /// [default: null]
     #[arg(long, value_name = "KIND=JSON", value_parser = effect_result)]
@@ -101,8 +112,8 @@ Faults: partition, leader-alone, one-way, bridge, loss, duplication, delay, slow
 power-loss, kill-at-await, kill-at-disk, power-loss-of-all, rolling-restart, close, pause, disk-error, disk-full, slow-disk,
 bit-flip, clock-jump, seat, join, replace, wipe, old-disk, change-interrupted, transfer, other-version
 
-Exit status: 0 all seeds hold; 1 a promise or an invariant was broken, a fault that was named never happened, calls failed
-and none produced an action, there was no call, or the leak check found a leak or was inconclusive; 2 it cannot be simulated, or
+Exit status: 0 all seeds hold; 1 a promise or an invariant was broken, a fault that was named never happened, no call
+took effect, or the leak check found a leak or was inconclusive; 2 it cannot be simulated, or
 the output cannot be written; 130 or 143 Ctrl-C or SIGTERM ended it first; 141 the output pipe was closed.",
             $examples
         )
@@ -140,6 +151,15 @@ fn nodes(text: &str) -> Result<usize, String> {
 fn claims(text: &str) -> Result<Claims, String> {
     conflux::plain_json::from_str(text)
         .map_err(|error| format!(r#"the claims must be a JSON object, such as '{{"role":"admin"}}': {error}"#))
+}
+
+fn user(text: &str) -> Result<AddedUser, String> {
+    let (id, json) = text.split_at(text.find(" {").unwrap_or(text.len()));
+    let mut caller = Caller::new(id).map_err(|error| error.to_string())?;
+    if !json.is_empty() {
+        caller = caller.with_claims(&claims(json)?).map_err(|error| error.to_string())?;
+    }
+    Ok(AddedUser { written: text.to_owned(), caller })
 }
 
 fn effect_result(text: &str) -> Result<(String, Value), String> {
@@ -203,6 +223,9 @@ pub(crate) fn run<F: Factory>(
     for (nth, claims) in options.claims.iter().enumerate() {
         let user = Caller::new(&format!("u{}", FIRST_ADDED_USER + nth)).and_then(|user| user.with_claims(claims));
         simulation = simulation.user(user.map_err(|error| Refusal::new(format!("--claims: {error}")))?);
+    }
+    for user in &options.user {
+        simulation = simulation.user(user.caller.clone());
     }
     let mut kinds = BTreeSet::new();
     for (kind, result) in &options.effect_result {
@@ -420,6 +443,9 @@ fn with_options(options: &SimOptions) -> String {
     }
     for claims in &options.claims {
         let _ = write!(command, " --claims {}", quoted(&Value::Object(claims.clone()).to_string()));
+    }
+    for user in &options.user {
+        let _ = write!(command, " --user {}", quoted(&user.written));
     }
     for (kind, result) in &options.effect_result {
         let _ = write!(command, " --effect-result {}", quoted(&format!("{kind}={result}")));
