@@ -10,10 +10,13 @@ const { checkNames, failure, wrong } = require('./error')
 /** @typedef {{ isCall: boolean, room: string | undefined, name: string, args: unknown[] }} Request */
 /** @typedef {{ kind: string | null, methods: string[], views: string[] }} Names */
 
+/** Returns a user whom the test does not know. @param {string} issuer the part of an id before its colon @returns {User} */
+const strangerFrom = (issuer) => ({ caller: `${issuer}:stranger`, claims: {} })
+
 /** The users who take part in every trial, although the test does not know them. @type {[string, User][]} */
 const OUTSIDERS = [
-  [STRANGER, { caller: 'user:stranger', claims: {} }],
-  [GUEST, { caller: 'guest:stranger', claims: {} }],
+  [STRANGER, strangerFrom('user')],
+  [GUEST, strangerFrom('guest')],
 ]
 
 /** @param {string | null | undefined} place a room or a kind @param {{ name: string, isCall: boolean }} request */
@@ -26,10 +29,15 @@ const isOfKind = (kind, room) => kind === null || room?.split('/')[0] === kind
 const rejectionText = ({ message, data }) =>
   JSON.stringify(message) + ((data ?? null) === null ? '' : ` ${JSON.stringify(data)}`)
 
+/** Returns a number that grows with what a user has got. @param {Outcome} outcome */
+const reachOf = ({ isThrough, fields }) => Number(isThrough) + (fields?.size ?? 0)
+
 class AccessTable {
   #operator
   /** All users by their names in the table. @type {Map<string, User>} */
   #users = new Map(OUTSIDERS)
+  /** The issuers of the strangers. The table has one name for them all. */
+  #issuers = new Set(['user'])
   /** The requests that users have made, by their JSON. @type {Map<string, Request>} */
   #requests = new Map()
   /** The JSON of the requests that were tried since the state, the time or the users last changed. @type {Set<string>} */
@@ -53,6 +61,8 @@ class AccessTable {
     const name = this.#users.has(user.caller) ? `${user.caller}${JSON.stringify(user.claims)}` : user.caller
     this.#users.set(name, user)
     this.#data.add(user.caller)
+    const issuer = /^([^:]+):/.exec(user.caller)?.[1]
+    if (issuer !== undefined && issuer !== 'guest') this.#issuers.add(issuer)
     for (const { line } of this.#lines.values()) line.addLikeStranger(name)
     this.#tried.clear()
   }
@@ -123,16 +133,31 @@ class AccessTable {
     const json = JSON.stringify(request)
     if (this.#tried.has(json)) return
     this.#tried.add(json)
-    const trials = [...this.#users].map(
-      async ([name, user]) => /** @type {const} */ ([name, await this.#try(request, user)]),
+    const strangers = Array.from(
+      this.#issuers,
+      (issuer) => /** @type {const} */ ([STRANGER, strangerFrom(issuer)]),
     )
-    const outcomes = new Map(await Promise.all(trials))
+    const others = [...this.#users].filter(([name]) => name !== STRANGER)
+    const trials = await Promise.all(
+      [...strangers, ...others].map(async ([name, user]) => ({
+        name,
+        outcome: await this.#try(request, user),
+      })),
+    )
+    /** @type {Map<string, Outcome>} */
+    const outcomes = new Map()
+    // Among the strangers, the one who gets most counts.
+    for (const { name, outcome } of trials) {
+      const known = outcomes.get(name)
+      if (known === undefined || reachOf(outcome) > reachOf(known)) outcomes.set(name, outcome)
+    }
 
     const title = titleOf(request.room, request)
     const entry = this.#lines.get(title) ?? { request, line: new AccessLine() }
     this.#lines.set(title, entry)
     entry.line.add(JSON.stringify(request.args), outcomes)
-    for (const [name, { rejection }] of outcomes) {
+    for (const { name, outcome } of trials) {
+      const { rejection } = outcome
       if (rejection !== undefined)
         this.#rejections.set(rejection, this.#rejections.get(rejection) || name === STRANGER)
     }

@@ -168,3 +168,17 @@ for (const [form, formOf] of Object.entries({
     })
   })
 }
+
+test('a stranger who has signed in as the users of the test do is tried, too', async (t) => {
+  const source = `
+    export const initialState = { customers: ['Anna Smith'] }
+    export const mutations = { touch() {} }
+    export const views = {
+      customers: ({ state, caller, reject }) => (caller.startsWith('login:') ? state.customers : reject('Sign in first.')),
+    }`
+  const programs = new Programs(t, { 'app.js': source })
+  const site = await start(path.join(programs.directory, 'app.js'), { access: true })
+  t.after(site.close)
+  await site.as('login:olga').query('customers')
+  await assert.rejects(site.access(), /a stranger or a guest gets through customers[^]*login:olga STRANGER/)
+})
