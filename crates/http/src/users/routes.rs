@@ -56,9 +56,12 @@ async fn admit(port: &Port, peer: IpAddr, headers: &HeaderMap) -> Result<(Visit,
         Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") && port.options.authenticate.is_some() => {
             match port.verify(token.trim().into(), &budget).await {
                 Ok((caller, _)) => with_guest_claim(caller, None).ok(),
-                // The token may be the route's own, as with a webhook.
                 Err(SignInError::Refused(why)) => {
-                    refusals::record("user_sign_in", &why);
+                    // Any other token is probably the route's own, such as a session or the secret of a webhook.
+                    let is_jwt = token.split('.').count() == 3;
+                    if is_jwt {
+                        refusals::record("user_sign_in", &why);
+                    }
                     None
                 }
                 Err(SignInError::Unavailable(why)) => {
