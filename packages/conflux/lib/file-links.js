@@ -1,7 +1,7 @@
 'use strict'
 // Signed links to stored files. The link itself is the permission, so a browser can load it without a token or a cookie.
 
-const { createHmac, timingSafeEqual } = require('node:crypto')
+const { createHash, createHmac, timingSafeEqual } = require('node:crypto')
 const { checkNames, shown, wrong } = require('./error')
 const { checkedId, ofLength } = require('./file-checks')
 
@@ -107,12 +107,15 @@ const refusal = (status, message, headers = {}) =>
 async function serve(store, grant, request) {
   const size = await store.size(grant.id)
   if (size === null) return refusal(404, 'There is no such file.')
-  const range = rangeOf(request, size)
+  const etag = etagOf(grant, size)
+  if (hasCopy(request, etag))
+    return new Response(null, { status: 304, headers: { ...headersOf(grant), etag } })
+  const range = rangeOf(request, size, etag)
   if (range !== null && range.start >= range.end)
     return refusal(416, `The file has ${size} bytes.`, { 'content-range': `bytes */${size}` })
 
   const { start, end } = range ?? { start: 0, end: size }
-  const headers = new Headers({ ...headersOf(grant), 'content-length': String(end - start) })
+  const headers = new Headers({ ...headersOf(grant), etag, 'content-length': String(end - start) })
   if (range !== null) headers.set('content-range', `bytes ${start}-${end - 1}/${size}`)
   const init = { status: range === null ? 200 : 206, headers }
   if (request.method === 'HEAD') return new Response(null, init)
@@ -124,14 +127,32 @@ async function serve(store, grant, request) {
 }
 
 /**
+ * Returns a file's validator, without which Chromium neither caches a video nor continues a download. Changed bytes get a new id, so the
+ * id identifies them. The size also tells most files apart that were replaced nevertheless.
+ *
+ * @param {Grant} grant
+ * @param {number} size
+ */
+const etagOf = ({ id }, size) =>
+  `"${createHash('sha256').update(`${size} ${id}`).digest('base64url').slice(0, 22)}"`
+
+/** Returns whether the client has the file already. @param {Request} request @param {string} etag */
+function hasCopy({ headers }, etag) {
+  const tags = headers.get('if-none-match')?.split(',') ?? []
+  return tags.some((tag) => ['*', etag, `W/${etag}`].includes(tag.trim()))
+}
+
+/**
  * Returns the bytes that a request asks for, or `null` for the whole file. The range is empty if the file has none of those bytes.
  *
- * RFC 9110 allows a server to ignore several ranges. It demands that for `If-Range`, because no earlier response had a validator.
+ * RFC 9110 allows a server to ignore several ranges. It demands that if `If-Range` names another file.
  *
- * @param {Request} request @param {number} size
+ * @param {Request} request
+ * @param {number} size
+ * @param {string} etag
  */
-function rangeOf({ method, headers }, size) {
-  if (method !== 'GET' || headers.has('if-range')) return null
+function rangeOf({ method, headers }, size, etag) {
+  if (method !== 'GET' || (headers.get('if-range') ?? etag) !== etag) return null
   const [, first = '', last = ''] = /^bytes=(\d*)-(\d*)$/i.exec(headers.get('range') ?? '') ?? []
   if (first === '' && last === '') return null
   // No range can describe the end of an empty file.

@@ -133,6 +133,7 @@ for (const open of [directory, bucket])
       await store.write('a', bodyOf('0123456789'), 10)
       await store.write('empty', null, 0)
       const whole = [200, null, '0123456789']
+      const etag = (await follow(links, links.sign('a'), { method: 'HEAD' })).headers.get('etag')
       const beyond = [416, 'bytes */10', 'The file has 10 bytes.']
       for (const [id, headers, expected] of [
         ['a', {}, whole],
@@ -147,6 +148,10 @@ for (const open of [directory, bucket])
         ['a', { range: 'bytes=0-1,3-4' }, whole],
         ['a', { range: 'lines=0-1' }, whole],
         ['a', { range: 'bytes=0-1', 'if-range': '"other"' }, whole],
+        ['a', { range: 'bytes=0-1', 'if-range': `W/${etag}` }, whole],
+        ['a', { range: 'bytes=0-1', 'if-range': etag }, [206, 'bytes 0-1/10', '01']],
+        ['a', { 'if-none-match': `"other", W/${etag}` }, [304, null, '']],
+        ['empty', { 'if-none-match': etag }, [200, null, '']],
         ['empty', {}, [200, null, '']],
         ['empty', { range: 'bytes=0-' }, [416, 'bytes */0', 'The file has 0 bytes.']],
         ['empty', { range: 'bytes=-5' }, [200, null, '']],
