@@ -96,6 +96,13 @@ pub(crate) enum ProgramCommand {
         #[arg(value_name = "APP.js")]
         app: Option<PathBuf>,
     },
+    /// Write the shapes that pages rely on, from a container's types. This needs the npm package: see
+    /// `npx conflux contract --help`
+    Contract {
+        /// The arguments for the npm package
+        #[arg(value_name = "ARGUMENT", allow_hyphen_values = true, trailing_var_arg = true)]
+        _arguments: Vec<String>,
+    },
     /// Set up and update the machines of deploy.json over SSH. This needs the npm package: see `npx conflux deploy --help`
     Deploy {
         /// The arguments for the npm package

@@ -108,6 +108,9 @@ pub fn program() -> ExitCode {
         ProgramCommand::Verify { options, app } => {
             verify::verify(&name, &ScriptFactory::named(app.as_deref())?.for_nodes()?, &options)
         }
+        ProgramCommand::Contract { .. } => Err(Refusal::new(
+            "`contract` is part of the npm package: run `npx conflux contract APP.ts` in a project that has it",
+        )),
         ProgramCommand::Deploy { .. } => {
             Err(Refusal::new("`deploy` is part of the npm package: run `npx conflux deploy` in a project that has it"))
         }

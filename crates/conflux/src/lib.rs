@@ -170,6 +170,8 @@ pub use node::purge::{FORGET_AFTER_MIN, MemberPurge, Purge};
 pub use node::read::ReadError;
 pub use node::upgrade::{UPGRADE_IN_PROGRESS, UpgradeError};
 pub use raft::seed_thread;
+#[doc(hidden)]
+pub use replica::contract::fuzz_contracts;
 pub use replica::state_changes::StateChange;
 pub use replica::subscription::{Change, Event, Guard, Subscription};
 #[doc(hidden)]

@@ -56,14 +56,15 @@ pub(crate) fn of_script(script: &Script, sources: &Arc<Sources>, options: &Optio
         engine: OnceLock::new(),
         has_warned: false.into(),
     });
-    match script.has_kinds() {
+    let users = match script.has_kinds() {
         true => Users::of_kinds(
             &script.named_kinds,
             script.kinds.iter().map(|kind| of_kind(kind, &heap)).collect(),
             Method::room,
         ),
         false => of_kind(&script.kinds[0], &heap),
-    }
+    };
+    users.with_contract(sources.contract())
 }
 
 fn of_kind(kind: &ScriptKind, heap: &Arc<ViewHeap>) -> Users<ScriptState, Method> {

@@ -8,6 +8,7 @@ const { SourceMap, isBuiltin } = require('node:module')
 const path = require('node:path')
 const esbuild = require('esbuild')
 const { additionsTo } = require('./additions')
+const { currentContract } = require('./contract-file')
 const { namesOf, parsed, withInsertions } = require('./names')
 
 /** The parts of this package that a container may import, with their files in `browser`. */
@@ -134,8 +135,12 @@ function withLineTable(code, places) {
   return `${code}\n//# conflux-lines=${JSON.stringify({ files, lines: places.map((place) => place && [files.indexOf(place.file), place.line]) })}\n`
 }
 
-/** @param {string} file */
-async function bundle(file) {
+/** Appends the comment that `contract_line.rs` reads. @param {string} code @param {object} contract */
+const withContract = (code, contract) =>
+  `${code}\n//# conflux-contract=${Buffer.from(JSON.stringify(contract)).toString('base64')}`
+
+/** @param {string} file @param {boolean} includesContract */
+async function bundle(file, includesContract) {
   const entry = fs.realpathSync(file)
   let result = await bundled(entry, 'esm')
   // The methods of a CommonJS container get no context, so it must stay CommonJS.
@@ -175,7 +180,9 @@ async function bundle(file) {
     .slice(1)
     .map((_, i) => ({ file: 'node_modules/conflux/additions', line: i + 1 }))
   const changed = withInsertions(code, [...added.insertions, ...namesOf(tree, sourceMap)])
-  const text = withLineTable(front === '' ? changed : front + changed.replace(/^#!/, '//'), [
+  const whole = front === '' ? changed : front + changed.replace(/^#!/, '//')
+  const contract = includesContract ? currentContract(entry) : null
+  const text = withLineTable(contract === null ? whole : withContract(whole, contract), [
     ...addedPlaces,
     ...places,
   ])
@@ -185,6 +192,7 @@ async function bundle(file) {
     name: `${path.parse(entry).name}.bundle.${format === 'cjs' ? 'cjs' : 'mjs'}`,
     text,
     former: former === text ? null : former,
+    has_contract: contract !== null,
     files: inputs
       .filter((input) => !input.startsWith('conflux:'))
       .map((input) => path.resolve(path.dirname(entry), input)),
@@ -198,7 +206,7 @@ function described({ location, text }) {
   return `${place}${text}${/^Could not resolve "[^.]/.test(text) ? ': install it with npm' : ''}`
 }
 
-bundle(process.argv[2]).then(
+bundle(process.argv[2], process.argv[3] !== '--without-contract').then(
   (result) => process.stdout.write(JSON.stringify(result)),
   (error) => {
     console.error(error.errors?.map(described).join('\n') ?? error.message)

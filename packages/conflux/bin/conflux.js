@@ -1,6 +1,6 @@
 #!/usr/bin/env node
 'use strict'
-// Starts the program `conflux` with the package's bundler, and ends as the program does. `deploy` runs in this process instead.
+// Starts the program `conflux` with the package's bundler, and ends as the program does. `deploy` and `contract` run in this process instead.
 
 const { spawn, spawnSync } = require('node:child_process')
 const fs = require('node:fs')
@@ -50,12 +50,21 @@ function run(file, args) {
   })
 }
 
+/** @type {Map<string, () => Promise<{ main: (args: string[]) => Promise<number> }>>} */
+const OWN_COMMANDS = new Map(
+  Object.entries({
+    contract: () => import('./contract.mjs'),
+    deploy: () => import('../deploy/main.js'),
+  }),
+)
+
 const given = process.argv.slice(2)
 if (given.length === 1 && ['--version', '-V'].includes(given[0]))
   process.stdout.write(`npm package ${require('../package.json').version}, program `)
 try {
-  if (given[0] === 'deploy')
-    void import('../deploy/main.js').then(async ({ main }) => {
+  const ownCommand = OWN_COMMANDS.get(given[0])
+  if (ownCommand !== undefined)
+    void ownCommand().then(async ({ main }) => {
       process.exitCode = await main(given.slice(1))
     })
   else run(built(process.platform === 'win32' ? 'conflux.exe' : 'conflux'), given)

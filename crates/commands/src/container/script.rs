@@ -7,7 +7,7 @@ use conflux_core::level::needed_level;
 use conflux_core::{Container, Digest};
 use conflux_script::{Options, ScriptContainer};
 
-use crate::container::bundle::Bundle;
+use crate::container::bundle::{Bundle, ContractUse};
 use crate::container::factory::{Factory, Instances, view_names};
 use crate::ui::exit::Refusal;
 
@@ -40,28 +40,42 @@ impl ScriptFactory {
     }
 
     pub(crate) fn load_with(path: &Path, options: Options) -> Result<Self, Refusal> {
+        Self::read(path, options, ContractUse::Included)
+    }
+
+    fn read(path: &Path, options: Options, contract: ContractUse) -> Result<Self, Refusal> {
         // A pipe can be read only once and has no directory for imports. Without a writer, reading it blocks.
         if std::fs::metadata(path).is_ok_and(|found| !found.is_file() && !found.is_dir()) {
             let message = "it is a pipe or a device; a container must be a regular file, and its imports are resolved \
                 relative to it";
             return Err(Refusal::new(format!("{}: {message}", path.display())));
         }
-        let of_bundle = |Bundle { name, text, former, files }| {
-            let script = ScriptContainer::of_bundle(path, &name, &text, options.clone()).map_err(Refusal::new)?;
-            Ok((former.into_iter().fold(script, |script, text| script.formerly_bundled_as(&text)), files))
+        // `plain` is the script as it runs without a bundler, if it can.
+        let of_bundle = |Bundle { name, text, former, has_contract, files }, plain: Option<&ScriptContainer>| {
+            let mut script = ScriptContainer::of_bundle(path, &name, &text, options.clone()).map_err(Refusal::new)?;
+            // A restart deploys a script only if it counts as new, and the cluster must get the first contract.
+            if !has_contract {
+                script = former.into_iter().fold(script, |script, text| script.formerly_bundled_as(&text));
+                script = plain.into_iter().fold(script, ScriptContainer::formerly);
+            }
+            Ok((script, files))
         };
-        // Bundle only as a fallback, so that a script that runs unmodified keeps its digest.
+        // Bundle only as a fallback, so that a script that runs unmodified keeps its digest. Only a bundle has a contract.
+        let has_contract_file = contract == ContractUse::Included && path.with_extension("contract.json").is_file();
         let (first, files) = match ScriptContainer::load_quietly(path, options.clone()) {
-            Ok(plain) => match plain.needs_bundle().then(|| Bundle::of(path)?.and_then(of_bundle).ok()).flatten() {
-                Some((bundled, files)) => (bundled.formerly(&plain), files),
-                None => {
-                    let directory = path.parent().unwrap_or(Path::new(""));
-                    let files = plain.files().iter().map(|file| directory.join(file)).collect();
-                    (plain, files)
+            Ok(plain) => {
+                let bundle = if has_contract_file || plain.needs_bundle() { Bundle::of(path, contract) } else { None };
+                match bundle.and_then(|bundle| of_bundle(bundle.ok()?, Some(&plain)).ok()) {
+                    Some(bundled) => bundled,
+                    None => {
+                        let directory = path.parent().unwrap_or(Path::new(""));
+                        let files = plain.files().iter().map(|file| directory.join(file)).collect();
+                        (plain, files)
+                    }
                 }
-            },
+            }
             Err(error) if error.is_solved_by_bundle() => {
-                of_bundle(Bundle::of(path).unwrap_or_else(|| Err(Refusal::new(error)))?)?
+                of_bundle(Bundle::of(path, contract).unwrap_or_else(|| Err(Refusal::new(error)))?, None)?
             }
             Err(error) => return Err(Refusal::new(error)),
         };
@@ -114,7 +128,7 @@ impl ScriptFactory {
 
     /// Loads a script for `dev`. With kinds of room, its nodes store it, because an edit needs the earlier version of each kind.
     pub(crate) fn for_dev(path: &Path, check: bool) -> Result<Self, Refusal> {
-        let factory = Self::load(path, check)?;
+        let factory = Self::read(path, Options { check, ..Options::default() }, ContractUse::LeftOut)?;
         for warning in conflux::tables::check(&factory.first).unwrap_or_default() {
             tracing::warn!("{}: {warning}", path.display());
         }

@@ -16,6 +16,7 @@ use crate::node::read::ReadError;
 use crate::node::upgrade::UpgradeError;
 use crate::node::upgrade::objection::Objection;
 use crate::node::upgrade::request::UpgradeWanted;
+use crate::replica::contract::{self, ContractFindings};
 use crate::replica::examination::{ExaminationError, examine};
 use crate::replica::fit;
 use crate::replica::state_changes::StateChange;
@@ -146,11 +147,13 @@ pub struct UpgradeTrial {
     /// Why the members could not upgrade now, if so: for example, one of them is down.
     pub obstacle: Option<String>,
     /// Other problems: `version` and `migrate` are inconsistent, the state would lack new fields, a view would be
-    /// removed, fail, lose a field or return another kind of value, open effects or timers would be lost, or the new code
-    /// would reject recent [audited](crate::NodeBuilder::audit) calls.
+    /// removed, fail, lose a field or return another kind of value, a script's contract would break old pages, open effects or
+    /// timers would be lost, or the new code would reject recent [audited](crate::NodeBuilder::audit) calls.
     pub warnings: Vec<String>,
     /// Those of `warnings` that may be gone later, without any change to the code.
     passing: Vec<String>,
+    /// Those of `warnings` that the comparison of contracts has found.
+    contract_warnings: Vec<String>,
     /// The features that the upgrade would introduce, and that nodes of format level 2 lack.
     newer_features: Vec<&'static str>,
 }
@@ -158,6 +161,10 @@ pub struct UpgradeTrial {
 impl UpgradeTrial {
     /// Returns the most serious finding of the dry run.
     fn objection(&self) -> Option<Objection> {
+        // An operator who confirms the upgrade accepts all of these, and so must have seen them all.
+        if !self.contract_warnings.is_empty() {
+            return Some(Objection::to_code(&self.contract_warnings.join(", and ")));
+        }
         let ignored = self.ignored.iter().map(|(kind, count)| {
             format!(
                 "none of the {count} recent actions of type {kind:?} changes anything any more: was it renamed? Or does \
@@ -314,6 +321,18 @@ impl<C: Container> Node<C> {
         code.ok_or_else(|| UpgradeError::Refused(none.into()))
     }
 
+    /// Compares the shapes that the pages of the `running` code rely on with those of the `new` code.
+    fn compare_contracts(&self, running: &C, new: &C) -> ContractFindings {
+        let users = running.users();
+        if users.views_and_selects().next().is_none() {
+            ContractFindings::default()
+        } else if self.core().node.program.follows {
+            contract::compare(users.contract(), new.users().contract())
+        } else {
+            ContractFindings::without_script()
+        }
+    }
+
     fn tried(&self, code: &[u8], time_max: Duration) -> Result<UpgradeTrial, DryRunError> {
         let _shown_in_status = self.core().upgrades.trials.begin();
         let store = self.local().store().clone();
@@ -329,14 +348,19 @@ impl<C: Container> Node<C> {
         let took = if self.members().len() > 1 { loading + 2 * converting } else { converting };
         let (calls_tried, rejected_calls, untried_calls) =
             on_copy::run(|| rehearsal::try_calls(self.core().clone(), self.local().clone(), &store, &new));
-        let found = on_copy::run(|| examine(&store, (&new, &converted), time_max))?;
+        let contracts = self.compare_contracts(running, &new);
+        let found = on_copy::run(|| examine(&store, (&new, &converted), &contracts.typed_views, time_max))?;
         let dropped_rooms = fit::dropped_rooms(&store, &new, &converted);
-        let warnings = [found.version_mismatch, found.missing_fields, dropped_rooms, rejected_calls];
+        let mut warnings = contracts.warnings.clone();
+        warnings.extend(
+            [found.version_mismatch, found.missing_fields, dropped_rooms, rejected_calls].into_iter().flatten(),
+        );
         let mut passing = found.lost_work.warnings();
         passing.extend(untried_calls);
         passing
             .extend(found.unreadable.map(|why| format!("not all sleeping rooms were tried with the new code: {why}")));
-        let mut skipped = found.views.skipped();
+        let mut skipped = contracts.skipped;
+        skipped.extend(found.views.skipped());
         if found.changes.uncompared > 0 {
             skipped.push(format!(
                 "how the state changes in {} sleeping rooms, because of their size",
@@ -365,8 +389,9 @@ impl<C: Container> Node<C> {
             broken: found.broken,
             wake_failure: found.wake_failure,
             obstacle: None,
-            warnings: warnings.into_iter().flatten().chain(found.views.warnings).chain(passing.clone()).collect(),
+            warnings: warnings.into_iter().chain(found.views.warnings).chain(passing.clone()).collect(),
             passing,
+            contract_warnings: contracts.warnings,
             newer_features: fit::added_features(&**running, &new),
         })
     }

@@ -141,6 +141,7 @@ impl Core {
             agreed,
             parted: divergences,
             format_level: self.node.published.news_now().level,
+            runs_own_code: self.upgrades.runs_own_code(),
             is_wake_failing: self.proposer.is_wake_failing.load(Ordering::Relaxed),
             is_presence_failing: self.proposer.is_presence_failing.load(Ordering::Relaxed),
             busiest: self.usage.busiest(tokio::time::Instant::now()),

@@ -1,5 +1,6 @@
 //! Tries new code on every room, whether it is awake or sleeps.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use conflux_core::container::holds;
@@ -42,19 +43,20 @@ pub(crate) enum ExaminationError {
 }
 
 /// Examines an upgrade to `new`, under which the rooms that are awake are `converted`. No further sleeping rooms are tried
-/// after `time_max`. Blocks.
+/// after `time_max`. The contracts have already compared the values of `typed_views`. Blocks.
 ///
 /// # Errors
 /// Fails if the upgrade would be refused.
 pub(crate) fn examine<C: Container>(
     store: &Store<C>,
     (new, converted): (&C, &C::State),
+    typed_views: &BTreeSet<String>,
     time_max: Duration,
 ) -> Result<Examination, ExaminationError> {
     let all = store.all_rooms();
     let running = &**store.container();
     let elapsed = store.stamps().elapsed;
-    let mut found = Examination::default();
+    let mut found = Examination { views: ViewFindings::beside(typed_views.clone()), ..Examination::default() };
     let begun = Instant::now();
     let mut views_time = Duration::ZERO;
     let is_converting = store.sleeping().count() > 0 && converts(running, new);

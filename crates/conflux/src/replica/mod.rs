@@ -2,6 +2,7 @@
 
 pub(crate) mod any;
 mod capture;
+pub(crate) mod contract;
 pub(crate) mod elapsed;
 pub(crate) mod examination;
 pub(crate) mod fit;

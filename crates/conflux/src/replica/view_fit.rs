@@ -33,16 +33,29 @@ const LEVELS_MAX: usize = 4;
 /// A container's views and the state that they see.
 struct Side<'a, C: Container>(Users<C::State, C::Method>, &'a C::State);
 
+/// The users and the arguments with which the views of one room are tried.
+struct RoomGuesses {
+    room: Option<RoomName>,
+    callers: Vec<Caller>,
+    arguments: Vec<Value>,
+}
+
 #[derive(Default)]
 pub(crate) struct ViewFindings {
     /// The ways in which the new views would break open pages.
     pub(crate) warnings: Vec<String>,
-    /// The views that both versions have, and those of them for which both have returned a value that is not empty.
+    /// The views whose values the contracts have compared. They are only tried for failures.
+    typed: BTreeSet<String>,
+    /// The other views that both versions have, and those of them for which both have returned a value that is not empty.
     kept: BTreeSet<String>,
     compared: BTreeSet<String>,
 }
 
 impl ViewFindings {
+    pub(crate) fn beside(typed: BTreeSet<String>) -> ViewFindings {
+        ViewFindings { typed, ..ViewFindings::default() }
+    }
+
     /// Describes what the comparison has left out.
     pub(crate) fn skipped(&self) -> Vec<String> {
         let uncompared = Vec::from_iter(self.kept.difference(&self.compared).map(String::as_str)).join(", ");
@@ -73,7 +86,7 @@ pub(crate) fn compare<C: Container>(
     if !removed.is_empty() {
         found.warnings.push(format!("pages that are open would lose these views: {}", removed.join(", ")));
     }
-    let is_kept = |name: &&str| before.0.views().any(|known| known == *name);
+    let is_kept = |name: &&str| before.0.views().any(|known| known == *name) && !found.typed.contains(*name);
     found.kept.extend(after.0.views().filter(is_kept).map(String::from));
     // Pages must open the rooms by their new names in any case.
     if after.0.views().next().is_none() || sorts_rooms(running, new) {
@@ -90,15 +103,19 @@ pub(crate) fn compare<C: Container>(
     });
     let with_guesses = |room: Option<RoomName>| {
         let mut guesses = vec![Value::from("anyone"), Value::from(0)];
-        guess(&state_text(running, state, room.as_ref()).unwrap_or_default(), 0, &mut guesses);
-        (room, guesses)
+        let text = state_text(running, state, room.as_ref()).unwrap_or_default();
+        guess(&text, 0, &mut guesses);
+        let guessed = guesses.iter().filter_map(Value::as_str);
+        let others = user_ids(&text).into_iter().filter(|id| guesses.iter().all(|guess| guess != id));
+        let callers = guessed.chain(others).filter_map(|id| Caller::new(id).ok()).collect();
+        RoomGuesses { room, callers, arguments: guesses }
     };
     let rooms: Vec<_> = rooms.into_iter().map(with_guesses).collect();
     for name in after.0.views() {
         let has_view = |room: Option<&RoomName>| {
             room_kind::find(kinds(new), room).is_none_or(|kind| kind.views.iter().any(|view| view == name))
         };
-        try_view(name, &before, &after, rooms.iter().filter(|(room, _)| has_view(room.as_ref())), found);
+        try_view(name, &before, &after, rooms.iter().filter(|it| has_view(it.room.as_ref())), found);
     }
 }
 
@@ -106,7 +123,7 @@ fn try_view<'a, C: Container>(
     name: &str,
     before: &Side<'_, C>,
     after: &Side<'_, C>,
-    rooms: impl Iterator<Item = &'a (Option<RoomName>, Vec<Value>)>,
+    rooms: impl Iterator<Item = &'a RoomGuesses>,
     found: &mut ViewFindings,
 ) {
     let is_new = before.0.views().all(|known| known != name);
@@ -115,14 +132,13 @@ fn try_view<'a, C: Container>(
     let mut has_answered = false;
     let begun = Instant::now();
     let mut changes = ShapeChanges::default();
-    'rooms: for (room, guesses) in rooms {
+    'rooms: for RoomGuesses { room, callers, arguments: guesses } in rooms {
         let place = room.as_ref().map(|room| format!(" in room {room:?}")).unwrap_or_default();
-        let callers = guesses.iter().filter_map(|guess| Caller::new(guess.as_str()?).ok());
         let mut compared = 0;
         for caller in callers {
             let mut is_shared = true;
             for arguments in [&[][..]].into_iter().chain(guesses.chunks(1).filter(|_| !is_bare)) {
-                let [old, new] = [before, after].map(|it| it.0.run_in(room.as_ref(), name, it.1, &caller, arguments));
+                let [old, new] = [before, after].map(|it| it.0.run_in(room.as_ref(), name, it.1, caller, arguments));
                 is_shared &= (old.is_shared || is_new) && new.is_shared;
                 match (old.value, new.value) {
                     (old, Err(ViewError::Failed(why))) => {
@@ -132,6 +148,10 @@ fn try_view<'a, C: Container>(
                             return found.warnings.push(warning);
                         }
                         failure = failure.or((old.is_ok() || is_certain && is_new).then_some(warning));
+                    }
+                    (Ok(_), Ok(_)) if found.typed.contains(name) => {
+                        has_answered = true;
+                        compared += 1;
                     }
                     (Ok(old), Ok(new)) => {
                         has_answered = true;
@@ -185,6 +205,23 @@ fn guess(text: &str, level: usize, found: &mut Vec<Value>) {
     } else if let Ok(value @ (Value::String(_) | Value::Number(_))) = conflux_core::plain_json::from_str(text) {
         add(value);
     }
+}
+
+/// Returns the first strings of a JSON text that look like the ids of users, such as `guest:5f3a` and `login:anna`.
+fn user_ids(text: &str) -> BTreeSet<&str> {
+    let mut ids = BTreeSet::new();
+    // The parts between strings start with a punctuation mark, so they never look like an id.
+    for part in text.split('"') {
+        let Some((issuer, subject)) = part.split_once(':') else { continue };
+        let is_issuer = issuer.starts_with(char::is_alphabetic) && !issuer.contains(' ');
+        if is_issuer && subject.starts_with(char::is_alphanumeric) && !subject.contains(' ') {
+            ids.insert(part);
+        }
+        if ids.len() == GUESSES_MAX {
+            break;
+        }
+    }
+    ids
 }
 
 /// Returns the kind of a JSON value, or `None` for null, which may stand for any kind.
@@ -281,7 +318,14 @@ impl ShapeChanges {
 
 #[cfg(test)]
 mod tests {
-    use super::ShapeChanges;
+    use super::{ShapeChanges, user_ids};
+
+    #[test]
+    fn only_the_ids_of_users_are_taken_for_them() {
+        let text =
+            r#"{"members":{"guest:5f":1},"jobs":[{"by":"login:anna","at":"10:30","url":"https://x","t":"Note: a"}]}"#;
+        assert_eq!(Vec::from_iter(user_ids(text)), ["guest:5f", "login:anna"]);
+    }
 
     fn changes(old: &str, new: &str) -> Vec<String> {
         let mut changes = ShapeChanges::default();

@@ -54,6 +54,8 @@ pub struct Users<S, M> {
     is_revealing: Option<Predicate<M>>,
     /// The views that are known to take no arguments.
     without_arguments: Vec<Arc<str>>,
+    /// The JSON of the shapes that pages rely on.
+    contract: Option<Arc<str>>,
 }
 
 // Not derived, because the state and the methods need not be `Clone`.
@@ -69,6 +71,7 @@ impl<S, M> Clone for Users<S, M> {
             disguise: self.disguise.clone(),
             is_revealing: self.is_revealing.clone(),
             without_arguments: self.without_arguments.clone(),
+            contract: self.contract.clone(),
         }
     }
 }
@@ -164,6 +167,7 @@ impl<S: 'static, M: 'static> Users<S, M> {
             disguise: None,
             is_revealing: None,
             without_arguments: Vec::new(),
+            contract: None,
         }
     }
 
@@ -304,6 +308,20 @@ impl<S: 'static, M: 'static> Users<S, M> {
     pub fn without_arguments(mut self, name: &str) -> Self {
         self.without_arguments.push(name.into());
         self
+    }
+
+    /// Sets the JSON of a script's contract, which a dry run compares with that of the running script.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_contract(self, contract: Option<String>) -> Self {
+        Users { contract: contract.map(Arc::from), ..self }
+    }
+
+    /// Returns the JSON of the contract, if there is one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn contract(&self) -> Option<&str> {
+        self.contract.as_deref()
     }
 
     /// Returns `false` if the view is known to take no arguments.
@@ -630,6 +648,7 @@ impl<S: 'static, M: 'static> Users<S, M> {
             disguise: self.disguise.map(disguise),
             is_revealing: self.is_revealing.map(predicate),
             without_arguments: self.without_arguments,
+            contract: self.contract,
         }
     }
 }

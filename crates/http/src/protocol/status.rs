@@ -56,6 +56,9 @@ pub struct NodeReport {
     /// earlier releases.
     #[serde(default)]
     pub format_level: Option<u8>,
+    /// Whether the cluster runs the code that the node was started with. `None` from earlier releases.
+    #[serde(default)]
+    pub runs_own_code: Option<bool>,
     /// Whether this node is the leader and cannot run scheduled calls. Either the application's `wake` function, which
     /// schedules them, fails, or the scheduled call does.
     #[serde(default)]
@@ -98,6 +101,7 @@ impl NodeReport {
         NodeReport {
             status: node.status().into(),
             format_level: metrics.format_level,
+            runs_own_code: Some(metrics.runs_own_code),
             wake_failing: metrics.is_wake_failing,
             presence_failing: metrics.is_presence_failing,
             rooms: metrics.rooms,

@@ -4,6 +4,7 @@ pub mod agenda;
 pub(crate) mod argument;
 pub(crate) mod barrier;
 pub(crate) mod call;
+pub(crate) mod contract_line;
 pub(crate) mod error;
 pub(crate) mod error_hints;
 pub(crate) mod finding;

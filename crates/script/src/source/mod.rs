@@ -16,6 +16,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use conflux_core::{Digest, text};
 
+use crate::base::contract_line::contract_in;
 use crate::base::line_table::LineTable;
 use crate::source::error::{ResolveError, ScriptEditionError, SourceFileError, UnsupportedSyntax};
 use crate::source::semantics_version::{IMMER_RULES, MUTATION_RULES, ROOM_RULES, RULES};
@@ -178,6 +179,11 @@ impl Sources {
     pub(crate) fn unbundled(&self, text: &str) -> Option<String> {
         let lines = self.lines.get_or_init(|| LineTable::of(&self.texts().get(&self.entry)?.runs));
         Some(lines.as_ref()?.translate(&self.entry, text))
+    }
+
+    /// Returns the JSON of the script's contract, if it is a bundle that has one.
+    pub(crate) fn contract(&self) -> Option<String> {
+        contract_in(&self.texts().get(&self.entry)?.runs)
     }
 
     /// Serializes the entry file's name and all files as JSON.

@@ -47,6 +47,8 @@ pub struct Metrics {
     /// The version of the cluster's disk and message formats (its [format level](crate::level)); `None` before the
     /// first batch of calls.
     pub format_level: Option<u8>,
+    /// Whether the cluster runs the code that this node was started with, as far as this node knows.
+    pub runs_own_code: bool,
     /// Whether this node leads but cannot run timers, because the container's `wake` function, which schedules them, or
     /// the scheduled call fails.
     pub is_wake_failing: bool,
@@ -164,6 +166,7 @@ impl Metrics {
             agreed: None,
             parted: 0,
             format_level: None,
+            runs_own_code: true,
             is_wake_failing: false,
             is_presence_failing: false,
             busiest: Busiest::default(),

@@ -92,12 +92,17 @@ impl Upgrades {
         Some((kind, self.notice.get()))
     }
 
+    /// Returns whether the cluster runs the code that this node was started with.
+    pub(crate) fn runs_own_code(&self) -> bool {
+        let program = &self.node.program;
+        let running = self.node.source();
+        running == program.own_source() || (program.follows && program.codes.contains(&running.code))
+    }
+
     /// Decides whether it needs a person that this node was started with other code than the cluster runs.
     fn judge_code(&self, seen: &mut DeployProgress) -> Option<TroubleKind> {
         let program = &self.node.program;
-        let running = self.node.source();
-        let is_same = running == program.own_source() || (program.follows && program.codes.contains(&running.code));
-        if is_same || program.edition.is_none() || self.started_after.get().is_none() {
+        if self.runs_own_code() || program.edition.is_none() || self.started_after.get().is_none() {
             seen.differs_since = None;
             return None;
         }

@@ -154,6 +154,14 @@ step('a container that fails the dry run changes nothing', async () => {
   await assertVersion(2)
 })
 
+step('a deploy that would break an old page changes nothing', async () => {
+  const notes = read('src/notes.ts')
+  write('src/notes.ts', notes.replace('numbers: state.numbers', 'sums: state.numbers'))
+  assert.match(await deploy(1), /the view notes\/all would break old pages: value\.numbers is gone.*--force/s)
+  write('src/notes.ts', notes)
+  await assertVersion(2)
+})
+
 step('a deploy that would lose a variable changes nothing', async () => {
   const variables = read('.env.production')
   write('.env.production', variables.replace(/^GREETING=.*/m, ''))

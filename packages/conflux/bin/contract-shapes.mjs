@@ -1,0 +1,144 @@
+// Converts TypeScript's types to the shapes of a contract.
+
+/** @typedef {import('../browser/offline/shapes.js').Shape} Shape */
+/** @typedef {import('../browser/offline/shapes.js').Form} Form */
+/** @typedef {typeof import('typescript/sync')} TypeScript */
+/** @typedef {import('typescript/sync').Type} Type */
+
+/** A type counts as unknown below this depth. A generic type can nest for ever without repeating itself. */
+const DEPTH_MAX = 20
+
+/** The arguments or the result of one function count as unknown beyond this many parts. A type can have one part many times. */
+const PARTS_MAX = 20_000
+
+/** @type {Shape} */
+export const ANY = ['any']
+
+/** Returns a shape without repeats, in an order that does not depend on the source. @param {Shape} forms @returns {Shape} */
+function union(forms) {
+  if (forms.includes('any')) return ANY
+  const byText = new Map(forms.map((form) => [JSON.stringify(form), form]))
+  // TypeScript splits `boolean` within a union.
+  if (byText.has('{"is":true}') && byText.has('{"is":false}')) {
+    byText.delete('{"is":true}')
+    byText.delete('{"is":false}')
+    byText.set('"boolean"', 'boolean')
+  }
+  return [...byText.keys()].toSorted().map((text) => /** @type {Form} */ (byText.get(text)))
+}
+
+export class ShapeReader {
+  #typescript
+  #checker
+  /** The ids of the types that are being read, from the outermost. @type {number[]} */
+  #open = []
+  #parts = 0
+
+  /** @param {TypeScript} typescript @param {import('typescript/sync').Checker} checker */
+  constructor(typescript, checker) {
+    this.#typescript = typescript
+    this.#checker = checker
+  }
+
+  /** Returns the properties of a type, sorted by name. @param {Type} type */
+  propertiesOf(type) {
+    const properties = this.#checker.getPropertiesOfType(type).map((symbol) => ({
+      name: symbol.name,
+      type: /** @type {Type} */ (this.#checker.getTypeOfSymbol(symbol)),
+      isOptional: (symbol.flags & this.#typescript.SymbolFlags.Optional) !== 0,
+    }))
+    // JSON has no property whose key is a symbol, such as a brand.
+    const named = properties.filter(({ name }) => !/^(?:__|\uFFFD|\u00FE)@/.test(name))
+    return named.toSorted((one, other) => (one.name < other.name ? -1 : 1))
+  }
+
+  /** Returns whether a type may have properties that it does not list. @param {Type} type */
+  isOpen(type) {
+    return this.#has(type, 'Any') || this.#checker.getIndexInfosOfType(type).length > 0
+  }
+
+  /** Returns the shape of the arguments or the result of a function. @param {Type} type */
+  read(type) {
+    this.#parts = 0
+    const shape = this.#shapeOf(type)
+    return this.#parts > PARTS_MAX ? ANY : shape
+  }
+
+  /** @param {Type} type @param {(keyof TypeScript['TypeFlags'])[]} flags */
+  #has(type, ...flags) {
+    return flags.some((flag) => (type.flags & Number(this.#typescript.TypeFlags[flag])) !== 0)
+  }
+
+  /** @param {Type} type @returns {Shape} */
+  #shapeOf(type) {
+    this.#parts += 1
+    if (this.#has(type, 'Never')) return []
+    if (this.#has(type, 'Undefined', 'Void')) return ['absent']
+    if (this.#has(type, 'Null')) return ['null']
+    if (type.isUnionType()) return union(type.getTypes().flatMap((member) => this.#shapeOf(member)))
+    if (this.#has(type, 'StringLiteral', 'NumberLiteral', 'BooleanLiteral'))
+      return [{ is: /** @type {any} */ (type).value }]
+    if (this.#has(type, 'StringLike')) return ['string']
+    if (this.#has(type, 'NumberLike')) return ['number']
+    if (type.isIntersectionType()) {
+      // The other members of such an intersection are brands, which no value has.
+      const branded = type.getTypes().find((member) => this.#isScalarOrArray(member))
+      if (branded !== undefined) return this.#shapeOf(branded)
+    } else if (!this.#has(type, 'Object')) return ANY
+
+    const isEndless = this.#open.includes(type.id) || this.#open.length >= DEPTH_MAX
+    if (isEndless || this.#parts > PARTS_MAX) return ANY
+    this.#open.push(type.id)
+    const form = this.#formOfObject(type)
+    this.#open.pop()
+    return [form]
+  }
+
+  /** @param {Type} type */
+  #isScalarOrArray(type) {
+    const isArray = this.#checker.isArrayType(type) || this.#checker.isTupleType(type)
+    return isArray || this.#has(type, 'StringLike', 'NumberLike', 'BooleanLike')
+  }
+
+  /** @param {any} type @returns {Form} */
+  #formOfObject(type) {
+    const checker = this.#checker
+    if (checker.isTupleType(type)) return this.#formOfTuple(type)
+    if (checker.isArrayType(type)) {
+      const rest = this.#shapeOf(checker.getTypeArguments(type)[0])
+      // TypeScript infers `never[]` from an empty list in an initial state.
+      return { items: [], rest: rest.length === 0 ? ANY : rest }
+    }
+
+    const properties = this.propertiesOf(type)
+    const indexes = checker.getIndexInfosOfType(type)
+    // The type `{}` admits every value, and the JSON of a value with `toJSON` has nothing to do with its properties.
+    const isEmpty = properties.length + indexes.length === 0
+    if (isEmpty || properties.some(({ name }) => name === 'toJSON')) return 'any'
+    const fields = Object.fromEntries(
+      properties.map((property) => [property.name, this.#shapeOfPart(property.type, property.isOptional)]),
+    )
+    if (indexes.length === 0) return { fields }
+    return { fields, rest: union(indexes.flatMap(({ valueType }) => this.#shapeOf(valueType))) }
+  }
+
+  /** @param {import('typescript/sync').TupleTypeReference} type @returns {Form} */
+  #formOfTuple(type) {
+    const { Optional, Variable } = this.#typescript.ElementFlags
+    const { elementFlags } = type.getTarget()
+    const shapes = this.#checker
+      .getTypeArguments(type)
+      .slice(0, elementFlags.length)
+      .map((item, nth) => this.#shapeOfPart(item, (elementFlags[nth] & Optional) !== 0))
+    const restAt = elementFlags.findIndex((flags) => (flags & Variable) !== 0)
+    if (restAt === -1) return { items: shapes }
+    // The items after a rest have no fixed position.
+    return { items: shapes.slice(0, restAt), rest: restAt === shapes.length - 1 ? shapes[restAt] : ANY }
+  }
+
+  /** @param {Type} type @param {boolean} isOptional */
+  #shapeOfPart(type, isOptional) {
+    const shape = this.#shapeOf(type)
+    return isOptional ? union([...shape, 'absent']) : shape
+  }
+}
