@@ -109,6 +109,9 @@ type RoomOf<Kind> = Kind extends unknown
 /** The kinds of room that the application has registered, or its only container. */
 type Registered = conflux.Register extends { rooms: infer All } ? All : any
 
+/** The room of a call or a view. An application that has registered its rooms always has one. */
+type OwnRoom = 'rooms' extends keyof conflux.Register ? string : string | null
+
 /** The container of the room `Name`, as the application has registered it. */
 type Target<Name extends string> = 0 extends 1 & Registered
   ? any
@@ -137,7 +140,7 @@ type ArgumentsOf<Kind, Method> = Kind extends unknown
 
 declare namespace conflux {
   /**
-   * Gives `read` and `also` the types of the application's rooms:
+   * Gives `read` and `also` the types of the application's rooms, and makes `room` a string in each context:
    *
    *     declare module 'conflux' { interface Register { rooms: typeof rooms } }
    *
@@ -196,8 +199,8 @@ declare namespace conflux {
     readonly state: Readonly<State>
     /** The id of the user who calls, or `null` for an operator, a timer or the application itself. */
     readonly caller: string | null
-    /** The room of the call, or `null` if the container has no rooms. */
-    readonly room: string | null
+    /** The room of the call, or `null` if the container has no rooms. With {@link Register}, its type is `string`. */
+    readonly room: OwnRoom
     /** The user's claims, or `null` if there is no user. */
     readonly claims: Claims | null
     /**
@@ -284,8 +287,8 @@ declare namespace conflux {
   interface ViewContext<State> extends Reading {
     /** The committed state. */
     readonly state: Readonly<State>
-    /** The room that is viewed, or `null` if the container has no rooms. */
-    readonly room: string | null
+    /** The room that is viewed, or `null` if the container has no rooms. With {@link Register}, its type is `string`. */
+    readonly room: OwnRoom
     /** The id of the user for whom the view runs. */
     readonly caller: string
     /** The claims of that user. */

@@ -5,6 +5,7 @@
  * @module conflux/server
  */
 
+import type conflux from '../index.js'
 import type {
   Application,
   ArgumentsParameter,
@@ -163,20 +164,39 @@ type EffectArguments<Effect, Kind> = Effect extends { run: infer Run; args?: inf
     : never
   : never
 
+/** The mutations of a container, or those of the containers of a union. */
+type Mutation<Kind> = Kind extends unknown
+  ? {
+      [Table in keyof Kind & ('mutations' | 'internalMutations')]: Kind[Table][keyof Kind[Table]]
+    }[keyof Kind & ('mutations' | 'internalMutations')]
+  : never
+
+/** The effects that the context of a mutation declares, in the form of listed ones. */
+type StartedEffect<Run> = Run extends (context: infer Context, ...args: any[]) => unknown
+  ? Context extends conflux.MutationContext<any, any, infer Declared>
+    ? string extends keyof Declared
+      ? never
+      : { [Kind in keyof Declared]: { run: Kind; args: Declared[Kind] } }[keyof Declared]
+    : never
+  : never
+
+type EffectFunctions<App extends Application, Effect> = {
+  [Kind in EffectKind<Effect>]: (args: EffectArguments<Effect, Kind>, context: EffectContext<App>) => unknown
+}
+
 /**
- * Like {@link Effects}, but it requires exactly the kinds that the container lists, and each function gets the type of its `args`. In the
- * type that the container's `effects` returns, `run` must be a literal, such as `'mail'`. Use `Omit` for the kinds that webhooks run.
- * It does not see the effects that mutations start with `run`: use {@link Effects} for those.
+ * Like {@link Effects}, but it requires exactly the container's kinds of effect, and each function gets the type of its `args`. Use `Omit`
+ * for the kinds that webhooks run.
+ *
+ * The kinds of `run` come from the third parameter of each `MutationContext`. If the container exports `effects`, only the kinds that this
+ * function lists are required, and the type of their `run` must be a literal, such as `'mail'`.
  */
-export type CheckedEffects<App extends Application> =
-  string extends EffectKind<ListedEffect<KindOf<App>>>
+export type CheckedEffects<App extends Application> = [ListedEffect<KindOf<App>>] extends [never]
+  ? EffectFunctions<App, StartedEffect<Mutation<KindOf<App>>>>
+  : string extends EffectKind<ListedEffect<KindOf<App>>>
     ? "the container's `effects` must return a literal type for `run`, not string"
-    : {
-        [Kind in EffectKind<ListedEffect<KindOf<App>>>]: (
-          args: EffectArguments<ListedEffect<KindOf<App>>, Kind>,
-          context: EffectContext<App>,
-        ) => unknown
-      }
+    : EffectFunctions<App, ListedEffect<KindOf<App>>> &
+        Partial<EffectFunctions<App, StartedEffect<Mutation<KindOf<App>>>>>
 
 /** Answers a request to the users' port. */
 export type Fetch<App extends Application = any> = (

@@ -37,9 +37,8 @@ type Merged<Union> = (Union extends unknown ? (all: Union) => void : never) exte
   : never
 
 /**
- * The mutations and methods that may wait. With kinds of room, a name is `kind/method`.
- *
- * @group Helper types
+ * The mutations and methods that may wait. With kinds of room, a name is `kind/method`. Declare them with
+ * `satisfies WaitingMethods<typeof app>`, so that `connect` can take their type.
  */
 export type WaitingMethods<App> = 0 extends 1 & App
   ? Record<string, MethodOptions>
@@ -66,6 +65,14 @@ export interface OfflineStorage {
   readonly [storage]: true
 }
 
+/** The contents of a file that `conflux contract` has written. */
+export interface Contract {
+  /** The version of the file's format. */
+  readonly format: number
+  /** The shapes of the views and the selects. */
+  readonly views: object
+}
+
 /** The options of {@link offline}. */
 export interface OfflineOptions<App = any> {
   /**
@@ -73,7 +80,15 @@ export interface OfflineOptions<App = any> {
    * must answer at once and without a network. The client calls it at `reconnect` and `enqueue`, and whenever it tries to connect.
    */
   user: () => string | null | undefined
-  /** A text that changes with each build of the page. Stored values belong to one version. It is required with `views`. */
+  /**
+   * The JSON that `conflux contract` writes. The page shows a stored value only if it fits the shape of its view there, so stored values
+   * survive a deploy. See `docs/reference/contracts.md`.
+   */
+  contract?: Contract
+  /**
+   * Stored values belong to one version. Change it when a value gets a new meaning. Unless the contract has the complete types of all
+   * stored views, it is required, and must change whenever the shape of such a view does.
+   */
   version?: string
   /** The views and selects whose last values are stored. */
   views?: readonly StoredView<App>[]

@@ -10,12 +10,15 @@ import type {
   Client,
   ConfluxError,
   ContainerOf,
+  HasRooms,
   Having,
   HavingSignal,
   MethodArguments,
   MethodName,
   MethodResult,
+  OptionsParameter,
   Outbox,
+  PerformOptions,
   Predict,
   PredictIn,
   QueryOptions,
@@ -26,6 +29,7 @@ import type {
   SignalValue,
   ViewArguments,
   ViewName,
+  ViewNeedsRoom,
   ViewOptions,
   ViewParameters,
   ViewSnapshot,
@@ -38,10 +42,13 @@ import type {
  *     declare module 'conflux/users/react' {
  *       interface Register { container: typeof app }
  *     }
+ *
+ * A page that works offline can add `waiting`, with the type of the option `methods` of `offline`.
  */
 export interface Register {}
 
 type App = Register extends { container: infer Own extends Application } ? Own : any
+type Waiting = Register extends { waiting: infer Own } ? Own : any
 
 /** Gives a client to all components inside. */
 export function UsersProvider<Own extends Application>(props: {
@@ -50,12 +57,16 @@ export function UsersProvider<Own extends Application>(props: {
 }): ReactElement
 
 /** Returns the client of the nearest `UsersProvider`. */
-export function useClient(): Client<App>
+export function useClient(): Client<App, Waiting>
 
 /** Keeps a view open while the component is mounted. Arguments are compared as JSON. On a server, the status is `loading`. */
-export function useView<Name extends ViewName<ContainerOf<App>>, In extends string = string>(
+export function useView<
+  Name extends ViewName<ContainerOf<App>>,
+  In extends string = string,
+  Given extends keyof ViewOptions | 'room' = 'room',
+>(
   name: Name,
-  ...more: ViewParameters<App, In, Name, ViewOptions>
+  ...more: ViewParameters<App, In, Name, ViewOptions, Given>
 ): ViewSnapshot<ViewValue<ContainerOf<App, In>, Name>>
 
 /** The arguments of a select without the last one, which is its `Page`. */
@@ -78,26 +89,40 @@ export interface Paging {
 }
 
 /** Keeps the first rows of a select open, and lets the list grow. The select gets a `Page` after `args`. The default `size` is 50. */
-export function usePages<Name extends ViewName<ContainerOf<App>>, In extends string = string>(
+export function usePages<
+  Name extends ViewName<ContainerOf<App>>,
+  In extends string = string,
+  Given extends keyof ViewOptions | 'room' | 'size' = 'room',
+>(
   name: Name,
   args: Readonly<BeforePage<ViewArguments<ContainerOf<App>, Name>>>,
-  options?: ViewOptions & Having<App, In, 'views', Name> & { size?: number },
+  ...more: OptionsParameter<
+    ViewNeedsRoom<App, Name>,
+    ViewOptions & Having<App, In, 'views', Name> & { size?: number },
+    Given
+  >
 ): ViewSnapshot<ViewValue<ContainerOf<App, In>, Name>> & Paging
 
 /**
  * Runs a view once, and again whenever the arguments or the user change, or `refresh` is called. It makes no user present. With
  * `enabled: false`, nothing runs and the status stays `loading`.
  */
-export function useQuery<Name extends ViewName<ContainerOf<App>>, In extends string = string>(
+export function useQuery<
+  Name extends ViewName<ContainerOf<App>>,
+  In extends string = string,
+  Given extends keyof QueryOptions | 'room' | 'enabled' = 'room',
+>(
   name: Name,
-  ...more: ViewParameters<App, In, Name, QueryOptions & { enabled?: boolean }>
+  ...more: ViewParameters<App, In, Name, QueryOptions & { enabled?: boolean }, Given>
 ): Exclude<ViewSnapshot<ViewValue<ContainerOf<App, In>, Name>>, { status: 'offline' }> & {
   refresh: () => void
 }
 
 /**
  * Requests a route as the page's user, and returns the signed link that the route answers with, as a whole URL. It asks again whenever the
- * path or the user changes, or `refresh` is called. The error has the code `rejected` if the route refuses the request, `failed` if the
+ * path or the user changes, or `refresh` is called. After an error, it also asks again when the client has reconnected.
+ *
+ * The error has the code `rejected` if the route refuses the request, `failed` if the
  * route or the node cannot serve it, and `unreachable` if there is no answer.
  */
 export function useLink(path: string): Exclude<ViewSnapshot<string>, { status: 'offline' }> & {
@@ -108,25 +133,41 @@ export function useLink(path: string): Exclude<ViewSnapshot<string>, { status: '
  * Returns a function that performs a method with its arguments. `predict` and `predictIn` get the same arguments, and return the client's
  * options of the same names. The function changes only with the room.
  */
-export function usePerform<Name extends MethodName<ContainerOf<App>>, In extends string = string>(
+export function usePerform<
+  Name extends MethodName<ContainerOf<App>>,
+  In extends string = string,
+  Given extends keyof PerformOptions = 'room',
+>(
   name: Name,
-  options?: Having<App, In, 'methods', Name> & {
-    predict?: (...args: MethodArguments<ContainerOf<App>, Name>) => Predict<ContainerOf<App>>
-    timeout?: number
-    predictIn?: (...args: MethodArguments<ContainerOf<App>, Name>) => PredictIn<App>
-  },
+  ...more: OptionsParameter<
+    HasRooms<App>,
+    Having<App, In, 'methods', Name> & {
+      predict?: (...args: MethodArguments<ContainerOf<App>, Name>) => Predict<ContainerOf<App>>
+      timeout?: number
+      predictIn?: (...args: MethodArguments<ContainerOf<App>, Name>) => PredictIn<App>
+    },
+    Given
+  >
 ): (...args: MethodArguments<ContainerOf<App, In>, Name>) => Promise<MethodResult<ContainerOf<App, In>, Name>>
 
 /** Returns the values that all senders have for a signal. There are none while the page is offline or not in the audience. */
-export function useSignals<Name extends SignalName<ContainerOf<App>>, In extends string = string>(
+export function useSignals<
+  Name extends SignalName<ContainerOf<App>>,
+  In extends string = string,
+  Given extends 'room' = 'room',
+>(
   name: Name,
-  options?: HavingSignal<App, In, Name>,
+  ...more: OptionsParameter<HasRooms<App>, HavingSignal<App, In, Name>, Given>
 ): readonly Signal<SignalValue<ContainerOf<App, In>, Name>>[]
 
 /** Returns a function that sends a signal with its arguments. */
-export function useSignal<Name extends SignalName<ContainerOf<App>>, In extends string = string>(
+export function useSignal<
+  Name extends SignalName<ContainerOf<App>>,
+  In extends string = string,
+  Given extends keyof SignalOptions | 'room' = 'room',
+>(
   name: Name,
-  options?: SignalOptions & HavingSignal<App, In, Name>,
+  ...more: OptionsParameter<HasRooms<App>, SignalOptions & HavingSignal<App, In, Name>, Given>
 ): (...args: SignalArguments<ContainerOf<App, In>, Name>) => void
 
 /** Returns the user's id, or `null` until a node has signed the user in. */
@@ -136,4 +177,4 @@ export function useCaller(): string | null
 export function useOutdated(): { isOutdated: boolean; reload: () => void }
 
 /** Returns the calls that wait in the outbox, those that have failed, and a function that removes a failed one. */
-export function useOutbox(): Pick<Outbox, 'waiting' | 'failed' | 'dismiss'>
+export function useOutbox(): Pick<Outbox<App, Waiting>, 'waiting' | 'failed' | 'dismiss'>

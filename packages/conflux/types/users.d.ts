@@ -373,30 +373,59 @@ export interface Offline {
   readonly [offline]: true
 }
 
-/** A call in the outbox. */
-export interface OutboxCall {
+/** A call in the outbox, with the method `Name`. */
+export interface CallOf<Name extends string = string, Args = readonly any[]> {
   /** Identifies the call until the page is reloaded, for example as a key in a list. */
   readonly id: number
   /** The call's room, if it has one. */
   readonly room: string | undefined
   /** The name of the mutation or the method. */
-  readonly method: string
+  readonly method: Name
   /** The arguments. */
-  readonly args: readonly any[]
+  readonly args: Args
 }
 
+/** The call that is listed as `name` or as `kind/name`. */
+type ListedCall<App, Listed> = Listed extends `${infer Kind}/${infer Name}`
+  ? CallOf<Name, Readonly<MethodArguments<ContainerOf<App, Kind>, Name>>>
+  : Listed extends string
+    ? CallOf<Listed, Readonly<MethodArguments<ContainerOf<App>, Listed>>>
+    : never
+
+/**
+ * A call in the outbox. `Waiting` is the type of the option `methods` of `offline`. With it, this is a union in which a test of `method`
+ * gives `args` its type.
+ */
+export type OutboxCall<App = any, Waiting = any> = IfTyped<Waiting, ListedCall<App, keyof Waiting>, CallOf>
+
 /** A call from the outbox that has not succeeded. */
-export interface FailedCall extends OutboxCall {
+export type FailedCall<App = any, Waiting = any> = OutboxCall<App, Waiting> & {
   /** The reason. With the code `unknown`, the call may have taken effect. */
   readonly error: ConfluxError
 }
 
+/**
+ * The names that `enqueue` accepts in the room `In`.
+ *
+ * @group Helper types
+ */
+export type WaitingName<Waiting, In extends string = string> = IfTyped<
+  Waiting,
+  WithoutKind<keyof Waiting & string, KindName<In>>,
+  string
+>
+type WithoutKind<Listed, Kind extends string> = Listed extends `${infer Own}/${infer Name}`
+  ? Own extends Kind
+    ? Name
+    : never
+  : Listed
+
 /** The stored calls of the current user, from all tabs. Each array is the same until its calls change. */
-export interface Outbox {
+export interface Outbox<App = any, Waiting = any> {
   /** The calls without an answer, in order. */
-  readonly waiting: readonly OutboxCall[]
+  readonly waiting: readonly OutboxCall<App, Waiting>[]
   /** The calls that have not succeeded. They stay until they are dismissed. */
-  readonly failed: readonly FailedCall[]
+  readonly failed: readonly FailedCall<App, Waiting>[]
   /** Calls `listener` whenever one of the two lists has changed. Returns a function that unsubscribes. */
   subscribe: (listener: () => void) => () => void
   /** Removes a call from `failed`. */
@@ -510,7 +539,7 @@ export interface View<Value = any> {
 }
 
 /** One room of a cluster. It shares the client's socket and order of calls, and needs no closing. */
-export interface Room<App extends Container = any, Whole = any> {
+export interface Room<App extends Container = any, Whole = any, Waiting = string> {
   /** The name of the room. */
   readonly name: string
   /** Opens a view of this room, like {@link Client.view}. */
@@ -532,7 +561,7 @@ export interface Room<App extends Container = any, Whole = any> {
     >
   ) => Promise<MethodResult<App, Name>>
   /** Stores a call in this room, like {@link Client.enqueue}. */
-  enqueue: <Name extends MethodName<App>>(
+  enqueue: <Name extends MethodName<App> & Waiting>(
     name: Name,
     ...more: ArgumentsParameter<MethodArguments<App, Name>>
   ) => Promise<void>
@@ -578,13 +607,72 @@ export interface HavingSignal<App, In extends string, Name extends string> {
 }
 
 /**
+ * Whether a call needs the option `room`.
+ *
+ * @group Helper types
+ */
+export type HasRooms<App> = IfTyped<App, [App] extends [{ rooms: true } | Kinds] ? true : false, false>
+
+/** The names of the selects that may be for all rooms. */
+type SelectsOfAll<Kind> = Kind extends { selects: infer Selects }
+  ? { [Name in keyof Selects]: 'rooms' extends keyof Selects[Name] ? Name : never }[keyof Selects]
+  : never
+
+/**
+ * Whether the view `Name` needs the option `room`. A select over all rooms may do without it.
+ *
+ * @group Helper types
+ */
+export type ViewNeedsRoom<App, Name> = [Name] extends [
+  SelectsOfAll<App extends Kinds ? App['rooms'][keyof App['rooms']] : App>,
+]
+  ? false
+  : HasRooms<App>
+
+/**
+ * The parameter for options, which must have `room` if `IsNeeded` is true. TypeScript infers `Given` from the keys of the argument, so
+ * that a value whose type has an optional `room` is accepted.
+ *
+ * @group Helper types
+ */
+export type OptionsParameter<IsNeeded, Known, Given extends PropertyKey> = IsNeeded extends true
+  ? [
+      options:
+        | (Known & { [Key in Given]?: unknown } & ('room' extends Given ? unknown : { room: string }))
+        | undefined,
+    ]
+  : [options?: Known]
+
+/**
+ * The parameters for an array of arguments and for options, as in {@link OptionsParameter}.
+ *
+ * @group Helper types
+ */
+export type RoomParameters<
+  Args extends unknown[],
+  IsNeeded,
+  Known,
+  Given extends PropertyKey,
+> = IsNeeded extends true
+  ? [args: Readonly<Args> | ([] extends Args ? undefined : never), ...OptionsParameter<true, Known, Given>]
+  : ArgumentsParameter<Args, [options?: Known]>
+
+/**
  * The arguments and the options of the view `Name` in the room `In`.
  *
  * @group Helper types
  */
-export type ViewParameters<App, In extends string, Name extends string, More> = ArgumentsParameter<
+export type ViewParameters<
+  App,
+  In extends string,
+  Name extends string,
+  More,
+  Given extends PropertyKey = 'room',
+> = RoomParameters<
   ViewArguments<ContainerOf<App>, Name>,
-  [options?: More & Having<App, In, 'views', Name>]
+  ViewNeedsRoom<App, Name>,
+  More & Having<App, In, 'views', Name>,
+  Given
 >
 
 /**
@@ -593,11 +681,11 @@ export type ViewParameters<App, In extends string, Name extends string, More> = 
  * The node states its limits for open views and for the size of a message when it signs the user in. A view or call that exceeds a limit
  * gets the error `invalid`, with the `reason` `limit`. Such a view is `refused`, and opens once it fits.
  */
-export interface Client<App extends Application = any> {
+export interface Client<App extends Application = any, Waiting = any> {
   /** The user's id, or `null` until a node has signed the user in. With the option `offline`, a returning user has it before that. */
   readonly caller: string | null
   /** The stored calls. Without the option `offline`, there are none. */
-  readonly outbox: Outbox
+  readonly outbox: Outbox<App, Waiting>
   /** Returns the status of the connection. */
   status: () => ClientStatus
   /** Returns whether the application was deployed again since this client first connected. */
@@ -615,53 +703,89 @@ export interface Client<App extends Application = any> {
    * Opens a view. Equal views count once towards the node's limit, which is 1,024 by default. A view beyond it is `refused` until another
    * closes. Invalid arguments throw at once.
    */
-  view: <Name extends ViewName<ContainerOf<App>>, In extends string = string>(
+  view: <
+    Name extends ViewName<ContainerOf<App>>,
+    In extends string = string,
+    Given extends keyof ViewOptions | 'room' = 'room',
+  >(
     name: Name,
-    ...more: ViewParameters<App, In, Name, ViewOptions>
+    ...more: ViewParameters<App, In, Name, ViewOptions, Given>
   ) => View<ViewValue<ContainerOf<App, In>, Name>>
   /** Runs a view once, after all earlier calls of this client. It makes no user present, and counts as an open view while it runs. */
-  query: <Name extends ViewName<ContainerOf<App>>, In extends string = string>(
+  query: <
+    Name extends ViewName<ContainerOf<App>>,
+    In extends string = string,
+    Given extends keyof QueryOptions | 'room' = 'room',
+  >(
     name: Name,
-    ...more: ViewParameters<App, In, Name, QueryOptions>
+    ...more: ViewParameters<App, In, Name, QueryOptions, Given>
   ) => Promise<ViewValue<ContainerOf<App, In>, Name>>
   /** Returns the views, calls and signals of one room. This sends nothing. A name such as `table/${id}` gives them the types of its kind. */
-  room: <In extends string>(name: RoomName<App, In>) => Room<ContainerOf<App, In>, App>
+  room: <In extends string>(
+    name: RoomName<App, In>,
+  ) => Room<ContainerOf<App, In>, App, WaitingName<Waiting, In>>
   /** Returns the state of a view if it is open, without opening it. */
-  peek: <Name extends ViewName<ContainerOf<App>>, In extends string = string>(
+  peek: <
+    Name extends ViewName<ContainerOf<App>>,
+    In extends string = string,
+    Given extends keyof ViewOptions | 'room' = 'room',
+  >(
     name: Name,
-    ...more: ViewParameters<App, In, Name, ViewOptions>
+    ...more: ViewParameters<App, In, Name, ViewOptions, Given>
   ) => ViewSnapshot<ViewValue<ContainerOf<App, In>, Name>> | undefined
   /** Performs a mutation or a method, after all earlier calls of this client. Resolves once the views include its effect, with a mutation's result. */
-  perform: <Name extends MethodName<ContainerOf<App>>, In extends string = string>(
+  perform: <
+    Name extends MethodName<ContainerOf<App>>,
+    In extends string = string,
+    Given extends keyof PerformOptions = 'room',
+  >(
     name: Name,
-    ...more: ArgumentsParameter<
+    ...more: RoomParameters<
       MethodArguments<ContainerOf<App>, Name>,
-      [options?: Omit<PerformOptions<ContainerOf<App>, App>, 'room'> & Having<App, In, 'methods', Name>]
+      HasRooms<App>,
+      Omit<PerformOptions<ContainerOf<App>, App>, 'room'> & Having<App, In, 'methods', Name>,
+      Given
     >
   ) => Promise<MethodResult<ContainerOf<App, In>, Name>>
   /**
    * Stores a call in the outbox, from which it takes effect exactly once and in order. Resolves once it is stored. The method must be
    * listed in the option `offline`.
    */
-  enqueue: <Name extends MethodName<ContainerOf<App>>, In extends string = string>(
+  enqueue: <
+    Name extends MethodName<ContainerOf<App>> & WaitingName<Waiting>,
+    In extends string = string,
+    Given extends 'room' = 'room',
+  >(
     name: Name,
-    ...more: ArgumentsParameter<
+    ...more: RoomParameters<
       MethodArguments<ContainerOf<App>, Name>,
-      [options?: Having<App, In, 'methods', Name>]
+      HasRooms<App>,
+      Having<App, In, 'methods', Name>,
+      Given
     >
   ) => Promise<void>
   /** Sends a signal. Only the latest of each room and name counts. `onError` gets a refusal. */
-  signal: <Name extends SignalName<ContainerOf<App>>, In extends string = string>(
+  signal: <
+    Name extends SignalName<ContainerOf<App>>,
+    In extends string = string,
+    Given extends keyof SignalOptions | 'room' = 'room',
+  >(
     name: Name,
-    ...more: ArgumentsParameter<
+    ...more: RoomParameters<
       SignalArguments<ContainerOf<App>, Name>,
-      [options?: SignalOptions & HavingSignal<App, In, Name>]
+      HasRooms<App>,
+      SignalOptions & HavingSignal<App, In, Name>,
+      Given
     >
   ) => void
   /** Subscribes to the values that all senders have for a signal, including this page. It counts as an open view. */
-  signals: <Name extends SignalName<ContainerOf<App>>, In extends string = string>(
+  signals: <
+    Name extends SignalName<ContainerOf<App>>,
+    In extends string = string,
+    Given extends 'room' = 'room',
+  >(
     name: Name,
-    options?: HavingSignal<App, In, Name>,
+    ...more: OptionsParameter<HasRooms<App>, HavingSignal<App, In, Name>, Given>
   ) => SignalView<SignalValue<ContainerOf<App, In>, Name>>
   /**
    * Requests a route of the server functions from the node that the client is connected to. The request is made as the user to whom a call
@@ -680,8 +804,11 @@ export interface Client<App extends Application = any> {
  *
  *     import type * as app from './app.js'
  *     const client = connect<typeof app>('http://127.0.0.1:3000')
+ *
+ * `Waiting` is the type of the option `methods` of `offline`. With it, `enqueue` accepts only those methods, and the calls in the outbox
+ * have their types.
  */
-export function connect<App extends Application = any>(
+export function connect<App extends Application = any, Waiting = any>(
   addresses?: string | URL | readonly (string | URL)[],
   options?: Options,
-): Client<App>
+): Client<App, Waiting>

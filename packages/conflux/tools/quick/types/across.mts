@@ -58,3 +58,5 @@ await web.perform('move', [target], {
 })
 // @ts-expect-error: there is no such view
 await web.perform('move', ['app'], { predictIn: { 'project/acme/app': { issues: () => [] } } })
+
+export const ownRoom = (context: import('conflux').ViewContext<unknown>): string => context.room

@@ -25,3 +25,14 @@ useSignal('cursor', { room: 'notes/1', ttl: 1000 })(1)
 useSignal('cursor', { room: 'notes/1' })('left')
 // @ts-expect-error: the signal belongs to another kind
 useSignals('cursor', { room: 'seats/1' })
+
+// @ts-expect-error: the view needs a room
+useView('mine')
+// @ts-expect-error: the options lack the room
+useView('mine', [], { presence: false })
+// @ts-expect-error: the call needs a room
+usePerform('book')
+// @ts-expect-error: the options lack the room
+usePerform('book', { predict: () => ({}) })
+// @ts-expect-error: the signal needs a room
+useSignals('cursor')
