@@ -50,6 +50,11 @@ const PARTS: &[Part] = &[
         work: |root, _| npm::test_tools(root, &["template"]),
     },
     Part {
+        name: "browsers",
+        about: "the client, the outbox, signed links and the issue tracker's deploys, in Chromium, Firefox and WebKit",
+        work: |root, _| npm::test_browsers(root),
+    },
+    Part {
         name: "tools",
         about: "the package with bundlers, test runners, libraries, frameworks and sign-in providers",
         work: |root, _| npm::test_tools(root, &["quick", "sign-in", "framework", "slow"]),

@@ -97,6 +97,17 @@ pub(crate) fn test_generated(root: &Path, first_seed: u64) -> Result<(), Failure
     run(&package, "node --test test/routes.test.mjs", &[("ROUTE_SEEDS", &seeds)])
 }
 
+/// Runs the tests of the users' client, and the issue tracker through its deploys, in all three browser engines.
+pub(crate) fn test_browsers(root: &Path) -> Result<(), Failure> {
+    const FILES: &str = "test/offline-pages.test.mjs test/files-guide.test.mjs test/browsers/client.test.mjs test/browsers/tracker.test.mjs";
+    with_package(root, |elsewhere, file| {
+        let tracker = install_project(&root.join("examples/tracker"), elsewhere, file)?;
+        let variables =
+            [("CONFLUX_ENGINES", "chromium,firefox,webkit"), ("CONFLUX_TRACKER", &tracker.to_string_lossy())];
+        run(&root.join(PACKAGE), &format!("node --test --test-concurrency=1 --test-reporter=spec {FILES}"), &variables)
+    })
+}
+
 /// Runs the team chat with its files in SeaweedFS.
 pub(crate) fn test_files(root: &Path) -> Result<(), Failure> {
     let path = path_with_seaweedfs(root)?;

@@ -1,4 +1,4 @@
-//! The tests' external tools: Node and a browser for the JavaScript client, and Redis for the Redis channel.
+//! The tests' external tools: Node and browsers for the JavaScript client, and Redis for the Redis channel.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -7,6 +7,14 @@ use crate::steps::{Failure, run};
 
 /// The executable names of Chromium. A test searches for the same ones.
 const BROWSERS: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "google-chrome-stable"];
+
+/// The packages for the tests in Firefox and WebKit, each with its program, and the variable that can name another path.
+const OTHER_ENGINES: [(&str, &str, Option<&str>); 4] = [
+    ("firefox-esr", "firefox-esr", Some("CONFLUX_FIREFOX")),
+    ("webkit2gtk-driver", "WebKitWebDriver", Some("CONFLUX_WEBKIT_DRIVER")),
+    ("xvfb", "xvfb-run", None),
+    ("xauth", "xauth", None),
+];
 
 /// The oldest Node that `client.js` is written for.
 const NODE_MIN: u32 = 20;
@@ -22,6 +30,10 @@ pub(crate) fn set_up(root: &Path) -> Result<(), Failure> {
     let chromium = std::env::var_os("CONFLUX_CHROMIUM").is_some() || BROWSERS.iter().any(|name| on_path(name));
     let hint = "the browser tests need it: `sudo apt-get install chromium`, or set CONFLUX_CHROMIUM to its path";
     package(root, "chromium", chromium, hint)?;
+    for (name, program, variable) in OTHER_ENGINES {
+        let is_there = on_path(program) || variable.is_some_and(|variable| std::env::var_os(variable).is_some());
+        package(root, name, is_there, &format!("the browser tests need it: `sudo apt-get install {name}`"))?;
+    }
     let hint = "the Redis channel needs it: `sudo apt-get install redis-server`";
     package(root, "redis-server", on_path("redis-server"), hint)?;
     package(root, "caddy", on_path("caddy"), "for the recipes in the documents: `sudo apt-get install caddy`")?;

@@ -59,6 +59,17 @@ const BACKOFF_MS_MIN = 200
 const BACKOFF_MS_MAX = 5000
 const BUSY_MS = 2000
 
+/** After each socket that fails, Firefox delays the next one for longer, up to a minute. */
+const DELAYS_SOCKETS = /Firefox\//.test(globalThis.navigator?.userAgent ?? '')
+
+/** From this number of failures on, Firefox opens a socket only once the node answers by HTTP. */
+const PROBE_AFTER_FAILURES = 3
+
+/** A page's policy may forbid that request, so Firefox tries a socket anyway after this time. It has forgotten the failures by then. */
+const PROBING_MS_MAX = 70_000
+
+const NO_TOKEN = 'the token function did not return'
+
 /** @template {Numbered} Call */
 export class Connection {
   /** @type {Link | null} */
@@ -87,6 +98,8 @@ export class Connection {
   #timers = new Map()
   #lastNumber = 0
   #hasReadFailed = false
+  /** When the last socket was created, by `Date.now`. */
+  #socketAt = 0
   /** The cluster's time in the last `welcome` or `ping`. */
   #time = ''
 
@@ -124,16 +137,54 @@ export class Connection {
       timerSetAt: 0,
     })
     globalThis.addEventListener?.('pagehide', this.#onPageHide)
-    this.#expect('the token function did not return', SILENCE_MS)
+    this.#expect(NO_TOKEN, SILENCE_MS)
     try {
       // `prepare` may use the owner, whose constructor has not returned yet.
       await Promise.resolve()
       if (link !== this.link) return
       const credentials = await this.#owner.prepare()
+      if (link === this.link && this.#mustProbe()) await this.#probe()
       if (link === this.link) this.#openSocket(link, credentials())
     } catch (error) {
       if (link === this.link) this.#lose(messageOf(error))
     }
+  }
+
+  /** Resolves if a socket to the current address opens. That socket carries no message. `prepare` may call this. */
+  async reachNode() {
+    const link = /** @type {Link} */ (this.link)
+    if (this.#mustProbe()) await this.#probe()
+    if (link !== this.link) return
+    const socket = this.#createSocket(link)
+    await new Promise((resolve, reject) => {
+      socket.addEventListener('open', resolve)
+      for (const type of ['error', 'close'])
+        socket.addEventListener(type, () => reject(new Error('the socket failed')))
+    })
+    link.socket = null
+    socket.close()
+    if (link === this.link) this.#expect(NO_TOKEN, SILENCE_MS)
+  }
+
+  #mustProbe() {
+    const isRecent = Math.abs(Date.now() - this.#socketAt) < PROBING_MS_MAX
+    return DELAYS_SOCKETS && this.failures >= PROBE_AFTER_FAILURES && isRecent
+  }
+
+  /** Rejects unless a node answers at the current address. */
+  async #probe() {
+    this.#expect('the node did not answer', OPEN_MS)
+    const { status } = await fetch(this.url.replace(/^ws/, 'http'), { mode: 'no-cors', cache: 'no-store' })
+    // A proxy answers in this way for a node that is down.
+    if (status >= 500) throw new Error(`the answer has the status ${status}`)
+  }
+
+  /** @param {Link} link */
+  #createSocket(link) {
+    this.#socketAt = Date.now()
+    link.socket = this.#owner.createSocket(this.url)
+    this.#expect('the socket did not open', this.failures < this.#shortAttempts ? OPEN_MS : SILENCE_MS)
+    return link.socket
   }
 
   /** Ends the current socket, and opens another after a pause. @param {number} [pauseMin] */
@@ -257,13 +308,12 @@ export class Connection {
 
   /** @param {Link} link @param {object} credentials */
   #openSocket(link, credentials) {
-    const socket = (link.socket = this.#owner.createSocket(this.#urls[this.#turn]))
+    const socket = this.#createSocket(link)
     const on = (/** @type {string} */ type, /** @type {(event: any) => void} */ handle) => {
       socket.addEventListener(type, (/** @type {any} */ event) => {
         if (link === this.link) handle(event)
       })
     }
-    this.#expect('the socket did not open', this.failures < this.#shortAttempts ? OPEN_MS : SILENCE_MS)
     on('open', () => {
       link.isOpened = true
       link.heardAt = Date.now()

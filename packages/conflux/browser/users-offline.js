@@ -6,7 +6,7 @@
  *       token: () => auth.getToken(),
  *       offline: offline({
  *         user: () => localStorage.getItem('user'),
- *         version: import.meta.url,
+ *         contract,   // from `conflux contract`. Without types, pass a `version`
  *         views: ['notes'],
  *         methods: { add: { predict: (note) => ({ notes: (notes) => [...notes, note] }) } },
  *       }),

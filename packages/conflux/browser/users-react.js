@@ -176,7 +176,32 @@ export function useQuery(name, args = [], { enabled = true, ...options } = {}) {
  * @returns {Snapshot & { refresh: () => void }}
  */
 export function useLink(path) {
-  return useAnswer(path, (client) => linkAt(client, path))
+  const connects = useConnects()
+  const connectsAtRequest = useRef(connects)
+  const link = useAnswer(path, (client) => {
+    connectsAtRequest.current = connects
+    return linkAt(client, path)
+  })
+  const { error, refresh } = link
+  useEffect(() => {
+    if (error !== null && connectsAtRequest.current !== connects) refresh()
+  }, [error, connects, refresh])
+  return link
+}
+
+/** Returns how often the client has become ready since the component was mounted. */
+function useConnects() {
+  const client = useClient()
+  const [connects, setConnects] = useState(0)
+  useEffect(() => {
+    let wasReady = client.status() === 'ready'
+    return client.subscribe(() => {
+      const isReady = client.status() === 'ready'
+      if (isReady && !wasReady) setConnects((count) => count + 1)
+      wasReady = isReady
+    })
+  }, [client])
+  return connects
 }
 
 /** Resolves with the whole URL of the link that a route returns. @param {Client} client @param {string} path */

@@ -1,9 +1,12 @@
-// Runs the server file and the page of docs/guide/files.md in Chromium.
+// Runs the server file and the page of docs/guide/files.md in a browser.
 import assert from 'node:assert/strict'
+import fs from 'node:fs'
+import path from 'node:path'
 import { test } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { buildSync } from 'esbuild'
-import { launchBrowser } from './devtools.mjs'
+import { ENGINES, startBrowser } from './browsers/engines.mjs'
+import { networkTo } from './browsers/network.mjs'
 import { BY_NODE, Programs, blockOf, manualPage } from './programs.mjs'
 
 const guide = manualPage('guide/files.md')
@@ -19,19 +22,20 @@ import { UsersProvider, useLink } from 'conflux/users/react'
 import { createRoot } from 'react-dom/client'
 ${blockOf(guide, 'jsx')}
 function Problem({ path }) {
-  const { error } = useLink(path)
-  return error && <p>{error.code}: {error.message}</p>
+  const { error, value } = useLink(path)
+  return error ? <p>{error.code}: {error.message}</p> : value
 }
 const client = connect()
 const root = createRoot(document.querySelector('main'))
 Object.assign(globalThis, {
+  client,
   upload: async (body) => (await (await client.fetch('/api/upload/', { method: 'POST', body })).json()).id,
   showPhoto: (id) => root.render(<UsersProvider client={client}><Photo id={id} /></UsersProvider>),
   showProblem: (path) => root.render(<UsersProvider client={client}><Problem key={path} path={path} /></UsersProvider>),
   async load(image, id) { ${blockOf(guide, 'js', 1)} },
 })`
 
-const SVG = `<svg xmlns="http://www.w3.org/2000/svg" width="7" height="7"><script>document.documentElement.id = 'ran'</script></svg>`
+const SVG = `<svg xmlns="http://www.w3.org/2000/svg" width="7" height="7"><script>parent.postMessage('ran', '*')</script></svg>`
 
 /** Returns a WAV file with 8,000 silent samples in each second. */
 function silence(seconds) {
@@ -44,7 +48,7 @@ function silence(seconds) {
   return file
 }
 
-test('a page shows and seeks in private files, which another user cannot get', async (t) => {
+async function serveGuide(t) {
   const { outputFiles } = buildSync({
     stdin: { contents: PAGE, loader: 'jsx', resolveDir: fileURLToPath(new URL('.', import.meta.url)) },
     bundle: true,
@@ -63,45 +67,110 @@ test('a page shows and seeks in private files, which another user cannot get', a
   const env = { ...BY_NODE, LINK_SECRET: 's'.repeat(32) }
   const { users } = await programs.node(['--guests', '--server', 'server.js', '--www', 'www'], env)
   await programs.until(async () => (await fetch(`${users}/readyz`)).ok)
-  const browser = await launchBrowser()
-  t.after(() => browser.close())
-  const [owner, stranger] = [await browser.newPage(), await (await browser.createBrowserContext()).newPage()]
-  for (const page of [owner, stranger]) await page.goto(users)
+  return { programs, network: await networkTo(programs, users) }
+}
 
-  const id = await owner.evaluate(
-    (text) => globalThis.upload(new Blob([text], { type: 'image/svg+xml' })),
-    SVG,
-  )
-  await owner.evaluate((photo) => globalThis.showPhoto(photo), id)
-  await programs.until(() => owner.evaluate(() => document.querySelector('img')?.naturalWidth === 7))
+const uploadImage = (tab) =>
+  tab.run((text) => globalThis.upload(new Blob([text], { type: 'image/svg+xml' })), SVG)
 
-  const played = await owner.evaluate(async () => {
+/** Uploads the sound with a type that has parameters, as that of a recorded video has. */
+const uploadSound = (tab) =>
+  tab.run(async () => {
     const sound = await (await fetch('/sound.wav')).arrayBuffer()
-    const video = document.createElement('video')
-    const next = (event) =>
-      new Promise((resolve, reject) => {
-        video.addEventListener(event, resolve)
-        video.addEventListener('error', () => reject(new Error(video.error.message)))
-      })
-    const loaded = next('loadedmetadata')
-    await globalThis.load(video, await globalThis.upload(new Blob([sound], { type: 'video/x-wav' })))
-    await loaded
-    video.currentTime = 1100
-    await next('seeked')
-    return [video.duration, video.seekable.end(0), video.currentTime]
+    return globalThis.upload(new Blob([sound], { type: 'video/x-wav;codecs=1' }))
   })
-  assert.deepEqual(played, [1200, 1200, 1100])
 
-  for (const [path, problem] of [
-    [`/api/files/${id}`, /^rejected: not yours$/],
-    ['/index.html', /^failed: .* has not returned a link/],
-  ]) {
-    await stranger.evaluate((route) => globalThis.showProblem(route), path)
-    await programs.until(async () => problem.test(await stranger.evaluate(() => document.body.textContent)))
+for (const engine of ENGINES) {
+  test(`a page shows and seeks in private files, which another user cannot get, in ${engine}`, async (t) => {
+    const { network } = await serveGuide(t)
+    const owner = await (await startBrowser(t, engine)).open(network.site)
+    const id = await uploadImage(owner)
+    await owner.run((photo) => globalThis.showPhoto(photo), id)
+    await owner.until(() => document.querySelector('img')?.naturalWidth === 7)
+    const link = await owner.run(() => document.querySelector('img').src)
+
+    const played = await owner.run(
+      async (sound) => {
+        const video = document.createElement('video')
+        const next = (event) =>
+          new Promise((resolve, reject) => {
+            video.addEventListener(event, resolve)
+            video.addEventListener('error', () => reject(new Error(video.error.message)))
+          })
+        const loaded = next('loadedmetadata')
+        await globalThis.load(video, sound)
+        await loaded
+        video.currentTime = 1100
+        await next('seeked')
+        return [video.duration, video.currentTime].map(Math.round)
+      },
+      await uploadSound(owner),
+    )
+    assert.deepEqual(played, [1200, 1100])
+
+    network.cut()
+    await owner.run((route) => globalThis.showProblem(route), `/api/files/${id}`)
+    await owner.shows('unreachable: ')
+    network.isUp = true
+    await owner.shows(`/api/links/${id}`)
+
+    // The page on another host name has another guest.
+    await owner.goto(network.site.replace('127.0.0.1', 'localhost'))
+    for (const [route, problem] of [
+      [`/api/files/${id}`, 'rejected: not yours'],
+      ['/index.html', 'failed: /index.html has not returned a link'],
+    ]) {
+      await owner.run((one) => globalThis.showProblem(one), route)
+      await owner.shows(problem)
+    }
+
+    // The link needs no user, and the script in the image does not run.
+    assert.equal(await (await fetch(link)).text(), SVG)
+    await owner.run(async (url) => {
+      const frame = Object.assign(document.createElement('iframe'), { src: url })
+      addEventListener('message', () => (globalThis.hasRun = true))
+      await new Promise((resolve) => document.body.appendChild(frame).addEventListener('load', resolve))
+      await fetch('/readyz')
+    }, link)
+    assert.equal(await owner.run(() => globalThis.hasRun ?? false), false)
+  })
+}
+
+test('Chromium caches a video, and continues a download', async (t) => {
+  const { programs, network } = await serveGuide(t)
+  const profile = path.join(programs.directory, 'profile')
+  const browser = await startBrowser(t, 'chromium', { profile })
+  const tab = await browser.open(network.site)
+  const linkOf = (id) =>
+    tab.run(async (one) => (await globalThis.client.fetch(`/api/files/${one}`)).text(), id)
+  const { length } = silence(1200)
+
+  const video = await linkOf(await uploadSound(tab))
+  async function bytesOfVisit() {
+    await tab.reload()
+    const before = network.bytes
+    await tab.run(
+      (src) => void (globalThis.video = Object.assign(document.createElement('video'), { src })),
+      video,
+    )
+    await tab.until(() => globalThis.video.readyState === HTMLMediaElement.HAVE_ENOUGH_DATA)
+    // The element loads only the start of a long file.
+    await tab.run(
+      async (src) => void (await (await fetch(src, { headers: { range: 'bytes=0-' } })).blob()),
+      video,
+    )
+    return network.bytes - before
   }
+  assert.ok((await bytesOfVisit()) >= length)
+  assert.ok((await bytesOfVisit()) < length / 10)
 
-  // The link needs no user, and the script in the image does not run.
-  await stranger.goto(await owner.evaluate(() => document.querySelector('img').src))
-  const shown = await stranger.evaluate(() => [document.documentElement.tagName, document.documentElement.id])
-  assert.deepEqual(shown, ['svg', ''])
+  const download = await linkOf(await uploadSound(tab))
+  network.connectionBytesMax = length / 3
+  await tab.run(
+    (href) => Object.assign(document.createElement('a'), { href, download: 'a.wav' }).click(),
+    download,
+  )
+  const saved = path.join(profile, 'downloads/a.wav')
+  await programs.until(() => fs.existsSync(saved) && fs.statSync(saved).size === length)
+  await browser.close()
 })

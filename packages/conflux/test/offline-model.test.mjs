@@ -25,6 +25,10 @@ const WANTED = [
   'cluster restore',
   'lost storage',
   'old storage',
+  'sign-in before a token',
+  'sign-in before a message',
+  'sign-in before the storage',
+  'no token while offline',
 ]
 
 test('generated days of a device keep every promise', async () => {
@@ -68,13 +72,25 @@ const BUGS = {
     'offline/account.js',
     'outbox:${JSON.stringify(name)}',
     'outbox:"anna"',
-    /another user|ran as|shows the value|was lost/,
+    /another user|ran as|shows the value|was lost|is bound to/,
   ],
   "another user's token may use the outbox": [
     'offline/device.js',
     'const account = this.#account\n    if (account === null || account.mismatch !== null) return null',
     'const account = this.#account\n    if (account !== null) return account',
     /another user|shows the value/,
+  ],
+  'a token serves the outbox of the next user': [
+    'offline/device.js',
+    'this.#account === tokenAccount ? this.#account : null',
+    'this.#account',
+    /is bound to|ran as/,
+  ],
+  'a missing token is believed without a network': [
+    'users/session.js',
+    'this.device?.isSignedIn',
+    'false',
+    /is refused/,
   ],
   'the outbox waits for a lost number': [
     'offline/sender.js',

@@ -1,8 +1,6 @@
-// The outbox and stored values with real nodes, in Node and in Chromium. It also runs the guides offline.md and other-clients.md.
+// The outbox and stored values with real nodes, in Node. It also runs the guides offline.md and other-clients.md.
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
-import fs from 'node:fs'
-import path from 'node:path'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
@@ -11,11 +9,8 @@ import { freePort, until } from 'conflux/testing'
 import { connect } from 'conflux/users'
 import { keyValue, offline } from 'conflux/users/offline'
 import { buildSync } from 'esbuild'
-import { compile as compileSvelte } from 'svelte/compiler'
 import { reactive } from 'vue'
-import { compileScript, parse } from 'vue/compiler-sfc'
 import { WebSocket } from 'ws'
-import { launchBrowser, openPage } from './devtools.mjs'
 import { BY_NODE, Programs, blockOf, manualPage } from './programs.mjs'
 import { LOGIN, claimsOf, tokenOf } from './token.js'
 
@@ -36,6 +31,8 @@ export const mutations = {
 export const internalMutations = { receive({ state }, amount) { state.balance += amount } }
 export const views = { balance: ({ state }) => state.balance }
 `
+
+const SIGN_IN = ['--issuer', `login=${LOGIN.url}`, '--audience', LOGIN.audience, '--issuer-key', 'key']
 
 const textsOf = (view) => view.get()?.map((note) => note.text)
 
@@ -246,6 +243,92 @@ test('stored values belong to one version, and the outbox to none', async (t) =>
   assert.deepEqual([textsOf(notes), [...store.texts.keys()]], [['a'], ['conflux:guest']])
 })
 
+/** Returns a contract in which a note has these fields. */
+const contractWith = (fields) => ({
+  format: 1,
+  views: { notes: { args: [{ items: [] }], value: [{ items: [], rest: [{ fields }] }] } },
+})
+
+test('a stored value shows in each page whose contract it fits', async (t) => {
+  const { open } = await startNotes(t)
+  const store = asyncStore()
+  const errors = []
+  const link = network()
+  function openWith(fields) {
+    const options = { WebSocket: link.WebSocket, onError: (error) => errors.push(error) }
+    return open(store, options, { version: undefined, contract: contractWith(fields) })
+  }
+
+  // This page cannot read the second note, but stores it for a later page that can.
+  const first = openWith({ text: [{ is: 'a' }] })
+  for (const text of ['a', 'b']) await first.perform('add', [text, text])
+  assert.equal((await first.view('notes').ready()).length, 2)
+  await until(() => [...store.texts.values()].some((text) => text.includes('"owner":"guest:')))
+  assert.match(
+    errors[0].message,
+    /the view notes will not show offline, because value\[1\]\.text does not fit/,
+  )
+  first.close()
+  link.cut()
+
+  const unfit = [{ text: [{ is: 'a' }] }, { text: ['number'] }, { text: ['string'], title: ['string'] }]
+  const fit = [{ text: ['string'] }, { text: ['string'], owner: ['string'], title: ['absent', 'string'] }]
+  const [hidden, shown] = [unfit, fit].map((all) => all.map((fields) => openWith(fields).view('notes')))
+  // The store answers in order, so the earlier pages have read the value by then.
+  await until(() => shown.every((notes) => notes.get()?.length === 2))
+  assert.deepEqual(hidden.map(textsOf), [undefined, undefined, undefined])
+})
+
+test('a token function that returns null without a network hides no stored value', async (t) => {
+  const { open } = await startNotes(t, SIGN_IN)
+  const store = asyncStore()
+  const link = network()
+  let asked = 0
+  function token() {
+    asked += 1
+    return link.isUp ? tokenOf(claimsOf('anna')) : null
+  }
+  const openPage = () => open(store, { WebSocket: link.WebSocket, token }, { user: () => 'anna' })
+  const first = openPage()
+  await first.perform('add', ['a', 'a'])
+  const notes = first.view('notes')
+  await until(() => [...store.texts.keys()].some((key) => key.includes('"notes"')))
+
+  link.cut()
+  const second = openPage()
+  await second.enqueue('add', ['b', 'b'])
+  const askedBefore = asked
+  await until(() => asked > askedBefore + 6)
+  assert.deepEqual([first.status(), second.status(), textsOf(notes)], ['offline', 'offline', ['a', 'b']])
+  link.isUp = true
+  const owners = (await second.query('notes')).map(({ owner }) => owner)
+  assert.deepEqual(owners, ['login:anna', 'login:anna'])
+})
+
+test('the recipe of the guide stores views that the user has never opened', async (t) => {
+  const views = `
+    views.ids = ({ state }) => state.notes.map((note) => note.id)
+    views.note = ({ state }, id) => state.notes.find((note) => note.id === id)`
+  const programs = new Programs(t, { 'app.js': NOTES + views })
+  const { users } = await programs.node(['--guests'])
+  const store = asyncStore()
+  const link = network()
+  const open = () =>
+    programs.connect(users, {
+      WebSocket: link.WebSocket,
+      offline: notesOffline(store, { views: ['ids', 'note'] }),
+    })
+  const first = open()
+  vm.runInNewContext(blockOf(GUIDE.split('## Store what the user has not opened\n')[1], 'js'), {
+    client: first,
+  })
+  for (const id of ['a', 'b']) await first.perform('add', [id, `text ${id}`])
+  await until(() => [...store.texts.keys()].filter((key) => key.includes('"note"')).length === 2)
+  link.cut()
+  const note = open().view('note', ['b'])
+  await until(() => note.get()?.text === 'text b')
+})
+
 test('a user who becomes known without a network gets the call', async (t) => {
   const { open } = await startNotes(t)
   const store = asyncStore()
@@ -272,8 +355,6 @@ test('a user who becomes known after the welcome gets a new socket', async (t) =
   await client.enqueue('add', ['a', 'a'])
   assert.equal((await client.query('notes')).length, 1)
 })
-
-const SIGN_IN = ['--issuer', `login=${LOGIN.url}`, '--audience', LOGIN.audience, '--issuer-key', 'key']
 
 for (const [cause, begin] of Object.entries({
   connecting: () => {},
@@ -432,7 +513,11 @@ test('a rejection deletes a stored value that is still being read', async (t) =>
 
 test('wrong options name the mistake', async () => {
   assert.throws(() => offline({}), /option user must be a function/)
-  assert.throws(() => offline({ user, views: ['notes'] }), /need the option version/)
+  assert.throws(() => offline({ user, views: ['notes'] }), /need the option contract, or the option version/)
+  const contract = contractWith({ text: ['any'] })
+  assert.throws(() => offline({ user, contract, views: ['notes'] }), /notes needs the option version/)
+  assert.throws(() => offline({ user, contract, version: '1', views: ['nots'] }), /has no view nots/)
+  assert.throws(() => offline({ user, contract: {} }), /that this release of `conflux contract` writes/)
   assert.throws(() => offline({ user, methods: ['add'] }), /an object for each method/)
   assert.throws(
     () => offline({ user, methods: { add: { predict: {} } } }),
@@ -549,120 +634,4 @@ test('a script in Node signs in with a password', async (t) => {
     env: { SITE, EMAIL: account.email, PASSWORD: account.password },
   })
   assert.match(stdout, /from Node[^]*user:/)
-})
-
-/** Serves the files of the page from a cache, and matches requests in the usual way. */
-const WORKER = `
-const FILES = ['/', '/page.js', '/users.js', '/users-offline.js']
-addEventListener('install', (event) => event.waitUntil(caches.open('1').then((cache) => cache.addAll(FILES))))
-addEventListener('fetch', (event) => event.respondWith(caches.match(event.request).then((hit) => hit ?? fetch(event.request))))
-`
-
-test('the pages of the guides work in Chromium', async (t) => {
-  const programs = new Programs(t, {
-    'app.js': NOTES,
-    'public/index.html':
-      '<!doctype html><link rel="icon" href="data:,"><p id="vue"><p id="svelte"><p id="react">',
-    'public/page.js': blockOf(GUIDE, 'js', 1),
-    'public/worker.js': WORKER,
-    'Vue.js': compileScript(parse(blockOf(CLIENTS, 'vue')).descriptor, { id: 'notes', inlineTemplate: true })
-      .content,
-    'Svelte.js': compileSvelte(blockOf(CLIENTS, 'svelte'), {}).js.code,
-    'frameworks.jsx': `${blockOf(GUIDE, 'jsx')}
-      import { UsersProvider } from 'conflux/users/react'
-      import { createRoot } from 'react-dom/client'
-      import { mount } from 'svelte'
-      import { createApp } from 'vue'
-      import { client } from './page.js'
-      import Svelte from './Svelte.js'
-      import Vue from './Vue.js'
-      createApp(Vue).mount('#vue')
-      mount(Svelte, { target: document.querySelector('#svelte') })
-      createRoot(document.querySelector('#react')).render(<UsersProvider client={client}><Unsaved /></UsersProvider>)`,
-  })
-  programs.link('conflux', 'vue', 'svelte', 'react', 'react-dom')
-  const frameworks = bundled(programs, 'frameworks.jsx', {
-    format: 'esm',
-    jsx: 'automatic',
-    external: ['./page.js'],
-  })
-  fs.writeFileSync(path.join(programs.directory, 'public/frameworks.js'), frameworks)
-  const users = `127.0.0.1:${await freePort()}`
-  const start = () =>
-    programs.serving(['dev', 'app.js', '--users', users, '--www', 'public', '--data', 'data'])
-  const node = await start()
-  const browser = await launchBrowser()
-  t.after(() => browser.close())
-  const { page } = await openPage(t, browser, node.users)
-  const load = () => page.evaluate(async () => void (globalThis.app = await import('/page.js')))
-  const shows = (selector, pattern) =>
-    programs.until(async () => pattern.test(await page.$eval(selector, (element) => element.textContent)))
-
-  await t.test('a plain service worker opens the page with its notes, while the node is down', async () => {
-    await load()
-    await page.evaluate(async () => {
-      await navigator.serviceWorker.register('/worker.js')
-      await navigator.serviceWorker.ready
-      await app.add('online')
-      await app.client.query('notes')
-    })
-    await sleep(1500)
-    await node.stop('SIGTERM')
-    await page.evaluate(() => app.add('offline'))
-    await page.reload()
-    await load()
-    await page.waitForFunction(() => app.notes.get()?.length === 2 && app.notes.status() === 'offline')
-    await start()
-    assert.equal(await page.evaluate(async () => (await app.client.query('notes')).length), 2)
-  })
-
-  await t.test('a deleted database is opened again', async () => {
-    const devtools = await page.createCDPSession()
-    await devtools.send('Storage.clearDataForOrigin', { origin: node.users, storageTypes: 'indexeddb' })
-    await page.evaluate(() => app.add('again'))
-    assert.equal(await page.evaluate(async () => (await app.client.query('notes')).length), 3)
-  })
-
-  await t.test('a tab that is frozen during its writes blocks no other', async (step) => {
-    const { page: other } = await openPage(step, browser, node.users)
-    await other.evaluate(async () => {
-      const { add } = await import('/page.js')
-      void (async () => {
-        for (;;) await add('from the other tab').catch(() => {})
-      })()
-    })
-    const devtools = await other.createCDPSession()
-    for (let round = 0; round < 5; round++) {
-      await sleep(50)
-      await devtools.send('Page.setWebLifecycleState', { state: 'frozen' })
-      await page.evaluate(() => app.add('beside a frozen tab'))
-      await devtools.send('Page.setWebLifecycleState', { state: 'active' })
-    }
-  })
-
-  await t.test('a large record survives a reload', async () => {
-    // Chromium stores a value above 64 KiB in another way.
-    await page.evaluate(() => Promise.all([1, 2].map(() => app.add('x'.repeat(50_000)))))
-    await page.reload()
-    await load()
-    await page.waitForFunction(() => app.client.outbox.failed.length === 2)
-    await page.evaluate(() => Promise.all(app.client.outbox.failed.map(app.client.outbox.dismiss)))
-  })
-
-  await t.test('Vue, Svelte and React follow the client', async () => {
-    await page.evaluate(async () => void (await import('/frameworks.js')))
-    await page.locator('#vue button').click()
-    await shows('#svelte', /from Vue/)
-    await page.locator('#svelte button').click()
-    await shows('#vue', /from Svelte/)
-    await page.evaluate(() => app.add('x'.repeat(101)))
-    await shows('#react', /Not saved: x+ \(A note may have up to 100/)
-    const hasClientsClass = await page.evaluate(async () => {
-      const { ConfluxError } = await import('/users.js')
-      return app.client.outbox.failed[0].error instanceof ConfluxError
-    })
-    assert.ok(hasClientsClass)
-    await page.locator('#react button').click()
-    await shows('#react', /^$/)
-  })
 })

@@ -7,6 +7,7 @@ import { freePort, start as startTest } from 'conflux/testing'
 import { documents, misreadKeys, read } from './conformance/documents.mjs'
 import { Programs, blockOf, manualPage } from './programs.mjs'
 import { LOGIN, claimsOf, tokenOf } from './token.js'
+import { seededRandom } from './users-model/clock.mjs'
 
 const section = (guide, heading) => manualPage(`guide/${guide}.md`).split(`## ${heading}\n`)[1]
 const recipe = (heading, nth) => blockOf(section('recipes', heading), 'js', nth)
@@ -342,4 +343,31 @@ export function reduce(state, { seat }) { state[seat] = true }`,
     ['constructor in book', 'toString in book', '__proto__ in book'],
     ['__proto__ in book'],
   ])
+})
+
+test('the index in the state agrees with a search of all jobs', async (t) => {
+  const programs = new Programs(t, { 'app.js': recipe('An index in the state') })
+  const site = await startTest(path.join(programs.directory, 'app.js'))
+  t.after(site.close)
+  const { invariant } = await functionsOf('An index in the state')
+  const random = seededRandom(1)
+  const below = (count) => Math.floor(random() * count)
+  const HOUR = 3_600_000
+  const jobs = []
+  for (let step = 0; step < 150; step++) {
+    if (below(4) === 0 && jobs.length > 0) {
+      const [{ id, user }] = jobs.splice(below(jobs.length), 1)
+      await site.as(user).perform('cancel', [id])
+      continue
+    }
+    const user = ['user:anna', 'user:ben'][below(2)]
+    const from = (24 * below(3) + below(20)) * HOUR
+    const to = from + (1 + below(4)) * HOUR
+    const planned = site.as(user).perform('plan', [from, to])
+    if (jobs.some((job) => job.user === user && job.from < to && from < job.to))
+      await rejected(planned, 'that time is taken')
+    else jobs.push({ id: await planned, user, from, to })
+  }
+  const state = await site.state()
+  assert.deepEqual([invariant(state), invariant({ ...state, days: {} })], [true, false])
 })

@@ -43,6 +43,10 @@ export class Account {
   #known = new WeakMap()
   /** The views whose stored values have been requested. @type {WeakSet<View>} */
   #read = new WeakSet()
+  /** The views whose first live value has arrived. @type {WeakSet<View>} */
+  #checked = new WeakSet()
+  /** The names of those that were reported. @type {Set<string>} */
+  #misfitting = new Set()
   /** All calls that this tab knows, in order. @type {Map<StoredCall, ParsedCall>} */
   #calls = new Map()
   #replays
@@ -117,8 +121,23 @@ export class Account {
     if (before?.value === value && before?.last === last) return
     const known = error === null ? { value, last } : null
     this.#known.set(view, known)
+    if (known !== null) this.#checkFirst(view, value)
     const isNew = known !== null || before !== null
     if (isNew && mayStore && this.#settings.isStored(view)) this.values.set(view.key, known)
+  }
+
+  /** Reports a stored view whose first live value contradicts the contract. @param {View} view @param {unknown} value */
+  #checkFirst(view, value) {
+    if (this.#checked.has(view)) return
+    this.#checked.add(view)
+    if (!this.#settings.isStored(view) || this.#misfitting.has(view.name)) return
+    const path = this.#settings.misfitOf(view, value)
+    if (path === null) return
+    this.#misfitting.add(view.name)
+    const message =
+      `the view ${view.name} will not show offline, because ${path} does not fit the page's contract: ` +
+      'correct its type, run `npx conflux contract` again, or load the new page'
+    this.#owner.report(new ConfluxError(message, 'invalid'))
   }
 
   /** Stores the values that have arrived before the record was known to be this user's. @param {Iterable<View>} views */
@@ -154,6 +173,8 @@ export class Account {
     const all = this.#known
     void this.values.get(view.key).then((known) => {
       if (known === null || all.has(view) || view.isLive) return
+      // Another build of the page, or of the container, may have stored the value.
+      if (this.#settings.misfitOf(view, known.value) !== null) return
       all.set(view, known)
       this.#owner.onChange()
     })

@@ -74,6 +74,11 @@ export class Device {
     return this.#shown?.outbox.record?.caller ?? null
   }
 
+  /** Whether the option `user` has named a user who is not a guest. */
+  get isSignedIn() {
+    return typeof this.#account?.name === 'string'
+  }
+
   get lists() {
     return this.#shown?.lists ?? NO_CALLS
   }
@@ -83,11 +88,11 @@ export class Device {
       if (key === this.#account?.outbox.key) void this.#account.outbox.tryChange()
     })
     globalThis.document?.addEventListener('visibilitychange', this.#onVisibility)
-    globalThis.addEventListener?.('pagehide', this.#flush)
+    globalThis.addEventListener?.('pagehide', this.#handOver)
     this.#stopWatching = () => {
       endWatch()
       globalThis.document?.removeEventListener('visibilitychange', this.#onVisibility)
-      globalThis.removeEventListener?.('pagehide', this.#flush)
+      globalThis.removeEventListener?.('pagehide', this.#handOver)
     }
     // The client's constructor has not returned, and `user` may need a variable that is declared after the client.
     queueMicrotask(() => this.#stopWatching && this.#account === null && this.#askUser())
@@ -186,7 +191,7 @@ export class Device {
   /** @param {string | undefined} room @param {string} method @param {any[]} args */
   enqueue(room, method, args) {
     this.#settings.checkListed(room, method)
-    const wasSignedIn = typeof this.#account?.name === 'string'
+    const wasSignedIn = this.isSignedIn
     // The page still shows the previous user, who has made this call.
     if (this.followUser() && wasSignedIn)
       throw unauthorized(`${method} was not stored, because the user has changed`)
@@ -313,11 +318,20 @@ export class Device {
     }
   }
 
-  #flush = () => void this.#account?.values.flush()
+  #flush() {
+    this.#account?.values.flush()
+  }
+
+  #handOver = () => this.#account?.values.handOver()
 
   #onVisibility = () => {
-    if (document.visibilityState === 'hidden') this.#flush()
+    if (document.visibilityState === 'hidden') {
+      // A phone may end a hidden page without any further event.
+      this.#handOver()
+      this.#flush()
+      return
+    }
     // A frozen tab has missed the other tabs' notices.
-    else if (!this.followUser()) void this.#account?.outbox.tryChange()
+    if (!this.followUser()) void this.#account?.outbox.tryChange()
   }
 }

@@ -2,6 +2,7 @@
 import { checkOptions, checkedPredictions } from '../users/checks.js'
 import { invalid, kindOf } from '../users/errors.js'
 import { isObject } from '../values.js'
+import { ANY_NAME, FORMAT, hasAny, misfitIn } from './shapes.js'
 import { database } from './storage.js'
 
 /** @typedef {import('../users/predictions.js').Predict} Predict */
@@ -11,7 +12,8 @@ import { database } from './storage.js'
 /**
  * @typedef {object} OfflineOptions
  * @property {() => string | null | undefined} user names the user of the device, without a network
- * @property {string} [version] changes with each build of the page
+ * @property {import('./shapes.js').Contract} [contract] the shapes that this build of the page can read
+ * @property {string} [version] changes whenever stored values become unusable in a way that the contract does not show
  * @property {readonly string[]} [views] the views and selects whose values are stored
  * @property {Record<string, MethodOptions>} [methods] the mutations and methods that may wait
  * @property {import('./storage.js').Storage} [storage]
@@ -21,17 +23,20 @@ export class Settings {
   #user
   #views
   #methods
+  #contract
 
   /** @param {OfflineOptions} options */
   constructor(options) {
-    checkOptions('offline', options, ['user', 'version', 'views', 'methods', 'storage'])
-    const { user, version, views = [], methods = {}, storage = database() } = options
+    checkOptions('offline', options, ['user', 'contract', 'version', 'views', 'methods', 'storage'])
+    const { user, contract, version, views = [], methods = {}, storage = database() } = options
     if (typeof user !== 'function')
       throw invalid(`the option user must be a function that returns an id or null, got ${kindOf(user)}`)
     if (!Array.isArray(views) || views.some((name) => typeof name !== 'string'))
       throw invalid("the option views must be an array of names, as in ['board']")
-    if (views.length > 0 && (typeof version !== 'string' || version === ''))
-      throw invalid('stored views need the option version, a text that changes with each build')
+    if (contract !== undefined && (contract?.format !== FORMAT || !isObject(contract.views)))
+      throw invalid('the option contract must be the JSON that this release of `conflux contract` writes')
+    this.#contract = contract
+    for (const name of views) this.#checkStoredView(name, version)
     if (!isObject(methods) || Array.isArray(methods))
       throw invalid('the option methods must have an object for each method, as in { add: {} }')
     for (const [name, its] of Object.entries(methods)) {
@@ -46,6 +51,51 @@ export class Settings {
     this.#methods = new Map(Object.entries(methods))
     this.version = version
     this.storage = storage
+  }
+
+  /** Throws unless the page can tell whether a stored value of a view suits it. @param {string} name @param {unknown} version */
+  #checkStoredView(name, version) {
+    const shapes = this.#shapesOf(name)
+    if (shapes?.length === 0)
+      throw invalid(
+        `the contract has no view ${name}: correct the name, or run \`npx conflux contract\` again`,
+      )
+    if (typeof version === 'string' && version !== '') return
+    if (shapes === undefined)
+      throw invalid(
+        'stored views need the option contract, or the option version: a text that changes with each build',
+      )
+    if (shapes.some(hasAny))
+      throw invalid(
+        `the stored view ${name} needs the option version, because a part of its value has no type, or a recursive one`,
+      )
+  }
+
+  /** Returns the shapes of the views with a name, or `undefined` without a contract. @param {string} name with its kind, or for every kind */
+  #shapesOf(name) {
+    if (this.#contract === undefined) return undefined
+    const [kind, own] = partsOf(name)
+    const isMeant = (/** @type {string} */ key) => {
+      const [itsKind, its] = partsOf(key)
+      const isOfKind = kind === undefined || itsKind === undefined || kind === itsKind
+      return isOfKind && (its === own || its === ANY_NAME)
+    }
+    const { views } = this.#contract
+    return Object.keys(views)
+      .filter(isMeant)
+      .map((key) => views[key].value)
+  }
+
+  /**
+   * Returns the path of a part of a view's value that this page cannot read, or `null`.
+   *
+   * @param {import('../users/view.js').View} view
+   * @param {unknown} value
+   */
+  misfitOf({ room, name }, value) {
+    const shapes = this.#shapesOf(namesOf(room, name)[0])
+    const path = shapes === undefined ? null : misfitIn(shapes.flat(), value)
+    return path === null ? null : `value${path}`
   }
 
   /** Returns the name of the device's user, `null` for a guest, or `undefined` if the user is not known yet. */
@@ -87,3 +137,9 @@ export class Settings {
 
 /** Returns the names under which a view or a method may be listed. @param {string | undefined} room @param {string} name */
 const namesOf = (room, name) => (room === undefined ? [name] : [`${room.split('/')[0]}/${name}`, name])
+
+/** Splits `kind/name`. A name may have no kind. @param {string} name @returns {[kind: string | undefined, name: string]} */
+function partsOf(name) {
+  const slash = name.indexOf('/')
+  return slash === -1 ? [undefined, name] : [name.slice(0, slash), name.slice(slash + 1)]
+}

@@ -1,5 +1,6 @@
 // The places in which a page keeps its outbox and its values.
 import { invalid, kindOf } from '../users/errors.js'
+import { untilShown, watchPage, whenSuspended } from './lifecycle.js'
 
 /** @typedef {Map<string, string | undefined>} Writes the new text of each key, or `undefined` to delete it */
 
@@ -9,6 +10,13 @@ import { invalid, kindOf } from '../users/errors.js'
  * @property {(key: string, change: (text: string | undefined) => Writes, isDurable: boolean) => Promise<void>} update reads one key,
  *   and makes the writes that `change` returns before any other update reads. A crash may leave out the last of these writes
  * @property {(listener: (key: string) => void) => () => void} watch reports the durable updates of other clients
+ * @property {Handover} [handover] only a browser has one
+ */
+
+/**
+ * @typedef {object} Handover a small store whose operations take effect at once, so that a page can use it while it unloads
+ * @property {(key: string) => string | undefined} get
+ * @property {(key: string, text: string | undefined) => boolean} set returns whether it has stored the text. `undefined` deletes it
  */
 
 const STORE = 'texts'
@@ -29,14 +37,22 @@ export function database(name = 'conflux') {
   if (typeof name !== 'string') throw invalid(`database takes a name, got ${kindOf(name)}`)
   /** @type {Promise<IDBDatabase> | null} */
   let opened = null
+  watchPage()
 
-  /** @param {(connection: IDBDatabase) => Promise<any>} work */
-  async function withConnection(work) {
+  /** @param {string} key the one that `work` reads @param {(connection: IDBDatabase) => Promise<any>} work */
+  async function withConnection(key, work) {
     // Safari loses its connection in the background, and every browser closes it when the user deletes the site's data.
     for (let attempt = 1; ; attempt++) {
+      await untilShown()
       const current = (opened ??= openDatabase(name))
       try {
-        return await work(await current)
+        const connection = await current
+        await untilShown()
+        return await work(connection).catch(async (error) => {
+          if (!isLost(error)) throw error
+          await deleteLost(connection, key)
+          return work(connection)
+        })
       } catch (error) {
         if (isFull(error)) throw error
         if (opened === current) opened = null
@@ -47,7 +63,7 @@ export function database(name = 'conflux') {
   }
 
   return {
-    get: (key) => withConnection((connection) => transact(connection, key)),
+    get: (key) => withConnection(key, (connection) => transact(connection, key)),
     async update(key, change, isDurable) {
       let hasWritten = false
       const noteWrites = (/** @type {string | undefined} */ text) => {
@@ -55,7 +71,7 @@ export function database(name = 'conflux') {
         hasWritten = writes.size > 0
         return writes
       }
-      await withConnection((connection) => transact(connection, key, noteWrites, isDurable))
+      await withConnection(key, (connection) => transact(connection, key, noteWrites, isDurable))
       if (!hasWritten || !isDurable) return
       const channel = channelOf(name)
       // oxlint-disable-next-line unicorn/require-post-message-target-origin -- a channel has one origin
@@ -67,12 +83,35 @@ export function database(name = 'conflux') {
       channel?.addEventListener('message', ({ data }) => listener(data))
       return () => channel?.close()
     },
+    handover: globalThis.document && handoverOf(name),
   }
 }
 
-/** Node has channels, too, and an open one would keep its process alive. @param {string} name */
-const channelOf = (name) =>
-  globalThis.indexedDB && globalThis.BroadcastChannel ? new BroadcastChannel(`conflux ${name}`) : null
+/** @param {string} name that of the database @returns {Handover} */
+const handoverOf = (name) => ({
+  get: (key) => (hasLocalStorage() ? (localStorage.getItem(`${name} ${key}`) ?? undefined) : undefined),
+  set(key, text) {
+    try {
+      if (text === undefined) localStorage.removeItem(`${name} ${key}`)
+      else localStorage.setItem(`${name} ${key}`, text)
+      return true
+    } catch {
+      // The store is full or blocked.
+      return false
+    }
+  },
+})
+
+/** @param {string} name */
+function channelOf(name) {
+  try {
+    // Node has channels, too, and an open one would keep its process alive.
+    return globalThis.indexedDB ? new BroadcastChannel(`conflux ${name}`) : null
+  } catch {
+    // Firefox blocks channels together with a site's cookies.
+    return null
+  }
+}
 
 /** @param {string} name @returns {Promise<IDBDatabase>} */
 function openDatabase(name) {
@@ -101,17 +140,18 @@ function transact(connection, key, change, isDurable = false) {
     const transaction = connection.transaction(STORE, change ? 'readwrite' : 'readonly', { durability })
     const store = transaction.objectStore(STORE)
     const read = store.get(key)
-    // A tab that is frozen between its read and its commit would block all others. The caller tries again afterwards.
-    const abort = () => transaction.abort()
-    globalThis.document?.addEventListener('freeze', abort)
-    const end = () => globalThis.document?.removeEventListener('freeze', abort)
-    transaction.addEventListener('complete', () => resolve(read.result))
+    // The open transaction of a suspended page would block all other tabs. The caller tries again afterwards.
+    const stopWatching = whenSuspended(() => abort(transaction))
+    transaction.addEventListener('complete', () => {
+      stopWatching()
+      resolve(read.result)
+    })
     transaction.addEventListener('abort', () => {
-      end()
+      stopWatching()
       reject(transaction.error ?? new Error('a write was aborted'))
     })
+    read.addEventListener('error', () => isLost(read.error) && reject(read.error))
     read.addEventListener('success', () => {
-      end()
       try {
         for (const [written, text] of change?.(read.result) ?? []) {
           if (text === undefined) store.delete(written)
@@ -121,10 +161,47 @@ function transact(connection, key, change, isDurable = false) {
         transaction.commit()
       } catch (error) {
         reject(error)
-        transaction.abort()
+        abort(transaction)
       }
     })
   })
+}
+
+/**
+ * Returns whether a read has failed for good. Chromium keeps a large text in a file of its own, and may lose that file.
+ *
+ * @param {any} error
+ */
+const isLost = (error) => error?.name === 'NotReadableError'
+
+/**
+ * Deletes a key whose text is lost, and the keys that begin with it, which only that text has listed.
+ *
+ * @param {IDBDatabase} connection
+ * @param {string} key
+ */
+async function deleteLost(connection, key) {
+  async function deleteUnlessReplaced() {
+    if (!isLost(await transact(connection, key).catch((error) => error))) return
+    const transaction = connection.transaction(STORE, 'readwrite')
+    transaction.objectStore(STORE).delete(IDBKeyRange.bound(key, `${key}\uffff`))
+    transaction.commit()
+    await new Promise((resolve) => {
+      for (const type of ['complete', 'abort']) transaction.addEventListener(type, resolve)
+    })
+  }
+  // The failed read ends its transaction, so only a lock keeps this tab from deleting what another has written since.
+  await (navigator.locks?.request(`conflux ${connection.name}`, deleteUnlessReplaced) ??
+    deleteUnlessReplaced())
+}
+
+/** @param {IDBTransaction} transaction */
+function abort(transaction) {
+  try {
+    transaction.abort()
+  } catch {
+    // Its commit has begun, and needs the page no more.
+  }
 }
 
 /**

@@ -5,9 +5,15 @@ import { isFull } from './storage.js'
 
 /** @typedef {{ value: any, last: number }} Known a value without predictions, and the number up to which it includes the outbox's calls */
 
+/** @typedef {{ key: string, known: Known | null, text: string | undefined }} ValueChange */
+
 /** @typedef {{ owner: string | null, lengths: [key: string, length: number][] }} Index */
 
-const WRITE_PAUSE_MS = 1000
+/** The pause after a write grows with its size, because the page has to serialize each value again. */
+const WRITE_PAUSE_MS_MIN = 100
+const WRITE_PAUSE_MS_MAX = 1000
+const LENGTH_PER_MS = 1000
+
 const LENGTH_MAX = 20_000_000
 const COUNT_MAX = 2000
 
@@ -19,6 +25,8 @@ export class Values {
   #isClaimed = false
   /** The values for the next write, by key. `null` deletes one. @type {Map<string, Known | null>} */
   #unwritten = new Map()
+  /** The values whose write has begun, and has not ended. @type {Map<string, Known | null>} */
+  #writing = new Map()
   /** Set during the pause after a write. @type {ReturnType<typeof setTimeout> | undefined} */
   #timer
 
@@ -33,12 +41,16 @@ export class Values {
     this.#owner = owner
     this.#isClaimed = false
     this.#unwritten.clear()
+    this.#writing.clear()
+    const handed = this.#handed()
+    if (handed.size === 0) this.#setHanded(handed)
+    for (const [key, known] of handed) this.#setKey(key, frozen(known))
   }
 
   /** @param {string} viewKey @returns {Promise<Known | null>} */
   async get(viewKey) {
     const key = this.#indexKey + viewKey
-    const unwritten = this.#unwritten.get(key)
+    const unwritten = (this.#unwritten.has(key) ? this.#unwritten : this.#writing).get(key)
     if (unwritten !== undefined) return unwritten
     const stored = parsed(await this.#storage.get(key).catch(() => undefined))
     return stored !== null && stored.owner === this.#owner ? frozen(stored) : null
@@ -46,35 +58,76 @@ export class Values {
 
   /** @param {string} viewKey @param {Known | null} known `null` deletes the value */
   set(viewKey, known) {
-    this.#unwritten.set(this.#indexKey + viewKey, known)
+    this.#setKey(this.#indexKey + viewKey, known)
+  }
+
+  /** @param {string} key @param {Known | null} known */
+  #setKey(key, known) {
+    this.#unwritten.set(key, known)
     if (this.#timer === undefined) this.#writeAfter(0)
   }
 
-  /** Writes the changed values now. */
-  async flush() {
+  /** Begins to write the changed values now. Returns their length. */
+  flush() {
     clearTimeout(this.#timer)
     this.#timer = undefined
-    if (this.#unwritten.size === 0) return
+    if (this.#unwritten.size === 0) return 0
     const owner = this.#owner
-    const texts = Array.from(this.#unwritten, ([key, known]) => ({
+    const changes = Array.from(this.#unwritten, ([key, known]) => ({
       key,
+      known,
       text: known === null ? undefined : JSON.stringify({ owner, ...known }),
     }))
     this.#unwritten.clear()
+    void this.#write(owner, changes)
+    return changes.reduce((sum, { key, text = '' }) => sum + key.length + text.length, 0)
+  }
+
+  /** @param {string | null} owner @param {ValueChange[]} changes */
+  async #write(owner, changes) {
+    for (const { key, known } of changes) this.#writing.set(key, known)
     // Only a tab's first write takes the index over. Two versions of the page would otherwise keep deleting each other's values.
     const claims = !this.#isClaimed
     this.#isClaimed = true
     try {
-      await this.#storage.update(this.#indexKey, (text) => this.#writes(text, owner, texts, claims), false)
+      await this.#storage.update(this.#indexKey, (text) => this.#writes(text, owner, changes, claims), false)
+      const handed = this.#handed()
+      const replaced = changes.filter(({ key }) => handed.delete(key))
+      if (replaced.length > 0) this.#setHanded(handed)
     } catch (error) {
       if (claims) this.#isClaimed = false
       // Some of the old values may be those that had to be deleted.
       if (isFull(error)) await this.clear().catch(() => {})
     }
+    for (const { key, known } of changes) if (this.#writing.get(key) === known) this.#writing.delete(key)
+  }
+
+  /** Leaves the values that are not stored yet to the next page. No browser completes a write that an unloading page begins. */
+  handOver() {
+    if (this.#writing.size + this.#unwritten.size === 0) return
+    const earlier = this.#handed()
+    const own = [...this.#writing, ...this.#unwritten]
+    if (this.#setHanded(new Map([...earlier, ...own]))) return
+    // The deletions are small, and matter most.
+    this.#setHanded(new Map([...earlier, ...own.filter(([, known]) => known === null)]))
+  }
+
+  /** Returns the values of this owner that earlier pages have left. @returns {Map<string, Known | null>} */
+  #handed() {
+    const { owner, values } = parsed(this.#storage.handover?.get(this.#indexKey)) ?? {}
+    const isValid = Array.isArray(values) && values.every(Array.isArray)
+    return new Map(isValid && owner === this.#owner ? /** @type {[string, Known | null][]} */ (values) : [])
+  }
+
+  /** Returns whether they are stored. @param {Map<string, Known | null>} values */
+  #setHanded(values) {
+    const text = values.size === 0 ? undefined : JSON.stringify({ owner: this.#owner, values: [...values] })
+    return this.#storage.handover?.set(this.#indexKey, text)
   }
 
   /** Deletes all stored values. @param {boolean} [isFinal] whether other tabs must stop writing, too */
   clear(isFinal = false) {
+    this.#setHanded(new Map())
     const change = (/** @type {string | undefined} */ text) => {
       const { owner, lengths } = indexIn(text)
       const index = isFinal || owner === null ? undefined : JSON.stringify({ owner, lengths: [] })
@@ -86,16 +139,16 @@ export class Values {
   /** @param {number} ms */
   #writeAfter(ms) {
     this.#timer = setTimeout(() => {
-      const isBusy = this.#unwritten.size > 0
-      void this.flush()
-      if (isBusy) this.#writeAfter(WRITE_PAUSE_MS)
+      const length = this.flush()
+      if (length > 0)
+        this.#writeAfter(Math.min(WRITE_PAUSE_MS_MIN + length / LENGTH_PER_MS, WRITE_PAUSE_MS_MAX))
     }, ms)
   }
 
   /**
    * Returns the writes in an order in which a crash leaves no value that the index lacks.
    *
-   * @param {string | undefined} indexText @param {string | null} owner @param {{ key: string, text: string | undefined }[]} texts @param {boolean} claims
+   * @param {string | undefined} indexText @param {string | null} owner @param {ValueChange[]} texts @param {boolean} claims
    * @returns {import('./storage.js').Writes}
    */
   #writes(indexText, owner, texts, claims) {

@@ -215,14 +215,26 @@ export class Session {
   async #prepare() {
     const identity = this.#identity
     const { link } = this.#connection
-    // Without a network, the token function may fail, so the user is asked before it, too.
-    this.device?.followUser()
-    const request = identity.ask()
-    const token = await request.token.catch((error) => {
-      if (link === this.#connection.link) this.#report(error)
-      throw error
-    })
-    if (link === this.#connection.link) {
+    const isCurrent = () => link === this.#connection.link
+    const askForToken = async () => {
+      // Without a network, the token function may fail, so the user is asked before it, too.
+      this.device?.followUser()
+      const request = identity.ask()
+      try {
+        return { account: request.account, token: await request.token }
+      } catch (error) {
+        if (isCurrent()) this.#report(error)
+        throw error
+      }
+    }
+    let answer = await askForToken()
+    // Some providers return no token while there is no network. That must neither hide the user's stored data, nor make the user a guest.
+    if (answer.token === null && this.device?.isSignedIn && this.status !== 'refused' && isCurrent()) {
+      await this.#connection.reachNode()
+      if (isCurrent()) answer = await askForToken()
+    }
+    const { account, token } = answer
+    if (isCurrent()) {
       const { refusal } = identity
       // A client that has given up tries a refused token again, because the node may have lacked its key.
       if (refusal?.token === token && (token === null || this.status !== 'refused'))
@@ -231,8 +243,8 @@ export class Session {
         this.#onUnusableToken(refusal?.message ?? 'the token function returned no token for a signed-in user')
       else this.#adopt(token)
     }
-    if (this.device && link === this.#connection.link) await this.device.prepare(token === null)
-    return () => ({ ...identity.credentials(token), ...this.device?.hello(request.account) })
+    if (this.device && isCurrent()) await this.device.prepare(token === null)
+    return () => ({ ...identity.credentials(token), ...this.device?.hello(account) })
   }
 
   /** Drops what the user of this token must not get. @param {string | null} token */

@@ -10,6 +10,9 @@ const USERS = ['anna', 'ben', null]
 /** Each seed has at most one of these disasters, because each excuses something. */
 const DISASTERS = [null, null, 'displacement', 'cluster restore', 'lost storage', 'old storage']
 
+/** A token function answers at once, or reads the signed-in user before or after its wait for the provider. */
+const TOKEN_READS = ['at once', 'before the wait', 'after the wait']
+
 const predict = (id) => ({ rows: (value) => ({ ...value, rows: [...value.rows, id] }) })
 
 /** Returns the first broken promise of a seed, or `null`. `seen` counts what happened. */
@@ -46,6 +49,10 @@ class Device {
   /** The user who is signed in on the device, and the user of the token, if that is another. */
   user = 'anna'
   impostor = undefined
+  /** The number of points at which a tab still awaits something before another tab signs in, or `null`. */
+  awaitsBeforeSignIn = null
+  /** The number of token functions that are waiting, and whether the user has changed meanwhile. */
+  tokenWaits = { count: 0, hasSeenChange: false }
   /** Each call's `user`, `method`, `isDecided`, and the ticks at which `enqueue` began and resolved. */
   calls = []
   tick = 0
@@ -57,6 +64,8 @@ class Device {
     Object.assign(this, { modules, clock, random, seen })
     this.cluster = new ReceiptsCluster(clock, this)
     this.disaster = this.pick(DISASTERS)
+    this.tokenRead = this.pick(TOKEN_READS)
+    this.lacksTokenOffline = random() < 0.5
     this.openTab()
   }
 
@@ -82,6 +91,12 @@ class Device {
     enqueue: () => this.inTab((tab) => this.enqueue(tab)),
     'enqueue in all tabs': () => this.running().forEach((tab) => tab.run(() => this.enqueue(tab))),
     'enqueue many': () => this.inTab((tab) => Array.from({ length: 18 }, () => this.enqueue(tab))),
+    'end a call without a change before the other tabs hear of it': async () => {
+      await this.settle()
+      this.noticeLatency = 1000
+      this.inTab((tab) => this.enqueue(tab, 'skip'))
+      await this.settle()
+    },
     'open a tab': () => this.openTab(),
     reload: () => {
       this.inTab((tab) => tab.enter('crashed'))
@@ -123,11 +138,15 @@ class Device {
     },
     'change the storage': () => (this.fault = this.pick([null, null, null, 'broken', 'full'])),
     'change the user': () => {
-      this.user = this.pick(['anna', 'anna', ...USERS])
+      if (!this.signIn(this.pick(['anna', 'anna', ...USERS]))) return
       // The first welcome binds a record to its user, so the application must name the right one then.
       const isBound = this.texts.get('conflux:outbox:"anna"')?.includes('"caller":"anna"')
       this.impostor = isBound && this.disaster === null && this.random() < 0.3 ? 'ben' : undefined
       this.inTab((tab) => tab.client.reconnect())
+    },
+    'sign in elsewhere at an await': () => {
+      this.awaitsBeforeSignIn = Math.floor(this.random() * 12)
+      return this.EVENTS[this.pick(['enqueue', 'reload', 'go online', 'lose the answers'])]()
     },
     'close the browser for a day': () => {
       for (const tab of this.tabs) tab.enter('crashed')
@@ -140,6 +159,51 @@ class Device {
     },
     disaster: () => this.disaster !== 'displacement' && this.strike(),
     settle: () => this.settle(),
+  }
+
+  /**
+   * Changes the device's user, and returns whether it has. No client can notice two changes within one call of its token function, so
+   * the model leaves those out.
+   */
+  signIn(user) {
+    if (this.tokenWaits.hasSeenChange) return false
+    this.tokenWaits.hasSeenChange = this.tokenWaits.count > 0
+    this.user = user
+    this.impostor = undefined
+    return true
+  }
+
+  /** Is called when a tab resumes after an await. A page that runs no client may just have signed another user in. */
+  resumed(what) {
+    if (this.awaitsBeforeSignIn === null || this.awaitsBeforeSignIn-- > 0) return
+    this.awaitsBeforeSignIn = null
+    if (!this.signIn(this.pick(USERS.filter((user) => user !== this.user)))) return
+    this.count(`sign-in before ${what}`)
+    this.trace.push(`${this.user} signs in before ${what}`)
+  }
+
+  token() {
+    const read = () => {
+      if (!this.lacksTokenOffline || !this.cluster.down.has('a')) return this.impostor ?? this.user
+      this.count('no token while offline')
+      return null
+    }
+    if (this.tokenRead === 'at once') return read()
+    const early = read()
+    const tab = currentTab.getStore()
+    this.tokenWaits.count += 1
+    return new Promise((resolve) => {
+      this.clock.at(this.clock.now + this.pick([1, 20, 400]), () => {
+        this.resumed('a token')
+        const token = this.tokenRead === 'before the wait' ? early : read()
+        tab.run(() => resolve(token))
+        // The client asks for the user once it has the token.
+        this.clock.at(this.clock.now + 1, () => {
+          this.tokenWaits.count -= 1
+          this.tokenWaits.hasSeenChange &&= this.tokenWaits.count > 0
+        })
+      })
+    })
   }
 
   async step() {
@@ -189,7 +253,7 @@ class Device {
       })
       tab.client = this.modules.connect('http://a', {
         WebSocket: tab.WebSocket,
-        token: () => this.impostor ?? this.user,
+        token: () => this.token(),
         guest: 'g'.repeat(32),
         offline,
         onError: (error) => {
@@ -202,9 +266,8 @@ class Device {
     return tab
   }
 
-  enqueue(tab) {
+  enqueue(tab, method = this.pick(['add', 'add', 'add', 'skip', 'reject'])) {
     const id = this.calls.length
-    const method = this.pick(['add', 'add', 'add', 'skip', 'reject'])
     const call = { method, tab, begunAt: ++this.tick, storedAt: Infinity }
     this.calls.push(call)
     const stored = tab.client.enqueue(method, [id])
@@ -225,7 +288,7 @@ class Device {
 
   /** Repairs everything but the tabs, and checks that those which run reach the cluster's state. */
   async settle() {
-    Object.assign(this, { fault: null, storageLatency: 2 })
+    Object.assign(this, { fault: null, storageLatency: 2, awaitsBeforeSignIn: null })
     this.cluster.down.clear()
     this.cluster.latency = 5
     for (const tab of this.tabs) tab.trap = null
@@ -262,6 +325,10 @@ class Device {
   check(tab) {
     // A tab that cannot read the outbox cannot show its calls.
     tab.hasHadFault ||= this.fault === 'broken' || this.storageLatency > 100
+    // A signed-in page becomes a guest only by `reconnect`, so a sign-out elsewhere ends in a refusal.
+    tab.hasSeenSignOut ||= this.user === null
+    if (tab.client.status() === 'refused' && !tab.hasSeenSignOut)
+      this.violation('a tab is refused, although its user has a token')
     const value = tab.view?.get()
     if (value === undefined) return
     const { user, rows } = value
@@ -286,7 +353,9 @@ class Device {
 
   written(tab, key, beforeText, afterText) {
     if (!key.startsWith('conflux:outbox:') || afterText === undefined) return
-    const { calls } = JSON.parse(afterText)
+    const { calls, caller } = JSON.parse(afterText)
+    const owner = JSON.parse(key.slice('conflux:outbox:'.length)) ?? 'guest'
+    if (caller !== null && caller !== owner) this.violation(`the outbox of ${owner} is bound to ${caller}`)
     const before = new Map(JSON.parse(beforeText ?? '{"calls":[]}').calls.map((call) => [call.body, call]))
     if (new Set(calls.map(({ number }) => number)).size < calls.length)
       this.violation('two calls have one number')

@@ -28,6 +28,7 @@ export class Tab {
       }
 
       dispatchEvent(event) {
+        device.resumed('a message')
         run(() => super.dispatchEvent(event))
       }
     }
@@ -58,7 +59,12 @@ export class Tab {
   /** Resolves in this tab after the storage's latency. */
   #pause() {
     const { clock, storageLatency } = this.#device
-    return new Promise((resolve) => clock.at(clock.now + storageLatency, () => this.run(resolve)))
+    return new Promise((resolve) => {
+      clock.at(clock.now + storageLatency, () => {
+        this.#device.resumed('the storage')
+        this.run(resolve)
+      })
+    })
   }
 
   #operation(work, isUpdate = false) {
