@@ -18,6 +18,9 @@ pub(crate) struct InitOptions {
     /// npm package]
     #[arg(long, group = "template")]
     web: bool,
+    /// Write a multi-user application in TypeScript and React whose page works without a network
+    #[arg(long, group = "template")]
+    offline: bool,
     /// Write one JavaScript file without a page, which runs without Node [default without the npm package]
     #[arg(long, group = "template")]
     script: bool,
@@ -43,11 +46,21 @@ macro_rules! files {
 const SCRIPT: TemplateFiles = files!("": "app.js" "conflux.d.ts" "lines.txt" "README.md");
 const WEB: TemplateFiles = files!("web/": "src/app.ts" "src/poker.ts" "src/app.test.ts" "src/Table.tsx" "src/main.tsx"
     "src/accounts.tsx" "src/accounts-server.ts" "src/sign-in.ts" "src/style.css"
-    "index.html" "run.js" "forward.js" "conflux.toml" "deploy.json" "Dockerfile" "dockerignore" "package.json" "README.md");
+    "index.html" "deploy.json" "package.json" "README.md");
+
+const OFFLINE: TemplateFiles = files!("offline/": "src/app.ts" "src/list.ts" "src/app.test.ts" "src/List.tsx" "src/client.ts"
+    "src/main.tsx" "src/style.css" "public/icon.svg" "index.html" "vite.config.js" "deploy.json" "package.json" "README.md");
+
+/// The files that run a project with users.
+const RUNNER: TemplateFiles =
+    files!("web/": "run.js" "forward.js" "staged-page.js" "conflux.toml" "Dockerfile" "dockerignore");
 const REACT: TemplateFiles = files!("react/": "src/app.ts" "src/store.ts" "src/Todos.tsx" "src/main.tsx" "src/style.css"
     "index.html" "dev.js" "package.json" "README.md");
-/// The files that both projects with Vite have.
-const VITE: TemplateFiles = files!("react/": "tsconfig.json" "vite.config.js" "gitignore");
+/// The files that all projects have.
+const PROJECT: TemplateFiles = files!("react/": "tsconfig.json" "gitignore");
+
+/// The configuration of a page without a service worker.
+const VITE: TemplateFiles = files!("react/": "vite.config.js");
 
 /// The file with instructions for coding assistants. Other tools write it, too, so the user may already have one.
 const AGENTS: &str = "AGENTS.md";
@@ -64,13 +77,15 @@ fn command() -> &'static str {
 }
 
 /// Creates the directory and writes the application into it.
-pub(crate) fn run(InitOptions { directory, web, script, react }: &InitOptions) -> Result<Exit, Refusal> {
+pub(crate) fn run(InitOptions { directory, web, offline, script, react }: &InitOptions) -> Result<Exit, Refusal> {
     // The projects need the npm package, which sets this variable.
     let has_package = std::env::var_os("CONFLUX_BUNDLER").is_some();
     if *react {
-        write_project(directory, REACT, include_str!("../../templates/agents/react.md"))
+        write_project(directory, &[REACT, VITE], include_str!("../../templates/agents/react.md"))
+    } else if *offline {
+        write_project(directory, &[OFFLINE, RUNNER], include_str!("../../templates/agents/offline.md"))
     } else if *web || (has_package && !script) {
-        write_project(directory, WEB, include_str!("../../templates/agents/web.md"))
+        write_project(directory, &[WEB, RUNNER, VITE], include_str!("../../templates/agents/web.md"))
     } else {
         write_script(command(), directory)
     }
@@ -86,11 +101,11 @@ fn write_script(command: &str, directory: &Path) -> Result<Exit, Refusal> {
     Ok(Exit::Good)
 }
 
-fn write_project(directory: &Path, files: TemplateFiles, instructions: &str) -> Result<Exit, Refusal> {
+fn write_project(directory: &Path, files: &[TemplateFiles], instructions: &str) -> Result<Exit, Refusal> {
     // The npm package sets this variable if it was installed from a file instead of a registry.
     let file = std::env::var("CONFLUX_TGZ").ok();
     let dependency = file.as_ref().map(|file| format!(r#""conflux": {}"#, serde_json::json!(format!("file:{file}"))));
-    write(directory, &[files, VITE].concat(), instructions, |content| {
+    write(directory, &[&files.concat(), PROJECT].concat(), instructions, |content| {
         content.replace(DEPENDENCY, dependency.as_deref().unwrap_or(DEPENDENCY))
     })?;
     say!("now: cd {} && npm install && npm run dev", quoted_path(directory))?;

@@ -7,5 +7,5 @@ COPY --chown=node:node . .
 RUN npm ci --omit=dev
 VOLUME /data
 EXPOSE 3000
-# The page is built at each start, because it depends on the variables.
-ENTRYPOINT ["node", "run.js", "start", "--data", "/data/node"]
+# The page is built at each start, because it depends on the variables. The volume keeps the last one, in case the new container is refused.
+ENTRYPOINT ["node", "run.js", "start", "--data", "/data/node", "--www", "/data/www"]

@@ -4,3 +4,10 @@ import * as poker from './poker.ts'
 
 // The rooms of `auth` stay empty until you add accounts.
 export const rooms = { poker, auth: authKind() }
+
+// Gives the mutations and views the types of the rooms.
+declare module 'conflux' {
+  interface Register {
+    rooms: typeof rooms
+  }
+}

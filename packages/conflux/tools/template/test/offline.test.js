@@ -1,0 +1,109 @@
+// Follows the README of `conflux init --offline`. Each test continues from the state that the previous one left.
+import assert from 'node:assert/strict'
+import { after, before, test } from 'node:test'
+import { freePort } from 'conflux/testing'
+import { hasText, launch, openWindow, POLLING } from './browser.js'
+import {
+  create,
+  dev,
+  edit,
+  followInstructions,
+  killDev,
+  noProcessIsLeft,
+  printed,
+  project,
+  run,
+  startDev,
+  startScript,
+} from './project.js'
+
+let browser, page, port
+const site = () => `http://127.0.0.1:${port}`
+const servedTitle = async () => /<title>(.*)</.exec(await (await fetch(site())).text())[1]
+
+async function add(text) {
+  await (await page.waitForSelector('[name=text]')).type(`${text}\n`)
+  await page.waitForFunction(() => document.querySelector('[name=text]').value === '', POLLING)
+}
+
+const shows = (...texts) =>
+  page.waitForFunction(
+    (wanted) =>
+      Array.from(document.querySelectorAll('li span'), (item) => item.textContent).join() === wanted,
+    POLLING,
+    texts.join(),
+  )
+
+async function stop() {
+  dev.kill('SIGTERM')
+  await noProcessIsLeft()
+}
+
+async function start() {
+  startScript('start', { PORT: String(port) })
+  await dev.ready(`${site()}/readyz`)
+}
+
+before(async () => {
+  create('my-list', '--offline')
+  browser = await launch()
+})
+
+after(async () => {
+  killDev()
+  await browser?.close()
+})
+
+test('npm run dev serves a list that rejects a wrong item', async () => {
+  page = await openWindow(browser, await startDev())
+  await add('Milk')
+  await add(' ')
+  await hasText(page, '.unsaved span', 'Not saved:  . text: An item has 1 to 100 characters.')
+  await shows('Milk')
+  await stop()
+})
+
+test('the types, the tests and the simulation pass', () => {
+  run(project, 'npm', 'run', 'build')
+  run(project, 'npm', 'test')
+  followInstructions()
+  assert.match(run(project, 'npm', 'run', 'sim', '--', '--seeds', '2', '--seconds', '5'), /^Passed: /m)
+})
+
+test('the page opens and takes an item while the server is down', async () => {
+  port = await freePort(3)
+  edit('conflux.toml', { '0.0.0.0': '127.0.0.1', ':7001': `:${port + 1}`, ':8001': `:${port + 2}` })
+  await start()
+  await printed(/serving the new page/)
+  await page.goto(site())
+  await hasText(page, '[role=status]', '')
+  await add('Bread')
+  await page.evaluate(async () => void (await navigator.serviceWorker.ready))
+  await stop()
+  await page.reload()
+  await shows('Bread')
+  await add('Tea')
+  await page.click('li input')
+  await hasText(page, '[role=status]', 'Offline. Waiting changes: 2')
+  if (process.env.SCREENSHOTS) await page.screenshot({ path: `${process.env.SCREENSHOTS}/checklist.png` })
+})
+
+test('a container that would break the waiting call is refused, and so is its page', async () => {
+  edit('src/list.ts', {
+    'text: Text })], (call: Call, { id, text })': 'name: Text })], (call: Call, { id, name: text })',
+  })
+  edit('index.html', { '<title>Checklist': '<title>Next' })
+  await start()
+  await printed(/the call list\/add would break old pages: args\[0\]\.text is gone/)
+  await printed(/npx conflux upgrade src\/app\.ts/)
+  assert.equal(await servedTitle(), 'Checklist')
+  await hasText(page, '[role=status]', '')
+  await shows('Bread', 'Tea')
+  assert.equal(await page.$('.unsaved'), null)
+})
+
+test('the printed command deploys both', async () => {
+  run(project, 'npx', '--no', 'conflux', 'upgrade', 'src/app.ts', '--at', `127.0.0.1:${port + 2}`)
+  await printed(/serving the new page/)
+  await dev.until('the new title', async () => (await servedTitle()) === 'Next')
+})
