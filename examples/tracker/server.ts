@@ -4,17 +4,17 @@ import { betterAuth } from 'better-auth'
 import { jwt } from 'better-auth/plugins/jwt'
 import { authServer } from 'conflux/better-auth'
 import { directoryStore, signedLinks } from 'conflux/files'
-import type { Context, Effects, Fetch, Routes } from 'conflux/server'
+import type { CheckedEffects, Context, Fetch, Routes } from 'conflux/server'
 import type * as app from './app.ts'
-import type { EffectArguments } from './kinds/project.ts'
 import { FILE_BYTES_MAX, imageTypeOf, projectRoom } from './rules.ts'
 
 type SignedIn = Context<typeof app> & { caller: string }
-type Room = ReturnType<typeof projectRoom>
+type Place = { room: ReturnType<typeof projectRoom>; id: number; file: string }
 
-/** A file is uploaded to /api/files/SLUG/KEY/ID, and /api/files/SLUG/KEY/ID/FILE/link answers with its link. */
-const FILES_PATH = /^\/api\/files\/([a-z0-9-]{2,30})\/([A-Z0-9]{2,6})\/(\d{1,15})(?:\/([\w-]{1,40})\/link)?$/
+/** A file is put to /api/files/SLUG/KEY/ID/FILE. That path with /link at its end answers with the file's link. */
+const FILES_PATH = /^\/api\/files\/([a-z0-9-]{2,30})\/([A-Z0-9]{2,6})\/(\d{1,15})\/([\w-]{1,100})(\/link)?$/
 const refuse = (status: number, message: string) => new Response(message, { status })
+const isRejection = (error: unknown) => Object(error).code === 'rejected'
 
 const { SITES, BETTER_AUTH_SECRET, LINK_SECRET, FILES_DIRECTORY = 'files', TOKEN_LIFE = '15m' } = process.env
 if (!SITES) throw new Error('set SITES to the addresses of the page, separated by commas')
@@ -51,32 +51,29 @@ export const routes: Routes = {
   '/api/files/': { bodyBytes: FILE_BYTES_MAX },
 }
 
-export const effects: Effects<typeof app> = {
-  erase: ({ file }: EffectArguments['erase']) => store.remove(file),
+export const effects: CheckedEffects<typeof app> = {
+  erase: ({ file }) => store.remove(file),
 }
 
-async function upload(request: Request, { caller, asUser, asOperator }: SignedIn, room: Room, id: number) {
-  const file = crypto.randomUUID()
-  const name = new URL(request.url).searchParams.get('name')
-  const bytes = Number(request.headers.get('content-length'))
-  if (!name) return refuse(400, 'A file needs a name.')
-  if (name.length > 255) return refuse(400, 'The name of a file may have up to 255 characters.')
-  if (!(bytes > 0)) return refuse(411, 'The file is empty.')
-  // The id is recorded first, so that a crash leaves no bytes that the state does not know.
-  await asOperator.room(room).perform('attach', [caller, id, file, { name, bytes }])
+/** Stores the bytes of a file that its user has attached. A repeat changes nothing. */
+async function upload(request: Request, { caller, asUser, asOperator }: SignedIn, { room, id, file }: Place) {
+  const { bytes, waitsFor } = await asUser.room(room).query('file', [id, file])
+  if (waitsFor === undefined) return new Response(null, { status: 204 })
+  if (waitsFor !== caller) return refuse(403, 'Another user has attached this file.')
+  if (Number(request.headers.get('content-length')) !== bytes)
+    return refuse(400, `The file has ${bytes} bytes.`)
+  await store.write(file, request.body, bytes)
   try {
-    await store.write(file, request.body, bytes)
+    await asOperator.room(room).perform('uploaded', [id, file])
   } catch (error) {
-    await asUser.room(room).perform('detach', [id, file])
+    // The file was detached during the upload, so its effect may have found nothing to erase.
+    if (isRejection(error)) await store.remove(file)
     throw error
   }
-  // The file may have been detached during the upload. Its issue may also have moved, so this asks all projects.
-  const uses = await asOperator.sql('select 1 from files where file = :file', { file })
-  if (uses.length === 0) await store.remove(file)
-  return Response.json({ file })
+  return new Response(null, { status: 204 })
 }
 
-async function link({ asUser }: SignedIn, room: Room, id: number, file: string) {
+async function link({ asUser }: SignedIn, { room, id, file }: Place) {
   // The view rejects a user who may not read the issue.
   const { name } = await asUser.room(room).query('file', [id, file])
   return new Response(links.sign(file, { name, type: imageTypeOf(name) }))
@@ -89,14 +86,14 @@ export const fetch: Fetch<typeof app> = async (request, context) => {
 
   const match = FILES_PATH.exec(pathname)
   if (match === null) return refuse(404, 'There is no such route.')
-  const [, slug, key, id, file] = match
-  if (request.method !== (file ? 'GET' : 'POST')) return refuse(404, 'There is no such route.')
+  const [, slug, key, id, file, isLink] = match
+  if (request.method !== (isLink ? 'GET' : 'PUT')) return refuse(404, 'There is no such route.')
   if (context.caller === null) return refuse(401, 'Sign in first.')
 
-  const room = projectRoom(slug, key)
-  const response = file ? link(context, room, Number(id), file) : upload(request, context, room, Number(id))
+  const place = { room: projectRoom(slug, key), id: Number(id), file }
+  const response = isLink ? link(context, place) : upload(request, context, place)
   return response.catch((error) => {
-    if (error.code !== 'rejected') throw error
+    if (!isRejection(error)) throw error
     return refuse(403, error.message)
   })
 }

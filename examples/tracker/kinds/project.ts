@@ -4,11 +4,13 @@ import { checked } from 'conflux/checked'
 import type { Page, Select } from 'conflux/users'
 import * as v from 'valibot'
 import {
+  FILE_BYTES_MAX,
   PRIORITIES,
   STATUSES,
   type Attachment,
   type Role,
   type Status,
+  filePrefixOf,
   keyOf,
   orgRoom,
   projectRoom,
@@ -19,7 +21,7 @@ import { type State as Org, memberOf, requireRole, text } from './org.ts'
 const Id = v.pipe(v.number(), v.integer())
 const Column = v.picklist(STATUSES)
 const Priority = v.picklist(PRIORITIES)
-const Fields = v.object({
+const Fields = v.strictObject({
   title: text(200),
   body: v.pipe(v.string(), v.maxLength(10_000)),
   status: Column,
@@ -32,7 +34,12 @@ const Row = v.object({
   created: v.pipe(v.string(), v.transform(Date.parse), v.number('Write a date such as 2030-01-31.')),
 })
 const Shown = v.pick(Fields, ['title', 'status', 'priority', 'assignee', 'position'])
-const Filter = v.object({ assignee: v.optional(v.string()), priority: v.optional(Priority) })
+const FileId = v.pipe(v.string(), v.regex(/^[\w-]{1,100}$/))
+const Upload = v.strictObject({
+  name: v.pipe(v.string(), v.nonEmpty(), v.maxLength(255)),
+  bytes: v.pipe(v.number(), v.integer(), v.minValue(1, 'The file is empty.'), v.maxValue(FILE_BYTES_MAX)),
+})
+const Filter = v.strictObject({ assignee: v.optional(v.string()), priority: v.optional(Priority) })
 export type Issue = v.InferOutput<typeof Fields> & {
   created: number
   comments: { user: string; text: string; time: number }[]
@@ -44,7 +51,7 @@ export type Shown = v.InferOutput<typeof Shown>
 export type Filter = v.InferOutput<typeof Filter>
 type State = { lastId: number; issues: Record<number, Issue> }
 /** The arguments of each kind of effect. server.ts has their functions. */
-export type EffectArguments = { erase: { file: string } }
+type EffectArguments = { erase: { file: string } }
 // The second type is empty, because no timer or effect runs a mutation of a project.
 type Call = MutationContext<State, {}, EffectArguments>
 type Viewer = ViewContext<State>
@@ -115,6 +122,15 @@ export const mutations = {
     issue.comments.push({ user: call.caller!, text: words, time: call.time })
   }),
 
+  /** Records a file before its bytes are uploaded, so that a crash leaves no bytes that the state does not know. */
+  attach: checked([Id, FileId, Upload], (call: Call, id, file, upload) => {
+    enter(call, 'member')
+    const issue = requireIssue(call, id)
+    const isNew = file.startsWith(filePrefixOf(call.room, id)) && !Object.hasOwn(issue.files, file)
+    if (!isNew) call.reject('That is not the id of a new file of this issue.')
+    issue.files[file] = { ...upload, waitsFor: call.caller! }
+  }),
+
   detach: checked([Id, v.string()], (call: Call, id, file) => {
     enter(call, 'member')
     const issue = requireIssue(call, id)
@@ -127,6 +143,8 @@ export const mutations = {
     enter(call, 'member')
     if (key === keyOf(call.room)) call.reject('The issue is in that project already.')
     const issue = requireIssue(call, id)
+    const isUploading = Object.values(issue.files).some(({ waitsFor }) => waitsFor !== undefined)
+    if (isUploading) call.reject('A file of this issue is not uploaded yet. Wait for it, or remove it.')
     call.also(projectRoom(slugOf(call.room), key), 'receive', [issue])
     delete call.state.issues[id]
   }),
@@ -143,12 +161,9 @@ export const internalMutations = {
     insert(call.state, row)
   }),
 
-  // Only the server chooses a file's id. A user who could choose it could attach, and then read, a file of another organisation.
-  attach(call: Call, user: string, id: number, file: string, attachment: Attachment) {
-    requireRole(call, orgOf(call), user, 'member')
-    requireProject(call)
+  uploaded(call: Call, id: number, file: string) {
     const issue = requireIssue(call, id)
-    issue.files[file] = attachment
+    delete requireFile(call, issue, file).waitsFor
   },
 }
 

@@ -1,31 +1,12 @@
 import { useLink } from 'conflux/users/react'
-import { useEffect, useState } from 'react'
-import { type Attachment, FILE_BYTES_MAX, imageTypeOf, projectRoom } from '../rules.ts'
+import { useEffect } from 'react'
+import { type Attachment, FILE_BYTES_MAX, filePathOf, imageTypeOf, projectRoom } from '../rules.ts'
 import { client } from './client.ts'
+import { attach } from './files.ts'
 import { report, sizeOf } from './parts.tsx'
 
 /** A signed link works for at least 45 minutes. */
 const LINK_RENEWAL_MS = 30 * 60_000
-const IMAGE_RETRY_MS = 2000
-const IMAGE_RETRIES_MAX = 60
-
-async function upload(path: string, file: File) {
-  if (file.size > FILE_BYTES_MAX) throw new Error(`A file may have up to ${sizeOf(FILE_BYTES_MAX)}.`)
-  const response = await client.fetch(`${path}?name=${encodeURIComponent(file.name)}`, {
-    method: 'POST',
-    body: file,
-  })
-  if (!response.ok) throw new Error(await response.text())
-}
-
-/** An issue lists a file before its upload has ended, so a missing image is loaded again. */
-function Preview({ url }: { url: string }) {
-  const [retries, setRetries] = useState(0)
-  function retry() {
-    if (retries < IMAGE_RETRIES_MAX) setTimeout(() => setRetries(retries + 1), IMAGE_RETRY_MS)
-  }
-  return <img key={retries} className="preview" src={url} alt="" onError={retry} />
-}
 
 function FileLink({ path, name }: { path: string; name: string }) {
   const { value: url, error, refresh } = useLink(path)
@@ -42,7 +23,7 @@ function FileLink({ path, name }: { path: string; name: string }) {
   if (!url) return <span>{name}</span>
   return (
     <a className="line" href={url} target="_blank" rel="noreferrer">
-      {imageTypeOf(name) && <Preview url={url} />}
+      {imageTypeOf(name) && <img className="preview" src={url} alt="" />}
       {name}
     </a>
   )
@@ -57,28 +38,34 @@ type Props = {
 }
 
 export function Attachments({ slug, project, id, files, canEdit }: Props) {
-  const room = client.room(projectRoom(slug, project))
-  const path = `/api/files/${slug}/${project}/${id}`
-  async function attach(input: HTMLInputElement) {
-    const file = input.files?.[0]
-    if (file) await upload(path, file).catch(report)
+  const room = projectRoom(slug, project)
+  async function choose(input: HTMLInputElement) {
+    const blob = input.files?.[0]
+    if (blob === undefined) return
+    if (blob.size > FILE_BYTES_MAX) report(new Error(`A file may have up to ${sizeOf(FILE_BYTES_MAX)}.`))
+    else await attach(room, id, blob).catch(report)
     input.value = ''
   }
+  const detach = (file: string) => client.room(room).perform('detach', [id, file]).catch(report)
   return (
     <>
       <h2>Attachments</h2>
-      {Object.entries(files).map(([file, { name, bytes }]) => (
+      {Object.entries(files).map(([file, { name, bytes, waitsFor }]) => (
         <div className="line" key={file}>
-          <FileLink path={`${path}/${file}/link`} name={name} />
-          <small className="grow">{sizeOf(bytes)}</small>
+          {waitsFor === undefined ? (
+            <FileLink path={`${filePathOf(room, id, file)}/link`} name={name} />
+          ) : (
+            <span>{name}</span>
+          )}
+          <small className="grow">{waitsFor === undefined ? sizeOf(bytes) : 'Not uploaded yet'}</small>
           {canEdit && (
-            <button className="quiet" onClick={() => room.perform('detach', [id, file]).catch(report)}>
+            <button className="quiet" onClick={() => detach(file)}>
               Remove
             </button>
           )}
         </div>
       ))}
-      {canEdit && <input type="file" aria-label="Attach a file" onChange={({ target }) => attach(target)} />}
+      {canEdit && <input type="file" aria-label="Attach a file" onChange={({ target }) => choose(target)} />}
     </>
   )
 }

@@ -1,12 +1,14 @@
 import { useState } from 'react'
 import { auth, client } from './client.ts'
+import { forgetFiles, hasWaitingFiles } from './files.ts'
 import { USER_KEY } from './offline.ts'
 import { Form } from './parts.tsx'
 
 export async function signOut() {
-  const { waiting } = client.outbox
-  if (waiting.length > 0 && !confirm('Some changes have not been sent. Delete them, and sign out?')) return
+  const hasUnsent = client.outbox.waiting.length > 0 || (await hasWaitingFiles())
+  if (hasUnsent && !confirm('Some changes have not been sent. Delete them, and sign out?')) return
   await auth.signOut()
+  await forgetFiles()
   localStorage.removeItem(USER_KEY)
   await client.outbox.forget()
   location.reload()

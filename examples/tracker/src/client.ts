@@ -2,7 +2,7 @@ import { jwtClient } from 'better-auth/client/plugins'
 import { createAuthClient } from 'better-auth/react'
 import { connect } from 'conflux/users'
 import type * as app from '../app.ts'
-import { USER_KEY, offlineOptions } from './offline.ts'
+import { USER_KEY, type methods, offlineOptions } from './offline.ts'
 
 export const auth = createAuthClient({ plugins: [jwtClient()] })
 
@@ -21,15 +21,19 @@ async function token() {
 }
 
 // `npm run dev` sets VITE_NODES. Without it, the page uses the node that serves it.
-export const client = connect<typeof app>(import.meta.env.VITE_NODES?.split(',') ?? location.origin, {
-  token,
-  offline: offlineOptions,
-  // The page itself shows that its user must sign in, or that no node answers.
-  onError: (error) => console.warn(error),
-})
+export const client = connect<typeof app, typeof methods>(
+  import.meta.env.VITE_NODES?.split(',') ?? location.origin,
+  {
+    token,
+    offline: offlineOptions,
+    // The page itself shows that its user must sign in, or that no node answers.
+    onError: (error) => console.warn(error),
+  },
+)
 
 declare module 'conflux/users/react' {
   interface Register {
     container: typeof app
+    waiting: typeof methods
   }
 }

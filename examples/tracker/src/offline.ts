@@ -1,22 +1,27 @@
 // The views that the page keeps on the device, and the calls that may wait for a network.
 
-import { offline } from 'conflux/users/offline'
+import { type WaitingMethods, offline } from 'conflux/users/offline'
+// `npm run dev` and `npm run build` write this file from the types of the container.
+import contract from '../app.contract.json'
 import type * as app from '../app.ts'
-import { predictAdd, predictComment, predictEdit } from './predictions.ts'
+import { predictAdd, predictAttach, predictComment, predictEdit } from './predictions.ts'
 
 /** better-auth needs the network to name the user, so the page remembers the last one. */
 export const USER_KEY = 'user'
 
+export const methods = {
+  'project/add': { predict: predictAdd },
+  'project/edit': { predict: predictEdit },
+  'project/comment': { predict: predictComment },
+  'project/attach': { predict: predictAttach },
+} satisfies WaitingMethods<typeof app>
+
 export const offlineOptions = offline<typeof app>({
+  contract,
   user: () => localStorage.getItem(USER_KEY),
-  version: import.meta.url,
   views: ['site/myOrgs', 'org/summary', 'org/mine', 'project/column', 'project/totals', 'project/issue'],
-  methods: {
-    'project/add': { predict: predictAdd },
-    'project/edit': { predict: predictEdit },
-    'project/comment': { predict: predictComment },
-  },
+  methods,
 })
 
 // Without this, a browser may delete the waiting calls when it needs space.
-void navigator.storage?.persist()
+void navigator.storage?.persist?.()

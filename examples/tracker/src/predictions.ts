@@ -3,7 +3,7 @@
 import type { ContainerOf, Predict } from 'conflux/users'
 import type * as app from '../app.ts'
 import type { Card, Filter, Issue, Shown } from '../kinds/project.ts'
-import { STATUSES, type Status } from '../rules.ts'
+import { type Attachment, STATUSES, type Status } from '../rules.ts'
 
 type Prediction = Predict<ContainerOf<typeof app, 'project'>>
 type Totals = readonly { status: Status; total: number }[]
@@ -11,7 +11,7 @@ type Totals = readonly { status: Status; total: number }[]
 /** The cluster numbers the issues. A card has this id until then, and cannot be opened. */
 export const NO_ID = 0
 
-/** A comment has this author until the cluster has stored it. */
+/** A comment or a file has this author until the cluster has stored it. */
 export const NO_USER = ''
 
 function matches(card: Card, { assignee, priority }: Filter): boolean {
@@ -58,5 +58,13 @@ export function predictComment(id: number, text: string): Prediction {
   return {
     issue: (issue, [shownId]) =>
       shownId === id ? { ...issue, comments: [...issue.comments, comment] } : issue,
+  }
+}
+
+export function predictAttach(id: number, file: string, upload: Attachment): Prediction {
+  const attachment = { ...upload, waitsFor: NO_USER }
+  return {
+    issue: (issue, [shownId]) =>
+      shownId === id ? { ...issue, files: { ...issue.files, [file]: attachment } } : issue,
   }
 }

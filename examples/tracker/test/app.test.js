@@ -104,10 +104,13 @@ test('an organisation tracks its issues', async (t) => {
   })
 
   await t.test('a detached file is erased', async () => {
-    const file = crypto.randomUUID()
-    const attach = (user) => site.room(WEB).perform('attach', [user, 2, file, { name: 'log.txt', bytes: 3 }])
-    await assert.rejects(attach('vera'), /needs the role member/)
-    await attach('ben')
+    const file = `acme_WEB_2_${crypto.randomUUID()}`
+    const attach = (user, id) => user.room(WEB).perform('attach', [2, id, { name: 'log.txt', bytes: 3 }])
+    await assert.rejects(attach(vera, file), /needs the role member/)
+    await assert.rejects(attach(ben, 'other_WEB_2_secret'), /not the id of a new file/)
+    await attach(ben, file)
+    await assert.rejects(attach(ben, file), /not the id of a new file/)
+    await assert.rejects(ben.room(WEB).perform('move', [2, 'APP']), /not uploaded yet/)
     assert.equal((await ben.room(WEB).query('file', [2, file])).name, 'log.txt')
     await ben.room(WEB).perform('detach', [2, file])
     assert.deepEqual(

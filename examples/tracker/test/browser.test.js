@@ -121,7 +121,6 @@ test('a team works while nodes fail', async (t) => {
     for (const page of [anna, ben]) await go(page, '/acme/WEB/1')
     await (await anna.waitForSelector('[type=file]')).uploadFile(file)
     await shows(anna, 'trace.txt')
-    await until('the end of the upload', () => anna.$eval('[type=file]', (input) => input.value === ''))
     await click(ben, 'trace.txt')
     await until('the download', () => existsSync(saved) && readFileSync(saved, 'utf8') === 'stripes')
     await (await anna.waitForSelector('[type=file]')).uploadFile(IMAGE)

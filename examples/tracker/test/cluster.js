@@ -15,8 +15,8 @@ export const SECRETS = {
   LINK_SECRET: 'only for tests: 9b2e64f0c1a7d5836e40',
 }
 
-/** `flags` and `env` are added to those of each node. */
-export async function createCluster({ flags = [], env: variables = {} } = {}) {
+/** `flags` and `env` are added to those of each node. `root` is the project's directory. */
+export async function createCluster({ flags = [], env: variables = {}, root = ROOT } = {}) {
   const directory = mkdtempSync(path.join(tmpdir(), 'tracker-'))
   const addresses = await Promise.all(Array.from({ length: 9 }, async () => `127.0.0.1:${await freePort()}`))
   const peers = ['a', 'b', 'c'].map((id, i) => `${id}=${addresses[i]}`).join(',')
@@ -55,7 +55,7 @@ export async function createCluster({ flags = [], env: variables = {} } = {}) {
       ]
       const env = { ...SECRETS, FILES_DIRECTORY: path.join(directory, 'files'), SITES: site, ...variables }
       // The group includes the server's process, which a crash of the machine would end, too.
-      program = launch(args, { cwd: ROOT, env, group: true })
+      program = launch(args, { cwd: root, env, group: true })
       await program.ready(`${site}/readyz`)
       await program.ready(`${site}/api/auth/ok`)
     }

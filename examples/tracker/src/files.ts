@@ -1,0 +1,78 @@
+// Keeps the bytes of an attachment on the device until they are uploaded. The call that records the file waits in the outbox.
+
+import { ConfluxError } from 'conflux/users'
+import { filePathOf, filePrefixOf, projectRoom } from '../rules.ts'
+import { client } from './client.ts'
+
+const WAITING_BYTES_MAX = 200_000_000
+const RETRY_MS = 10_000
+
+/** Another tab's new call reaches this tab's outbox only after a moment, so a rejection is not final for a newer file. */
+const NEW_MS = 60_000
+
+type Room = ReturnType<typeof projectRoom>
+type WaitingFile = { room: Room; id: number; file: string; bytes: number; addedAt: number }
+
+/** Each user has a cache of their own, whose keys hold the records. */
+const cacheName = () => `files of ${client.caller}`
+const keyOf = (waiting: WaitingFile) => `/waiting?${encodeURIComponent(JSON.stringify(waiting))}`
+
+async function filesIn(cache: Cache): Promise<WaitingFile[]> {
+  const keys = await cache.keys()
+  return keys.map(({ url }) => JSON.parse(decodeURIComponent(new URL(url).search.slice(1))))
+}
+
+/** Resolves once the device has stored both the file and its call. */
+export async function attach(room: Room, id: number, blob: File): Promise<void> {
+  const cache = await caches.open(cacheName())
+  const file = filePrefixOf(room, id) + crypto.randomUUID()
+  const waiting = { room, id, file, bytes: blob.size, addedAt: Date.now() }
+  // The lock keeps `sendAll` from finding a file whose call is not stored yet.
+  await navigator.locks.request('files', async () => {
+    const bytes = (await filesIn(cache)).reduce((sum, other) => sum + other.bytes, blob.size)
+    if (bytes > WAITING_BYTES_MAX) throw new Error('Too many files are waiting for the network.')
+    await cache.put(keyOf(waiting), new Response(blob))
+    await client.room(room).enqueue('attach', [id, file, { name: blob.name, bytes: blob.size }])
+  })
+  void sendAll()
+}
+
+/** Uploads a file unless that has happened. Returns whether the device can delete it. */
+async function send(cache: Cache, waiting: WaitingFile): Promise<boolean> {
+  const { room, id, file, addedAt } = waiting
+  try {
+    // A query runs after the waiting calls, so it knows whether the file was recorded.
+    const { waitsFor } = await client.room(room).query('file', [id, file])
+    if (waitsFor === undefined) return true
+    const body = await (await cache.match(keyOf(waiting)))?.blob()
+    return (await client.fetch(filePathOf(room, id, file), { method: 'PUT', body })).ok
+  } catch (error) {
+    const isRejected = error instanceof ConfluxError && error.code === 'rejected'
+    const isShown = client.outbox.failed.some((call) => call.method === 'attach' && call.args[1] === file)
+    return isRejected && !isShown && Date.now() - addedAt > NEW_MS
+  }
+}
+
+/** One tab sends at a time, so that no file is uploaded twice. */
+async function sendAll(): Promise<void> {
+  if (client.status() !== 'ready') return
+  await navigator.locks.request('uploads', { ifAvailable: true }, async (lock) => {
+    const name = cacheName()
+    if (lock === null || !(await caches.has(name))) return
+    const cache = await caches.open(name)
+    for (const waiting of await navigator.locks.request('files', () => filesIn(cache))) {
+      // A rejection for the next user of the device says nothing about this user's file.
+      if (name !== cacheName()) return
+      if (await send(cache, waiting)) await cache.delete(keyOf(waiting))
+    }
+  })
+}
+
+export const hasWaitingFiles = async (): Promise<boolean> =>
+  (await caches.has(cacheName())) && (await filesIn(await caches.open(cacheName()))).length > 0
+
+/** Deletes the user's waiting files. Call it beside `client.outbox.forget`. */
+export const forgetFiles = (): Promise<boolean> => caches.delete(cacheName())
+
+client.subscribe(sendAll)
+setInterval(sendAll, RETRY_MS)
