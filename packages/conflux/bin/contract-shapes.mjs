@@ -5,11 +5,14 @@
 /** @typedef {typeof import('typescript/sync')} TypeScript */
 /** @typedef {import('typescript/sync').Type} Type */
 
-/** A type counts as unknown below this depth. A generic type can nest for ever without repeating itself. */
+/** The parts of an object count as unknown below this depth. A generic type can nest for ever without repeating itself. */
 const DEPTH_MAX = 20
 
 /** The arguments or the result of one function count as unknown beyond this many parts. A type can have one part many times. */
 const PARTS_MAX = 20_000
+
+/** The names of the properties that no JSON has: TypeScript's names for symbols, and the usual names for brands. */
+const PHANTOM = /^__(?:@|brand|opaque)/i
 
 /** @type {Shape} */
 export const ANY = ['any']
@@ -47,8 +50,7 @@ export class ShapeReader {
       type: /** @type {Type} */ (this.#checker.getTypeOfSymbol(symbol)),
       isOptional: (symbol.flags & this.#typescript.SymbolFlags.Optional) !== 0,
     }))
-    // JSON has no property whose key is a symbol, such as a brand.
-    const named = properties.filter(({ name }) => !/^(?:__|\uFFFD|\u00FE)@/.test(name))
+    const named = properties.filter(({ name }) => !PHANTOM.test(name))
     return named.toSorted((one, other) => (one.name < other.name ? -1 : 1))
   }
 
@@ -78,48 +80,60 @@ export class ShapeReader {
     if (type.isUnionType()) return union(type.getTypes().flatMap((member) => this.#shapeOf(member)))
     if (this.#has(type, 'StringLiteral', 'NumberLiteral', 'BooleanLiteral'))
       return [{ is: /** @type {any} */ (type).value }]
+    if (this.#has(type, 'TemplateLiteral')) return [{ pattern: this.#patternOf(type) }]
     if (this.#has(type, 'StringLike')) return ['string']
     if (this.#has(type, 'NumberLike')) return ['number']
     if (type.isIntersectionType()) {
       // The other members of such an intersection are brands, which no value has.
-      const branded = type.getTypes().find((member) => this.#isScalarOrArray(member))
+      const branded = type.getTypes().find((member) => this.#isScalarOrTuple(member))
       if (branded !== undefined) return this.#shapeOf(branded)
     } else if (!this.#has(type, 'Object')) return ANY
 
     const isEndless = this.#open.includes(type.id) || this.#open.length >= DEPTH_MAX
-    if (isEndless || this.#parts > PARTS_MAX) return ANY
+    if (this.#parts > PARTS_MAX) return ANY
+    if (isEndless)
+      return [this.#checker.isArrayLikeType(type) ? { items: [], rest: ANY } : { fields: {}, rest: ANY }]
     this.#open.push(type.id)
     const form = this.#formOfObject(type)
     this.#open.pop()
     return [form]
   }
 
+  /** Returns a text such as `item-${number}`. @param {any} type that of a template literal */
+  #patternOf(type) {
+    const holes = type
+      .getTypes()
+      .map((/** @type {Type} */ hole) => (this.#has(hole, 'NumberLike') ? '${number}' : '${string}'))
+    return String.raw({ raw: type.texts }, ...holes)
+  }
+
   /** @param {Type} type */
-  #isScalarOrArray(type) {
-    const isArray = this.#checker.isArrayType(type) || this.#checker.isTupleType(type)
-    return isArray || this.#has(type, 'StringLike', 'NumberLike', 'BooleanLike')
+  #isScalarOrTuple(type) {
+    return this.#checker.isTupleType(type) || this.#has(type, 'StringLike', 'NumberLike', 'BooleanLike')
   }
 
   /** @param {any} type @returns {Form} */
   #formOfObject(type) {
     const checker = this.#checker
     if (checker.isTupleType(type)) return this.#formOfTuple(type)
-    if (checker.isArrayType(type)) {
-      const rest = this.#shapeOf(checker.getTypeArguments(type)[0])
+    const indexes = checker.getIndexInfosOfType(type)
+    // This also finds the interfaces that extend an array, and the intersections with one.
+    const ofItems = indexes.find(({ keyType }) => this.#has(keyType, 'Number'))
+    if (ofItems !== undefined && checker.isArrayLikeType(type)) {
+      const rest = this.#shapeOf(ofItems.valueType)
       // TypeScript infers `never[]` from an empty list in an initial state.
       return { items: [], rest: rest.length === 0 ? ANY : rest }
     }
 
     const properties = this.propertiesOf(type)
-    const indexes = checker.getIndexInfosOfType(type)
     // The type `{}` admits every value, and the JSON of a value with `toJSON` has nothing to do with its properties.
     const isEmpty = properties.length + indexes.length === 0
     if (isEmpty || properties.some(({ name }) => name === 'toJSON')) return 'any'
     const fields = Object.fromEntries(
       properties.map((property) => [property.name, this.#shapeOfPart(property.type, property.isOptional)]),
     )
-    if (indexes.length === 0) return { fields }
-    return { fields, rest: union(indexes.flatMap(({ valueType }) => this.#shapeOf(valueType))) }
+    const rest = union(indexes.flatMap(({ valueType }) => this.#shapeOf(valueType)))
+    return rest.length === 0 ? { fields } : { fields, rest }
   }
 
   /** @param {import('typescript/sync').TupleTypeReference} type @returns {Form} */

@@ -114,7 +114,7 @@ function changed(changes) {
 
 const findingsIn = (output) =>
   Array.from(
-    output.matchAll(/the (\w+ \S+) would break old pages(: .*?)(?=, and the |\. If this|$)/gm),
+    output.matchAll(/the (\w+ \S+) would break old pages(: .*?)(?=, and the|\. If this|$)/gm),
     ([, what, why]) => what + why,
   )
 
@@ -204,7 +204,8 @@ test('types become the shapes of their JSON', (t) => {
       import { z } from 'zod'
       import type { Id } from '~/id'
       enum Level { Low, High }
-      type Tree = { children: Tree[] }
+      interface Tags extends Array<string> {}
+      type Tree = { children: (Tree | null)[] }
       type Wide<Part> = { a: Part; b: Part; c: Part; d: Part; e: Part; f: Part; g: Part; h: Part }
       declare const tag: unique symbol
       const of = <Value>() => (viewer: unknown) => null as unknown as Value
@@ -219,6 +220,10 @@ test('types become the shapes of their JSON', (t) => {
         room: of<\`list/\${string}\`>(),
         tagged: of<{ name: string; [tag]: 1 } & { size?: number }>(),
         record: of<Readonly<Record<number, readonly string[]>>>(),
+        branded: of<{ size: number } & { readonly __brand: 'Box' }>(),
+        tags: of<Tags>(),
+        both: of<{ a: string }[] & { b: number }[]>(),
+        closed: of<Record<string, never>>(),
         nothing: (viewer: unknown) => {},
         tree: of<Tree>(),
         huge: of<Wide<Wide<Wide<Wide<Wide<Wide<Wide<number>>>>>>>>(),
@@ -234,11 +239,15 @@ test('types become the shapes of their JSON', (t) => {
   assert.deepEqual(Object.fromEntries(Object.entries(views).map(([name, { value }]) => [name, value])), {
     id: ['null', 'string'],
     level: [{ is: 0 }, { is: 1 }],
-    room: ['string'],
+    room: [{ pattern: 'list/${string}' }],
     tagged: [{ fields: { name: ['string'], size: ['absent', 'number'] } }],
     record: [{ fields: {}, rest: [{ items: [], rest: ['string'] }] }],
+    branded: [{ fields: { size: ['number'] } }],
+    tags: [{ items: [], rest: ['string'] }],
+    both: [{ items: [], rest: [{ fields: { a: ['string'], b: ['number'] } }] }],
+    closed: [{ fields: {} }],
     nothing: ['null'],
-    tree: [{ fields: { children: [{ items: [], rest: ['any'] }] } }],
+    tree: [{ fields: { children: [{ items: [], rest: ['null', { fields: {}, rest: ['any'] }] }] } }],
     huge: ['any'],
     empty: [{ fields: { list: [{ items: [], rest: ['any'] }], object: ['any'] } }],
   })

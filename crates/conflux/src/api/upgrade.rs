@@ -159,12 +159,8 @@ pub struct UpgradeTrial {
 }
 
 impl UpgradeTrial {
-    /// Returns the most serious finding of the dry run.
+    /// Returns why a restart must not deploy the code: all findings of the contract, and the most serious of the others.
     fn objection(&self) -> Option<Objection> {
-        // An operator who confirms the upgrade accepts all of these, and so must have seen them all.
-        if !self.contract_warnings.is_empty() {
-            return Some(Objection::to_code(&self.contract_warnings.join(", and ")));
-        }
         let ignored = self.ignored.iter().map(|(kind, count)| {
             format!(
                 "none of the {count} recent actions of type {kind:?} changes anything any more: was it renamed? Or does \
@@ -174,16 +170,24 @@ impl UpgradeTrial {
         let gone = (!self.gone_methods.is_empty())
             .then(|| format!("these methods would be removed: {}", self.gone_methods.join(", ")));
         let broken = self.broken.iter().map(|broken| format!("the invariant would not hold: {broken}"));
-        let warnings = self.warnings.iter().filter(|warning| !self.passing.contains(warning)).cloned();
+        let is_lasting =
+            |warning: &&String| !self.passing.contains(warning) && !self.contract_warnings.contains(warning);
+        let warnings = self.warnings.iter().filter(is_lasting).cloned();
         let faults = self.wake_failure.iter().cloned().chain(ignored).chain(gone).chain(broken).chain(warnings);
+        // A fault that mentions a time limit may be gone later.
+        let fault = faults.min_by_key(|why| Objection::to_code(why).is_passing);
+        // An operator who confirms the upgrade accepts all breaks, and so must have seen them all.
+        let reasons = Vec::from_iter(self.contract_warnings.iter().cloned().chain(fault));
+        if !reasons.is_empty() {
+            return Some(Objection::to_code(&reasons.join(", and ")));
+        }
         let untried = self.untried.iter().map(|(kind, count)| {
             format!(
                 "none of the {count} recent actions of type {kind:?} could be tried: time ran out, or `migrate` fails on \
                  the state before them"
             )
         });
-        let passing = untried.chain(self.passing.iter().cloned()).map(|why| Objection::passing(&why));
-        faults.map(|why| Objection::to_code(&why)).chain(passing).min_by_key(|objection| objection.is_passing)
+        untried.chain(self.passing.iter().cloned()).next().map(|why| Objection::passing(&why))
     }
 }
 

@@ -112,11 +112,12 @@ fn compare_parsed(running: &Contract, new: &Contract) -> ContractFindings {
     for ((noun, old_table), (_, new_table)) in running.tables().into_iter().zip(new.tables()) {
         for (name, old) in old_table {
             let Some(new) = new_table.get(name).or_else(|| new_table.get(&any_name_beside(name))) else {
-                // A table that has gained its types now lists its functions.
-                if own_name(name) != ANY_NAME {
+                if own_name(name) == ANY_NAME {
+                    // The table has gained its types, so its old functions are not known.
+                    untyped.insert(name.as_str());
+                } else {
                     warnings.push(format!("the {noun} {name} would break old pages: it is gone"));
                 }
-                untyped.extend((own_name(name) == ANY_NAME).then_some(name.as_str()));
                 continue;
             };
             let breaks = old.breaks(new).into_iter();

@@ -36,6 +36,37 @@ fn an_optional_field_may_not_vanish() {
 }
 
 #[test]
+fn a_field_of_one_object_in_a_union_may_not_change() {
+    let union = |key: &str, inner: &str| {
+        let id = json!(["number"]);
+        json!([{"fields": {"id": id}}, {"fields": {"id": id, key: [{"fields": {inner: ["string"]}}]}}])
+    };
+    assert_eq!(changes(union("job", "report"), union("task", "report"), Side::Value), ["x.job is gone"]);
+    assert_eq!(changes(union("job", "report"), union("job", "text"), Side::Value), ["x.job.report is gone"]);
+    // TypeScript infers this form from `isDone ? { report } : {}`.
+    let inferred = |key: &str| json!([{"fields": {key: ["absent"]}}, {"fields": {key: ["string"]}}]);
+    assert_eq!(changes(inferred("report"), inferred("text"), Side::Value), ["x.report is gone"]);
+}
+
+#[test]
+fn an_object_equals_the_union_of_its_cases() {
+    let merged = json!([{"fields": {"kind": [{"is": "a"}, {"is": "b"}]}}]);
+    let cases = |other: &str| json!([{"fields": {"kind": [{"is": "a"}]}}, {"fields": {"kind": [{"is": other}]}}]);
+    assert!(changes(merged.clone(), cases("b"), Side::Argument).is_empty());
+    assert!(changes(cases("b"), merged.clone(), Side::Value).is_empty());
+    assert_eq!(changes(merged, cases("c"), Side::Argument), [r#"x.kind may no longer be "b""#]);
+}
+
+#[test]
+fn a_template_is_a_narrower_string() {
+    let [item, task] = ["item-${string}", "task-${string}"].map(|pattern| json!([{"pattern": pattern}]));
+    assert!(changes(json!([{"is": "item-1"}, {"pattern": "item-${number}"}]), item.clone(), Side::Argument).is_empty());
+    assert!(changes(json!(["string"]), item.clone(), Side::Value).is_empty());
+    assert_eq!(changes(json!(["string"]), item.clone(), Side::Argument), ["x may no longer be any string"]);
+    assert_eq!(changes(item, task, Side::Value), [r#"x may now be any "task-${string}""#]);
+}
+
+#[test]
 fn arguments_may_widen_and_values_may_narrow() {
     let narrow = json!([{"is": "todo"}]);
     let wide = json!([{"is": "todo"}, {"is": "done"}, "null"]);
@@ -92,13 +123,14 @@ fn draw_shape(random: &mut Random, depth: u32) -> Shape {
 }
 
 fn draw_form(random: &mut Random, depth: u32) -> Form {
-    match random.below(if depth == 0 { 5 } else { 9 }) {
+    match random.below(if depth == 0 { 6 } else { 10 }) {
         0 => Form::Plain(Plain::String),
         1 => Form::Plain(Plain::Number),
         2 => Form::Plain(Plain::Null),
         3 => Form::Literal("a".into()),
         4 => Form::Literal("b".into()),
-        5 => {
+        5 => Form::Pattern("a${string}".into()),
+        6 => {
             let named = (0..random.below(2) as usize).map(|nth| (nth, draw_shape(random, depth - 1))).collect();
             Form::Array(Parts { named, rest: (random.below(3) > 0).then(|| draw_shape(random, depth - 1)) })
         }
@@ -128,6 +160,7 @@ fn draw_value(random: &mut Random, shape: &Shape) -> Option<Value> {
         Form::Plain(Plain::Number) => 1.into(),
         Form::Plain(_) => Value::Null,
         Form::Literal(value) => value.clone(),
+        Form::Pattern(_) => "ab".into(),
         Form::Array(Parts { named, rest }) => {
             let further = rest.iter().cycle().take(random.below(3) as usize);
             named.values().chain(further).filter_map(|item| draw_value(random, item)).collect()
@@ -152,6 +185,7 @@ fn can_read(shape: &Shape, value: Option<&Value>, side: Side) -> bool {
         | (Form::Plain(Plain::Null), Some(Value::Null))
         | (Form::Plain(Plain::String), Some(Value::String(_)))
         | (Form::Plain(Plain::Number), Some(Value::Number(_))) => true,
+        (Form::Pattern(_), Some(Value::String(text))) => text.starts_with('a'),
         (Form::Literal(literal), Some(value)) => literal == value,
         (Form::Array(Parts { named, rest }), Some(Value::Array(items))) => {
             named.iter().all(|(nth, item)| can_read(item, items.get(*nth), side))
