@@ -179,6 +179,44 @@ for (const engine of ENGINES) {
       })
     })
 
+    test('a guest survives an empty localStorage, and the outbox an empty or a silent database', async (t) => {
+      const { network } = await serveNotes(t)
+      const tab = await (await startBrowser(t, engine)).open(network.site)
+      await whenReady(tab)
+      await tab.run(() => app.client.perform('add', ['a', 'a']))
+      await tab.run(() => localStorage.clear())
+      await tab.reload()
+      await showsNotes(tab, 'a')
+      await whenReady(tab)
+
+      await tab.run(async () => {
+        app.client.close()
+        indexedDB.deleteDatabase('conflux')
+        await new Promise((resolve) => {
+          indexedDB
+            .open('conflux')
+            .addEventListener('success', ({ target }) => resolve(target.result.close()))
+        })
+      })
+      await tab.reload()
+      await whenReady(tab)
+      await tab.run(() => app.add('b'))
+      await showsNotes(tab, 'a,b')
+
+      await tab.run(async () => {
+        const { connect } = await import('/users.js')
+        const { offline } = await import('/users-offline.js')
+        // Only the first request gets no answer.
+        indexedDB.open = () => {
+          delete indexedDB.open
+          return new EventTarget()
+        }
+        const client = connect('/', { offline: offline({ user: () => null, methods: { add: {} } }) })
+        await client.enqueue('add', ['c', 'c']).catch(() => client.enqueue('add', ['c', 'c']))
+      })
+      await showsNotes(tab, 'a,b,c')
+    })
+
     test('blocked cookies fail only enqueue', async (t) => {
       const { network } = await serveNotes(t)
       const tab = await (await startBrowser(t, engine, { blocksCookies: true })).open(network.site)

@@ -1,6 +1,6 @@
 // Keeps the secret of a guest in the storage, because there may be no `localStorage`.
-import { isSecret, storedSecret } from '../users/identity.js'
-import { ANSWER_MS_MAX, STORAGE_MS_MAX, hasLocalStorage, inTime } from './storage.js'
+import { isSecret, storeSecret, storedSecret } from '../users/identity.js'
+import { ANSWER_MS_MAX, STORAGE_MS_MAX, inTime } from './storage.js'
 
 const KEY = 'conflux:guest'
 
@@ -24,7 +24,7 @@ export class Guest {
     // The user may have deleted the site's data since the last connection.
     this.#loading ??= this.#read(isGuest).finally(() => (this.#loading = null))
     // A guest who connected without the secret would be another user, whose calls belong to no one afterwards.
-    const isNeeded = isGuest && !this.isKept && !hasLocalStorage()
+    const isNeeded = isGuest && !this.isKept && storedSecret() === undefined
     await inTime(this.#loading, isNeeded ? ANSWER_MS_MAX : STORAGE_MS_MAX)
   }
 
@@ -43,6 +43,8 @@ export class Guest {
       // The next connection tries again.
       return
     }
+    // A page may clear `localStorage`, and the next one may find the storage broken.
+    if (secret !== undefined) storeSecret(secret)
     this.#identity.guest = secret ?? this.#identity.guest
     this.isKept = secret !== undefined
   }

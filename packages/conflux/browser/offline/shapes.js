@@ -5,6 +5,7 @@
 /**
  * @typedef {'string' | 'number' | 'boolean' | 'null' | 'absent' | 'any'
  *   | { is: string | number | boolean }
+ *   | { pattern: string }
  *   | { items: Shape[], rest?: Shape }
  *   | { fields: Record<string, Shape>, rest?: Shape }} Form
  */
@@ -22,7 +23,7 @@ export const ANY_NAME = '*'
 /** Returns whether the type of a value, or of any part of it, is unknown. @param {Shape} shape @returns {boolean} */
 export function hasAny(shape) {
   return shape.some((form) => {
-    if (typeof form === 'string' || 'is' in form) return form === 'any'
+    if (typeof form === 'string' || 'is' in form || 'pattern' in form) return form === 'any'
     const parts = 'items' in form ? form.items : Object.values(form.fields)
     return parts.some(hasAny) || hasAny(form.rest ?? [])
   })
@@ -49,6 +50,8 @@ export function misfitIn(shape, value) {
 function misfitOfForm(form, value) {
   if (typeof form === 'string') return form === 'any' || form === plainFormOf(value) ? null : ''
   if ('is' in form) return value === form.is ? null : ''
+  if ('pattern' in form)
+    return typeof value === 'string' && value.startsWith(form.pattern.split('${')[0]) ? null : ''
   if ('items' in form) return Array.isArray(value) ? misfitOfItems(form, value) : ''
   return plainFormOf(value) === 'object' && !Array.isArray(value) ? misfitOfFields(form, value) : ''
 }

@@ -118,12 +118,30 @@ function openDatabase(name) {
   return new Promise((resolve, reject) => {
     if (!globalThis.indexedDB) throw new Error('there is no IndexedDB; pass storage: keyValue(store)')
     const request = indexedDB.open(name, 1)
+    let isLate = false
+    // The next attempt makes a new request, which may get an answer.
+    const timer = setTimeout(() => {
+      isLate = true
+      reject(new Error('the database has not opened'))
+    }, ANSWER_MS_MAX)
     request.addEventListener('upgradeneeded', () => request.result.createObjectStore(STORE))
-    request.addEventListener('error', () => reject(request.error))
+    request.addEventListener('error', () => {
+      clearTimeout(timer)
+      reject(request.error)
+    })
     request.addEventListener('success', () => {
+      clearTimeout(timer)
+      const connection = request.result
+      // Other code creates an empty database when it opens a missing one.
+      const isEmpty = connection.objectStoreNames.length === 0
+      if (isLate || isEmpty) {
+        connection.close()
+        if (isEmpty) indexedDB.deleteDatabase(name)
+        return reject(new Error('the database was empty'))
+      }
       // An open connection would block the deletion of the database.
-      request.result.addEventListener('versionchange', () => request.result.close())
-      resolve(request.result)
+      connection.addEventListener('versionchange', () => connection.close())
+      resolve(connection)
     })
   })
 }
@@ -230,7 +248,7 @@ export function keyValue(store) {
   return storage
 }
 
-export function hasLocalStorage() {
+function hasLocalStorage() {
   try {
     return typeof localStorage.getItem === 'function'
   } catch {

@@ -42,79 +42,93 @@ export class Values {
     this.#isClaimed = false
     this.#unwritten.clear()
     this.#writing.clear()
-    const handed = this.#handed()
-    if (handed.size === 0) this.#setHanded(handed)
-    for (const [key, known] of handed) this.#setKey(key, frozen(known))
+    if (this.#handed().size > 0) this.#writeSoon()
+    // Any text that is there belongs to an earlier owner.
+    else this.#setHanded(new Map())
   }
 
   /** @param {string} viewKey @returns {Promise<Known | null>} */
   async get(viewKey) {
     const key = this.#indexKey + viewKey
-    const unwritten = (this.#unwritten.has(key) ? this.#unwritten : this.#writing).get(key)
-    if (unwritten !== undefined) return unwritten
+    const pending = [this.#unwritten, this.#writing, this.#handed()].find((values) => values.has(key))
+    if (pending !== undefined) return frozen(pending.get(key))
     const stored = parsed(await this.#storage.get(key).catch(() => undefined))
     return stored !== null && stored.owner === this.#owner ? frozen(stored) : null
   }
 
   /** @param {string} viewKey @param {Known | null} known `null` deletes the value */
   set(viewKey, known) {
-    this.#setKey(this.#indexKey + viewKey, known)
+    this.#unwritten.set(this.#indexKey + viewKey, known)
+    this.#writeSoon()
   }
 
-  /** @param {string} key @param {Known | null} known */
-  #setKey(key, known) {
-    this.#unwritten.set(key, known)
-    if (this.#timer === undefined) this.#writeAfter(0)
-  }
-
-  /** Begins to write the changed values now. Returns their length. */
+  /** Begins to write the changed values now, and those that any page has handed over. Returns the length of the changed ones. */
   flush() {
     clearTimeout(this.#timer)
     this.#timer = undefined
-    if (this.#unwritten.size === 0) return 0
-    const owner = this.#owner
-    const changes = Array.from(this.#unwritten, ([key, known]) => ({
-      key,
-      known,
-      text: known === null ? undefined : JSON.stringify({ owner, ...known }),
-    }))
+    if (this.#unwritten.size === 0 && this.#handed().size === 0) return 0
+    const changes = this.#changesOf(this.#unwritten)
+    for (const { key, known } of changes) this.#writing.set(key, known)
     this.#unwritten.clear()
-    void this.#write(owner, changes)
+    void this.#write(changes)
     return changes.reduce((sum, { key, text = '' }) => sum + key.length + text.length, 0)
   }
 
-  /** @param {string | null} owner @param {ValueChange[]} changes */
-  async #write(owner, changes) {
-    for (const { key, known } of changes) this.#writing.set(key, known)
+  /** @param {Map<string, Known | null>} values @returns {ValueChange[]} */
+  #changesOf(values) {
+    const owner = this.#owner
+    const textOf = (/** @type {Known | null} */ known) =>
+      known === null ? undefined : JSON.stringify({ owner, ...known })
+    return Array.from(values, ([key, known]) => ({ key, known, text: textOf(known) }))
+  }
+
+  /** @param {ValueChange[]} changes */
+  async #write(changes) {
+    const owner = this.#owner
     // Only a tab's first write takes the index over. Two versions of the page would otherwise keep deleting each other's values.
     const claims = !this.#isClaimed
     this.#isClaimed = true
+    // The write may run much later. A change that was handed over meanwhile must not replace what the next page has stored.
+    const latest = () => changes.filter(({ key, known }) => this.#writing.get(key) === known)
+    /** @type {string | undefined} */
+    let handedText
+    const change = (/** @type {string | undefined} */ indexText) => {
+      if (owner !== this.#owner) return new Map()
+      handedText = this.#handedText()
+      return this.#writes(indexText, owner, [...this.#changesOf(this.#handed()), ...latest()], claims)
+    }
     try {
-      await this.#storage.update(this.#indexKey, (text) => this.#writes(text, owner, changes, claims), false)
-      const handed = this.#handed()
-      const replaced = changes.filter(({ key }) => handed.delete(key))
-      if (replaced.length > 0) this.#setHanded(handed)
+      await this.#storage.update(this.#indexKey, change, false)
+      if (handedText !== undefined && handedText === this.#handedText()) this.#setHanded(new Map())
     } catch (error) {
       if (claims) this.#isClaimed = false
       // Some of the old values may be those that had to be deleted.
       if (isFull(error)) await this.clear().catch(() => {})
     }
-    for (const { key, known } of changes) if (this.#writing.get(key) === known) this.#writing.delete(key)
+    for (const { key } of latest()) this.#writing.delete(key)
   }
 
-  /** Leaves the values that are not stored yet to the next page. No browser completes a write that an unloading page begins. */
+  /** Leaves the values that are not stored yet to the next write of any page. No browser completes a write that an unloading page begins. */
   handOver() {
-    if (this.#writing.size + this.#unwritten.size === 0) return
-    const earlier = this.#handed()
     const own = [...this.#writing, ...this.#unwritten]
-    if (this.#setHanded(new Map([...earlier, ...own]))) return
-    // The deletions are small, and matter most.
+    if (own.length === 0) return
+    const earlier = this.#handed()
+    if (this.#setHanded(new Map([...earlier, ...own]))) {
+      this.#writing.clear()
+      this.#unwritten.clear()
+      return
+    }
+    // The values do not fit, but the deletions may. They are small, and matter most.
     this.#setHanded(new Map([...earlier, ...own.filter(([, known]) => known === null)]))
   }
 
-  /** Returns the values of this owner that earlier pages have left. @returns {Map<string, Known | null>} */
+  #handedText() {
+    return this.#storage.handover?.get(this.#indexKey)
+  }
+
+  /** Returns the values of this owner that pages have handed over. @returns {Map<string, Known | null>} */
   #handed() {
-    const { owner, values } = parsed(this.#storage.handover?.get(this.#indexKey)) ?? {}
+    const { owner, values } = parsed(this.#handedText()) ?? {}
     const isValid = Array.isArray(values) && values.every(Array.isArray)
     return new Map(isValid && owner === this.#owner ? /** @type {[string, Known | null][]} */ (values) : [])
   }
@@ -134,6 +148,10 @@ export class Values {
       return new Map([...lengths.map(([key]) => deletion(key)), [this.#indexKey, index]])
     }
     return this.#storage.update(this.#indexKey, change, isFinal)
+  }
+
+  #writeSoon() {
+    if (this.#timer === undefined) this.#writeAfter(0)
   }
 
   /** @param {number} ms */

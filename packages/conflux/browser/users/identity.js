@@ -196,12 +196,17 @@ export function storedSecret() {
   }
 }
 
-function lastingSecret() {
-  const secret = storedSecret() ?? randomHex(32)
+/** @param {string} secret */
+export function storeSecret(secret) {
   try {
     localStorage.setItem(GUEST_KEY, secret)
   } catch {
     // Without storage, the guest lasts as long as the client.
   }
+}
+
+function lastingSecret() {
+  const secret = storedSecret() ?? randomHex(32)
+  storeSecret(secret)
   return secret
 }
