@@ -108,7 +108,9 @@ async function serve(store, grant, request) {
   const size = await store.size(grant.id)
   if (size === null) return refusal(404, 'There is no such file.')
   const etag = etagOf(grant, size)
-  if (hasCopy(request, etag))
+  // Firefox continues a download on this condition.
+  if (!isListed(etag, request.headers.get('if-match') ?? '*')) return refusal(412, 'The file has changed.')
+  if (isListed(etag, request.headers.get('if-none-match')?.replaceAll('W/', '') ?? ''))
     return new Response(null, { status: 304, headers: { ...headersOf(grant), etag } })
   const range = rangeOf(request, size, etag)
   if (range !== null && range.start >= range.end)
@@ -136,11 +138,8 @@ async function serve(store, grant, request) {
 const etagOf = ({ id }, size) =>
   `"${createHash('sha256').update(`${size} ${id}`).digest('base64url').slice(0, 22)}"`
 
-/** Returns whether the client has the file already. @param {Request} request @param {string} etag */
-function hasCopy({ headers }, etag) {
-  const tags = headers.get('if-none-match')?.split(',') ?? []
-  return tags.some((tag) => ['*', etag, `W/${etag}`].includes(tag.trim()))
-}
+/** Returns whether the value of a conditional header includes a tag. @param {string} etag @param {string} tags */
+const isListed = (etag, tags) => tags.split(',').some((tag) => ['*', etag].includes(tag.trim()))
 
 /**
  * Returns the bytes that a request asks for, or `null` for the whole file. The range is empty if the file has none of those bytes.

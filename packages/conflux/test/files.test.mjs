@@ -151,6 +151,8 @@ for (const open of [directory, bucket])
         ['a', { range: 'bytes=0-1', 'if-range': `W/${etag}` }, whole],
         ['a', { range: 'bytes=0-1', 'if-range': etag }, [206, 'bytes 0-1/10', '01']],
         ['a', { 'if-none-match': `"other", W/${etag}` }, [304, null, '']],
+        ['a', { range: 'bytes=0-1', 'if-match': etag }, [206, 'bytes 0-1/10', '01']],
+        ['empty', { 'if-match': etag }, [412, null, 'The file has changed.']],
         ['empty', { 'if-none-match': etag }, [200, null, '']],
         ['empty', {}, [200, null, '']],
         ['empty', { range: 'bytes=0-' }, [416, 'bytes */0', 'The file has 0 bytes.']],
