@@ -17,6 +17,8 @@ import {
   startScript,
 } from './project.js'
 
+const ADVICE = /To see why: (npx conflux upgrade .*) --dry-run/
+
 let browser, page, port
 const site = () => `http://127.0.0.1:${port}`
 const servedTitle = async () => /<title>(.*)</.exec(await (await fetch(site())).text())[1]
@@ -74,7 +76,6 @@ test('the page opens and takes an item while the server is down', async () => {
   port = await freePort(3)
   edit('conflux.toml', { '0.0.0.0': '127.0.0.1', ':7001': `:${port + 1}`, ':8001': `:${port + 2}` })
   await start()
-  await printed(/serving the new page/)
   await page.goto(site())
   await hasText(page, '[role=status]', '')
   await add('Bread')
@@ -93,9 +94,10 @@ test('a container that would break the waiting call is refused, and so is its pa
     'text: Text })], (call: Call, { id, text })': 'name: Text })], (call: Call, { id, name: text })',
   })
   edit('index.html', { '<title>Checklist': '<title>Next' })
+  run(project, 'node', 'run.js', 'build')
   await start()
   await printed(/the call list\/add would break old pages: args\[0\]\.text is gone/)
-  await printed(/npx conflux upgrade src\/app\.ts/)
+  await printed(ADVICE)
   assert.equal(await servedTitle(), 'Checklist')
   await hasText(page, '[role=status]', '')
   await shows('Bread', 'Tea')
@@ -103,7 +105,7 @@ test('a container that would break the waiting call is refused, and so is its pa
 })
 
 test('the printed command deploys both', async () => {
-  run(project, 'npx', '--no', 'conflux', 'upgrade', 'src/app.ts', '--at', `127.0.0.1:${port + 2}`)
+  run(project, 'sh', '-c', (await printed(ADVICE))[1])
   await printed(/serving the new page/)
   await dev.until('the new title', async () => (await servedTitle()) === 'Next')
 })

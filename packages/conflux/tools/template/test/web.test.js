@@ -97,7 +97,7 @@ async function deploy() {
   await noProcessIsLeft()
   startScript('start', { PORT: String(port) })
   await dev.ready(`http://127.0.0.1:${port}/readyz`)
-  await dev.until('the new page', () => !fs.existsSync(path.join(project, 'dist-next')))
+  await dev.until('the new page', () => !fs.existsSync(path.join(project, 'dist-live-next')))
 }
 
 before(async () => {
