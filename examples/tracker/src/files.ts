@@ -7,11 +7,14 @@ import { client } from './client.ts'
 const WAITING_BYTES_MAX = 200_000_000
 const RETRY_MS = 10_000
 
-/** Another tab's new call reaches this tab's outbox only after a moment, so a rejection is not final for a newer file. */
-const NEW_MS = 60_000
+/** A query can overtake the call that records a file, if the outbox is slow to load. A rejection is final only after this time. */
+const REJECTED_MS = 60_000
 
 type Room = ReturnType<typeof projectRoom>
-type WaitingFile = { room: Room; id: number; file: string; bytes: number; addedAt: number }
+type WaitingFile = { room: Room; id: number; file: string; bytes: number }
+
+/** The time of the first rejection of each file that no call in the outbox names. */
+const rejectedAt = new Map<string, number>()
 
 /** Each user has a cache of their own, whose keys hold the records. */
 const cacheName = () => `files of ${client.caller}`
@@ -26,7 +29,7 @@ async function filesIn(cache: Cache): Promise<WaitingFile[]> {
 export async function attach(room: Room, id: number, blob: File): Promise<void> {
   const cache = await caches.open(cacheName())
   const file = filePrefixOf(room, id) + crypto.randomUUID()
-  const waiting = { room, id, file, bytes: blob.size, addedAt: Date.now() }
+  const waiting = { room, id, file, bytes: blob.size }
   // The lock keeps `sendAll` from finding a file whose call is not stored yet.
   await navigator.locks.request('files', async () => {
     const bytes = (await filesIn(cache)).reduce((sum, other) => sum + other.bytes, blob.size)
@@ -39,18 +42,26 @@ export async function attach(room: Room, id: number, blob: File): Promise<void> 
 
 /** Uploads a file unless that has happened. Returns whether the device can delete it. */
 async function send(cache: Cache, waiting: WaitingFile): Promise<boolean> {
-  const { room, id, file, addedAt } = waiting
+  const { room, id, file } = waiting
   try {
-    // A query runs after the waiting calls, so it knows whether the file was recorded.
+    // A query runs after the waiting calls.
     const { waitsFor } = await client.room(room).query('file', [id, file])
     if (waitsFor === undefined) return true
     const body = await (await cache.match(keyOf(waiting)))?.blob()
     return (await client.fetch(filePathOf(room, id, file), { method: 'PUT', body })).ok
   } catch (error) {
     const isRejected = error instanceof ConfluxError && error.code === 'rejected'
-    const isShown = client.outbox.failed.some((call) => call.method === 'attach' && call.args[1] === file)
-    return isRejected && !isShown && Date.now() - addedAt > NEW_MS
+    return isRejected && isAbandoned(file)
   }
+}
+
+/** Returns whether a file that the cluster does not know is needed no more. A failed call keeps its file until it is dismissed. */
+function isAbandoned(file: string): boolean {
+  const { waiting, failed } = client.outbox
+  if ([...waiting, ...failed].some((call) => call.method === 'attach' && call.args[1] === file)) return false
+  const since = rejectedAt.get(file) ?? performance.now()
+  rejectedAt.set(file, since)
+  return performance.now() - since > REJECTED_MS
 }
 
 /** One tab sends at a time, so that no file is uploaded twice. */
