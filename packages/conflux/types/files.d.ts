@@ -83,7 +83,7 @@ export interface SignedLinks {
   sign: (id: string, options?: SignOptions) => string
   /**
    * Answers `GET` and `HEAD` for a link, with the file's size, and with the range of bytes that the request names, if it names one.
-   * The `ETag` depends on the file's id and size, and is compared with `If-None-Match` and `If-Range`.
+   * The `ETag` depends on the file's id and size, and is compared with `If-Match`, `If-None-Match` and `If-Range`.
    * The status is 403 for a link that is changed or expired, and 404 for a missing file. No script in a file can run.
    */
   fetch: (request: Request) => Promise<Response>

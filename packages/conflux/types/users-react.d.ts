@@ -113,7 +113,9 @@ export function useQuery<
   Given extends keyof QueryOptions | 'room' | 'enabled' = 'room',
 >(
   name: Name,
-  ...more: ViewParameters<App, In, Name, QueryOptions & { enabled?: boolean }, Given>
+  ...more:
+    | ViewParameters<App, In, Name, QueryOptions & { enabled?: boolean }, Given>
+    | [args: Readonly<ViewArguments<ContainerOf<App>, Name>>, options: QueryOptions & { enabled: false }]
 ): Exclude<ViewSnapshot<ViewValue<ContainerOf<App, In>, Name>>, { status: 'offline' }> & {
   refresh: () => void
 }

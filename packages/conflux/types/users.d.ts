@@ -779,13 +779,9 @@ export interface Client<App extends Application = any, Waiting = any> {
     >
   ) => void
   /** Subscribes to the values that all senders have for a signal, including this page. It counts as an open view. */
-  signals: <
-    Name extends SignalName<ContainerOf<App>>,
-    In extends string = string,
-    Given extends 'room' = 'room',
-  >(
+  signals: <Name extends SignalName<ContainerOf<App>>, In extends string = string>(
     name: Name,
-    ...more: OptionsParameter<HasRooms<App>, HavingSignal<App, In, Name>, Given>
+    options?: HavingSignal<App, In, Name>,
   ) => SignalView<SignalValue<ContainerOf<App, In>, Name>>
   /**
    * Requests a route of the server functions from the node that the client is connected to. The request is made as the user to whom a call

@@ -36,3 +36,6 @@ usePerform('book')
 usePerform('book', { predict: () => ({}) })
 // @ts-expect-error: the signal needs a room
 useSignals('cursor')
+useQuery('search', ['a'], { enabled: false })
+// @ts-expect-error: a query that runs needs a room
+useQuery('search', ['a'], { enabled: true })
