@@ -173,10 +173,26 @@ for (const engine of ENGINES) {
           await app.client.perform('add', ['z', 'z'])
           document.dispatchEvent(new Event('visibilitychange'))
           await app.client.outbox.forget()
-          return Object.keys(localStorage)
+          return Object.keys(localStorage).toSorted()
         })
-        assert.deepEqual(keys, ['conflux:guest'])
+        assert.deepEqual(keys, ['conflux welcome', 'conflux:guest'])
       })
+    })
+
+    test("a page that starts offline knows the cluster's time, and the size of a call that it accepts", async (t) => {
+      const { network } = await serveNotes(t)
+      const tab = await (await startBrowser(t, engine)).open(`${network.site}/?slow`)
+      await whenReady(tab)
+      await tab.run(() => void (globalThis.name = 'offline'))
+      await tab.reload()
+      await showsNotes(tab, '')
+      const before = Date.now()
+      const [device, cluster] = await tab.run(() => [Date.now(), app.client.now()])
+      const hourMs = 3_600_000
+      assert.ok(before - device > 20 * hourMs)
+      assert.ok(Math.abs(cluster - before) < hourMs)
+      const code = await tab.run(() => app.add('x'.repeat(100_000)).catch((error) => error.code))
+      assert.equal(code, 'limit')
     })
 
     test('a guest survives an empty localStorage, and the outbox an empty or a silent database', async (t) => {

@@ -4,6 +4,7 @@ import { ConfluxError } from '../users/conflux-error.js'
 import { Listeners } from '../users/listeners.js'
 import { Account, NO_CALLS } from './account.js'
 import { Guest } from './guest.js'
+import { keepWelcome, lastWelcome } from './last-welcome.js'
 import { Sender } from './sender.js'
 import { STORAGE_MS_MAX, inTime } from './storage.js'
 
@@ -14,6 +15,7 @@ import { STORAGE_MS_MAX, inTime } from './storage.js'
  * @property {import('../connection.js').Connection<any>} connection
  * @property {import('../users/identity.js').Identity} identity
  * @property {import('../users/views.js').Views} views
+ * @property {{ clockOffset: number }} clock
  * @property {() => string | null} caller returns the user whose values the views have from a node
  * @property {() => void} hide drops those values
  * @property {() => void} show brings the views up to date
@@ -84,6 +86,11 @@ export class Device {
   }
 
   start() {
+    const facts = lastWelcome(this.#settings.storage)
+    if (facts !== null) {
+      this.#host.clock.clockOffset = facts.clockOffset
+      this.#host.connection.limits.messageBytes = facts.messageBytes
+    }
     const endWatch = this.#settings.storage.watch((key) => {
       if (key === this.#account?.outbox.key) void this.#account.outbox.tryChange()
     })
@@ -148,6 +155,9 @@ export class Device {
    * @param {{ caller: string, outbox?: number }} welcome @param {boolean} isGuest @param {boolean} isRenewal
    */
   welcome({ caller, outbox: last }, isGuest, isRenewal) {
+    const { clock, connection } = this.#host
+    const { messageBytes } = connection.limits
+    keepWelcome(this.#settings.storage, { clockOffset: clock.clockOffset, messageBytes })
     this.#askUser()
     const account = this.#account
     if (account === null) return true

@@ -94,6 +94,7 @@ export class Session {
       connection: this.#connection,
       identity,
       views: this.views,
+      clock: this,
       caller: () => this.#caller,
       hide: () => this.#hide(),
       show,

@@ -10,6 +10,8 @@ const PAGE = `<!doctype html><link rel="icon" href="data:,"><a href="/next.html"
   // A test cannot cut the network between a page and its reload, so it gives the window this name instead.
   if (name === 'offline')
     globalThis.WebSocket = function () { throw new Error('there is no network') }
+  const { now } = Date
+  if (location.search === '?slow') Date.now = () => now() - 86_400_000
   globalThis.app = await import('/page.js')
   globalThis.texts = () => app.notes.get()?.map((note) => note.text).join()
 </script>`
