@@ -191,8 +191,8 @@ for (const engine of ENGINES) {
       const hourMs = 3_600_000
       assert.ok(before - device > 20 * hourMs)
       assert.ok(Math.abs(cluster - before) < hourMs)
-      const code = await tab.run(() => app.add('x'.repeat(100_000)).catch((error) => error.code))
-      assert.equal(code, 'limit')
+      const reason = await tab.run(() => app.add('x'.repeat(100_000)).catch((error) => error.reason))
+      assert.equal(reason, 'limit')
     })
 
     test('a guest survives an empty localStorage, and the outbox an empty or a silent database', async (t) => {
