@@ -59,14 +59,27 @@ const BACKOFF_MS_MIN = 200
 const BACKOFF_MS_MAX = 5000
 const BUSY_MS = 2000
 
-/** After each socket that fails, Firefox delays the next one for longer, up to a minute. */
-const DELAYS_SOCKETS = /Firefox\//.test(globalThis.navigator?.userAgent ?? '')
+const AGENT = globalThis.navigator?.userAgent ?? ''
 
-/** From this number of failures on, Firefox opens a socket only once the node answers by HTTP. */
+/** After sockets have failed, Firefox delays the next one by up to a minute, and Chromium by up to 5 s. */
+const DELAYS_SOCKETS = /(Firefox|Chrome)\//.test(AGENT)
+
+/** From this number of failures on, those browsers open a socket only once the node answers by HTTP. */
 const PROBE_AFTER_FAILURES = 3
 
-/** A page's policy may forbid that request, so Firefox tries a socket anyway after this time. It has forgotten the failures by then. */
-const PROBING_MS_MAX = 70_000
+/** Something may block only that request, so a socket is tried anyway after this time. Failures that are so rare cause no delay. */
+const PROBING_MS_MAX = AGENT.includes('Firefox/') ? 70_000 : 20_000
+
+/** The origins that the page's `connect-src` has refused. @type {Set<string>} */
+const forbidden = new Set()
+
+/** @param {SecurityPolicyViolationEvent} event */
+function noteViolation({ blockedURI, disposition }) {
+  if (disposition === 'enforce') forbidden.add(originOf(blockedURI))
+}
+
+/** Returns the origin of an HTTP request to a URL. @param {string} url */
+const originOf = (url) => url.replace(/^ws/, 'http').split('/', 3).join('/')
 
 const NO_TOKEN = 'the token function did not return'
 
@@ -168,12 +181,14 @@ export class Connection {
 
   #mustProbe() {
     const isRecent = Math.abs(Date.now() - this.#socketAt) < PROBING_MS_MAX
-    return DELAYS_SOCKETS && this.failures >= PROBE_AFTER_FAILURES && isRecent
+    const isAllowed = !forbidden.has(originOf(this.url))
+    return DELAYS_SOCKETS && this.failures >= PROBE_AFTER_FAILURES && isRecent && isAllowed
   }
 
   /** Rejects unless a node answers at the current address. */
   async #probe() {
     this.#expect('the node did not answer', OPEN_MS)
+    globalThis.addEventListener?.('securitypolicyviolation', noteViolation)
     const { status } = await fetch(this.url.replace(/^ws/, 'http'), { mode: 'no-cors', cache: 'no-store' })
     // A proxy answers in this way for a node that is down.
     if (status >= 500) throw new Error(`the answer has the status ${status}`)

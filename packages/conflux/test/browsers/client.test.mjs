@@ -53,6 +53,24 @@ for (const engine of ENGINES) {
   })
 }
 
+test('a page whose policy allows only the socket reconnects after an outage', async (t) => {
+  for (const engine of ENGINES) {
+    const { network } = await serveNotes(t)
+    const tab = await (await startBrowser(t, engine)).open(network.site)
+    await whenReady(tab)
+    await tab.run(() => {
+      const policy = { httpEquiv: 'Content-Security-Policy', content: `connect-src ws://${location.host}` }
+      document.head.append(Object.assign(document.createElement('meta'), policy))
+    })
+    network.cut()
+    await sleep(12_000)
+    // Three sockets fail before the first request by HTTP, which never leaves the page.
+    assert.ok(network.attempts.length > 3, `${engine} made ${network.attempts.length} attempts`)
+    network.isUp = true
+    await whenReady(tab)
+  }
+})
+
 test('each browser is back within 6 s after an outage of two minutes', async (t) => {
   const pages = []
   for (const engine of ENGINES) {
