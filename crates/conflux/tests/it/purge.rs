@@ -53,18 +53,20 @@ async fn a_purge_by_age_keeps_the_history_of_a_call_after_an_idle_time() {
             directory.path().read_dir().unwrap().map(|file| file.unwrap().file_name()).filter(|name| name != "lock"),
         )
     };
+    let has_word = |name: &OsString, word: &[u8; 3]| {
+        std::fs::read(directory.path().join(name)).is_ok_and(|bytes| bytes.windows(3).any(|it| it == word))
+    };
     node.perform(append("old")).await.unwrap();
-    until(segments, |names| !names.is_empty()).await;
+    until(segments, |names| names.iter().any(|name| has_word(name, b"old"))).await;
+    let earlier = segments();
     node.purge().await.unwrap();
-    assert_eq!(segments().len(), 0);
+    // A purge by age that is committed just after this one starts a new segment.
+    assert!(segments().iter().all(|name| !earlier.contains(name)));
 
     now_ms.fetch_add(60_000, Ordering::Relaxed);
     node.perform(append("new")).await.unwrap();
     tokio::time::sleep(Duration::from_secs(2)).await;
-    let has_word = |name: &OsString| {
-        std::fs::read(directory.path().join(name)).is_ok_and(|bytes| bytes.windows(3).any(|it| it == b"new"))
-    };
-    until(segments, |names| names.iter().any(has_word)).await;
+    until(segments, |names| names.iter().any(|name| has_word(name, b"new"))).await;
     node.close().await;
 }
 
