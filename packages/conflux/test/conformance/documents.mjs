@@ -59,6 +59,8 @@ const ARGUMENTS = [
   ['anna'],
   ['Zoë 名'.repeat(20)],
   [{ a: [null], title: 'tea' }],
+  [{ title: 'tea' }],
+  [1, 3_600_000],
   [],
 ]
 
