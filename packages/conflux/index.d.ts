@@ -734,17 +734,20 @@ declare namespace conflux {
   type PastTime = Date | number | string
 
   /**
-   * Starts a new cluster of one node from the continuous backup, as of `time` or with its latest state. Open the node afterwards. `time` in
+   * Starts a new cluster of one node from the continuous backup, as of `time` or `index`, or with its latest state. Open the node afterwards. `time` in
    * the result is the time of the last restored change.
    */
   function restore(
-    options: BackupOptions & { id: string; disk: string; time?: PastTime },
+    options: BackupOptions & { id: string; disk: string; time?: PastTime; index?: number },
   ): Promise<Recovered & { time: number }>
   /** Starts a new cluster of one node from a backup, in an empty directory. Open the node afterwards. */
   function restore(options: (RecoveryOptions | KindsRecoveryOptions) & { backup: string }): Promise<Recovered>
-  /** Reads the state, or one room, from the continuous backup. The state is migrated for the given container, and `time` is that of its last change. */
+  /**
+   * Reads the state or one room from the continuous backup. With `prefix`, the state is an object of the rooms whose names start with it.
+   * The state is migrated for the given container, and `time` is that of its last change.
+   */
   function readBackup(
-    options: BackupOptions & { time?: PastTime; room?: string },
+    options: BackupOptions & { time?: PastTime; index?: number; room?: string; prefix?: string },
   ): Promise<{ index: number; time: number; state: any }>
   /**
    * Replays the calls between the last two bases, or with `all` between all bases, and compares the digests. Rejects if the latest state cannot be restored.
@@ -1082,6 +1085,11 @@ declare namespace conflux {
      * the paths in a member's data directory that a purge does not touch. See `docs/operating/backups.md`.
      */
     purge(): Promise<{ before: number; members: { name: string; pending: string | null; left: string[] }[] }>
+    /**
+     * Sets the cluster's time back to the voters' clocks, after wrong clocks have moved it `ahead` by that many milliseconds. The actions
+     * between the two indexes have the wrong time. `firstIndex` is `null` if this node has not seen the jump.
+     */
+    resetTime(): Promise<{ ahead: number; firstIndex: number | null; lastIndex: number }>
     /**
      * Makes the leader upload the whole state to the continuous backup, and resolves once it has read that back. With `takeOver`, the cluster
      * takes the location from a copy of itself, or from its original. See `docs/operating/continuous-backup.md`.

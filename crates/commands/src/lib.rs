@@ -40,7 +40,6 @@ use crate::commands::bench::args::BenchOptions;
 use crate::commands::dev::hot_reload::Edits;
 use crate::commands::node::NodeSettings;
 use crate::commands::recover::{kept, verify};
-use crate::commands::remote::RemoteCommand;
 use crate::container::factory::{Factory, SharedFactory};
 use crate::container::invariant::Guarding;
 #[cfg(feature = "scripts")]
@@ -114,10 +113,8 @@ pub fn program() -> ExitCode {
         ProgramCommand::Deploy { .. } => {
             Err(Refusal::new("`deploy` is part of the npm package: run `npx conflux deploy` in a project that has it"))
         }
-        ProgramCommand::Remote(RemoteCommand::State { from: Some(location), time, room, read, .. }) => {
-            kept::state(&ScriptFactory::named(None)?, &location, &read, time, room.as_ref())
-        }
-        ProgramCommand::Remote(command) => commands::remote::run(&name, command),
+        ProgramCommand::Remote(command) => kept::read_backup(|| ScriptFactory::named(None), &command)
+            .unwrap_or_else(|| commands::remote::run(&name, command)),
         ProgramCommand::Init(options) => commands::init::run(&options),
         ProgramCommand::TestNode(options) => {
             block_on(None, commands::test_node::run(ScriptFactory::load(&options.app, false)?, &options))
@@ -166,10 +163,8 @@ pub fn main<C: Container>(container: C) -> ExitCode {
         OwnCommand::Check { options } => commands::check::run(&factory, &options.files),
         OwnCommand::Upgrade(how) => commands::remote::upgrade::run_own(&name, &how),
         OwnCommand::Verify(options) => verify::verify(&name, &unchecked(factory), &options),
-        OwnCommand::Remote(RemoteCommand::State { from: Some(location), time, room, read, .. }) => {
-            kept::state(&unchecked(factory), &location, &read, time, room.as_ref())
-        }
-        OwnCommand::Remote(command) => commands::remote::run(&name, command),
+        OwnCommand::Remote(command) => kept::read_backup(|| Ok(unchecked(factory)), &command)
+            .unwrap_or_else(|| commands::remote::run(&name, command)),
         #[cfg(feature = "sim")]
         OwnCommand::Sim { options } => commands::sim::run(factory, options, None, |_| false, &format!("{name} sim")),
         #[cfg(feature = "bench")]

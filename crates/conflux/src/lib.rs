@@ -144,6 +144,7 @@ pub use api::snapshot::{Snapshot, StateWatch};
 pub use api::upgrade::{NewEdition, UpgradeTrial};
 pub use archive::backup::{Backup, BackupError, BackupFile, BackupReader};
 pub use archive::recover::{Changed, Preview, RecoverError, Recovered, Recovery, other_code, recover, restore};
+pub use archive::room_export::{ExportSource, RoomExport};
 pub use calls::cluster_time::{ClusterTime, ClusterTimeError};
 pub use calls::outcome::{Done, PerformError, Performed, Prediction};
 #[cfg(feature = "redis")]
@@ -153,6 +154,7 @@ pub use channel::TcpChannel;
 #[cfg(feature = "websocket")]
 pub use channel::WebsocketChannel;
 pub use channel::{Channel, MemoryChannel};
+pub use conflux_core::RoomScope;
 #[doc(hidden)]
 pub use conflux_core::reason;
 pub use disk::{Disk, FileDisk, MemoryDisk};
@@ -161,6 +163,7 @@ pub use json::{
     JsonChange, JsonEvent, JsonNews, JsonNode, JsonOutcome, JsonPerform, JsonPrediction, JsonProposal, MutationResult,
 };
 pub use metrics::Metrics;
+pub use node::clocks::TimeReset;
 pub use node::effect_call::{EFFECT_ATTEMPT_MAX, EFFECT_TIMEOUT_MAX, EffectCall, EffectError, ROOM_EFFECT};
 pub use node::export::{CompactError, Compacted, TakeError};
 pub use node::keep::BaseRequest;

@@ -462,7 +462,8 @@ impl Message for Older {
     }
 }
 
-/// The id of a cluster or founding proposal: the body of [`kind::IS_ON`], and of the answer that accepts a proposal.
+/// The id of a cluster or founding proposal: the body of [`kind::IS_ON`], and of the answer that accepts a proposal. It
+/// is also the answer to [`kind::CLOCK`].
 impl Message for u64 {
     fn write(&self, bytes: &mut Vec<u8>) {
         bytes.put_u64(*self);

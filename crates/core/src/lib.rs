@@ -108,10 +108,10 @@ pub mod held {
 pub mod sleep {
     pub use crate::base::digest::Digester;
     pub use crate::base::transition::{Alarms, Clock, Due, Row, Transition};
-    pub use crate::leader::trial::{Ran, TrialState, Tried};
+    pub use crate::leader::trial::{Ran, Resize, TrialState, Tried};
     pub use crate::state::all_rooms::{
         AllRooms, COUNTED_MAX, NEEDS_VERSION, Part, STEP, Saved, Sweep, converted, converts, has_mutations,
-        has_same_versions, save_room, state_of, unreadable,
+        has_same_versions, json_length, save_room, state_of, unreadable,
     };
     pub use crate::state::damage::{Gap, Patch};
     pub use crate::state::row_runs::InNameOrder;
@@ -152,6 +152,7 @@ pub use base::ids::{BatchId, CallNumber, Incarnation, Index, NodeName, RequestId
 pub use base::laps;
 pub use base::random::RandomKey;
 pub use base::room::{RoomName, RoomNameError};
+pub use base::scope::RoomScope;
 #[allow(deprecated)]
 pub use held::Held;
 pub use leader::fork::{FirstTries, Fork, Request, Retention};

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use conflux::keep::{PastState, parse_time};
-use conflux::{BackupFile, BackupReader, FileDisk, Recovered, Recovery, RoomName};
+use conflux::keep::{BackupPoint, PastState, parse_time};
+use conflux::{BackupFile, BackupReader, FileDisk, Index, Recovered, Recovery, RoomName, RoomScope};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -40,7 +40,9 @@ struct Kept {
     keep: KeepOptions,
     task: Task,
     time: Option<String>,
+    index: Option<Index>,
     room: Option<String>,
+    prefix: Option<String>,
     all: bool,
     /// An empty directory, which JavaScript removes.
     scratch: String,
@@ -60,7 +62,9 @@ impl Kept {
         let parse = |text: &String| parse_time(text, now_ms).map_err(|why| format!("time is {text:?}: {why}"));
         let time_ms = self.time.as_ref().map(parse).transpose()?;
         let backup = self.keep.open()?;
-        let past = backup.read(Arc::new(container), time_ms, &FileDisk::new(&self.scratch), &mut |_, _| {});
+        let point =
+            time_ms.map(BackupPoint::Time).or(self.index.map(BackupPoint::Index)).unwrap_or(BackupPoint::Latest);
+        let past = backup.read_at(Arc::new(container), point, &FileDisk::new(&self.scratch), &mut |_, _| {});
         past.map_err(|error| format!("{}: {error}", backup.location()))
     }
 
@@ -82,7 +86,10 @@ impl Kept {
                 let room = self.room.as_deref().map(RoomName::new).transpose().map_err(|error| error.to_string())?;
                 let past = self.read(container)?;
                 // Like every state inside Node, this one has the shape of the newest code.
-                let (state, _) = past.to_json(room.as_ref())?;
+                let state = match &self.prefix {
+                    Some(prefix) => rooms_with(&past, prefix)?,
+                    None => past.to_json(room.as_ref())?.0,
+                };
                 Ok(json!({"index": past.index(), "time": past.time_ms(), "state": state}).to_string())
             }
             Task::Restore => {
@@ -97,6 +104,13 @@ impl Kept {
             }
         }
     }
+}
+
+/// Returns an object with the states of the rooms whose names start with `prefix`.
+fn rooms_with(past: &PastState<JsContainer>, prefix: &str) -> Result<serde_json::Value, String> {
+    let scope = RoomScope::new([prefix.to_owned()], []);
+    let names = past.store().all_rooms().names_in(&scope).map_err(|error| error.to_string())?;
+    names.iter().map(|room| Ok((room.to_string(), past.to_json(Some(room))?.0))).collect()
 }
 
 /// Creates a new cluster's data from a backup or from one node's disk, and returns a report as JSON. Blocks, and needs

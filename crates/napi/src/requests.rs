@@ -41,6 +41,7 @@ pub(crate) enum Question {
     Backup(String),
     Compact,
     Purge,
+    ResetTime,
     /// Takes a base of the continuous backup.
     TakeBase {
         take_over: bool,
@@ -207,6 +208,7 @@ impl OpenNode {
                 let request = if take_over { conflux::BaseRequest::TakeOver } else { conflux::BaseRequest::Always };
                 node.take_base(request).await.map(|()| "null".into()).map_err(|error| error.to_string())
             }
+            Question::ResetTime => json(&node.reset_time().await.map_err(|error| error.to_string())?),
             Question::Purge => json(&node.purge().await.map_err(|error| error.to_string())?),
             Question::Operation(operation) => {
                 Ok(self.functions().operations.run(&self.json_node, operation.as_bytes()).await)

@@ -517,6 +517,12 @@ class ConfluxNode {
     return { before, members }
   }
 
+  /** Sets the cluster's time back to the time on which the voters agree. */
+  async resetTime() {
+    const { ahead_ms: ahead, first_index: firstIndex, last_index: lastIndex } = await this.#ask('resetTime')
+    return { ahead, firstIndex, lastIndex }
+  }
+
   /** Uploads the whole state to the continuous backup, and reads it back. @param {{ takeOver?: boolean }} [options] */
   async takeBase(options = {}) {
     checkNames('takeBase', options, ['takeOver'])

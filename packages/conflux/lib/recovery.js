@@ -64,7 +64,13 @@ async function readKept(options, task, parent) {
   const keep = describeKeep(options) ?? wrong('keep', 'is required: the location of the continuous backup')
   if (options.changed)
     wrong('changed', 'does not apply to a continuous backup: pass the code that ran then as "previous"')
-  const { time, room, all } = options
+  const { time, index, room, prefix, all } = options
+  if (index !== undefined && !(Number.isSafeInteger(index) && index >= 0))
+    wrong('index', `must be a whole number that is not negative, not ${shown('index', index)}`)
+  if (index !== undefined && time !== undefined) wrong('index', 'cannot be combined with "time"')
+  if (prefix !== undefined && typeof prefix !== 'string')
+    wrong('prefix', `must be a string, not ${shown('prefix', prefix)}`)
+  if (prefix !== undefined && room !== undefined) wrong('prefix', 'cannot be combined with "room"')
   if (room !== undefined && typeof room !== 'string')
     wrong('room', `must be a string, not ${shown('room', room)}`)
   const date = typeof time === 'number' || time instanceof Date ? new Date(time).toJSON() : time
@@ -75,7 +81,7 @@ async function readKept(options, task, parent) {
     )
   const scratch = fs.mkdtempSync(path.join(options.scratch ?? parent, 'conflux-scratch-'))
   try {
-    return await run(options, { kept: { keep, task, time: date, room, all: Boolean(all), scratch } })
+    return await run(options, { kept: { keep, task, time: date, index, room, prefix, all: Boolean(all), scratch } })
   } finally {
     fs.rmSync(scratch, { recursive: true, force: true })
   }
@@ -83,7 +89,7 @@ async function readKept(options, task, parent) {
 
 /** @param {any} options */
 async function restore(options) {
-  check(options, 'restore', ['backup', 'changed', 'time', 'scratch'])
+  check(options, 'restore', ['backup', 'changed', 'time', 'index', 'scratch'])
   checkDirectory(options)
   if (options.dryRun) wrong('dryRun', 'is an option of recover only: restore writes to an empty directory')
   if (options.backup === undefined && options.keep !== undefined) {
@@ -99,8 +105,10 @@ async function restore(options) {
       'backup',
       'is required: the path of a file that node.backup() wrote. For a continuous backup, pass "keep"',
     )
-  if (options.time !== undefined)
-    wrong('time', 'applies only to a continuous backup: remove "backup" or "time"')
+  for (const name of ['time', 'index']) {
+    if (options[name] !== undefined)
+      wrong(name, `applies only to a continuous backup: remove "backup" or "${name}"`)
+  }
   return run(options, { backup: options.backup })
 }
 
@@ -113,7 +121,7 @@ async function recover(options) {
 
 /** @param {any} options */
 async function readBackup(options) {
-  check(options, 'readBackup', ['time', 'room', 'scratch'])
+  check(options, 'readBackup', ['time', 'index', 'room', 'prefix', 'scratch'])
   return readKept(options, 'readBackup', os.tmpdir())
 }
 

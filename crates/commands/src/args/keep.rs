@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
-use conflux::keep::{ContinuousBackup, parse_time};
+use conflux::keep::{BackupPoint, ContinuousBackup, parse_time};
+use conflux_core::Index;
 use conflux_http::bucket::backup_at;
 
 use crate::args::history::age;
@@ -87,4 +88,18 @@ pub(crate) fn open(location: &str, key_file: Option<&Path>) -> Result<Continuous
 /// Parses the value of `--time` into milliseconds since 1970.
 pub(crate) fn past_time(text: &str) -> Result<u64, String> {
     parse_time(text, SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64)
+}
+
+/// Parses an index, or a time as `--time` takes it.
+pub(crate) fn past_point(text: &str) -> Result<BackupPoint, String> {
+    match text.parse() {
+        Ok(index) => Ok(BackupPoint::Index(Index(index))),
+        Err(_) => past_time(text).map(BackupPoint::Time).map_err(|why| format!("{why}. A plain number is an index")),
+    }
+}
+
+/// Returns the point that `--time` or `--index` names.
+pub(crate) fn point_of(time_ms: Option<u64>, index: Option<u64>) -> BackupPoint {
+    let by_index = index.map(|index| BackupPoint::Index(Index(index)));
+    time_ms.map(BackupPoint::Time).or(by_index).unwrap_or(BackupPoint::Latest)
 }

@@ -5,6 +5,7 @@ pub(crate) mod effects;
 pub(crate) mod history;
 pub(crate) mod keep;
 pub(crate) mod paths;
+pub(crate) mod scope;
 pub(crate) mod settings;
 pub(crate) mod timing;
 pub(crate) mod usage;

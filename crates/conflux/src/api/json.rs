@@ -9,7 +9,8 @@ use conflux_core::ids::{PageCall, PageSeries};
 use conflux_core::json_patch::patch_between;
 use conflux_core::runtime::{LiveRun, Liveness, Trace};
 use conflux_core::{
-    CallError, Caller, Digest, Edition, Failure, Index, NodeName, RoomError, RoomKind, RoomName, RoomPage, ViewRun,
+    CallError, Caller, Digest, Edition, Failure, Index, NodeName, RoomError, RoomKind, RoomName, RoomPage, RoomScope,
+    ViewRun,
 };
 use futures_core::future::BoxFuture;
 use futures_core::stream::BoxStream;
@@ -18,8 +19,11 @@ use serde_json::Value;
 use crate::api::upgrade::{NewEdition, UpgradeTrial};
 use crate::archive::backup::{Backup, BackupReader};
 use crate::archive::incident::{Incident, RecordError};
+use crate::archive::room_export::RoomExport;
 use crate::base::activity::Activity;
+use crate::base::clock::WallClock;
 use crate::calls::cluster_time::ClusterTime;
+use crate::node::clocks::TimeReset;
 use crate::node::export::{CompactError, Compacted, TakeError};
 use crate::node::files::FileSource;
 use crate::node::health::metrics::Metrics;
@@ -626,6 +630,16 @@ pub trait JsonNode: Send + Sync {
         Box::pin(std::future::ready(Err(MemberError::Refused("this node cannot purge".into()))))
     }
 
+    /// See [`Node::agreed_time_ms`](crate::Node::agreed_time_ms). The default implementation reads the system's clock.
+    fn agreed_time_ms(&self) -> u64 {
+        WallClock::system().now_ms()
+    }
+
+    /// See [`Node::reset_time`](crate::Node::reset_time). The default implementation refuses.
+    fn reset_time(&self) -> BoxFuture<'static, Result<TimeReset, MemberError>> {
+        Box::pin(std::future::ready(Err(MemberError::Refused("this node cannot set the time back".into()))))
+    }
+
     /// See [`Node::take_base`](crate::Node::take_base). The default implementation refuses.
     fn take_base(&self, request: BaseRequest) -> BoxFuture<'static, Result<(), MemberError>> {
         let _ = request;
@@ -653,6 +667,12 @@ pub trait JsonNode: Send + Sync {
     /// See [`Node::backup_of_undamaged`](crate::Node::backup_of_undamaged).
     fn backup_of_undamaged(&self) -> BoxFuture<'static, Result<BackupReader, TakeError>> {
         self.backup_reader()
+    }
+
+    /// See [`Node::export_rooms`](crate::Node::export_rooms). The default implementation fails.
+    fn export_rooms(&self, scope: RoomScope) -> BoxFuture<'static, Result<RoomExport, TakeError>> {
+        drop(scope);
+        Box::pin(std::future::ready(Err(TakeError::Save("this node cannot export rooms".into()))))
     }
 
     /// Takes a snapshot now: see [`Node::compact`](crate::Node::compact).

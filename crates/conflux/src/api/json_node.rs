@@ -10,7 +10,7 @@ use conflux_core::level::USERS_LEVEL;
 use conflux_core::sleep::AllRooms;
 use conflux_core::{
     CallError, CallSource, Caller, Committed, Container, Digest, Edition, Index, NodeName, Payload, RequestId,
-    RoomError, RoomName, RoomPage, UserCall, parts,
+    RoomError, RoomName, RoomPage, RoomScope, UserCall, parts,
 };
 use futures_core::future::BoxFuture;
 use futures_core::stream::BoxStream;
@@ -26,11 +26,13 @@ use crate::api::perform::Perform;
 use crate::api::upgrade::{NewEdition, UpgradeTrial};
 use crate::archive::backup::{Backup, BackupReader};
 use crate::archive::incident::{Incident, RecordError};
+use crate::archive::room_export::RoomExport;
 use crate::base::json::{json, write_json};
 use crate::calls::call_queue::Sender;
 use crate::calls::cluster_time::ClusterTime;
 use crate::calls::held::Group;
 use crate::calls::outcome::{CallAnswer, Done, Forgotten, PerformError, Performed, Prediction};
+use crate::node::clocks::TimeReset;
 use crate::node::export::{CompactError, Compacted, TakeError};
 use crate::node::health::metrics::Metrics;
 use crate::node::health::status::Status;
@@ -373,6 +375,15 @@ impl<C: Container> JsonNode for Node<C> {
         async move { Node::purge(&node).await }.boxed()
     }
 
+    fn agreed_time_ms(&self) -> u64 {
+        Node::agreed_time_ms(self)
+    }
+
+    fn reset_time(&self) -> BoxFuture<'static, Result<TimeReset, MemberError>> {
+        let node = self.clone();
+        async move { Node::reset_time(&node).await }.boxed()
+    }
+
     fn take_base(&self, request: BaseRequest) -> BoxFuture<'static, Result<(), MemberError>> {
         let node = self.clone();
         async move { Node::take_base(&node, request).await }.boxed()
@@ -487,6 +498,11 @@ impl<C: Container> JsonNode for Node<C> {
     fn backup_of_undamaged(&self) -> BoxFuture<'static, Result<BackupReader, TakeError>> {
         let node = self.clone();
         async move { Node::backup_of_undamaged(&node).await }.boxed()
+    }
+
+    fn export_rooms(&self, scope: RoomScope) -> BoxFuture<'static, Result<RoomExport, TakeError>> {
+        let node = self.clone();
+        async move { Node::export_rooms(&node, scope).await }.boxed()
     }
 
     fn compact(&self) -> BoxFuture<'static, Result<Compacted, CompactError>> {

@@ -9,7 +9,7 @@ use conflux_core::runtime::{Liveness, Reader};
 use conflux_core::sleep::AllRooms;
 use conflux_core::{
     CallSource, Caller, Committed, Container, Digest, Found, Index, NodeName, Payload, RequestId, RoomError, RoomName,
-    RoomPage, RosterChange, ViewError,
+    RoomPage, RoomScope, RosterChange, ViewError,
 };
 use futures_util::future::BoxFuture;
 use serde_json::Value;
@@ -19,9 +19,11 @@ use crate::api::snapshot::{Snapshot, StateWatch};
 use crate::api::thread_handle::ThreadHandles;
 use crate::archive::backup::{Backup, BackupReader};
 use crate::archive::incident::{Incident, RecordError};
+use crate::archive::room_export::RoomExport;
 use crate::base::test_clock::{Idle, Settled};
 use crate::calls::cluster_time::ClusterTime;
 use crate::calls::outcome::{Performed, answer};
+use crate::node::clocks::TimeReset;
 use crate::node::core::Core;
 use crate::node::export::{CompactError, Compacted, TakeError};
 use crate::node::health::metrics::Metrics;
@@ -322,6 +324,18 @@ impl<C: Container> Node<C> {
         self.core().compact_now().await
     }
 
+    /// Returns the rooms of `scope` at one index, which includes every call that has ended on any node.
+    ///
+    /// # Errors
+    /// Fails if no leader confirms the index, if the container has no rooms, or if the sleeping rooms cannot be listed.
+    pub async fn export_rooms(&self, scope: RoomScope) -> Result<RoomExport, TakeError> {
+        self.linearizable_index().await.map_err(TakeError::Read)?;
+        let store = self.local().store().clone();
+        let cluster = self.core().node.cluster();
+        let listed = crate::base::process::off_task(move || RoomExport::new(&store, cluster, &scope)).await;
+        listed.map_err(|error| TakeError::Save(error.to_string()))?.map_err(|error| TakeError::Save(error.0))
+    }
+
     /// Makes every member forget what is not in the present state: the log, older snapshots, the outcomes of calls, the
     /// history and the audit. Request ids are still recognized, but a retry then ends as unknown.
     ///
@@ -383,11 +397,23 @@ impl<C: Container> Node<C> {
     /// of a call can safely retry at any later time: see [`Perform::first_tried`].
     #[must_use]
     pub fn time(&self) -> ClusterTime {
-        let core = self.core();
-        // Read the time before the cluster id. If the node joins in between, the result is too early rather than too
-        // late.
-        let elapsed = core.node.published.news_now().elapsed;
-        ClusterTime::new(core.node.cluster(), elapsed)
+        self.core().node.cluster_time()
+    }
+
+    /// Returns the time on which a majority of the voters agrees, in milliseconds since 1970. It is this machine's clock,
+    /// unless that differs from theirs by more than two seconds.
+    #[must_use]
+    pub fn agreed_time_ms(&self) -> u64 {
+        self.core().node.clock.now_ms()
+    }
+
+    /// Sets the cluster's [time](conflux_core::Context::time_ms) back to the [agreed time](Self::agreed_time_ms), after a
+    /// majority of wrong clocks has moved it ahead. Timers keep their dates.
+    ///
+    /// # Errors
+    /// Fails if no majority of the voters agrees on the time, if the format level is below 7, or if no leader answers in time.
+    pub async fn reset_time(&self) -> Result<TimeReset, MemberError> {
+        self.core().clocks.reset_time().await
     }
 
     /// Returns how long the cluster has served: approximately the [`Context::elapsed`](conflux_core::Context::elapsed)

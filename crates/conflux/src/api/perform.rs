@@ -191,6 +191,9 @@ fn begin<C: Container>(request: CallRequest<C>, predict: Option<oneshot::Sender<
     let longest = node.core.node.options.retention.session / 4;
     let deadline = Instant::now() + timeout.unwrap_or(node.core.node.options.deadline).min(longest);
     let id = chosen.as_ref().map(|chosen| chosen.id.clone());
+    // The request may have waited for a frozen process, while its caller retried elsewhere.
+    let before_stall = || node.core.node.stalls.time_before_stall(node.core.node.machine_time());
+    let first_try = if first_try.is_none() && chosen.is_some() { before_stall() } else { first_try };
     match node.calls.begin(method, chosen, first_try, user, deadline, predict) {
         Ok((numbers, answer)) => {
             let numbers = id.is_none().then_some((node, numbers));

@@ -5,6 +5,7 @@ pub mod incident;
 pub mod keep;
 pub mod observe;
 pub(crate) mod recover;
+pub(crate) mod room_export;
 
 /// The magic bytes of a backup, which distinguish it from an incident.
 const BACKUP: &[u8; 8] = b"conflux\0";

@@ -8,7 +8,7 @@ use conflux_core::BatchId;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::base::clock::WallClock;
+use crate::base::agreed_clock::AgreedClock;
 use crate::base::notice::Notice;
 
 /// The number of events that are kept of each kind, so that many requests hide no error.
@@ -80,14 +80,14 @@ struct RecentActivity {
 
 /// The recent events of one node.
 pub struct Activity {
-    clock: WallClock,
+    clock: AgreedClock,
     recent: Mutex<RecentActivity>,
     /// The status warning while the server functions are down.
     pub(crate) notice: Notice,
 }
 
 impl Activity {
-    pub(crate) fn new(clock: WallClock) -> Activity {
+    pub(crate) fn new(clock: AgreedClock) -> Activity {
         Activity { clock, recent: Mutex::default(), notice: Notice::default() }
     }
 
@@ -165,8 +165,10 @@ impl Activity {
     /// Forgets the events from before a purge, and all notes.
     pub(crate) fn forget_before(&self, before_ms: u64) {
         let mut recent = self.lock();
+        let now_ms = self.clock.now_ms();
         for events in &mut recent.events {
-            events.retain(|event| event.time_ms > before_ms);
+            // An event from the future had a wrong clock, and may be older than the purge.
+            events.retain(|event| event.time_ms > before_ms && event.time_ms <= now_ms);
         }
         (recent.notes, recent.notes_weight) = Default::default();
     }
@@ -178,7 +180,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_lasting_failures_of_sign_in_are_a_problem() {
-        let activity = Activity::new(WallClock::system());
+        let activity = Activity::new(AgreedClock::new(crate::base::clock::WallClock::system()));
         let down = Some("down");
         // Each step is the seconds since the last one, a result, and the problem afterwards.
         let steps =

@@ -1,11 +1,9 @@
-//! The wall clock, used only for timestamps, such as those of batches.
+//! The wall clock of this machine. A node reads it through an [`AgreedClock`](super::agreed_clock::AgreedClock).
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::base::notice::Notice;
-
-/// A source of milliseconds since the Unix epoch. It is used only for timestamps, never for timeouts or expiry.
+/// A source of milliseconds since the Unix epoch. It is never used for timeouts.
 #[derive(Clone)]
 pub(crate) struct WallClock(Arc<dyn Fn() -> u64 + Send + Sync>);
 
@@ -31,31 +29,21 @@ impl WallClock {
     }
 }
 
-/// The leader warns if the latest timestamp in the log is at least this far ahead of its clock.
-const AHEAD_MIN: Duration = Duration::from_secs(60);
-
-/// Formats a duration approximately, in minutes, hours or days.
-fn about(time: Duration) -> String {
-    match time.as_secs() / 60 {
-        minutes @ 0..120 => format!("{minutes} minutes"),
-        minutes @ 120..2880 => format!("{} hours", minutes / 60),
-        minutes => format!("{} days", minutes / 60 / 24),
-    }
+/// Formats a duration in the largest unit of which it has at least two, rounded to the nearest whole number.
+pub(crate) fn about(time: Duration) -> String {
+    let units = [(86_400, "days"), (3600, "hours"), (60, "minutes")];
+    let seconds = time.as_secs();
+    let (size, unit) = units.into_iter().find(|(size, _)| seconds >= 2 * size).unwrap_or((1, "seconds"));
+    format!("{} {unit}", (seconds + size / 2) / size)
 }
 
-/// Warns through `notice` while this node leads and the log's latest timestamp is `ahead` of its clock by at least
-/// `AHEAD_MIN`. Clears the warning otherwise, and logs each change.
-pub(crate) fn check_skew(notice: &Notice, node: &str, ahead: Duration, leads: bool) {
-    let news = notice.set_while(leads && ahead >= AHEAD_MIN, || {
-        format!(
-            "the cluster's time is {} ahead of this leader's clock, and stands still until the clock reaches it. \
-             Check the clocks of all nodes; `restore` and `recover` start from the current time",
-            about(ahead)
-        )
-    });
-    match news {
-        Some(Some(notice)) => tracing::warn!(node, "{notice}"),
-        Some(None) => tracing::info!(node, "the cluster's time is advancing again"),
-        None => {}
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_are_rounded_to_the_nearest_unit() {
+        let texts = [5, 119, 3 * 3600 - 1, 71 * 3600].map(|seconds| about(Duration::from_secs(seconds)));
+        assert_eq!(texts, ["5 seconds", "119 seconds", "3 hours", "3 days"]);
     }
 }

@@ -2,6 +2,7 @@
 
 pub mod activity;
 pub mod address;
+pub(crate) mod agreed_clock;
 pub(crate) mod clock;
 #[cfg(feature = "tls")]
 pub(crate) mod crypto;

@@ -5,5 +5,6 @@ pub(crate) mod cluster_time;
 pub(crate) mod held;
 pub(crate) mod outcome;
 mod skipped;
+pub(crate) mod stalls;
 pub(crate) mod trace;
 mod window;

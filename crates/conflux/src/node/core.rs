@@ -8,6 +8,7 @@ use tokio::task::JoinHandle;
 
 use crate::base::usage::Usage;
 use crate::disk::EntryId;
+use crate::node::clocks::Clocks;
 use crate::node::discovery::Discovery;
 use crate::node::discovery::peers::Founders;
 use crate::node::discovery::schema::Shapes;
@@ -36,6 +37,7 @@ pub(crate) struct Core {
     pub(crate) reader: Arc<Reader>,
     pub(super) mailbox: Arc<Mailbox>,
     pub(super) requests: Arc<LeaderRequests>,
+    pub(crate) clocks: Arc<Clocks>,
     pub(crate) membership: Arc<Membership>,
     pub(super) divergence: Arc<Divergence>,
     pub(crate) upgrades: Arc<Upgrades>,
@@ -81,6 +83,7 @@ impl Core {
         let reader = Arc::new(Reader::new(node.clone(), health.clone()));
         let mailbox = Arc::new(Mailbox::new(node.clone(), health.clone()));
         let requests = Arc::new(LeaderRequests::new(node.clone()));
+        let clocks = Arc::new(Clocks::new(node.clone(), mailbox.clone(), requests.clone()));
         let membership =
             Arc::new(Membership::new(node.clone(), health.clone(), reader.clone(), mailbox.clone(), requests.clone()));
         let divergence = Arc::new(Divergence::new(node.clone(), health.clone(), membership.clone()));
@@ -114,6 +117,7 @@ impl Core {
             reader,
             mailbox,
             requests,
+            clocks,
             membership,
             divergence,
             upgrades,

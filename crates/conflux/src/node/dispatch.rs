@@ -97,6 +97,8 @@ impl Core {
                 Some(uploader) => self.requests.serve(uploader.clone(), arrival),
                 None => self.requests.serve(Arc::new(NoBackup), arrival),
             },
+            kind::CLOCK => self.clocks.answer_clock(arrival),
+            kind::RESET_TIME => self.requests.serve(self.clocks.clone(), arrival),
             kind::ROWS => cold_store::answer_rows(&self.node, arrival),
             kind::PURGED => self.purges.answer_progress(arrival),
             kind::CALLS => {

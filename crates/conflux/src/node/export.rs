@@ -141,7 +141,7 @@ impl Core {
         if bytes > bytes_max {
             return Err(RecordError::TooLarge { bytes, bytes_max });
         }
-        let taken_ms = self.node.options.wall_clock.now_ms();
+        let taken_ms = self.node.clock.now_ms();
         let source = self.node.source();
         let me = self.node.me().clone();
         let cluster = self.node.cluster();

@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 
 use crate::archive::keep::ContinuousBackup;
 use crate::base::activity::Activity;
+use crate::base::agreed_clock::AgreedClock;
 use crate::base::clock::WallClock;
 use crate::base::notice::Notice;
 use crate::base::options::Timing;
@@ -20,6 +21,8 @@ use crate::base::settings::Settings;
 use crate::base::test_clock::TestClock;
 use crate::base::{process, watch};
 use crate::calls::call_queue::AnyCalls;
+use crate::calls::cluster_time::ClusterTime;
+use crate::calls::stalls::{MachineTime, Stalls};
 use crate::disk::history::limit::HistoryLimit;
 use crate::identity::{Identity, Keeper};
 use crate::member::Member;
@@ -61,6 +64,7 @@ pub(crate) struct Options {
     pub(crate) retention: Retention,
     pub(crate) compaction: Compaction,
     pub(crate) digest_every: u64,
+    /// This machine's clock. Most readers need [`Handle::clock`] instead.
     pub(crate) wall_clock: WallClock,
     pub(crate) test_clock: Option<Arc<TestClock>>,
     /// Whether the random numbers for methods derive from a test's seed instead of the operating system's randomness.
@@ -94,6 +98,8 @@ pub(crate) struct Handle {
     /// The threads that find out whether the room of a user's call is new.
     pub(crate) room_lookups: process::ThreadLimit,
     pub(crate) activity: Activity,
+    pub(crate) clock: AgreedClock,
+    pub(crate) stalls: Stalls,
     /// The batches for the continuous backup, if the node has one.
     pub(crate) unsent: Option<Arc<Unsent>>,
     /// Why this node must not propose a new cluster.
@@ -122,6 +128,18 @@ impl Handle {
     /// clock.
     pub(crate) fn now(&self) -> Instant {
         Instant::now() + self.options.test_clock.as_ref().map_or(Duration::ZERO, |clock| clock.moved())
+    }
+
+    pub(crate) fn machine_time(&self) -> MachineTime {
+        MachineTime { monotonic: Instant::now(), wall_ms: self.options.wall_clock.now_ms() }
+    }
+
+    /// See [`Node::time`](crate::Node::time).
+    pub(crate) fn cluster_time(&self) -> ClusterTime {
+        // Read the time before the cluster id. If the node joins in between, the result is too early rather than too
+        // late.
+        let elapsed = self.published.news_now().elapsed;
+        ClusterTime::new(self.cluster(), elapsed)
     }
 
     /// Returns the disk's failure, if any. The Raft engine reports such a failure only as text.

@@ -8,9 +8,11 @@ use conflux_core::{Container, Digest, Incarnation, NodeName, Random};
 use tokio::sync::Notify;
 
 use crate::base::activity::Activity;
+use crate::base::agreed_clock::AgreedClock;
 use crate::base::notice::Notice;
 use crate::base::{process, watch};
 use crate::calls::call_queue::CallQueue;
+use crate::calls::stalls::Stalls;
 use crate::channel::Attachment;
 use crate::disk::{Contents, Opened};
 use crate::identity::Keeper;
@@ -74,10 +76,11 @@ impl<C: Container> Instance<C> {
         let calls =
             Arc::new(CallQueue::new(me.name.clone(), me.incarnation, session, options.in_flight_max, wake.clone()));
         let begins_with = beginning(container.clone(), &contents);
+        let clock = AgreedClock::new(options.wall_clock.clone());
         let mut recorder = None;
         if let Some((directory, limit)) = options.kept_history.clone() {
             let cluster = cluster.clone();
-            let clock = options.wall_clock.clone();
+            let clock = clock.clone();
             let opened = process::off_task(move || Recorder::open(&directory, limit, cluster, clock)).await;
             recorder = Some(opened.map_err(|error| Stop::Engine(error.to_string()))??);
         }
@@ -125,7 +128,9 @@ impl<C: Container> Instance<C> {
             signals: Arc::new(Board::new(start, Box::new(has_signal))),
             tables: Arc::new(Tables::new(local.clone(), cluster.clone(), keeper.journal().tables_file())),
             room_lookups: process::ThreadLimit::new(ROOM_LOOKUPS_MAX),
-            activity: Activity::new(options.wall_clock.clone()),
+            activity: Activity::new(clock.clone()),
+            clock,
+            stalls: Stalls::default(),
             unsent,
             founding_obstacle: Notice::default(),
             options,
@@ -154,7 +159,12 @@ impl<C: Container> Instance<C> {
         core.discovery.finish_founding().await?;
         // From here on everything runs in tasks.
         local.allow_blocking();
-        let sequencer = Sequencer { proposer: core.proposer.clone(), local: local.clone(), calls: calls.clone() };
+        let sequencer = Sequencer {
+            proposer: core.proposer.clone(),
+            clocks: core.clocks.clone(),
+            local: local.clone(),
+            calls: calls.clone(),
+        };
         core.start(inbox, Box::pin(sequencer.propose_batches()));
         Ok(Instance { core, local, calls })
     }

@@ -3,6 +3,7 @@
 //! [`core::Core`] assembles the components. Each has its own folder, owns its state, and reaches the layers below
 //! through [`handle::Handle`].
 
+pub(crate) mod clocks;
 mod cold_store;
 pub(crate) mod core;
 pub(crate) mod discovery;

@@ -2,7 +2,8 @@
 //!
 //! The leader commits a batch that names a time. Applying it erases the remembered outcomes, and the time stays in the
 //! store. Each node that sees a time which it has not handled then removes everything earlier from its files. That work
-//! is idempotent, so a node repeats it after a restart, and a node that was away does it when it has caught up.
+//! is idempotent, so a node repeats it after a restart, and a node that was away does it when it has caught up. That time
+//! falls if the cluster's time is set back, so nodes compare it for equality.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -139,7 +140,14 @@ impl Purges {
     /// Returns whether this node has yet to carry out the last purge, on its disk or, as the leader, in the bucket.
     pub(super) fn is_pending(&self) -> bool {
         let in_bucket = self.node.engine.leading().and(self.uploader.as_ref()).map(|it| it.report.purge().before_ms);
-        self.completed_before().min(in_bucket.unwrap_or(u64::MAX)) < self.node.published.news_now().purged_before
+        let before_ms = self.node.published.news_now().purged_before;
+        self.completed_before() != before_ms || in_bucket.is_some_and(|done_ms| done_ms != before_ms)
+    }
+
+    /// Returns whether a member that has completed the purge `done_ms` has also carried out the purge `before_ms`.
+    fn covers(&self, done_ms: u64, before_ms: u64) -> bool {
+        // A later time than that of the latest purge is from before the cluster's time was set back.
+        (before_ms..=self.node.published.news_now().purged_before).contains(&done_ms)
     }
 
     /// Returns the status warning about a purge that this node cannot carry out.
@@ -149,12 +157,12 @@ impl Purges {
         problem.or_else(|| {
             let age = self.node.options.forget_after.filter(|_| self.node.engine.leading().is_some())?;
             let news = self.node.published.news_now();
-            let ahead = Duration::from_millis(news.time_ms.saturating_sub(self.node.options.wall_clock.now_ms()));
+            let ahead = Duration::from_millis(news.time_ms.saturating_sub(self.node.clock.now_ms()));
             if news.level? < USERS_LEVEL {
                 return Some(format!("--forget-after has no effect, because {NEEDS_LEVEL}"));
             }
             (ahead > age / 4).then(|| {
-                "--forget-after is late, because the cluster's time is ahead of this clock: run `conflux purge`".into()
+                "--forget-after is late, because the cluster's time is ahead of this clock: run `conflux leader reset-time`".into()
             })
         })
     }
@@ -215,7 +223,7 @@ impl Purges {
             location = bucket.iter().flatten().map(|bucket| bucket.location.clone()).next().or(location);
             location.as_ref()?;
             match bucket {
-                Some(Some(bucket)) if bucket.before_ms >= before_ms => break None,
+                Some(Some(bucket)) if self.covers(bucket.before_ms, before_ms) => break None,
                 Some(Some(BucketPurge { problem: Some(why), .. })) => break Some(why),
                 Some(None) => break Some("the leader was started without the continuous backup".into()),
                 _ if begun.elapsed() > WAIT_MAX => {
@@ -233,7 +241,9 @@ impl Purges {
         let mut heard = begun;
         let (pending, left) = loop {
             match self.progress_of(name).await {
-                Some(PurgeProgress { before_ms: done, left, .. }) if done >= before_ms => break (None, left),
+                Some(PurgeProgress { before_ms: done, left, .. }) if self.covers(done, before_ms) => {
+                    break (None, left);
+                }
                 Some(PurgeProgress { problem: Some(why), .. }) if begun.elapsed() > RETRY_PAUSE * 2 => {
                     break (Some(why), Vec::new());
                 }
@@ -264,7 +274,7 @@ impl Purges {
         let age = self.node.options.forget_after;
         loop {
             let before_ms = self.node.published.news_now().purged_before;
-            if before_ms > self.progress().before_ms {
+            if before_ms != self.progress().before_ms {
                 let forgotten = self.forget(before_ms).await;
                 let progress = match forgotten {
                     Ok(left) => PurgeProgress { before_ms, left, ..PurgeProgress::default() },
@@ -293,7 +303,8 @@ impl Purges {
         let Some(age) = self.node.options.forget_after else { return };
         let news = self.node.published.news_now();
         let age_ms = age.as_millis() as u64;
-        let before_ms = self.node.options.wall_clock.now_ms().saturating_sub(age_ms / 4 * 3);
+        let Some(now_ms) = self.node.clock.deletion_time_ms(age) else { return };
+        let before_ms = now_ms.saturating_sub(age_ms / 4 * 3);
         // Activity does not come from batches, so it makes no purge due.
         self.node.activity.forget_before(before_ms);
         let is_due =
@@ -312,7 +323,7 @@ impl Purges {
         sleep(options.timing.election_timeout_min).await;
         replica.forget_recent(before_ms);
         activity.forget_before(before_ms);
-        if published.snapshot_purged_before() < before_ms {
+        if published.snapshot_purged_before() != before_ms {
             engine.snapshot_now().await.map_err(ForgetError::Log)?;
         }
         // A damaged file must not keep the others from being erased.

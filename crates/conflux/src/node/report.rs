@@ -23,7 +23,10 @@ impl Core {
     fn notice(&self) -> Option<String> {
         let notices = [
             self.health.obstacle(),
+            self.clocks.trouble.get(),
+            self.clocks.deletion_notice.get(),
             self.proposer.waking_notice.get(),
+            self.proposer.limit_notice.get(),
             self.proposer.unheard.notice(self.node.now()),
             self.proposer.patch_sizes.notice(),
             self.effects.notice.get(),
@@ -55,12 +58,14 @@ impl Core {
             (TroubleKind::Stopped, self.node.stopped.borrow().clone()),
             (TroubleKind::Diverged, repaired),
             (TroubleKind::Disk, cold.as_ref().and_then(|cold| cold.failure.get())),
+            (TroubleKind::Clock, self.clocks.trouble.get()),
             (TroubleKind::Tables, tables.problem()),
             (
                 TroubleKind::Rooms,
                 cold.and_then(|cold| cold_store::notice(&self.node).or(cold.damage.get())).filter(|_| is_damaged),
             ),
             (TroubleKind::Timers, self.failing_own_call()),
+            (TroubleKind::Limit, self.proposer.limit_notice.get()),
             (TroubleKind::Effects, self.effects.notice.get().filter(|_| is_stuck)),
             (TroubleKind::Server, self.node.activity.notice.get()),
             (TroubleKind::SignIn, self.node.activity.sign_in_problem()),
@@ -108,12 +113,17 @@ impl Core {
     }
 
     pub(crate) fn watch_status(self: &Arc<Self>) -> StatusWatch {
-        let [a, b, c, d, e, f, g] = self.health.watch_obstacles();
-        let deploy = self.upgrades.notice.watch();
-        let timers = self.proposer.waking_notice.watch();
-        let effects = self.effects.notice.watch();
-        let server = self.node.activity.notice.watch();
-        let mut notices = vec![self.node.stopped.subscribe(), a, b, c, d, e, f, g, deploy, timers, effects, server];
+        let mut notices = vec![
+            self.node.stopped.subscribe(),
+            self.clocks.trouble.watch(),
+            self.clocks.deletion_notice.watch(),
+            self.upgrades.notice.watch(),
+            self.proposer.waking_notice.watch(),
+            self.proposer.limit_notice.watch(),
+            self.effects.notice.watch(),
+            self.node.activity.notice.watch(),
+        ];
+        notices.extend(self.health.watch_obstacles());
         notices.extend(self.uploader.iter().map(|uploader| uploader.report.notice.watch()));
         let engine = self.node.engine.watch();
         let published = self.node.published.news();
@@ -147,6 +157,9 @@ impl Core {
             busiest: self.usage.busiest(tokio::time::Instant::now()),
             rooms: self.node.published.news_now().rooms,
             rooms_asleep: self.node.published.news_now().rooms_asleep,
+            rooms_max: self.node.options.settings.rooms_max(),
+            largest_room_bytes: self.proposer.largest_room_bytes.load(Ordering::Relaxed),
+            room_bytes_max: self.node.options.settings.room_bytes_max(),
             are_rooms_damaged: self.node.keeper.journal().cold().is_some_and(|cold| cold.damage.get().is_some()),
             is_sweeping: self.node.published.news_now().is_sweeping,
             is_purging: self.purges.is_pending(),

@@ -48,6 +48,7 @@ impl Core {
             process::spawn(self.clone().supervise(self.effects.clone().run_effects())),
             process::spawn(self.clone().supervise(self.attendance.clone().track_presence())),
             process::spawn(self.clone().supervise(exchange_signals(self.node.clone()))),
+            process::spawn(self.clone().supervise(self.clocks.clone().watch())),
             process::spawn(
                 self.clone()
                     .supervise(join(self.purges.clone().follow_purges(), write_tables(self.node.clone())).map(drop)),

@@ -454,6 +454,9 @@ impl<C: Container> Local<C> {
                 Applied::Changes(new) => {
                     trace::applied(self.calls.node(), batch, &store);
                     is_upgraded = new.is_upgrade();
+                    if let Some(upgrade) = batch.upgrade() {
+                        upgrade.release();
+                    }
                     if converts && store.sweep().is_none() {
                         self.published.has_swept.store(true, Ordering::Relaxed);
                     }
@@ -666,9 +669,11 @@ impl<C: Container> AnyReplica for Local<C> {
     fn forget_recent(&self, before_ms: u64) {
         let store = self.store();
         let mut history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
-        history.forget_before(before_ms, store.state());
+        // Stamps from before a reset of the time do not show the age of their batches.
+        let kept = before_ms..=store.stamps().time_ms;
+        history.forget_outside(&kept, store.state());
         let left = history.take_left();
-        self.recent_calls().forget_before(before_ms);
+        self.recent_calls().forget_outside(&kept);
         // Dropping a large state is slow.
         drop((history, store, left));
     }

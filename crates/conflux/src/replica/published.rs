@@ -1,5 +1,6 @@
 //! The replica's progress, readable without knowing the container type and without waiting for reducers.
 
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
@@ -95,7 +96,20 @@ impl Running {
     }
 }
 
+/// A step forward of the cluster's time that `elapsed` did not make: the cluster was down, or a clock was wrong.
+#[derive(Clone, Copy)]
+struct TimeJump {
+    /// The time and the index of the state before it.
+    from_ms: u64,
+    from_index: Index,
+}
+
+/// The smallest step that counts as a [`TimeJump`], and the number of jumps that are remembered.
+const JUMP_MIN: Duration = Duration::from_secs(10);
+const JUMPS_MAX: usize = 64;
+
 pub(crate) struct Published {
+    jumps: Mutex<VecDeque<TimeJump>>,
     running: Mutex<Arc<Running>>,
     /// The index at which the newest code in a local snapshot took effect: 0 for the cluster's first code, and `None`
     /// if no snapshot contains code.
@@ -131,6 +145,7 @@ pub(crate) struct Published {
 impl Published {
     pub(super) fn new<C: Container>(store: &Store<C>) -> Published {
         Published {
+            jumps: Mutex::default(),
             running: Mutex::new(Arc::new(Running::of(store))),
             saved: Mutex::default(),
             has_swept: AtomicBool::new(false),
@@ -257,6 +272,7 @@ impl Published {
     pub(super) fn publish(&self, present: StateInfo, another: bool) {
         self.clock().set(present.elapsed, present.at);
         self.news.modify(|news| {
+            self.note_jump(news, &present);
             let moved = news.index != present.index;
             if news.purged_before != present.purged_before {
                 self.purged.notify_one();
@@ -264,6 +280,23 @@ impl Published {
             *news = StateInfo { closed: news.closed, ..present };
             moved || another
         });
+    }
+
+    fn note_jump(&self, before: &StateInfo, after: &StateInfo) {
+        let step = Duration::from_millis(after.time_ms.saturating_sub(before.time_ms));
+        if before.level.is_some() && step >= after.elapsed.saturating_sub(before.elapsed) + JUMP_MIN {
+            let mut jumps = self.jumps.lock().unwrap_or_else(PoisonError::into_inner);
+            if jumps.len() == JUMPS_MAX {
+                jumps.pop_front();
+            }
+            jumps.push_back(TimeJump { from_ms: before.time_ms, from_index: before.index });
+        }
+    }
+
+    /// Returns the first index after the jump that has taken the cluster's time past `now_ms`, if this node has seen it.
+    pub(crate) fn first_index_after_jump(&self, now_ms: u64) -> Option<Index> {
+        let jumps = self.jumps.lock().unwrap_or_else(PoisonError::into_inner);
+        jumps.iter().rfind(|jump| jump.from_ms <= now_ms).map(|jump| jump.from_index.next())
     }
 
     /// Notifies watchers that the state will not change again.

@@ -2,6 +2,7 @@
 //! they are kept across an upgrade.
 
 use std::collections::VecDeque;
+use std::ops::RangeInclusive;
 
 use conflux_core::{Changes, Container};
 
@@ -48,15 +49,15 @@ impl<C: Container> RecentCalls<C> {
         }
         self.held = (self.held.0 + count(changes), self.held.1 + bytes);
         self.batches.push_back((changes.clone(), bytes));
-        self.forget_before(0);
+        self.forget_outside(&(0..=u64::MAX));
     }
 
-    /// Forgets the calls from before `before_ms`, and those beyond the limits.
-    pub(crate) fn forget_before(&mut self, before_ms: u64) {
+    /// Forgets the oldest calls while their times are not `kept`, or the limits are exceeded.
+    pub(crate) fn forget_outside(&mut self, kept: &RangeInclusive<u64>) {
         while let Some((oldest, bytes)) = self.batches.pop_front_if(|(oldest, _)| {
             self.held.0 > self.limits.0
                 || self.held.1 > self.limits.1
-                || oldest.batch().header.stamps.time_ms < before_ms
+                || !kept.contains(&oldest.batch().header.stamps.time_ms)
         }) {
             self.held = (self.held.0 - count(&oldest), self.held.1 - bytes);
             self.start = place_after(&oldest);

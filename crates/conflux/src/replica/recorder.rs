@@ -8,7 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use conflux_core::{Changes, Container, Digest, Header, Store};
 
-use crate::base::clock::WallClock;
+use crate::base::agreed_clock::AgreedClock;
 use crate::disk::DiskError;
 use crate::disk::history::HistoryFiles;
 use crate::disk::history::limit::HistoryLimit;
@@ -64,7 +64,7 @@ impl Recorder {
         directory: &Path,
         limit: HistoryLimit,
         cluster: ClusterId,
-        clock: WallClock,
+        clock: AgreedClock,
     ) -> Result<Recorder, DiskError> {
         let (files, batch_bytes) = HistoryFiles::open(directory, limit, clock)?;
         let newest = files.segments().pop().filter(|_| !files.is_broken());
@@ -157,7 +157,10 @@ impl Recorder {
         let is_long = end.index.0.saturating_sub(head.start.index.0) >= ACTIONS_MAX || *batch_bytes >= bytes_max;
         let span_s = end.time_ms.saturating_sub(head.first_time_ms) / 1000;
         let is_old = age_s.is_some_and(|age_s| span_s > age_s / LIMIT_SHARE);
-        (is_old || (is_long && *batch_bytes >= self.files.state_bytes() / STATE_SHARE)) && !self.files.is_starting()
+        // A segment whose time was set back would never become old.
+        let has_reset = end.time_ms < head.first_time_ms;
+        (is_old || has_reset || (is_long && *batch_bytes >= self.files.state_bytes() / STATE_SHARE))
+            && !self.files.is_starting()
     }
 
     /// Queues an applied batch whose encoding has `bytes` bytes.

@@ -76,8 +76,19 @@ pub(crate) fn room_too_large(room: &RoomName, most: usize) -> String {
     format!("room {room:?} has more than {most} {ROOM_FULL}")
 }
 
-/// The share of its limit above which a room causes a warning.
-pub(crate) const WARNING_PERCENT: usize = 80;
+/// The share of its limit above which the size of a room, or the number of rooms, is a trouble.
+const WARNING_PERCENT: usize = 80;
+
+pub(crate) fn is_near_limit(value: usize, most: usize) -> bool {
+    value as u128 * 100 > most as u128 * WARNING_PERCENT as u128
+}
+
+/// Returns the warning for a cluster that will soon have too many rooms.
+pub(crate) fn rooms_near_limit(most: usize) -> String {
+    format!(
+        "the cluster has more than {WARNING_PERCENT} % of the {most} rooms beyond which users can create none: let rooms end, or raise `--rooms-max`"
+    )
+}
 
 /// Returns the warning for a room that will soon be too large.
 pub(crate) fn room_nearly_full(room: &RoomName, most: usize) -> String {

@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use conflux_core::audit::{AuditRecord, AuditedMethod};
-use conflux_core::{Changes, Container, DecidedCall, Failure, Index, Payload, Verdict, parts};
+use conflux_core::{Container, DecidedCall, Failure, Header, Index, Payload, RoomName, Verdict, parts};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -69,8 +69,11 @@ impl CallResult {
     }
 
     pub(super) fn of_action<C: Container>(container: &C, action: &C::Action) -> CallResult {
-        let mut action = json(action);
-        if container.rooms().is_some() {
+        CallResult::of_json(json(action), container.rooms().is_some())
+    }
+
+    fn of_json(mut action: Value, has_room: bool) -> CallResult {
+        if has_room {
             if let Some(inner) = action.get_mut("action") {
                 action = inner.take();
             } else if let Some(parts) = action.get_mut("parts") {
@@ -85,17 +88,11 @@ impl CallResult {
 }
 
 /// Creates an entry without the parts that only an audit record has.
-fn entry<C: Container>(
-    changes: &Changes<C>,
-    position: usize,
-    index: Index,
-    node: &str,
-    result: CallResult,
-) -> LoggedCall {
+pub(super) fn entry(header: &Header, position: usize, index: Index, node: &str, result: CallResult) -> LoggedCall {
     LoggedCall {
-        id: CallId(key_of(changes), position as u64).to_string(),
+        id: CallId(HistoryPoint::new(header.id, header.stamps, index).key, position as u64).to_string(),
         index,
-        time_ms: changes.batch().header.stamps.time_ms,
+        time_ms: header.stamps.time_ms,
         node: node.into(),
         room: None,
         from: None,
@@ -111,19 +108,24 @@ fn entry<C: Container>(
     }
 }
 
+/// Returns the room of a method or an action. The encoding shows it, so the code of that time is not needed.
+fn room_in(payload: &impl Payload) -> Option<RoomName> {
+    let mut bytes = Vec::new();
+    payload.encode(&mut bytes).ok()?;
+    RoomName::of_encoded(&bytes)
+}
+
 /// Describes a call. Returns `None` for a retry.
-pub(super) fn describe<C: Container>(
-    container: &C,
-    changes: &Changes<C>,
-    call: &DecidedCall<'_, C>,
-) -> Option<LoggedCall> {
-    let rooms = container.rooms();
+pub(super) fn describe<C: Container>(header: &Header, call: &DecidedCall<'_, C>) -> Option<LoggedCall> {
     let mut room = None;
+    let mut parts = None;
     let result = match call.verdict {
         Verdict::Repeated => return None,
         Verdict::Action(action) => {
-            room = rooms.and_then(|rooms| rooms.room_of_action(action).cloned());
-            CallResult::of_action(container, action)
+            room = room_in(&**action);
+            let action = json(&**action);
+            parts = room.as_ref().and(action.get("parts")).cloned();
+            CallResult::of_json(action, room.is_some())
         }
         Verdict::Nothing => CallResult::new(CallOutcome::Nothing, None),
         Verdict::Rejected(rejection) => CallResult::rejected(&**rejection),
@@ -132,12 +134,7 @@ pub(super) fn describe<C: Container>(
             CallResult::new(CallOutcome::Failed, Some("the request id was already used for a different call".into()))
         }
     };
-    let mut logged = entry(changes, call.position, call.index, &call.session.node, result);
-    if let (Some(rooms), Verdict::Action(action)) = (rooms, call.verdict)
-        && !rooms.rooms_of_parts(action).is_empty()
-    {
-        logged.parts = logged.result.action.as_ref().map(|whole| whole["parts"].clone());
-    }
+    let mut logged = LoggedCall { parts, ..entry(header, call.position, call.index, &call.session.node, result) };
     // A record with a method that this program no longer has counts as missing.
     if let Some(AuditRecord { requester, method }) = call.audit.and_then(|bytes| AuditRecord::decode(bytes).ok()) {
         let user = requester.caller();
@@ -145,7 +142,7 @@ pub(super) fn describe<C: Container>(
         logged.caller = user.map(|user| user.id().into());
         match method {
             AuditedMethod::Whole(method) => {
-                room = rooms.and_then(|rooms| rooms.room_of_method(&method).cloned());
+                room = room_in(&method);
                 (logged.method, logged.args) = C::Method::to_call(&method).ok().unzip();
                 logged.claims = user.map(|user| Value::Object(user.claims().clone()));
             }
@@ -162,7 +159,7 @@ pub(super) fn describe<C: Container>(
 }
 
 /// Presents a call as the log of `room` shows it, if one part of its action is in that room.
-fn narrow(room: &str, mut call: LoggedCall) -> LoggedCall {
+pub(super) fn narrow(room: &str, mut call: LoggedCall) -> LoggedCall {
     let whole = call.result.action.as_ref().filter(|_| call.parts.is_some());
     if let Some(part) = whole.and_then(|whole| parts::part_in(whole, room)).cloned() {
         call.result.action = Some(part);
@@ -171,18 +168,32 @@ fn narrow(room: &str, mut call: LoggedCall) -> LoggedCall {
     call
 }
 
+/// Returns the actions of a call that name a mutation: its own, or those of its parts.
+fn mutations_of(call: &LoggedCall) -> Vec<&Value> {
+    let actions = match call.parts.as_ref().and_then(Value::as_array) {
+        Some(parts) => Vec::from_iter(parts.iter().map(|part| &part["action"])),
+        None => Vec::from_iter(&call.result.action),
+    };
+    actions.into_iter().filter(|action| action["type"].is_string() && action["patch"].is_array()).collect()
+}
+
 /// The calls that a query has selected so far.
-struct Selection<'a> {
+pub(super) struct Selection<'a> {
     query: &'a LogQuery,
     /// The searched text in lower case, as it is and as JSON escapes it.
     search: Option<[String; 2]>,
-    calls: Vec<LoggedCall>,
+    pub(super) calls: Vec<LoggedCall>,
     bytes: usize,
-    unrecorded: u64,
+    pub(super) unrecorded: u64,
 }
 
-impl Selection<'_> {
-    fn offer(&mut self, mut call: LoggedCall) {
+impl<'a> Selection<'a> {
+    pub(super) fn new(query: &'a LogQuery) -> Self {
+        let search = query.search.as_deref().map(str::to_lowercase).map(|text| [escaped(&text), text]);
+        Selection { query, search, calls: Vec::new(), bytes: 0, unrecorded: 0 }
+    }
+
+    pub(super) fn offer(&mut self, mut call: LoggedCall) {
         let LogQuery { method, caller, room, hides_arguments, .. } = self.query;
         if *hides_arguments {
             call.args = None;
@@ -191,7 +202,14 @@ impl Selection<'_> {
         }
         let is_recorded = call.method.is_some() || call.result.outcome == CallOutcome::Upgrade;
         let mut is_unknown = false;
-        for (wanted, value) in [(method, &call.method), (caller, &call.caller), (room, &call.room)] {
+        // The action of a mutation has its name, also if a timer has run it or the leader had no audit.
+        let mutations = mutations_of(&call);
+        let is_named = mutations.iter().any(|action| action["type"].as_str() == method.as_deref());
+        if method.is_some() && !is_named && !is_recorded && !mutations.is_empty() {
+            return;
+        }
+        let name = if is_named { method } else { &call.method };
+        for (wanted, value) in [(method, name), (caller, &call.caller), (room, &call.room)] {
             match value {
                 _ if wanted.is_none() || wanted == value => {}
                 None if !is_recorded => is_unknown = true,
@@ -233,8 +251,7 @@ impl<C: Container> Past<C> {
         let segments = self.segments();
         let index_max = query.index.unwrap_or(Index(u64::MAX));
         let begun = Instant::now();
-        let search = query.search.as_deref().map(str::to_lowercase).map(|text| [escaped(&text), text]);
-        let mut selection = Selection { query, search, calls: Vec::new(), bytes: 0, unrecorded: 0 };
+        let mut selection = Selection::new(query);
         let whole = (low, high);
         let mut more = false;
         let mut key = if query.oldest { low.0 } else { high.0 };
@@ -267,7 +284,7 @@ impl<C: Container> Past<C> {
                         let notes =
                             self.core.node.activity.notes(changes.batch().header.id, position).unwrap_or_default();
                         let duration_us = notes.took.map(|took| took.as_micros() as u64);
-                        let logged = describe(&*container, &changes, call);
+                        let logged = describe(&changes.batch().header, call);
                         let logged = logged.map(|it| LoggedCall { duration_us, console: notes.lines, ..it });
                         match &query.room {
                             Some(room) => logged.map(|it| narrow(room, it)),
@@ -276,7 +293,7 @@ impl<C: Container> Past<C> {
                     }
                     (None, Some(upgrade)) if !query.rejected => {
                         let result = CallResult::new(CallOutcome::Upgrade, Some(upgrade.note().to_string()));
-                        Some(entry(&changes, 0, index, upgrade.by(), result))
+                        Some(entry(&changes.batch().header, 0, index, upgrade.by(), result))
                     }
                     _ => None,
                 };

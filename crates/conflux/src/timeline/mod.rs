@@ -2,6 +2,7 @@
 
 mod agendas;
 mod answer;
+mod backup_log;
 mod inspect;
 mod log;
 mod outline;

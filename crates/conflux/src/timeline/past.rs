@@ -149,7 +149,7 @@ impl<C: Container> Past<C> {
         let present = self.local.present();
         let node = &self.core.node;
         let elapsed = node.published.clock().read(tokio::time::Instant::now());
-        let stamps = Stamps { time_ms: node.options.wall_clock.now_ms(), elapsed };
+        let stamps = Stamps { time_ms: node.clock.now_ms(), elapsed };
         Point { index: present.index, container: present.container, state: present.state, stamps }
     }
 

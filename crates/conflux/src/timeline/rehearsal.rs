@@ -136,7 +136,7 @@ impl RehearsedCalls {
                     self.tried += u64::from(is_exact);
                     if is_exact && matches!(result.outcome, CallOutcome::Rejected | CallOutcome::Failed) {
                         self.refused
-                            .extend(describe(running, changes, &call).map(|call| LoggedCall { result, ..call }));
+                            .extend(describe(&changes.batch().header, &call).map(|call| LoggedCall { result, ..call }));
                     }
                 }
                 let Some(action) = action else { continue };

@@ -54,6 +54,10 @@ pub(crate) const STATE_WANTED: Kind = Kind(50);
 pub(crate) const RESHAPED: Kind = Kind(51);
 /// Asks a node for the sleeping rooms in a range of names. Older conflux releases do not answer.
 pub(crate) const ROWS: Kind = Kind(52);
+/// Asks a node for its own wall clock. Older conflux releases do not answer.
+pub(crate) const CLOCK: Kind = Kind(53);
+/// Asks the leader to set the cluster's time back. Older conflux releases do not answer.
+pub(crate) const RESET_TIME: Kind = Kind(54);
 
 /// The human-readable name of a kind.
 pub(crate) fn name(kind: Kind) -> &'static str {
@@ -97,6 +101,8 @@ pub(crate) fn name(kind: Kind) -> &'static str {
         STATE_WANTED => "state wanted",
         RESHAPED => "reshaped",
         ROWS => "rows",
+        CLOCK => "clock",
+        RESET_TIME => "reset time",
         _ => "unknown",
     }
 }

@@ -1,11 +1,14 @@
 //! The continuous backup over hours and days. The simulation tests it under faults.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use conflux::keep::{Bucket, BucketError, ContinuousBackup, KeepError, Keys, PastState};
-use conflux::{BaseRequest, MemoryChannel, MemoryDisk, Node, NodeBuilder, Recovery};
+use conflux::keep::{BackupPoint, Bucket, BucketError, ContinuousBackup, KeepError, Keys, PastState};
+use conflux::timeline::LogQuery;
+use conflux::{BaseRequest, Index, MemoryChannel, MemoryDisk, Node, NodeBuilder, Recovery};
 use tokio::time::{Instant, sleep};
 
 use crate::common::{Words, append, close, leading, open_each, wait_for_notice};
@@ -42,11 +45,13 @@ struct Contents {
 struct Site {
     contents: Arc<Mutex<Contents>>,
     begun: Instant,
+    /// The error of the nodes' clocks.
+    error_ms: Arc<AtomicI64>,
 }
 
 impl Site {
     fn new() -> Site {
-        Site { contents: Arc::default(), begun: Instant::now() }
+        Site { contents: Arc::default(), begun: Instant::now(), error_ms: Arc::default() }
     }
 
     fn contents(&self) -> MutexGuard<'_, Contents> {
@@ -81,7 +86,8 @@ impl Site {
     /// Each letter stands for a key.
     fn backup(&self, keys: &str) -> ContinuousBackup {
         let keys: String = keys.chars().map(|letter| letter.to_string().repeat(32) + "\n").collect();
-        ContinuousBackup::new(self.clone(), Keys::parse(&keys).unwrap())
+        let site = self.clone();
+        ContinuousBackup::new(self.clone(), Keys::parse(&keys).unwrap()).reader_clock(move || site.now_ms())
     }
 
     fn builder(&self, name: &str, disk: &MemoryDisk) -> NodeBuilder<Words> {
@@ -90,7 +96,9 @@ impl Site {
         // Slow heartbeats keep an hour short.
         let builder = builder.heartbeat_interval(Duration::from_millis(200));
         let builder = builder.election_timeout(Duration::from_secs(1), Duration::from_secs(2));
-        builder.wall_clock(move || site.now_ms()).keep(self.backup("a"))
+        builder
+            .wall_clock(move || site.now_ms().saturating_add_signed(site.error_ms.load(Ordering::Relaxed)))
+            .keep(self.backup("a"))
     }
 
     fn read(&self, time_ms: Option<u64>) -> Result<PastState<Words>, KeepError> {
@@ -653,4 +661,107 @@ mod full {
         assert_eq!((verified.notes.len(), verified.problems), (1, vec![]));
         node.close().await;
     }
+}
+
+impl Site {
+    fn words_at(&self, index: u64) -> Result<String, KeepError> {
+        let point = BackupPoint::Index(Index(index));
+        let past = self.backup("a").read_at(Arc::new(Words), point, &MemoryDisk::new(), &mut |_, _| {})?;
+        Ok(past.store().state().join(" "))
+    }
+
+    fn logged(&self, since: Option<BackupPoint>, until: BackupPoint) -> Result<Vec<u64>, KeepError> {
+        let mut indexes = Vec::new();
+        self.backup("a").log::<Words>(since, until, &LogQuery::default(), &mut |_, _| {}, &mut |call| {
+            indexes.push(call.index.0);
+            ControlFlow::Continue(())
+        })?;
+        Ok(indexes)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_index_is_restored_and_listed_across_bases() {
+    let site = Site::new();
+    let node = site.builder("a", &MemoryDisk::new()).open().await.unwrap();
+    site.say(&node, "0").await;
+    let mut times = Vec::new();
+    for round in 0..3 {
+        // These calls share a batch.
+        let calls = Vec::from_iter((1..=4).map(|nth| node.perform(append(&(4 * round + nth).to_string())).start()));
+        futures_util::future::try_join_all(calls).await.unwrap();
+        sleep(Duration::from_secs(2)).await;
+        times.push(BackupPoint::Time(site.now_ms() - 1));
+        node.take_base(BaseRequest::Always).await.unwrap();
+    }
+    for index in 1..=13 {
+        let words = Vec::from_iter((0..index).map(|word| word.to_string())).join(" ");
+        assert_eq!(site.words_at(index), Ok(words));
+        let listed = site.logged(Some(BackupPoint::Index(Index(index))), BackupPoint::Index(Index(11.max(index))));
+        assert_eq!(listed, Ok(Vec::from_iter(index + 1..=11)));
+    }
+    assert_eq!(site.words_at(14), Err(KeepError::IndexTooLate { last: Index(13) }));
+    assert_eq!(site.logged(Some(times[0]), times[1]), Ok(vec![6, 7, 8, 9]));
+    assert_eq!(site.logged(Some(times[0]), BackupPoint::Latest), Ok(Vec::from_iter(6..=13)));
+
+    let lost = site.names("batches/").into_iter().rev().nth(1).unwrap();
+    site.contents().objects.remove(&lost);
+    assert!(matches!(site.logged(None, BackupPoint::Latest), Err(KeepError::Gap { .. })));
+    node.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_time_near_a_wrong_clock_fails_with_its_indexes() {
+    for (error_ms, resets) in [(259_200_000, false), (259_200_000, true), (-259_200_000, false)] {
+        let site = Site::new();
+        let node = site.builder("a", &MemoryDisk::new()).open().await.unwrap();
+        let before = site.say(&node, "1").await;
+        sleep(MINUTE).await;
+        site.error_ms.store(error_ms, Ordering::Relaxed);
+        site.say(&node, "2").await;
+        sleep(MINUTE).await;
+        let during = site.say(&node, "3").await;
+        sleep(MINUTE).await;
+        site.say(&node, "4").await;
+        site.error_ms.store(0, Ordering::Relaxed);
+        if resets {
+            node.reset_time().await.unwrap();
+        }
+        let after = site.say(&node, "5").await;
+        site.say(&node, "6").await;
+
+        let doubt = if error_ms > 0 { (1, 3) } else { (3, 4) };
+        let doubt = KeepError::Clock { first: Index(doubt.0), last: Index(doubt.1) };
+        assert_eq!(site.read(Some(during)).err(), Some(doubt.clone()));
+        assert!(matches!(site.logged(None, BackupPoint::Time(during)), Err(KeepError::Clock { .. })));
+        assert_eq!(site.words_at(3).unwrap(), "1 2 3");
+        if error_ms > 0 {
+            assert_eq!(site.words(Some(before)), "1");
+        }
+        if resets || error_ms < 0 {
+            assert_eq!(site.words(Some(after)), "1 2 3 4 5");
+        }
+        node.close().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_purge_after_a_reset_erases_the_bases_of_the_future() {
+    let site = Site::new();
+    let node = site.builder("a", &MemoryDisk::new()).open().await.unwrap();
+    site.say(&node, "1").await;
+    site.error_ms.store(259_200_000, Ordering::Relaxed);
+    site.say(&node, "2").await;
+    node.purge().await.unwrap();
+    site.say(&node, "3").await;
+    let wrong = site.names("bases/");
+    site.error_ms.store(0, Ordering::Relaxed);
+    node.reset_time().await.unwrap();
+
+    let purge = node.purge().await.unwrap();
+    assert!(purge.members.iter().all(|member| member.pending.is_none()), "{purge:?}");
+    assert!(site.names("bases/").iter().all(|base| !wrong.contains(base)));
+    assert!(matches!(site.words_at(2), Err(KeepError::IndexTooEarly { .. })));
+    assert_eq!(site.words(None), "1 2 3");
+    node.close().await;
 }

@@ -43,7 +43,7 @@ async fn a_retry_finds_its_call_from_before_the_level_rose() {
     let node = open(3).await;
     assert_eq!(greet(&node, Some("anna"), "early").await, 1);
     node.raise_format_level().await.unwrap();
-    assert_eq!(node.format_level(), Some(6));
+    assert_eq!(node.format_level(), Some(conflux::FORMAT_LEVEL));
     assert_eq!(greet(&node, Some("anna"), "early").await, 1);
     assert_eq!([greet(&node, Some("anna"), "late").await, greet(&node, Some("ben"), "late").await], [2, 3]);
     node.close().await;

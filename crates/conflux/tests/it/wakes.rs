@@ -228,6 +228,6 @@ async fn the_level_rises_only_when_all_members_answer() {
     nodes[0].remove_member("c").await.expect("two are left");
     tokio::time::sleep(Duration::from_secs(2)).await;
     nodes[1].raise_format_level().await.expect("all are there");
-    assert_eq!(nodes[1].format_level(), Some(6));
+    assert_eq!(nodes[1].format_level(), Some(conflux::FORMAT_LEVEL));
     close(&nodes).await;
 }

@@ -211,11 +211,15 @@ pub enum Bug {
     BucketShrinksInBatch,
     /// The time of another cluster proves that a call is undecided, so a restored cluster runs it again (4).
     ForeignTimeCounts,
+    /// A node uses its own clock for stamps and tokens, although the voters agree on another time.
+    OwnClockStamps,
+    /// Setting the time back leaves the time of the last purge, so the next purge restores the wrong time.
+    ResetLeavesPurgeTime,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 99] = [
+    pub const ALL: [Bug; 101] = [
         Bug::NoChainCheck,
         Bug::SessionsLostInSnapshot,
         Bug::SessionsExpireByLocalClock,
@@ -315,6 +319,8 @@ impl Bug {
         Bug::PurgeDropsReceipts,
         Bug::BucketShrinksInBatch,
         Bug::ForeignTimeCounts,
+        Bug::OwnClockStamps,
+        Bug::ResetLeavesPurgeTime,
     ];
 }
 

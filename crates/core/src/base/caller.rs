@@ -179,6 +179,8 @@ pub struct UserCall {
     pub refusal: Option<Refusal>,
     /// Set by the leader if it has discarded a run of the call, and never encoded.
     pub trial: Option<Box<Trial>>,
+    /// Set by the leader if the call's room is full, and never encoded. The room is then measured before and after the call.
+    pub is_measured: bool,
 }
 
 impl UserCall {

@@ -22,5 +22,6 @@ pub(crate) mod random;
 pub mod reach;
 pub(crate) mod reserved_keys;
 pub(crate) mod room;
+pub(crate) mod scope;
 pub mod text;
 pub(crate) mod transition;

@@ -124,6 +124,16 @@ impl RoomName {
         let name = RoomName::new(std::str::from_utf8(name).map_err(PayloadError::new)?).map_err(PayloadError::new)?;
         Ok((Some(name), rest))
     }
+
+    /// Returns the room of an encoded method or action, which may be a transition or have parts.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_encoded(bytes: &[u8]) -> Option<RoomName> {
+        match bytes {
+            [ROOM_MARK, 0, rest @ ..] => RoomName::read(&mut Reader::new(rest)).ok(),
+            _ => RoomName::decode_prefix(bytes).ok()?.0,
+        }
+    }
 }
 
 /// Like [`RoomName::kind`], for any text.
@@ -137,6 +147,18 @@ impl FromStr for RoomName {
 
     fn from_str(name: &str) -> Result<RoomName, RoomNameError> {
         RoomName::new(name)
+    }
+}
+
+impl serde::Serialize for RoomName {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self)
+    }
+}
+
+impl<'de> serde::Deserialize<'de> for RoomName {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<RoomName, D::Error> {
+        RoomName::new(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
     }
 }
 

@@ -124,7 +124,7 @@ pub type FirstTries = BTreeMap<(SessionKey, CallNumber), Duration>;
 #[doc(hidden)]
 pub type UserCalls = BTreeMap<(SessionKey, CallNumber), UserCall>;
 
-/// One call of a batch in which some call has reached another room.
+/// One call of a batch in which some call has reached another room, or is measured.
 #[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct Ran {
@@ -136,6 +136,20 @@ pub struct Ran {
     pub reached: Vec<RoomName>,
     /// The rooms that its action changes.
     pub changed: Vec<RoomName>,
+    /// The size of its room, if the call [is measured](UserCall::is_measured) and has changed that room.
+    pub resize: Option<Resize>,
+}
+
+/// The length of a room's JSON before and after a batch.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct Resize {
+    /// The room.
+    pub room: RoomName,
+    /// The number of bytes before the batch.
+    pub before: usize,
+    /// The number of bytes after the batch.
+    pub after: usize,
 }
 
 /// Retention limits for sessions and request ids. Only the leader's limits apply, because expiry is recorded in the
@@ -369,7 +383,7 @@ impl<C: Container> Fork<C> {
     }
 
     /// Decides the requests, and returns the records of their batch. Changes the state, but not the rest of the store. If a
-    /// call has reached another room, also describes the calls.
+    /// call has reached another room or is measured, also describes the calls.
     pub(crate) fn records(
         &mut self,
         stamps: Stamps,
@@ -393,7 +407,8 @@ impl<C: Container> Fork<C> {
                     records.truncate(*first);
                 }
                 decide(&mut records, &open, decisions);
-                if reached.is_empty() { Vec::new() } else { self.describe(seed, &records, &open[..count], reached) }
+                let needs_review = !reached.is_empty() || user_calls.values().any(|user| user.is_measured);
+                if needs_review { self.describe(seed, &records, &open[..count], reached) } else { Vec::new() }
             };
             ran = random::scope(seed, key, || reach::with_kept_seeds(seeds, run));
         }
@@ -412,7 +427,13 @@ impl<C: Container> Fork<C> {
                 (Some(rooms), Verdict::Action(action)) => changed_rooms(rooms, action).cloned().collect(),
                 _ => Vec::new(),
             };
-            Ran { call: (*session, *number), seed: MethodSeed::of(seed, nth), reached: Vec::new(), changed }
+            Ran {
+                call: (*session, *number),
+                seed: MethodSeed::of(seed, nth),
+                reached: Vec::new(),
+                changed,
+                resize: None,
+            }
         };
         let mut ran = Vec::from_iter(open.iter().enumerate().map(describe));
         for (nth, room) in reached {

@@ -1,19 +1,20 @@
 //! Builds a batch whose calls may turn out to need rooms that are not ready. Their run is then only a *trial*.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::api::container::{BatchContext, Container};
 use crate::base::bugs::{self, Bug};
 use crate::base::context::Stamps;
 use crate::base::failure::Failure;
-use crate::base::ids::SessionId;
+use crate::base::ids::{CallNumber, SessionId, SessionKey};
 use crate::base::room::RoomName;
 use crate::base::transition::Transition;
 use crate::base::{on_copy, random};
-pub use crate::leader::fork::Ran;
 use crate::leader::fork::{FirstTries, Fork, Request, UserCalls};
+pub use crate::leader::fork::{Ran, Resize};
 use crate::log::batch::{Batch, Record, Verdict};
+use crate::state::all_rooms::json_length;
 use crate::state::store::Halt;
 
 /// A copy of the leader's state that also has some of the sleeping rooms. See [`Fork::try_batch`].
@@ -51,9 +52,36 @@ impl<C: Container> Fork<C> {
         Ok(TrialState { state, sleeping: loads.iter().map(|(room, _)| room.clone()).collect() })
     }
 
+    /// Returns the room of each call that is measured.
+    fn measured_rooms(
+        &self,
+        requests: &[Request<C>],
+        user_calls: &UserCalls,
+    ) -> BTreeMap<(SessionKey, CallNumber), RoomName> {
+        let mut measured = BTreeMap::new();
+        if user_calls.values().all(|user| !user.is_measured) {
+            return measured;
+        }
+        for request in requests {
+            if let Request::Call { session, number, method, .. } = request
+                && user_calls.get(&(*session, *number)).is_some_and(|user| user.is_measured)
+                && let Some(room) = self.store.container.rooms().and_then(|rooms| rooms.room_of_method(method))
+            {
+                measured.insert((*session, *number), room.clone());
+            }
+        }
+        measured
+    }
+
+    /// Measures a room in the state `before` a batch, and in the working copy.
+    fn resize_of(&self, room: &RoomName, before: &C::State) -> Resize {
+        let length = |state| json_length(&*self.store.container, state, room);
+        Resize { room: room.clone(), before: length(before), after: length(&self.store.state) }
+    }
+
     /// Like [`batch_of_users`](Self::batch_of_users), for calls that may need other rooms than the state has.
     ///
-    /// If a call has reached another room, `accepts` gets the working copy as it was before, and all calls that have run.
+    /// If a call has reached another room or is measured, `accepts` gets the working copy as it was before, and all calls that have run.
     ///
     /// With `trial`, the calls also see its sleeping rooms. Those need not be loaded unless a call has an action, so a rejected
     /// call does not write a room to the log. No session or request id expires then. After [`Tried::Needs`], load the rooms and
@@ -78,7 +106,15 @@ impl<C: Container> Fork<C> {
             self.store.state = state;
             sleeping
         });
-        let (records, ran) = self.records(stamps, seed, requests, first_tries, user_calls, sweep.clone());
+        let measured = self.measured_rooms(&requests, user_calls);
+        let unchanged = (!measured.is_empty()).then(|| self.store.state.clone());
+        let (records, mut ran) = self.records(stamps, seed, requests, first_tries, user_calls, sweep.clone());
+        if let Some(unchanged) = unchanged {
+            for call in &mut ran {
+                let room = measured.get(&call.call).filter(|room| call.changed.contains(room));
+                call.resize = room.map(|room| self.resize_of(room, &unchanged));
+            }
+        }
         let after = before.map(|before| std::mem::replace(&mut self.store.state, before));
         if !ran.is_empty() && !accepts(self, &ran) {
             self.damaged = false;

@@ -306,6 +306,17 @@ impl<C: Container> Batch<C> {
         self.records.len() * size_of::<Record<C>>()
     }
 
+    /// Returns the batch up to its action number `count`, with its addendum.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn first_actions(self, count: u64) -> Batch<C> {
+        let mut positions = self.records.iter().enumerate().filter(|(_, record)| record.is_action());
+        let Some((excess, _)) = positions.nth(count.try_into().unwrap_or(usize::MAX)) else { return self };
+        let addendum = self.records.last().filter(|record| record.addendum().is_some());
+        let records = self.records[..excess].iter().chain(addendum).cloned().collect();
+        Batch { header: self.header, records: Arc::new(records) }
+    }
+
     /// Returns the number of actions in the batch.
     #[must_use]
     pub fn actions(&self) -> u64 {

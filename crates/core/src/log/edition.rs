@@ -2,7 +2,7 @@
 
 use std::any::Any;
 use std::fmt;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::api::container::{ACTION_BYTES_MAX, Container};
 use crate::base::codec::{CodecError, Reader, Writer};
@@ -47,7 +47,7 @@ pub struct Upgrade {
     by: Arc<str>,
     note: Arc<str>,
     /// The cached container for `code`, so that the leader does not load it again when the upgrade is committed.
-    loaded: OnceLock<Arc<dyn Any + Send + Sync>>,
+    loaded: Arc<Mutex<Option<Arc<dyn Any + Send + Sync>>>>,
 }
 
 impl Upgrade {
@@ -56,7 +56,7 @@ impl Upgrade {
     #[must_use]
     pub fn new(code: Arc<[u8]>, by: &str, note: &str) -> Upgrade {
         let cut = |text: &str| Arc::from(&text[..text.floor_char_boundary(NOTE_BYTES_MAX)]);
-        Upgrade { code, by: cut(by), note: cut(note), loaded: OnceLock::new() }
+        Upgrade { code, by: cut(by), note: cut(note), loaded: Arc::default() }
     }
 
     /// Returns the new container code.
@@ -83,12 +83,23 @@ impl Upgrade {
     /// # Errors
     /// Returns the reason the code cannot be loaded.
     pub fn container<C: Container>(&self, before: &C) -> Result<Arc<C>, String> {
-        if let Some(Ok(loaded)) = self.loaded.get().cloned().map(Arc::downcast::<C>) {
+        let known = self.loaded().clone();
+        if let Some(Ok(loaded)) = known.map(Arc::downcast::<C>) {
             return Ok(loaded);
         }
         let loaded = Arc::new(before.of_edition(&self.code)?);
-        let _ = self.loaded.set(loaded.clone());
+        *self.loaded() = Some(loaded.clone());
         Ok(loaded)
+    }
+
+    fn loaded(&self) -> MutexGuard<'_, Option<Arc<dyn Any + Send + Sync>>> {
+        self.loaded.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Drops the loaded container. An applied batch stays in memory for long, and would keep the heap of each past script.
+    #[doc(hidden)]
+    pub fn release(&self) {
+        self.loaded().take();
     }
 
     pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
@@ -101,13 +112,9 @@ impl Upgrade {
         let code = reader.bytes("an edition")?.into();
         let by = reader.text("who upgraded", NOTE_BYTES_MAX)?.into();
         let note = reader.text("the note of an upgrade", NOTE_BYTES_MAX)?.into();
-        Ok(Upgrade { code, by, note, loaded: OnceLock::new() })
+        Ok(Upgrade { code, by, note, loaded: Arc::default() })
     }
 }
-
-// The `OnceLock` holds a container, which is shared between threads anyway.
-impl std::panic::UnwindSafe for Upgrade {}
-impl std::panic::RefUnwindSafe for Upgrade {}
 
 impl fmt::Debug for Upgrade {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -7,6 +7,7 @@
 //! | 4 | rooms that sleep |
 //! | 5 | request ids that belong to their caller; a field for the time of a purge; actions that change several rooms |
 //! | 6 | the patches of mutations, whose request ids keep only the result; the receipts of outboxes; the wide window of imports |
+//! | 7 | a time that is set back |
 //!
 //! A cluster's level never decreases, and a release of conflux cannot read data above its own level. A leader therefore
 //! raises the level only if all members support the new one.
@@ -21,7 +22,7 @@ use crate::base::random::RandomKey;
 use crate::base::reach::ALSO;
 
 /// The highest version of the log and snapshot formats that this release of conflux supports. Every cluster reaches it.
-pub const FORMAT_LEVEL: u8 = 6;
+pub const FORMAT_LEVEL: u8 = 7;
 
 /// The lowest format level at which rooms can sleep.
 pub const SLEEP_LEVEL: u8 = 4;
@@ -43,6 +44,17 @@ pub const PATCH_LEVEL: u8 = 6;
 /// The lowest format level at which the calls of an outbox get receipts, and those of an import have a wide window.
 #[doc(hidden)]
 pub const RECEIPTS_LEVEL: u8 = 6;
+
+/// The lowest format level at which an operator can set the cluster's time back.
+#[doc(hidden)]
+pub const REPAIR_LEVEL: u8 = 7;
+
+/// Returns the error message for a `task` that needs [`REPAIR_LEVEL`].
+#[doc(hidden)]
+#[must_use]
+pub fn needs_repair_level(task: &str) -> String {
+    format!("{task} needs format level {REPAIR_LEVEL}: raise it with `conflux upgrade --format-level`")
+}
 
 /// The format level of a cluster whose level has never been raised.
 pub const FORMAT_LEVEL_MIN: u8 = 2;

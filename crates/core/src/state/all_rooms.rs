@@ -1,5 +1,6 @@
 //! Reads the rooms of a state, whether they are awake or sleep, and converts those that have slept through an upgrade.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::api::addressing::kinds;
@@ -11,6 +12,7 @@ use crate::base::failure::Failure;
 use crate::base::ids::Index;
 use crate::base::mutation::MUTATIONS;
 use crate::base::room::RoomName;
+use crate::base::scope::RoomScope;
 use crate::base::transition::Transition;
 use crate::base::{on_copy, panics};
 use crate::state::rows::{RoomError, RowChange, after};
@@ -99,6 +101,12 @@ pub fn state_of<C: Container>(container: &C, like: &C::State, rooms: &Saved) -> 
 pub fn save_room<C: Container>(container: &C, state: &C::State, room: &RoomName) -> Result<Arc<[u8]>, Failure> {
     let access = rooms_of(container)?;
     panics::caught("writing the state", || access.save_room(state, room))?.map(Arc::from).map_err(failure)
+}
+
+/// Returns the length of a room's JSON, or 0 if the room is not in `state`.
+pub fn json_length<C: Container>(container: &C, state: &C::State, room: &RoomName) -> usize {
+    let Some(rooms) = container.rooms().filter(|rooms| rooms.contains(state, room)) else { return 0 };
+    panics::caught("writing it", || rooms.json_length(state, room)).unwrap_or(0)
 }
 
 /// Like [`state_of`], for rooms that `before` has written. For `is_trial`, see [`Container::take_over`].
@@ -303,6 +311,21 @@ impl<C: Container> AllRooms<C> {
             _ => self.sleeping_names(prefix, prefix.to_owned(), COUNTED_MAX)?.len(),
         };
         Ok(Some(RoomPage { count: awake + asleep, ..RoomPage::of(self.index, names, (prefix, last, limit)) }))
+    }
+
+    /// Returns the rooms of `scope` that exist.
+    pub fn names_in(&self, scope: &RoomScope) -> Result<BTreeSet<RoomName>, RoomError> {
+        let rooms = self.container.rooms().ok_or_else(|| RoomError(HAS_NO_ROOMS.into()))?;
+        let mut names = BTreeSet::from_iter(rooms.names(&self.state).into_iter().filter(|room| scope.contains(room)));
+        for prefix in scope.prefixes() {
+            names.extend(self.sleeping_names(prefix, prefix.to_owned(), usize::MAX)?);
+        }
+        for room in scope.rooms() {
+            if self.row(room)?.is_some() {
+                names.insert(room.clone());
+            }
+        }
+        Ok(names)
     }
 
     fn sleeping_names(&self, prefix: &str, mut from: String, most: usize) -> Result<Vec<RoomName>, RoomError> {

@@ -1,6 +1,7 @@
 //! Recent actions, kept to catch subscribers up and to reconstruct the state at an earlier index.
 
 use std::collections::VecDeque;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use crate::api::container::Container;
@@ -98,7 +99,13 @@ impl<C: Container> History<C> {
     /// Starts a segment at the present `state` if there are actions from before `before_ms`. Two such calls drop all
     /// actions that precede the first, and subscribers can fetch them in between.
     pub fn forget_before(&mut self, before_ms: u64, state: &Arc<C::State>) {
-        if self.batches.front().is_some_and(|changes| changes.batch().header.stamps.time_ms < before_ms) {
+        self.forget_outside(&(before_ms..=u64::MAX), state);
+    }
+
+    /// Like [`forget_before`](Self::forget_before), for actions whose times are not `kept`.
+    #[doc(hidden)]
+    pub fn forget_outside(&mut self, kept: &RangeInclusive<u64>, state: &Arc<C::State>) {
+        if self.batches.front().is_some_and(|changes| !kept.contains(&changes.batch().header.stamps.time_ms)) {
             self.start_segment(state);
         }
     }

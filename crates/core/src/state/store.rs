@@ -17,7 +17,9 @@ use crate::base::room::RoomName;
 use crate::base::transition::{Row, Transition};
 use crate::log::batch::{Batch, Header, Record, Verdict};
 use crate::log::edition::Editions;
-use crate::log::level::{FORMAT_LEVEL, FORMAT_LEVEL_MIN, OWNERS_LEVEL, RECEIPTS_LEVEL, SLEEP_LEVEL, SettledFiles};
+use crate::log::level::{
+    FORMAT_LEVEL, FORMAT_LEVEL_MIN, OWNERS_LEVEL, RECEIPTS_LEVEL, REPAIR_LEVEL, SLEEP_LEVEL, SettledFiles,
+};
 use crate::log::roster::Roster;
 use crate::log::shared_action::SharedAction;
 use crate::state::all_rooms::{AllRooms, Sweep, save_room, unreadable};
@@ -644,6 +646,11 @@ impl<C: Container> Store<C> {
         }
         if let Some(receipts) = &mut self.sessions.chosen.receipts {
             receipts.shrink();
+        }
+        let is_time_reset = self.level >= REPAIR_LEVEL && header.stamps.time_ms < self.stamps.time_ms;
+        if is_time_reset && !bugs::is(Bug::ResetLeavesPurgeTime) {
+            // The next purge would be stamped after this time, and so restore the wrong one.
+            self.purged_before = self.purged_before.min(header.stamps.time_ms);
         }
         self.stamps = header.stamps;
         self.head = header.id;

@@ -88,6 +88,35 @@ impl Client {
         self.in_turn_until(Need::Node, ask, WORK_TIME, read_good, may_be_asked_again)
     }
 
+    /// Sets the cluster's time back to the voters' clocks. See [`conflux::Node::reset_time`].
+    ///
+    /// # Errors
+    /// Fails if no node responds, or the leader refuses.
+    pub fn reset_time(&self) -> Result<conflux::TimeReset, ClientError> {
+        let ask = |address: &Address, turn| self.post(address, "/reset-time", &json!({}), turn);
+        self.in_turn_until(Need::Leader, ask, WORK_TIME, read_good, may_be_asked_again)
+    }
+
+    /// Returns the rooms of `scope` at one index, as the lines of a [`conflux::RoomExport`]. Reading fails if the download
+    /// breaks off.
+    ///
+    /// # Errors
+    /// Fails if no node responds, or the container has no rooms.
+    pub fn export_rooms(&self, scope: &conflux::RoomScope) -> Result<impl Read + use<>, ClientError> {
+        let lines = Cell::new(None);
+        let ask = |address: &Address, turn| {
+            let turn = RequestTimeouts { whole: DOWNLOAD_TIME, ..turn };
+            let response = self.post(address, "/rooms/export", &json!(scope), turn)?;
+            if response.status() != StatusCode::OK {
+                return Ok(response);
+            }
+            lines.set(Some(response.into_body().into_reader()));
+            Ok(Response::new(Body::builder().data([])))
+        };
+        self.in_turn_until(Need::Leader, ask, WORK_TIME, read_file, may_be_asked_again)?;
+        Ok(lines.take().expect("a node has answered with the status 200"))
+    }
+
     fn download_backup(&self, path: &str, mut file: &File) -> Result<io::Result<()>, ClientError> {
         let output = file;
         let unwritten = Cell::new(None);

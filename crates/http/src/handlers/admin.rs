@@ -9,7 +9,7 @@ use axum::extract::{Request, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_TYPE};
 use axum::http::{HeaderValue, Response, StatusCode, Uri};
 use bytes::Bytes;
-use conflux::{BaseRequest, CompactError, MemberError, TakeError};
+use conflux::{BaseRequest, CompactError, MemberError, RoomScope, TakeError};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -72,6 +72,14 @@ pub(crate) async fn transfer(State(app): State<Arc<AppState>>, request: Request)
     }
 }
 
+/// `POST /reset-time`: sets the cluster's time back to the time on which the voters agree.
+pub(crate) async fn reset_time(State(app): State<Arc<AppState>>) -> Result<Response<Body>, Refused> {
+    match app.node.reset_time().await {
+        Ok(reset) => Ok(response::value(StatusCode::OK, &json!(reset))),
+        Err(error) => not_changed(&error),
+    }
+}
+
 /// `POST /purge`: makes all members forget the past.
 pub(crate) async fn purge(State(app): State<Arc<AppState>>) -> Result<Response<Body>, Refused> {
     match app.node.purge().await {
@@ -125,22 +133,48 @@ pub(crate) async fn backup(State(app): State<Arc<AppState>>, uri: Uri) -> Result
     // Earlier releases ignored the query here, so other parameters are accepted.
     let skips_damaged = uri.query().is_some_and(|query| query.split('&').any(|pair| pair == "skip_damaged=true"));
     let backup = if skips_damaged { app.node.backup_of_undamaged() } else { app.node.backup_reader() };
-    let backup = backup.await.map_err(|error| match error {
-        TakeError::Read(error) => Refused::new(StatusCode::SERVICE_UNAVAILABLE, "not_readable", error.to_string()),
-        TakeError::Save(_) => Refused::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", error.to_string()),
-    })?;
+    let backup = backup.await.map_err(not_taken)?;
     let name = format!("{:x}-{}-{}.backup", backup.cluster, backup.generation, backup.index);
     let length = backup.length;
-    let pieces = futures_util::stream::try_unfold(backup, |mut backup| async move {
-        let read = tokio::task::spawn_blocking(move || {
-            let mut piece = Vec::new();
-            (&mut backup).take(1 << 20).read_to_end(&mut piece).map(|count| (count > 0).then_some((piece, backup)))
-        });
-        read.await?.inspect_err(|error| tracing::error!("a backup could not be completed: {error}"))
-    });
-    let mut response = file(&name, Body::from_stream(pieces));
+    let mut response = file(&name, streamed(backup, "a backup"));
     response.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(length));
     Ok(response)
+}
+
+/// `POST /rooms/export`: downloads some rooms at one index, as lines of JSON.
+pub(crate) async fn export_rooms(
+    State(app): State<Arc<AppState>>,
+    request: Request,
+) -> Result<Response<Body>, Refused> {
+    let scope: RoomScope = body::read(request, &app.options.limits, "the lists `prefixes` and `rooms`").await?;
+    if scope.is_empty() {
+        return Err(Refused::bad("bad_body", "name some `prefixes` or `rooms`; the empty prefix stands for all rooms"));
+    }
+    if app.node.metrics().rooms.is_none() {
+        return Err(Refused::bad("bad_body", "the container has no rooms: read its state, or take a backup"));
+    }
+    let export = app.node.export_rooms(scope).await.map_err(not_taken)?;
+    let name = format!("{}-{}.jsonl", export.source().cluster, export.source().index);
+    Ok(file(&name, streamed(export, "an export")))
+}
+
+fn not_taken(error: TakeError) -> Refused {
+    match error {
+        TakeError::Read(error) => Refused::new(StatusCode::SERVICE_UNAVAILABLE, "not_readable", error.to_string()),
+        TakeError::Save(_) => Refused::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", error.to_string()),
+    }
+}
+
+/// Returns a body with the bytes of a reader that blocks. `what` names them in the log.
+fn streamed(reader: impl Read + Send + 'static, what: &'static str) -> Body {
+    let pieces = futures_util::stream::try_unfold(reader, move |mut reader| async move {
+        let read = tokio::task::spawn_blocking(move || {
+            let mut piece = Vec::new();
+            (&mut reader).take(1 << 20).read_to_end(&mut piece).map(|count| (count > 0).then_some((piece, reader)))
+        });
+        read.await?.inspect_err(|error| tracing::error!("{what} could not be completed: {error}"))
+    });
+    Body::from_stream(pieces)
 }
 
 /// Builds a file download. `name` must contain only digits, letters, `-` and `.`.

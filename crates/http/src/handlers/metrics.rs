@@ -104,6 +104,10 @@ fn render_node(out: &mut Exposition, metrics: &Metrics) {
     if let Some(rooms) = metrics.rooms {
         out.gauge("conflux_rooms", "Rooms in the node's committed state.", rooms);
         out.gauge("conflux_rooms_asleep", "Those of the rooms that sleep on disk.", metrics.rooms_asleep);
+        out.gauge("conflux_rooms_max", "The number of rooms beyond which users can create none.", metrics.rooms_max);
+        let help = "On the leader, the size of the largest room; 0 unless it has an eighth of the limit.";
+        out.gauge("conflux_room_bytes_largest", help, metrics.largest_room_bytes);
+        out.gauge("conflux_room_bytes_max", "The size at which a room refuses its users.", metrics.room_bytes_max);
         let help = "1 while this node's file of sleeping rooms is damaged.";
         out.gauge("conflux_rooms_damaged", help, u8::from(metrics.are_rooms_damaged));
     }

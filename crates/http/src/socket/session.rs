@@ -2,7 +2,7 @@
 
 use std::future::poll_fn;
 use std::pin::pin;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use axum::extract::ws::{CloseFrame, Message, WebSocket, close_code};
 use conflux::ids::PageSeries;
@@ -307,7 +307,7 @@ fn welcome<V: Visitor>(page: &Page, visitor: &V) -> String {
         "caller": page.caller().map(Caller::id),
         "time": time(visitor.node()),
         "expires": expires,
-        "now": UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64,
+        "now": visitor.node().agreed_time_ms(),
         "limits": {"views": views, "messageBytes": message_bytes, "argumentBytes": VIEW_ARGUMENT_BYTES_MAX},
         "features": ["views", "taken", "query", "signals"],
         "release": visitor.release().map(release_text),

@@ -29,6 +29,13 @@ use crate::functions::Functions;
 pub trait Authenticate: Send + Sync + 'static {
     /// Returns the user whom a token identifies.
     fn authenticate(&self, token: String) -> BoxFuture<'_, Result<SignedIn, SignInError>>;
+
+    /// Like [`authenticate`](Self::authenticate), given the time on which the voters agree. The users' port calls this, so
+    /// that a wrong clock of one machine neither refuses nor prolongs a token. The default implementation ignores `now`.
+    fn authenticate_at(&self, token: String, now: SystemTime) -> BoxFuture<'_, Result<SignedIn, SignInError>> {
+        let _ = now;
+        self.authenticate(token)
+    }
 }
 
 impl<F, R> Authenticate for F

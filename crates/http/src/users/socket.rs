@@ -63,7 +63,8 @@ impl Port {
             ));
         };
         let late = |_| SignInError::Unavailable(format!("verifying a token took longer than {SIGN_IN_TIME:?}"));
-        let result = timeout(SIGN_IN_TIME, authenticate.authenticate(token)).await.map_err(late).flatten();
+        let now = || SystemTime::UNIX_EPOCH + Duration::from_millis(self.node.agreed_time_ms());
+        let result = timeout(SIGN_IN_TIME, authenticate.authenticate_at(token, now())).await.map_err(late).flatten();
         if result.is_err() {
             // Slows down guessing, also if the application's check throws on a bad token.
             address.charge(FAILURE_COST / 10);
@@ -74,7 +75,7 @@ impl Port {
             _ => {}
         }
         let SignedIn { caller, expires } = result?;
-        match expires.map(|it| it.duration_since(SystemTime::now()).unwrap_or_default().min(SIGNED_IN_MAX)) {
+        match expires.map(|it| it.duration_since(now()).unwrap_or_default().min(SIGNED_IN_MAX)) {
             Some(Duration::ZERO) => Err(SignInError::Refused("the token has expired".into())),
             left => Ok((caller, left)),
         }

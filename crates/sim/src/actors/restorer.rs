@@ -10,7 +10,9 @@ use conflux::sleep::Totals;
 use conflux::{FileDisk, MemoryChannel, MemoryDisk, Node, Recovery};
 use tokio::time::{Instant, sleep};
 
+use crate::actors::purger::purges;
 use crate::base::violation::{Checked, Promise, Wrong, hold};
+use crate::check::clocks::START_MS;
 use crate::cluster::World;
 use crate::cluster::bucket::SimulatedBucket;
 use crate::subject::observed::Observed;
@@ -39,10 +41,12 @@ fn scratch() -> FileDisk {
 
 /// Reads a state. The latest one must be readable by the newest program, and an earlier one by a program that ran before.
 fn read(world: &World, bucket: &SimulatedBucket, time_ms: Option<u64>) -> Result<PastState<Observed>, KeepError> {
+    let now_ms = START_MS + world.trace.now() / 1000;
+    let backup = bucket.backup().reader_clock(move || now_ms);
     let mut program = container(world).program;
     loop {
         let container = Arc::new(Observed { program, ..container(world) });
-        match (bucket.backup().rebuild(container, time_ms, &scratch(), &mut |_, _| {}), &mut program) {
+        match (backup.rebuild(container, time_ms, &scratch(), &mut |_, _| {}), &mut program) {
             (Err(KeepError::Rebuild(_)), NodeProgram::Rust { runs: runs @ 1.., .. }) if time_ms.is_some() => *runs -= 1,
             (result, _) => return result,
         }
@@ -54,6 +58,10 @@ pub(crate) async fn check_all(world: &World) -> Checked {
     let Some(bucket) = &world.bucket else { return Ok(()) };
     let early_base = bucket.contents().early_base.clone();
     hold!(Backup, early_base.is_none(), "a base was marked as complete before its parts: {early_base:?}")?;
+    if !purges(world.schedule.seed) && !bucket.expires_soon() {
+        let deleted_base = bucket.contents().deleted_base.clone();
+        world.known().clocks.kept(deleted_base.as_deref())?;
+    }
     let committed = world.known().history.moments.len();
     let by = Instant::now() + CAUGHT_UP_WITHIN;
     loop {
@@ -123,6 +131,7 @@ fn check_times(world: &World, bucket: &SimulatedBucket, reached: usize) -> Check
             past => (past, wanted),
         };
         let at = match past {
+            Err(KeepError::Clock { .. }) if !world.known().clocks.were_all_correct() => continue,
             Err(KeepError::Object { .. }) if world.bucket.iter().any(|it| it.contents().has_late_base) => continue,
             past => compare(world, &past.map_err(broken)?)?,
         };

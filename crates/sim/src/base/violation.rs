@@ -59,6 +59,8 @@ pub enum Promise {
     Tables,
     /// Every time that the continuous backup restores equals the history.
     Backup,
+    /// A minority of wrong clocks moves no stamp ahead, and deletes nothing early.
+    Clocks,
 }
 
 impl fmt::Display for Promise {
@@ -107,6 +109,7 @@ impl fmt::Display for Promise {
             Promise::Sleep => "the rule that sleeping does not change a room",
             Promise::Shares => "the rule that an address gets a quarter of the leader's time",
             Promise::Backup => "the rule that the continuous backup restores the history",
+            Promise::Clocks => "the rule that a minority of wrong clocks harms nothing",
             Promise::Tables => "the rule that a node's tables equal a fresh build",
         })
     }

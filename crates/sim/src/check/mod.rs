@@ -5,6 +5,7 @@
 
 mod automatic_retry;
 mod callers;
+pub(crate) mod clocks;
 mod disk_integrity;
 mod editions;
 mod effects;

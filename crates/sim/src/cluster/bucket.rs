@@ -28,6 +28,8 @@ pub(crate) struct Contents {
     pub(crate) is_faulty: bool,
     /// Whether a base was completed after a later one. Its parts may have been pruned by then.
     pub(crate) has_late_base: bool,
+    /// The last base that a node has asked to delete.
+    pub(crate) deleted_base: Option<String>,
     /// The first base that was marked as complete before its last part had arrived.
     pub(crate) early_base: Option<String>,
     /// The names of all parts that have ever arrived.
@@ -97,6 +99,7 @@ impl SimulatedBucket {
             writes: 0,
             is_faulty: true,
             has_late_base: false,
+            deleted_base: None,
             early_base: None,
             parts: BTreeSet::new(),
             seed,
@@ -123,7 +126,16 @@ impl SimulatedBucket {
         let keys = Keys::parse(&"k".repeat(32)).expect("the key is valid");
         let seed = self.contents().seed;
         let backup = ContinuousBackup::new(self.clone(), keys).every(Duration::from_millis(200));
-        backup.part_bytes(2048 << (seed % 3)).keep_for(Duration::from_secs(if seed % 4 == 1 { 10 } else { 100_000 }))
+        backup.part_bytes(2048 << (seed % 3)).keep_for(Duration::from_secs(if self.expires_soon() {
+            10
+        } else {
+            100_000
+        }))
+    }
+
+    /// Returns whether the backup's period is shorter than a run.
+    pub(crate) fn expires_soon(&self) -> bool {
+        self.contents().seed % 4 == 1
     }
 }
 
@@ -167,6 +179,9 @@ impl Bucket for SimulatedBucket {
         let fate = contents.fate();
         contents.writes += 1;
         for name in names {
+            if name.starts_with("bases/") {
+                contents.deleted_base = Some(name.clone());
+            }
             if fate == Fate::Answered || (fate != Fate::Refused && chance(&mut contents.random, 50)) {
                 contents.objects.remove(name);
             }

@@ -301,6 +301,11 @@ impl CommittedHistory {
         self.list_all()
     }
 
+    /// Returns the size of the smallest set of voters in the present configuration.
+    pub(crate) fn voter_count(&self) -> usize {
+        self.voters.iter().map(|set| set.len()).min().unwrap_or(0)
+    }
+
     fn keep_state(&mut self) {
         let is_needed = self.has_views() || self.whole.is_some() || self.tables.is_some();
         if is_needed && self.states.back().is_none_or(|(at, _)| *at < self.index()) {

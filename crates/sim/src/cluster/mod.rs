@@ -32,6 +32,7 @@ use crate::base::display;
 use crate::base::error::SeedError;
 use crate::base::names::{name, number};
 use crate::base::violation::{Checked, Promise, Wrong};
+use crate::check::clocks::{CLOCK_ERROR_MAX_MS, ClockChecks, START_MS};
 use crate::check::step::DiskStep;
 use crate::check::{
     RaftChecks, SafeMembership, Stand, answered, event_received, has_a_rival, in_real_time, index_is_monotonic, shown,
@@ -83,6 +84,8 @@ pub(crate) struct WorldState {
     raft: RaftChecks,
     membership: SafeMembership,
     pub(crate) history: CommittedHistory,
+    pub(crate) clocks: ClockChecks,
+    begun: Instant,
     pub(crate) tries: Vec<Try>,
     /// For each call id, the position of its only attempt in `tries`, or `None` if it has several attempts.
     tried: BTreeMap<u64, Option<usize>>,
@@ -162,6 +165,8 @@ impl World {
             slots: Vec::new(),
             logs: Logs::default(),
             raft: RaftChecks::default(),
+            clocks: ClockChecks::default(),
+            begun: Instant::now(),
             membership: SafeMembership::default(),
             history: CommittedHistory::new(container, subject.clone()),
             tries: Vec::new(),
@@ -205,8 +210,13 @@ impl World {
         // One extra slot for a node that joins and leaves: see [`FaultKind::Join`](crate::FaultKind::Join).
         for node in 0..=world.schedule.settings.nodes {
             let disk = world.new_disk();
-            // Wall clocks differ between nodes: only informational timestamps may depend on them.
-            let ahead = world.random(1000 + node as u64).below(7_200_000);
+            let ahead = world.random(1000 + node as u64).below(CLOCK_ERROR_MAX_MS);
+            // In some runs, one clock is wrong from the start.
+            let is_wrong = world.random(999).below(9) == node as u64;
+            let ahead = if is_wrong { ahead + 7_200_000 } else { ahead };
+            if is_wrong {
+                world.known().clocks.note_wrong(node);
+            }
             world.known().slots.push(NodeSlot {
                 node: None,
                 life: None,
@@ -598,6 +608,9 @@ impl WorldState {
                 let tried = &self.tried;
                 let tries = &self.tries;
                 self.history.follow(&line, |tag| Self::order(tried, tries, tag))?;
+                let store = self.history.store();
+                let now_ms = START_MS + self.begun.elapsed().as_millis() as u64;
+                self.clocks.stamped(store.stamps().time_ms, now_ms, self.history.voter_count(), store.level())?;
                 self.logs.commit(line, term);
             }
         }

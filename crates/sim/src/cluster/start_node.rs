@@ -10,6 +10,7 @@ use conflux::{EffectError, Node, NodeBuilder, OpenError, Retention};
 use tokio::time::{Instant, sleep};
 
 use crate::base::names::name;
+use crate::check::clocks::START_MS;
 use crate::check::{opening_ended, stopped};
 use crate::cluster::World;
 use crate::cluster::disk::WatchedDisk;
@@ -181,7 +182,7 @@ impl World {
             })
             .wall_clock(move || {
                 let ahead = clock_ms.load(Ordering::Relaxed);
-                (1_800_000_000_000 + begun_ms + begun.elapsed().as_millis() as u64).saturating_add_signed(ahead)
+                (START_MS + begun_ms + begun.elapsed().as_millis() as u64).saturating_add_signed(ahead)
             })
             .election_timeout(
                 Duration::from_millis(settings.election_ms.0),

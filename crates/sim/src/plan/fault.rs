@@ -80,7 +80,7 @@ kinds! {
     SlowDisk "slow-disk",
     /// A bit of a file flips while its node is down.
     BitFlip "bit-flip",
-    /// A node's wall clock jumps.
+    /// The wall clock of one node jumps, or those of all nodes do.
     ClockJump "clock-jump",
     /// A voter is demoted, then promoted again.
     Seat "seat",

@@ -1,9 +1,9 @@
-//! The commands that read one state from a continuous backup: `restore` and `state --from`.
+//! The commands that read a continuous backup: `restore`, `state --from` and `log --from`.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use conflux::keep::{ContinuousBackup, KeepError, PastState, format_time};
+use conflux::keep::{BackupPoint, ContinuousBackup, KeepError, PastState, format_time};
 use conflux::{FileDisk, Recovery};
 use conflux_core::{Container, RoomName};
 use serde_json::json;
@@ -11,10 +11,11 @@ use tempfile::TempDir;
 
 use crate::args::disk::disk;
 use crate::args::keep::{self, ReadOptions};
+use crate::args::scope::ScopeOptions;
 use crate::commands::recover::extract_script::CarriedScript;
 use crate::commands::recover::options::{NodeDirectory, RestoreOptions};
 use crate::commands::recover::outcome::report_restored;
-use crate::commands::remote::{finish, print_answer};
+use crate::commands::remote::{RemoteCommand, finish, print_answer, print_export};
 use crate::container::factory::Factory;
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::say;
@@ -56,11 +57,14 @@ impl BackupSource {
         result
     }
 
-    fn read<F: Factory>(&self, factory: &F, time_ms: Option<u64>) -> Result<PastState<F::Container>, Refusal> {
+    fn read<F: Factory>(&self, factory: &F, point: BackupPoint) -> Result<PastState<F::Container>, Refusal> {
         let container = Arc::new(factory.make()?);
-        self.run(|scratch, progress| self.backup.read(container, time_ms, scratch, progress)).map_err(|error| {
+        self.run(|scratch, progress| self.backup.read_at(container, point, scratch, progress)).map_err(|error| {
             let advice = match &error {
                 KeepError::Gap { last_ms, .. } => format!(": pass --time {}", format_time(*last_ms)),
+                KeepError::Clock { first, last } => {
+                    format!(". List those calls with `conflux log --from LOCATION --since {first} --until {last}`, and pass --index")
+                }
                 KeepError::Scratch(_) => ". Pass another one with --scratch".into(),
                 _ => String::new(),
             };
@@ -70,7 +74,7 @@ impl BackupSource {
 }
 
 pub(super) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Result<Exit, Refusal> {
-    let RestoreOptions { file, place: NodeDirectory { id, data, machine }, changed, time, read } = options;
+    let RestoreOptions { file, place: NodeDirectory { id, data, machine }, changed, time, index, read } = options;
     if *changed {
         let message = "--changed does not apply to a continuous backup: restore with the code that ran then, and upgrade afterwards";
         return Err(Refusal::new(message));
@@ -82,7 +86,7 @@ pub(super) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Resu
     if data.exists() {
         recovery.check_empty(&disk).map_err(Refusal::in_flags)?;
     }
-    let past = source.read(factory, *time)?;
+    let past = source.read(factory, keep::point_of(*time, *index))?;
     let carried = past.store().carried();
     if carried.is_some() && !factory.is_of_the_data() && past.store().container().code() != factory.make()?.code() {
         return Err(Refusal::new(format!(
@@ -98,16 +102,36 @@ pub(super) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Resu
     report_restored(&options.place, &restored, script)
 }
 
+/// Runs a remote `command` that reads a continuous backup instead of asking a node. Returns `None` for any other.
+pub(crate) fn read_backup<F: Factory>(
+    factory: impl FnOnce() -> Result<F, Refusal>,
+    command: &RemoteCommand,
+) -> Option<Result<Exit, Refusal>> {
+    match command {
+        RemoteCommand::State { from: Some(location), time, index, room, scope, read, .. } => {
+            let point = keep::point_of(*time, *index);
+            Some(factory().and_then(|factory| state(&factory, location, read, point, room.as_ref(), scope)))
+        }
+        RemoteCommand::Log(options) if options.from.is_some() => Some(options.read_backup::<F::Container>()),
+        _ => None,
+    }
+}
+
 /// Implements `state --from`.
-pub(crate) fn state<F: Factory>(
+fn state<F: Factory>(
     factory: &F,
     location: &str,
     options: &ReadOptions,
-    time_ms: Option<u64>,
+    point: BackupPoint,
     room: Option<&RoomName>,
+    scope: &ScopeOptions,
 ) -> Result<Exit, Refusal> {
+    let scope = scope.read()?;
     let source = BackupSource::open(location, options, None)?;
-    let past = source.read(factory, time_ms)?;
+    let past = source.read(factory, point)?;
+    if let Some(scope) = scope {
+        return print_export(past.export(&scope).map_err(Refusal::new)?);
+    }
     let (state, version) = past.to_json(room).map_err(Refusal::new)?;
     let answer =
         json!({"index": past.index(), "time": format_time(past.time_ms()), "version": version, "state": state});

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use crate::args::keep::{ReadOptions, past_time};
+use crate::args::values::index;
 
 /// A node and its data directory.
 #[derive(Clone, Debug, Args)]
@@ -34,6 +35,9 @@ pub(crate) struct RestoreOptions {
     /// Restore the continuous backup as of this time: 2026-12-28T14:00Z, or an age such as 90m [default: the latest state]
     #[arg(long, value_name = "TIME", value_parser = past_time, requires = "keep_key_file")]
     pub(crate) time: Option<u64>,
+    /// Restore the continuous backup up to the action with this index, as `log --from` lists it
+    #[arg(long, value_name = "N", value_parser = index, requires = "keep_key_file", conflicts_with = "time")]
+    pub(crate) index: Option<u64>,
     #[command(flatten)]
     pub(crate) read: ReadOptions,
 }

@@ -11,6 +11,7 @@ use super::log::LogOptions;
 use super::perform::PerformArguments;
 use super::sql::SqlOptions;
 use crate::args::keep::{ReadOptions, past_time};
+use crate::args::scope::ScopeOptions;
 use crate::args::values::{index, path};
 use crate::commands::remote::target::At;
 
@@ -72,8 +73,10 @@ Examples:
   conflux state --linearizable | jq .state
   conflux state --index 155       the state after action 155, if the node retains it
   conflux state --from s3://bucket/shop --keep-key-file keep.key --time 24h --room project/acme
+  conflux state --prefix acme/ > acme.jsonl       all rooms of a tenant, from one index
 
 With --from, no node is asked. The answer then also has the time of the last change, and the `version` of the state's shape.
+With --prefix or --rooms, each room is a line {{\"room\", \"version\", \"state\"}}, and a last line {{\"export\"}} describes them.
 
 {AT_HELP}
 {STATUS_HELP}"))]
@@ -85,13 +88,15 @@ With --from, no node is asked. The answer then also has the time of the last cha
         #[arg(long, value_name = "N", conflicts_with = "linearizable", allow_negative_numbers = true, value_parser = index)]
         index: Option<u64>,
         /// Show only this room's state, which is the initial state if the room does not exist [default: all rooms]
-        #[arg(long, value_name = "NAME")]
+        #[arg(long, value_name = "NAME", conflicts_with_all = ["prefixes", "rooms"])]
         room: Option<RoomName>,
+        #[command(flatten)]
+        scope: ScopeOptions,
         /// Read the state from the continuous backup at s3://BUCKET/PREFIX or in a directory
-        #[arg(long, value_name = "LOCATION", conflicts_with_all = ["linearizable", "index", "addresses", "token_file"])]
+        #[arg(long, value_name = "LOCATION", conflicts_with_all = ["linearizable", "addresses", "token_file"])]
         from: Option<String>,
         /// With --from: the state at this time: 2026-12-28T14:00Z, or an age such as 90m [default: the latest state]
-        #[arg(long, value_name = "TIME", value_parser = past_time, requires = "from")]
+        #[arg(long, value_name = "TIME", value_parser = past_time, requires = "from", conflicts_with = "index")]
         time: Option<u64>,
         #[command(flatten)]
         read: ReadOptions,
@@ -104,11 +109,13 @@ Examples:
   conflux log
   conflux log --rejected --caller u1
   conflux log --follow --json | jq -c .action
+  conflux log --from s3://bucket/shop --keep-key-file keep.key --method archive --since 2h --json | jq -r .room
 
 Prints a line per call, oldest first: index, time (UTC), node, room, caller, method with arguments, and after -> the result.
 A call without an action has the index of the state that it ran on. Methods, arguments and callers are recorded by nodes
 with --audit; arguments need the admin role. Standard error says how far back the history reaches: nodes with --history
 keep it on disk. --follow reconnects automatically and resumes where it left off.
+With --from, no node is asked. Each room that a call has changed then has a line, and there is no limit.
 {AT_HELP}
 {STATUS_HELP}"))]
     Log(LogOptions),
@@ -220,8 +227,8 @@ accepted change. Status 4: the change was or may have been accepted, but is not 
         #[command(subcommand)]
         command: MemberCommand,
     },
-    /// Transfer leadership
-    #[command(after_help = format!("Example:\n  conflux leader transfer b\n\n{AT_HELP}\n{STATUS_HELP}"))]
+    /// Transfer leadership, or set the leader's time back
+    #[command(after_help = format!("Examples:\n  conflux leader transfer b\n  conflux leader reset-time\n\n{AT_HELP}\n{STATUS_HELP}"))]
     Leader {
         #[command(subcommand)]
         command: LeaderCommand,
@@ -351,6 +358,11 @@ pub(crate) enum LeaderCommand {
         /// The new leader [default: the most up-to-date voter]
         #[arg(value_name = "ID")]
         to: Option<String>,
+        #[command(flatten)]
+        at: At,
+    },
+    /// Set the cluster's time back to the voters' clocks, after wrong clocks have moved it ahead
+    ResetTime {
         #[command(flatten)]
         at: At,
     },

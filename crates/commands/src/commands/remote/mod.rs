@@ -3,6 +3,7 @@
 mod args;
 mod download;
 mod exit_status;
+mod export;
 mod history;
 pub(crate) mod import;
 mod log;
@@ -20,7 +21,7 @@ use std::fs::File;
 use std::io::Write;
 use std::path::Path;
 
-use conflux::{BackupFile, BaseRequest, Incident, JsonEvent, MemberPurge};
+use conflux::{BackupFile, BaseRequest, Incident, JsonEvent, MemberPurge, TimeReset};
 use conflux_core::{Index, RoomName};
 use conflux_http::SnapshotReport;
 use conflux_http::client::{Client, ClientError, State};
@@ -38,6 +39,7 @@ use self::exit_status::print_outcome;
 
 pub(crate) use self::args::RemoteCommand;
 pub(crate) use self::exit_status::{RemoteError, finish, print_answer, print_line};
+pub(crate) use self::export::print_export;
 pub(crate) use self::target::At;
 pub(crate) use crate::ui::columns::aligned;
 
@@ -69,6 +71,14 @@ fn ask(name: &str, command: RemoteCommand) -> Result<Exit, RemoteError> {
         RemoteCommand::State { read, .. } if read.keep_key_file.is_some() => {
             Err(Refusal::new("--keep-key-file requires the backup's location: pass --from s3://BUCKET/PREFIX").into())
         }
+        RemoteCommand::State { index, scope, at, .. } if let Some(scope) = scope.read()? => {
+            if index.is_some() {
+                return Err(
+                    Refusal::new("a node exports only its present state: pass --from, or remove --index").into()
+                );
+            }
+            Ok(print_export(at.client()?.export_rooms(&scope)?)?)
+        }
         RemoteCommand::State { index: Some(index), room, at, .. } => {
             history::show_state_at(&at.client_in(room.as_ref())?, Index(index))
         }
@@ -87,6 +97,7 @@ fn ask(name: &str, command: RemoteCommand) -> Result<Exit, RemoteError> {
         RemoteCommand::Leader { command: LeaderCommand::Transfer { to, at } } => {
             print_answer(&at.client()?.transfer(to.as_deref())?)
         }
+        RemoteCommand::Leader { command: LeaderCommand::ResetTime { at } } => reset_time(&at.client()?),
         RemoteCommand::Backup { file, skip_damaged, at } => backup(&at.client()?, &file, skip_damaged),
         RemoteCommand::Incident { output, at } => incident(&at.client()?, &output),
         RemoteCommand::Snapshot { at } => snapshot(&at.client()?),
@@ -236,6 +247,22 @@ fn base(client: &Client, takes_over: bool) -> Result<Exit, RemoteError> {
     let request = if takes_over { BaseRequest::TakeOver } else { BaseRequest::Always };
     waiting("uploading the state, and reading it back", || client.take_base(request))?;
     print_answer(&"the leader has uploaded a new base, and has read it back")
+}
+
+fn reset_time(client: &Client) -> Result<Exit, RemoteError> {
+    let TimeReset { ahead_ms, first_index, last_index, .. } = client.reset_time()?;
+    if ahead_ms == 0 {
+        return print_answer(&"the cluster's time is not ahead of the voters' clocks, so nothing was changed");
+    }
+    print_line(&format!("the cluster's time was set back by {} s", ahead_ms / 1000))?;
+    let indexes = match first_index {
+        Some(first_index) if first_index > last_index => return print_answer(&"no action has the wrong time"),
+        Some(first_index) => format!("the actions {first_index} to {last_index} have"),
+        None => format!("the actions up to {last_index} may have"),
+    };
+    print_answer(&format!(
+        "{indexes} the wrong time. The timers that they have set keep their dates: see `conflux log`"
+    ))
 }
 
 fn purge(client: &Client) -> Result<Exit, RemoteError> {

@@ -106,8 +106,14 @@ impl DirectoryBucket {
 
     fn first_names(&self, folder: &str, after: &str) -> io::Result<Vec<String>> {
         let mut names = BinaryHeap::new();
+        // Most lists skip nearly all files, so those are compared without building their names.
+        let skipped = after.strip_prefix(folder).and_then(|rest| rest.strip_prefix('/')).unwrap_or_default();
         for entry in self.found(fs::read_dir(self.path.join(folder)))?.into_iter().flatten() {
-            names.extend(Some(format!("{folder}/{}", entry?.file_name().display())).filter(|name| **name > *after));
+            let file = entry?.file_name();
+            if file.as_encoded_bytes() <= skipped.as_bytes() {
+                continue;
+            }
+            names.extend(Some(format!("{folder}/{}", file.display())).filter(|name| **name > *after));
             if names.len() > DIRECTORY_PAGE {
                 names.pop();
             }

@@ -26,6 +26,29 @@ pub enum KeepError {
         /// The time of the first base.
         earliest_ms: u64,
     },
+    /// The backup does not reach back to the requested index.
+    #[error("the earliest index that can be restored is {first}")]
+    IndexTooEarly {
+        /// The index of the first base.
+        first: Index,
+    },
+    /// The backup ends before the requested index.
+    #[error("the latest index that can be restored is {last}")]
+    IndexTooLate {
+        /// The last index of the backup.
+        last: Index,
+    },
+    /// The times in the backup contradict each other or the reader's clock, so the requested time names no single state.
+    #[error(
+        "the cluster's clock was wrong around that time, or this machine's clock is. The state of that time has an index \
+         from {first} to {last}"
+    )]
+    Clock {
+        /// The lowest index that the state can have.
+        first: Index,
+        /// The highest index that the state can have.
+        last: Index,
+    },
     /// The batches that lead to the requested time cannot be read.
     #[error("{problem}. The last time before that which can be restored is {}", format_time(*last_ms))]
     Gap {

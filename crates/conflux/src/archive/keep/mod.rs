@@ -25,6 +25,7 @@ mod cipher;
 #[cfg(not(feature = "keep"))]
 #[path = "cipher_missing.rs"]
 mod cipher;
+pub(crate) mod doubt;
 mod error;
 mod keys;
 pub(crate) mod names;
@@ -32,12 +33,14 @@ pub(crate) mod objects;
 mod replay;
 pub(crate) mod stream;
 mod verify;
+pub(crate) mod walk;
 
 pub use self::bucket::{Bucket, BucketError, DirectoryBucket, OBJECT_BYTES_MAX};
 pub use self::error::{KeepError, RebuildError, format_time, parse_time};
 pub use self::keys::Keys;
 #[doc(hidden)]
 pub use self::objects::fuzz_objects;
-pub use self::replay::{PastState, Progress};
+pub use self::replay::PastState;
 pub use self::stream::ContinuousBackup;
 pub use self::verify::Verified;
+pub use self::walk::{BackupPoint, Progress};

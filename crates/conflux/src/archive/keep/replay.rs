@@ -2,28 +2,28 @@
 
 use std::fmt::Display;
 use std::io::{self, Cursor, Read};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use conflux_core::addressing::{check_room, kinds};
+use conflux_core::addressing::check_room;
 use conflux_core::bugs::{self, Bug};
 use conflux_core::sleep::{RowsHead, Sleeping, Stream};
-use conflux_core::{Applied, Batch, Code, Container, Digest, Index, Payload, RoomName, Store, room_kind};
+use conflux_core::{
+    Applied, Batch, Code, Container, Digest, Header, Index, Payload, RoomError, RoomName, RoomScope, Store,
+};
 use serde_json::Value;
 
 use crate::archive::backup;
+use crate::archive::keep::cipher;
+use crate::archive::keep::doubt::StampCheck;
 use crate::archive::keep::error::{KeepError, RebuildError};
 use crate::archive::keep::names::{self, BATCHES, Base, Batches, Series};
 use crate::archive::keep::stream::ContinuousBackup;
-use crate::archive::keep::{cipher, objects};
+use crate::archive::keep::walk::{BackupPoint, ObjectCounter, Progress, decode, lineage_around, point_of};
+use crate::archive::room_export::{RoomExport, version_of};
 use crate::disk::history::segment::{BatchKey, HistoryPoint, Lineage};
 use crate::disk::{ColdStore, Disk, DiskError, Journal, SnapshotHead, streams};
 use crate::replica::recorder::place_of;
-
-/// The number of objects with batches that are requested at once.
-const WINDOW: usize = 16;
-
-/// Receives the number of objects that have been read, and the number that are known to be needed.
-pub type Progress<'a> = &'a mut dyn FnMut(u64, u64);
 
 /// An open scratch disk. Only its cold store and its drafts are used.
 pub(super) struct Scratch(Arc<dyn Journal>);
@@ -60,20 +60,6 @@ impl Drop for Scratch {
     }
 }
 
-/// Counts objects for a [`Progress`].
-pub(super) struct ObjectCounter<'a> {
-    pub(super) read: u64,
-    pub(super) needed: u64,
-    pub(super) progress: Progress<'a>,
-}
-
-impl ObjectCounter<'_> {
-    fn count(&mut self) {
-        self.read += 1;
-        (self.progress)(self.read, self.needed);
-    }
-}
-
 /// Reads the parts of a base as one stream, and retains the error that ends it.
 struct BaseReader<'a, 'b> {
     backup: &'a ContinuousBackup,
@@ -100,7 +86,7 @@ impl Read for BaseReader<'_, '_> {
 /// The last batches that [`PastState::advance`] may apply.
 #[derive(Clone, Copy)]
 pub(super) struct AdvanceLimit {
-    pub(super) time_ms: u64,
+    pub(super) point: BackupPoint,
     pub(super) position: Option<BatchKey>,
 }
 
@@ -162,8 +148,16 @@ impl<C: Container> PastState<C> {
         let rooms = container.rooms().filter(|rooms| rooms.contains(&state, room));
         let rooms = rooms.ok_or_else(|| format!("the room {room:?} did not exist at that time"))?;
         rooms.write_room(&state, room, &mut text).map_err(|error| error.to_string())?;
-        let version = room_kind::find(kinds(container), Some(room)).map_or(container.version(), |kind| kind.version);
+        let version = version_of(container, room);
         Ok((conflux_core::plain_json::from_slice(&text).map_err(|error| error.to_string())?, version))
+    }
+
+    /// Returns the rooms of `scope` in the form that `conflux import` reads.
+    ///
+    /// # Errors
+    /// Fails if the container has no rooms, or the names of the sleeping rooms cannot be read.
+    pub fn export(&self, scope: &RoomScope) -> Result<RoomExport, RoomError> {
+        RoomExport::new(&self.store, self.cluster, scope)
     }
 
     /// Returns a digest of all rooms, whether they sleep or not.
@@ -226,43 +220,50 @@ impl<C: Container> PastState<C> {
         Ok(store)
     }
 
-    /// Applies the batches of `chain` up to the `limit`. Returns whether a later batch follows.
+    /// Applies the batches of `chain` up to the `limit`, and passes the point after each to `applied`. Returns the next batch
+    /// of the chain, if the limit has excluded one.
     pub(super) fn advance(
         &mut self,
         backup: &ContinuousBackup,
         chain: &[Batches],
         limit: AdvanceLimit,
         counter: &mut ObjectCounter<'_>,
-    ) -> Result<bool, KeepError> {
-        let needed = chain.partition_point(|object| object.first_time_ms <= limit.time_ms);
+        applied: &mut dyn FnMut(HistoryPoint),
+    ) -> Result<Option<HistoryPoint>, KeepError> {
+        let time_ms = limit.point.time_ms();
+        // The first object after the time has the stamp that is checked against it.
+        let needed = chain.iter().position(|object| object.first_time_ms > time_ms).map_or(chain.len(), |it| it + 1);
         counter.needed += needed as u64;
-        for window in chain[..needed].chunks(WINDOW) {
-            let names = Vec::from_iter(window.iter().map(Batches::name));
-            for (name, object) in names.iter().zip(backup.bucket.get_all(&names)) {
-                let content = objects::open(&backup.keys, name, object?).map_err(|error| self.gap(error))?;
-                counter.count();
-                for bytes in objects::split_batches(&content).map_err(|error| self.gap(error))? {
-                    let header = Batch::<C>::peek(bytes)
-                        .map_err(|source| RebuildError::DecodeBatch { index: self.index(), source })?;
-                    let HistoryPoint { key, time_ms, .. } = HistoryPoint::new(header.id, header.stamps, header.base);
-                    if time_ms > limit.time_ms || limit.position.is_some_and(|last| key > last) {
-                        return Ok(true);
-                    }
-                    // Two leaders may have uploaded the same batch.
-                    if key > self.position() {
-                        self.apply(bytes)?;
-                    }
-                }
-                self.flush_above(backup.part_bytes as u64)?;
+        let mut reached = place_of(&self.store);
+        let mut next = None;
+        let visit = &mut |header: &Header, bytes: &[u8]| {
+            let point = point_of(header);
+            let actions_left = limit.point.index().0.saturating_sub(self.index().0);
+            if point.time_ms > time_ms || actions_left == 0 || limit.position.is_some_and(|last| point.key > last) {
+                next = Some(point);
+                return Ok(ControlFlow::Break(()));
             }
+            self.apply(&decode::<C>(header, bytes)?.first_actions(actions_left))?;
+            applied(place_of(&self.store));
+            self.flush_above(backup.part_bytes as u64)?;
+            Ok(ControlFlow::Continue(()))
+        };
+        let (before, beyond) = chain[..needed].split_at(needed - usize::from(ends_after(&chain[..needed], time_ms)));
+        if backup.visit_chain::<C>(before, &mut reached, counter, visit)?.is_break() {
+            return Ok(next);
         }
-        Ok(needed < chain.len())
+        match (backup.visit_chain::<C>(beyond, &mut reached, counter, visit), beyond) {
+            // Damage after the time must not prevent its restore. The object's name gives the earliest place of its batch.
+            (Err(KeepError::Gap { .. }), [object]) => {
+                Ok(Some(HistoryPoint { time_ms: object.first_time_ms, ..place_of(&self.store) }))
+            }
+            (visited, _) => visited.map(|_| next),
+        }
     }
 
-    fn apply(&mut self, bytes: &[u8]) -> Result<(), KeepError> {
+    fn apply(&mut self, batch: &Batch<C>) -> Result<(), KeepError> {
         let index = self.index();
-        let batch = Batch::<C>::decode(bytes).map_err(|source| RebuildError::DecodeBatch { index, source })?;
-        match self.store.apply(&batch, |_, _, _| {}).map_err(|source| RebuildError::ApplyBatch { index, source })? {
+        match self.store.apply(batch, |_, _, _| {}).map_err(|source| RebuildError::ApplyBatch { index, source })? {
             Applied::Changes(_) => Ok(()),
             Applied::Skipped => {
                 Err(self.gap(format!("the batch after index {} belongs to another history", self.index())))
@@ -290,6 +291,11 @@ impl<C: Container> PastState<C> {
     }
 }
 
+/// Returns whether the last object of `chain` begins after `time_ms`.
+fn ends_after(chain: &[Batches], time_ms: u64) -> bool {
+    chain.last().is_some_and(|object| object.first_time_ms > time_ms)
+}
+
 impl ContinuousBackup {
     /// Rebuilds the state that the cluster had at `time_ms`, in milliseconds since 1970, or without a time the latest state. It
     /// starts no node and changes nothing in the bucket. Blocks.
@@ -297,8 +303,8 @@ impl ContinuousBackup {
     /// `scratch` is an empty disk for the sleeping rooms. With a [`MemoryDisk`](crate::MemoryDisk), they must fit into memory.
     ///
     /// # Errors
-    /// Fails if the backup does not have that time, or `container` is not the code that ran then. It never returns an earlier
-    /// state in place of one whose objects are missing or damaged, except that it cannot miss the very last objects.
+    /// Fails if the backup does not have that time, a clock was wrong around it, or `container` is not the code that ran then.
+    /// It never returns an earlier state in place of one whose objects are missing or damaged, except that it cannot miss the very last objects.
     pub fn read<C: Container>(
         &self,
         container: Arc<C>,
@@ -321,27 +327,45 @@ impl ContinuousBackup {
         scratch: &dyn Disk,
         progress: Progress<'_>,
     ) -> Result<PastState<C>, KeepError> {
+        self.read_at(container, time_ms.map_or(BackupPoint::Latest, BackupPoint::Time), scratch, progress)
+    }
+
+    /// Like [`rebuild`](Self::rebuild), for a time or an index.
+    ///
+    /// # Errors
+    /// Fails in the same cases as [`read`](Self::read), or if the backup does not have the index.
+    pub fn read_at<C: Container>(
+        &self,
+        container: Arc<C>,
+        point: BackupPoint,
+        scratch: &dyn Disk,
+        progress: Progress<'_>,
+    ) -> Result<PastState<C>, KeepError> {
         let bases = self.bases_without_copies()?;
-        let time_ms = time_ms.unwrap_or(u64::MAX);
-        let Some(chosen) = bases.iter().rposition(|base| base.place.time_ms <= time_ms) else {
-            let earliest_ms = bases.iter().map(|base| base.place.time_ms).min().unwrap_or_default();
-            return Err(KeepError::TooEarly { earliest_ms });
-        };
+        let time_ms = point.time_ms();
+        let chosen = point.base_in(&bases)?;
         let base = &bases[chosen];
         // The next base bounds the batches, unless another cluster wrote it: positions compare only within a lineage.
         let next_base = bases.get(chosen + 1).filter(|next| next.series.lineage() == base.series.lineage());
         let next_position = next_base.map(|next| next.place.key);
 
         let scratch = Scratch::open(scratch)?;
-        let mut counter = ObjectCounter { read: 0, needed: 0, progress };
+        let mut counter = ObjectCounter::new(progress);
         let mut past = self.load_last_intact_base(&bases[..=chosen], &container, &scratch, &mut counter)?;
         let objects = self.batches_after(base.series, past.position(), next_position)?;
         let chain = names::chain(past.position(), &objects);
-        let has_later_batch = past.advance(self, &chain, AdvanceLimit { time_ms, position: None }, &mut counter)?;
+        let (earlier_bases, later_bases) = lineage_around(&bases, chosen);
+        let mut check = StampCheck::new(time_ms);
+        for base in earlier_bases.iter().filter(|base| base.place.key < past.position()) {
+            check.observe(base.place);
+        }
+        check.observe(place_of(&past.store));
+        let limit = AdvanceLimit { point, position: None };
+        let next = past.advance(self, &chain, limit, &mut counter, &mut |applied| check.observe(applied))?;
 
         // The chain ends at the first gap. If it ended before the requested time, although the bucket shows that the
         // history went further, the state may lack calls from before that time.
-        let has_reached_time = has_later_batch || past.time_ms() >= time_ms;
+        let has_reached_time = next.is_some() || past.time_ms() >= time_ms || past.index() == point.index();
         let uploaded_end = objects.last().map(|object| object.to);
         let known_end = Some(base.place.key).max(next_position).max(uploaded_end);
         if !has_reached_time && known_end > Some(past.position()) && !bugs::is(Bug::RestoreIgnoresGap) {
@@ -353,8 +377,15 @@ impl ContinuousBackup {
             }
             return Err(past.missing_batches());
         }
-        if chosen + 1 == bases.len() {
+        if chosen + 1 == bases.len() && past.index() != point.index() {
             self.check_later_series(base.series, &past, time_ms)?;
+        }
+        match point {
+            BackupPoint::Time(_) => self.check_stamps::<C>(&check, next, later_bases, past.index())?,
+            BackupPoint::Index(index) if past.index() < index => {
+                return Err(KeepError::IndexTooLate { last: past.index() });
+            }
+            BackupPoint::Index(_) | BackupPoint::Latest => {}
         }
         Ok(past)
     }
@@ -405,7 +436,7 @@ impl ContinuousBackup {
     }
 
     /// Lists the bases, except those of a copy from which another cluster has taken the location back.
-    pub(super) fn bases_without_copies(&self) -> Result<Vec<Base>, KeepError> {
+    pub(crate) fn bases_without_copies(&self) -> Result<Vec<Base>, KeepError> {
         let bases = self.complete_bases()?;
         let all_series = self.series()?;
         let latest_lineage = bases.last().map(|base| base.series.lineage());

@@ -9,6 +9,7 @@ use crate::archive::keep::error::KeepError;
 use crate::archive::keep::keys::Keys;
 use crate::archive::keep::names::{BASES, BATCHES, Base, Batches, ORDER, PARTS, SERIES_FOLDER, Series};
 use crate::archive::keep::{cipher, objects};
+use crate::base::clock::WallClock;
 use crate::base::options::BadOption;
 use crate::disk::history::segment::BatchKey;
 
@@ -28,6 +29,8 @@ pub struct ContinuousBackup {
     pub(crate) period: Duration,
     /// The size of a part of a base, and the approximate limit of an object with batches. The other limits are multiples of it.
     pub(crate) part_bytes: usize,
+    /// The clock with which a reader compares the times in the backup.
+    pub(crate) reader_clock: WallClock,
 }
 
 impl fmt::Debug for ContinuousBackup {
@@ -41,7 +44,14 @@ impl ContinuousBackup {
     pub fn new(bucket: impl Bucket, keys: Keys) -> ContinuousBackup {
         let every = Duration::from_secs(1);
         let period = Duration::from_secs(14 * 86_400);
-        ContinuousBackup { bucket: Arc::new(bucket), keys, every, period, part_bytes: 16 << 20 }
+        ContinuousBackup {
+            bucket: Arc::new(bucket),
+            keys,
+            every,
+            period,
+            part_bytes: 16 << 20,
+            reader_clock: WallClock::system(),
+        }
     }
 
     /// Sets how often the leader uploads the newly committed batches. Defaults to 1 s, and may be 100 ms to one hour.
@@ -61,6 +71,13 @@ impl ContinuousBackup {
     #[must_use]
     pub fn part_bytes(self, part_bytes: usize) -> ContinuousBackup {
         ContinuousBackup { part_bytes, ..self }
+    }
+
+    /// Replaces the system's clock for reading. `now_ms` returns milliseconds since 1970. For tests.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reader_clock(self, now_ms: impl Fn() -> u64 + Send + Sync + 'static) -> ContinuousBackup {
+        ContinuousBackup { reader_clock: WallClock::of(now_ms), ..self }
     }
 
     /// Returns the bucket's address.

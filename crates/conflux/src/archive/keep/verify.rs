@@ -6,8 +6,9 @@ use conflux_core::{Container, Index};
 
 use crate::archive::keep::error::{KeepError, format_time};
 use crate::archive::keep::names::{self, Base};
-use crate::archive::keep::replay::{AdvanceLimit, ObjectCounter, PastState, Progress, Scratch};
+use crate::archive::keep::replay::{AdvanceLimit, PastState, Scratch};
 use crate::archive::keep::stream::ContinuousBackup;
+use crate::archive::keep::walk::{BackupPoint, ObjectCounter, Progress};
 use crate::disk::Disk;
 
 /// The result of [`ContinuousBackup::verify`].
@@ -55,7 +56,7 @@ impl ContinuousBackup {
     ) -> Result<Verified<C>, KeepError> {
         let bases = self.bases_without_copies()?;
         let scratch = Scratch::open(scratch)?;
-        let mut counter = ObjectCounter { read: 0, needed: 0, progress };
+        let mut counter = ObjectCounter::new(progress);
         let mut compared = Vec::new();
         let mut notes = Vec::new();
         let mut problems = Vec::new();
@@ -122,7 +123,7 @@ impl ContinuousBackup {
         let mut objects = self.batches_after(base.series, past.position(), until)?;
         objects.retain(|object| until.is_none_or(|until| object.from < until));
         let chain = names::chain(past.position(), &objects);
-        past.advance(self, &chain, AdvanceLimit { time_ms: u64::MAX, position: until }, counter)?;
+        past.advance(self, &chain, AdvanceLimit { point: BackupPoint::Latest, position: until }, counter, &mut drop)?;
         let end = until.or(objects.last().map(|object| object.to));
         if end > Some(past.position()) { Err(past.missing_batches()) } else { Ok(()) }
     }

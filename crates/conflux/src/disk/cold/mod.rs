@@ -316,7 +316,7 @@ impl ColdStore {
     pub(crate) fn erase(&self, before_ms: u64, new_draft: NewDraft<'_>) -> Result<(), ColdError> {
         let mut writing = lock(&self.writing);
         let rewritten = self.current(&mut writing).and_then(|tables| match tables {
-            Some(tables) if tables.summary.purged_before < before_ms => {
+            Some(tables) if tables.summary.purged_before != before_ms => {
                 let ColdSummary { disk, index, .. } = tables.summary;
                 let summary =
                     ColdSummary { disk, index, horizon: index, purged_before: before_ms, ..ColdSummary::default() };

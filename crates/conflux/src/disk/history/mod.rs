@@ -22,7 +22,7 @@ use self::segment::{Head, HistoryPoint, Lineage, SegmentReader, StoredBatch, wri
 use super::DiskError;
 use super::directory::TEMPORARY;
 use super::files::{Exclusive, Files, Open, RealFiles};
-use crate::base::clock::WallClock;
+use crate::base::agreed_clock::AgreedClock;
 
 const PREFIX: &str = "segment-";
 
@@ -116,7 +116,7 @@ pub(crate) struct HistoryFiles {
 
 impl HistoryFiles {
     /// Opens or creates the directory, and starts the writer. Also returns the size of the newest segment's batches.
-    pub(crate) fn open(directory: &Path, limit: HistoryLimit, clock: WallClock) -> Result<(Self, u64), DiskError> {
+    pub(crate) fn open(directory: &Path, limit: HistoryLimit, clock: AgreedClock) -> Result<(Self, u64), DiskError> {
         RealFiles.create_directory(directory).map_err(DiskError::io("create", directory))?;
         let locked = RealFiles.lock(&directory.join("lock")).map_err(DiskError::io("lock", directory))?;
         let locked = locked.ok_or_else(|| DiskError::InUse { disk: directory.into(), by: String::new() })?;
@@ -253,7 +253,7 @@ impl HistoryFiles {
 /// The state of the thread that writes the segments.
 struct HistoryWriter {
     shared: Arc<SharedHistory>,
-    clock: WallClock,
+    clock: AgreedClock,
     /// The segment that takes batches, including those that are still buffered.
     newest: Option<(Segment, BufWriter<File>)>,
     /// The highest number of a segment that a purge has removed. Readers cache segments by their numbers.
@@ -411,7 +411,11 @@ impl HistoryWriter {
     }
 
     fn forget_before(&mut self, lineage: Lineage, before_ms: u64) -> io::Result<()> {
-        let is_old = |segment: &Segment| segment.head.is_before(lineage, before_ms);
+        // The segments up to a reset of the time have stamps from the future.
+        let has_reset = |segment: &&Segment| segment.end.time_ms < segment.head.first_time_ms.min(before_ms + 1);
+        let last_reset = lock(&self.shared.segments).iter().rfind(has_reset).map(|segment| segment.number);
+        let is_old =
+            |segment: &Segment| segment.head.is_before(lineage, before_ms) || Some(segment.number) <= last_reset;
         if self.newest.take_if(|(segment, _)| is_old(segment)).is_some() {
             self.shared.is_broken.store(true, Ordering::Relaxed);
         }
@@ -447,7 +451,11 @@ impl HistoryWriter {
     fn trim(&self) {
         let shared = &self.shared;
         let HistoryLimit { age_s, bytes } = self.shared.limit;
-        let oldest_ms = age_s.map_or(0, |age_s| self.clock.now_ms().saturating_sub(age_s.saturating_mul(1000)));
+        let kept_from = |age_s: u64| {
+            let now_ms = self.clock.last_deletion_time_ms(Duration::from_secs(age_s))?;
+            Some(now_ms.saturating_sub(age_s.saturating_mul(1000)))
+        };
+        let oldest_ms = age_s.and_then(kept_from).unwrap_or(0);
         let shortage = self.shortage();
         let mut segments = lock(&shared.segments);
         let mut total: u64 = segments.iter().map(|segment| segment.bytes).sum();
@@ -455,9 +463,12 @@ impl HistoryWriter {
         let is_excess = |segment: &&Segment| {
             let is_too_large = total > bytes_max;
             total -= segment.bytes;
-            is_too_large || segment.end.time_ms < oldest_ms
+            is_too_large
         };
-        let count = segments.iter().take(segments.len().saturating_sub(1)).take_while(is_excess).count();
+        let removable = &segments[..segments.len().saturating_sub(1)];
+        // A segment that precedes an old one is old, too, even if a wrong clock has stamped it.
+        let old = removable.iter().rposition(|segment| segment.end.time_ms < oldest_ms).map_or(0, |last| last + 1);
+        let count = removable.iter().take_while(is_excess).count().max(old);
         let removed: Vec<Segment> = segments.drain(..count).collect();
         drop(segments);
         if shortage > 0 && count > 0 {

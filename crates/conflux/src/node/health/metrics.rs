@@ -61,6 +61,13 @@ pub struct Metrics {
     pub rooms: Option<usize>,
     /// The number of those rooms that sleep.
     pub rooms_asleep: u64,
+    /// The number of rooms beyond which users can create none while this node leads.
+    pub rooms_max: usize,
+    /// The length of the JSON of the largest room that this node has measured as the leader. It is 0 unless one has an eighth
+    /// of `room_bytes_max`.
+    pub largest_room_bytes: usize,
+    /// The length at which a room refuses its users while this node leads.
+    pub room_bytes_max: usize,
     /// Whether this node has found damage in its file of sleeping rooms, and has not repaired it yet.
     pub are_rooms_damaged: bool,
     /// Whether the leader still adapts sleeping rooms to the last upgrade.
@@ -172,6 +179,9 @@ impl Metrics {
             busiest: Busiest::default(),
             rooms: None,
             rooms_asleep: 0,
+            rooms_max: usize::MAX,
+            largest_room_bytes: 0,
+            room_bytes_max: usize::MAX,
             are_rooms_damaged: false,
             is_sweeping: false,
             is_purging: false,

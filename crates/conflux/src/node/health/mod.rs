@@ -13,7 +13,7 @@ use conflux_core::NodeName;
 use tokio::time::Instant;
 
 use crate::base::notice::Notice;
-use crate::base::{clock, watch};
+use crate::base::watch;
 use crate::node::handle::Handle;
 use crate::node::health::quorum::Quorum;
 use crate::node::health::status::NOTICES;
@@ -29,7 +29,6 @@ pub(crate) struct Health {
     node: Arc<Handle>,
     pub(crate) quorum: Quorum,
     unreachable: Unreachable,
-    clock_notice: Notice,
     /// Set while the node cannot found or join a cluster, or refuses another node.
     pub(crate) discovery_notice: Arc<Notice>,
     /// Set while this replica's state differs from the other replicas' states.
@@ -43,7 +42,6 @@ impl Health {
             node,
             quorum: Quorum::default(),
             unreachable: Unreachable::default(),
-            clock_notice: Notice::default(),
             discovery_notice: Arc::default(),
             divergence_notice: Notice::default(),
             opened: Instant::now(),
@@ -58,14 +56,13 @@ impl Health {
             .or_else(|| self.divergence_notice.get())
             .or_else(|| self.quorum.notice.get())
             .or_else(|| self.node.published.watchdog.notice.get())
-            .or_else(|| self.node.engine.snapshot_notice())
-            .or_else(|| self.clock_notice.get());
+            .or_else(|| self.node.engine.snapshot_notice());
         let notices: Vec<String> = first.into_iter().chain(self.unreachable.notice.get()).collect();
         (!notices.is_empty()).then(|| notices.join(NOTICES))
     }
 
     /// Returns each obstacle, if it is present, with the kind of trouble that it is.
-    pub(crate) fn troubles(&self) -> [(TroubleKind, Option<String>); 7] {
+    pub(crate) fn troubles(&self) -> [(TroubleKind, Option<String>); 6] {
         [
             (TroubleKind::Joining, self.discovery_notice.get().filter(|_| self.opened.elapsed() > JOINING_TIME)),
             (TroubleKind::Quorum, self.quorum.notice.get()),
@@ -73,7 +70,6 @@ impl Health {
             (TroubleKind::Diverged, self.divergence_notice.get()),
             (TroubleKind::Reducer, self.node.published.watchdog.notice.get()),
             (TroubleKind::Disk, self.node.engine.snapshot_notice()),
-            (TroubleKind::Clock, self.clock_notice.get()),
         ]
     }
 
@@ -90,14 +86,13 @@ impl Health {
     }
 
     /// Returns a watcher for each status warning that [`obstacle`](Self::obstacle) reads.
-    pub(crate) fn watch_obstacles(&self) -> [watch::Receiver<Option<String>>; 7] {
+    pub(crate) fn watch_obstacles(&self) -> [watch::Receiver<Option<String>>; 6] {
         [
             self.discovery_notice.watch(),
             self.quorum.notice.watch(),
             self.divergence_notice.watch(),
             self.node.published.watchdog.notice.watch(),
             self.node.engine.watch_snapshots(),
-            self.clock_notice.watch(),
             self.unreachable.notice.watch(),
         ]
     }
@@ -115,7 +110,7 @@ impl Health {
         }
     }
 
-    /// Updates the status warnings about quorum, slow reducers and clock skew, and pauses or resumes the estimate of
+    /// Updates the status warnings about quorum and slow reducers, and pauses or resumes the estimate of
     /// how long the cluster has served. Called periodically. `elsewhere` returns the leader of another cluster that was
     /// heard within the given time.
     pub(crate) fn check_health(&self, elsewhere: impl FnOnce(Duration) -> Option<NodeName>) {
@@ -128,9 +123,6 @@ impl Health {
             .clock()
             .set_running(is_served && self.node.published.news_now().level.is_some(), Instant::now());
         self.node.published.watchdog.check(node, timing, || self.node.published.index());
-        let ahead = self.node.published.news_now().time_ms.saturating_sub(self.node.options.wall_clock.now_ms());
-        let ahead = if self.node.options.test_clock.is_some() { 0 } else { ahead };
-        clock::check_skew(&self.clock_notice, node, Duration::from_millis(ahead), self.node.engine.leading().is_some());
     }
 
     /// Updates the status warning about unreachable nodes. Called periodically, even before the node has a cluster.

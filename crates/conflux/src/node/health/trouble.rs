@@ -64,8 +64,8 @@ kinds! {
     Disk "disk": "Free space on the disk of the data directory, or replace the disk.",
     /// The file of the sleeping rooms is damaged.
     Rooms "rooms": "Check the disk. If no other node has the rooms, restore the backup.",
-    /// The cluster's time is ahead of the leader's clock.
-    Clock "clock": "Synchronize the clocks of all machines.",
+    /// A node's clock differs from the voters' clocks, or the cluster's time is ahead of them.
+    Clock "clock": "Synchronize the clocks of all machines, unless the reason names another step.",
     /// Timers, presence or the end of rooms fail.
     Timers "timers": "Fix the function that fails, and deploy it. If a migration has damaged the state, restore the time before it: `conflux restore --time`.",
     /// Effects have been stuck for a minute.
@@ -88,4 +88,6 @@ kinds! {
     Memory "memory": "Give the process more memory, or let rooms sleep with `--rooms-awake`.",
     /// The tables are behind, damaged, or cannot be written.
     Tables "tables": "Check the disk and its free space. It is safe to run `rm -r tables*` in the data directory, because the node builds those files again.",
+    /// The size of a room, or the number of rooms, is near its limit or beyond it.
+    Limit "limit": "Remove data, move a tenant to another cluster, or raise the limit that the reason names.",
 }

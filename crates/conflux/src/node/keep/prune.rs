@@ -22,16 +22,33 @@ impl Horizon {
     /// of the `bases` belongs to this cluster.
     pub(super) fn first_kept(self, bases: &[Base]) -> usize {
         let own = bases.iter().find(|base| Some(base.series) == bases.last().map(|last| last.series));
-        let is_clean = |base: &Base| {
+        let times = corrected_times(bases);
+        let is_clean = |(base, time_ms): (&Base, &u64)| {
+            let is_own = own.is_some_and(|own| base.series == own.series);
             // The clock of an earlier generation may have been ahead.
-            let is_comparable =
-                own.is_some_and(|own| base.series == own.series || base.place.time_ms <= own.place.time_ms);
-            base.purged_before >= self.purged_before || (is_comparable && base.place.time_ms > self.purged_before)
+            let is_comparable = is_own || own.is_some_and(|own| *time_ms <= own.place.time_ms);
+            // A base of this cluster has a later purge if the time was set back since.
+            let has_seen_purge =
+                base.purged_before == self.purged_before || (!is_own && base.purged_before > self.purged_before);
+            self.purged_before == 0 || has_seen_purge || (is_comparable && *time_ms > self.purged_before)
         };
-        let by_purge = bases.iter().rposition(|base| !is_clean(base) && !bugs::is(Bug::PurgeKeepsBucket));
-        let by_age = bases.iter().rposition(|base| base.place.time_ms <= self.kept_from);
+        let by_purge = bases.iter().zip(&times).rposition(|it| !is_clean(it) && !bugs::is(Bug::PurgeKeepsBucket));
+        let by_age = times.iter().rposition(|time_ms| *time_ms <= self.kept_from);
         by_purge.map_or(0, |last| last + 1).max(by_age.unwrap_or(0))
     }
+}
+
+/// Returns the times of the `bases`. A time that was set back afterwards is replaced by the latest one that can be true.
+fn corrected_times(bases: &[Base]) -> Vec<u64> {
+    let mut times = Vec::from_iter(bases.iter().map(|base| base.place.time_ms));
+    for next in (1..bases.len()).rev() {
+        let base = next - 1;
+        if bases[base].series == bases[next].series && times[base] > times[next] {
+            let served = bases[next].place.stamps().elapsed.saturating_sub(bases[base].place.stamps().elapsed);
+            times[base] = times[next].saturating_sub(served.as_millis() as u64);
+        }
+    }
+    times
 }
 
 /// The result of a step.
@@ -160,6 +177,13 @@ mod tests {
     fn a_base_stays_until_a_later_one_is_old_enough() {
         let bases = [(1, 10, 0), (1, 20, 0), (1, 30, 0)];
         assert_eq!([0, 19, 20, 1000].map(|kept_from| first_kept(&bases, kept_from, 0)), [0, 0, 1, 2]);
+    }
+
+    #[test]
+    fn a_base_from_before_a_reset_counts_as_old() {
+        assert_eq!(first_kept(&[(1, 10, 0), (1, 900, 0), (1, 20, 20)], 0, 20), 2);
+        assert_eq!(first_kept(&[(1, 900, 900), (1, 20, 20)], 0, 20), 1);
+        assert_eq!(first_kept(&[(1, 10, 0), (1, 900, 0), (1, 20, 0)], 15, 0), 0);
     }
 
     #[test]

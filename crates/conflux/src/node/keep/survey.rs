@@ -179,7 +179,7 @@ async fn grows(uploader: &Uploader, last: Base) -> Result<bool, UploadError> {
     let objects = uploader.request(UploadStep::CheckForCopy, list).await?;
     let end = objects.last().map_or(last.place.key, |object| object.to);
     let written_ms = objects.last().map_or(0, |object| object.first_time_ms).max(last.place.time_ms);
-    let age = Duration::from_millis(uploader.node.options.wall_clock.now_ms().saturating_sub(written_ms));
+    let age = Duration::from_millis(uploader.node.clock.now_ms().saturating_sub(written_ms));
     let interval = uploader.backup.every.min(WATCHED_INTERVAL_MAX);
     sleep(QUIET_TIME.saturating_sub(age).max(WATCH_TIME_MIN) + interval).await;
 

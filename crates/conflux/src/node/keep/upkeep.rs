@@ -264,10 +264,15 @@ impl<'a> Upkeep<'a> {
         let Uploader { node, backup, .. } = self.uploader;
         let for_forgetting = node.options.forget_after.map_or(Duration::MAX, |age| age / 8);
         let period = BASE_PERIOD_MAX.min(backup.period).min(for_forgetting);
-        let age = Duration::from_millis(node.options.wall_clock.now_ms().saturating_sub(base.place.time_ms));
+        let age = Duration::from_millis(node.clock.now_ms().saturating_sub(base.place.time_ms));
         let has_changed = node.published.news_now().index > base.place.index;
         let weight_max = WEIGHT_PARTS_MIN.max(base.parts.saturating_mul(8)).saturating_mul(backup.part_bytes as u64);
-        (age >= period && has_changed) || self.term.weight() >= weight_max
+        (age >= period && has_changed) || self.term.weight() >= weight_max || self.is_ahead(base)
+    }
+
+    /// Returns whether the cluster's time was set back after `base`. Only a later base shows that its time is wrong.
+    fn is_ahead(&self, base: &Base) -> bool {
+        base.place.time_ms > self.uploader.node.published.news_now().time_ms
     }
 
     async fn take_base(&mut self) {
@@ -296,12 +301,13 @@ impl<'a> Upkeep<'a> {
     async fn prune(&mut self) -> bool {
         let Uploader { node, backup, report, .. } = self.uploader;
         // The earlier bases may be all that can be restored.
-        let is_last_base_good = self.survey.as_ref().is_some_and(|it| it.whole_base.is_some()) && !report.is_damaged();
+        let last_base = self.survey.as_ref().and_then(|survey| survey.whole_base);
+        let is_last_base_good = last_base.is_some_and(|base| !self.is_ahead(&base)) && !report.is_damaged();
         let is_allowed = is_last_base_good && self.may_try(UploadTask::Pruning);
         let Some(survey) = self.survey.as_mut().filter(|_| is_allowed) else { return false };
         let period_ms = backup.period.as_millis().try_into().unwrap_or(u64::MAX);
         let horizon = Horizon {
-            kept_from: node.options.wall_clock.now_ms().saturating_sub(period_ms),
+            kept_from: node.clock.deletion_time_ms(backup.period).map_or(0, |now_ms| now_ms.saturating_sub(period_ms)),
             // While the base for a purge cannot be uploaded, what has expired can still make room for it.
             purged_before: if self.lacks_clean_base { 0 } else { survey.purged_before },
         };
@@ -310,7 +316,7 @@ impl<'a> Upkeep<'a> {
         }
 
         let bases = survey.bases.clone();
-        let is_purging = report.facts().purged_before < horizon.purged_before;
+        let is_purging = horizon.purged_before > 0 && report.facts().purged_before != horizon.purged_before;
         let step = move |backup: &ContinuousBackup| prune::step(backup, &bases, horizon, is_purging);
         let pruned = self.uploader.request(UploadStep::Prune, step).await;
         self.is_pruned = matches!(pruned, Ok(Pruned::Done));
@@ -343,7 +349,7 @@ impl<'a> Upkeep<'a> {
         let lag_ms = report.lags_since().map_or(0, |since| since.elapsed().as_millis() as u64);
         let round = self.round.filter(|_| !is_new_round).unwrap_or_else(|| ReadBackRound {
             at: Instant::now(),
-            time_ms: node.options.wall_clock.now_ms().saturating_sub(lag_ms),
+            time_ms: node.clock.now_ms().saturating_sub(lag_ms),
             goal: sent.unwrap_or_default(),
         });
         let step = move |backup: &ContinuousBackup| {

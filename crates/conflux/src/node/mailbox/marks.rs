@@ -13,6 +13,8 @@ pub(crate) struct Mark {
     pub(crate) level: u8,
     /// Whether all sleeping rooms now fit the code of the last upgrade.
     pub(crate) ends_sweep: bool,
+    /// Whether the batch has the agreed time even if that is before the last stamp.
+    pub(crate) resets_time: bool,
     /// Whether the batch makes all nodes forget the earlier ones.
     pub(crate) purges: bool,
     /// A time before which all nodes are to forget, if the batch does not make them forget everything.

@@ -12,6 +12,7 @@ use crate::node::propose::leadership::Leadership;
 use crate::node::propose::sleep::first_timers;
 use crate::node::propose::term::Term;
 use crate::node::scheduler::Cause;
+use crate::replica::rooms::{is_near_limit, rooms_near_limit};
 
 impl<C: Container> Term<C> {
     /// Does a bounded part of the work that no call waits for.
@@ -71,9 +72,16 @@ impl<C: Container> Term<C> {
         proposer.is_wake_failing.store(self.planner.is_wake_failing(), Ordering::Relaxed);
         proposer.is_presence_failing.store(self.planner.is_presence_failing(), Ordering::Relaxed);
 
+        let rooms_max = self.scheduler.rooms_max();
+        let has_many_rooms = store.room_count().is_some_and(|count| is_near_limit(count, rooms_max));
+        let limit =
+            self.scheduler.rooms().size_problem().or_else(|| has_many_rooms.then(|| rooms_near_limit(rooms_max)));
+        proposer.limit_notice.set(limit);
+        proposer.largest_room_bytes.store(self.scheduler.rooms().largest_bytes(), Ordering::Relaxed);
+
         let of_sleeping = self.sleep.problem(store, &self.scheduler);
         let of_awake = self.planner.problem();
-        let of_awake = of_awake.or_else(|| self.scheduler.rooms().size_problem()).or_else(|| self.planner.slow_hook());
+        let of_awake = of_awake.or_else(|| self.planner.slow_hook());
         let notice = match (of_sleeping, of_awake) {
             (Some(first), Some(second)) => Some(format!("{first}{NOTICES}{second}")),
             (first, second) => first.or(second),

@@ -276,6 +276,15 @@ impl<C: Container> Intake<C> {
             }
         }
 
+        for user in self.user_calls.values_mut() {
+            user.is_measured = false;
+        }
+        for position in schedule.measured {
+            if let Some(user) = key_of(&self.requests[position]).and_then(|call| self.user_calls.get_mut(&call)) {
+                user.is_measured = true;
+            }
+        }
+
         let requests = std::mem::take(&mut self.requests);
         let waits = std::mem::take(&mut self.waits);
         let mut selected = Selected::of(Vec::new());

@@ -209,10 +209,10 @@ impl<'a, C: Container> Leadership<'a, C> {
 
     /// Returns the times that a batch would get now.
     pub(super) fn stamps(&self) -> Stamps {
-        let options = &self.proposer.node.options;
-        match &options.test_clock {
+        let node = &self.proposer.node;
+        match &node.options.test_clock {
             Some(clock) => clock.stamps(),
-            None => self.fork.stamps(options.wall_clock.now_ms(), self.idle + self.since.elapsed()),
+            None => self.fork.stamps(node.clock.now_ms(), self.idle + self.since.elapsed()),
         }
     }
 
@@ -250,6 +250,9 @@ impl<'a, C: Container> Leadership<'a, C> {
     pub(super) async fn mark(&mut self, mut mark: Mark, done: Option<oneshot::Sender<()>>) -> Result<(), Stop> {
         let (counter, seed, mut key) = self.proposer.node.next_empty_batch();
         let mut stamps = self.stamps();
+        if mark.resets_time {
+            stamps.time_ms = self.proposer.node.clock.now_ms();
+        }
         if mark.purges {
             // The time must separate the earlier batches from the later ones, even if the clock has not advanced.
             let store = self.fork.store();

@@ -1,13 +1,12 @@
 //! Reads sleeping rooms and their timers off the leader's task.
 
 use conflux_core::bugs::{self, Bug};
-use conflux_core::sleep::{AllRooms, Clock, Due, Row, state_of, unreadable};
+use conflux_core::sleep::{AllRooms, Clock, Due, Row, json_length, state_of, unreadable};
 use conflux_core::{Container, RoomError, RoomName, Store, on_copy};
 use futures_util::FutureExt;
 
 use crate::base::process;
 use crate::node::propose::plan::Now;
-use crate::node::propose::room_sizes::json_length;
 use crate::node::propose::sleep::{EndedRead, ReadFor, Sleep, is_disk_full, until_load};
 use crate::node::propose::trials::is_awake;
 use crate::node::scheduler::{Cause, ReadResult, Rooms, Scheduler, Sleeper, Unloaded};

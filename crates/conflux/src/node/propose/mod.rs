@@ -87,6 +87,10 @@ pub(crate) struct Proposer {
     pub(crate) meters: Arc<SequencerMeters>,
     /// The status warning about problems with the calls that the leader makes by itself, such as timers.
     pub(crate) waking_notice: Notice,
+    /// The status warning about a room, or a number of rooms, that is near its limit or beyond it.
+    pub(crate) limit_notice: Notice,
+    /// The size of the largest room that this node has measured as the leader.
+    pub(crate) largest_room_bytes: AtomicUsize,
     pub(crate) patch_sizes: patch_sizes::PatchSizes,
     pub(crate) unheard: unheard::UnheardErrors,
     /// Whether the container's `wake`, or the timer call that it requests, fails on this leader.
@@ -119,6 +123,8 @@ impl Proposer {
             planning: Meter::new(),
             meters: Arc::default(),
             waking_notice: Notice::default(),
+            limit_notice: Notice::default(),
+            largest_room_bytes: AtomicUsize::new(0),
             patch_sizes: patch_sizes::PatchSizes::default(),
             unheard: unheard::UnheardErrors::default(),
             is_wake_failing: AtomicBool::new(false),

@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use conflux_core::{Container, RoomName, Store, panics};
+use conflux_core::sleep::json_length;
+use conflux_core::{Container, RoomName, Store};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 use tokio::time::Instant;
 
@@ -92,10 +93,4 @@ fn start<C: Container>(rooms: Vec<RoomName>, store: &Store<C>) -> Option<Measuri
         measure();
     }
     Some(MeasuringJob { rooms, sizes })
-}
-
-/// Returns the length of a room's JSON.
-pub(super) fn json_length<C: Container>(container: &C, state: &C::State, room: &RoomName) -> usize {
-    let Some(rooms) = container.rooms().filter(|rooms| rooms.contains(state, room)) else { return 0 };
-    panics::caught("writing it", || rooms.json_length(state, room)).unwrap_or(0)
 }

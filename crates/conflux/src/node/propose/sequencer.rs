@@ -13,6 +13,7 @@ use conflux_core::level::needed_level;
 use conflux_core::{BatchId, Container};
 
 use crate::calls::call_queue::{AnyCalls, CallQueue};
+use crate::node::clocks::Clocks;
 use crate::node::propose::Proposer;
 use crate::node::propose::leadership::Leadership;
 use crate::node::propose::serving::{AfterFork, Serving};
@@ -25,6 +26,7 @@ use crate::wire::kind;
 
 pub(crate) struct Sequencer<C: Container> {
     pub(crate) proposer: Arc<Proposer>,
+    pub(crate) clocks: Arc<Clocks>,
     pub(crate) local: Arc<Local<C>>,
     pub(crate) calls: Arc<CallQueue<C>>,
 }
@@ -70,6 +72,8 @@ impl<C: Container> Sequencer<C> {
     /// Clears the warnings that only a leader reports, and waits until this node's role may have changed.
     async fn await_leadership(&self, watcher: &mut Watcher) -> AfterFork {
         self.proposer.waking_notice.set(None);
+        self.proposer.limit_notice.set(None);
+        self.proposer.largest_room_bytes.store(0, Ordering::Relaxed);
         self.proposer.is_wake_failing.store(false, Ordering::Relaxed);
         self.proposer.is_presence_failing.store(false, Ordering::Relaxed);
         AfterFork::of_change(watcher.changed().await)
@@ -104,6 +108,14 @@ impl<C: Container> Sequencer<C> {
         let is_new_cluster = self.local.store().head() == BatchId::ROOT;
         let needed = || needed_level(&self.local.store().container().runtime().newer_features());
         let first_level = if is_new_cluster { self.proposer.upgrades.first_level(needed()).await } else { 0 };
+        if inherited.term.is_none() {
+            let level = node.published.news_now().level.unwrap_or(first_level);
+            tokio::select! {
+                biased;
+                () = self.clocks.prepare_stamps(level) => {}
+                changed = watcher.changed() => return Ok(AfterFork::of_change(changed)),
+            }
+        }
         // The term may have ended during those waits.
         if node.engine.leading() != Some(number) {
             return Ok(AfterFork::Retry);

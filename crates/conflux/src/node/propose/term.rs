@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use conflux_core::level::PARTS_NEED_LEVEL;
 use conflux_core::room_access::changed_rooms;
-use conflux_core::sleep::{Ran, Transition, TrialState, Tried};
+use conflux_core::sleep::{Ran, Transition, TrialState, Tried, json_length};
 use conflux_core::{Batch, Container, Record, Request, RoomName, Stamps, Store, Verdict};
 
 use crate::node::propose::Proposer;
@@ -14,7 +14,7 @@ use crate::node::propose::intake::{Intake, Selected, WAITING_MAX, call_of, encod
 use crate::node::propose::leadership::{DecidedBatch, Draw, Leadership, Work};
 use crate::node::propose::plan::Now;
 use crate::node::propose::planner::{Planner, Room};
-use crate::node::propose::room_sizes::{Measuring, json_length};
+use crate::node::propose::room_sizes::Measuring;
 use crate::node::propose::sleep::{Sleep, is_disk_full};
 use crate::node::propose::timing::{self, CallTimer};
 use crate::node::propose::trials::{CallOrigin, Objection, Review, Reviewed, Trials, is_awake, remember};
@@ -28,7 +28,7 @@ pub(super) struct Term<C: Container> {
     pub(super) planner: Planner<C::Method>,
     pub(super) sleep: Sleep<C>,
     pub(super) measuring: Measuring,
-    /// Whether a call has reached another room. Until then, calls are not copied for a second run.
+    /// Whether a call has reached another room, or was measured. Until then, calls are not copied for a second run.
     pub(super) has_reached: bool,
     pub(super) changers: Changers,
 
@@ -141,6 +141,8 @@ impl<C: Container> Term<C> {
         let absent = self.absent_rooms(store);
         let asks = self.intake.asks(store, &absent, self.scheduler.has_pauses(), now);
         let schedule = self.scheduler.schedule(&asks, leadership.batch_calls_max, facts, now);
+        // The run of a call in a full room may be discarded, so the calls must be copied.
+        self.has_reached |= !schedule.measured.is_empty();
         self.sleep.read_called(&schedule.reads, store, self.scheduler.rooms_mut(), leadership.now());
         let delays = &leadership.proposer.meters.delays;
         self.intake.select(schedule, now, |delay| delays.record(&node.me().name, delay, now))
@@ -192,6 +194,10 @@ impl<C: Container> Term<C> {
             Err(_) => Receipt::of_operator(),
         })?;
         self.has_reached |= !reviewed.is_empty();
+        for resize in reviewed.iter().filter_map(|call| call.ran.resize.as_ref()) {
+            let bytes = if matches!(decided.tried, Tried::Batch(_)) { resize.after } else { resize.before };
+            self.scheduler.rooms_mut().end_trial(&resize.room, bytes, decided.times.took, proposer.node.now());
+        }
 
         if matches!(decided.tried, Tried::Discarded(_)) {
             for call in &reviewed {

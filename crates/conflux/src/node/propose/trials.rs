@@ -10,7 +10,7 @@ use conflux_core::fork::UserCalls;
 use conflux_core::level::{PARTS_LEVEL, PARTS_NEED_LEVEL};
 use conflux_core::payload::digest_foreign;
 use conflux_core::reach::Trial;
-use conflux_core::sleep::{Ran, Transition};
+use conflux_core::sleep::{Ran, Resize, Transition};
 use conflux_core::{Container, Digest, Failure, Payload, RoomName, Store, UserCall};
 use tokio::time::Instant;
 
@@ -148,7 +148,7 @@ impl<M: Payload + Clone> Review<'_, M> {
 
     /// Returns why the action of a call is not allowed. `created` has the rooms that the earlier calls create.
     ///
-    /// The scheduler has applied the limits to the call's own room, but could not know the other rooms that it changes.
+    /// The scheduler could not know whether the call shrinks a full room, nor which other rooms it changes.
     fn refusal<'a, C: Container>(
         &self,
         store: &Store<C>,
@@ -159,6 +159,12 @@ impl<M: Payload + Clone> Review<'_, M> {
         let rooms = self.scheduler.rooms();
         // Users can set timers, so the leader's own calls are exempt only in their own rooms.
         let is_limited = matches!(self.origin, CallOrigin::Leader(_)) || maker_of(user, || 0) != Maker::Operator;
+        if let Some(Resize { room, before, after }) = &call.resize
+            && after >= before
+            && *after > rooms.bytes_max()
+        {
+            return Some(room_too_large(room, rooms.bytes_max()));
+        }
         for room in call.changed.iter().filter(|room| call.reached.contains(room)) {
             if store.level() < PARTS_LEVEL {
                 return Some(PARTS_NEED_LEVEL.into());

@@ -24,6 +24,9 @@ pub(super) const MISSED_ROOM_GRACE: Duration = Duration::from_millis(10);
 /// The rows of a batch's sleeping rooms are parsed on the leader's task. No further row is added beyond this size.
 const BATCH_ROW_BYTES_MAX: usize = 1 << 20;
 
+/// A user's call in a full room fails instead of waiting longer than this for the room's next measurement.
+const TRIAL_WAIT_MAX: Duration = Duration::from_millis(500);
+
 /// The scheduler's finding about a call so far. Later passes may replace it.
 pub(super) enum CallFinding {
     Ready,
@@ -73,6 +76,8 @@ pub(super) struct Examination<'s, 'a> {
 pub(super) struct BatchClaims<'a> {
     /// The rooms that ready calls may create.
     created: BTreeSet<&'a RoomName>,
+    /// The full rooms that have a ready call of a user.
+    pub(super) measured: BTreeSet<&'a RoomName>,
     /// The size of the calls that `room` effects make in each room.
     received: BTreeMap<&'a RoomName, usize>,
     reads: Vec<WantedRead<'a>>,
@@ -146,7 +151,7 @@ impl<'a> Examination<'_, 'a> {
         let CalledRoom { name, is_awake } = room;
         let exists = is_awake || (self.facts.has_sleepers && self.rooms.sleeper(name).is_some());
         if exists && self.rooms.is_too_large(name) {
-            return CallFinding::Failed(room_too_large(name, self.rooms.bytes_max()));
+            return self.examine_full_room(maker, name);
         }
         if let Maker::RoomEffect(_) = maker {
             let received = self.claims.received.get(name).copied().unwrap_or(0);
@@ -164,6 +169,18 @@ impl<'a> Examination<'_, 'a> {
             *self.claims.received.entry(name).or_default() += bytes;
         }
         CallFinding::Ready
+    }
+
+    /// Lets one call of a user run in a full room, to find out whether it shrinks the room.
+    fn examine_full_room(&mut self, maker: Maker, room: &'a RoomName) -> CallFinding {
+        let rest = self.rooms.until_trial(room, self.now);
+        if !matches!(maker, Maker::User(_)) || rest > TRIAL_WAIT_MAX {
+            CallFinding::Failed(room_too_large(room, self.rooms.bytes_max()))
+        } else if rest.is_zero() && self.claims.measured.insert(room) {
+            CallFinding::Ready
+        } else {
+            CallFinding::Delayed(Delay::Size)
+        }
     }
 
     /// Returns a finding unless the leader knows of each room that the call needs whether it sleeps. A call that ran

@@ -156,6 +156,13 @@ impl Scheduler {
         let mut schedule = placement::place(asks, findings, runs_max, facts, now);
         // The leader takes no new calls while it has more. Without a call that runs, that could last for a whole read.
         schedule.has_more |= claims.is_out_of_space && schedule.rulings.contains(&Ruling::Run);
+        if !claims.measured.is_empty() {
+            let is_measured = |ask: &Ask<'_>| {
+                matches!(ask.maker, Maker::User(_)) && ask.room.is_some_and(|room| claims.measured.contains(room.name))
+            };
+            let running = (0..asks.len()).filter(|position| schedule.rulings[*position] == Ruling::Run);
+            schedule.measured = running.filter(|position| is_measured(&asks[*position])).collect();
+        }
         schedule.reads = claims.into_reads();
         self.count_room_effects(asks, &schedule.rulings);
         schedule

@@ -110,13 +110,6 @@ struct Use {
     held_until: Option<Instant>,
 }
 
-/// How close a room is to its limit. Most rooms are neither of these.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Fill {
-    Full,
-    NearlyFull,
-}
-
 /// The last measurement of a large room, after which the room is not measured for a while.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Rest {
@@ -136,7 +129,10 @@ pub(super) struct Size {
     /// The value of `received` when a running measurement began.
     pub(super) measuring: Option<usize>,
     pub(super) rest: Option<Box<Rest>>,
-    pub(super) fill: Option<Fill>,
+    /// The measured size, if it is a notable part of the limit.
+    pub(super) bytes: Option<usize>,
+    /// The earliest time at which another user's call is measured in this full room.
+    pub(super) trial_at: Option<Instant>,
 }
 
 /// Everything that the scheduler knows about one room. An empty record is removed.
@@ -213,8 +209,8 @@ pub(crate) struct Rooms {
     expire_at: Option<Instant>,
     /// The rooms that have changed since they were measured, in that order.
     pub(super) unmeasured: BTreeMap<i64, RoomName>,
-    /// The rooms with a [`Fill`], the full ones first.
-    pub(super) filled: BTreeSet<(Fill, RoomName)>,
+    /// The rooms with [`Size::bytes`], the largest last.
+    pub(super) large: BTreeSet<(usize, RoomName)>,
 }
 
 impl Rooms {
@@ -409,9 +405,9 @@ impl Rooms {
                 let queued = self.unmeasured.remove(&position);
                 debug_assert_eq!(queued.as_ref(), Some(room), "an unmeasured room is indexed under its position");
             }
-            if let Some(fill) = size.fill {
-                let was_indexed = self.filled.remove(&(fill, room.clone()));
-                debug_assert!(was_indexed, "a room with a fill is indexed under it");
+            if let Some(bytes) = size.bytes {
+                let was_indexed = self.large.remove(&(bytes, room.clone()));
+                debug_assert!(was_indexed, "a large room is indexed under its size");
             }
         }
         self.tidy(room);
@@ -609,7 +605,7 @@ impl Rooms {
         assert_eq!(count(&|record| record.read.is_some()), self.reads.len());
         assert_eq!(count(&|record| record.share.is_some()), self.busy.len());
         assert_eq!(count(&|record| record.size.position.is_some()), self.unmeasured.len());
-        assert_eq!(count(&|record| record.size.fill.is_some()), self.filled.len());
+        assert_eq!(count(&|record| record.size.bytes.is_some()), self.large.len());
         let rows = self.reads.values().filter_map(|room| self.sleeper(room));
         assert_eq!(rows.map(Sleeper::bytes).sum::<usize>(), self.row_bytes);
         for cause in Cause::ALL {

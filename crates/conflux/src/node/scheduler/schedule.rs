@@ -9,6 +9,8 @@ pub(crate) struct Schedule {
     pub(crate) rulings: Vec<Ruling>,
     /// The position of each call that a limit makes wait, or whose method pauses.
     pub(crate) delays: Vec<(usize, Delay)>,
+    /// The position of each call that runs in a full room. It stands only if it shrinks that room.
+    pub(crate) measured: Vec<usize>,
     /// The rooms to read, the most urgent first.
     pub(crate) reads: Vec<RoomName>,
     /// Whether further calls could have run, if the batch were larger.

@@ -8,8 +8,8 @@ use std::time::Duration;
 use conflux_core::RoomName;
 use tokio::time::Instant;
 
-use super::rooms::{Fill, Rest, Rooms};
-use crate::replica::rooms::{WARNING_PERCENT, room_nearly_full, room_too_large};
+use super::rooms::{Rest, Rooms};
+use crate::replica::rooms::{is_near_limit, room_nearly_full, room_too_large};
 
 /// Once `room` effects have brought this fraction of its limit into a room, it is measured before it gets more. Unlike
 /// users' calls, they have no rate limit. A sleeping room is measured if its row exceeds this fraction.
@@ -22,6 +22,9 @@ const REST_PER_MIB: Duration = Duration::from_secs(1);
 
 /// A room of at least this size blocks the leader while it is measured, and rests even if it is full.
 const HUGE_ROOM: usize = 4 << 20;
+
+/// A full room rests this many times as long as the measurement of a user's call has blocked the leader.
+const TRIAL_REST_FACTOR: u32 = 10;
 
 impl Rest {
     /// Returns whether the room need not be measured yet. `bytes_max` is the limit of its size.
@@ -38,11 +41,11 @@ impl Rest {
 
 impl Rooms {
     pub(super) fn has_full(&self) -> bool {
-        self.filled.first().is_some_and(|(fill, _)| *fill == Fill::Full)
+        self.largest_bytes() > self.bytes_max
     }
 
     pub(super) fn is_full(&self, room: &RoomName) -> bool {
-        self.has_full() && self.records.get(room).is_some_and(|record| record.size.fill == Some(Fill::Full))
+        self.has_full() && self.records.get(room).is_some_and(|record| record.size.bytes > Some(self.bytes_max))
     }
 
     /// Like [`is_full`](Self::is_full), also for a sleeping room that has been read.
@@ -57,11 +60,30 @@ impl Rooms {
 
     /// Returns the status warning about the fullest room.
     pub(crate) fn size_problem(&self) -> Option<String> {
-        let (fill, room) = self.filled.first()?;
-        Some(match fill {
-            Fill::Full => room_too_large(room, self.bytes_max),
-            Fill::NearlyFull => room_nearly_full(room, self.bytes_max),
-        })
+        let (bytes, room) = self.large.last()?;
+        if *bytes > self.bytes_max {
+            return Some(room_too_large(room, self.bytes_max));
+        }
+        is_near_limit(*bytes, self.bytes_max).then(|| room_nearly_full(room, self.bytes_max))
+    }
+
+    /// Returns the size of the largest room that this leader has measured, or 0 if none has an eighth of the limit.
+    pub(crate) fn largest_bytes(&self) -> usize {
+        self.large.last().map_or(0, |(bytes, _)| *bytes)
+    }
+
+    /// Returns how long until a user's call may be measured in a full room.
+    pub(super) fn until_trial(&self, room: &RoomName, now: Instant) -> Duration {
+        let trial_at = self.records.get(room).and_then(|record| record.size.trial_at);
+        trial_at.map_or(Duration::ZERO, |at| at.saturating_duration_since(now))
+    }
+
+    /// Records the size that a room has after a user's call was measured in it, which `took` this long.
+    pub(crate) fn end_trial(&mut self, room: &RoomName, bytes: usize, took: Duration, now: Instant) {
+        self.set_size(room, bytes, now);
+        if bytes > self.bytes_max {
+            self.record(room).size.trial_at = Some(now + took * TRIAL_REST_FACTOR);
+        }
     }
 
     /// Returns the size above which a sleeping room's row must be measured.
@@ -160,7 +182,7 @@ impl Rooms {
 
     /// Records the present size of a room.
     pub(crate) fn set_size(&mut self, room: &RoomName, bytes: usize, now: Instant) {
-        let fill = self.fill_of(bytes);
+        let notable = (bytes > self.unmeasured_max()).then_some(bytes);
         let kibibytes = u32::try_from(bytes >> 10).unwrap_or(u32::MAX);
         let rest = Rest { until: now + REST_PER_MIB * kibibytes / 1024, bytes, changed: 0 };
 
@@ -168,25 +190,14 @@ impl Rooms {
         size.received = 0;
         size.measuring = None;
         size.rest = (bytes >= LARGE_ROOM).then(|| Box::new(rest));
-        if let Some(before) = std::mem::replace(&mut size.fill, fill) {
-            let was_indexed = self.filled.remove(&(before, room.clone()));
-            debug_assert!(was_indexed, "a room with a fill is indexed under it");
+        if notable.is_none() {
+            size.trial_at = None;
         }
-        if let Some(fill) = fill {
-            self.filled.insert((fill, room.clone()));
+        if let Some(before) = std::mem::replace(&mut size.bytes, notable) {
+            let was_indexed = self.large.remove(&(before, room.clone()));
+            debug_assert!(was_indexed, "a large room is indexed under its size");
         }
+        self.large.extend(notable.map(|bytes| (bytes, room.clone())));
         self.tidy(room);
-    }
-
-    fn fill_of(&self, bytes: usize) -> Option<Fill> {
-        // The limit is divided first, because it may be `usize::MAX`.
-        let warning = self.bytes_max / 100 * WARNING_PERCENT + self.bytes_max % 100 * WARNING_PERCENT / 100;
-        if bytes > self.bytes_max {
-            Some(Fill::Full)
-        } else if bytes > warning {
-            Some(Fill::NearlyFull)
-        } else {
-            None
-        }
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use conflux_core::level::{FORMAT_LEVEL_MIN, PARTS_LEVEL, PATCH_LEVEL, SLEEP_LEVEL, USERS_LEVEL};
+use conflux_core::level::{FORMAT_LEVEL_MIN, PARTS_LEVEL, PATCH_LEVEL, REPAIR_LEVEL, SLEEP_LEVEL, USERS_LEVEL};
 use conflux_core::{FORMAT_LEVEL, NodeName};
 use tokio::time::Instant;
 
@@ -41,7 +41,9 @@ fn next_level(offers: &Offers, level: Option<u8>) -> Result<u8, MembersLackLevel
     let is_possible = |next: &u8| level < Some(*next) && lacking(offers, *next).is_empty();
     match lacking(offers, FORMAT_LEVEL) {
         members if members.is_empty() => Ok(FORMAT_LEVEL),
-        members => [PARTS_LEVEL, USERS_LEVEL].into_iter().find(is_possible).ok_or(MembersLackLevel { members }),
+        members => {
+            [PATCH_LEVEL, PARTS_LEVEL, USERS_LEVEL].into_iter().find(is_possible).ok_or(MembersLackLevel { members })
+        }
     }
 }
 
@@ -49,10 +51,12 @@ impl Upgrades {
     /// Returns the format level of a new cluster's first batch: the highest that all members are known to support. A silent
     /// founder does not count below the level that the code has `needed`, because such a release could not run that code.
     pub(crate) async fn first_level(&self, needed: u8) -> u8 {
+        let level = self.supported_first_level(needed).await;
         // Unlike `also`, a mutation has no check of the level when it runs.
-        if needed >= PATCH_LEVEL {
-            return needed;
-        }
+        if needed >= PATCH_LEVEL { level.max(needed) } else { level }
+    }
+
+    async fn supported_first_level(&self, needed: u8) -> u8 {
         if let Some(level) = self.node.options.first_level {
             return level;
         }
@@ -86,6 +90,7 @@ impl Upgrades {
     pub(crate) async fn check_level(&self, way_back: &mut WayBack) -> Option<String> {
         let level = self.node.published.news_now().level.filter(|level| *level < FORMAT_LEVEL)?;
         let lacks = match level {
+            PATCH_LEVEL.. => format!("Setting the time back needs level {REPAIR_LEVEL}"),
             PARTS_LEVEL.. => format!("Mutations need level {PATCH_LEVEL}"),
             USERS_LEVEL.. => format!("All users share one set of request ids below level {PARTS_LEVEL}"),
             _ => format!("`random()` and `uuid()` are predictable below level {USERS_LEVEL}"),

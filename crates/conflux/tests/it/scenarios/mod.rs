@@ -15,6 +15,7 @@ mod sessions;
 mod snapshots;
 mod time;
 mod timing;
+mod wrong_clocks;
 
 use std::path::{Path, PathBuf};
 

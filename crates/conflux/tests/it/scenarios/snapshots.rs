@@ -12,11 +12,10 @@ use super::post::{CALLS, Order};
 const CLOCK_MS: u64 = 1_000_000;
 
 async fn compacting() -> Cluster {
-    Cluster::with(&["a", "b", "c"], |name, builder| {
-        let clock = if name == "b" { 1 } else { CLOCK_MS };
-        builder.compaction(16, 1 << 20).wall_clock(move || clock)
-    })
-    .await
+    // The clocks fall back after a minute, so that only the log or a snapshot knows the time from then on.
+    let falls_at = tokio::time::Instant::now() + Duration::from_millis(60_500);
+    let clock = move || if tokio::time::Instant::now() < falls_at { CLOCK_MS } else { 1 };
+    Cluster::with(&["a", "b", "c"], move |_, builder| builder.compaction(16, 1 << 20).wall_clock(clock)).await
 }
 
 /// Has b go from what it holds to what the others hold by a snapshot.
@@ -51,6 +50,7 @@ async fn a_node_restored_from_a_snapshot_behaves_like_its_peers() {
     let call = call.await.expect("two of three serve").index;
     catch_up_by_snapshot(&cluster).await;
 
+    pass_ms(3000).await;
     cluster.lead("b").await;
     let next = b.perform(say("behind it")).await.expect("they serve").index;
     assert_eq!(next, Index(103));
@@ -66,7 +66,10 @@ async fn a_node_restored_from_a_snapshot_behaves_like_its_peers() {
     cluster.words().await;
     let told = b.state().told.clone();
     let [.., (_, before), (_, after), _] = told[..] else { panic!("there are more") };
-    assert!(after.time_ms == CLOCK_MS && after.elapsed >= before.elapsed, "{before:?} {after:?}");
+    assert!(
+        after.time_ms == before.time_ms && before.time_ms == CLOCK_MS && after.elapsed >= before.elapsed,
+        "{before:?} {after:?}"
+    );
     assert!(after.elapsed > Duration::from_secs(60), "{after:?}");
 }
 

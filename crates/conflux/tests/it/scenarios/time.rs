@@ -12,22 +12,18 @@ use super::cluster::{Cluster, pass_ms};
 
 const YEAR_MS: u64 = 365 * 86_400 * 1000;
 
-/// The wall clock of a can be set; those of the others stand at 1970.
+/// All wall clocks show the same time, which can be set.
 async fn clocks(retention: Retention) -> (Cluster, Arc<AtomicU64>) {
     let clock = Arc::new(AtomicU64::new(1));
-    let of_a = clock.clone();
-    let cluster = Cluster::with(&["a", "b", "c"], move |name, builder| {
-        let builder = builder.retention(retention);
-        let clock = of_a.clone();
-        match name {
-            "a" => builder.wall_clock(move || clock.load(Ordering::Relaxed)),
-            _ => builder.wall_clock(|| 2),
-        }
+    let shared = clock.clone();
+    let cluster = Cluster::with(&["a", "b", "c"], move |_, builder| {
+        let clock = shared.clone();
+        builder.retention(retention).wall_clock(move || clock.load(Ordering::Relaxed))
     });
     (cluster.await, clock)
 }
 
-/// The leader's clock is set a year ahead, and everybody's session and request ids with it.
+/// The clocks are set a year ahead, and everybody's session and request ids with them.
 #[tokio::test(start_paused = true)]
 async fn a_clock_set_a_year_ahead_expires_nothing() {
     let second = Duration::from_secs(1);
@@ -64,6 +60,7 @@ async fn both_clocks_stay_monotonic_across_leaders() {
             pass_ms(5_000).await;
             cluster.node("b").perform(say(leader)).await.expect("they serve");
         }
+        clock.store(2, Ordering::Relaxed);
     }
     cluster.words().await;
     let told: Vec<_> = cluster.node("b").state().told.iter().map(|(_, reducer)| *reducer).collect();

@@ -126,7 +126,7 @@ impl Jwt {
         })
     }
 
-    async fn verify(&self, text: &str) -> Result<SignedIn, SignInError> {
+    async fn verify(&self, text: &str, now: SystemTime) -> Result<SignedIn, SignInError> {
         let token = Token::parse(text).map_err(refused)?;
         let (issuer, keys) = self.issuer_of(&token)?;
         match keys {
@@ -134,7 +134,7 @@ impl Jwt {
                 .map_err(|mismatch| SignInError::Refused(mismatch.why))?,
             IssuerKeys::Discovered(discovery) => discovery.verify(&token).await?,
         }
-        let claims = token.claims(&issuer.rules, SystemTime::now()).map_err(refused)?;
+        let claims = token.claims(&issuer.rules, now).map_err(refused)?;
         // A subject is unique only within its tenant.
         let tenant = issuer.has_tenants().then(|| format!("{}:", token.tenant.unwrap_or_default()));
         let caller = Caller::new(&format!("{}:{}{}", issuer.name, tenant.unwrap_or_default(), claims.subject))
@@ -202,7 +202,11 @@ fn keys_of(issuer: &mut Issuer) -> Result<IssuerKeys, JwtError> {
 
 impl Authenticate for Jwt {
     fn authenticate(&self, token: String) -> BoxFuture<'_, Result<SignedIn, SignInError>> {
-        Box::pin(async move { self.verify(&token).await })
+        self.authenticate_at(token, SystemTime::now())
+    }
+
+    fn authenticate_at(&self, token: String, now: SystemTime) -> BoxFuture<'_, Result<SignedIn, SignInError>> {
+        Box::pin(async move { self.verify(&token, now).await })
     }
 }
 

@@ -380,10 +380,14 @@ fn jump(world: &Arc<World>, fault: &Fault) -> bool {
     announce(world, fault);
     let year_ms = 365 * 24 * 3_600_000;
     let by = Random::new(fault.seed).below(2 * year_ms) as i64 - year_ms as i64;
-    let known = world.known();
-    let slot = &known.slots[fault.node];
-    slot.clock_ms.store(by, std::sync::atomic::Ordering::Relaxed);
-    slot.node.is_some()
+    let mut known = world.known();
+    // A wrong time server moves all clocks alike.
+    let nodes = if fault.seed.is_multiple_of(4) { 0..known.slots.len() } else { fault.node..fault.node + 1 };
+    for node in nodes {
+        known.slots[node].clock_ms.store(by, std::sync::atomic::Ordering::Relaxed);
+        known.clocks.note_wrong(node);
+    }
+    known.slots[fault.node].node.is_some()
 }
 
 async fn transfer(world: &Arc<World>, fault: &Fault) -> bool {

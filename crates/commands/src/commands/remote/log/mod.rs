@@ -3,15 +3,20 @@
 mod follow;
 mod printer;
 
+use std::ops::ControlFlow;
+use std::path::PathBuf;
+
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use conflux::timeline::{LogPage, LogQuery};
-use conflux_core::RoomName;
+use conflux::keep::{BackupPoint, KeepError};
+use conflux::timeline::{LogPage, LogQuery, LoggedCall};
+use conflux_core::{Container, RoomName};
 use conflux_http::client::Client;
 
 use self::follow::{HistoryIdentity, LogFollower, PAGE};
 use self::printer::{Printer, gap_note};
-use crate::args::values::number_between;
+use crate::args::keep::{self, past_point};
+use crate::args::values::{number_between, path};
 use crate::commands::remote::exit_status::RemoteError;
 use crate::commands::remote::history::print_reach;
 use crate::commands::remote::target::At;
@@ -25,7 +30,7 @@ const LIMIT_MAX: usize = 1_000_000;
 /// The arguments of `log`.
 #[derive(Debug, Args)]
 pub(crate) struct LogOptions {
-    /// List only calls of this method; needs nodes with --audit
+    /// List only calls of this method or mutation; a method needs nodes with --audit
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     method: Option<String>,
     /// List only calls by this user; needs nodes with --audit
@@ -40,6 +45,18 @@ pub(crate) struct LogOptions {
     /// List only calls with this text in any field, ignoring case
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     search: Option<String>,
+    /// List only calls after this index or time: 8140, 2026-12-28T14:00Z, or an age such as 90m
+    #[arg(long, value_name = "POINT", value_parser = past_point)]
+    since: Option<BackupPoint>,
+    /// List only calls up to this index or time
+    #[arg(long, value_name = "POINT", value_parser = past_point, conflicts_with = "follow")]
+    until: Option<BackupPoint>,
+    /// Read the calls from the continuous backup at s3://BUCKET/PREFIX or in a directory
+    #[arg(long, value_name = "LOCATION", conflicts_with_all = ["limit", "follow", "addresses", "token_file"])]
+    pub(crate) from: Option<String>,
+    /// The file with the keys of the continuous backup
+    #[arg(long, value_name = "FILE", value_parser = path(), requires = "from")]
+    keep_key_file: Option<PathBuf>,
     /// How many of the newest matching calls to list; with --follow, 0 lists only new ones
     #[arg(long, value_name = "N", default_value_t = 100, allow_negative_numbers = true, value_parser = limit)]
     limit: usize,
@@ -58,18 +75,66 @@ fn limit(text: &str) -> Result<usize, String> {
 }
 
 impl LogOptions {
+    fn query(&self) -> LogQuery {
+        let mut query = LogQuery::default();
+        query.method.clone_from(&self.method);
+        query.caller.clone_from(&self.caller);
+        query.search.clone_from(&self.search);
+        query.rejected = self.rejected;
+        query
+    }
+
+    /// Implements `log --from`. The actions in the backup are those of `C`.
+    pub(crate) fn read_backup<C: Container>(&self) -> Result<Exit, Refusal> {
+        let location = self.from.as_deref().expect("the caller has seen --from");
+        let backup = keep::open(location, self.keep_key_file.as_deref())?;
+        let mut query = self.query();
+        query.room = self.room.as_ref().map(ToString::to_string);
+
+        let mut printer = Printer::new(self.json);
+        let mut printed = Ok(0_u64);
+        let print = &mut |call| {
+            let count = printed.as_ref().copied().unwrap_or(0);
+            printed = printer.print_calls(&[call]).map(|()| count + 1);
+            if printed.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        };
+        let mut bar = ProgressDisplay::new(Some(0), "objects", true);
+        let progress = &mut |_, needed| {
+            bar.set_total(needed);
+            bar.advance(1, 1);
+        };
+        let listed = backup.log::<C>(self.since, self.until.unwrap_or(BackupPoint::Latest), &query, progress, print);
+        bar.finish();
+
+        let count = printed?;
+        let unrecorded = listed.map_err(|error| {
+            let advice = match error {
+                KeepError::Clock { .. } => ": give --since and --until as indexes",
+                KeepError::TooEarly { .. } | KeepError::IndexTooEarly { .. } => ": omit --since to begin there",
+                _ => "",
+            };
+            Refusal::new(format!("{}: the list is incomplete: {error}{advice}", backup.location()))
+        })?;
+        if count == 0 {
+            tell!("no call in that part of the backup matches");
+        }
+        if unrecorded > 0 {
+            tell!("calls that the filter skipped, because their leader ran without --audit: {unrecorded}");
+        }
+        Ok(Exit::Good)
+    }
+
     pub(super) fn run(self) -> Result<Exit, RemoteError> {
         let client = self.at.client_in(self.room.as_ref())?;
-        let mut query = LogQuery::default();
-        query.method = self.method;
-        query.caller = self.caller;
-        query.search = self.search;
-        query.rejected = self.rejected;
+        let mut query = self.query();
+        if let Some(BackupPoint::Index(index)) = self.until {
+            query.index = Some(index);
+        }
         // The follower notices a cluster that is replaced after this request.
         let identity = self.follow.then(|| HistoryIdentity::of(&client)).transpose()?;
 
         let mut progress = ProgressDisplay::new(None, "calls found", false);
-        let found = newest(&client, query.clone(), self.limit, &mut progress);
+        let found = newest(&client, query.clone(), &self, &mut progress);
         progress.finish();
         let (found, address) = found?;
 
@@ -97,15 +162,30 @@ impl LogOptions {
     }
 }
 
-/// Returns the newest `limit` calls that match as one page, which may take several requests, and the node's address.
+fn is_after(call: &LoggedCall, point: BackupPoint) -> bool {
+    match point {
+        BackupPoint::Index(index) => call.index > index,
+        BackupPoint::Time(time_ms) => call.time_ms > time_ms,
+        _ => false,
+    }
+}
+
+/// Returns the newest calls that match as one page, which may take several requests, and the node's address.
 fn newest(
     client: &Client,
     mut query: LogQuery,
-    limit: usize,
+    options: &LogOptions,
     progress: &mut ProgressDisplay,
 ) -> Result<(LogPage, String), RemoteError> {
+    let limit = options.limit;
+    let keep_span = |page: &mut LogPage| {
+        let is_early = |call: &LoggedCall| options.since.is_some_and(|since| !is_after(call, since));
+        page.more &= !page.calls.iter().any(is_early);
+        page.calls.retain(|call| !is_early(call) && options.until.is_none_or(|until| !is_after(call, until)));
+    };
     query.limit = Some(limit.clamp(1, PAGE));
     let (mut found, address) = client.log_with_address(&query)?;
+    keep_span(&mut found);
     // All pages come from one node, because another one has other gaps.
     let node = client.each().find(|node| node.addresses().any(|it| it == address));
     let client = node.as_ref().unwrap_or(client);
@@ -118,7 +198,8 @@ fn newest(
     while found.more && found.next.is_some() && found.calls.len() < limit {
         query.before = found.next.take();
         query.limit = Some((limit - found.calls.len()).min(PAGE));
-        let page = client.log(&query)?;
+        let mut page = client.log(&query)?;
+        keep_span(&mut page);
         let before = found.history.generation;
         let now = page.history.generation;
         if before != now {

@@ -34,13 +34,17 @@ impl Printer {
         Printer { as_json, widths: [0; COLUMNS], has_noted_audit: false, has_noted_arguments: false }
     }
 
+    pub(super) fn print_calls(&mut self, calls: &[LoggedCall]) -> Result<(), Refusal> {
+        if self.as_json {
+            calls.iter().try_for_each(|call| print_line(&json!(call)))
+        } else {
+            self.lines(calls).iter().try_for_each(print_line)
+        }
+    }
+
     /// Prints the calls of a page. Explains on standard error, once, why details are missing.
     pub(super) fn print(&mut self, page: &LogPage) -> Result<(), Refusal> {
-        if self.as_json {
-            page.calls.iter().try_for_each(|call| print_line(&json!(call)))?;
-        } else {
-            self.lines(&page.calls).iter().try_for_each(print_line)?;
-        }
+        self.print_calls(&page.calls)?;
         let lacks_method = |call: &LoggedCall| {
             call.method.is_none()
                 && call.result.outcome != CallOutcome::Upgrade

@@ -1,0 +1,59 @@
+//! A set of rooms that an operator names.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::base::room::RoomName;
+
+/// The rooms whose names begin with one of some prefixes, or are in a list. It includes rooms that do not exist.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct RoomScope {
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    prefixes: BTreeSet<String>,
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    rooms: BTreeSet<RoomName>,
+}
+
+impl RoomScope {
+    /// Creates the scope of the rooms that have one of the `prefixes`, and of the listed `rooms`.
+    pub fn new(prefixes: impl IntoIterator<Item = String>, rooms: impl IntoIterator<Item = RoomName>) -> RoomScope {
+        RoomScope { prefixes: prefixes.into_iter().collect(), rooms: rooms.into_iter().collect() }
+    }
+
+    /// Returns whether the scope includes the room with this name.
+    #[must_use]
+    pub fn contains(&self, room: &str) -> bool {
+        self.rooms.contains(room) || self.prefixes.iter().any(|prefix| room.starts_with(prefix))
+    }
+
+    /// Returns whether the scope includes no room.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.prefixes.is_empty() && self.rooms.is_empty()
+    }
+
+    /// Iterates over the prefixes.
+    pub fn prefixes(&self) -> impl Iterator<Item = &str> {
+        self.prefixes.iter().map(String::as_str)
+    }
+
+    /// Iterates over the listed rooms.
+    pub fn rooms(&self) -> impl Iterator<Item = &RoomName> {
+        self.rooms.iter()
+    }
+}
+
+impl fmt::Display for RoomScope {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const SHOWN: usize = 3;
+        let prefixes = self.prefixes.iter().map(|prefix| format!("{:?}", format!("{prefix}*")));
+        let shown = Vec::from_iter(prefixes.chain(self.rooms.iter().map(|room| format!("{room:?}"))).take(SHOWN));
+        match self.prefixes.len() + self.rooms.len() - shown.len() {
+            0 => f.write_str(&shown.join(", ")),
+            more => write!(f, "{} and {more} more", shown.join(", ")),
+        }
+    }
+}
