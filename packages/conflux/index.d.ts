@@ -744,10 +744,10 @@ declare namespace conflux {
   function restore(options: (RecoveryOptions | KindsRecoveryOptions) & { backup: string }): Promise<Recovered>
   /**
    * Reads the state or one room from the continuous backup. With `prefix`, the state is an object of the rooms whose names start with it.
-   * The state is migrated for the given container, and `time` is that of its last change.
+   * With `output`, those rooms go to that new file instead, for `conflux import`. The state is migrated for the given container, and `time` is that of its last change.
    */
   function readBackup(
-    options: BackupOptions & { time?: PastTime; index?: number; room?: string; prefix?: string },
+    options: BackupOptions & { time?: PastTime; index?: number; room?: string; prefix?: string; output?: string },
   ): Promise<{ index: number; time: number; state: any }>
   /**
    * Replays the calls between the last two bases, or with `all` between all bases, and compares the digests. Rejects if the latest state cannot be restored.

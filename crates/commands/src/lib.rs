@@ -113,7 +113,7 @@ pub fn program() -> ExitCode {
         ProgramCommand::Deploy { .. } => {
             Err(Refusal::new("`deploy` is part of the npm package: run `npx conflux deploy` in a project that has it"))
         }
-        ProgramCommand::Remote(command) => kept::read_backup(|| ScriptFactory::named(None), &command)
+        ProgramCommand::Remote(command) => kept::read_backup(&name, || ScriptFactory::named(None), &command)
             .unwrap_or_else(|| commands::remote::run(&name, command)),
         ProgramCommand::Init(options) => commands::init::run(&options),
         ProgramCommand::TestNode(options) => {
@@ -163,7 +163,7 @@ pub fn main<C: Container>(container: C) -> ExitCode {
         OwnCommand::Check { options } => commands::check::run(&factory, &options.files),
         OwnCommand::Upgrade(how) => commands::remote::upgrade::run_own(&name, &how),
         OwnCommand::Verify(options) => verify::verify(&name, &unchecked(factory), &options),
-        OwnCommand::Remote(command) => kept::read_backup(|| Ok(unchecked(factory)), &command)
+        OwnCommand::Remote(command) => kept::read_backup(&name, || Ok(unchecked(factory)), &command)
             .unwrap_or_else(|| commands::remote::run(&name, command)),
         #[cfg(feature = "sim")]
         OwnCommand::Sim { options } => commands::sim::run(factory, options, None, |_| false, &format!("{name} sim")),

@@ -213,3 +213,14 @@ mod documents {
     #[doc = include_str!("../../../docs/reference/node-options.md")]
     struct Nodes;
 }
+
+/// The parts of an import of rooms that nodes and commands share.
+#[doc(hidden)]
+pub mod repair {
+    pub use conflux_core::holds::{HoldChange, RoomHold};
+
+    pub use crate::api::json::JsonRepairs;
+    pub use crate::archive::import::{
+        ExportLines, ImportError, ImportOptions, ImportPlan, RoomChange, fuzz_export, is_same_input, read_source,
+    };
+}

@@ -7,8 +7,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conflux_core::codec::{CodecError, Reader, Writer};
+use conflux_core::holds::Holds;
 use conflux_core::ids::REQUEST_ID_BYTES_MAX;
-use conflux_core::{BatchId, CallNumber, ChosenId, Digest, Incarnation, Index, NodeName, SessionId, UserCall};
+use conflux_core::{
+    BatchId, CallNumber, ChosenId, Digest, Incarnation, Index, NodeName, RoomName, SessionId, UserCall,
+};
 
 use crate::disk::EntryId;
 use crate::member::Member;
@@ -215,6 +218,55 @@ pub(crate) struct HandOver {
     pub(crate) term: u64,
     /// The new leader, or `None` for any eligible voter.
     pub(crate) to: Option<NodeName>,
+}
+
+/// Asks the leader to replace or remove some rooms for an import.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct PutRooms {
+    /// The digest of the import, which must hold the rooms.
+    pub(crate) import: Digest,
+    /// The code for which the rooms were converted.
+    pub(crate) code: Digest,
+    /// Each room with its saved state, or `None` to remove it.
+    pub(crate) rooms: Vec<(RoomName, Option<Arc<[u8]>>)>,
+}
+
+impl PutRooms {
+    /// Checks that the rooms may be put into a cluster with these `holds` and this running `code`.
+    pub(crate) fn check(&self, holds: &Holds, code: Digest) -> Result<(), String> {
+        let hold =
+            holds.of_import(self.import).ok_or("the hold of this import was released, or taken by another import")?;
+        let mut seen = BTreeSet::new();
+        if let Some((room, _)) = self.rooms.iter().find(|(room, _)| !hold.scope.contains(room) || !seen.insert(room)) {
+            return Err(format!("the room {room:?} is outside the hold of this import, or is put twice"));
+        }
+        if code == self.code { Ok(()) } else { Err("the cluster was upgraded during the import".into()) }
+    }
+}
+
+impl Message for PutRooms {
+    fn write(&self, bytes: &mut Vec<u8>) {
+        bytes.put_digest(self.import);
+        bytes.put_digest(self.code);
+        bytes.put_varint(self.rooms.len() as u64);
+        for (room, state) in &self.rooms {
+            bytes.put_bytes(room.as_bytes());
+            bytes.put_u8(state.is_some().into());
+            state.iter().for_each(|state| bytes.put_bytes(state));
+        }
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
+        let import = reader.digest("an import")?;
+        let code = reader.digest("a container's code")?;
+        let mut rooms = Vec::new();
+        for _ in 0..reader.count("the rooms of an import", 3)? {
+            let room = RoomName::read(reader)?;
+            let has_state = reader.flag("whether a room is kept")?;
+            rooms.push((room, has_state.then(|| reader.bytes("a room's state").map(Arc::from)).transpose()?));
+        }
+        Ok(PutRooms { import, code, rooms })
+    }
 }
 
 pub(crate) trait Message: Sized {
@@ -755,6 +807,7 @@ mod tests {
             let _ = Resume::decode(&bytes);
             let _ = Resumed::decode(&bytes);
             let _ = Older::decode(&bytes);
+            let _ = PutRooms::decode(&bytes);
         }
     }
 }

@@ -79,6 +79,8 @@ pub use leader::fork;
 pub use log::audit;
 pub use log::batch;
 pub use log::edition;
+#[doc(hidden)]
+pub use log::holds;
 pub use log::level;
 pub use log::roster;
 pub use log::shared_action;

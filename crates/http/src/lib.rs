@@ -113,6 +113,8 @@ pub use config::tokens::{Role, TokenError, Tokens};
 pub use embed::{performed, status_of};
 pub use handlers::metrics::metrics_text;
 pub use protocol::event_id::{EventId, EventIdError};
+#[doc(hidden)]
+pub use protocol::repair::{HoldReport, parse_digest};
 pub use protocol::status::{
     BusiestReport, BusyReport, EditionReport, EffectReport, MemberReport, NodeReport, RoomList, RunsReport,
     SnapshotReport, StatusReport, TrialReport,

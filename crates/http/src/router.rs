@@ -28,6 +28,7 @@ use crate::handlers::history;
 use crate::handlers::metrics;
 use crate::handlers::perform;
 use crate::handlers::read;
+use crate::handlers::repair;
 use crate::handlers::socket::{self, Sockets};
 use crate::handlers::tables;
 use crate::handlers::vitals;
@@ -89,6 +90,8 @@ fn routes() -> Vec<Route> {
         ("/provisional", Need::READ, get(read::provisional)),
         ("/rooms", Need::READ, get(read::rooms)),
         ("/rooms/export", Need::READ, post(admin::export_rooms)),
+        ("/rooms/hold", Need::ADMIN, post(repair::hold)),
+        ("/rooms/import", Need::ADMIN, post(repair::import)),
         ("/tables", Need::READ, get(tables::describe)),
         ("/tables/export", Need::READ, get(tables::export)),
         ("/sql", Need::READ, post(tables::sql)),

@@ -216,8 +216,10 @@ pub(crate) fn event_json(action: &Action) -> Cow<'_, str> {
 /// Returns the number that stands in place of a change hash for an action without one, as `replica.js` reads it.
 pub(crate) fn kind_number(action: &Action) -> i32 {
     match action.transition() {
-        Some(transition) if transition.loaded().is_some() => -3,
-        Some(_) => -2,
+        Some(Transition::Put { state: Some(_), .. }) => -6,
+        Some(Transition::Put { state: None, .. }) => -1,
+        Some(Transition::Load { .. }) => -3,
+        Some(Transition::Sleep(_)) => -2,
         None if action.is_mutation() => -5,
         None if action.parts().is_empty() => -1,
         None => -4,
@@ -356,6 +358,11 @@ impl RoomAccess<JsState, Method, Action> for JsContainer {
         conflux::room_access::mark_saved(&mut bytes, true)?;
         bytes.extend(format!("{{{}}}", Vec::from_iter(entries).join(",")).into_bytes());
         self.restore(&mut &*bytes)
+    }
+
+    fn export_room(&self, state: &JsState, room: &RoomName, text: &mut Vec<u8>) -> Result<(), PayloadError> {
+        text.extend(self.save_room(state, room)?);
+        Ok(())
     }
 
     fn merged(&self, state: &JsState, more: &JsState) -> JsState {

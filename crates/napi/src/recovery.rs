@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use conflux::keep::{BackupPoint, PastState, parse_time};
-use conflux::{BackupFile, BackupReader, FileDisk, Index, Recovered, Recovery, RoomName, RoomScope};
+use conflux::{BackupFile, FileDisk, Index, Recovered, Recovery, RoomName, RoomScope};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -43,6 +43,8 @@ struct Kept {
     index: Option<Index>,
     room: Option<String>,
     prefix: Option<String>,
+    /// A new file for the export of the rooms with `prefix`.
+    output: Option<String>,
     all: bool,
     /// An empty directory, which JavaScript removes.
     scratch: String,
@@ -86,9 +88,14 @@ impl Kept {
                 let room = self.room.as_deref().map(RoomName::new).transpose().map_err(|error| error.to_string())?;
                 let past = self.read(container)?;
                 // Like every state inside Node, this one has the shape of the newest code.
-                let state = match &self.prefix {
-                    Some(prefix) => rooms_with(&past, prefix)?,
-                    None => past.to_json(room.as_ref())?.0,
+                let scope = self.prefix.clone().map(|prefix| RoomScope::new([prefix], []));
+                let state = match (scope, &self.output) {
+                    (Some(scope), Some(file)) => {
+                        write_backup(past.export(&scope).map_err(|error| error.to_string())?, file)?;
+                        serde_json::Value::Null
+                    }
+                    (Some(scope), None) => rooms_in(&past, &scope)?,
+                    (None, _) => past.to_json(room.as_ref())?.0,
                 };
                 Ok(json!({"index": past.index(), "time": past.time_ms(), "state": state}).to_string())
             }
@@ -106,10 +113,9 @@ impl Kept {
     }
 }
 
-/// Returns an object with the states of the rooms whose names start with `prefix`.
-fn rooms_with(past: &PastState<JsContainer>, prefix: &str) -> Result<serde_json::Value, String> {
-    let scope = RoomScope::new([prefix.to_owned()], []);
-    let names = past.store().all_rooms().names_in(&scope).map_err(|error| error.to_string())?;
+/// Returns an object with the states of the rooms of `scope`.
+fn rooms_in(past: &PastState<JsContainer>, scope: &RoomScope) -> Result<serde_json::Value, String> {
+    let names = past.store().all_rooms().names_in(scope).map_err(|error| error.to_string())?;
     names.iter().map(|room| Ok((room.to_string(), past.to_json(Some(room))?.0))).collect()
 }
 
@@ -155,8 +161,8 @@ fn report(recovered: &Recovered, ignored: &[(String, u64)]) -> serde_json::Value
     json!({"index": index, "term": term, "generation": generation, "voters": voters, "ignored": ignored})
 }
 
-/// Writes a backup to a new file that only its owner can read. Leaves no file after an error.
-pub(crate) fn write_backup(mut backup: BackupReader, file: &str) -> Result<(), String> {
+/// Writes a backup or an export to a new file that only its owner can read. Leaves no file after an error.
+pub(crate) fn write_backup(mut backup: impl std::io::Read, file: &str) -> Result<(), String> {
     let written = conflux::platform::create_private_file(file.as_ref()).and_then(|mut output| {
         let written = std::io::copy(&mut std::io::BufReader::with_capacity(1 << 20, &mut backup), &mut output)
             .and_then(|_| output.sync_all());

@@ -70,16 +70,38 @@ pub(crate) fn convert(
         None => Some(from_version),
     };
     let versions = Vec::from_iter(script.kinds.iter().map(|kind| version_before(kind).filter(|_| kind.has_migrator)));
+    migrate(engine, &sorted, &versions, before, is_limited)
+}
+
+/// Converts a state that has only `room`, which another script has exported with this `version`.
+pub(crate) fn convert_room(engine: &SharedHeap, state: &Tree, room: &str, version: u32) -> Result<Tree, Failure> {
+    let script = &engine.script;
+    let own = script.kind_named(Some(room));
+    // As in an upgrade, a script without kinds also migrates a state of its own version.
+    let migrates = own.has_migrator && (version != own.version || own.nth.is_none());
+    let versions = Vec::from_iter(script.kinds.iter().map(|kind| (migrates && kind.nth == own.nth).then_some(version)));
+    migrate(engine, state, &versions, None, true)
+}
+
+/// Runs `migrate` for each kind that has an earlier version in `versions`, and adds the new keys of the initial state.
+fn migrate(
+    engine: &SharedHeap,
+    sorted: &Tree,
+    versions: &[Option<u32>],
+    before: Option<&Script>,
+    is_limited: bool,
+) -> Result<Tree, Failure> {
+    let script = &engine.script;
     let mut migrated = sorted.clone();
     if versions.iter().any(Option::is_some) {
-        engine.convert(&mut migrated, Conversion::Migrate(&versions), is_limited)?;
+        engine.convert(&mut migrated, Conversion::Migrate(versions), is_limited)?;
     }
     // An upgrade that is in the log already is never refused.
     let may_refuse = is_limited || before.is_none();
     let is_null = |tree: &Tree| matches!(tree, Tree::Null);
     script.try_map(&migrated, |room, next| {
         let kind = script.kind_named(room);
-        let earlier = room.and_then(|room| sorted.get(key(room))).unwrap_or(&sorted);
+        let earlier = room.and_then(|room| sorted.get(key(room))).unwrap_or(sorted);
         if may_refuse && is_null(next) && !is_null(earlier) && !is_null(&kind.initial) {
             return Err(placed(engine.failure("migrate", "deletesState"), &kind.migrator_place));
         }

@@ -7,12 +7,13 @@ use conflux_core::json_patch::Diff;
 use conflux_core::laps::Lap;
 use conflux_core::sleep::{Saved, Transition};
 use conflux_core::{
-    Agenda, Agendas, Bookmark, CallError, Payload, PayloadError, RoomAccess, RoomKind, RoomName, laps, panics,
+    Agenda, Agendas, Bookmark, CallError, Failure, Payload, PayloadError, RoomAccess, RoomKind, RoomName, laps, panics,
     room_kind,
 };
 use serde_json::Value;
 
 use crate::base::call::{Action, Method};
+use crate::migration;
 use crate::runtime::exports::went_over_a_limit;
 use crate::runtime::rooms::read_room;
 use crate::runtime::shared_heap::SharedHeap;
@@ -107,6 +108,15 @@ impl RoomAccess<ScriptState, Method, Action> for SharedHeap {
             state.add(room.as_bytes(), read_room(bytes)?);
         }
         Ok(ScriptState::new(state.build()))
+    }
+
+    fn convert_export(
+        &self,
+        state: &ScriptState,
+        room: &RoomName,
+        version: u32,
+    ) -> Option<Result<ScriptState, Failure>> {
+        Some(migration::convert_room(self, state.tree(), room, version).map(ScriptState::new))
     }
 
     fn merged(&self, state: &ScriptState, more: &ScriptState) -> ScriptState {

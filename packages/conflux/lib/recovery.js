@@ -64,13 +64,15 @@ async function readKept(options, task, parent) {
   const keep = describeKeep(options) ?? wrong('keep', 'is required: the location of the continuous backup')
   if (options.changed)
     wrong('changed', 'does not apply to a continuous backup: pass the code that ran then as "previous"')
-  const { time, index, room, prefix, all } = options
+  const { time, index, room, prefix, output, all } = options
   if (index !== undefined && !(Number.isSafeInteger(index) && index >= 0))
     wrong('index', `must be a whole number that is not negative, not ${shown('index', index)}`)
   if (index !== undefined && time !== undefined) wrong('index', 'cannot be combined with "time"')
   if (prefix !== undefined && typeof prefix !== 'string')
     wrong('prefix', `must be a string, not ${shown('prefix', prefix)}`)
   if (prefix !== undefined && room !== undefined) wrong('prefix', 'cannot be combined with "room"')
+  if (output !== undefined && (typeof output !== 'string' || prefix === undefined))
+    wrong('output', 'must be the path of a new file, and needs "prefix"')
   if (room !== undefined && typeof room !== 'string')
     wrong('room', `must be a string, not ${shown('room', room)}`)
   const date = typeof time === 'number' || time instanceof Date ? new Date(time).toJSON() : time
@@ -81,7 +83,7 @@ async function readKept(options, task, parent) {
     )
   const scratch = fs.mkdtempSync(path.join(options.scratch ?? parent, 'conflux-scratch-'))
   try {
-    return await run(options, { kept: { keep, task, time: date, index, room, prefix, all: Boolean(all), scratch } })
+    return await run(options, { kept: { keep, task, time: date, index, room, prefix, output, all: Boolean(all), scratch } })
   } finally {
     fs.rmSync(scratch, { recursive: true, force: true })
   }
@@ -121,7 +123,7 @@ async function recover(options) {
 
 /** @param {any} options */
 async function readBackup(options) {
-  check(options, 'readBackup', ['time', 'index', 'room', 'prefix', 'scratch'])
+  check(options, 'readBackup', ['time', 'index', 'room', 'prefix', 'output', 'scratch'])
   return readKept(options, 'readBackup', os.tmpdir())
 }
 

@@ -771,7 +771,8 @@ class Replica {
         ? { index, state: this.shown(moment), reset: true }
         : { index, action, state: this.shown(moment) }
     const shown = () => this.shown(moment)
-    if (room === null)
+    // No action leads to a room that an import has put.
+    if (room === null || kind === 'put')
       return {
         index,
         get state() {

@@ -13,9 +13,9 @@ const { stateIn, withState } = require('./rooms')
 
 /**
  * @typedef {object} Operation an action in one room
- * @property {'reduce' | 'patch' | 'remove' | 'sleep' | 'load' | 'parts'} kind
+ * @property {'reduce' | 'patch' | 'remove' | 'sleep' | 'load' | 'put' | 'parts'} kind
  * @property {Room} room
- * @property {any} action `null` for a removal or a sleep, the text of the room's state for a load, and the operations for `parts`
+ * @property {any} action `null` for a removal or a sleep, the text of the room's state for a load or a put, and the operations for `parts`
  * @property {number} changeHash the hash of a reducer's change on the leader, or -1
  */
 
@@ -35,7 +35,7 @@ const { stateIn, withState } = require('./rooms')
  */
 
 /** The numbers that `kind_number` in `container.rs` sends in place of a change hash. @type {Record<number, Operation['kind'] | undefined>} */
-const KINDS = { '-2': 'sleep', '-3': 'load', '-4': 'parts', '-5': 'patch' }
+const KINDS = { '-2': 'sleep', '-3': 'load', '-4': 'parts', '-5': 'patch', '-6': 'put' }
 
 /**
  * Reads an action as Rust sends it.
@@ -133,7 +133,7 @@ function applied(edition, whole, step) {
   if (edition.container.hasRooms !== (room !== null))
     throw new Broken('only one of the action and the container has rooms')
   if (kind === 'remove' || kind === 'sleep') return withState(whole, room, undefined)
-  if (kind === 'load') return withState(whole, room, loaded(action))
+  if (kind === 'load' || kind === 'put') return withState(whole, room, loaded(action))
   if (kind === 'patch') return mutatedIn(edition, whole, room, action)
   const own = edition.in(room)
   return withState(

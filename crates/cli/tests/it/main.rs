@@ -22,6 +22,7 @@ mod relay;
 mod released;
 mod released_rooms;
 mod released_tables;
+mod repair;
 mod rooms;
 mod sleep;
 mod slow;

@@ -21,6 +21,10 @@ pub(crate) struct ScopeOptions {
 }
 
 impl ScopeOptions {
+    pub(crate) fn new(prefixes: Vec<String>, rooms: Option<PathBuf>) -> ScopeOptions {
+        ScopeOptions { prefixes, rooms }
+    }
+
     /// Returns the scope, or `None` if no option names one.
     pub(crate) fn read(&self) -> Result<Option<RoomScope>, Refusal> {
         let rooms = self.rooms.as_deref().map(read_names).transpose()?.unwrap_or_default();

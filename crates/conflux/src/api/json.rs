@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use conflux_core::holds::{HoldChange, RoomHold};
 use conflux_core::ids::{PageCall, PageSeries};
 use conflux_core::json_patch::patch_between;
 use conflux_core::runtime::{LiveRun, Liveness, Trace};
@@ -18,6 +19,7 @@ use serde_json::Value;
 
 use crate::api::upgrade::{NewEdition, UpgradeTrial};
 use crate::archive::backup::{Backup, BackupReader};
+use crate::archive::import::{ExportLines, ImportError, ImportOptions, ImportPlan};
 use crate::archive::incident::{Incident, RecordError};
 use crate::archive::room_export::RoomExport;
 use crate::base::activity::Activity;
@@ -415,6 +417,29 @@ pub trait JsonUsers: Send + Sync {
     fn changes(&self) -> BoxStream<'static, ()>;
 }
 
+/// The steps of an import of rooms, which `conflux import` takes in order.
+#[doc(hidden)]
+pub trait JsonRepairs: Send + Sync {
+    /// Begins or ends a hold. Returns the holds of that scope from before the change.
+    fn change_hold(&self, change: HoldChange) -> BoxFuture<'static, Result<Vec<RoomHold>, MemberError>>;
+
+    /// Checks the lines of an export, and describes what putting them would change.
+    fn plan_import(
+        &self,
+        options: ImportOptions,
+        lines: ExportLines,
+    ) -> BoxFuture<'static, Result<ImportPlan, ImportError>>;
+
+    /// Makes the scope of an export equal to its lines, and returns the number of rooms that have changed. The import with the
+    /// digest `tested_on` must hold that scope.
+    fn put_rooms(
+        &self,
+        options: ImportOptions,
+        tested_on: Digest,
+        lines: ExportLines,
+    ) -> BoxFuture<'static, Result<u64, ImportError>>;
+}
+
 fn own_code() -> UpgradeError {
     UpgradeError::Refused("this node can only run its own code: start the new program".into())
 }
@@ -430,6 +455,12 @@ pub trait JsonNode: Send + Sync {
     /// Returns the interface for serving end users' browsers, or `None` if this implementation has none.
     #[doc(hidden)]
     fn users(&self) -> Option<&dyn JsonUsers> {
+        None
+    }
+
+    /// Returns the interface for holding and replacing rooms, or `None` if this implementation has none.
+    #[doc(hidden)]
+    fn repairs(&self) -> Option<&dyn JsonRepairs> {
         None
     }
 

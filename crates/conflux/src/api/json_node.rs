@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use conflux_core::json_patch::patch_between_texts;
 use conflux_core::level::USERS_LEVEL;
-use conflux_core::sleep::AllRooms;
+use conflux_core::sleep::{AllRooms, Transition};
 use conflux_core::{
     CallError, CallSource, Caller, Committed, Container, Digest, Edition, Index, NodeName, Payload, RequestId,
     RoomError, RoomName, RoomPage, RoomScope, UserCall, parts,
@@ -18,7 +18,8 @@ use futures_util::{FutureExt, StreamExt};
 use serde_json::Value;
 
 use crate::api::json::{
-    JsonChange, JsonNews, JsonNode, JsonOutcome, JsonPerform, JsonPrediction, JsonProposal, JsonState, JsonUsers,
+    JsonChange, JsonNews, JsonNode, JsonOutcome, JsonPerform, JsonPrediction, JsonProposal, JsonRepairs, JsonState,
+    JsonUsers,
 };
 use crate::api::json::{OWN_FIELD, RESULT};
 use crate::api::node::{Node, PastOutcome};
@@ -250,6 +251,10 @@ impl<C: Container> JsonNode for Node<C> {
         Some(self)
     }
 
+    fn repairs(&self) -> Option<&dyn JsonRepairs> {
+        Some(self)
+    }
+
     fn rooms(&self) -> Option<(Index, Vec<RoomName>)> {
         let page =
             Node::list_rooms(self, "", "", usize::MAX).inspect_err(|error| tracing::error!("{error}")).ok()??;
@@ -433,8 +438,23 @@ impl<C: Container> JsonNode for Node<C> {
         let mut actions = self.actions(last);
         let actions = futures_util::stream::poll_fn(move |context| actions.poll_next(context));
         let shown = self.shown_action();
+        let container = self.container();
+        let published = self.core().node.published.clone();
+        // The state that follows a reset includes all rooms that were put up to this index.
+        let mut covered = Index(0);
         let news = actions.filter_map(move |next| {
+            let is_put = |action: &C::Action| {
+                container.rooms().and_then(|rooms| rooms.transition_of(action)).is_some_and(Transition::is_put)
+            };
             std::future::ready(match next {
+                // The JSON of a put lacks the room's state, so a subscriber could not apply it.
+                Next::Action(action) if is_put(&action.action) => {
+                    let needs_reset = action.index > covered && shown(&action).is_some();
+                    if needs_reset {
+                        covered = published.index();
+                    }
+                    needs_reset.then_some(JsonNews::Reset(action.index))
+                }
                 Next::Action(action) => shown(&action).map(JsonNews::Change),
                 Next::Reset { index, .. } => Some(JsonNews::Reset(index)),
             })

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use conflux_core::ids::PageSeries;
 use conflux_core::level::{RECEIPTS_LEVEL, USERS_LEVEL, USERS_NEED_LEVEL};
-use conflux_core::room_access::changed_rooms;
+use conflux_core::room_access::{changed_rooms, only_moves};
 use conflux_core::sleep::AllRooms;
 use conflux_core::{CallError, CallSource, Container, Digest, Failure, NodeName, Owed, Requester, RoomName, UserCall};
 use futures_core::future::BoxFuture;
@@ -114,7 +114,7 @@ impl<C: Container> JsonUsers for Node<C> {
             (Some(since), _) if since == version => Some(Vec::new()),
             (Some((index, resets)), Some(rooms)) => match self.local().since(index, Some(resets), usize::MAX).0 {
                 Owed::Changes(actions) => {
-                    let changes = actions.iter().filter(|it| rooms.transition_of(&it.action).is_none());
+                    let changes = actions.iter().filter(|it| !only_moves(rooms, &it.action));
                     Some(changes.flat_map(|it| changed_rooms(rooms, &it.action)).cloned().collect())
                 }
                 Owed::Nothing | Owed::Reset => None,

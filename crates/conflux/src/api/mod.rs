@@ -9,6 +9,7 @@ mod json_views;
 pub(crate) mod node;
 pub(crate) mod perform;
 pub mod regression;
+mod repair;
 mod room_effect;
 pub(crate) mod snapshot;
 mod tables;

@@ -21,6 +21,8 @@ pub struct ExportSource {
     pub scope: RoomScope,
     /// The id of the cluster, in hexadecimal.
     pub cluster: String,
+    /// The digest of the code that ran, in hexadecimal.
+    pub code: String,
     /// The index of the state.
     pub index: Index,
     /// The cluster's time at that index, in milliseconds since 1970.
@@ -49,6 +51,7 @@ impl RoomExport {
             format: EXPORT_FORMAT,
             scope: scope.clone(),
             cluster: format!("{cluster:x}"),
+            code: store.code().to_string(),
             index: store.index(),
             time_ms: store.stamps().time_ms,
             elapsed_ms: store.stamps().elapsed.as_millis() as u64,
@@ -101,7 +104,7 @@ fn line_of<C: Container>(all: &AllRooms<C>, room: &RoomName) -> Result<Vec<u8>, 
     let rooms = all.container.rooms().expect("the container has listed its rooms");
     let version = version_of(&*all.container, room);
     let mut line = format!(r#"{{"room":{},"version":{version},"state":"#, json!(&**room)).into_bytes();
-    let written = rooms.write_room(&*all.state_with(Some(room))?, room, &mut line);
+    let written = rooms.export_room(&*all.state_with(Some(room))?, room, &mut line);
     written.map_err(|error| RoomError(format!("the room {room:?} has no JSON form: {error}")))?;
     line.extend_from_slice(b"}\n");
     Ok(line)

@@ -171,7 +171,7 @@ pub(crate) fn answer<C: Container>(outcome: Outcome<C>, request_id: impl FnOnce(
         Outcome::Rejected { index, rejection } => Err(PerformError::Rejected { rejection, index }),
         Outcome::Failed { index, failure } => Err(PerformError::Failed { failure, index }),
         Outcome::Void => Err(PerformError::NeverProposed {
-            reason: "it was abandoned, or the leader could not take it: see `conflux status`".into(),
+            reason: "it was abandoned, or the leader could not take it, as in a held room: see `conflux status`".into(),
         }),
         Outcome::Conflict => Err(PerformError::Conflict { request_id: request_id() }),
     }

@@ -25,6 +25,7 @@ use crate::node::presence::Attendance;
 use crate::node::propose::Proposer;
 use crate::node::purge::Purges;
 use crate::node::read::Reader;
+use crate::node::repair::Repairs;
 use crate::node::upgrade::Upgrades;
 
 /// The parts of a node that do not depend on the container type, and so are compiled only once. The rest is in
@@ -38,6 +39,7 @@ pub(crate) struct Core {
     pub(super) mailbox: Arc<Mailbox>,
     pub(super) requests: Arc<LeaderRequests>,
     pub(crate) clocks: Arc<Clocks>,
+    pub(crate) repairs: Arc<Repairs>,
     pub(crate) membership: Arc<Membership>,
     pub(super) divergence: Arc<Divergence>,
     pub(crate) upgrades: Arc<Upgrades>,
@@ -84,6 +86,7 @@ impl Core {
         let mailbox = Arc::new(Mailbox::new(node.clone(), health.clone()));
         let requests = Arc::new(LeaderRequests::new(node.clone()));
         let clocks = Arc::new(Clocks::new(node.clone(), mailbox.clone(), requests.clone()));
+        let repairs = Arc::new(Repairs::new(node.clone(), mailbox.clone(), requests.clone()));
         let membership =
             Arc::new(Membership::new(node.clone(), health.clone(), reader.clone(), mailbox.clone(), requests.clone()));
         let divergence = Arc::new(Divergence::new(node.clone(), health.clone(), membership.clone()));
@@ -118,6 +121,7 @@ impl Core {
             mailbox,
             requests,
             clocks,
+            repairs,
             membership,
             divergence,
             upgrades,

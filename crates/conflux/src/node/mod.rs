@@ -25,6 +25,7 @@ mod program;
 mod propose;
 pub(crate) mod purge;
 pub(crate) mod read;
+mod repair;
 mod report;
 mod scheduler;
 mod shutdown;

@@ -32,6 +32,7 @@ impl Core {
             self.effects.notice.get(),
             self.node.activity.notice.get(),
             self.purges.notice(),
+            self.repairs.notice(),
             cold_store::notice(&self.node),
             self.node.tables.notice(),
             self.upgrades.notice.get(),
@@ -70,6 +71,7 @@ impl Core {
             (TroubleKind::Server, self.node.activity.notice.get()),
             (TroubleKind::SignIn, self.node.activity.sign_in_problem()),
             (TroubleKind::Purge, self.purges.notice()),
+            (TroubleKind::Import, self.repairs.trouble()),
             (TroubleKind::Vote, self.discovery.unwanted_vote()),
             (TroubleKind::Backup, self.backup_notice()),
         ];

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use conflux_core::bugs::{self, Bug};
 use conflux_core::room_access::changed_rooms;
 use conflux_core::{Container, Index, Owed};
 
@@ -33,7 +34,10 @@ impl<C: Container> TablesOrigin for Local<C> {
                 let mut changed = BTreeMap::new();
                 for action in actions.iter().map(|it| &it.action) {
                     for room in changed_rooms(rooms, action) {
-                        *changed.entry(Some(room.clone())).or_default() |= rooms.transition_of(action).is_none();
+                        *changed.entry(Some(room.clone())).or_default() |= match rooms.transition_of(action) {
+                            Some(transition) => transition.is_put() && !bugs::is(Bug::PutKeepsRows),
+                            None => true,
+                        };
                     }
                 }
                 Some(changed)

@@ -31,7 +31,6 @@ use crate::replica::fit;
 use crate::replica::published::{Published, StateInfo};
 use crate::replica::recent_calls::RecentCalls;
 use crate::replica::recorder::{Recorder, place_of};
-use crate::replica::rooms::is_transition;
 use crate::replica::unsent::Unsent;
 use crate::stop::Stop;
 
@@ -257,7 +256,7 @@ impl<C: Container> Local<C> {
             if is_tried && std::mem::take(&mut is_behind) {
                 by_new = converted(&by_running).unwrap_or(by_new);
             }
-            if is_transition(running, &action.action) {
+            if running.rooms().is_some_and(|rooms| rooms.transition_of(&action.action).is_some()) {
                 // A failure shows in the trial of the sleeping rooms.
                 let _ = is_tried.then(|| {
                     (action.reduce(running, &mut by_running), fit::try_action(store, new, action, &mut by_new))

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
+use conflux_core::holds::Holds;
 use conflux_core::{BatchId, Container, Edition, Index, Roster, Stamps, Store};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -110,6 +111,7 @@ const JUMPS_MAX: usize = 64;
 
 pub(crate) struct Published {
     jumps: Mutex<VecDeque<TimeJump>>,
+    holds: Mutex<Holds>,
     running: Mutex<Arc<Running>>,
     /// The index at which the newest code in a local snapshot took effect: 0 for the cluster's first code, and `None`
     /// if no snapshot contains code.
@@ -146,6 +148,7 @@ impl Published {
     pub(super) fn new<C: Container>(store: &Store<C>) -> Published {
         Published {
             jumps: Mutex::default(),
+            holds: Mutex::new(store.holds().clone()),
             running: Mutex::new(Arc::new(Running::of(store))),
             saved: Mutex::default(),
             has_swept: AtomicBool::new(false),
@@ -206,6 +209,10 @@ impl Published {
         self.clock.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(crate) fn holds(&self) -> Holds {
+        self.holds.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
     pub(crate) fn roster(&self) -> Roster {
         self.roster.borrow().clone()
     }
@@ -245,8 +252,9 @@ impl Published {
         }
     }
 
-    /// Publishes which container code `store` runs. `another` is whether the state was replaced as a whole.
+    /// Publishes which container code `store` runs, and its holds. `another` is whether the state was replaced as a whole.
     pub(super) fn publish_running<C: Container>(&self, store: &Store<C>, another: bool) {
+        self.holds.lock().unwrap_or_else(PoisonError::into_inner).clone_from(store.holds());
         let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         let runs = Source { version: store.container().version(), code: store.code() };
         if another || running.source != runs {

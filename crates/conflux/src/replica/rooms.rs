@@ -2,7 +2,7 @@
 
 pub(crate) use conflux_core::addressing::{check_room, method_in};
 use conflux_core::reason::{ROOM_FULL, TOO_MANY_ROOMS};
-use conflux_core::room_access::changed_rooms;
+use conflux_core::room_access::{changed_rooms, only_moves};
 use conflux_core::{CallError, Container, Payload, PayloadError, RoomName};
 use serde_json::Value;
 
@@ -31,7 +31,7 @@ pub(crate) fn invalid_method<C: Container>(
 
 /// Returns whether an action only puts a room to sleep or loads it.
 pub(crate) fn is_transition<C: Container>(container: &C, action: &C::Action) -> bool {
-    container.rooms().is_some_and(|rooms| rooms.transition_of(action).is_some())
+    container.rooms().is_some_and(|rooms| only_moves(rooms, action))
 }
 
 /// Returns whether an action changes the state of `room`, or removes it.

@@ -208,7 +208,7 @@ fn guess(text: &str, level: usize, found: &mut Vec<Value>) {
 }
 
 /// Returns the first strings of a JSON text that look like the ids of users, such as `guest:5f3a` and `login:anna`.
-fn user_ids(text: &str) -> BTreeSet<&str> {
+pub(crate) fn user_ids(text: &str) -> BTreeSet<&str> {
     let mut ids = BTreeSet::new();
     // The parts between strings start with a punctuation mark, so they never look like an id.
     for part in text.split('"') {

@@ -78,7 +78,8 @@ impl CallResult {
                 action = inner.take();
             } else if let Some(parts) = action.get_mut("parts") {
                 action = json!({"parts": parts.take()});
-            } else if let Some(key) = ["removed", "asleep", "loaded"].into_iter().find(|key| action.get(key).is_some())
+            } else if let Some(key) =
+                ["removed", "replaced", "asleep", "loaded"].into_iter().find(|key| action.get(key).is_some())
             {
                 action = json!({key: true});
             }

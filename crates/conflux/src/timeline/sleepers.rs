@@ -86,7 +86,9 @@ impl<C: Container> Past<C> {
                     Some(Transition::Load { converted: Some((upgrade, bytes)), .. }) if *upgrade <= point.index => {
                         with(bytes)
                     }
-                    Some(Transition::Load { row, .. }) => with(&row.bytes),
+                    Some(Transition::Load { row, .. } | Transition::Put { replaced: Some(row), .. }) => {
+                        with(&row.bytes)
+                    }
                     _ => Ok(point),
                 };
             }

@@ -58,6 +58,10 @@ pub(crate) const ROWS: Kind = Kind(52);
 pub(crate) const CLOCK: Kind = Kind(53);
 /// Asks the leader to set the cluster's time back. Older conflux releases do not answer.
 pub(crate) const RESET_TIME: Kind = Kind(54);
+/// Asks the leader to hold or release rooms. Older conflux releases do not answer.
+pub(crate) const HOLD: Kind = Kind(55);
+/// Asks the leader to put the rooms of an import. Older conflux releases do not answer.
+pub(crate) const PUT: Kind = Kind(56);
 
 /// The human-readable name of a kind.
 pub(crate) fn name(kind: Kind) -> &'static str {
@@ -103,6 +107,8 @@ pub(crate) fn name(kind: Kind) -> &'static str {
         ROWS => "rows",
         CLOCK => "clock",
         RESET_TIME => "reset time",
+        HOLD => "hold",
+        PUT => "put",
         _ => "unknown",
     }
 }

@@ -23,6 +23,7 @@ mod perform;
 mod presence;
 mod purge;
 mod recover;
+mod repair;
 mod request_ids;
 mod rooms;
 mod scenarios;

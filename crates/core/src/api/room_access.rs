@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use crate::api::agenda::Agendas;
 use crate::api::room_kind::RoomKind;
+use crate::base::failure::Failure;
 use crate::base::payload_error::PayloadError;
 use crate::base::room::{ROOM_MARK, RoomName};
 use crate::base::transition::Transition;
@@ -50,7 +51,7 @@ pub fn without_mark(saved: &[u8], has_rooms: bool) -> Result<&[u8], PayloadError
 /// [`Container::rooms`](crate::Container::rooms). Its methods are internal, and may change in any release.
 ///
 /// Only an action creates a room, from the initial state. The JSON of the state is an object of all rooms by name. The
-/// JSON of an action is `{"room", "action"}`, or has `"removed"`, `"asleep"` or `"loaded"` in place of `"action"`. An action that
+/// JSON of an action is `{"room", "action"}`, or has `"removed"`, `"replaced"`, `"asleep"` or `"loaded"` in place of `"action"`. An action that
 /// changes several rooms has `"parts"` there, a list of ordinary actions. The state holds only the rooms that are awake.
 pub trait RoomAccess<S, M, A>: Agendas<S, M> + Send + Sync {
     /// Returns the kinds of room. Empty if all rooms have the same container.
@@ -145,17 +146,49 @@ pub trait RoomAccess<S, M, A>: Agendas<S, M> + Send + Sync {
     #[doc(hidden)]
     fn state_of(&self, like: &S, rooms: &[(RoomName, Arc<[u8]>)]) -> Result<S, PayloadError>;
 
+    /// Like [`write_room`](Self::write_room), always in the shape of the running code.
+    ///
+    /// # Errors
+    /// As `write_room`.
+    #[doc(hidden)]
+    fn export_room(&self, state: &S, room: &RoomName, text: &mut Vec<u8>) -> Result<(), PayloadError> {
+        self.write_room(state, room, text)
+    }
+
+    /// Builds a state that has only `room`, from the text of [`export_room`](Self::export_room). By default, a saved room is JSON.
+    ///
+    /// # Errors
+    /// Fails if the text is not a state of that room.
+    #[doc(hidden)]
+    fn state_of_json(&self, like: &S, room: &RoomName, json: &str) -> Result<S, PayloadError> {
+        self.state_of(like, &[(room.clone(), json.as_bytes().into())])
+    }
+
+    /// Converts the only room of `state`, which other code with this `version` has written. Returns `None` if that needs the
+    /// other code.
+    #[doc(hidden)]
+    fn convert_export(&self, state: &S, room: &RoomName, version: u32) -> Option<Result<S, Failure>> {
+        let _ = (state, room, version);
+        None
+    }
+
     /// Returns a copy of `state` that also has the rooms of `more`.
     #[doc(hidden)]
     fn merged(&self, state: &S, more: &S) -> S;
 
-    /// Returns the action that puts a room to sleep or loads it.
+    /// Returns the action that puts a room to sleep, loads it or replaces it.
     #[doc(hidden)]
     fn transition(&self, room: &RoomName, transition: Transition) -> A;
 
     /// Returns the argument of [`transition`](Self::transition), if that function made the action.
     #[doc(hidden)]
     fn transition_of<'a>(&self, action: &'a A) -> Option<&'a Transition>;
+}
+
+/// Returns whether an action only puts a room to sleep or loads it, and so leaves the room's own state unchanged.
+#[doc(hidden)]
+pub fn only_moves<S, M, A>(rooms: &dyn RoomAccess<S, M, A>, action: &A) -> bool {
+    rooms.transition_of(action).is_some_and(|transition| !transition.is_put())
 }
 
 /// Returns the rooms that an action changes, puts to sleep or loads.

@@ -215,11 +215,19 @@ pub enum Bug {
     OwnClockStamps,
     /// Setting the time back leaves the time of the last purge, so the next purge restores the wrong time.
     ResetLeavesPurgeTime,
+    /// A snapshot omits the holds, so a leader that starts from it runs calls in the middle of an import.
+    HoldsLostInSnapshot,
+    /// A call may `read` a held room.
+    ReachPassesHold,
+    /// An import does not convert the rooms of an earlier version.
+    PutSkipsMigrate,
+    /// The tables take a room that is put for one that is only loaded, and keep its rows.
+    PutKeepsRows,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 101] = [
+    pub const ALL: [Bug; 105] = [
         Bug::NoChainCheck,
         Bug::SessionsLostInSnapshot,
         Bug::SessionsExpireByLocalClock,
@@ -321,6 +329,10 @@ impl Bug {
         Bug::ForeignTimeCounts,
         Bug::OwnClockStamps,
         Bug::ResetLeavesPurgeTime,
+        Bug::HoldsLostInSnapshot,
+        Bug::ReachPassesHold,
+        Bug::PutSkipsMigrate,
+        Bug::PutKeepsRows,
     ];
 }
 

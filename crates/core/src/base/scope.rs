@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::base::codec::{CodecError, Reader, Writer};
 use crate::base::room::RoomName;
 
 /// The rooms whose names begin with one of some prefixes, or are in a list. It includes rooms that do not exist.
@@ -33,6 +34,34 @@ impl RoomScope {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.prefixes.is_empty() && self.rooms.is_empty()
+    }
+
+    /// Returns whether some room could be in both scopes.
+    #[must_use]
+    pub fn overlaps(&self, other: &RoomScope) -> bool {
+        let reaches = |one: &RoomScope, other: &RoomScope| {
+            let has_prefix = one.prefixes().any(|own| other.prefixes().any(|prefix| own.starts_with(prefix)));
+            has_prefix || one.rooms().any(|room| other.contains(room))
+        };
+        reaches(self, other) || reaches(other, self)
+    }
+
+    pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
+        bytes.put_varint(self.prefixes.len() as u64);
+        self.prefixes.iter().for_each(|prefix| bytes.put_bytes(prefix.as_bytes()));
+        bytes.put_varint(self.rooms.len() as u64);
+        self.rooms.iter().for_each(|room| bytes.put_bytes(room.as_bytes()));
+    }
+
+    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<RoomScope, CodecError> {
+        let mut scope = RoomScope::default();
+        for _ in 0..reader.count("the prefixes of a scope", 1)? {
+            scope.prefixes.insert(reader.text("a prefix", usize::MAX)?.to_owned());
+        }
+        for _ in 0..reader.count("the rooms of a scope", 2)? {
+            scope.rooms.insert(RoomName::read(reader)?);
+        }
+        Ok(scope)
     }
 
     /// Iterates over the prefixes.

@@ -1,4 +1,4 @@
-//! The actions that put a room to sleep and load it again, and the rows in which sleeping rooms are kept.
+//! The actions that put a room to sleep, load it again or replace it, and the rows in which sleeping rooms are kept.
 
 use std::sync::Arc;
 
@@ -18,6 +18,7 @@ const SLEEP: u8 = 0;
 const LOAD: u8 = 1;
 const LOAD_CONVERTED: u8 = 2;
 pub(super) const PARTS: u8 = 3;
+const PUT: u8 = 4;
 
 /// The clock by which a timer is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -99,8 +100,8 @@ impl Row {
     }
 }
 
-/// An action of the leader that moves a room out of the state, or back into it. Both carry the room, so applying them
-/// reads no disk.
+/// An action of the leader that moves a room out of the state or back into it, or replaces it. Each carries the room, so
+/// applying it reads no disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Transition {
     /// Removes the room from the state, and keeps it as this row.
@@ -112,22 +113,50 @@ pub enum Transition {
         /// If the row is older than an upgrade that converts rooms: the index of that upgrade, and the converted state.
         converted: Option<(Index, Arc<[u8]>)>,
     },
+    /// Gives a room the state from an import. Unlike the others, this changes the room.
+    Put {
+        /// The new state, which is awake. `None` removes the room.
+        state: Option<Arc<[u8]>>,
+        /// The row that is deleted, if the room has slept.
+        replaced: Option<Row>,
+    },
 }
 
 impl Transition {
-    /// Returns the state that a load inserts, or `None` if the room goes to sleep.
+    /// Returns the state that is inserted, or `None` if the room leaves the state.
     #[must_use]
     pub fn loaded(&self) -> Option<&Arc<[u8]>> {
         match self {
             Transition::Sleep(_) => None,
             Transition::Load { row, converted } => Some(converted.as_ref().map_or(&row.bytes, |(_, bytes)| bytes)),
+            Transition::Put { state, .. } => state.as_ref(),
         }
+    }
+
+    /// Returns the row that is written or deleted.
+    #[must_use]
+    pub fn row(&self) -> Option<&Row> {
+        match self {
+            Transition::Sleep(row) | Transition::Load { row, .. } => Some(row),
+            Transition::Put { replaced, .. } => replaced.as_ref(),
+        }
+    }
+
+    /// Returns whether the room's own state changes.
+    #[must_use]
+    pub fn is_put(&self) -> bool {
+        matches!(self, Transition::Put { .. })
     }
 
     /// Returns the key by which the action's JSON names it.
     #[must_use]
     pub fn name(&self) -> &'static str {
-        if self.loaded().is_some() { "loaded" } else { "asleep" }
+        match self {
+            Transition::Sleep(_) => "asleep",
+            Transition::Load { .. } => "loaded",
+            Transition::Put { state: Some(_), .. } => "replaced",
+            Transition::Put { state: None, .. } => "removed",
+        }
     }
 
     /// Returns the action's JSON, which omits the room's state.
@@ -140,7 +169,6 @@ impl Transition {
     pub fn encode(&self, room: &RoomName, bytes: &mut Vec<u8>) {
         bytes.put(&MARK);
         bytes.put_bytes(room.as_bytes());
-        let (Transition::Sleep(row) | Transition::Load { row, .. }) = self;
         match self {
             Transition::Sleep(_) => bytes.put_u8(SLEEP),
             Transition::Load { converted: None, .. } => bytes.put_u8(LOAD),
@@ -149,8 +177,16 @@ impl Transition {
                 bytes.put_u64(index.0);
                 bytes.put_bytes(state);
             }
+            Transition::Put { state, replaced } => {
+                bytes.put_u8(PUT);
+                bytes.put_u8(state.is_some().into());
+                state.iter().for_each(|state| bytes.put_bytes(state));
+                bytes.put_u8(replaced.is_some().into());
+            }
         }
-        row.encode(bytes);
+        if let Some(row) = self.row() {
+            row.encode(bytes);
+        }
     }
 
     /// Decodes an action. Returns `None` if it is of another kind.
@@ -171,6 +207,13 @@ impl Transition {
             LOAD_CONVERTED => {
                 let converted = (Index(reader.u64("the index of an upgrade")?), reader.bytes("a room's state")?.into());
                 Transition::Load { row: Row::decode(reader)?, converted: Some(converted) }
+            }
+            PUT => {
+                let has_state = reader.flag("whether a room is kept")?;
+                let state = has_state.then(|| reader.bytes("a room's state").map(Arc::from)).transpose()?;
+                let replaced = reader.flag("whether a room has slept")?.then(|| Row::decode(reader)).transpose()?;
+                reader.clone().end()?;
+                Transition::Put { state, replaced }
             }
             other => return Err(CodecError::invalid("the kind of a transition", other)),
         };

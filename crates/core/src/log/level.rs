@@ -7,7 +7,7 @@
 //! | 4 | rooms that sleep |
 //! | 5 | request ids that belong to their caller; a field for the time of a purge; actions that change several rooms |
 //! | 6 | the patches of mutations, whose request ids keep only the result; the receipts of outboxes; the wide window of imports |
-//! | 7 | a time that is set back |
+//! | 7 | a time that is set back; holds; rooms that an import puts |
 //!
 //! A cluster's level never decreases, and a release of conflux cannot read data above its own level. A leader therefore
 //! raises the level only if all members support the new one.
@@ -20,6 +20,7 @@ use crate::base::digest::Digest;
 use crate::base::mutation::MUTATIONS;
 use crate::base::random::RandomKey;
 use crate::base::reach::ALSO;
+use crate::log::holds::HoldChange;
 
 /// The highest version of the log and snapshot formats that this release of conflux supports. Every cluster reaches it.
 pub const FORMAT_LEVEL: u8 = 7;
@@ -45,7 +46,7 @@ pub const PATCH_LEVEL: u8 = 6;
 #[doc(hidden)]
 pub const RECEIPTS_LEVEL: u8 = 6;
 
-/// The lowest format level at which an operator can set the cluster's time back.
+/// The lowest format level at which an operator can set the cluster's time back, hold rooms and replace them.
 #[doc(hidden)]
 pub const REPAIR_LEVEL: u8 = 7;
 
@@ -105,6 +106,9 @@ pub struct Addendum {
     /// If the batch is a purge: the time before which it makes all nodes forget, in milliseconds since 1970.
     #[doc(hidden)]
     pub purge: Option<u64>,
+    /// The hold that the batch begins or ends. Needs [`REPAIR_LEVEL`].
+    #[doc(hidden)]
+    pub hold: Option<Box<HoldChange>>,
 }
 
 impl Addendum {
@@ -112,7 +116,7 @@ impl Addendum {
     #[must_use]
     pub fn new(key: RandomKey, mut settled: Vec<Digest>) -> Addendum {
         settled.truncate(SETTLED_MAX);
-        Addendum { level: USERS_LEVEL, key, settled, ends_sweep: false, purge: None }
+        Addendum { level: USERS_LEVEL, key, settled, ends_sweep: false, purge: None, hold: None }
     }
 
     pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
@@ -122,6 +126,10 @@ impl Addendum {
         if self.level >= SLEEP_LEVEL {
             bytes.put_u8(self.ends_sweep.into());
         }
+        if self.level >= REPAIR_LEVEL {
+            bytes.put_u8(self.hold.is_some().into());
+            self.hold.iter().for_each(|hold| hold.encode(bytes));
+        }
     }
 
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Addendum, CodecError> {
@@ -130,7 +138,9 @@ impl Addendum {
         let key = RandomKey(key.try_into().map_err(|_| CodecError::invalid("the length of a key", key.len()))?);
         let (settled, purged_before) = read_settled(reader, level)?;
         let ends_sweep = level >= SLEEP_LEVEL && reader.flag("the end of a sweep")?;
-        Ok(Addendum { level, key, settled, ends_sweep, purge: (purged_before > 0).then_some(purged_before) })
+        let has_hold = level >= REPAIR_LEVEL && reader.flag("whether a hold changes")?;
+        let hold = has_hold.then(|| HoldChange::decode(reader).map(Box::new)).transpose()?;
+        Ok(Addendum { level, key, settled, ends_sweep, purge: (purged_before > 0).then_some(purged_before), hold })
     }
 }
 

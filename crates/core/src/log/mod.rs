@@ -3,6 +3,7 @@
 pub mod audit;
 pub mod batch;
 pub mod edition;
+pub mod holds;
 pub mod level;
 pub mod roster;
 pub mod shared_action;

@@ -33,6 +33,7 @@ trait ErasedState: Any + Send + Sync {
     fn boxed(&self) -> Box<dyn ErasedState>;
     fn write_to(&self, output: &mut dyn Write) -> Result<Digest, PayloadError>;
     fn json(&self) -> Result<Value, PayloadError>;
+    fn of_json(&self, json: Value) -> Result<KindState, PayloadError>;
     fn append_json(&self, text: &mut Vec<u8>) -> Result<(), PayloadError>;
     fn measure(&self, levels_max: usize) -> Option<(usize, usize)>;
 }
@@ -48,6 +49,10 @@ impl<S: Payload + Clone> ErasedState for S {
 
     fn json(&self) -> Result<Value, PayloadError> {
         self.to_json()
+    }
+
+    fn of_json(&self, json: Value) -> Result<KindState, PayloadError> {
+        self.with_json(json).map(KindState::new)
     }
 
     fn append_json(&self, text: &mut Vec<u8>) -> Result<(), PayloadError> {
@@ -107,6 +112,10 @@ impl Payload for KindState {
 
     fn to_json(&self) -> Result<Value, PayloadError> {
         self.value.json()
+    }
+
+    fn with_json(&self, json: Value) -> Result<Self, PayloadError> {
+        Ok(KindState { value: self.value.of_json(json)?.value, kind: self.kind.clone() })
     }
 
     fn write_json(&self, text: &mut Vec<u8>) -> Result<(), PayloadError> {

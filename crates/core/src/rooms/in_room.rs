@@ -66,7 +66,12 @@ impl<T> InRoom<T> {
 
     /// Returns whether this action only puts the room to sleep or loads it, which leaves the room's own state unchanged.
     pub fn is_transition(&self) -> bool {
-        self.transition.is_some()
+        self.transition.as_ref().is_some_and(|transition| !transition.is_put())
+    }
+
+    /// Returns whether an import has given the room another state. The action then has no value.
+    pub fn is_replacement(&self) -> bool {
+        self.transition.as_ref().is_some_and(|transition| transition.is_put() && transition.loaded().is_some())
     }
 
     /// Appends everything but the value.

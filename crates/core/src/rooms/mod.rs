@@ -241,6 +241,18 @@ impl<C: Container> RoomAccess<RoomStates<C::State>, InRoom<C::Method>, InRoom<C:
         Ok(states)
     }
 
+    fn state_of_json(
+        &self,
+        _: &RoomStates<C::State>,
+        room: &RoomName,
+        json: &str,
+    ) -> Result<RoomStates<C::State>, PayloadError> {
+        let value = crate::base::plain_json::from_str(json).map_err(PayloadError::new)?;
+        let mut states = self.initial();
+        states.insert(room, self.initial.of(room).map_err(PayloadError::new)?.with_json(value)?);
+        Ok(states)
+    }
+
     fn merged(&self, state: &RoomStates<C::State>, more: &RoomStates<C::State>) -> RoomStates<C::State> {
         state.merged(more)
     }

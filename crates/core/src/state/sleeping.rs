@@ -103,7 +103,10 @@ impl Sleeping {
     pub fn apply(&mut self, room: &RoomName, transition: &Transition, index: Index) {
         match transition {
             Transition::Sleep(row) => self.totals.add(room, row),
-            Transition::Load { row, .. } => self.totals.subtract(room, row),
+            Transition::Load { row, .. } | Transition::Put { replaced: Some(row), .. } => {
+                self.totals.subtract(room, row)
+            }
+            Transition::Put { replaced: None, .. } => return,
         }
         let row = if let Transition::Sleep(row) = transition { Some(row.clone()) } else { None };
         self.put(room.clone(), RowChange { index, row });

@@ -31,7 +31,10 @@ use crate::base::panics;
 use crate::base::payload_error::PayloadError;
 use crate::log::batch::BatchError;
 use crate::log::edition::Editions;
-use crate::log::level::{FORMAT_LEVEL_MIN, OWNERS_LEVEL, RECEIPTS_LEVEL, SLEEP_LEVEL, SettledFiles, read_level};
+use crate::log::holds::Holds;
+use crate::log::level::{
+    FORMAT_LEVEL_MIN, OWNERS_LEVEL, RECEIPTS_LEVEL, REPAIR_LEVEL, SLEEP_LEVEL, SettledFiles, read_level,
+};
 use crate::log::roster::Roster;
 use crate::state::all_rooms::{ROOMS_SLEEP, Sweep, converts};
 use crate::state::receipts::Receipts;
@@ -143,6 +146,10 @@ impl<C: Container> Store<C> {
         }
         if self.saves_rows() {
             self.write_sweep(&mut table);
+        }
+        if self.level >= REPAIR_LEVEL {
+            let lost = bugs::is(Bug::HoldsLostInSnapshot).then(Holds::default);
+            lost.as_ref().unwrap_or(&self.holds).encode(&mut table);
         }
         if let Some(receipts) = self.sessions.chosen.receipts.as_ref().filter(|receipts| !receipts.is_empty()) {
             receipts.encode(&mut table);
@@ -311,6 +318,7 @@ impl<C: Container> Store<C> {
             sleeping.changed_at = Index(reader.u64("the index of the last transition")?);
             sweep = Store::read_sweep(&*maker, &mut reader)?;
         }
+        let holds = if level >= REPAIR_LEVEL { Holds::decode(&mut reader)? } else { Holds::default() };
         if level >= RECEIPTS_LEVEL && reader.left() > 0 {
             sessions.chosen.receipts = Some(Receipts::decode(&mut reader)?);
         }
@@ -375,6 +383,7 @@ impl<C: Container> Store<C> {
             level,
             settled,
             purged_before,
+            holds,
             sleeping: Arc::new(sleeping),
             sweep,
         };

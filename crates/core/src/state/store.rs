@@ -17,6 +17,7 @@ use crate::base::room::RoomName;
 use crate::base::transition::{Row, Transition};
 use crate::log::batch::{Batch, Header, Record, Verdict};
 use crate::log::edition::Editions;
+use crate::log::holds::Holds;
 use crate::log::level::{
     FORMAT_LEVEL, FORMAT_LEVEL_MIN, OWNERS_LEVEL, RECEIPTS_LEVEL, REPAIR_LEVEL, SLEEP_LEVEL, SettledFiles,
 };
@@ -73,6 +74,7 @@ pub struct Store<C: Container> {
     pub(crate) settled: SettledFiles,
     /// See [`Store::purged_before`].
     pub(crate) purged_before: u64,
+    pub(crate) holds: Holds,
     /// The rooms that are not in `state`.
     pub(crate) sleeping: Arc<Sleeping>,
     pub(crate) sweep: Option<Sweep<C>>,
@@ -87,6 +89,7 @@ impl<C: Container> Clone for Store<C> {
             roster: self.roster.clone(),
             editions: self.editions.clone(),
             settled: self.settled.clone(),
+            holds: self.holds.clone(),
             sleeping: self.sleeping.clone(),
             sweep: self.sweep.clone(),
             ..*self
@@ -232,6 +235,7 @@ impl<C: Container> Store<C> {
             level: FORMAT_LEVEL_MIN,
             settled: SettledFiles::default(),
             purged_before: 0,
+            holds: Holds::default(),
             sleeping: Arc::default(),
             sweep: None,
         }
@@ -365,6 +369,13 @@ impl<C: Container> Store<C> {
     #[must_use]
     pub fn purged_before(&self) -> u64 {
         self.purged_before
+    }
+
+    /// Returns the rooms in which the leader runs nothing.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn holds(&self) -> &Holds {
+        &self.holds
     }
 
     /// Erases the remembered outcomes as a purge does, so that the store has nothing that has left the state.
@@ -624,6 +635,9 @@ impl<C: Container> Store<C> {
                             self.raise(addendum.level);
                             self.settled.add(&addendum.settled);
                             self.sweep.take_if(|_| addendum.ends_sweep);
+                            if let Some(hold) = &addendum.hold {
+                                self.holds.change(hold, header.stamps);
+                            }
                             if let Some(before_ms) = addendum.purge {
                                 self.purged_before = self.purged_before.max(before_ms);
                                 let age = Duration::from_millis(header.stamps.time_ms.saturating_sub(before_ms));
@@ -670,6 +684,10 @@ impl<C: Container> Store<C> {
         let own = |room: &RoomName, transition: &Transition| match transition {
             Transition::Sleep(row) => {
                 Ok(Transition::Sleep(Row { bytes: save_room(&*all.container, &all.state, room)?, alarms: row.alarms }))
+            }
+            Transition::Put { state, .. } => {
+                let stored = all.row(room).map_err(|error| Failure { message: error.0, at: None })?;
+                Ok(Transition::Put { state: state.clone(), replaced: stored.and_then(|stored| stored.row) })
             }
             Transition::Load { .. } => {
                 let stored = all.row(room).and_then(|row| row.ok_or_else(|| unreadable(room, "it does not sleep")));
@@ -723,8 +741,11 @@ impl<C: Container> Batch<C> {
     #[doc(hidden)]
     pub fn has_foreign_patch(&self, container: &C) -> bool {
         let Header { version, code, .. } = self.header;
+        // Like a patch, a room that is put has the shape of the code that ran then.
+        let is_put =
+            |action| container.rooms().and_then(|rooms| rooms.transition_of(action)).is_some_and(Transition::is_put);
         Halt::check_code(container, version, code).is_err()
-            && actions_of(self).any(|action| action.patch_bytes().is_some())
+            && actions_of(self).any(|action| action.patch_bytes().is_some() || is_put(action))
     }
 
     /// Returns whether the batch has an action that is neither a patch nor the move of a sleeping room.

@@ -30,6 +30,7 @@ mod members;
 mod outcome;
 mod perform;
 mod read;
+mod repair;
 mod request;
 mod response;
 mod storage;

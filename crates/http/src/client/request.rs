@@ -39,7 +39,7 @@ impl Client {
         request.send(&serde_json::to_vec(body).expect("a JSON value is written to memory")[..])
     }
 
-    fn prepared<B>(&self, request: RequestBuilder<B>, turn: RequestTimeouts) -> RequestBuilder<B> {
+    pub(super) fn prepared<B>(&self, request: RequestBuilder<B>, turn: RequestTimeouts) -> RequestBuilder<B> {
         let request = request.config().timeout_global(Some(turn.whole)).timeout_recv_response(Some(turn.head));
         self.with_token(request.build())
     }

@@ -116,7 +116,7 @@ pub(crate) async fn base(State(app): State<Arc<AppState>>, request: Request) -> 
     }
 }
 
-fn not_changed(error: &MemberError) -> Result<Response<Body>, Refused> {
+pub(super) fn not_changed(error: &MemberError) -> Result<Response<Body>, Refused> {
     let message = error.to_string();
     Err(match error {
         MemberError::Refused(_) => Refused::new(StatusCode::CONFLICT, "refused", message),
@@ -150,7 +150,7 @@ pub(crate) async fn export_rooms(
     if scope.is_empty() {
         return Err(Refused::bad("bad_body", "name some `prefixes` or `rooms`; the empty prefix stands for all rooms"));
     }
-    if app.node.metrics().rooms.is_none() {
+    if app.node.list_rooms("", "", 0).is_ok_and(|page| page.is_none()) {
         return Err(Refused::bad("bad_body", "the container has no rooms: read its state, or take a backup"));
     }
     let export = app.node.export_rooms(scope).await.map_err(not_taken)?;

@@ -7,6 +7,7 @@ pub(crate) mod history;
 pub(crate) mod metrics;
 pub(crate) mod perform;
 pub(crate) mod read;
+pub(crate) mod repair;
 pub(crate) mod socket;
 pub(crate) mod tables;
 pub(crate) mod vitals;

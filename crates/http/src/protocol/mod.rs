@@ -5,5 +5,6 @@ pub(crate) mod event_id;
 #[doc(hidden)]
 pub mod json;
 pub(crate) mod refusals;
+pub(crate) mod repair;
 pub(crate) mod response;
 pub(crate) mod status;

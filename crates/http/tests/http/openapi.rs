@@ -12,7 +12,8 @@ use crate::schema::check;
 use crate::scripted::Scripted;
 use crate::world::{READ, Response, Server, World, tight, with_tokens};
 
-const IGNORE_BODY: [&str; 2] = ["post /format-level", "post /purge"];
+/// The routes that do not read a body of JSON.
+const IGNORE_BODY: [&str; 4] = ["post /reset-time", "post /rooms/import", "post /format-level", "post /purge"];
 
 /// A container with a table and a select.
 struct Numbers;
@@ -291,6 +292,20 @@ async fn responses_match_the_documented_set_exactly() {
     walk.ask(&server, "/rooms", "/rooms", &[], "").await;
     server.end().await;
 
+    let scope = r#"{"prefixes":["a"]}"#;
+    for broken in [false, true] {
+        let server =
+            Server::start(Scripted { has_rooms: true, broken, ..Scripted::default() }, Options::default()).await;
+        walk.ask(&server, "post /rooms/export", "/rooms/export", &headers, scope).await;
+        server.end().await;
+    }
+    let builder = conflux::Node::builder(conflux::Rooms::new(Numbers), "a").cluster_size(1);
+    let node = builder.channel(conflux::MemoryChannel::new()).open().await.unwrap();
+    let server = Server::start(node.clone(), Options::default()).await;
+    walk.ask(&server, "post /rooms/export", "/rooms/export", &headers, scope).await;
+    server.end().await;
+    node.close().await;
+
     let time = Duration::from_secs(10);
     let refused = UpgradeError::Refused("it does not load".into());
     for no_upgrade in
@@ -299,6 +314,13 @@ async fn responses_match_the_documented_set_exactly() {
         let server = Server::start(Scripted { no_upgrade, ..Scripted::default() }, Options::default()).await;
         walk.ask(&server, "post /editions", "/editions", &headers, "{}").await;
         walk.ask(&server, "post /base", "/base", &headers, "{}").await;
+        walk.ask(&server, "post /rooms/hold", "/rooms/hold", &headers, r#"{"scope":{"prefixes":["a"]}}"#).await;
+        let source =
+            json!({"format": 1, "scope": {}, "cluster": "", "code": "", "index": 0, "time_ms": 0, "elapsed_ms": 0});
+        let head = json!({"options": {"source": source, "release_effects": false}}).to_string();
+        for body in [&*head, "{}"] {
+            walk.ask(&server, "post /rooms/import", "/rooms/import", &headers, body).await;
+        }
         for path in IGNORE_BODY {
             walk.ask(&server, path, &actual(path), &headers, "{}").await;
         }

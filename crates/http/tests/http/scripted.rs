@@ -2,6 +2,7 @@
 //! on a real node.
 
 use conflux::incident::RecordError;
+use conflux::repair::{ExportLines, HoldChange, ImportError, ImportOptions, ImportPlan, JsonRepairs, RoomHold};
 use conflux::{
     Backup, CallError, ClusterTime, CompactError, Compacted, Digest, Edition, Failure, Incarnation, Incident, Index,
     JsonChange, JsonNews, JsonNode, JsonOutcome, JsonPerform, JsonPrediction, JsonProposal, MemberError, MemberStatus,
@@ -89,6 +90,32 @@ impl Scripted {
         outcome(method)
             .filter(|_| !self.is_late.load(Ordering::SeqCst))
             .ok_or_else(|| CallError::unknown_method(method, self.methods()))
+    }
+}
+
+impl Scripted {
+    fn leaders_answer<T: Send + 'static>(&self, done: T) -> BoxFuture<'static, Result<T, MemberError>> {
+        Box::pin(std::future::ready(match self.no_upgrade.clone() {
+            None => Ok(done),
+            Some(UpgradeError::Refused(why)) => Err(MemberError::Refused(why)),
+            Some(UpgradeError::Deadline(time, why)) => Err(MemberError::Deadline(time, why)),
+            Some(_) => Err(MemberError::Closed),
+        }))
+    }
+}
+
+impl JsonRepairs for Scripted {
+    fn change_hold(&self, _: HoldChange) -> BoxFuture<'static, Result<Vec<RoomHold>, MemberError>> {
+        self.leaders_answer(Vec::new())
+    }
+
+    fn plan_import(&self, _: ImportOptions, _: ExportLines) -> BoxFuture<'static, Result<ImportPlan, ImportError>> {
+        let answer = self.leaders_answer(ImportPlan::default());
+        Box::pin(async { answer.await.map_err(|error| ImportError::Refused(error.to_string())) })
+    }
+
+    fn put_rooms(&self, _: ImportOptions, _: Digest, _: ExportLines) -> BoxFuture<'static, Result<u64, ImportError>> {
+        Box::pin(async { Ok(0) })
     }
 }
 
@@ -303,12 +330,21 @@ impl JsonNode for Scripted {
     }
 
     fn take_base(&self, _: conflux::BaseRequest) -> BoxFuture<'static, Result<(), MemberError>> {
-        Box::pin(std::future::ready(match self.no_upgrade.clone() {
-            None => Ok(()),
-            Some(UpgradeError::Refused(why)) => Err(MemberError::Refused(why)),
-            Some(UpgradeError::Deadline(time, why)) => Err(MemberError::Deadline(time, why)),
-            Some(_) => Err(MemberError::Closed),
-        }))
+        self.leaders_answer(())
+    }
+
+    fn reset_time(&self) -> BoxFuture<'static, Result<conflux::TimeReset, MemberError>> {
+        let reset = serde_json::json!({"ahead_ms": 1, "first_index": null, "last_index": 3});
+        self.leaders_answer(serde_json::from_value(reset).unwrap())
+    }
+
+    fn repairs(&self) -> Option<&dyn JsonRepairs> {
+        Some(self)
+    }
+
+    fn export_rooms(&self, _: conflux::RoomScope) -> BoxFuture<'static, Result<conflux::RoomExport, TakeError>> {
+        let error = if self.broken { TakeError::Save("it cannot".into()) } else { TakeError::Read(ReadError::Closed) };
+        Box::pin(std::future::ready(Err(error)))
     }
 
     fn purge(&self) -> BoxFuture<'static, Result<conflux::Purge, MemberError>> {

@@ -102,8 +102,9 @@ pub(super) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Resu
     report_restored(&options.place, &restored, script)
 }
 
-/// Runs a remote `command` that reads a continuous backup instead of asking a node. Returns `None` for any other.
+/// Runs a remote `command` that may read a continuous backup, and so needs the types of the container. Returns `None` for any other.
 pub(crate) fn read_backup<F: Factory>(
+    name: &str,
     factory: impl FnOnce() -> Result<F, Refusal>,
     command: &RemoteCommand,
 ) -> Option<Result<Exit, Refusal>> {
@@ -113,6 +114,7 @@ pub(crate) fn read_backup<F: Factory>(
             Some(factory().and_then(|factory| state(&factory, location, read, point, room.as_ref(), scope)))
         }
         RemoteCommand::Log(options) if options.from.is_some() => Some(options.read_backup::<F::Container>()),
+        RemoteCommand::Import(options) => options.put_rooms::<F::Container>().map(|done| finish(name, done)),
         _ => None,
     }
 }

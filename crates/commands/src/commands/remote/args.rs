@@ -41,15 +41,19 @@ status is that of a real call with the same outcome.
 {AT_HELP}
 {STATUS_HELP}"))]
     Perform(PerformArguments),
-    /// Perform the lines of a file, in order within each room, and resume after an interruption
+    /// Perform the lines of a file, or put back the rooms of an export, and resume after an interruption
     #[command(after_help = format!("\
 Examples:
   conflux import calls.jsonl          lines of {{\"room\": ..., \"method\": ..., \"args\": [...]}}
   conflux import issues.csv --method add --room 'project/{{key}}'
+  conflux import acme.jsonl --dry-run     an export from `conflux state --prefix`
 
 Checks all lines before the first call. The calls are an operator's. A line {{\"barrier\": true}} waits for all earlier ones.
 Prints each call that was rejected, has failed or has an unknown outcome as a line of JSON, and continues.
 Run the same command again to resume: no line is performed twice.
+
+An export replaces all rooms of its scope, and needs the admin role. The command holds those rooms, saves them to FILE.undo,
+writes, and releases them. It exits with 3 if anything has changed since the dry run.
 {AT_HELP}
 {STATUS_HELP}"))]
     Import(ImportOptions),
@@ -160,6 +164,7 @@ Reconnects automatically and resumes where it left off.
 Examples:
   conflux rooms
   conflux rooms --kind table | wc -l
+  conflux rooms --prefix acme/ --hold       until the same command with --release
 
 A long list is read in parts, so it may miss rooms that are created meanwhile.
 {AT_HELP}
@@ -171,6 +176,15 @@ A long list is read in parts, so it may miss rooms that are created meanwhile.
         /// List only the rooms whose names start with this text
         #[arg(long, value_name = "TEXT")]
         prefix: Option<String>,
+        /// With --hold or --release: the rooms that this file names, one per line
+        #[arg(long, value_name = "FILE", value_parser = path(), requires = "change")]
+        rooms: Option<PathBuf>,
+        /// Hold these rooms instead of listing them: no call, timer or effect runs in them, and none is created
+        #[arg(long, group = "change", conflicts_with = "kind")]
+        hold: bool,
+        /// End the hold of exactly these rooms
+        #[arg(long, group = "change", conflicts_with = "kind")]
+        release: bool,
         #[command(flatten)]
         at: At,
     },

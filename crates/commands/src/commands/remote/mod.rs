@@ -21,12 +21,14 @@ use std::fs::File;
 use std::io::Write;
 use std::path::Path;
 
+use conflux::repair::HoldChange;
 use conflux::{BackupFile, BaseRequest, Incident, JsonEvent, MemberPurge, TimeReset};
 use conflux_core::{Index, RoomName};
 use conflux_http::SnapshotReport;
 use conflux_http::client::{Client, ClientError, State};
 use serde_json::{Value, json};
 
+use crate::args::scope::ScopeOptions;
 use crate::process::terminal::end_with_the_reader;
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::json::{change_value, state_text};
@@ -89,7 +91,12 @@ fn ask(name: &str, command: RemoteCommand) -> Result<Exit, RemoteError> {
         RemoteCommand::Diff(options) => options.run(),
         RemoteCommand::Provisional { at } => show_state(&at.client()?.provisional()?),
         RemoteCommand::Watch { from, room, at } => watch(&at.client_in(room.as_ref())?, from.map(Index)),
-        RemoteCommand::Rooms { kind, prefix, at } => {
+        RemoteCommand::Rooms { prefix, rooms, hold, release, at, .. } if hold || release => {
+            let scope = ScopeOptions::new(Vec::from_iter(prefix), rooms).read()?;
+            let scope = scope.ok_or_else(|| Refusal::new("name the rooms with --prefix or --rooms"))?;
+            change_hold(&at.client()?, &HoldChange { scope, import: None, is_release: release })
+        }
+        RemoteCommand::Rooms { kind, prefix, at, .. } => {
             rooms(&at.client()?, kind.as_deref().or(prefix.as_deref()).unwrap_or_default(), kind.is_some())
         }
         RemoteCommand::Status { json, watch, at } => status::run(&at.client()?, json, watch),
@@ -178,6 +185,22 @@ fn rooms(client: &Client, prefix: &str, is_kind: bool) -> Result<Exit, RemoteErr
             return Ok(Exit::Good);
         }
     }
+}
+
+fn change_hold(client: &Client, change: &HoldChange) -> Result<Exit, RemoteError> {
+    let before = client.change_hold(change)?;
+    let scope = conflux::text::one_line(&change.scope.to_string()).into_owned();
+    if !change.is_release {
+        return print_answer(&format!("the rooms {scope} are held"));
+    }
+    if !before.was_held {
+        tell!("no hold has exactly the rooms {scope}: `conflux status` shows the holds");
+        return Ok(Exit::BadLines);
+    }
+    if let Some(import) = before.import {
+        tell!("warning: the import with --tested-on {import} was unfinished, so the rooms may be half written");
+    }
+    print_answer(&format!("the rooms {scope} are released"))
 }
 
 fn watch(client: &Client, from: Option<Index>) -> Result<Exit, RemoteError> {

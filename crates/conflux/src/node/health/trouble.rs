@@ -90,4 +90,6 @@ kinds! {
     Tables "tables": "Check the disk and its free space. It is safe to run `rm -r tables*` in the data directory, because the node builds those files again.",
     /// The size of a room, or the number of rooms, is near its limit or beyond it.
     Limit "limit": "Remove data, move a tenant to another cluster, or raise the limit that the reason names.",
+    /// An import has held its rooms for a minute, and may have stopped halfway.
+    Import "import": "If that import has stopped, run the same command again, or import its `.undo` file.",
 }

@@ -1,10 +1,13 @@
 //! *Marks*: batches without calls, which other tasks ask the leader to propose. They record the time, a switch to newer
-//! formats, a purge, or scripts to which a restart must no longer upgrade the cluster.
+//! formats, a purge, a hold, the rooms of an import, or scripts to which a restart must no longer upgrade the cluster.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use conflux_core::Digest;
+use conflux_core::holds::HoldChange;
 use tokio::sync::{Notify, oneshot};
+
+use crate::message::PutRooms;
 
 /// The contents of a batch without calls, apart from the time.
 #[derive(Clone, Default)]
@@ -13,6 +16,10 @@ pub(crate) struct Mark {
     pub(crate) level: u8,
     /// Whether all sleeping rooms now fit the code of the last upgrade.
     pub(crate) ends_sweep: bool,
+    /// The hold that the batch begins or ends.
+    pub(crate) hold: Option<HoldChange>,
+    /// The rooms that the batch puts. Such a batch carries nothing else.
+    pub(crate) put: Option<Arc<PutRooms>>,
     /// Whether the batch has the agreed time even if that is before the last stamp.
     pub(crate) resets_time: bool,
     /// Whether the batch makes all nodes forget the earlier ones.

@@ -221,6 +221,7 @@ impl<C: Container> Intake<C> {
     ) -> Vec<Ask<'a>> {
         let container = &**store.container();
         let is_awake = |room| container.rooms().is_some_and(|rooms| rooms.contains(store.state(), room));
+        let is_held = |room: &RoomName| store.holds().contains(room);
         let mut asks = Vec::with_capacity(self.requests.len());
         for (position, request) in self.requests.iter().enumerate() {
             let (method, chosen, user) = match request {
@@ -249,6 +250,7 @@ impl<C: Container> Intake<C> {
                 is_import: import_id.zip(chosen).is_some_and(|(id, chosen)| id == *chosen.id),
                 has_id: chosen.is_some(),
                 may_wait: user.is_some_and(UserCall::may_wait),
+                is_held: room_of(container, request).into_iter().chain(self.reached(request)).any(is_held),
             });
         }
         asks

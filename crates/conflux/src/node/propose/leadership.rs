@@ -228,7 +228,7 @@ impl<'a, C: Container> Leadership<'a, C> {
 
     /// Like [`attach`](Self::attach), with the secret in `key`. If there is none, a new one is put there.
     fn attach_with(&mut self, mark: Mark, key: &mut Option<RandomKey>) {
-        let Mark { level, ends_sweep, purge, mut settled, .. } = mark;
+        let Mark { level, ends_sweep, purge, hold, mut settled, .. } = mark;
         let store = self.fork.store();
         let level = level.max(self.first_level).max(store.level());
         if level < USERS_LEVEL {
@@ -243,6 +243,7 @@ impl<'a, C: Container> Leadership<'a, C> {
         addendum.level = level;
         addendum.ends_sweep = ends_sweep;
         addendum.purge = purge;
+        addendum.hold = hold.map(Box::new);
         self.fork.attach(Some(addendum));
     }
 
@@ -261,13 +262,7 @@ impl<'a, C: Container> Leadership<'a, C> {
         }
         self.attach_with(mark, &mut key);
         let batch = self.fork.tick(counter, stamps, seed)?;
-        let notify = move |proposed| {
-            if let Some(done) = done.filter(|_| proposed == Proposed::Applied) {
-                // The requesting task may have timed out.
-                let _ = done.send(());
-            }
-        };
-        self.hand_in(batch, 0, notify).await
+        self.hand_in(batch, 0, notify_if_applied(done)).await
     }
 
     /// Runs the methods of `work`. If that gives a batch, it must be [submitted](Self::submit) next, because the fork has
@@ -377,11 +372,12 @@ impl<'a, C: Container> Leadership<'a, C> {
         Some((id, self.store().sessions().key(id)?))
     }
 
-    /// Proposes a batch that puts rooms to sleep and loads others. The outer error stops the node.
+    /// Proposes a batch of transitions. `done` is notified once it is applied. The outer error stops the node.
     pub(super) async fn propose_transitions(
         &mut self,
         transitions: &[(RoomName, Transition)],
         charge: impl FnOnce() -> Receipt,
+        done: Option<oneshot::Sender<()>>,
     ) -> Result<Result<(), TransitionError>, Stop> {
         let Some((_, session)) = self.own_session(self.stamps()).await? else {
             return Ok(Err(TransitionError::NoSession));
@@ -393,7 +389,7 @@ impl<'a, C: Container> Leadership<'a, C> {
         self.attach(Mark::default());
         let build = || self.fork.transitions((counter, stamps, seed), session, transitions);
         match proposer.deciding.run(&*container, build).pay(|_, _| charge()) {
-            Ok(batch) => self.hand_in(batch, 0, drop).await.map(Ok),
+            Ok(batch) => self.hand_in(batch, 0, notify_if_applied(done)).await.map(Ok),
             Err(halt) => Ok(Err(TransitionError::Container(halt))),
         }
     }
@@ -532,6 +528,15 @@ impl<C: Container> Leadership<'_, C> {
             if let Some(session) = self.fork.store().sessions().get(*session) {
                 self.calls.answer_early(session.id(), *number, outcome);
             }
+        }
+    }
+}
+
+fn notify_if_applied(done: Option<oneshot::Sender<()>>) -> impl FnOnce(Proposed) + Send + 'static {
+    move |proposed| {
+        if let Some(done) = done.filter(|_| proposed == Proposed::Applied) {
+            // The requesting task may have timed out.
+            let _ = done.send(());
         }
     }
 }

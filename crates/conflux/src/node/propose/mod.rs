@@ -19,7 +19,8 @@
 //! 5. `received_calls` runs its method. `trials` discards that run if the method has reached a room that was not ready.
 //! 6. `leadership` proposes the batch to Raft.
 //!
-//! Between batches, `background` does the work that no call waits for, and `upgrading` proposes new code. All of them run the
+//! Between batches, `background` does the work that no call waits for, `upgrading` proposes new code, and `repairing` the
+//! holds and rooms of an operator. All of them run the
 //! container's code through the `meter`, and `billing` says who pays for it.
 //!
 //! The tests in `stories` show the batches that these steps produce.
@@ -39,6 +40,7 @@ mod patch_sizes;
 mod plan;
 mod planner;
 mod received_calls;
+mod repairing;
 mod room_sizes;
 mod scans;
 pub(crate) mod sequencer;

@@ -286,7 +286,8 @@ impl<M: Payload + Clone> Planner<M> {
             let named = store.container().rooms().zip(room.as_ref());
             let has_left_state = named.is_some_and(|(rooms, room)| !rooms.contains(store.state(), room));
             let list_at = self.plans.get(&room).and_then(|plan| plan.list_at).filter(|at| *at > now.instant);
-            if has_left_state {
+            let is_held = room.as_ref().is_some_and(|room| store.holds().contains(room));
+            if has_left_state || is_held {
                 // An empty agenda closes the room's effects, and removes its plan.
                 self.update(&room, Agenda::default(), Some(Duration::ZERO), batches, now);
             } else if let Some(at) = list_at {

@@ -180,7 +180,7 @@ impl<'a, C: Container> Serving<'a, C> {
         while self.may_propose()
             && let Some(WantedMark { mark, done, .. }) = self.proposer.mailbox.marks.take(self.term.number)
         {
-            self.leadership.mark(mark, done).await?;
+            self.term.propose_mark(&mut self.leadership, mark, done).await?;
         }
         Ok(())
     }

@@ -120,7 +120,7 @@ impl<C: Container> Term<C> {
 
         // Usually no limit is near, and the scheduler need not see the calls.
         let rooms_of_effects = self.intake.rooms_of_effects(container);
-        let are_plain = rooms_of_effects.is_empty() && !self.intake.has_waited();
+        let are_plain = rooms_of_effects.is_empty() && store.holds().all().is_empty() && !self.intake.has_waited();
         if waiting == 0 {
             return self.intake.select_all();
         }

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use conflux_core::bugs::{self, Bug};
 use conflux_core::sleep::{ROW_BYTES_MAX, Row, Transition, save_room, unreadable};
-use conflux_core::{Container, RoomName, Store};
+use conflux_core::{Agenda, Container, RoomName, Store, agendas_since};
 
 use crate::node::propose::Proposer;
 use crate::node::propose::leadership::Leadership;
-use crate::node::propose::plan::Now;
+use crate::node::propose::plan::{Now, alarms};
 use crate::node::propose::planner::Readiness;
 use crate::node::propose::sleep::{BUSY_PAUSE, awake_count, flush_pause, may_precede_call};
 use crate::node::propose::term::Term;
@@ -154,7 +154,11 @@ impl<C: Container> Term<C> {
             order.forget_awake(room);
             return None;
         }
-        let alarms = match self.planner.readiness_to_sleep(room, now, timer_near) {
+        let readiness = match store.holds().contains(room) {
+            true => readiness_of_held(store, room, now, timer_near),
+            false => self.planner.readiness_to_sleep(room, now, timer_near),
+        };
+        let alarms = match readiness {
             _ if called.contains_key(room) => return None,
             Readiness::Unknown => return None,
             Readiness::Busy => {
@@ -188,10 +192,11 @@ impl<C: Container> Term<C> {
             let (batch, later) = rest.split_at(batch_length(rest, rooms_max));
             // A load is charged by its bytes, once it has succeeded.
             let charge = Receipt::of_included_run;
-            match (leadership.propose_transitions(batch, charge).await?, batch) {
+            match (leadership.propose_transitions(batch, charge, None).await?, batch) {
                 (Ok(()), _) => {
                     for (room, transition) in batch {
-                        self.follow_transition(room, transition, called, now);
+                        let is_held = leadership.store().holds().contains(room);
+                        self.follow_transition(room, transition, called, is_held, now);
                     }
                 }
                 (Err(_), [(room, Transition::Sleep(_))]) => {
@@ -215,7 +220,14 @@ impl<C: Container> Term<C> {
     }
 
     /// Updates the leader's records after the fork has applied a transition.
-    fn follow_transition(&mut self, room: &RoomName, transition: &Transition, called: &Called, now: Now) {
+    fn follow_transition(
+        &mut self,
+        room: &RoomName,
+        transition: &Transition,
+        called: &Called,
+        is_held: bool,
+        now: Now,
+    ) {
         self.planner.touch(Some(room.clone()));
         match transition {
             Transition::Sleep(row) => {
@@ -226,15 +238,35 @@ impl<C: Container> Term<C> {
                 if let Some(Some(payer)) = called.get(room) {
                     self.scheduler.charge_load(*payer, row.bytes.len(), now.instant);
                 }
-                self.scheduler.enter(room, called.contains_key(room), now.instant);
+                // A held room may stay awake for long, and must not use up the share of the timers or the sweep.
+                self.scheduler.enter(room, is_held || called.contains_key(room), now.instant);
             }
+            Transition::Put { .. } => unreachable!("only an import puts rooms"),
         }
     }
 }
 
+/// Returns whether a held room can sleep. It has no plan, but must wake for the same events once it is released.
+fn readiness_of_held<C: Container>(store: &Store<C>, room: &RoomName, now: Now, timer_near: Duration) -> Readiness {
+    let asked = (&[Some(room.clone())][..], true);
+    let agenda = agendas_since(&**store.container(), store.state(), asked, &[], now.stamps.elapsed).pop();
+    let Some(Agenda { wake: Ok(wake), effects: Ok(effects), presence: Ok(presence), is_ended: Ok(false), listing }) =
+        agenda
+    else {
+        return Readiness::Busy;
+    };
+    let is_due = wake.as_ref().is_some_and(|wake| wake.remaining(now.stamps.time_ms, now.stamps.elapsed) < timer_near);
+    let has_effects = !effects.is_empty() || !listing.invalid.is_empty();
+    // The release finds the visitors of a room only if that is awake.
+    if is_due || has_effects || presence.is_some() {
+        Readiness::Busy
+    } else {
+        Readiness::Ready(alarms(wake.as_ref(), None))
+    }
+}
+
 fn row_of(transition: &Transition) -> &Row {
-    let (Transition::Sleep(row) | Transition::Load { row, .. }) = transition;
-    row
+    transition.row().expect("a sleep or a load has a row")
 }
 
 /// Returns how many of the first `transitions` go into one batch. The first always does, however large it is.

@@ -39,7 +39,7 @@ pub(super) type Called = BTreeMap<RoomName, Option<Payer>>;
 /// The reason why the run of one call cannot stand.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Objection {
-    /// It has reached a room that may sleep.
+    /// It has reached a room that may sleep, or is held.
     Absent,
     /// It has reached a room whose timer may be due.
     Timer,
@@ -127,6 +127,13 @@ impl<M: Payload + Clone> Review<'_, M> {
 
     /// Returns an objection unless a call that has reached `room` has seen its true state.
     fn examine<C: Container>(&self, store: &Store<C>, room: &RoomName, has_had_timer: bool) -> Option<Objection> {
+        if store.holds().contains(room) && !bugs::is(Bug::ReachPassesHold) {
+            // The scheduler turns a received call away. The leader repeats its own after a pause.
+            return Some(match self.origin {
+                CallOrigin::Nodes(_) => Objection::Absent,
+                CallOrigin::Leader(_) => Objection::Fails(format!("an operator holds the room {room:?}")),
+            });
+        }
         if is_awake(store, room) {
             let is_due = !has_had_timer && self.planner.may_have_due_timer(room, self.now);
             return (is_due && !bugs::is(Bug::ReachSkipsTimers)).then_some(Objection::Timer);

@@ -30,6 +30,8 @@ pub(crate) struct Ask<'a> {
     pub(crate) has_id: bool,
     /// Whether later calls of its session may pass it.
     pub(crate) may_wait: bool,
+    /// Whether an operator holds its room, or another one that it is known to need.
+    pub(crate) is_held: bool,
 }
 
 /// The room to which a call is addressed.

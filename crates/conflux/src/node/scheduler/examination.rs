@@ -50,9 +50,9 @@ impl CallFinding {
     /// Returns whether the later calls of the session must wait behind the call `ask`, which has this finding.
     pub(super) fn blocks_session(&self, ask: &Ask<'_>) -> bool {
         match self {
-            // A call that waits for the disk blocks no other. The disk may not recover, so that call returns to its
+            // A call that waits for the disk or a hold blocks no other. Those may last, so that call returns to its
             // caller even if it keeps an order.
-            CallFinding::Delayed(delay) => !ask.may_wait && *delay != Delay::Disk,
+            CallFinding::Delayed(delay) => !ask.may_wait && !matches!(delay, Delay::Disk | Delay::Hold),
             CallFinding::BeginsReads => true,
             _ => false,
         }
@@ -108,6 +108,9 @@ impl BatchClaims<'_> {
 impl<'a> Examination<'_, 'a> {
     /// Examines the next call. The payer's limits come first, so that a payer in debt causes no reads.
     pub(super) fn examine(&mut self, ask: &Ask<'a>) -> CallFinding {
+        if ask.is_held {
+            return CallFinding::Delayed(Delay::Hold);
+        }
         if let Some(finding) = self.examine_payer(ask) {
             return finding;
         }

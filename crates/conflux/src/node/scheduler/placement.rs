@@ -151,7 +151,7 @@ fn where_to_wait(ask: &Ask<'_>, position: usize, delay: Delay, passers: Passers,
         Delay::Read if may_stay(passers.last_impatient) => WaitAt::Leader,
         Delay::Flush | Delay::Payer if may_stay(passers.last) => WaitAt::Leader,
         // These delays may last, so the caller decides whether to try again.
-        Delay::Disk => WaitAt::Caller,
+        Delay::Disk | Delay::Hold => WaitAt::Caller,
         Delay::Rejections if ask.has_id => WaitAt::Caller,
         // A page that could drop a call after its trial would get a second draw of the random numbers.
         _ if ask.trial.is_some_and(|trial| trial.misses > 0) => WaitAt::Node,

@@ -46,11 +46,20 @@ pub(crate) enum Delay {
     Flush,
     Disk,
     Size,
+    Hold,
 }
 
 impl Delay {
-    pub(crate) const ALL: [Delay; 7] =
-        [Delay::Read, Delay::Turn, Delay::Payer, Delay::Rejections, Delay::Flush, Delay::Disk, Delay::Size];
+    pub(crate) const ALL: [Delay; 8] = [
+        Delay::Read,
+        Delay::Turn,
+        Delay::Payer,
+        Delay::Rejections,
+        Delay::Flush,
+        Delay::Disk,
+        Delay::Size,
+        Delay::Hold,
+    ];
 
     /// Returns the label for the metrics.
     pub(crate) fn label(self) -> &'static str {
@@ -62,6 +71,7 @@ impl Delay {
             Delay::Flush => "flush",
             Delay::Disk => "disk",
             Delay::Size => "size",
+            Delay::Hold => "hold",
         }
     }
 
@@ -78,6 +88,7 @@ impl Delay {
             Delay::Flush => "rooms go to sleep faster than the disk takes them: raise `--rooms-awake`",
             Delay::Disk => "the file of sleeping rooms cannot be read or written: see `conflux status`",
             Delay::Size => "their rooms are full or must be measured first",
+            Delay::Hold => "an operator or an import holds their rooms: see `conflux status`",
         }
     }
 }

@@ -50,6 +50,7 @@ fn ask(room: &RoomName, is_awake: bool, (address, user): (u64, u64), since: Inst
         method,
         page: None,
         is_import: false,
+        is_held: false,
         has_id: false,
         may_wait: true,
     }

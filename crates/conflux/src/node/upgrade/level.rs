@@ -90,7 +90,7 @@ impl Upgrades {
     pub(crate) async fn check_level(&self, way_back: &mut WayBack) -> Option<String> {
         let level = self.node.published.news_now().level.filter(|level| *level < FORMAT_LEVEL)?;
         let lacks = match level {
-            PATCH_LEVEL.. => format!("Setting the time back needs level {REPAIR_LEVEL}"),
+            PATCH_LEVEL.. => format!("Importing rooms and setting the time back need level {REPAIR_LEVEL}"),
             PARTS_LEVEL.. => format!("Mutations need level {PATCH_LEVEL}"),
             USERS_LEVEL.. => format!("All users share one set of request ids below level {PARTS_LEVEL}"),
             _ => format!("`random()` and `uuid()` are predictable below level {USERS_LEVEL}"),

@@ -7,6 +7,7 @@ mod error;
 mod journal;
 mod lane;
 mod plan;
+mod rooms;
 pub(crate) mod source;
 
 use std::cell::OnceCell;
@@ -28,6 +29,7 @@ use self::error::ImportProblem;
 use self::journal::{Identity, Journal, Step};
 use self::lane::{ImportLane, Nodes};
 use self::plan::{LANES, Plan, Spool};
+use self::rooms::PutOptions;
 use self::source::{Call, Template, read_calls};
 use crate::args::values::{duration, path};
 use crate::commands::remote::exit_status::{RemoteError, finish, print_line};
@@ -51,7 +53,7 @@ const RANGES_SHOWN_MAX: usize = 12;
 /// The arguments of `import`.
 #[derive(Debug, Args)]
 pub(crate) struct ImportOptions {
-    /// A file of JSON lines or CSV; - is standard input
+    /// A file of JSON lines or CSV, or an export of rooms; - is standard input
     #[arg(value_name = "FILE", value_parser = path())]
     file: PathBuf,
     #[command(flatten)]
@@ -65,6 +67,8 @@ pub(crate) struct ImportOptions {
     /// Stop after this long without an answer
     #[arg(long, value_name = "TIME", default_value = "60s", allow_negative_numbers = true, value_parser = duration)]
     timeout: Duration,
+    #[command(flatten)]
+    put: PutOptions,
     #[command(flatten)]
     at: At,
 }
@@ -81,6 +85,12 @@ fn of_spool(error: io::Error) -> Refusal {
 }
 
 impl ImportOptions {
+    /// Imports the file if it is an export of rooms. The actions in a backup are those of `C`.
+    pub(crate) fn put_rooms<C: conflux_core::Container>(&self) -> Option<Result<Exit, RemoteError>> {
+        let is_export = self.put.applies_to(&self.file, self.template.has_method());
+        is_export.then(|| self.put.run::<C>(&self.at.client()?, &self.file))
+    }
+
     pub(super) fn run(self, name: &str) -> Result<Exit, RemoteError> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         runtime.map_err(|error| Refusal::new(format!("cannot start the runtime: {error}")))?.block_on(self.import(name))

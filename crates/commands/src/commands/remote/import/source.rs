@@ -27,6 +27,12 @@ pub(super) struct Template {
     room: Option<String>,
 }
 
+impl Template {
+    pub(super) fn has_method(&self) -> bool {
+        self.method.is_some()
+    }
+}
+
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Call {
     /// The number of the line at which it starts.

@@ -60,6 +60,7 @@ fn describe(record: &Record<App>) -> Option<String> {
     let room = rooms.room_of_action(action).unwrap();
     Some(match rooms.transition_of(action) {
         Some(Transition::Sleep(_)) => format!("{room} sleeps"),
+        Some(Transition::Put { .. }) => format!("{room} is put"),
         Some(Transition::Load { .. }) => format!("{room} is loaded"),
         None => format!("{room} {:?}", action.value().unwrap()).to_lowercase(),
     })

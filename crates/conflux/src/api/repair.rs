@@ -1,0 +1,163 @@
+//! Holds rooms, and puts those of an export.
+
+use conflux_core::holds::{HoldChange, RoomHold};
+use conflux_core::room_access::HAS_NO_ROOMS;
+use conflux_core::sleep::save_room;
+use conflux_core::{Container, Digest, RoomScope, Stamps};
+use futures_core::future::BoxFuture;
+use futures_util::FutureExt;
+use tokio::time::{Instant, sleep};
+
+use crate::api::json::JsonRepairs;
+use crate::api::node::Node;
+use crate::archive::import::{
+    ExportLines, ImportError, ImportOptions, ImportPlan, Importer, SoleRoom, TargetCluster, is_same_input, plan,
+};
+use crate::base::process;
+use crate::message::PutRooms;
+use crate::node::leader_requests::MemberError;
+
+/// A batch puts at most this many rooms, and takes no further one after this many bytes. Other calls wait behind it.
+const BATCH_ROOMS: usize = 64;
+const BATCH_BYTES: usize = 256 << 10;
+
+fn refused(why: impl ToString) -> ImportError {
+    ImportError::Refused(why.to_string())
+}
+
+impl<C: Container> Node<C> {
+    /// Holds the rooms of `scope` until they are [released](Self::release_rooms), also across restarts.
+    ///
+    /// A call that reaches a held room ends as [`NeverProposed`](crate::PerformError::NeverProposed). The timers, effects and
+    /// presence of those rooms wait, and their views continue.
+    ///
+    /// # Errors
+    /// Fails if the container has no rooms, if the format level is below 7, or if no leader answers in time.
+    pub async fn hold_rooms(&self, scope: RoomScope) -> Result<(), MemberError> {
+        self.change_hold(HoldChange { scope, import: None, is_release: false }).await.map(drop)
+    }
+
+    /// Ends the holds that have exactly this `scope`, including that of an unfinished import. Returns whether there was one.
+    ///
+    /// # Errors
+    /// As [`hold_rooms`](Self::hold_rooms).
+    pub async fn release_rooms(&self, scope: RoomScope) -> Result<bool, MemberError> {
+        let before = self.change_hold(HoldChange { scope, import: None, is_release: true }).await?;
+        Ok(!before.is_empty())
+    }
+
+    async fn await_latest(&self) -> Result<(), MemberError> {
+        let deadline = self.core().node.options.deadline;
+        self.linearizable_index().await.map(drop).map_err(|error| MemberError::Deadline(deadline, error.to_string()))
+    }
+
+    async fn change_hold(&self, change: HoldChange) -> Result<Vec<RoomHold>, MemberError> {
+        if self.container().rooms().is_none() {
+            return Err(MemberError::Refused(HAS_NO_ROOMS.into()));
+        }
+        if change.scope.is_empty() {
+            return Err(MemberError::Refused("the scope is empty: name some prefixes or rooms".into()));
+        }
+        self.await_latest().await?;
+        let holds = self.core().node.published.holds();
+        let before = Vec::from_iter(holds.all().iter().filter(|hold| hold.scope == change.scope).cloned());
+        self.core().repairs.change_hold(&change).await?;
+        // The operator's next command may ask this node.
+        self.await_latest().await?;
+        Ok(before)
+    }
+
+    /// Starts to read an export against the present state.
+    async fn importer(&self, options: ImportOptions, lines: ExportLines) -> Result<Importer<C>, ImportError> {
+        self.await_latest().await.map_err(refused)?;
+        let node = &self.core().node;
+        let target = {
+            let store = self.local().store();
+            TargetCluster {
+                all: store.all_rooms(),
+                id: node.cluster(),
+                code: store.code(),
+                holds: store.holds().clone(),
+                now: Stamps { time_ms: node.clock.now_ms().max(store.stamps().time_ms), elapsed: self.elapsed() },
+                purged_before: store.purged_before(),
+                room_count: store.room_count().unwrap_or(0),
+                rooms_max: node.options.settings.rooms_max(),
+                room_bytes_max: node.options.settings.room_bytes_max(),
+            }
+        };
+        process::off_task(move || Importer::new(target, options, lines)).await.map_err(refused)?
+    }
+
+    async fn put_all(&self, options: ImportOptions, tested_on: Digest, lines: ExportLines) -> Result<u64, ImportError> {
+        let scope = options.source.scope.clone();
+        let mut importer = self.importer(options, lines).await?;
+        if importer.target.holds.of_import(tested_on).is_none_or(|hold| hold.scope != scope) {
+            return Err(refused("this import does not hold its scope"));
+        }
+        let mut count = 0;
+        loop {
+            let read =
+                process::off_task(move || next_batch(&mut importer, tested_on).map(|batch| (importer, batch))).await;
+            let batch;
+            (importer, batch) = read.map_err(refused)??;
+            if batch.rooms.is_empty() {
+                return Ok(count);
+            }
+            let begun = Instant::now();
+            self.core().repairs.put(&batch).await.map_err(refused)?;
+            count += batch.rooms.len() as u64;
+            // The other calls get at least half of the leader's time.
+            sleep(begun.elapsed()).await;
+        }
+    }
+}
+
+/// Returns the next rooms that change, which are none at the end. Blocks.
+fn next_batch<C: Container>(importer: &mut Importer<C>, tested_on: Digest) -> Result<PutRooms, ImportError> {
+    let mut batch = PutRooms { import: tested_on, code: importer.target.code, rooms: Vec::new() };
+    let mut bytes = 0;
+    while batch.rooms.len() < BATCH_ROOMS && bytes < BATCH_BYTES {
+        let step = importer.next_step()?;
+        if importer.has_read_all() && !is_same_input(tested_on, importer.input_digest()) {
+            return Err(refused("the file or the code has changed since the dry run"));
+        }
+        let Some(step) = step else { break };
+        if step.is_change() {
+            let save = |after: &SoleRoom<C>| save_room(&*importer.target.all.container, &after.state, &step.room);
+            let state = step.after.as_ref().map(save).transpose().map_err(refused)?;
+            bytes += state.as_ref().map_or(0, |state| state.len());
+            batch.rooms.push((step.room, state));
+        }
+    }
+    Ok(batch)
+}
+
+impl<C: Container> JsonRepairs for Node<C> {
+    fn change_hold(&self, change: HoldChange) -> BoxFuture<'static, Result<Vec<RoomHold>, MemberError>> {
+        let node = self.clone();
+        async move { Node::change_hold(&node, change).await }.boxed()
+    }
+
+    fn plan_import(
+        &self,
+        options: ImportOptions,
+        lines: ExportLines,
+    ) -> BoxFuture<'static, Result<ImportPlan, ImportError>> {
+        let node = self.clone();
+        async move {
+            let importer = node.importer(options, lines).await?;
+            process::off_task(move || plan(importer)).await.map_err(refused)?
+        }
+        .boxed()
+    }
+
+    fn put_rooms(
+        &self,
+        options: ImportOptions,
+        tested_on: Digest,
+        lines: ExportLines,
+    ) -> BoxFuture<'static, Result<u64, ImportError>> {
+        let node = self.clone();
+        async move { node.put_all(options, tested_on, lines).await }.boxed()
+    }
+}

@@ -1,0 +1,146 @@
+//! Commits holds and the rooms of an import as the leader, and reports the holds in the status.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use conflux_core::codec::{CodecError, Reader};
+use conflux_core::holds::{HOLDS_MAX, HoldChange, RoomHold};
+use conflux_core::level::{REPAIR_LEVEL, needs_repair_level};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use tokio::time::Instant;
+
+use crate::archive::keep::format_time;
+use crate::base::process;
+use crate::message::{Message, PutRooms};
+use crate::node::handle::Handle;
+use crate::node::health::status::NOTICES;
+use crate::node::leader_requests::{LeaderReply, LeaderRequests, LeaderService, MemberError};
+use crate::node::mailbox::Mailbox;
+use crate::node::mailbox::marks::Mark;
+use crate::wire::{Kind, kind};
+
+/// The time that a leader may take for a request, which may have a room of the largest size.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// The hold of an import needs a person once it is this old.
+const IMPORT_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// The status names this many holds.
+const SHOWN_MAX: usize = 8;
+
+impl Message for HoldChange {
+    fn write(&self, bytes: &mut Vec<u8>) {
+        HoldChange::encode(self, bytes);
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
+        HoldChange::decode(reader)
+    }
+}
+
+pub(crate) struct Repairs {
+    node: Arc<Handle>,
+    mailbox: Arc<Mailbox>,
+    requests: Arc<LeaderRequests>,
+}
+
+impl Repairs {
+    pub(super) fn new(node: Arc<Handle>, mailbox: Arc<Mailbox>, requests: Arc<LeaderRequests>) -> Repairs {
+        Repairs { node, mailbox, requests }
+    }
+
+    pub(crate) async fn change_hold(&self, change: &HoldChange) -> Result<(), MemberError> {
+        self.ask(kind::HOLD, Message::encode(change), self.node.options.deadline).await
+    }
+
+    pub(crate) async fn put(&self, rooms: &PutRooms) -> Result<(), MemberError> {
+        self.ask(kind::PUT, rooms.encode(), PATIENCE).await
+    }
+
+    async fn ask(&self, kind: Kind, body: Bytes, patience: Duration) -> Result<(), MemberError> {
+        // A leader of an earlier release would not answer.
+        if self.node.published.news_now().level.is_some_and(|level| level < REPAIR_LEVEL) {
+            return Err(MemberError::Refused(needs_repair_level("holding rooms")));
+        }
+        self.requests.ask(self, kind, body, Instant::now() + patience, patience, patience / 2).await
+    }
+
+    /// Returns the status text about the holds.
+    pub(super) fn notice(&self) -> Option<String> {
+        let holds = self.node.published.holds();
+        let mut notices = Vec::from_iter(holds.all().iter().take(SHOWN_MAX).map(describe));
+        if holds.all().len() > SHOWN_MAX {
+            notices.push(format!("{} more scopes are held", holds.all().len() - SHOWN_MAX));
+        }
+        (!notices.is_empty()).then(|| notices.join(NOTICES))
+    }
+
+    /// Describes the hold of an import that has probably stopped.
+    pub(super) fn trouble(&self) -> Option<String> {
+        let elapsed = self.node.published.clock().read(Instant::now());
+        let is_stale = |hold: &&RoomHold| hold.import.is_some() && elapsed > hold.since.elapsed + IMPORT_TIME_MAX;
+        self.node.published.holds().all().iter().find(is_stale).map(describe)
+    }
+
+    /// Returns the mark for a request, or the reason to refuse it. The leader's fork checks a put again.
+    async fn mark_for(&self, kind: Kind, body: &[u8]) -> Result<Mark, String> {
+        let holds = self.node.published.holds();
+        if kind == kind::HOLD {
+            let change = <HoldChange as Message>::decode(body).map_err(|error| error.to_string())?;
+            let others = || holds.all().iter().filter(|hold| hold.scope != change.scope && !change.is_release);
+            if others().count() >= HOLDS_MAX {
+                return Err(format!("the cluster has {HOLDS_MAX} holds: release some first"));
+            }
+            let is_rival =
+                |hold: &&RoomHold| hold.import.and(change.import).is_some() && hold.scope.overlaps(&change.scope);
+            return match others().find(is_rival) {
+                Some(rival) => Err(format!("{}: finish that import first", describe(rival))),
+                None => Ok(Mark { hold: Some(change), ..Mark::default() }),
+            };
+        }
+
+        let put = PutRooms::decode(body).map_err(|error| error.to_string())?;
+        put.check(&holds, self.node.published.running().source.code)?;
+        // The sequencer needs the rows of the rooms that sleep, and must not wait for the disk.
+        let sleeping = self.node.replica.sleeping();
+        let names = Vec::from_iter(put.rooms.iter().map(|(room, _)| room.clone()));
+        let read = process::off_task(move || names.iter().try_for_each(|room| sleeping.get(room).map(drop))).await;
+        read.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+        Ok(Mark { put: Some(Arc::new(put)), ..Mark::default() })
+    }
+}
+
+fn describe(hold: &RoomHold) -> String {
+    let RoomHold { scope, import, since } = hold;
+    let since = format_time(since.time_ms);
+    match import {
+        Some(import) => format!("the import with --tested-on {import} has held the rooms {scope} since {since}"),
+        None => format!("an operator has held the rooms {scope} since {since}"),
+    }
+}
+
+impl LeaderService for Repairs {
+    fn answer<'a>(&'a self, kind: Kind, body: &'a [u8]) -> BoxFuture<'a, LeaderReply> {
+        async move {
+            let not_done = || LeaderReply::NotLeading("the leader could not commit the change".into());
+            let Some(term) = self.node.engine.leading() else { return not_done() };
+            // The first batch decides the format level.
+            if self.node.published.news_now().level.is_none()
+                && !self.mailbox.commit_mark(term, Mark::default(), PATIENCE).await
+            {
+                return not_done();
+            }
+            if self.node.published.news_now().level < Some(REPAIR_LEVEL) {
+                return LeaderReply::Refused(needs_repair_level("holding rooms"));
+            }
+            match self.mark_for(kind, body).await {
+                Ok(mark) if self.mailbox.commit_mark(term, mark.clone(), PATIENCE / 2).await => LeaderReply::Done,
+                Ok(_) => not_done(),
+                Err(why) => LeaderReply::Refused(why),
+            }
+        }
+        .boxed()
+    }
+}

@@ -1,0 +1,156 @@
+//! *Holds*: sets of rooms in which the leader runs nothing, so that an operator can replace or move them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::base::codec::{CodecError, Reader, Writer};
+use crate::base::context::Stamps;
+use crate::base::digest::Digest;
+use crate::base::scope::RoomScope;
+
+/// The maximum number of holds of a cluster. The leader compares each call with all of them.
+pub const HOLDS_MAX: usize = 256;
+
+/// One hold. A scope has at most two: that of an operator, and that of an import.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RoomHold {
+    /// The rooms.
+    pub scope: RoomScope,
+    /// The digest of the import that holds them, or `None` for an operator.
+    pub import: Option<Digest>,
+    /// The time at which the hold began.
+    pub since: Stamps,
+}
+
+/// A change to the holds, which the addendum of a batch carries.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HoldChange {
+    /// The rooms.
+    pub scope: RoomScope,
+    /// The import that holds or releases them. It takes over the hold of an earlier import. An operator releases both holds.
+    pub import: Option<Digest>,
+    /// Whether the hold ends.
+    pub is_release: bool,
+}
+
+fn put_import(bytes: &mut Vec<u8>, import: Option<Digest>) {
+    bytes.put_u8(import.is_some().into());
+    if let Some(import) = import {
+        bytes.put_digest(import);
+    }
+}
+
+fn read_import(reader: &mut Reader<'_>) -> Result<Option<Digest>, CodecError> {
+    reader.flag("whether an import holds rooms")?.then(|| reader.digest("an import")).transpose()
+}
+
+impl HoldChange {
+    /// Appends the encoding.
+    pub fn encode(&self, bytes: &mut Vec<u8>) {
+        self.scope.encode(bytes);
+        put_import(bytes, self.import);
+        bytes.put_u8(self.is_release.into());
+    }
+
+    /// Decodes the output of [`encode`](Self::encode).
+    ///
+    /// # Errors
+    /// Fails if the bytes are not a change of holds.
+    pub fn decode(reader: &mut Reader<'_>) -> Result<HoldChange, CodecError> {
+        let scope = RoomScope::decode(reader)?;
+        let import = read_import(reader)?;
+        Ok(HoldChange { scope, import, is_release: reader.flag("whether a hold ends")? })
+    }
+}
+
+/// The holds of a cluster, oldest first. Cloning is cheap.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Holds(Arc<Vec<RoomHold>>);
+
+impl Holds {
+    /// Returns all holds.
+    #[must_use]
+    pub fn all(&self) -> &[RoomHold] {
+        &self.0
+    }
+
+    /// Returns the oldest hold that includes a room.
+    #[must_use]
+    pub fn of_room(&self, room: &str) -> Option<&RoomHold> {
+        self.0.iter().find(|hold| hold.scope.contains(room))
+    }
+
+    /// Returns whether a room is held.
+    #[must_use]
+    pub fn contains(&self, room: &str) -> bool {
+        self.of_room(room).is_some()
+    }
+
+    /// Returns the hold of the import with this digest.
+    #[must_use]
+    pub fn of_import(&self, import: Digest) -> Option<&RoomHold> {
+        self.0.iter().find(|hold| hold.import == Some(import))
+    }
+
+    /// Applies a change that has the time `now`. Repeating a change has no effect.
+    pub(crate) fn change(&mut self, change: &HoldChange, now: Stamps) {
+        let HoldChange { scope, import, is_release } = change;
+        let holds = Arc::make_mut(&mut self.0);
+        if *is_release {
+            holds.retain(|hold| hold.scope != *scope || import.is_some_and(|import| hold.import != Some(import)));
+            return;
+        }
+        match holds.iter_mut().find(|hold| hold.scope == *scope && hold.import.is_some() == import.is_some()) {
+            Some(hold) => hold.import = *import,
+            None => holds.push(RoomHold { scope: scope.clone(), import: *import, since: now }),
+        }
+    }
+
+    pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
+        bytes.put_varint(self.0.len() as u64);
+        for RoomHold { scope, import, since } in self.0.iter() {
+            scope.encode(bytes);
+            put_import(bytes, *import);
+            bytes.put_u64(since.time_ms);
+            bytes.put_u64(since.elapsed.as_nanos() as u64);
+        }
+    }
+
+    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Holds, CodecError> {
+        let mut holds = Vec::new();
+        for _ in 0..reader.count("the holds", 19)? {
+            let scope = RoomScope::decode(reader)?;
+            let import = read_import(reader)?;
+            let time_ms = reader.u64("the time of a hold")?;
+            let since = Stamps { time_ms, elapsed: Duration::from_nanos(reader.u64("the time of a hold")?) };
+            holds.push(RoomHold { scope, import, since });
+        }
+        Ok(Holds(Arc::new(holds)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_import_leaves_the_hold_of_an_operator() {
+        let mut holds = Holds::default();
+        let mut change = |import: Option<u128>, is_release| {
+            let scope = RoomScope::new(["acme/".into()], []);
+            holds.change(&HoldChange { scope, import: import.map(Digest), is_release }, Stamps::default());
+            let mut bytes = Vec::new();
+            holds.encode(&mut bytes);
+            assert_eq!(Holds::decode(&mut Reader::new(&bytes)).as_ref(), Ok(&holds));
+            assert_eq!((holds.contains("acme/1"), holds.contains("acm")), (!holds.all().is_empty(), false));
+            Vec::from_iter(holds.all().iter().map(|hold| hold.import.map(|digest| digest.0)))
+        };
+        assert_eq!(change(None, false), [None]);
+        assert_eq!(change(Some(1), false), [None, Some(1)]);
+        assert_eq!(change(Some(2), false), [None, Some(2)]);
+        assert_eq!(change(Some(1), true), [None, Some(2)]);
+        assert_eq!(change(Some(2), true), [None]);
+        assert_eq!(change(Some(3), false), [None, Some(3)]);
+        assert_eq!(change(None, true), []);
+    }
+}
