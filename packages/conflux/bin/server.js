@@ -11,6 +11,7 @@ const path = require('node:path')
 const { pathToFileURL } = require('node:url')
 const { Worker } = require('node:worker_threads')
 const { checkedServer, connectToNode } = require('../lib/server')
+const { correctDate } = require('./server-date')
 const { built, found, prepared } = require('./server-files')
 const { register } = require('./server-hooks')
 
@@ -78,7 +79,7 @@ async function run(entry, megabytes, watches) {
   for (const signal of ['SIGINT', 'SIGHUP', 'SIGTERM']) process.on(signal, () => {})
   guard(megabytes)
   process.on('uncaughtException', onUncaught)
-  const { serve } = connectToNode(invitation, () => process.exit(0))
+  const { serve } = connectToNode(invitation, () => process.exit(0), correctDate)
   const watch = watches ? watchEdits() : () => {}
   try {
     const files = await built(prepared(entry))

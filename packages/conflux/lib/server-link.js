@@ -14,6 +14,7 @@ const FRAME = Object.freeze({
   credit: 6,
   effect: 7,
   operation: 8,
+  clock: 9,
 })
 
 /** Each side may send this many bytes of a body before the other has granted more. */

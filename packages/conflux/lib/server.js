@@ -90,8 +90,9 @@ function checkedServer(module) {
  * Connects to a node. Returns its operator, and the function that passes the server functions once they are loaded.
  *
  * @param {string} invitation @param {() => void} onClose
+ * @param {(correctionMs: number) => void} [onWrongClock] gets the difference between the agreed time and the machine's clock
  */
-function connectToNode(invitation, onClose) {
+function connectToNode(invitation, onClose, onWrongClock = () => {}) {
   // This loads Node's classes of `fetch`, which takes time. A test's environment may lack them, and it gets no requests.
   const { Exchange } =
     typeof Request === 'function' ? require('./server-exchange') : /** @type {never} */ ({})
@@ -147,6 +148,7 @@ function connectToNode(invitation, onClose) {
       if (kind === FRAME.head) answer(id, JSON.parse(payload.toString()))
       else if (kind === FRAME.effect) void attempt(id, JSON.parse(payload.toString()))
       else if (kind === FRAME.ping) link.send(FRAME.ping, id)
+      else if (kind === FRAME.clock) onWrongClock(Number(payload.toString()))
       else if (kind === FRAME.operation) {
         operations.get(id)?.resolve(JSON.parse(payload.toString()))
         operations.delete(id)

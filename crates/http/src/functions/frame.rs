@@ -31,9 +31,11 @@ pub(super) enum FunctionsFrameKind {
     Effect,
     /// From JavaScript: the JSON of an operation, under an id of its own. The node returns the answer.
     Operation,
+    /// The JSON of the milliseconds that JavaScript must add to the machine's clock to get the agreed time.
+    Clock,
 }
 
-const KINDS: [FunctionsFrameKind; 9] = [
+const KINDS: [FunctionsFrameKind; 10] = [
     FunctionsFrameKind::Ready,
     FunctionsFrameKind::Ping,
     FunctionsFrameKind::Head,
@@ -43,6 +45,7 @@ const KINDS: [FunctionsFrameKind; 9] = [
     FunctionsFrameKind::Credit,
     FunctionsFrameKind::Effect,
     FunctionsFrameKind::Operation,
+    FunctionsFrameKind::Clock,
 ];
 
 /// One message between a node and its server functions. `id` names the request, attempt or operation.
@@ -110,7 +113,7 @@ mod tests {
         assert!((0..bytes.len()).all(|end| FunctionsFrame::take(&mut bytes[..end].into()) == Ok(None)));
         assert_eq!(FunctionsFrame::take(&mut bytes), Ok(Some(frame)));
         assert!(
-            FunctionsFrame::take(&mut [0, 0, 0, 0, 9, 0, 0, 0, 0][..].into())
+            FunctionsFrame::take(&mut [0, 0, 0, 0, 99, 0, 0, 0, 0][..].into())
                 .unwrap_err()
                 .to_string()
                 .contains("unknown kind")

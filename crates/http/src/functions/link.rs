@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::{Bytes, BytesMut};
 use conflux::JsonNode;
@@ -25,6 +25,9 @@ pub(super) const WINDOW_BYTES: usize = 256 << 10;
 const OPERATIONS_MAX: usize = 4096;
 
 const PING_PAUSE: Duration = Duration::from_secs(1);
+
+/// A smaller change in the error of the machine's clock is not passed on.
+const CORRECTION_STEP_MS: u64 = 500;
 
 /// The connection fails after this many pings without an answer, or this many before the functions are loaded. Counting
 /// them spares a process that was paused together with its node.
@@ -54,6 +57,8 @@ pub(super) struct FunctionsLink {
     pub(super) node: Arc<dyn JsonNode>,
     output: UnboundedSender<FunctionsFrame>,
     last_id: AtomicU32,
+    /// The content of the last frame of the kind `Clock`.
+    correction_ms: Mutex<i64>,
     /// The receiver of each id's frames, and the credit of its request's body. `None` once the connection has failed.
     waiting: Mutex<Option<HashMap<u32, Waiting>>>,
 }
@@ -107,6 +112,19 @@ impl FunctionsLink {
         let _ = self.output.send(FunctionsFrame { kind, id, payload: payload.into() });
     }
 
+    /// Tells JavaScript by how much the machine's clock is wrong, if that has changed.
+    fn correct_clock(&self) {
+        let mut told_ms = self.correction_ms.lock().unwrap_or_else(PoisonError::into_inner);
+        let own_ms = || SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64;
+        let (before_ms, agreed_ms, after_ms) = (own_ms(), self.node.agreed_time_ms() as i64, own_ms());
+        // This is 0 if the node uses the machine's clock, however long the readings took.
+        let correction_ms = agreed_ms - agreed_ms.max(before_ms).min(after_ms);
+        if correction_ms.abs_diff(*told_ms) > CORRECTION_STEP_MS {
+            *told_ms = correction_ms;
+            self.send(FunctionsFrameKind::Clock, 0, correction_ms.to_string());
+        }
+    }
+
     /// Returns the number of open channels.
     pub(super) fn load(&self) -> usize {
         self.waiting().as_ref().map_or(0, HashMap::len)
@@ -124,6 +142,7 @@ impl FunctionsLink {
         if let Some(waiting) = self.waiting().as_mut() {
             waiting.insert(id, (sender, credit.clone()));
         }
+        self.correct_clock();
         self.send(kind, id, payload);
         Channel { registration: Arc::new(Registration { link: self, id, credit }), frames, is_complete: false }
     }
@@ -164,13 +183,19 @@ pub(super) async fn serve(
     }
     let (input, writer) = tokio::io::split(connection.0);
     let (output, frames) = unbounded_channel();
-    let link =
-        Arc::new(FunctionsLink { node, output, last_id: AtomicU32::new(1), waiting: Mutex::new(Some(HashMap::new())) });
+    let link = Arc::new(FunctionsLink {
+        node,
+        output,
+        last_id: AtomicU32::new(1),
+        waiting: Mutex::new(Some(HashMap::new())),
+        correction_ms: Mutex::new(0),
+    });
     let _end = End(link.clone());
     let pings_left = AtomicU32::new(LOADING_PINGS_MAX);
     let watch = async {
         while pings_left.fetch_sub(1, Ordering::Relaxed) > 0 {
             sleep(PING_PAUSE).await;
+            link.correct_clock();
             link.send(FunctionsFrameKind::Ping, 0, Bytes::new());
         }
     };
