@@ -747,7 +747,13 @@ declare namespace conflux {
    * With `output`, those rooms go to that new file instead, for `conflux import`. The state is migrated for the given container, and `time` is that of its last change.
    */
   function readBackup(
-    options: BackupOptions & { time?: PastTime; index?: number; room?: string; prefix?: string; output?: string },
+    options: BackupOptions & {
+      time?: PastTime
+      index?: number
+      room?: string
+      prefix?: string
+      output?: string
+    },
   ): Promise<{ index: number; time: number; state: any }>
   /**
    * Replays the calls between the last two bases, or with `all` between all bases, and compares the digests. Rejects if the latest state cannot be restored.
@@ -1087,7 +1093,7 @@ declare namespace conflux {
     purge(): Promise<{ before: number; members: { name: string; pending: string | null; left: string[] }[] }>
     /**
      * Sets the cluster's time back to the voters' clocks, after wrong clocks have moved it `ahead` by that many milliseconds. The actions
-     * between the two indexes have the wrong time. `firstIndex` is `null` if this node has not seen the jump.
+     * between the two indexes have the wrong time. `firstIndex` is `null` if the cluster has not recorded the jump.
      */
     resetTime(): Promise<{ ahead: number; firstIndex: number | null; lastIndex: number }>
     /**

@@ -19,7 +19,7 @@ const FOLDERS: [&str; 4] = ["apps", "bench", "crates", "xtask"];
 const STACKS: [(&str, &str); 7] = [
     (
         "crates/conflux/src/node",
-        "mod.rs instance.rs tasks.rs dispatch.rs shutdown.rs export.rs report.rs core.rs cold_store.rs tables.rs purge.rs keep signals.rs propose scheduler effects presence discovery upgrade divergence \
+        "mod.rs instance.rs tasks.rs dispatch.rs shutdown.rs export.rs report.rs core.rs cold_store.rs tables.rs purge.rs keep signals.rs propose repair.rs clocks.rs scheduler effects presence discovery upgrade divergence \
          membership leader_requests.rs files.rs mailbox read health handle.rs effect_call.rs program.rs",
     ),
     ("crates/commands/src", "lib.rs app.rs commands incident local_cluster container input args process ui"),
@@ -35,7 +35,7 @@ const STACKS: [(&str, &str); 7] = [
     ),
     (
         "crates/script/src",
-        "lib.rs panic_tests.rs view_tests.rs container.rs migration.rs users.rs room_access.rs state.rs check runtime source draft world tree base",
+        "lib.rs panic_tests.rs view_tests.rs container.rs users.rs room_access.rs migration.rs state.rs check runtime source draft world tree base",
     ),
     (
         "crates/sim/src",

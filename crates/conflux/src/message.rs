@@ -9,6 +9,7 @@ use bytes::Bytes;
 use conflux_core::codec::{CodecError, Reader, Writer};
 use conflux_core::holds::Holds;
 use conflux_core::ids::REQUEST_ID_BYTES_MAX;
+use conflux_core::sleep::PutState;
 use conflux_core::{
     BatchId, CallNumber, ChosenId, Digest, Incarnation, Index, NodeName, RoomName, SessionId, UserCall,
 };
@@ -220,6 +221,8 @@ pub(crate) struct HandOver {
     pub(crate) to: Option<NodeName>,
 }
 
+pub(crate) const HOLD_IS_LOST: &str = "the hold of this import was released, or taken by another import";
+
 /// Asks the leader to replace or remove some rooms for an import.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PutRooms {
@@ -227,18 +230,20 @@ pub(crate) struct PutRooms {
     pub(crate) import: Digest,
     /// The code for which the rooms were converted.
     pub(crate) code: Digest,
-    /// Each room with its saved state, or `None` to remove it.
-    pub(crate) rooms: Vec<(RoomName, Option<Arc<[u8]>>)>,
+    pub(crate) rooms: Vec<(RoomName, PutState)>,
 }
 
 impl PutRooms {
     /// Checks that the rooms may be put into a cluster with these `holds` and this running `code`.
     pub(crate) fn check(&self, holds: &Holds, code: Digest) -> Result<(), String> {
-        let hold =
-            holds.of_import(self.import).ok_or("the hold of this import was released, or taken by another import")?;
+        let hold = holds.of_import(self.import).ok_or(HOLD_IS_LOST)?;
         let mut seen = BTreeSet::new();
         if let Some((room, _)) = self.rooms.iter().find(|(room, _)| !hold.scope.contains(room) || !seen.insert(room)) {
             return Err(format!("the room {room:?} is outside the hold of this import, or is put twice"));
+        }
+        let lacks_pieces = |state: &PutState| matches!(state, PutState::Gathered { digest, .. } if holds.large_room(*digest).is_none());
+        if let Some((room, _)) = self.rooms.iter().find(|(_, state)| lacks_pieces(state)) {
+            return Err(format!("a piece of the room {room:?} is missing: is the same import running twice?"));
         }
         if code == self.code { Ok(()) } else { Err("the cluster was upgraded during the import".into()) }
     }
@@ -251,8 +256,7 @@ impl Message for PutRooms {
         bytes.put_varint(self.rooms.len() as u64);
         for (room, state) in &self.rooms {
             bytes.put_bytes(room.as_bytes());
-            bytes.put_u8(state.is_some().into());
-            state.iter().for_each(|state| bytes.put_bytes(state));
+            state.encode(bytes);
         }
     }
 
@@ -262,8 +266,7 @@ impl Message for PutRooms {
         let mut rooms = Vec::new();
         for _ in 0..reader.count("the rooms of an import", 3)? {
             let room = RoomName::read(reader)?;
-            let has_state = reader.flag("whether a room is kept")?;
-            rooms.push((room, has_state.then(|| reader.bytes("a room's state").map(Arc::from)).transpose()?));
+            rooms.push((room, PutState::decode(reader)?));
         }
         Ok(PutRooms { import, code, rooms })
     }

@@ -302,6 +302,22 @@ impl<Old: Payload + Clone, New: Payload> Payload for Converted<Old, New> {
         panics::caught("converting the state", || New::to_json(self)).map_err(PayloadError::new).flatten()
     }
 
+    fn write_unconverted_json(&self, text: &mut Vec<u8>) -> Result<(), PayloadError> {
+        match &self.0 {
+            Versioned::Old { state, .. } => state.write_unconverted_json(text),
+            Versioned::New(state) => state.write_unconverted_json(text),
+        }
+    }
+
+    fn with_json(&self, json: Value) -> Result<Self, PayloadError> {
+        Ok(Converted(match &self.0 {
+            Versioned::Old { state, convert, .. } => {
+                Versioned::Old { state: state.with_json(json)?, convert: *convert, seen: OnceLock::new() }
+            }
+            Versioned::New(state) => Versioned::New(state.with_json(json)?),
+        }))
+    }
+
     fn digest(&self) -> Result<Digest, PayloadError> {
         match &self.0 {
             Versioned::Old { state, .. } => state.digest(),

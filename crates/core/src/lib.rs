@@ -92,6 +92,8 @@ pub use state::session;
 pub use state::snapshot;
 pub use state::store;
 #[doc(hidden)]
+pub use state::time_jumps;
+#[doc(hidden)]
 pub use value::change_groups;
 pub use value::difference;
 #[doc(hidden)]
@@ -109,6 +111,7 @@ pub mod held {
 #[doc(hidden)]
 pub mod sleep {
     pub use crate::base::digest::Digester;
+    pub use crate::base::pieces::{LargeRoom, PIECE_BYTES, Piece, PutState};
     pub use crate::base::transition::{Alarms, Clock, Due, Row, Transition};
     pub use crate::leader::trial::{Ran, Resize, TrialState, Tried};
     pub use crate::state::all_rooms::{

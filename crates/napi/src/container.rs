@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use conflux::laps::Lap;
 use conflux::reach::{self, MethodSeed};
 use conflux::runtime::{Derived, Judgement, Reader, Runtime, RuntimeRef, Submission, ViewValue};
-use conflux::sleep::{Saved, Transition};
+use conflux::sleep::{PutState, Saved, Transition};
 use conflux::tables::Replacements;
 use conflux::{
     Agenda, Agendas, BatchContext, Bookmark, Call, CallError, Caller, Container, Context, Decided, Decision, Digest,
@@ -216,8 +216,8 @@ pub(crate) fn event_json(action: &Action) -> Cow<'_, str> {
 /// Returns the number that stands in place of a change hash for an action without one, as `replica.js` reads it.
 pub(crate) fn kind_number(action: &Action) -> i32 {
     match action.transition() {
-        Some(Transition::Put { state: Some(_), .. }) => -6,
-        Some(Transition::Put { state: None, .. }) => -1,
+        Some(Transition::Put { state: PutState::Removed, .. }) => -1,
+        Some(Transition::Put { .. }) => -6,
         Some(Transition::Load { .. }) => -3,
         Some(Transition::Sleep(_)) => -2,
         None if action.is_mutation() => -5,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use conflux_core::json_patch::Diff;
 use conflux_core::laps::Lap;
-use conflux_core::sleep::{Saved, Transition};
+use conflux_core::sleep::{LargeRoom, Saved, Transition};
 use conflux_core::{
     Agenda, Agendas, Bookmark, CallError, Failure, Payload, PayloadError, RoomAccess, RoomKind, RoomName, laps, panics,
     room_kind,
@@ -117,6 +117,10 @@ impl RoomAccess<ScriptState, Method, Action> for SharedHeap {
         version: u32,
     ) -> Option<Result<ScriptState, Failure>> {
         Some(migration::convert_room(self, state.tree(), room, version).map(ScriptState::new))
+    }
+
+    fn prepare_put(&self, room: &LargeRoom) {
+        drop(room.parsed(read_room));
     }
 
     fn merged(&self, state: &ScriptState, more: &ScriptState) -> ScriptState {

@@ -13,9 +13,6 @@ export const mutations = {
   add({ state }, id, title) {
     state.issues[id] = { title }
   },
-  remove({ state }, id) {
-    delete state.issues[id]
-  },
   archive({ state }) {
     state.issues = {}
   },
@@ -24,13 +21,13 @@ export const mutations = {
   },
   copy({ state, also }, room) {
     state.issues.copied = { title: room }
-    also(room, 'add', 'copy', 'a copy')
+    also(room, 'add', ['copy', 'a copy'])
   },
   remind({ time, schedule }, ms) {
     schedule('reminder', time + ms, 'digest')
   },
   invite({ run }) {
-    run('mail', {}, { id: 'invitation' })
+    run('mail', {})
   },
 }
 

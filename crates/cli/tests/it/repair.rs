@@ -105,6 +105,8 @@ fn one_damaged_tenant_is_listed_put_back_and_undone() {
     let found = site.read_backup(&["log", "--method", "archive", "--since", &good, "--json"]).answers();
     let found = BTreeSet::from_iter(found.iter().map(|call| call["room"].as_str().unwrap()));
     assert_eq!(found, damaged.iter().map(String::as_str).collect());
+    let young = site.read_backup(&["log", "--method", "archive", "--since", "2h", "--json"]);
+    assert_eq!(young.says(&["the list begins after --since"]).answers().len(), 100);
     let parts = site.read_backup(&["log", "--method", "copy", "--json"]).answers();
     assert_eq!(BTreeSet::from_iter(parts.iter().filter_map(|it| it["room"].as_str())), ["acme/3", "bolt/0"].into());
     let live = site.node.ask(&["log", "--method", "archive", "--since", &good, "--limit", "1000", "--json"]);
@@ -113,6 +115,9 @@ fn one_damaged_tenant_is_listed_put_back_and_undone() {
     let file =
         site.place.write("acme.jsonl", site.read_backup(&["state", "--index", &good, "--prefix", "acme/"]).stdout);
     assert_eq!(rooms_in(&file)[5..], rooms_in(&good_file)[5..]);
+    let null = format!("{{\"room\":\"acme/1\",\"version\":1,\"state\":null}}\n{}", site.place.read("acme.jsonl"));
+    let null = site.node.ask(&["import", &site.place.write("null.jsonl", null), "--dry-run"]);
+    null.ended_with(2).says(&["null.jsonl, line 1", "must be an object"]);
     site.node.ask(&["import", &file]).ended_with(2).says(&["--dry-run first"]);
     let dry_run = site.with_backup(&["import", &file, "--dry-run"]);
     let dry_run = site.node.ask(&Vec::from_iter(dry_run.iter().map(String::as_str))).ended_with(0).prints(&[
@@ -140,6 +145,8 @@ fn one_damaged_tenant_is_listed_put_back_and_undone() {
 
     let undo = format!("{file}.undo");
     assert_eq!(rooms_in(&undo), rooms_in(&before));
+    site.import(&file, &[]).ended_with(0).prints(&["already as in the file"]);
+    site.perform("acme/4", "archive", &[]).ended_with(0);
     site.import(&file, &[]).ended_with(2).says(&["is never overwritten"]);
     site.import(&undo, &[]).ended_with(0);
     assert_eq!(rooms_in(&site.export("after.jsonl", "acme/")), rooms_in(&before));
@@ -202,7 +209,7 @@ fn an_interrupted_import_resumes_with_its_first_way_back_and_migrates() {
 }
 
 #[test]
-fn a_room_near_its_limit_is_a_trouble_and_may_shrink_when_full() {
+fn a_room_near_its_limit_and_many_rooms_are_troubles() {
     let site = Site::new("repair-limits", &["--room-bytes-max", "20000", "--rooms-max", "10"]);
     let await_status = |code: i32, part: &str| {
         within(|| match site.node.ask(&["status"]) {
@@ -221,14 +228,7 @@ fn a_room_near_its_limit_is_a_trouble_and_may_shrink_when_full() {
     add("3", 100);
     await_status(1, "refuses users");
 
-    let as_user = |method: &str, arguments: &[&str]| {
-        let words = [&["perform", method], arguments, &["--room", "acme/1", "--as", "anna"]].concat();
-        site.node.ask(&words)
-    };
-    as_user("add", &["\"4\"", "\"more\""]).ended_with(1).says(&["refuses users"]);
-    as_user("remove", &["\"3\""]).ended_with(0);
-    as_user("add", &["\"3\"", "\"more\""]).ended_with(1).says(&["refuses users"]);
-    as_user("archive", &[]).ended_with(0);
+    site.perform("acme/1", "archive", &[]).ended_with(0);
     await_status(0, "leader");
 
     site.perform_in_all(&rooms_of(&["bolt"], 8), "create", &json!(["login:anna"]));

@@ -1,8 +1,11 @@
 //! Holds rooms, and puts those of an export.
 
-use conflux_core::holds::{HoldChange, RoomHold};
+use std::future::Future;
+use std::sync::OnceLock;
+
+use conflux_core::holds::{HoldChange, ImportPiece, RoomHold};
 use conflux_core::room_access::HAS_NO_ROOMS;
-use conflux_core::sleep::save_room;
+use conflux_core::sleep::{PIECE_BYTES, Piece, PutState, save_room};
 use conflux_core::{Container, Digest, RoomScope, Stamps};
 use futures_core::future::BoxFuture;
 use futures_util::FutureExt;
@@ -17,9 +20,8 @@ use crate::base::process;
 use crate::message::PutRooms;
 use crate::node::leader_requests::MemberError;
 
-/// A batch puts at most this many rooms, and takes no further one after this many bytes. Other calls wait behind it.
+/// A batch puts at most this many rooms, and takes no further one once it has the size of a piece. Other calls wait behind it.
 const BATCH_ROOMS: usize = 64;
-const BATCH_BYTES: usize = 256 << 10;
 
 fn refused(why: impl ToString) -> ImportError {
     ImportError::Refused(why.to_string())
@@ -100,36 +102,73 @@ impl<C: Container> Node<C> {
                 process::off_task(move || next_batch(&mut importer, tested_on).map(|batch| (importer, batch))).await;
             let batch;
             (importer, batch) = read.map_err(refused)??;
-            if batch.rooms.is_empty() {
+            let Batch { put, pieces } = batch;
+            if put.rooms.is_empty() {
                 return Ok(count);
             }
-            let begun = Instant::now();
-            self.core().repairs.put(&batch).await.map_err(refused)?;
-            count += batch.rooms.len() as u64;
-            // The other calls get at least half of the leader's time.
-            sleep(begun.elapsed()).await;
+            self.gather(tested_on, pieces).await.map_err(refused)?;
+            paced(self.core().repairs.put(&put)).await.map_err(refused)?;
+            count += put.rooms.len() as u64;
         }
+    }
+
+    /// Logs the pieces of a large room, and gives all nodes the time to parse it.
+    async fn gather(&self, import: Digest, pieces: Vec<Piece>) -> Result<(), MemberError> {
+        let Some(whole) = pieces.first().map(|piece| piece.whole) else { return Ok(()) };
+        let repairs = &self.core().repairs;
+        for piece in pieces {
+            paced(repairs.send_piece(&ImportPiece { import, piece })).await?;
+        }
+        self.await_latest().await?;
+        if let Some(room) = self.core().node.published.holds().large_room(whole) {
+            paced(repairs.prepare(room.clone())).await;
+        }
+        Ok(())
     }
 }
 
+/// Runs `work`, and then rests for as long as it took. The other calls thus get at least half of the cluster's time.
+async fn paced<T>(work: impl Future<Output = T>) -> T {
+    let begun = Instant::now();
+    let result = work.await;
+    sleep(begun.elapsed()).await;
+    result
+}
+
+struct Batch {
+    put: PutRooms,
+    /// The pieces of the last room, if it is large.
+    pieces: Vec<Piece>,
+}
+
 /// Returns the next rooms that change, which are none at the end. Blocks.
-fn next_batch<C: Container>(importer: &mut Importer<C>, tested_on: Digest) -> Result<PutRooms, ImportError> {
-    let mut batch = PutRooms { import: tested_on, code: importer.target.code, rooms: Vec::new() };
+fn next_batch<C: Container>(importer: &mut Importer<C>, tested_on: Digest) -> Result<Batch, ImportError> {
+    let mut put = PutRooms { import: tested_on, code: importer.target.code, rooms: Vec::new() };
+    let mut pieces = Vec::new();
     let mut bytes = 0;
-    while batch.rooms.len() < BATCH_ROOMS && bytes < BATCH_BYTES {
+    while put.rooms.len() < BATCH_ROOMS && bytes < PIECE_BYTES {
         let step = importer.next_step()?;
         if importer.has_read_all() && !is_same_input(tested_on, importer.input_digest()) {
             return Err(refused("the file or the code has changed since the dry run"));
         }
         let Some(step) = step else { break };
-        if step.is_change() {
-            let save = |after: &SoleRoom<C>| save_room(&*importer.target.all.container, &after.state, &step.room);
-            let state = step.after.as_ref().map(save).transpose().map_err(refused)?;
-            bytes += state.as_ref().map_or(0, |state| state.len());
-            batch.rooms.push((step.room, state));
+        if !step.is_change() {
+            continue;
         }
+        let save = |after: &SoleRoom<C>| save_room(&*importer.target.all.container, &after.state, &step.room);
+        let saved = step.after.as_ref().map(save).transpose().map_err(refused)?;
+        bytes += saved.as_ref().map_or(0, |saved| saved.len());
+        let state = match saved {
+            None => PutState::Removed,
+            Some(saved) if saved.len() <= PIECE_BYTES => PutState::Saved(saved),
+            Some(saved) => {
+                pieces = Piece::split(&saved);
+                PutState::Gathered { digest: pieces[0].whole, room: OnceLock::new() }
+            }
+        };
+        put.rooms.push((step.room, state));
     }
-    Ok(batch)
+    Ok(Batch { put, pieces })
 }
 
 impl<C: Container> JsonRepairs for Node<C> {

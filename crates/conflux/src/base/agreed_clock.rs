@@ -7,8 +7,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use conflux_core::NodeName;
 use conflux_core::bugs::{self, Bug};
+use conflux_core::time_jumps::{JUMP_DOUBT_MAX, TimeJumps};
+use conflux_core::{NodeName, Stamps};
 use tokio::time::Instant;
 
 use crate::base::clock::WallClock;
@@ -18,9 +19,6 @@ const TOLERANCE_MS: i64 = 2000;
 
 /// An older answer does not count towards a majority.
 const ANSWER_AGE_MAX_MS: i64 = 3000;
-
-/// After the agreed time has jumped forward, deletion ignores the jump for at most this long.
-pub(crate) const JUMP_DOUBT_MAX: Duration = Duration::from_secs(86_400);
 
 /// A voter's answer.
 #[derive(Clone, Copy, Default)]
@@ -47,13 +45,16 @@ struct Agreement {
     others: BTreeMap<NodeName, Option<Sample>>,
     /// The time of the last batch that this node has applied, or 0.
     last_stamp: i64,
+    /// The elapsed time of that batch, and the jumps before it.
+    last_elapsed: Duration,
+    stamped_jumps: TimeJumps,
     /// The offset that this node follows, and when it was chosen.
     followed: Sample,
     /// Whether a majority had that offset.
     is_agreed: bool,
     /// The last offset that a majority had.
     last_agreed: Option<i64>,
-    /// The offsets before the recent jumps. Both their values and their times rise.
+    /// The offsets before the recent jumps.
     courses: VecDeque<Course>,
 }
 
@@ -85,7 +86,11 @@ impl Agreement {
         offsets.extend(self.offsets(own, now - ANSWER_AGE_MAX_MS));
         offsets.push(own);
         let chosen = match self.last_agreed {
-            Some(agreed) => offsets.into_iter().min_by_key(|offset| offset.abs_diff(agreed)),
+            Some(agreed) => {
+                // If this node's clock is far behind, the nearest one may still be far ahead.
+                offsets.retain(|offset| *offset <= own.max(agreed + TOLERANCE_MS));
+                offsets.into_iter().min_by_key(|offset| offset.abs_diff(agreed))
+            }
             None => {
                 // A stamp that is too early does no lasting harm, and one that is too late does.
                 let lowest = self.last_stamp - now - TOLERANCE_MS;
@@ -103,6 +108,9 @@ impl Agreement {
         self.is_agreed = agreed.is_some();
         let Some(agreed) = agreed else { return };
 
+        if self.last_agreed.is_none() {
+            self.recall_jumps(now);
+        }
         // A start counts as a jump from the last stamp, because the time in between is unknown.
         let at_start = (self.last_stamp > 0).then_some(self.last_stamp - now);
         let before = self.last_agreed.replace(agreed).or(at_start);
@@ -111,6 +119,15 @@ impl Agreement {
             self.courses.push_back(Course { offset: before, until: now });
         }
         self.courses.retain(|course| now - course.until < milliseconds(JUMP_DOUBT_MAX));
+    }
+
+    /// Resumes the courses from before this node's start.
+    fn recall_jumps(&mut self, now: i64) {
+        for jump in self.stamped_jumps.forward() {
+            let age = milliseconds(self.last_elapsed.saturating_sub(jump.expected.elapsed));
+            self.courses
+                .push_back(Course { offset: bounded(jump.expected.time_ms.into()) + age - now, until: now - age });
+        }
     }
 
     /// Returns the time for stamps and tokens.
@@ -207,13 +224,16 @@ impl AgreedClock {
         self.lock().for_deletion(period).map(|time_ms| time_ms.max(0).unsigned_abs())
     }
 
-    /// Sets the voters other than this node, whether this node is one, and the time of the last applied batch.
-    pub(crate) fn set_cluster(&self, others: &[NodeName], is_voter: bool, last_stamp_ms: u64) {
+    /// Sets the voters other than this node, whether this node is one, and the stamps of the last applied batch with the jumps
+    /// before it.
+    pub(crate) fn set_cluster(&self, others: &[NodeName], is_voter: bool, last: Stamps, jumps: TimeJumps) {
         let Moment { mut agreement, own, now } = self.moment();
         let known = std::mem::take(&mut agreement.others);
         agreement.others = others.iter().map(|name| (name.clone(), known.get(name).copied().flatten())).collect();
         agreement.is_voter = is_voter;
-        agreement.last_stamp = bounded(last_stamp_ms.into());
+        agreement.last_stamp = bounded(last.time_ms.into());
+        agreement.last_elapsed = last.elapsed;
+        agreement.stamped_jumps = jumps;
         agreement.judge(own, now);
     }
 

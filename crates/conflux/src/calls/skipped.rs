@@ -13,7 +13,7 @@ pub(super) struct SkippedCall {
 
 impl SkippedCall {
     pub(super) fn reason(&self) -> String {
-        let mut causes = Vec::new();
+        let mut causes = vec!["an operator holds its room"];
         if self.may_wait {
             causes.push("its room is busy");
             causes.push("an earlier call of its page is not decided yet");
@@ -22,7 +22,6 @@ impl SkippedCall {
         if self.has_first_try {
             causes.push("the leader cannot tell whether it has forgotten the request id since the first try");
         }
-        causes.push("an operator holds its room");
         causes.push("rooms sleep on a disk that the leader cannot read or write (see `conflux status`)");
         format!(
             "the leader did not accept the call, and it never took effect: {}, or the cluster already stores the \

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conflux_core::level::{REPAIR_LEVEL, needs_repair_level};
-use conflux_core::{Index, NodeName};
+use conflux_core::{Index, NodeName, Stamps};
 use futures_util::future::{BoxFuture, join};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
@@ -21,6 +21,7 @@ use crate::node::handle::Handle;
 use crate::node::leader_requests::{LeaderReply, LeaderRequests, LeaderService, MemberError};
 use crate::node::mailbox::Mailbox;
 use crate::node::mailbox::marks::Mark;
+use crate::replica::published::StateInfo;
 use crate::wire::{Arrival, Kind, kind};
 
 /// The time between two rounds, and how long a round waits for answers unless the election timeout is longer.
@@ -41,7 +42,7 @@ const DELAY_MIN: Duration = Duration::from_secs(600);
 pub struct TimeReset {
     /// The number of milliseconds by which the cluster's time was ahead. If it is 0, nothing was changed.
     pub ahead_ms: u64,
-    /// The first index that may have been stamped with the wrong time, if this node has seen the jump.
+    /// The first index that may have been stamped with the wrong time, if the cluster has recorded the jump.
     pub first_index: Option<Index>,
     /// The last index that may have been stamped with the wrong time.
     pub last_index: Index,
@@ -92,7 +93,13 @@ impl Clocks {
         let node = &self.node;
         let voters = node.engine.view().voters;
         let others = Vec::from_iter(voters.iter().filter(|it| it.name != node.me().name).map(|it| it.name.clone()));
-        node.clock.set_cluster(&others, voters.contains(node.me()), node.published.news_now().time_ms);
+        let StateInfo { time_ms, elapsed, .. } = node.published.news_now();
+        node.clock.set_cluster(
+            &others,
+            voters.contains(node.me()),
+            Stamps { time_ms, elapsed },
+            node.published.time_jumps(),
+        );
         if suffice() {
             return;
         }
@@ -197,7 +204,9 @@ impl Clocks {
         if before.level < Some(REPAIR_LEVEL) {
             return Err(MemberError::Refused(needs_repair_level("setting the time back")));
         }
-        let first_index = published.first_index_after_jump(clock.now_ms());
+        let jumps = published.time_jumps();
+        let jump = jumps.forward().iter().rfind(|jump| jump.expected.time_ms <= clock.now_ms());
+        let first_index = jump.map(|jump| jump.index.next());
         let answer_time = options.timing.election_timeout_max * 4;
         let deadline = Instant::now() + options.deadline;
         self.requests.ask(self, kind::RESET_TIME, Bytes::new(), deadline, options.deadline, answer_time).await?;

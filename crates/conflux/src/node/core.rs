@@ -86,7 +86,6 @@ impl Core {
         let mailbox = Arc::new(Mailbox::new(node.clone(), health.clone()));
         let requests = Arc::new(LeaderRequests::new(node.clone()));
         let clocks = Arc::new(Clocks::new(node.clone(), mailbox.clone(), requests.clone()));
-        let repairs = Arc::new(Repairs::new(node.clone(), mailbox.clone(), requests.clone()));
         let membership =
             Arc::new(Membership::new(node.clone(), health.clone(), reader.clone(), mailbox.clone(), requests.clone()));
         let divergence = Arc::new(Divergence::new(node.clone(), health.clone(), membership.clone()));
@@ -101,6 +100,7 @@ impl Core {
         let discovery =
             Arc::new(Discovery::new(node.clone(), health.clone(), membership.clone(), founders, random, shapes));
         let effects = Arc::new(EffectRunner::new(node.clone()));
+        let repairs = Arc::new(Repairs::new(node.clone(), mailbox.clone(), requests.clone(), effects.clone()));
         let attendance = Arc::new(Attendance::new(node.clone()));
         let uploader = Uploader::new(node.clone(), reader.clone(), mailbox.clone()).map(Arc::new);
         let purges =

@@ -99,7 +99,7 @@ impl Core {
             },
             kind::CLOCK => self.clocks.answer_clock(arrival),
             kind::RESET_TIME => self.requests.serve(self.clocks.clone(), arrival),
-            kind::HOLD | kind::PUT => self.requests.serve(self.repairs.clone(), arrival),
+            kind::HOLD | kind::PUT | kind::PIECE => self.requests.serve(self.repairs.clone(), arrival),
             kind::ROWS => cold_store::answer_rows(&self.node, arrival),
             kind::PURGED => self.purges.answer_progress(arrival),
             kind::CALLS => {

@@ -35,6 +35,8 @@ pub struct EffectCall {
     pub(crate) attempt: u32,
     /// When the node drops the attempt. It is set when the attempt begins.
     pub(crate) deadline: Option<Instant>,
+    /// The agreed time at which the attempt has begun, except in a test.
+    pub(crate) time_ms: Option<u64>,
     /// The sender of the attempt's signals. It is set when the attempt begins.
     pub(crate) publisher: Option<Arc<Publisher>>,
 }
@@ -50,8 +52,16 @@ impl EffectCall {
             arguments: arguments.to_string().into(),
             attempt: 1,
             deadline: None,
+            time_ms: None,
             publisher: None,
         }
+    }
+
+    /// Returns the time on which the voters agreed when the attempt began, in milliseconds since 1970.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn agreed_time_ms(&self) -> Option<u64> {
+        self.time_ms
     }
 
     /// Returns the effect's id in the state. Different rooms may use the same id: see [`key`](Self::key).

@@ -5,15 +5,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conflux_core::codec::{CodecError, Reader};
-use conflux_core::holds::{HOLDS_MAX, HoldChange, RoomHold};
+use conflux_core::holds::{HOLDS_MAX, HoldChange, ImportPiece, RoomHold};
 use conflux_core::level::{REPAIR_LEVEL, needs_repair_level};
+use conflux_core::sleep::{LargeRoom, PutState};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
 use crate::archive::keep::format_time;
 use crate::base::process;
-use crate::message::{Message, PutRooms};
+use crate::message::{HOLD_IS_LOST, Message, PutRooms};
+use crate::node::effects::EffectRunner;
 use crate::node::handle::Handle;
 use crate::node::health::status::NOTICES;
 use crate::node::leader_requests::{LeaderReply, LeaderRequests, LeaderService, MemberError};
@@ -21,8 +23,11 @@ use crate::node::mailbox::Mailbox;
 use crate::node::mailbox::marks::Mark;
 use crate::wire::{Kind, kind};
 
-/// The time that a leader may take for a request, which may have a room of the largest size.
+/// The time that a leader may take for a request, for which it may have to parse a room of the largest size.
 const PATIENCE: Duration = Duration::from_secs(60);
+
+/// A hold waits this long for the attempts of effects that are in progress.
+const DRAIN_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// The hold of an import needs a person once it is this old.
 const IMPORT_TIME_MAX: Duration = Duration::from_secs(60);
@@ -40,31 +45,68 @@ impl Message for HoldChange {
     }
 }
 
+impl Message for ImportPiece {
+    fn write(&self, bytes: &mut Vec<u8>) {
+        ImportPiece::encode(self, bytes);
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
+        ImportPiece::decode(reader)
+    }
+}
+
 pub(crate) struct Repairs {
     node: Arc<Handle>,
     mailbox: Arc<Mailbox>,
     requests: Arc<LeaderRequests>,
+    effects: Arc<EffectRunner>,
 }
 
 impl Repairs {
-    pub(super) fn new(node: Arc<Handle>, mailbox: Arc<Mailbox>, requests: Arc<LeaderRequests>) -> Repairs {
-        Repairs { node, mailbox, requests }
+    pub(super) fn new(
+        node: Arc<Handle>,
+        mailbox: Arc<Mailbox>,
+        requests: Arc<LeaderRequests>,
+        effects: Arc<EffectRunner>,
+    ) -> Repairs {
+        Repairs { node, mailbox, requests, effects }
     }
 
     pub(crate) async fn change_hold(&self, change: &HoldChange) -> Result<(), MemberError> {
-        self.ask(kind::HOLD, Message::encode(change), self.node.options.deadline).await
+        self.ask(kind::HOLD, Message::encode(change)).await
     }
 
     pub(crate) async fn put(&self, rooms: &PutRooms) -> Result<(), MemberError> {
-        self.ask(kind::PUT, rooms.encode(), PATIENCE).await
+        self.ask(kind::PUT, rooms.encode()).await
     }
 
-    async fn ask(&self, kind: Kind, body: Bytes, patience: Duration) -> Result<(), MemberError> {
+    pub(crate) async fn send_piece(&self, piece: &ImportPiece) -> Result<(), MemberError> {
+        self.ask(kind::PIECE, Message::encode(piece)).await
+    }
+
+    /// Parses a large room on another thread, or waits for the thread that does.
+    pub(crate) async fn prepare(&self, room: Arc<LargeRoom>) {
+        let replica = self.node.replica.clone();
+        // After a failure, the put parses the room itself.
+        let _ = process::off_task(move || replica.prepare_put(&room)).await;
+    }
+
+    /// Prepares each large room as soon as its last piece has arrived. Never returns.
+    pub(super) async fn prepare_large_rooms(self: Arc<Self>) {
+        loop {
+            self.node.published.has_large_room.notified().await;
+            for room in Vec::from_iter(self.node.published.holds().large_rooms().cloned()) {
+                self.prepare(room).await;
+            }
+        }
+    }
+
+    async fn ask(&self, kind: Kind, body: Bytes) -> Result<(), MemberError> {
         // A leader of an earlier release would not answer.
         if self.node.published.news_now().level.is_some_and(|level| level < REPAIR_LEVEL) {
             return Err(MemberError::Refused(needs_repair_level("holding rooms")));
         }
-        self.requests.ask(self, kind, body, Instant::now() + patience, patience, patience / 2).await
+        self.requests.ask(self, kind, body, Instant::now() + PATIENCE, PATIENCE, PATIENCE / 2).await
     }
 
     /// Returns the status text about the holds.
@@ -101,8 +143,20 @@ impl Repairs {
             };
         }
 
+        if kind == kind::PIECE {
+            let piece = <ImportPiece as Message>::decode(body).map_err(|error| error.to_string())?;
+            holds.of_import(piece.import).ok_or(HOLD_IS_LOST)?;
+            return Ok(Mark { piece: Some(piece), ..Mark::default() });
+        }
+
         let put = PutRooms::decode(body).map_err(|error| error.to_string())?;
         put.check(&holds, self.node.published.running().source.code)?;
+        for (_, state) in &put.rooms {
+            if let PutState::Gathered { digest, room } = state {
+                let pieces = holds.large_room(*digest).expect("the check has found them");
+                self.prepare(room.get_or_init(|| pieces.clone()).clone()).await;
+            }
+        }
         // The sequencer needs the rows of the rooms that sleep, and must not wait for the disk.
         let sleeping = self.node.replica.sleeping();
         let names = Vec::from_iter(put.rooms.iter().map(|(room, _)| room.clone()));
@@ -113,7 +167,7 @@ impl Repairs {
 }
 
 fn describe(hold: &RoomHold) -> String {
-    let RoomHold { scope, import, since } = hold;
+    let RoomHold { scope, import, since, .. } = hold;
     let since = format_time(since.time_ms);
     match import {
         Some(import) => format!("the import with --tested-on {import} has held the rooms {scope} since {since}"),
@@ -135,11 +189,16 @@ impl LeaderService for Repairs {
             if self.node.published.news_now().level < Some(REPAIR_LEVEL) {
                 return LeaderReply::Refused(needs_repair_level("holding rooms"));
             }
-            match self.mark_for(kind, body).await {
-                Ok(mark) if self.mailbox.commit_mark(term, mark.clone(), PATIENCE / 2).await => LeaderReply::Done,
-                Ok(_) => not_done(),
-                Err(why) => LeaderReply::Refused(why),
+            let mark = match self.mark_for(kind, body).await {
+                Ok(mark) => mark,
+                Err(why) => return LeaderReply::Refused(why),
+            };
+            // The effects of this scope stay suspended until the hold is committed.
+            let suspended = mark.hold.as_ref().filter(|hold| !hold.is_release).map(|hold| Arc::new(hold.scope.clone()));
+            if let Some(scope) = &suspended {
+                self.effects.drain(scope, DRAIN_TIME_MAX).await;
             }
+            if self.mailbox.commit_mark(term, mark, PATIENCE / 2).await { LeaderReply::Done } else { not_done() }
         }
         .boxed()
     }

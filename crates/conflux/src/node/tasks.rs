@@ -27,33 +27,35 @@ impl Core {
     /// Starts all background tasks. `sequencer`, which decides calls on the leader, is passed in because it depends on
     /// the container type.
     pub(super) fn start(self: &Arc<Self>, inbox: Inbox, sequencer: BoxFuture<'static, Result<(), Stop>>) {
-        let mut tasks = vec![
-            process::spawn(self.clone().supervise(self.clone().receive_messages(inbox))),
-            process::spawn(self.clone().supervise(self.clone().halt_on_error(sequencer))),
-            process::spawn(self.clone().supervise(self.proposer.clone().forward_calls())),
-            process::spawn(self.clone().supervise(self.clone().watch_deadlines())),
-            process::spawn(self.clone().supervise(self.clone().found_or_join())),
-            process::spawn(self.clone().supervise(self.membership.clone().drive_members())),
-            process::spawn(
-                self.clone().supervise(
+        let mut tasks =
+            vec![
+                process::spawn(self.clone().supervise(self.clone().receive_messages(inbox))),
+                process::spawn(self.clone().supervise(self.clone().halt_on_error(sequencer))),
+                process::spawn(self.clone().supervise(self.proposer.clone().forward_calls())),
+                process::spawn(self.clone().supervise(self.clone().watch_deadlines())),
+                process::spawn(self.clone().supervise(self.clone().found_or_join())),
+                process::spawn(self.clone().supervise(self.membership.clone().drive_members())),
+                process::spawn(self.clone().supervise(
                     join(self.clone().compact_log(), cold_store::scan_and_repair(self.node.clone())).map(drop),
+                )),
+                process::spawn(self.clone().supervise(self.clone().send_commit_updates())),
+                process::spawn(self.clone().supervise(self.clone().keep_pace())),
+                process::spawn(self.clone().supervise(self.reader.clone().serve_reads())),
+                process::spawn(self.clone().supervise(self.clone().halt_on_error(self.divergence.clone().compare()))),
+                process::spawn(self.clone().supervise(self.upgrades.clone().follow_deploys())),
+                process::spawn(self.clone().supervise(self.membership.clone().resume())),
+                process::spawn(self.clone().supervise(self.effects.clone().run_effects())),
+                process::spawn(self.clone().supervise(self.attendance.clone().track_presence())),
+                process::spawn(self.clone().supervise(exchange_signals(self.node.clone()))),
+                process::spawn(self.clone().supervise(
+                    join(self.clocks.clone().watch(), self.repairs.clone().prepare_large_rooms()).map(drop),
+                )),
+                process::spawn(
+                    self.clone().supervise(
+                        join(self.purges.clone().follow_purges(), write_tables(self.node.clone())).map(drop),
+                    ),
                 ),
-            ),
-            process::spawn(self.clone().supervise(self.clone().send_commit_updates())),
-            process::spawn(self.clone().supervise(self.clone().keep_pace())),
-            process::spawn(self.clone().supervise(self.reader.clone().serve_reads())),
-            process::spawn(self.clone().supervise(self.clone().halt_on_error(self.divergence.clone().compare()))),
-            process::spawn(self.clone().supervise(self.upgrades.clone().follow_deploys())),
-            process::spawn(self.clone().supervise(self.membership.clone().resume())),
-            process::spawn(self.clone().supervise(self.effects.clone().run_effects())),
-            process::spawn(self.clone().supervise(self.attendance.clone().track_presence())),
-            process::spawn(self.clone().supervise(exchange_signals(self.node.clone()))),
-            process::spawn(self.clone().supervise(self.clocks.clone().watch())),
-            process::spawn(
-                self.clone()
-                    .supervise(join(self.purges.clone().follow_purges(), write_tables(self.node.clone())).map(drop)),
-            ),
-        ];
+            ];
         if let Some(uploader) = self.uploader.clone() {
             tasks.push(process::spawn(self.clone().supervise(async move { uploader.run().await })));
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conflux_core::level::SettledFiles;
-use conflux_core::sleep::{Sleeping, Stream};
+use conflux_core::sleep::{LargeRoom, Sleeping, Stream};
 use conflux_core::{Container, Digest, Halt, Index, PayloadError, RoomError, Store, Upgrade};
 
 use crate::base::offload::Offload;
@@ -42,6 +42,9 @@ pub(crate) trait AnyReplica: Send + Sync {
 
     /// Returns the rooms that sleep now.
     fn sleeping(&self) -> Arc<Sleeping>;
+
+    /// Does the slow part of putting a large room ahead of time. Blocks, but holds no lock.
+    fn prepare_put(&self, room: &LargeRoom);
 
     fn settled_files(&self) -> SettledFiles;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use conflux_core::bugs::{self, Bug};
-use conflux_core::room_access::changed_rooms;
+use conflux_core::room_access::{changed_rooms, only_moves};
 use conflux_core::{Container, Index, Owed};
 
 use crate::replica::local::Local;
@@ -33,11 +33,12 @@ impl<C: Container> TablesOrigin for Local<C> {
             (Some(Owed::Changes(actions)), Some(rooms)) => {
                 let mut changed = BTreeMap::new();
                 for action in actions.iter().map(|it| &it.action) {
+                    let is_change = !only_moves(rooms, action);
+                    if bugs::is(Bug::PutKeepsRows) && is_change && rooms.transition_of(action).is_some() {
+                        continue;
+                    }
                     for room in changed_rooms(rooms, action) {
-                        *changed.entry(Some(room.clone())).or_default() |= match rooms.transition_of(action) {
-                            Some(transition) => transition.is_put() && !bugs::is(Bug::PutKeepsRows),
-                            None => true,
-                        };
+                        *changed.entry(Some(room.clone())).or_default() |= is_change;
                     }
                 }
                 Some(changed)

@@ -13,7 +13,7 @@ use conflux_core::hints;
 use conflux_core::level::SettledFiles;
 use conflux_core::payload::digest_foreign;
 use conflux_core::room_access::changed_rooms;
-use conflux_core::sleep::{ColdRows, Sleeping};
+use conflux_core::sleep::{ColdRows, LargeRoom, Sleeping};
 use conflux_core::snapshot::carries_code;
 use conflux_core::{Applied, Batch, BatchId, Code, Committed, Container, Halt, History, Index, Owed, Store};
 use conflux_core::{Digest, Payload, PayloadError, Upgrade, panics};
@@ -655,6 +655,13 @@ impl<C: Container> AnyReplica for Local<C> {
 
     fn sleeping(&self) -> Arc<Sleeping> {
         self.store().sleeping().clone()
+    }
+
+    fn prepare_put(&self, room: &LargeRoom) {
+        let container = self.store().container().clone();
+        if let Some(rooms) = container.rooms() {
+            rooms.prepare_put(room);
+        }
     }
 
     fn settled_files(&self) -> SettledFiles {

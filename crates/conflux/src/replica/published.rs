@@ -1,11 +1,11 @@
 //! The replica's progress, readable without knowing the container type and without waiting for reducers.
 
-use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use conflux_core::holds::Holds;
+use conflux_core::time_jumps::TimeJumps;
 use conflux_core::{BatchId, Container, Edition, Index, Roster, Stamps, Store};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -97,21 +97,11 @@ impl Running {
     }
 }
 
-/// A step forward of the cluster's time that `elapsed` did not make: the cluster was down, or a clock was wrong.
-#[derive(Clone, Copy)]
-struct TimeJump {
-    /// The time and the index of the state before it.
-    from_ms: u64,
-    from_index: Index,
-}
-
-/// The smallest step that counts as a [`TimeJump`], and the number of jumps that are remembered.
-const JUMP_MIN: Duration = Duration::from_secs(10);
-const JUMPS_MAX: usize = 64;
-
 pub(crate) struct Published {
-    jumps: Mutex<VecDeque<TimeJump>>,
+    jumps: Mutex<TimeJumps>,
     holds: Mutex<Holds>,
+    /// Notified when the pieces of a large room have all arrived.
+    pub(crate) has_large_room: Notify,
     running: Mutex<Arc<Running>>,
     /// The index at which the newest code in a local snapshot took effect: 0 for the cluster's first code, and `None`
     /// if no snapshot contains code.
@@ -147,8 +137,9 @@ pub(crate) struct Published {
 impl Published {
     pub(super) fn new<C: Container>(store: &Store<C>) -> Published {
         Published {
-            jumps: Mutex::default(),
+            jumps: Mutex::new(store.time_jumps().clone()),
             holds: Mutex::new(store.holds().clone()),
+            has_large_room: Notify::new(),
             running: Mutex::new(Arc::new(Running::of(store))),
             saved: Mutex::default(),
             has_swept: AtomicBool::new(false),
@@ -252,9 +243,14 @@ impl Published {
         }
     }
 
-    /// Publishes which container code `store` runs, and its holds. `another` is whether the state was replaced as a whole.
+    /// Publishes which container code `store` runs, with its holds and the steps of its time. `another` is whether the state was replaced as a whole.
     pub(super) fn publish_running<C: Container>(&self, store: &Store<C>, another: bool) {
-        self.holds.lock().unwrap_or_else(PoisonError::into_inner).clone_from(store.holds());
+        self.jumps.lock().unwrap_or_else(PoisonError::into_inner).clone_from(store.time_jumps());
+        let before =
+            std::mem::replace(&mut *self.holds.lock().unwrap_or_else(PoisonError::into_inner), store.holds().clone());
+        if store.holds().large_rooms().any(|room| before.large_room(room.digest()).is_none()) {
+            self.has_large_room.notify_one();
+        }
         let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         let runs = Source { version: store.container().version(), code: store.code() };
         if another || running.source != runs {
@@ -280,7 +276,6 @@ impl Published {
     pub(super) fn publish(&self, present: StateInfo, another: bool) {
         self.clock().set(present.elapsed, present.at);
         self.news.modify(|news| {
-            self.note_jump(news, &present);
             let moved = news.index != present.index;
             if news.purged_before != present.purged_before {
                 self.purged.notify_one();
@@ -290,21 +285,8 @@ impl Published {
         });
     }
 
-    fn note_jump(&self, before: &StateInfo, after: &StateInfo) {
-        let step = Duration::from_millis(after.time_ms.saturating_sub(before.time_ms));
-        if before.level.is_some() && step >= after.elapsed.saturating_sub(before.elapsed) + JUMP_MIN {
-            let mut jumps = self.jumps.lock().unwrap_or_else(PoisonError::into_inner);
-            if jumps.len() == JUMPS_MAX {
-                jumps.pop_front();
-            }
-            jumps.push_back(TimeJump { from_ms: before.time_ms, from_index: before.index });
-        }
-    }
-
-    /// Returns the first index after the jump that has taken the cluster's time past `now_ms`, if this node has seen it.
-    pub(crate) fn first_index_after_jump(&self, now_ms: u64) -> Option<Index> {
-        let jumps = self.jumps.lock().unwrap_or_else(PoisonError::into_inner);
-        jumps.iter().rfind(|jump| jump.from_ms <= now_ms).map(|jump| jump.from_index.next())
+    pub(crate) fn time_jumps(&self) -> TimeJumps {
+        self.jumps.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Notifies watchers that the state will not change again.

@@ -134,7 +134,8 @@ impl<C: Container> Past<C> {
                 is_touched |= !is_elsewhere(&*point.container, &action, room.map(|room| &**room));
                 let transition = point.container.rooms().and_then(|rooms| {
                     let is_awake = rooms.contains(&point.state, rooms.room_of_action(&action.action)?);
-                    Some(rooms.transition_of(&action.action)?.loaded().is_some() && !is_awake)
+                    let transition = rooms.transition_of(&action.action).filter(|transition| !transition.is_put())?;
+                    Some(transition.loaded().is_some() && !is_awake)
                 });
                 let edit = edits.binary_search_by_key(&action.index, |edit| edit.index).map(|nth| &edits[nth].action);
                 let changed = rooms_changed_by(&*point.container, &action);

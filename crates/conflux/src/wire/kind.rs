@@ -62,6 +62,8 @@ pub(crate) const RESET_TIME: Kind = Kind(54);
 pub(crate) const HOLD: Kind = Kind(55);
 /// Asks the leader to put the rooms of an import. Older conflux releases do not answer.
 pub(crate) const PUT: Kind = Kind(56);
+/// Asks the leader to log a piece of a large room. Older conflux releases do not answer.
+pub(crate) const PIECE: Kind = Kind(57);
 
 /// The human-readable name of a kind.
 pub(crate) fn name(kind: Kind) -> &'static str {
@@ -109,6 +111,7 @@ pub(crate) fn name(kind: Kind) -> &'static str {
         RESET_TIME => "reset time",
         HOLD => "hold",
         PUT => "put",
+        PIECE => "piece",
         _ => "unknown",
     }
 }

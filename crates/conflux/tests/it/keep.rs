@@ -765,3 +765,46 @@ async fn a_purge_after_a_reset_erases_the_bases_of_the_future() {
     assert_eq!(site.words(None), "1 2 3");
     node.close().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lone_node_keeps_its_past_through_restarts_with_a_wrong_year() {
+    let (site, disk) = (Site::new(), MemoryDisk::new());
+    let node = site.builder("a", &disk).open().await.unwrap();
+    for word in ["1", "2", "3"] {
+        site.say(&node, word).await;
+        node.take_base(BaseRequest::Always).await.unwrap();
+    }
+    node.close().await;
+
+    site.error_ms.store(365 * 86_400_000, Ordering::Relaxed);
+    for word in ["4", "5", "6"] {
+        let node = site.builder("a", &disk).open().await.unwrap();
+        site.say(&node, word).await;
+        sleep(3 * MINUTE).await;
+        node.compact().await.unwrap();
+        node.close().await;
+    }
+    assert_eq!(site.words_at(1).unwrap(), "1");
+
+    site.error_ms.store(0, Ordering::Relaxed);
+    let node = site.builder("a", &disk).open().await.unwrap();
+    node.linearizable_index().await.unwrap();
+    assert_eq!(node.reset_time().await.unwrap().first_index, Some(Index(4)));
+    node.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reset_is_followed_by_a_base_that_makes_later_times_certain() {
+    let site = Site::new();
+    let node = site.builder("a", &MemoryDisk::new()).open().await.unwrap();
+    site.say(&node, "1").await;
+    site.error_ms.store(20 * 60_000, Ordering::Relaxed);
+    site.say(&node, "2").await;
+    site.error_ms.store(0, Ordering::Relaxed);
+    node.reset_time().await.unwrap();
+    sleep(MINUTE).await;
+    let after = site.say(&node, "3").await;
+    site.say(&node, "4").await;
+    assert_eq!(site.words(Some(after)), "1 2 3");
+    node.close().await;
+}

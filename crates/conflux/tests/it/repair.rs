@@ -2,21 +2,23 @@
 
 use std::collections::BTreeMap;
 use std::io::{Cursor, Read};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use conflux::disk::SimulatedFiles;
 use conflux::repair::{HoldChange, ImportError, ImportOptions, ImportPlan, JsonRepairs, read_source};
 use conflux::{
-    Container, Context, Digest, FileDisk, InRoom, JsonNews, JsonNode, MemoryChannel, Node, PerformError, Random,
-    Reject, RoomScope, Rooms, Wake,
+    After, Caller, Container, Context, Digest, EffectCall, EffectError, Effects, FileDisk, InRoom, JsonNews, JsonNode,
+    MemoryChannel, Node, NodeBuilder, PerformError, Random, Reject, RoomScope, Rooms, Table, Users, Wake,
 };
-use futures_util::StreamExt;
+use conflux_core::sleep::PIECE_BYTES;
+use futures_util::{FutureExt, StreamExt};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
 use crate::common::table::room;
-use crate::common::{close, serving};
+use crate::common::{close, leading, runs, serving, wait_for_notice};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -27,15 +29,22 @@ enum Method {
     /// Adds 1 at a time of `elapsed`.
     Later(Duration),
     Ring,
+    /// Replaces the notes by one of this many bytes.
+    Note(usize),
+    /// Opens or closes a mail.
+    Mail(bool),
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Account {
     balance: i64,
     timer: Option<Duration>,
+    notes: Vec<String>,
+    has_mail: bool,
 }
 
-struct Bank;
+/// The number is the version. Version 2 counts in cents.
+struct Bank(u32);
 
 impl Container for Bank {
     type State = Account;
@@ -43,11 +52,27 @@ impl Container for Bank {
     type Action = Method;
     type Rejection = Reject;
 
+    fn version(&self) -> u32 {
+        self.0
+    }
+
+    fn tables(&self) -> Vec<Table> {
+        vec![Table::new("notes", "notes.$position")]
+    }
+
+    fn users(&self) -> Users<Account, Method> {
+        Users::new(|method| matches!(method, Method::Note(_)))
+            .view("balance", |account: &Account, _, ()| Ok::<_, Reject>(account.balance))
+    }
+
     fn initial(&self) -> Account {
         Account::default()
     }
 
     fn decide(&self, _: &Account, method: Method, context: &Context<'_>) -> Result<Option<Method>, Reject> {
+        if matches!(method, Method::Ring) && context.room().is_some_and(|room| &**room == "other/payer") {
+            context.also("acme/0", &Method::Add(10));
+        }
         let Method::Pay(amount, to) = &method else { return Ok(Some(method)) };
         context.also(to, &Method::Add(*amount));
         Ok(Some(Method::Add(-amount)))
@@ -57,13 +82,21 @@ impl Container for Bank {
         match action {
             Method::Add(amount) => account.balance += amount,
             Method::Later(at) => account.timer = Some(*at),
-            Method::Ring => *account = Account { balance: account.balance + 1, timer: None },
+            Method::Ring => (account.balance, account.timer) = (account.balance + 1, None),
+            Method::Note(bytes) => account.notes = vec!["x".repeat(*bytes)],
+            Method::Mail(is_open) => account.has_mail = *is_open,
             Method::Pay(..) => unreachable!("it is not an action"),
         }
     }
 
     fn wake(&self, account: &Account) -> Option<Wake<Method>> {
         account.timer.map(|at| Wake { at, method: Method::Ring })
+    }
+
+    fn effects(&self, account: &Account, effects: &mut Effects<Method>) {
+        if account.has_mail {
+            effects.add("0f8fad5b-d9cb-469f-a165-70867728950e", "mail", &(), |_, _| Method::Mail(false));
+        }
     }
 
     fn invariant(&self, account: &Account) -> Result<(), String> {
@@ -88,18 +121,28 @@ impl Site {
         site
     }
 
+    fn builder<C: Container>(&self, container: C, at: usize) -> NodeBuilder<C> {
+        let disk = FileDisk::simulated(self.files[at].clone(), "/data", Duration::from_millis(1));
+        let builder = Node::builder(container, ["a", "b", "c"][at]).cluster_size(3).channel(self.channel.clone());
+        builder.disk(disk).rooms_awake(4).highest_format_level()
+    }
+
+    async fn open(&self, at: usize) -> App {
+        self.builder(Rooms::new(Bank(1)), at).open().await.unwrap()
+    }
+
     /// Closes all nodes, and opens them from their snapshots.
     async fn restart(&mut self) {
         for node in &self.nodes {
             node.linearizable_index().await.unwrap();
             node.compact().await.unwrap();
         }
+        self.restart_from_logs().await;
+    }
+
+    async fn restart_from_logs(&mut self) {
         close(&std::mem::take(&mut self.nodes)).await;
-        for (name, files) in ["a", "b", "c"].into_iter().zip(&self.files) {
-            let disk = FileDisk::simulated(files.clone(), "/data", Duration::from_millis(1));
-            let builder = Node::builder(Rooms::new(Bank), name).cluster_size(3).channel(self.channel.clone());
-            self.nodes.push(builder.disk(disk).rooms_awake(4).highest_format_level().open().await.unwrap());
-        }
+        self.nodes = vec![self.open(0).await, self.open(1).await, self.open(2).await];
         serving(&self.nodes).await;
     }
 
@@ -189,7 +232,7 @@ async fn held_timers_wait_without_stopping_those_of_other_tenants() {
     let site = Site::new().await;
     let due = site.nodes[0].elapsed() + Duration::from_secs(120);
     let names = Vec::from_iter((0..20).flat_map(|nth| [format!("acme/{nth}"), format!("other/{nth}")]));
-    for name in &names {
+    for name in names.iter().map(String::as_str).chain(["other/payer"]) {
         assert!(site.call(name, Method::Later(due)).await);
     }
     site.nodes[0].hold_rooms(scope("acme/")).await.unwrap();
@@ -202,11 +245,48 @@ async fn held_timers_wait_without_stopping_those_of_other_tenants() {
     let balances = site.balances().await;
     assert!(names.iter().all(|name| balances[name] == i64::from(name.starts_with("other/"))), "{balances:?}");
 
+    assert_eq!(balances["other/payer"], 0);
+    let leader = &site.nodes[leading(&site.nodes)];
+    assert!(leader.status().notice.unwrap().contains("has reached \"acme/0\", which an operator holds"));
+    assert!(leader.state().len() <= 5, "the held rooms have woken up");
+
     assert!(site.nodes[0].release_rooms(scope("acme/")).await.unwrap());
-    sleep(Duration::from_secs(30)).await;
+    sleep(Duration::from_secs(10)).await;
     let balances = site.balances().await;
-    assert!(names.iter().all(|name| balances[name] == 1), "{balances:?}");
+    assert!(names[1..].iter().all(|name| balances[name] == 1), "{balances:?}");
+    assert_eq!([balances["other/payer"], balances["acme/0"]], [1, 11]);
     close(&site.nodes).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hold_lets_running_mails_end_and_sends_each_mail_once() {
+    let sent = Arc::new(Mutex::new(Vec::new()));
+    let mailbox = sent.clone();
+    let send = move |call: EffectCall| {
+        mailbox.lock().unwrap().push(call.room().unwrap().to_string());
+        sleep(Duration::from_secs(3)).map(|()| Ok::<_, EffectError>(Value::Null))
+    };
+    let builder = Node::builder(Rooms::new(Bank(1)), "a").cluster_size(1).channel(MemoryChannel::new());
+    let node = builder.effect("mail", send).effects_running_max(8).rooms_awake(4).open().await.unwrap();
+    let names = Vec::from_iter((10..40).map(|nth| format!("acme/{nth}")));
+    let calls = names.iter().map(|name| node.perform(InRoom::new(&room(name), Method::Mail(true))).start());
+    futures_util::future::try_join_all(calls).await.unwrap();
+    sleep(Duration::from_secs(1)).await;
+    node.hold_rooms(scope("acme/")).await.unwrap();
+    let sent_before = sent.lock().unwrap().len();
+    assert!((1..names.len()).contains(&sent_before), "{sent_before}");
+
+    // This call sends the held rooms to sleep with their open mails.
+    node.perform(InRoom::new(&room("other/1"), Method::Add(1))).await.unwrap();
+    sleep(Duration::from_secs(60)).await;
+    assert_eq!(sent.lock().unwrap().len(), sent_before);
+    assert!(node.state().len() <= 4);
+
+    node.release_rooms(scope("acme/")).await.unwrap();
+    sleep(Duration::from_secs(120)).await;
+    sent.lock().unwrap().sort();
+    assert_eq!(*sent.lock().unwrap(), names);
+    node.close().await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -258,6 +338,111 @@ async fn subscribers_of_a_replaced_room_get_a_reset() {
     close(&site.nodes).await;
 }
 
+/// Returns whether a follower has the large room whose pieces were arriving while it took a snapshot and restarted.
+async fn a_restart_keeps_the_pieces() -> bool {
+    let site = Site::new().await;
+    site.nodes[leading(&site.nodes)].transfer_leadership(Some("c")).await.unwrap();
+    site.call("acme/1", Method::Note(40 * PIECE_BYTES)).await;
+    let file = site.export("acme/").await;
+    site.call("acme/1", Method::Note(1)).await;
+    let import = site.hold(&file).await;
+    let restart = async {
+        sleep(Duration::from_millis(20)).await;
+        site.nodes[0].compact().await.unwrap();
+        site.nodes[0].close().await;
+        site.open(0).await
+    };
+    let (put, follower) = tokio::join!(site.put(&file, import), restart);
+    assert_eq!(put, Ok(1));
+    sleep(Duration::from_secs(5)).await;
+    let has_room = follower.state().get("acme/1").is_some_and(|it| it.notes[0].len() == 40 * PIECE_BYTES);
+    follower.close().await;
+    close(&site.nodes).await;
+    has_room
+}
+
+/// Returns whether the tables lose the rows that a room had before it was put.
+async fn the_tables_follow_a_put() -> bool {
+    let site = Site::new().await;
+    site.call("acme/1", Method::Add(5)).await;
+    let file = site.export("acme/").await;
+    site.call("acme/1", Method::Note(5)).await;
+    let count_rows = async || {
+        sleep(Duration::from_secs(1)).await;
+        site.nodes[0].sql("select * from notes", serde_json::Map::new()).await.unwrap().rows.len()
+    };
+    assert_eq!(count_rows().await, 1);
+    assert_eq!(site.put(&file, site.hold(&file).await).await, Ok(1));
+    let rows = count_rows().await;
+    close(&site.nodes).await;
+    rows == 0
+}
+
+/// Returns whether an export from before an upgrade is converted.
+async fn an_earlier_version_is_converted() -> bool {
+    let site = Site::new().await;
+    site.call("acme/1", Method::Add(5)).await;
+    let file = site.export("acme/").await;
+    site.call("acme/1", Method::Add(5)).await;
+    close(&site.nodes).await;
+
+    let in_cents = |account: Account| Account { balance: 100 * account.balance, ..account };
+    let open = async |at| {
+        let both = Rooms::new(After::new(Bank(1), Bank(2), in_cents).unwrap());
+        site.builder(both, at).open().await.unwrap()
+    };
+    let nodes = [open(0).await, open(1).await, open(2).await];
+    runs(&nodes[0], 2).await;
+    let lines = || Box::new(Cursor::new(file.clone()));
+    let plan = nodes[0].plan_import(options(&file).unwrap(), lines()).await.unwrap();
+    let import = Digest(u128::from_str_radix(&plan.tested_on, 16).unwrap());
+    let hold = HoldChange { scope: scope("acme/"), import: Some(import), is_release: false };
+    JsonRepairs::change_hold(&nodes[0], hold).await.unwrap();
+    let put = nodes[0].put_rooms(options(&file).unwrap(), import, lines()).await;
+    let mut export = String::new();
+    nodes[0].export_rooms(scope("acme/")).await.unwrap().read_to_string(&mut export).unwrap();
+    close(&nodes).await;
+    put == Ok(1) && balances_in(&export)["acme/1"] == 500
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_put_is_whole_and_converted_and_the_tables_follow() {
+    assert!(a_restart_keeps_the_pieces().await);
+    assert!(the_tables_follow_a_put().await);
+    assert!(an_earlier_version_is_converted().await);
+}
+
+#[cfg(feature = "bugs")]
+#[tokio::test(start_paused = true)]
+async fn the_planted_bugs_of_a_put_are_found() {
+    use conflux_core::bugs::{Bug, plant};
+    // A simulated process does all its work on this thread, which has the bug.
+    let process = conflux::process::Process::new(|| {});
+    plant(Some(Bug::PiecesLostInSnapshot));
+    assert!(!a_restart_keeps_the_pieces().await);
+    plant(Some(Bug::PutKeepsRows));
+    assert!(!process.spawn(the_tables_follow_a_put()).await.unwrap());
+    plant(Some(Bug::PutSkipsMigrate));
+    assert!(!process.spawn(an_earlier_version_is_converted()).await.unwrap());
+    plant(None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_room_accepts_only_the_calls_that_shrink_it() {
+    let builder = Node::builder(Rooms::new(Bank(1)), "a").cluster_size(1).channel(MemoryChannel::new());
+    let node = builder.room_bytes_max(1000).open().await.unwrap();
+    let as_user = async |bytes| {
+        let call = node.perform(InRoom::new(&room("acme/1"), Method::Note(bytes)));
+        call.caller(Caller::new("anna").unwrap()).await.is_ok()
+    };
+    assert!(as_user(3000).await);
+    wait_for_notice(&node, "has more than 1000 bytes").await;
+    assert!(!as_user(3001).await && !as_user(3000).await);
+    assert!(as_user(2000).await && !as_user(2500).await);
+    assert!(as_user(100).await && as_user(200).await);
+    node.close().await;
+}
+
 /// Imports and undoes earlier exports of one tenant between random calls, while imports break off and nodes restart.
 async fn repair_at_random(seed: u64) {
     let mut random = Random::new(seed);
@@ -272,13 +457,17 @@ async fn repair_at_random(seed: u64) {
             *model.entry(from).or_default() -= 7;
             *model.entry(to).or_default() += 7;
         }
+        // This room travels in pieces.
+        assert!(site.call("acme/large", Method::Note(PIECE_BYTES + random.below(1 << 19) as usize)).await);
+        model.entry("acme/large".into()).or_default();
         // The present rooms are the way back, so a later round may undo this one.
         files.push(site.export("acme/").await);
         let file = &files[random.below(files.len() as u64) as usize];
         let import = site.hold(file).await;
-        while timeout(Duration::from_millis(random.below(40)), site.put(file, import)).await.is_err() {
-            match random.below(4) {
+        while timeout(Duration::from_millis(random.below(80)), site.put(file, import)).await.is_err() {
+            match random.below(5) {
                 0 => site.restart().await,
+                2 => site.restart_from_logs().await,
                 1 => drop(site.nodes[0].transfer_leadership(None).await),
                 _ => assert!(!site.call("acme/1", Method::Add(1)).await),
             }

@@ -9,6 +9,7 @@ use crate::api::agenda::Agendas;
 use crate::api::room_kind::RoomKind;
 use crate::base::failure::Failure;
 use crate::base::payload_error::PayloadError;
+use crate::base::pieces::LargeRoom;
 use crate::base::room::{ROOM_MARK, RoomName};
 use crate::base::transition::Transition;
 use crate::reflect::call::CallError;
@@ -170,6 +171,12 @@ pub trait RoomAccess<S, M, A>: Agendas<S, M> + Send + Sync {
     fn convert_export(&self, state: &S, room: &RoomName, version: u32) -> Option<Result<S, Failure>> {
         let _ = (state, room, version);
         None
+    }
+
+    /// Does the slow part of putting a large room ahead of time. Blocks.
+    #[doc(hidden)]
+    fn prepare_put(&self, room: &LargeRoom) {
+        room.bytes();
     }
 
     /// Returns a copy of `state` that also has the rooms of `more`.

@@ -221,13 +221,15 @@ pub enum Bug {
     ReachPassesHold,
     /// An import does not convert the rooms of an earlier version.
     PutSkipsMigrate,
-    /// The tables take a room that is put for one that is only loaded, and keep its rows.
+    /// The tables overlook that a room was put, and keep its rows.
     PutKeepsRows,
+    /// A snapshot omits the pieces of a large room, so a node that starts from it cannot apply the put.
+    PiecesLostInSnapshot,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 105] = [
+    pub const ALL: [Bug; 106] = [
         Bug::NoChainCheck,
         Bug::SessionsLostInSnapshot,
         Bug::SessionsExpireByLocalClock,
@@ -333,6 +335,7 @@ impl Bug {
         Bug::ReachPassesHold,
         Bug::PutSkipsMigrate,
         Bug::PutKeepsRows,
+        Bug::PiecesLostInSnapshot,
     ];
 }
 

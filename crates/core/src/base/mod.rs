@@ -17,6 +17,7 @@ pub mod on_copy;
 pub mod panics;
 pub mod parts;
 pub(crate) mod payload_error;
+pub(crate) mod pieces;
 pub mod plain_json;
 pub(crate) mod random;
 pub mod reach;

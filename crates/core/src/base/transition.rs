@@ -8,6 +8,7 @@ use crate::base::codec::{CodecError, Reader, Writer};
 use crate::base::digest::Digest;
 use crate::base::ids::Index;
 use crate::base::payload_error::PayloadError;
+use crate::base::pieces::{LargeRoom, PutState};
 use crate::base::room::{ROOM_MARK, RoomName};
 
 /// Starts an encoded [`Transition`], or an action with [parts](super::parts). It is the prefix of a room with an empty name,
@@ -115,8 +116,8 @@ pub enum Transition {
     },
     /// Gives a room the state from an import. Unlike the others, this changes the room.
     Put {
-        /// The new state, which is awake. `None` removes the room.
-        state: Option<Arc<[u8]>>,
+        /// The new state, which is awake.
+        state: PutState,
         /// The row that is deleted, if the room has slept.
         replaced: Option<Row>,
     },
@@ -129,8 +130,15 @@ impl Transition {
         match self {
             Transition::Sleep(_) => None,
             Transition::Load { row, converted } => Some(converted.as_ref().map_or(&row.bytes, |(_, bytes)| bytes)),
-            Transition::Put { state, .. } => state.as_ref(),
+            Transition::Put { state, .. } => state.saved(),
         }
+    }
+
+    /// Returns the pieces of the state that is inserted, if it has travelled in pieces.
+    #[must_use]
+    pub fn large_room(&self) -> Option<&LargeRoom> {
+        let Transition::Put { state: PutState::Gathered { room, .. }, .. } = self else { return None };
+        room.get().map(|room| &**room)
     }
 
     /// Returns the row that is written or deleted.
@@ -154,8 +162,8 @@ impl Transition {
         match self {
             Transition::Sleep(_) => "asleep",
             Transition::Load { .. } => "loaded",
-            Transition::Put { state: Some(_), .. } => "replaced",
-            Transition::Put { state: None, .. } => "removed",
+            Transition::Put { state: PutState::Removed, .. } => "removed",
+            Transition::Put { .. } => "replaced",
         }
     }
 
@@ -179,8 +187,7 @@ impl Transition {
             }
             Transition::Put { state, replaced } => {
                 bytes.put_u8(PUT);
-                bytes.put_u8(state.is_some().into());
-                state.iter().for_each(|state| bytes.put_bytes(state));
+                state.encode(bytes);
                 bytes.put_u8(replaced.is_some().into());
             }
         }
@@ -209,8 +216,7 @@ impl Transition {
                 Transition::Load { row: Row::decode(reader)?, converted: Some(converted) }
             }
             PUT => {
-                let has_state = reader.flag("whether a room is kept")?;
-                let state = has_state.then(|| reader.bytes("a room's state").map(Arc::from)).transpose()?;
+                let state = PutState::decode(reader)?;
                 let replaced = reader.flag("whether a room has slept")?.then(|| Row::decode(reader)).transpose()?;
                 reader.clone().end()?;
                 Transition::Put { state, replaced }

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::base::bugs::{self, Bug};
 use crate::base::codec::{CodecError, Reader, Writer};
 use crate::base::context::Stamps;
 use crate::base::digest::Digest;
+use crate::base::pieces::{LargeRoom, Piece};
 use crate::base::scope::RoomScope;
 
 /// The maximum number of holds of a cluster. The leader compares each call with all of them.
@@ -20,6 +22,8 @@ pub struct RoomHold {
     pub import: Option<Digest>,
     /// The time at which the hold began.
     pub since: Stamps,
+    /// The pieces of the last large room that the import has sent. They end with the hold.
+    pub buffer: Option<Arc<LargeRoom>>,
 }
 
 /// A change to the holds, which the addendum of a batch carries.
@@ -31,6 +35,31 @@ pub struct HoldChange {
     pub import: Option<Digest>,
     /// Whether the hold ends.
     pub is_release: bool,
+}
+
+/// A piece of a large room, for the hold of an import.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ImportPiece {
+    /// The digest of the import.
+    pub import: Digest,
+    /// The piece.
+    pub piece: Piece,
+}
+
+impl ImportPiece {
+    /// Appends the encoding.
+    pub fn encode(&self, bytes: &mut Vec<u8>) {
+        bytes.put_digest(self.import);
+        self.piece.encode(bytes);
+    }
+
+    /// Decodes the output of [`encode`](Self::encode).
+    ///
+    /// # Errors
+    /// Fails if the bytes are not a piece.
+    pub fn decode(reader: &mut Reader<'_>) -> Result<ImportPiece, CodecError> {
+        Ok(ImportPiece { import: reader.digest("an import")?, piece: Piece::decode(reader)? })
+    }
 }
 
 fn put_import(bytes: &mut Vec<u8>, import: Option<Digest>) {
@@ -92,6 +121,24 @@ impl Holds {
         self.0.iter().find(|hold| hold.import == Some(import))
     }
 
+    /// Returns the large rooms whose pieces have all arrived.
+    pub fn large_rooms(&self) -> impl Iterator<Item = &Arc<LargeRoom>> {
+        self.0.iter().filter_map(|hold| hold.buffer.as_ref()).filter(|room| room.is_complete())
+    }
+
+    /// Returns the complete large room with this digest.
+    #[must_use]
+    pub fn large_room(&self, digest: Digest) -> Option<&Arc<LargeRoom>> {
+        self.large_rooms().find(|room| room.digest() == digest)
+    }
+
+    /// Adds a piece to the hold of its import, unless that has ended.
+    pub(crate) fn gather(&mut self, ImportPiece { import, piece }: &ImportPiece) {
+        if let Some(hold) = Arc::make_mut(&mut self.0).iter_mut().find(|hold| hold.import == Some(*import)) {
+            LargeRoom::gather(&mut hold.buffer, piece);
+        }
+    }
+
     /// Applies a change that has the time `now`. Repeating a change has no effect.
     pub(crate) fn change(&mut self, change: &HoldChange, now: Stamps) {
         let HoldChange { scope, import, is_release } = change;
@@ -102,17 +149,21 @@ impl Holds {
         }
         match holds.iter_mut().find(|hold| hold.scope == *scope && hold.import.is_some() == import.is_some()) {
             Some(hold) => hold.import = *import,
-            None => holds.push(RoomHold { scope: scope.clone(), import: *import, since: now }),
+            None => holds.push(RoomHold { scope: scope.clone(), import: *import, since: now, buffer: None }),
         }
     }
 
     pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
         bytes.put_varint(self.0.len() as u64);
-        for RoomHold { scope, import, since } in self.0.iter() {
+        for RoomHold { scope, import, since, buffer } in self.0.iter() {
             scope.encode(bytes);
             put_import(bytes, *import);
             bytes.put_u64(since.time_ms);
             bytes.put_u64(since.elapsed.as_nanos() as u64);
+            let buffer = buffer.as_ref().filter(|_| !bugs::is(Bug::PiecesLostInSnapshot));
+            let pieces = buffer.map_or(&[][..], |room| room.pieces());
+            bytes.put_varint(pieces.len() as u64);
+            pieces.iter().for_each(|piece| piece.encode(bytes));
         }
     }
 
@@ -123,7 +174,11 @@ impl Holds {
             let import = read_import(reader)?;
             let time_ms = reader.u64("the time of a hold")?;
             let since = Stamps { time_ms, elapsed: Duration::from_nanos(reader.u64("the time of a hold")?) };
-            holds.push(RoomHold { scope, import, since });
+            let mut buffer = None;
+            for _ in 0..reader.count("the pieces of a room", 25)? {
+                LargeRoom::gather(&mut buffer, &Piece::decode(reader)?);
+            }
+            holds.push(RoomHold { scope, import, since, buffer });
         }
         Ok(Holds(Arc::new(holds)))
     }

@@ -20,7 +20,7 @@ use crate::base::digest::Digest;
 use crate::base::mutation::MUTATIONS;
 use crate::base::random::RandomKey;
 use crate::base::reach::ALSO;
-use crate::log::holds::HoldChange;
+use crate::log::holds::{HoldChange, ImportPiece};
 
 /// The highest version of the log and snapshot formats that this release of conflux supports. Every cluster reaches it.
 pub const FORMAT_LEVEL: u8 = 7;
@@ -109,6 +109,9 @@ pub struct Addendum {
     /// The hold that the batch begins or ends. Needs [`REPAIR_LEVEL`].
     #[doc(hidden)]
     pub hold: Option<Box<HoldChange>>,
+    /// A piece of a large room. Needs [`REPAIR_LEVEL`].
+    #[doc(hidden)]
+    pub piece: Option<Box<ImportPiece>>,
 }
 
 impl Addendum {
@@ -116,7 +119,7 @@ impl Addendum {
     #[must_use]
     pub fn new(key: RandomKey, mut settled: Vec<Digest>) -> Addendum {
         settled.truncate(SETTLED_MAX);
-        Addendum { level: USERS_LEVEL, key, settled, ends_sweep: false, purge: None, hold: None }
+        Addendum { level: USERS_LEVEL, key, settled, ends_sweep: false, purge: None, hold: None, piece: None }
     }
 
     pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
@@ -129,6 +132,8 @@ impl Addendum {
         if self.level >= REPAIR_LEVEL {
             bytes.put_u8(self.hold.is_some().into());
             self.hold.iter().for_each(|hold| hold.encode(bytes));
+            bytes.put_u8(self.piece.is_some().into());
+            self.piece.iter().for_each(|piece| piece.encode(bytes));
         }
     }
 
@@ -140,7 +145,10 @@ impl Addendum {
         let ends_sweep = level >= SLEEP_LEVEL && reader.flag("the end of a sweep")?;
         let has_hold = level >= REPAIR_LEVEL && reader.flag("whether a hold changes")?;
         let hold = has_hold.then(|| HoldChange::decode(reader).map(Box::new)).transpose()?;
-        Ok(Addendum { level, key, settled, ends_sweep, purge: (purged_before > 0).then_some(purged_before), hold })
+        let has_piece = level >= REPAIR_LEVEL && reader.flag("whether a piece follows")?;
+        let piece = has_piece.then(|| ImportPiece::decode(reader).map(Box::new)).transpose()?;
+        let purge = (purged_before > 0).then_some(purged_before);
+        Ok(Addendum { level, key, settled, ends_sweep, purge, hold, piece })
     }
 }
 

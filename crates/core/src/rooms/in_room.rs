@@ -52,7 +52,8 @@ impl<T> InRoom<T> {
         self.room.as_ref()
     }
 
-    /// Returns the method or action, or `None` if this removes the room, puts it to sleep or loads it. For an action
+    /// Returns the method or action, or `None` if this removes the room, [replaces](Self::is_replacement) it, puts it to sleep
+    /// or loads it. For an action
     /// with [parts](Self::parts), returns the one in the room of the call, if there is one.
     pub fn value(&self) -> Option<&T> {
         self.value.as_ref().or_else(|| self.parts.iter().find(|part| part.room == self.room)?.value.as_ref())

@@ -218,6 +218,15 @@ impl<C: Container> RoomAccess<RoomStates<C::State>, InRoom<C::Method>, InRoom<C:
         state.get(room).unwrap_or(self.initial.of(room).map_err(PayloadError::new)?).write_json(text)
     }
 
+    fn export_room(
+        &self,
+        state: &RoomStates<C::State>,
+        room: &RoomName,
+        text: &mut Vec<u8>,
+    ) -> Result<(), PayloadError> {
+        state.get(room).unwrap_or(self.initial.of(room).map_err(PayloadError::new)?).write_unconverted_json(text)
+    }
+
     fn save_room(&self, state: &RoomStates<C::State>, room: &RoomName) -> Result<Vec<u8>, PayloadError> {
         let own = state.get(room).unwrap_or(self.initial.of(room).map_err(PayloadError::new)?);
         let mut bytes = Vec::new();

@@ -14,3 +14,4 @@ pub(crate) mod sleeping;
 pub mod snapshot;
 pub(crate) mod snapshot_rows;
 pub mod store;
+pub mod time_jumps;

@@ -43,6 +43,7 @@ use crate::state::session::Sessions;
 use crate::state::sleeping::Sleeping;
 use crate::state::snapshot_rows::{BEGIN_BYTES, RowsHead, WITH_CODE_AND_ROWS, WITH_ROWS};
 use crate::state::store::{Code, GENERATION_MAX, Halt, Store};
+use crate::state::time_jumps::TimeJumps;
 use crate::value::message_pack::Outline;
 use crate::value::payload::Payload;
 
@@ -150,6 +151,7 @@ impl<C: Container> Store<C> {
         if self.level >= REPAIR_LEVEL {
             let lost = bugs::is(Bug::HoldsLostInSnapshot).then(Holds::default);
             lost.as_ref().unwrap_or(&self.holds).encode(&mut table);
+            self.time_jumps.encode(&mut table);
         }
         if let Some(receipts) = self.sessions.chosen.receipts.as_ref().filter(|receipts| !receipts.is_empty()) {
             receipts.encode(&mut table);
@@ -318,7 +320,10 @@ impl<C: Container> Store<C> {
             sleeping.changed_at = Index(reader.u64("the index of the last transition")?);
             sweep = Store::read_sweep(&*maker, &mut reader)?;
         }
-        let holds = if level >= REPAIR_LEVEL { Holds::decode(&mut reader)? } else { Holds::default() };
+        let (holds, time_jumps) = match level >= REPAIR_LEVEL {
+            true => (Holds::decode(&mut reader)?, TimeJumps::decode(&mut reader)?),
+            false => Default::default(),
+        };
         if level >= RECEIPTS_LEVEL && reader.left() > 0 {
             sessions.chosen.receipts = Some(Receipts::decode(&mut reader)?);
         }
@@ -384,6 +389,7 @@ impl<C: Container> Store<C> {
             settled,
             purged_before,
             holds,
+            time_jumps,
             sleeping: Arc::new(sleeping),
             sweep,
         };

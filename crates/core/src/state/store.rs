@@ -13,6 +13,7 @@ use crate::base::failure::Failure;
 use crate::base::ids::{BatchId, CallNumber, Index, SessionId, SessionKey};
 use crate::base::mutation::PATCH_NEEDS_SCRIPT;
 use crate::base::payload_error::PayloadError;
+use crate::base::pieces::PutState;
 use crate::base::room::RoomName;
 use crate::base::transition::{Row, Transition};
 use crate::log::batch::{Batch, Header, Record, Verdict};
@@ -29,6 +30,7 @@ use crate::state::outcome::{Outcome, OutcomeRun};
 use crate::state::rows::ColdRows;
 use crate::state::session::{Corrupt, Sessions};
 use crate::state::sleeping::Sleeping;
+use crate::state::time_jumps::TimeJumps;
 use crate::value::payload::Payload;
 
 /// The maximum of `Store::generation`: the largest integer that is exact in every language, including JavaScript.
@@ -75,6 +77,7 @@ pub struct Store<C: Container> {
     /// See [`Store::purged_before`].
     pub(crate) purged_before: u64,
     pub(crate) holds: Holds,
+    pub(crate) time_jumps: TimeJumps,
     /// The rooms that are not in `state`.
     pub(crate) sleeping: Arc<Sleeping>,
     pub(crate) sweep: Option<Sweep<C>>,
@@ -90,6 +93,7 @@ impl<C: Container> Clone for Store<C> {
             editions: self.editions.clone(),
             settled: self.settled.clone(),
             holds: self.holds.clone(),
+            time_jumps: self.time_jumps.clone(),
             sleeping: self.sleeping.clone(),
             sweep: self.sweep.clone(),
             ..*self
@@ -236,6 +240,7 @@ impl<C: Container> Store<C> {
             settled: SettledFiles::default(),
             purged_before: 0,
             holds: Holds::default(),
+            time_jumps: TimeJumps::default(),
             sleeping: Arc::default(),
             sweep: None,
         }
@@ -376,6 +381,13 @@ impl<C: Container> Store<C> {
     #[must_use]
     pub fn holds(&self) -> &Holds {
         &self.holds
+    }
+
+    /// Returns the steps of the cluster's time. They are recorded from format level 7 on.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn time_jumps(&self) -> &TimeJumps {
+        &self.time_jumps
     }
 
     /// Erases the remembered outcomes as a purge does, so that the store has nothing that has left the state.
@@ -638,6 +650,9 @@ impl<C: Container> Store<C> {
                             if let Some(hold) = &addendum.hold {
                                 self.holds.change(hold, header.stamps);
                             }
+                            if let Some(piece) = &addendum.piece {
+                                self.holds.gather(piece);
+                            }
                             if let Some(before_ms) = addendum.purge {
                                 self.purged_before = self.purged_before.max(before_ms);
                                 let age = Duration::from_millis(header.stamps.time_ms.saturating_sub(before_ms));
@@ -665,6 +680,9 @@ impl<C: Container> Store<C> {
         if is_time_reset && !bugs::is(Bug::ResetLeavesPurgeTime) {
             // The next purge would be stamped after this time, and so restore the wrong one.
             self.purged_before = self.purged_before.min(header.stamps.time_ms);
+        }
+        if self.level >= REPAIR_LEVEL {
+            self.time_jumps.observe(self.stamps, header.stamps, header.base);
         }
         self.stamps = header.stamps;
         self.head = header.id;
@@ -709,13 +727,18 @@ impl<C: Container> Store<C> {
         Ok(batch)
     }
 
-    /// Records the rooms that a batch puts to sleep or loads.
+    /// Records the rooms that a batch puts to sleep or loads, and gives the put of a large room its pieces.
     #[inline(never)]
     fn follow_transitions(&mut self, batch: &Batch<C>) {
         let Some(rooms) = self.container.rooms() else { return };
         for (index, action) in (self.index.0 + 1..).zip(actions_of(batch)) {
             if let Some((transition, room)) = rooms.transition_of(action).zip(rooms.room_of_action(action)) {
                 Arc::make_mut(&mut self.sleeping).apply(room, transition, Index(index));
+                if let Transition::Put { state: PutState::Gathered { digest, room }, .. } = transition
+                    && let Some(pieces) = self.holds.large_room(*digest)
+                {
+                    room.get_or_init(|| pieces.clone());
+                }
             }
         }
     }

@@ -164,6 +164,15 @@ pub trait Payload: Sized + Send + Sync + 'static {
         None
     }
 
+    /// Like [`write_json`](Self::write_json), but a state of an earlier version keeps its own shape.
+    ///
+    /// # Errors
+    /// As `write_json`.
+    #[doc(hidden)]
+    fn write_unconverted_json(&self, text: &mut Vec<u8>) -> Result<(), PayloadError> {
+        self.write_json(text)
+    }
+
     /// Returns a value that has the given JSON, and belongs to the same room as this one.
     ///
     /// # Errors

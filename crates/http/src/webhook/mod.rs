@@ -97,7 +97,8 @@ impl WebhookSender {
         let room = json!(call.room().map(|room| &**room));
         let body = format!(r#"{{"type":{kind},"id":{id},"room":{room},"data":{}}}"#, call.arguments_json());
         let key = call.key();
-        let timestamp = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().to_string();
+        let own_seconds = || SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+        let timestamp = call.agreed_time_ms().map_or_else(own_seconds, |time_ms| time_ms / 1000).to_string();
         let signature = self.secret.sign(&key, &timestamp, &body);
         let headers = [("webhook-id", key), ("webhook-timestamp", timestamp), ("webhook-signature", signature)];
         let deadline = Instant::now() + call.time_left().saturating_sub(TIMEOUT_MARGIN);

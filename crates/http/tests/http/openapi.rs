@@ -293,9 +293,9 @@ async fn responses_match_the_documented_set_exactly() {
     server.end().await;
 
     let scope = r#"{"prefixes":["a"]}"#;
-    for broken in [false, true] {
+    for no_upgrade in [None, Some(UpgradeError::Closed)] {
         let server =
-            Server::start(Scripted { has_rooms: true, broken, ..Scripted::default() }, Options::default()).await;
+            Server::start(Scripted { has_rooms: true, no_upgrade, ..Scripted::default() }, Options::default()).await;
         walk.ask(&server, "post /rooms/export", "/rooms/export", &headers, scope).await;
         server.end().await;
     }

@@ -343,7 +343,11 @@ impl JsonNode for Scripted {
     }
 
     fn export_rooms(&self, _: conflux::RoomScope) -> BoxFuture<'static, Result<conflux::RoomExport, TakeError>> {
-        let error = if self.broken { TakeError::Save("it cannot".into()) } else { TakeError::Read(ReadError::Closed) };
+        let error = if self.no_upgrade.is_some() {
+            TakeError::Save("it cannot".into())
+        } else {
+            TakeError::Read(ReadError::Closed)
+        };
         Box::pin(std::future::ready(Err(error)))
     }
 

@@ -467,9 +467,12 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         let Some(room) = action.room() else { return self.run_reducer(action, position, place, node) };
         self.select(self.script.kind(Some(room)))?;
         let room = key(room);
-        if let Some(bytes) = action.transition().and_then(|transition| transition.loaded()) {
+        if let Some(transition) = action.transition()
+            && let Some(bytes) = transition.loaded()
+        {
+            let own = transition.large_room().map_or_else(|| read_room(bytes), |large| large.parsed(read_room));
             let put = |own| self.state.put(room, own);
-            return Ok(read_room(bytes).map(put).map_err(|error| Failure { message: error.to_string(), at: None }));
+            return Ok(own.map(put).map_err(|error| Failure { message: error.to_string(), at: None }));
         }
         if action.json().is_empty() {
             self.state.remove(room);

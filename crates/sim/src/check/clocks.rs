@@ -12,8 +12,8 @@ pub(crate) const START_MS: u64 = 1_800_000_000_000;
 /// A correct clock is less than this far ahead.
 pub(crate) const CLOCK_ERROR_MAX_MS: u64 = 1000;
 
-/// The agreement of clocks keeps stamps less than this far ahead.
-const AHEAD_MAX_MS: u64 = 4000;
+/// The agreement of clocks keeps stamps within 4 s of a correct clock.
+const AHEAD_MAX_MS: u64 = 4000 + CLOCK_ERROR_MAX_MS;
 
 #[derive(Default)]
 pub(crate) struct ClockChecks {
@@ -59,8 +59,8 @@ mod tests {
     fn only_a_wrong_majority_excuses_an_early_stamp_or_deletion() {
         let mut checks = ClockChecks::default();
         checks.note_wrong(0);
-        assert!(checks.stamped(5000, 0, 3, REPAIR_LEVEL).is_err() && checks.kept(Some("base")).is_err());
+        assert!(checks.stamped(6000, 0, 3, REPAIR_LEVEL).is_err() && checks.kept(Some("base")).is_err());
         checks.note_wrong(1);
-        assert!(checks.stamped(5000, 0, 3, REPAIR_LEVEL).is_ok() && checks.kept(Some("base")).is_ok());
+        assert!(checks.stamped(6000, 0, 3, REPAIR_LEVEL).is_ok() && checks.kept(Some("base")).is_ok());
     }
 }

@@ -171,11 +171,11 @@ A long list is read in parts, so it may miss rooms that are created meanwhile.
 {STATUS_HELP}"))]
     Rooms {
         /// List only the rooms of this kind, which is the part of a name before the first `/`
-        #[arg(long, value_name = "KIND", conflicts_with = "prefix")]
+        #[arg(long, value_name = "KIND", conflicts_with = "prefixes")]
         kind: Option<String>,
-        /// List only the rooms whose names start with this text
-        #[arg(long, value_name = "TEXT")]
-        prefix: Option<String>,
+        /// List only the rooms whose names start with this text; may be repeated with --hold or --release
+        #[arg(long = "prefix", value_name = "TEXT")]
+        prefixes: Vec<String>,
         /// With --hold or --release: the rooms that this file names, one per line
         #[arg(long, value_name = "FILE", value_parser = path(), requires = "change")]
         rooms: Option<PathBuf>,

@@ -91,13 +91,16 @@ fn ask(name: &str, command: RemoteCommand) -> Result<Exit, RemoteError> {
         RemoteCommand::Diff(options) => options.run(),
         RemoteCommand::Provisional { at } => show_state(&at.client()?.provisional()?),
         RemoteCommand::Watch { from, room, at } => watch(&at.client_in(room.as_ref())?, from.map(Index)),
-        RemoteCommand::Rooms { prefix, rooms, hold, release, at, .. } if hold || release => {
-            let scope = ScopeOptions::new(Vec::from_iter(prefix), rooms).read()?;
+        RemoteCommand::Rooms { prefixes, rooms, hold, release, at, .. } if hold || release => {
+            let scope = ScopeOptions::new(prefixes, rooms).read()?;
             let scope = scope.ok_or_else(|| Refusal::new("name the rooms with --prefix or --rooms"))?;
             change_hold(&at.client()?, &HoldChange { scope, import: None, is_release: release })
         }
-        RemoteCommand::Rooms { kind, prefix, at, .. } => {
-            rooms(&at.client()?, kind.as_deref().or(prefix.as_deref()).unwrap_or_default(), kind.is_some())
+        RemoteCommand::Rooms { prefixes, .. } if prefixes.len() > 1 => {
+            Err(Refusal::new("a list has one --prefix: run the command once for each").into())
+        }
+        RemoteCommand::Rooms { kind, prefixes, at, .. } => {
+            rooms(&at.client()?, kind.as_ref().or(prefixes.first()).map_or("", String::as_str), kind.is_some())
         }
         RemoteCommand::Status { json, watch, at } => status::run(&at.client()?, json, watch),
         RemoteCommand::Member { command } => member::run(command),

@@ -237,7 +237,7 @@ impl<C: Container> Importer<C> {
         Ok(converted)
     }
 
-    fn is_foreign(&self) -> bool {
+    pub(super) fn is_foreign(&self) -> bool {
         self.options.source.cluster != format!("{:x}", self.target.id)
     }
 
@@ -271,6 +271,10 @@ impl<C: Container> Importer<C> {
                 "it has {} bytes, and a room is full at {bytes_max}: raise `--room-bytes-max`",
                 after.json.len()
             ));
+        }
+        let initial = self.with_json(self.container().initial(), &step.room)?;
+        if has_mutations(self.container()) && initial.json.starts_with('{') && !after.json.starts_with('{') {
+            return Err("`state` must be an object. To remove the room, delete its line".into());
         }
         holds(self.container(), &after.state).map_err(|why| format!("it violates the invariant: {why}"))?;
         self.check_agenda(step, after)

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::archive::room_export::{EXPORT_FORMAT, ExportSource};
 
-/// No line is longer, whatever the limit of a room. The leader gets a room in one message.
+/// No line is longer, whatever the limit of a room.
 const LINE_BYTES_MAX: u64 = 200 << 20;
 
 /// The text of an export.
@@ -45,6 +45,9 @@ enum Line {
 const FORM: &str = "it must be a JSON object with exactly `room`, `version` and `state`";
 
 fn parse(text: &str) -> Result<Line, String> {
+    if text.starts_with("> ") {
+        return Err("npm has printed it: export the rooms with `npm run --silent`".into());
+    }
     let Some(fields) = plain_json::entries(text) else {
         return Err(format!("it is not valid JSON, or is cut short: {FORM}"));
     };

@@ -112,7 +112,7 @@ pub(crate) fn plan<C: Container>(mut importer: Importer<C>) -> Result<ImportPlan
     plan.tested_on = Digest(importer.input_digest().0 & !half | states.digest().0 & half).to_string();
     let holds = target.holds.all().iter().filter(|hold| hold.scope == source.scope);
     plan.held_by = holds.filter_map(|hold| hold.import).next().map(|import| import.to_string());
-    plan.is_own = source.cluster == format!("{:x}", target.id);
+    plan.is_own = !importer.is_foreign();
     plan.changes = grouped_changes(&examined);
 
     if source.time_ms < target.purged_before {

@@ -98,8 +98,9 @@ fn a_wrong_minority_never_moves_the_time() {
             }
             let error = round(&mut agreement, second * 1000, clocks[0].unwrap(), &clocks[1..]);
             let deletion = deletion_error(&agreement, Duration::ZERO).unwrap_or(0);
+            // A reading is close to the median, which is close to a correct clock.
             assert!(
-                error < 4000 && (error > -4000 || !agreement.is_agreed) && deletion < 3000,
+                error < 4900 && (error > -4900 || !agreement.is_agreed) && deletion < 3000,
                 "seed {seed}, second {second}: {error}, {deletion}"
             );
         }

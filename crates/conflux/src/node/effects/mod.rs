@@ -15,13 +15,13 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use conflux_core::text::one_line;
-use conflux_core::{Failure, RoomName};
+use conflux_core::{Failure, RoomName, RoomScope};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use serde_json::Value;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::base::notice::Notice;
 use crate::base::test_clock::Idle;
@@ -41,6 +41,9 @@ pub(crate) const UNKNOWN_KIND: &str = "(unknown)";
 
 /// The status warning follows the queue with at most this delay.
 const NOTICE_PAUSE: Duration = Duration::from_millis(250);
+
+/// The time between two looks at the attempts that a hold waits for.
+const DRAIN_PAUSE: Duration = Duration::from_millis(25);
 
 pub(crate) struct EffectRunner {
     node: Arc<Handle>,
@@ -71,6 +74,7 @@ impl Attempt {
             let kind = call.kind.clone();
             let mut declared = effects.declared_timeouts.subscribe();
             call.deadline = Some(start + effects.timeout_of(&kind));
+            call.time_ms = effects.node.options.test_clock.is_none().then(|| effects.node.clock.now_ms());
             let mut attempt = runner(call);
             loop {
                 let limit = effects.timeout_of(&kind);
@@ -211,6 +215,16 @@ impl EffectRunner {
 
     pub(crate) fn cancel(&self, ticket: Ticket) {
         self.change(|queue| queue.remove(ticket));
+    }
+
+    /// Begins no attempt in `scope` until the caller drops it, and waits for at most `patience` until the outcomes of the attempts in
+    /// progress are recorded. A hold would abort those, and so have them sent again.
+    pub(crate) async fn drain(&self, scope: &Arc<RoomScope>, patience: Duration) {
+        self.change(|queue| queue.suspended.push(Arc::downgrade(scope)));
+        let until = Instant::now() + patience;
+        while self.lock().is_sending_in(scope) && Instant::now() < until {
+            sleep(DRAIN_PAUSE).await;
+        }
     }
 
     pub(crate) fn take_finished(&self) -> Vec<Finished> {

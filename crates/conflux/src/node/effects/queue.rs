@@ -1,11 +1,11 @@
 //! The schedule of the leader's open effects: limits, retries and deadlines. It does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use conflux_core::text::one_line;
-use conflux_core::{EffectOutcome, Random, RoomName};
+use conflux_core::{EffectOutcome, Random, RoomName, RoomScope};
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -16,6 +16,9 @@ use crate::node::effects::turns::{AttemptSlot, EffectTurns, Occupancy, Ticket};
 /// to a half.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// An effect whose room is about to be held is looked at again after this time.
+const SUSPENDED_PAUSE: Duration = Duration::from_millis(250);
 
 /// An attempt in progress.
 pub(super) struct StartedAttempt {
@@ -80,6 +83,10 @@ pub(super) struct EffectQueue {
     /// The generation of a restored or recovered cluster whose effects were not released.
     pub(super) held: Option<u64>,
     pub(super) finished: Vec<Finished>,
+    /// The rooms that are about to be held. No attempt begins in them while the scope has another owner.
+    pub(super) suspended: Vec<Weak<RoomScope>>,
+    /// The rooms of the effects that have finished, and are still open in the state.
+    unrecorded: BTreeMap<Ticket, Option<RoomName>>,
     kinds: BTreeMap<Arc<str>, KindQueue>,
     entries: BTreeMap<Ticket, QueuedEffect>,
     deadlines: BTreeSet<(Instant, Ticket)>,
@@ -93,7 +100,17 @@ fn is_held(held: Option<u64>, kind: &str) -> bool {
     held.is_some() && kind != ROOM_EFFECT
 }
 
+fn includes(scope: &RoomScope, room: Option<&RoomName>) -> bool {
+    room.is_some_and(|room| scope.contains(room))
+}
+
 impl EffectQueue {
+    /// Returns whether an attempt in `scope` is in progress, or has an outcome that the state lacks.
+    pub(super) fn is_sending_in(&self, scope: &RoomScope) -> bool {
+        let running = self.entries.values().filter(|entry| entry.is_running).map(|entry| &entry.call.room);
+        running.chain(self.unrecorded.values()).any(|room| includes(scope, room.as_ref()))
+    }
+
     pub(super) fn register(&mut self, kind: &str, runner: Runner) {
         self.kinds.entry(kind.into()).or_default().runner = Some(runner);
     }
@@ -144,6 +161,7 @@ impl EffectQueue {
 
     /// Removes an effect. An attempt in progress becomes an *orphan*, which the runner aborts.
     pub(super) fn remove(&mut self, ticket: Ticket) -> Option<EffectCall> {
+        self.unrecorded.remove(&ticket);
         let QueuedEffect { call, until, due, last_error, is_blocked, is_running, .. } = self.entries.remove(&ticket)?;
         self.has_orphans |= is_running;
         if let Some(until) = until {
@@ -169,6 +187,7 @@ impl EffectQueue {
             self.remove(ticket);
         }
         self.finished.clear();
+        self.unrecorded.clear();
     }
 
     fn finish(&mut self, ticket: Ticket, outcome: EffectOutcome) {
@@ -176,6 +195,7 @@ impl EffectQueue {
         if let (EffectOutcome::Error(_), Some(kind)) = (&outcome, self.kinds.get_mut(&kind)) {
             kind.metrics.given_up += 1;
         }
+        self.unrecorded.insert(ticket, room.clone());
         self.finished.push(Finished { ticket, room, id, outcome });
     }
 
@@ -190,6 +210,8 @@ impl EffectQueue {
             let last = self.entries[&ticket].last_error.as_ref().map(|it| format!("; the last attempt failed: {it}"));
             self.finish(ticket, EffectOutcome::Error(format!("no result in time{}", last.unwrap_or_default())));
         }
+        self.suspended.retain(|scope| scope.strong_count() > 0);
+        let suspended = Vec::from_iter(self.suspended.iter().filter_map(Weak::upgrade));
         let mut again = self.deadlines.first().map(|(until, _)| *until);
         for (_, kind) in self.kinds.iter_mut().filter(|(name, _)| !is_held(self.held, name)) {
             let Some(runner) = &kind.runner else { continue };
@@ -204,12 +226,18 @@ impl EffectQueue {
             while kind.paused_until.is_none() {
                 let taken = kind.round.map_or(kind.running, |(_, begun)| begun.max(kind.running));
                 let Some((ticket, place)) = kind.turns.begin(taken, self.running_max) else { break };
+                let QueuedEffect { call, is_running, due, .. } =
+                    self.entries.get_mut(&ticket).expect("a due effect is open");
+                if suspended.iter().any(|scope| includes(scope, call.room.as_ref())) {
+                    kind.turns.end(&call.room, place, Duration::ZERO, false);
+                    *due = now + SUSPENDED_PAUSE;
+                    kind.backing_off.insert((*due, ticket));
+                    continue;
+                }
                 kind.running.add(place);
                 if let Some((_, begun)) = &mut kind.round {
                     begun.add(place);
                 }
-                let QueuedEffect { call, is_running, .. } =
-                    self.entries.get_mut(&ticket).expect("a due effect is open");
                 *is_running = true;
                 call.attempt += 1;
                 let begun = StartedAttempt { ticket, kind: call.kind.clone(), room: call.room.clone(), place, at: now };

@@ -267,12 +267,12 @@ impl<'a> Upkeep<'a> {
         let age = Duration::from_millis(node.clock.now_ms().saturating_sub(base.place.time_ms));
         let has_changed = node.published.news_now().index > base.place.index;
         let weight_max = WEIGHT_PARTS_MIN.max(base.parts.saturating_mul(8)).saturating_mul(backup.part_bytes as u64);
-        (age >= period && has_changed) || self.term.weight() >= weight_max || self.is_ahead(base)
+        (age >= period && has_changed) || self.term.weight() >= weight_max || self.precedes_reset(base)
     }
 
-    /// Returns whether the cluster's time was set back after `base`. Only a later base shows that its time is wrong.
-    fn is_ahead(&self, base: &Base) -> bool {
-        base.place.time_ms > self.uploader.node.published.news_now().time_ms
+    /// Returns whether the cluster's time was set back after `base`. Only a later base makes the times after that certain.
+    fn precedes_reset(&self, base: &Base) -> bool {
+        Duration::from_nanos(base.place.key.elapsed_ns) < self.uploader.node.published.time_jumps().reset_at()
     }
 
     async fn take_base(&mut self) {
@@ -302,7 +302,7 @@ impl<'a> Upkeep<'a> {
         let Uploader { node, backup, report, .. } = self.uploader;
         // The earlier bases may be all that can be restored.
         let last_base = self.survey.as_ref().and_then(|survey| survey.whole_base);
-        let is_last_base_good = last_base.is_some_and(|base| !self.is_ahead(&base)) && !report.is_damaged();
+        let is_last_base_good = last_base.is_some_and(|base| !self.precedes_reset(&base)) && !report.is_damaged();
         let is_allowed = is_last_base_good && self.may_try(UploadTask::Pruning);
         let Some(survey) = self.survey.as_mut().filter(|_| is_allowed) else { return false };
         let period_ms = backup.period.as_millis().try_into().unwrap_or(u64::MAX);

@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use conflux_core::Digest;
-use conflux_core::holds::HoldChange;
+use conflux_core::holds::{HoldChange, ImportPiece};
 use tokio::sync::{Notify, oneshot};
 
 use crate::message::PutRooms;
@@ -18,6 +18,7 @@ pub(crate) struct Mark {
     pub(crate) ends_sweep: bool,
     /// The hold that the batch begins or ends.
     pub(crate) hold: Option<HoldChange>,
+    pub(crate) piece: Option<ImportPiece>,
     /// The rooms that the batch puts. Such a batch carries nothing else.
     pub(crate) put: Option<Arc<PutRooms>>,
     /// Whether the batch has the agreed time even if that is before the last stamp.

@@ -172,7 +172,7 @@ impl<C: Container> Sleep<C> {
     }
 
     /// Takes in the result of a read.
-    pub(super) fn end_read(&mut self, read: EndedRead, rooms: &mut Rooms, now: Now) {
+    pub(super) fn end_read(&mut self, read: EndedRead, store: &Store<C>, rooms: &mut Rooms, now: Now) {
         match read {
             EndedRead::Rooms { purpose, results } => {
                 *self.room_reads(purpose) -= 1;
@@ -191,7 +191,8 @@ impl<C: Container> Sleep<C> {
                 self.timer_reads -= 1;
                 let is_due = |(due, _): &&(Due, RoomName)| until_load(*due, now.stamps) == 0;
                 let due = timers.iter().take(TIMERS_MAX).take_while(is_due).count();
-                for (_, room) in &timers[..due] {
+                // A release reads all timers again.
+                for (_, room) in timers[..due].iter().filter(|(_, room)| !store.holds().contains(room)) {
                     rooms.want(room, Cause::Timer);
                 }
                 if let Some((next, room)) = timers.get(due) {

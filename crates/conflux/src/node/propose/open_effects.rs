@@ -26,6 +26,7 @@ enum EffectStage {
     Running(Ticket),
     /// The outcome may be recorded `at` that time. `pause` is the last backoff.
     Finished {
+        ticket: Ticket,
         outcome: EffectOutcome,
         at: Instant,
         pause: Option<Duration>,
@@ -106,6 +107,7 @@ impl<M> OpenEffects<M> {
             arguments: arguments.into(),
             attempt: 0,
             deadline: None,
+            time_ms: None,
             publisher: None,
         }
     }
@@ -132,7 +134,8 @@ impl<M> OpenEffects<M> {
         }
         match valid {
             Some((_, EffectStage::Running(ticket))) => self.runner.cancel(ticket),
-            Some((_, EffectStage::Finished { at, .. })) => {
+            Some((_, EffectStage::Finished { ticket, at, .. })) => {
+                self.runner.cancel(ticket);
                 self.outcomes.remove(&(at, id.clone()));
             }
             _ => {}
@@ -264,7 +267,7 @@ impl<M> OpenEffects<M> {
         let Some(OpenEffect { valid: Some((_, stage)), .. }) = self.open.get_mut(&id) else { return false };
         let is_running = matches!(stage, EffectStage::Running(running) if *running == ticket);
         if is_running {
-            *stage = EffectStage::Finished { outcome, at: now, pause: None };
+            *stage = EffectStage::Finished { ticket, outcome, at: now, pause: None };
             self.outcomes.insert((now, id));
         }
         is_running

@@ -267,6 +267,9 @@ impl<C: Container> Term<C> {
                 self.trials.park(room, &call.method, &mut user, leadership.proposer.node.now());
             }
             match reviewed {
+                Some(Reviewed { objection: Some(Objection::Held(held)), .. }) => {
+                    self.planner.await_release(&call.room, held, leadership.now());
+                }
                 Some(Reviewed { ran, objection: Some(objection) }) if objection.is_early() => {
                     self.await_rooms(leadership, &call, &ran.reached);
                 }

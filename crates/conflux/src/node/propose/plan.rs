@@ -6,7 +6,7 @@ use std::time::Duration;
 use conflux_core::bugs::{self, Bug};
 use conflux_core::sleep::{Alarms, Clock, Due};
 use conflux_core::text::one_line;
-use conflux_core::{Digest, Failure, Payload, Presence, Stamps, Wake};
+use conflux_core::{Digest, Failure, Payload, Presence, RoomName, Stamps, Wake};
 use tokio::time::Instant;
 
 use crate::node::propose::open_effects::OpenEffects;
@@ -118,6 +118,8 @@ pub(super) struct Plan<M> {
     followers: i32,
     /// Set while the room's calls wait for their payer.
     pub(super) hold: Option<Hold>,
+    /// The room of an operator's hold, if that is the reason for `hold`.
+    pub(super) awaited_release: Option<RoomName>,
     pub(super) effects: OpenEffects<M>,
     pub(super) presence: Option<Presence<M>>,
     /// The users who are present, and whom the state has not recorded yet.
@@ -145,6 +147,7 @@ impl<M: Payload + Clone> Plan<M> {
             timer: Repeated::default(),
             followers: 0,
             hold: None,
+            awaited_release: None,
             effects,
             presence: None,
             arrived: Vec::new(),
@@ -269,6 +272,12 @@ impl<M: Payload + Clone> Plan<M> {
         outlook.awaits_elapsed |= !self.effects.is_empty();
 
         self.hold.take_if(|hold| hold.until <= now.instant);
+        self.awaited_release.take_if(|_| self.hold.is_none());
+        if let Some(held) = &self.awaited_release {
+            let problem =
+                format!("its timers and effects wait, because one has reached {held:?}, which an operator holds");
+            outlook.problem.get_or_insert(problem);
+        }
         if let Some(Hold { until, .. }) = self.hold
             && let Some(at) = outlook.at
         {

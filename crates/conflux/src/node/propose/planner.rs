@@ -31,6 +31,9 @@ const BACKGROUND_ROOMS: usize = 128;
 /// Quicker hooks cost nothing, because each run follows a change, which has had its payer.
 const HOOKS_FREE_TIME: Duration = Duration::from_millis(4);
 
+/// A call of the leader that has reached a held room is tried again after this time.
+const RELEASE_PAUSE: Duration = Duration::from_secs(1);
+
 /// A call that the leader makes by itself.
 pub(super) struct OwnCall<M> {
     pub(super) room: Room,
@@ -488,6 +491,14 @@ impl<M: Payload + Clone> Planner<M> {
             plan.hold = Some(hold);
             self.update_outlook(room, now);
         }
+    }
+
+    /// Lets the calls of a room wait for a moment, because one of them has reached the room `held`, which an operator holds.
+    pub(super) fn await_release(&mut self, room: &Room, held: &RoomName, now: Now) {
+        if let Some(plan) = self.plans.get_mut(room) {
+            plan.awaited_release = Some(held.clone());
+        }
+        self.hold(room, Hold { until: now.instant + RELEASE_PAUSE, is_firm: true }, now);
     }
 
     /// Lets the calls of all rooms wait, except the timers that other calls wait for.

@@ -7,6 +7,7 @@ use tokio::sync::oneshot;
 use crate::message::PutRooms;
 use crate::node::mailbox::marks::Mark;
 use crate::node::propose::leadership::Leadership;
+use crate::node::propose::sleep::first_timers;
 use crate::node::propose::term::Term;
 use crate::node::scheduler::Receipt;
 use crate::stop::Stop;
@@ -30,6 +31,8 @@ impl<C: Container> Term<C> {
         if let Some((scope, rooms)) = scope.zip(store.container().rooms()) {
             let affected = rooms.names(store.state()).into_iter().filter(|room| scope.contains(room));
             affected.for_each(|room| self.planner.touch(Some(room)));
+            self.sleep.timers = first_timers();
+            self.planner.visited.extend(leadership.proposer.attendance.visited());
             self.look_ahead(leadership);
         }
         Ok(())

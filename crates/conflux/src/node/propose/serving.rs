@@ -147,7 +147,7 @@ impl<'a, C: Container> Serving<'a, C> {
                     self.term.sleep.end_step(step, self.term.scheduler.rooms_mut(), self.proposer.node.now());
                 }
                 Some(read) = self.term.sleep.reads.next(), if !self.term.sleep.reads.is_empty() => {
-                    self.term.sleep.end_read(read, self.term.scheduler.rooms_mut(), self.leadership.now());
+                    self.term.sleep.end_read(read, self.leadership.store(), self.term.scheduler.rooms_mut(), self.leadership.now());
                 }
                 // A blocked leader could not use new calls. The end of a batch wakes it.
                 () = self.proposer.node.wake.notified(), if is_idle => {}
@@ -190,7 +190,12 @@ impl<'a, C: Container> Serving<'a, C> {
         while self.may_propose() && self.leadership.in_flight.len() < IN_FLIGHT_MAX {
             // The `select!` of a busy leader may always have another event first.
             while let Some(Some(read)) = self.term.sleep.reads.next().now_or_never() {
-                self.term.sleep.end_read(read, self.term.scheduler.rooms_mut(), self.leadership.now());
+                self.term.sleep.end_read(
+                    read,
+                    self.leadership.store(),
+                    self.term.scheduler.rooms_mut(),
+                    self.leadership.now(),
+                );
             }
             if let Some(time) = self.time_to_wait() {
                 return Ok(Lull::Gathering(time));

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use conflux_core::bugs::{self, Bug};
-use conflux_core::sleep::{ROW_BYTES_MAX, Row, Transition, save_room, unreadable};
+use conflux_core::sleep::{Alarms, Clock, Due, ROW_BYTES_MAX, Row, Transition, save_room, unreadable};
 use conflux_core::{Agenda, Container, RoomName, Store, agendas_since};
 
 use crate::node::propose::Proposer;
@@ -155,7 +155,7 @@ impl<C: Container> Term<C> {
             return None;
         }
         let readiness = match store.holds().contains(room) {
-            true => readiness_of_held(store, room, now, timer_near),
+            true => Readiness::Ready(alarms_of_held(store, room, now)),
             false => self.planner.readiness_to_sleep(room, now, timer_near),
         };
         let alarms = match readiness {
@@ -195,8 +195,7 @@ impl<C: Container> Term<C> {
             match (leadership.propose_transitions(batch, charge, None).await?, batch) {
                 (Ok(()), _) => {
                     for (room, transition) in batch {
-                        let is_held = leadership.store().holds().contains(room);
-                        self.follow_transition(room, transition, called, is_held, now);
+                        self.follow_transition(room, transition, called, now);
                     }
                 }
                 (Err(_), [(room, Transition::Sleep(_))]) => {
@@ -220,14 +219,7 @@ impl<C: Container> Term<C> {
     }
 
     /// Updates the leader's records after the fork has applied a transition.
-    fn follow_transition(
-        &mut self,
-        room: &RoomName,
-        transition: &Transition,
-        called: &Called,
-        is_held: bool,
-        now: Now,
-    ) {
+    fn follow_transition(&mut self, room: &RoomName, transition: &Transition, called: &Called, now: Now) {
         self.planner.touch(Some(room.clone()));
         match transition {
             Transition::Sleep(row) => {
@@ -238,30 +230,24 @@ impl<C: Container> Term<C> {
                 if let Some(Some(payer)) = called.get(room) {
                     self.scheduler.charge_load(*payer, row.bytes.len(), now.instant);
                 }
-                // A held room may stay awake for long, and must not use up the share of the timers or the sweep.
-                self.scheduler.enter(room, is_held || called.contains_key(room), now.instant);
+                self.scheduler.enter(room, called.contains_key(room), now.instant);
             }
             Transition::Put { .. } => unreachable!("only an import puts rooms"),
         }
     }
 }
 
-/// Returns whether a held room can sleep. It has no plan, but must wake for the same events once it is released.
-fn readiness_of_held<C: Container>(store: &Store<C>, room: &RoomName, now: Now, timer_near: Duration) -> Readiness {
+/// Returns the alarms with which a held room sleeps. It has no plan, but must wake for its work once it is released.
+fn alarms_of_held<C: Container>(store: &Store<C>, room: &RoomName, now: Now) -> Alarms {
     let asked = (&[Some(room.clone())][..], true);
-    let agenda = agendas_since(&**store.container(), store.state(), asked, &[], now.stamps.elapsed).pop();
-    let Some(Agenda { wake: Ok(wake), effects: Ok(effects), presence: Ok(presence), is_ended: Ok(false), listing }) =
-        agenda
-    else {
-        return Readiness::Busy;
-    };
-    let is_due = wake.as_ref().is_some_and(|wake| wake.remaining(now.stamps.time_ms, now.stamps.elapsed) < timer_near);
-    let has_effects = !effects.is_empty() || !listing.invalid.is_empty();
-    // The release finds the visitors of a room only if that is awake.
-    if is_due || has_effects || presence.is_some() {
-        Readiness::Busy
-    } else {
-        Readiness::Ready(alarms(wake.as_ref(), None))
+    match agendas_since(&**store.container(), store.state(), asked, &[], now.stamps.elapsed).pop() {
+        Some(Agenda { wake: Ok(wake), effects: Ok(effects), presence: Ok(None), is_ended: Ok(false), listing })
+            if effects.is_empty() && listing.invalid.is_empty() =>
+        {
+            alarms(wake.as_ref(), None)
+        }
+        // This alarm is overdue, so the room is loaded right after its release.
+        _ => Alarms { timer: Some(Due { clock: Clock::Elapsed, at_ms: 0 }), ..Alarms::default() },
     }
 }
 

@@ -43,6 +43,8 @@ pub(super) enum Objection {
     Absent,
     /// It has reached a room whose timer may be due.
     Timer,
+    /// The leader has made the call, and it has reached this held room.
+    Held(RoomName),
     Fails(String),
     /// The leader has made the call for a state that an earlier call of the batch has changed.
     Outdated,
@@ -51,7 +53,7 @@ pub(super) enum Objection {
 impl Objection {
     /// Returns whether the call can run once the room that it has reached is ready.
     pub(super) fn is_early(&self) -> bool {
-        matches!(self, Objection::Absent | Objection::Timer)
+        matches!(self, Objection::Absent | Objection::Timer | Objection::Held(_))
     }
 }
 
@@ -131,7 +133,7 @@ impl<M: Payload + Clone> Review<'_, M> {
             // The scheduler turns a received call away. The leader repeats its own after a pause.
             return Some(match self.origin {
                 CallOrigin::Nodes(_) => Objection::Absent,
-                CallOrigin::Leader(_) => Objection::Fails(format!("an operator holds the room {room:?}")),
+                CallOrigin::Leader(_) => Objection::Held(room.clone()),
             });
         }
         if is_awake(store, room) {
@@ -210,7 +212,7 @@ pub(super) fn remember(user: &mut UserCall, reviewed: &Reviewed) {
             yields += 1;
         }
         Some(Objection::Fails(message)) => failure = Some(Failure { message: message.clone(), at: None }),
-        Some(Objection::Outdated) | None => {}
+        Some(Objection::Outdated | Objection::Held(_)) | None => {}
     }
     user.trial = Some(Box::new(Trial { misses, yields, rooms: ran.reached.clone(), seed: ran.seed, failure }));
 }

@@ -71,7 +71,7 @@ pub(super) enum ClaimError {
     Payload(#[source] serde_json::Error),
     #[error("the token's `{name}` is {found}; expected {expected}")]
     Unexpected { name: String, found: String, expected: String },
-    #[error("the token expired {seconds:.0} s ago, by this node's clock")]
+    #[error("the token expired {seconds:.0} s ago, by the cluster's clocks")]
     Expired { seconds: f64 },
     #[error("the token is not valid for another {seconds:.0} s (`nbf`); check this node's clock")]
     NotYetValid { seconds: f64 },

@@ -16,7 +16,7 @@ use conflux::text::one_line;
 use conflux::timeline::{LogQuery, LoggedCall};
 use conflux::{ExportSource, RoomScope};
 use conflux_core::{Container, Digest};
-use conflux_http::client::Client;
+use conflux_http::client::{Client, ClientError};
 use conflux_http::parse_digest;
 
 use crate::args::keep;
@@ -42,7 +42,7 @@ pub(crate) struct PutOptions {
     #[arg(long)]
     release_effects: bool,
     /// With --dry-run: list the later calls that would be lost, from the continuous backup at this location
-    #[arg(long, value_name = "LOCATION", requires = "dry_run")]
+    #[arg(long, value_name = "LOCATION", requires = "dry_run", conflicts_with = "tested_on")]
     from: Option<String>,
     /// The file with the keys of the continuous backup
     #[arg(long, value_name = "FILE", value_parser = path(), requires = "from")]
@@ -75,8 +75,7 @@ impl PutOptions {
         }
         let lines = BufReader::new(File::open(file).map_err(|error| Refusal::of_file(file, &error))?);
         let source = waiting("reading the file", || read_source(lines));
-        let source =
-            source.map_err(|error| Refusal::new(format!("{}, {error}. Nothing was changed", file.display())))?;
+        let source = source.map_err(|error| wrong_line(file, &error))?;
         let import =
             RoomImport { client, file, options: ImportOptions { source, release_effects: self.release_effects } };
         match self.tested_on {
@@ -107,6 +106,9 @@ impl PutOptions {
         plan.changes.iter().try_for_each(|change| print_detail("change", change))?;
         plan.dropped.iter().try_for_each(|dropped| print_detail("dropped", dropped))?;
         match &self.from {
+            Some(_) if !plan.is_own => {
+                plan.not_checked.push("the later calls, because another cluster has made the export".into())
+            }
             Some(location) => self.list_lost_calls::<C>(location, &import.options.source, &mut plan)?,
             None if plan.is_own => plan.not_checked.push("the later calls that would be lost: pass --from".into()),
             None => {}
@@ -156,6 +158,10 @@ impl PutOptions {
     }
 }
 
+fn wrong_line(file: &Path, error: &dyn std::fmt::Display) -> Refusal {
+    Refusal::new(one_line(&format!("{}, {error}. Nothing was changed", file.display())))
+}
+
 fn print_detail(label: &str, text: &str) -> Result<(), Refusal> {
     print_line(&format!("  {label}: {}", one_line(text)))
 }
@@ -200,7 +206,13 @@ struct RoomImport<'a> {
 
 impl RoomImport<'_> {
     fn plan(&self) -> Result<ImportPlan, RemoteError> {
-        Ok(waiting("checking the rooms", || self.client.plan_import(&self.options, self.file))?)
+        waiting("checking the rooms", || self.client.plan_import(&self.options, self.file)).map_err(|error| match error
+        {
+            ClientError::Refused { refusal, .. } if refusal.code == "bad_body" => {
+                wrong_line(self.file, &refusal.message).into()
+            }
+            error => error.into(),
+        })
     }
 
     fn change_hold(&self, import: Digest, is_release: bool) -> Result<(), RemoteError> {
@@ -219,8 +231,14 @@ impl RoomImport<'_> {
 
         if is_held && undo.exists() && is_same_input(digest, tested_on) {
             tell!("resuming the import; {} stays the way back", undo.display());
+        } else if first.rooms.is_empty() && first.held_by.is_none() {
+            print_line(&"the rooms are already as in the file, so nothing was changed")?;
+            return Ok(Exit::Good);
         } else if digest != tested_on {
-            return Ok(outdated());
+            return Ok(outdated(&first));
+        } else if undo.exists() && first.held_by.is_some() {
+            self.change_hold(tested_on, false)?;
+            tell!("taking the place of the unfinished import; {} stays the way back", undo.display());
         } else if undo.exists() {
             let message =
                 format!("{} exists, and is never overwritten: move it away first. Nothing was changed", undo.display());
@@ -228,12 +246,12 @@ impl RoomImport<'_> {
         } else {
             self.change_hold(tested_on, false)?;
             let prepared = self.prepare(tested_on, &undo);
-            // An import that has taken the place of an unfinished one must not expose its half-written rooms.
-            if !matches!(prepared, Ok(true)) && (first.held_by.is_none() || is_held) {
+            // The rooms of an unfinished import may be half written, and so stay held.
+            if !matches!(prepared, Ok(true)) && first.held_by.is_none() {
                 self.change_hold(tested_on, true)?;
             }
             if !prepared? {
-                return Ok(outdated());
+                return Ok(outdated(&first));
             }
         }
 
@@ -259,9 +277,14 @@ impl RoomImport<'_> {
     }
 }
 
-fn outdated() -> Exit {
+fn outdated(plan: &ImportPlan) -> Exit {
+    if let Some(unfinished) = &plan.held_by {
+        tell!(
+            "warning: the import with --tested-on {unfinished} is unfinished, so the rooms stay held, and may be half written"
+        );
+    }
     tell!(
-        "the file, the code or the rooms have changed since the dry run, so nothing was changed. Run it again with --dry-run. \
+        "the file, the code, the rooms or --release-effects differ from the dry run, so nothing was changed. Run it again with --dry-run. \
          Hold a busy tenant first, with `conflux rooms --prefix TEXT --hold`"
     );
     Exit::Rejected

@@ -103,14 +103,20 @@ impl LogOptions {
             bar.set_total(needed);
             bar.advance(1, 1);
         };
-        let listed = backup.log::<C>(self.since, self.until.unwrap_or(BackupPoint::Latest), &query, progress, print);
+        let until = self.until.unwrap_or(BackupPoint::Latest);
+        let listed = match backup.log::<C>(self.since, until, &query, progress, print) {
+            Err(early @ (KeepError::TooEarly { .. } | KeepError::IndexTooEarly { .. })) if self.since.is_some() => {
+                tell!("warning: the list begins after --since, because {early}");
+                backup.log::<C>(None, until, &query, progress, print)
+            }
+            listed => listed,
+        };
         bar.finish();
 
         let count = printed?;
         let unrecorded = listed.map_err(|error| {
             let advice = match error {
                 KeepError::Clock { .. } => ": give --since and --until as indexes",
-                KeepError::TooEarly { .. } | KeepError::IndexTooEarly { .. } => ": omit --since to begin there",
                 _ => "",
             };
             Refusal::new(format!("{}: the list is incomplete: {error}{advice}", backup.location()))

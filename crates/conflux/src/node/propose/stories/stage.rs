@@ -150,7 +150,7 @@ impl Leader<'_> {
             }
             let Serving { term, leadership, .. } = &mut self.serving;
             if let Some(read) = term.sleep.reads.next().await {
-                term.sleep.end_read(read, term.scheduler.rooms_mut(), leadership.now());
+                term.sleep.end_read(read, leadership.store(), term.scheduler.rooms_mut(), leadership.now());
             } else if lull == Lull::NoCalls && term.intake.requests.is_empty() {
                 return self.new_batches();
             }

@@ -1,0 +1,101 @@
+'use strict'
+// Puts rooms back into a node inside Node, and keeps server functions right beside a wrong clock.
+
+const assert = require('node:assert/strict')
+const { execFile } = require('node:child_process')
+const fs = require('node:fs')
+const os = require('node:os')
+const path = require('node:path')
+const { test } = require('node:test')
+const { promisify } = require('node:util')
+const { until } = require('conflux/testing')
+const conflux = require('..')
+
+const PROGRAM = path.join(__dirname, '../bin/conflux.js')
+const run = promisify(execFile)
+
+const first = {
+  rooms: true,
+  initialState: { notes: [] },
+  mutations: {
+    note({ state }, text) {
+      state.notes.push(text)
+    },
+    clear({ state }) {
+      state.notes = []
+    },
+  },
+  views: { notes: ({ state }) => state.notes },
+}
+const second = {
+  ...first,
+  version: 2,
+  previous: first,
+  migrate: ({ notes }) => ({ notes: notes.map((note) => note.toUpperCase()) }),
+}
+
+test('small, large and sleeping rooms return from the backup, also after an upgrade', async (t) => {
+  const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'repair-'))
+  const at = (name) => path.join(directory, name)
+  fs.writeFileSync(at('key'), '0123456789abcdef'.repeat(4), { mode: 0o600 })
+  const backup = { keep: at('bucket'), keepKeyFile: at('key') }
+  const options = {
+    id: 'a',
+    clusterSize: 1,
+    channel: { name: 'memory' },
+    disk: at('a'),
+    roomsAwake: 2,
+    ...backup,
+  }
+  let node = conflux({ ...first, ...options })
+  t.after(() => node.close().then(() => fs.rmSync(directory, { recursive: true })))
+  const perform = (room, name, ...args) => node.perform(name, args, { room, timeout: 60_000 })
+  const notesOf = (room) => node.view('notes', [], { room, caller: 'user:anna' })
+
+  const notes = { 'acme/1': 'one', 'acme/2': 'two', 'acme/large': 'x'.repeat(700_000), 'bolt/1': 'other' }
+  let intact
+  for (const [room, note] of Object.entries(notes)) intact = (await perform(room, 'note', note)).index
+  for (const room of Object.keys(notes)) await perform(room, 'clear')
+  await perform('acme/new', 'note', 'new')
+  await node.close()
+
+  const wanted = { ...first, ...backup, index: intact, prefix: 'acme/' }
+  assert.deepEqual((await conflux.readBackup(wanted)).state['acme/2'], { notes: ['two'] })
+  await conflux.readBackup({ ...wanted, output: at('acme.jsonl') })
+
+  node = conflux({ ...second, ...options })
+  await until('the upgrade', async () => (await node.status()).version === 2)
+  const { host, port } = await node.listen()
+  const command = (...words) => run(process.execPath, [PROGRAM, ...words, '--at', `${host}:${port}`])
+  async function put(file) {
+    const { stdout } = await command('import', at(file), '--dry-run')
+    await command('import', at(file), '--tested-on', stdout.trim().split(' ').at(-1))
+  }
+
+  await put('acme.jsonl')
+  for (const room of ['acme/1', 'acme/2', 'acme/large'])
+    assert.deepEqual(await notesOf(room), [notes[room].toUpperCase()], room)
+  assert.deepEqual([await notesOf('acme/new'), await notesOf('bolt/1')], [[], []])
+  await perform('acme/1', 'note', 'later')
+  assert.deepEqual(await notesOf('acme/1'), ['ONE', 'later'])
+
+  await put('acme.jsonl.undo')
+  assert.deepEqual([await notesOf('acme/new'), await notesOf('acme/large')], [['NEW'], []])
+  assert.equal((await node.resetTime()).ahead, 0)
+})
+
+test('a corrected `Date` shifts only the present', async () => {
+  const script = `
+    const earlier = new Date(5)
+    const before = Date.now()
+    require(${JSON.stringify(path.join(__dirname, '../bin/server-date.js'))}).correctDate(-3_600_000)
+    class Day extends Date {}
+    const readings = [Date.now(), new Date().getTime(), new Day().getTime(), Date.parse(Date())]
+    console.log(JSON.stringify({
+      hours: readings.map((ms) => Math.round((ms - before) / 3_600_000)),
+      isDate: [earlier instanceof Date, earlier.constructor === Date, new Day() instanceof Day],
+      fixed: [new Date(5).getTime(), Date.UTC(1970)],
+    }))`
+  const { stdout } = await run(process.execPath, ['-e', script])
+  assert.deepEqual(JSON.parse(stdout), { hours: [-1, -1, -1, -1], isDate: [true, true, true], fixed: [5, 0] })
+})
