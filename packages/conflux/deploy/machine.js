@@ -2,8 +2,10 @@
 
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
+import fs from 'node:fs'
 import net from 'node:net'
 import path from 'node:path'
+import { pipeline } from 'node:stream/promises'
 import { Refusal, indented, refuse } from './report.js'
 
 /** The exit status of `ssh` when the connection fails. */
@@ -137,6 +139,30 @@ export class Machine {
   async run(what, script) {
     const ran = await this.attempt(script)
     return ran.status === 0 ? ran : refuse(`${this.id}: cannot ${what}:\n${indented(ran.output)}`)
+  }
+
+  /** Copies a local file to the machine, as a whole or not at all. @param {string} from @param {string} to needs no quotes */
+  async send(from, to) {
+    const { size } = fs.statSync(from)
+    const child = this.#spawn(
+      `sh -c ${quoted(`umask 077; cat > ${to}.part && [ $(stat -c %s ${to}.part) = ${size} ] && chown conflux: ${to}.part && mv ${to}.part ${to}`)}`,
+    )
+    const sent = pipeline(fs.createReadStream(from), child.stdin).catch(String)
+    const ran = await this.#collect(child)
+    if (ran.status !== 0)
+      refuse(`${this.id}: cannot receive ${from}:\n${indented(ran.output || `${await sent}`)}`)
+  }
+
+  /** Copies a file of the machine to a new local one that only its owner can read. @param {string} from needs no quotes @param {string} to */
+  async fetch(from, to) {
+    const child = this.#spawn(`cat ${from}`)
+    child.stderr.resume()
+    const part = `${to}.part`
+    const saved = pipeline(child.stdout, fs.createWriteStream(part, { mode: 0o600, flush: true }))
+    const [[status], error] = await Promise.all([once(child, 'close'), saved.catch(String)])
+    if (status === 0 && error === undefined) return fs.renameSync(part, to)
+    fs.rmSync(part, { force: true })
+    refuse(`cannot save ${to} (${error ?? 'the connection has failed'}). It stays at ${from} on ${this.id}`)
   }
 
   /** Copies the content of a local directory into a new one on the machine. @param {string} from @param {string} to */

@@ -12,6 +12,7 @@ import { readProject } from './project.js'
 import { Refusal, indented, printable, refuse, reminding, say } from './report.js'
 import { restore } from './restore.js'
 import { rescueFiles } from './saved-files.js'
+import { fileToSend, send, takeBack } from './sent-files.js'
 import { healthOf } from './survey.js'
 
 /** @typedef {import('./task.js').Task} Task */
@@ -29,6 +30,7 @@ Commands:
   back                  Return to the previous release
   restore               Bring the application back from its backup, onto empty machines, with the code of that moment
       --time TIME       As it was then: 2026-12-28T14:00Z, or an age such as 90m
+      --index INDEX     As it was at that index, if a wrong clock has made the time doubtful
       --replace         Also if the machines have data, which is put aside
       --force           Also if the application seems to run on other machines
   status                Show each node. The exit status is 1 if one needs a person
@@ -36,7 +38,8 @@ Commands:
   verify                Test the backup by restoring it into a scratch directory
       --all             Check every time that the backup has, and not only the latest ones
   run ARGUMENT...       Run \`conflux ARGUMENT...\` on the first machine, as in: run purge
-                        A file that it writes is kept in /var/lib/conflux/files on that machine
+                        A file that it writes is kept in /var/lib/conflux/files on that machine.
+                        A local file after \`import\` or --rooms is sent there
 
 Exit status: 0 done, 1 failed or refused, 2 usage.`
 
@@ -90,12 +93,17 @@ exit $status`
 
 /** Runs the program on the first machine that answers. @param {Task} task @param {string[]} words @returns {Promise<number>} */
 async function runProgram({ machines: [first, ...others], ...rest }, words) {
+  const file = await fileToSend(words)
+  /** The output names the operator's file, and not its copy. */
+  const shown = (/** @type {string} */ text) =>
+    printable(file === undefined ? text : text.replaceAll(file.remote, () => file.local))
   try {
-    const { status, stdout, errors } = await reminding(first.id, () =>
-      first.attempt(programScript(words), false),
-    )
-    process.stderr.write(printable(errors))
-    process.stdout.write(printable(stdout))
+    if (file !== undefined) await send(first, file)
+    const script = programScript(file === undefined ? words : words.with(file.position, file.remote))
+    const { status, stdout, errors } = await reminding(first.id, () => first.attempt(script, false))
+    process.stderr.write(shown(errors))
+    process.stdout.write(shown(stdout))
+    if (file !== undefined) await takeBack(first, file)
     return status
   } catch (error) {
     // The command may have run if the connection was lost later.
@@ -132,7 +140,7 @@ async function verify(task) {
 const COMMANDS = {
   deploy: [deploy, ['dry-run', 'force']],
   back: [back, []],
-  restore: [restore, ['time', 'replace', 'force']],
+  restore: [restore, ['time', 'index', 'replace', 'force']],
   status: [showStatus, []],
   logs: [(task) => onEach(task, 'journalctl --unit conflux --lines 100 --no-pager').then(exitOf), []],
   verify: [verify, ['all']],
@@ -155,7 +163,7 @@ function parse(words) {
   if (!Object.hasOwn(COMMANDS, name)) throw new TypeError(`there is no command ${name}`)
   const [command, known] = COMMANDS[name]
   // `npm run deploy --dry-run` gives the flag to npm, and would deploy.
-  for (const flag of ['dry-run', 'force', 'time', 'replace', 'all']) {
+  for (const flag of ['dry-run', 'force', 'time', 'index', 'replace', 'all']) {
     if (process.env[`npm_config_${flag.replace('-', '_')}`])
       throw new TypeError(
         `npm has taken --${flag} for itself: write \`npm run deploy --\` before the arguments`,
@@ -164,7 +172,7 @@ function parse(words) {
   const options = Object.fromEntries(
     known.map((flag) => [
       flag,
-      { type: /** @type {'string' | 'boolean'} */ (flag === 'time' ? 'string' : 'boolean') },
+      { type: /** @type {'string' | 'boolean'} */ (['time', 'index'].includes(flag) ? 'string' : 'boolean') },
     ]),
   )
   return { command, rest, flags: name === 'run' ? {} : parseArgs({ args: rest, options }).values }

@@ -8,8 +8,9 @@ export function refuse(message) {
   throw new Refusal(message)
 }
 
-/** Replaces control characters, because a machine's output may quote users. @param {string} text */
-export const printable = (text) => text.replaceAll(/[^\P{Cc}\n\t]/gu, '?')
+/** Escapes control characters, because a machine's output may quote users. JSON keeps its value. @param {string} text */
+export const printable = (text) =>
+  text.replaceAll(/[^\P{Cc}\n\t]/gu, (control) => `\\u${control.charCodeAt(0).toString(16).padStart(4, '0')}`)
 
 /** @param {string} text */
 export const say = (text) => console.log(printable(text))

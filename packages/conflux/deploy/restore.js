@@ -33,16 +33,16 @@ const isServed = (site) =>
 /**
  * Restores the backup into `RESTORED` on the first machine. If that fails, the nodes continue as before.
  *
- * @param {Cluster} cluster @param {Facts[]} members @param {string} release @param {string | undefined} time
+ * @param {Cluster} cluster @param {Facts[]} members @param {string} release @param {string} point the options that choose an earlier state
  */
-async function download({ project: { keep }, machines: [first], key }, members, release, time) {
+async function download({ project: { keep }, machines: [first], key }, members, release, point) {
   const running = members.filter(({ unit }) => unit !== '').map(({ machine }) => machine)
   const control = (/** @type {string} */ verb) =>
     allEnded(running.map((machine) => machine.run(`${verb} its node`, `systemctl ${verb} conflux`)))
   // The latest state includes the calls that the nodes upload as they stop. An earlier one is restored while they still serve.
-  if (time === undefined) await control('stop')
+  if (point === '') await control('stop')
 
-  const options = `--keep-key-file ${KEY} --id ${first.id} --data ${RESTORED}${time === undefined ? '' : ` --time=${quoted(time)}`}`
+  const options = `--keep-key-file ${KEY} --id ${first.id} --data ${RESTORED} ${point}`
   const script = `rm -rf ${RESTORED}\n${written(KEY, key, 'conflux')}\n${inRelease(release)} conflux restore ${keep} ${options}`
   const { status, stdout, output } = await step(`${first.id}: restoring from ${keep}`, () =>
     first.attempt(script),
@@ -85,7 +85,11 @@ function releaseOfThen(all, timeMs) {
 /** @param {Task} task */
 export async function restore(task) {
   const { keep, site } = task.project
-  const { time, replace, force } = task.flags
+  const { time, index, replace, force } = task.flags
+  if (time !== undefined && index !== undefined) refuse('pass either --time or --index, and not both')
+  const point = Object.entries({ time, index })
+    .flatMap(([flag, value]) => (value === undefined ? [] : [`--${flag}=${quoted(value)}`]))
+    .join(' ')
   const begun = Date.now()
   if (keep === null) refuse('there is nothing to restore from, because "keep" is false in deploy.json')
   const built = await build(task)
@@ -101,7 +105,7 @@ export async function restore(task) {
   await prepare(cluster, all, built)
 
   const [first] = cluster.machines
-  const { summary, lastChangeMs, generation } = await download(cluster, members, built.id, time)
+  const { summary, lastChangeMs, generation } = await download(cluster, members, built.id, point)
   if (mayBeCopy && lastChangeMs > begun) {
     await first.run('remove the restored data', `rm -rf ${RESTORED}`)
     refuseCopy('the backup has grown since this command began')
