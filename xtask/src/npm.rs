@@ -125,6 +125,7 @@ pub(crate) fn test_machines(root: &Path) -> Result<(), Failure> {
         ("openssh-server", "/usr/sbin/sshd"),
         ("iproute2", "/bin/ip"),
         ("curl", "/usr/bin/curl"),
+        ("faketime", "/usr/bin/faketime"),
         ("prometheus", "/usr/bin/promtool"),
     ];
     for (name, program) in needed {

@@ -78,13 +78,14 @@ export const via = ({ address }) => ({
   lookup: (_, { all }, found) => (all ? found(null, [{ address, family: 4 }]) : found(null, address, 4)),
 })
 
-export function openPage(machine) {
+/** Connects as a guest, or as the user of a `token`. */
+export function openPage(machine, token) {
   class Socket extends WebSocket {
     constructor(url) {
       super(url, via(machine))
     }
   }
-  return connect(`https://${SITE}`, { WebSocket: Socket, guest: 'a'.repeat(32) })
+  return connect(`https://${SITE}`, { WebSocket: Socket, ...(token ? { token } : { guest: 'a'.repeat(32) }) })
 }
 
 export function notesAt(machine) {
