@@ -12,22 +12,24 @@ const SECTIONS = /** @type {const} */ ([
   'scheduled',
   'tables',
   'backlog',
+  'repair',
 ])
 
 const { chosen, ...run } = parseRun('neighbours', SECTIONS)
 
 // `--check` runs before the dependencies of these modules are installed.
-const [{ drainBacklog }, { LOADS, measureLoad }, { PAYER_LOADS, TIMER_LOADS }, scheduled, tables] =
+const [{ drainBacklog }, { LOADS, measureLoad }, { PAYER_LOADS, TIMER_LOADS }, scheduled, tables, repair] =
   await Promise.all([
     import('./backlog.js'),
     import('./loads.js'),
     import('./payers.js'),
     import('./scheduled.js'),
     import('./tables.js'),
+    import('./repair.js'),
   ])
 
-/** @type {Record<'loads' | 'tables' | 'backlog', string[][]>} */
-const rows = { loads: [], tables: [], backlog: [] }
+/** @type {Record<'loads' | 'tables' | 'backlog' | 'repair', string[][]>} */
+const rows = { loads: [], tables: [], backlog: [], repair: [] }
 
 /** A failed measurement leaves the others their figures. @param {string} title @param {() => Promise<unknown>} measure */
 async function attempt(title, measure) {
@@ -68,8 +70,14 @@ if (chosen.includes('backlog')) {
     rows.backlog = backlog
   })
 }
+for (const tenant of chosen.includes('repair') ? repair.tenantsOf(run.scale) : []) {
+  await attempt(`repair: ${repair.titleOf(tenant)}`, async () => {
+    rows.repair.push(await repair.measureRepair(run, tenant))
+  })
+}
 
 console.log(`\n${run.conflux}, scale ${run.scale}, rounds ${run.rounds}, ${Math.round(process.uptime())} s`)
 console.log(`${LEGEND}${table(LOAD_HEAD, rows.loads)}${table(BACKLOG_HEAD, rows.backlog)}${reminders}`)
 if (rows.tables.length > 0) console.log(`${tables.TABLE_LEGEND}${table(tables.TABLE_HEAD, rows.tables)}`)
+if (rows.repair.length > 0) console.log(table(repair.REPAIR_HEAD, rows.repair))
 process.exit()

@@ -37,7 +37,7 @@ export const LOAD_HEAD = [
 export const BACKLOG_HEAD = ['backlog, measured once', '']
 
 /** @param {Turn} turn @param {number} share */
-const percentile = ({ calls }, share) =>
+export const percentile = ({ calls }, share) =>
   calls.toSorted((one, other) => one - other)[Math.floor(calls.length * share)]
 
 /** @param {string} title @param {string} unit @param {Round[]} rounds */
