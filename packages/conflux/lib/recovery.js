@@ -83,7 +83,9 @@ async function readKept(options, task, parent) {
     )
   const scratch = fs.mkdtempSync(path.join(options.scratch ?? parent, 'conflux-scratch-'))
   try {
-    return await run(options, { kept: { keep, task, time: date, index, room, prefix, output, all: Boolean(all), scratch } })
+    return await run(options, {
+      kept: { keep, task, time: date, index, room, prefix, output, all: Boolean(all), scratch },
+    })
   } finally {
     fs.rmSync(scratch, { recursive: true, force: true })
   }
