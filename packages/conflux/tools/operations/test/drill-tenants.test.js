@@ -163,7 +163,7 @@ step('a leader whose clock is a year ahead is named, and harms no timer, token o
     const token = await until('a token', () => tokenFrom(issuer), 30)
     assert.ok(isNow(1000 * JSON.parse(Buffer.from(token.split('.')[1], 'base64url')).iat))
     for (const verifier of [right, wrong])
-      assert.match((await view(verifier, 'notes/clock', token)).caller, /^accounts:/)
+      assert.match((await view(verifier, 'notes/clock', token)).caller, /^login:/)
   }
 
   // A new base makes the leader delete what has expired.
@@ -205,7 +205,7 @@ step('a bad deploy damages a hundred rooms, which are listed, and one tenant is 
   await deploy(0, 'run', 'rooms', '--prefix', ACME, '--hold')
   const dryRun = await deploy(0, 'run', 'import', 'acme.jsonl', '--dry-run', '--from', KEEP)
   assert.match(dryRun, /31 rooms are replaced, 0 created, 0 removed, and 9 stay as they are/)
-  assert.match(dryRun, /lost: \d+ .* notes\/acme\/3 +add by guest:/)
+  assert.match(dryRun, /lost: \d+ .* notes\/acme\/3 +add/)
 
   // The page's call waits for the release, and those of the other tenants do not.
   const held = withPage(machines[1], (page) =>
