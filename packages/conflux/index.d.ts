@@ -743,15 +743,15 @@ declare namespace conflux {
   /** Starts a new cluster of one node from a backup, in an empty directory. Open the node afterwards. */
   function restore(options: (RecoveryOptions | KindsRecoveryOptions) & { backup: string }): Promise<Recovered>
   /**
-   * Reads the state or one room from the continuous backup. With `prefix`, the state is an object of the rooms whose names start with it.
+   * Reads the state or one room from the continuous backup. With `prefix` or an array in `room`, the state is an object of all the rooms that they name.
    * With `output`, those rooms go to that new file instead, for `conflux import`. The state is migrated for the given container, and `time` is that of its last change.
    */
   function readBackup(
     options: BackupOptions & {
       time?: PastTime
       index?: number
-      room?: string
-      prefix?: string
+      room?: string | string[]
+      prefix?: string | string[]
       output?: string
     },
   ): Promise<{ index: number; time: number; state: any }>
@@ -842,7 +842,7 @@ declare namespace conflux {
    * | `{ index, room, action, roomState, state }` | An action was applied. `roomState` is the state of that room after the action. |
    * | `{ index, room, action, roomState, state, parts }` | An action has changed other rooms. `parts` has `{ room, action, roomState }` for each changed room. `action` is the part in the room of the call, or `null`, and is what `perform` returns. |
    * | `{ index, room, removed: true, state }` | The leader removed a room that had ended. |
-   * | `{ index, reset: true, state }` | Actions were missed. Continue from this state. |
+   * | `{ index, reset: true, state }` | Actions were missed, or an import has replaced a room. Continue from this state. |
    */
   type RoomChange<State, Action> = { index: number; readonly state: Record<string, State> } &
     /** `roomState` is the state of this room after the action. If the call has changed other rooms, `parts` has all, and `action` may be `null`. */

@@ -217,7 +217,7 @@ mod documents {
 /// The parts of an import of rooms that nodes and commands share.
 #[doc(hidden)]
 pub mod repair {
-    pub use conflux_core::holds::{HoldChange, RoomHold};
+    pub use conflux_core::holds::{HoldChange, HoldStep, RoomHold};
 
     pub use crate::api::json::JsonRepairs;
     pub use crate::archive::import::{

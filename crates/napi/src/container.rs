@@ -365,6 +365,19 @@ impl RoomAccess<JsState, Method, Action> for JsContainer {
         Ok(())
     }
 
+    fn convert_export(&self, state: &JsState, room: &RoomName, version: u32) -> Option<Result<JsState, Failure>> {
+        let has_version = |edition: &JsEdition| match room_kind::find(&edition.kinds, Some(room)) {
+            Some(kind) => kind.version == version,
+            None => edition.kinds.is_empty() && edition.version == version,
+        };
+        // A program has several editions of each version, so `other_version` may be one of the running version.
+        let earlier = self.find(has_version).filter(|_| !has_version(self.about()))?;
+        let read =
+            self.save_room(state, room).and_then(|saved| earlier.state_of(state, &[(room.clone(), saved.into())]));
+        let read = read.map_err(|error| Failure { message: error.to_string(), at: None });
+        Some(read.and_then(|mut state| self.take_over(&earlier, &mut state, true).map(|()| state)))
+    }
+
     fn merged(&self, state: &JsState, more: &JsState) -> JsState {
         state.merged(more)
     }

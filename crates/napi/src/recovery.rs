@@ -42,8 +42,8 @@ struct Kept {
     time: Option<String>,
     index: Option<Index>,
     room: Option<String>,
-    prefix: Option<String>,
-    /// A new file for the export of the rooms with `prefix`.
+    scope: Option<RoomScope>,
+    /// A new file for the export of the rooms of `scope`.
     output: Option<String>,
     all: bool,
     /// An empty directory, which JavaScript removes.
@@ -88,13 +88,12 @@ impl Kept {
                 let room = self.room.as_deref().map(RoomName::new).transpose().map_err(|error| error.to_string())?;
                 let past = self.read(container)?;
                 // Like every state inside Node, this one has the shape of the newest code.
-                let scope = self.prefix.clone().map(|prefix| RoomScope::new([prefix], []));
-                let state = match (scope, &self.output) {
+                let state = match (&self.scope, &self.output) {
                     (Some(scope), Some(file)) => {
-                        write_backup(past.export(&scope).map_err(|error| error.to_string())?, file)?;
+                        write_backup(past.export(scope).map_err(|error| error.to_string())?, file)?;
                         serde_json::Value::Null
                     }
-                    (Some(scope), None) => rooms_in(&past, &scope)?,
+                    (Some(scope), None) => rooms_in(&past, scope)?,
                     (None, _) => past.to_json(room.as_ref())?.0,
                 };
                 Ok(json!({"index": past.index(), "time": past.time_ms(), "state": state}).to_string())

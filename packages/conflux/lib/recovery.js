@@ -59,6 +59,17 @@ async function run(options, source) {
   }
 }
 
+/** Returns the rooms that the options name, or `undefined` for at most one room. @param {unknown} prefix @param {unknown} room */
+function scopeOf(prefix, room) {
+  const [prefixes, rooms] = Object.entries({ prefix, room }).map(([name, value = []]) => {
+    const list = [value].flat()
+    if (list.some((item) => typeof item !== 'string'))
+      wrong(name, `must be a string or an array of strings, not ${shown(name, value)}`)
+    return list
+  })
+  return prefix === undefined && !Array.isArray(room) ? undefined : { prefixes, rooms }
+}
+
 /** Reads the continuous backup with a scratch directory in `parent`. @param {any} options @param {string} task @param {string} parent */
 async function readKept(options, task, parent) {
   const keep = describeKeep(options) ?? wrong('keep', 'is required: the location of the continuous backup')
@@ -68,13 +79,9 @@ async function readKept(options, task, parent) {
   if (index !== undefined && !(Number.isSafeInteger(index) && index >= 0))
     wrong('index', `must be a whole number that is not negative, not ${shown('index', index)}`)
   if (index !== undefined && time !== undefined) wrong('index', 'cannot be combined with "time"')
-  if (prefix !== undefined && typeof prefix !== 'string')
-    wrong('prefix', `must be a string, not ${shown('prefix', prefix)}`)
-  if (prefix !== undefined && room !== undefined) wrong('prefix', 'cannot be combined with "room"')
-  if (output !== undefined && (typeof output !== 'string' || prefix === undefined))
-    wrong('output', 'must be the path of a new file, and needs "prefix"')
-  if (room !== undefined && typeof room !== 'string')
-    wrong('room', `must be a string, not ${shown('room', room)}`)
+  const scope = scopeOf(prefix, room)
+  if (output !== undefined && (typeof output !== 'string' || scope === undefined))
+    wrong('output', 'must be the path of a new file, and needs "prefix" or an array in "room"')
   const date = typeof time === 'number' || time instanceof Date ? new Date(time).toJSON() : time
   if (date !== undefined && typeof date !== 'string')
     wrong(
@@ -84,7 +91,17 @@ async function readKept(options, task, parent) {
   const scratch = fs.mkdtempSync(path.join(options.scratch ?? parent, 'conflux-scratch-'))
   try {
     return await run(options, {
-      kept: { keep, task, time: date, index, room, prefix, output, all: Boolean(all), scratch },
+      kept: {
+        keep,
+        task,
+        time: date,
+        index,
+        room: scope ? undefined : room,
+        scope,
+        output,
+        all: Boolean(all),
+        scratch,
+      },
     })
   } finally {
     fs.rmSync(scratch, { recursive: true, force: true })

@@ -31,6 +31,7 @@ const second = {
   ...first,
   version: 2,
   previous: first,
+  mutations: { ...first.mutations, ping: () => 'pong' },
   migrate: ({ notes }) => ({ notes: notes.map((note) => note.toUpperCase()) }),
 }
 
@@ -53,18 +54,21 @@ test('small, large and sleeping rooms return from the backup, also after an upgr
   const notesOf = (room) => node.view('notes', [], { room, caller: 'user:anna' })
 
   const notes = { 'acme/1': 'one', 'acme/2': 'two', 'acme/large': 'x'.repeat(700_000), 'bolt/1': 'other' }
-  let intact
-  for (const [room, note] of Object.entries(notes)) intact = (await perform(room, 'note', note)).index
+  for (const [room, note] of Object.entries(notes)) await perform(room, 'note', note)
+  await node.takeBase()
+  const { index: intact } = await node.status()
   for (const room of Object.keys(notes)) await perform(room, 'clear')
   await perform('acme/new', 'note', 'new')
   await node.close()
 
   const wanted = { ...first, ...backup, index: intact, prefix: 'acme/' }
   assert.deepEqual((await conflux.readBackup(wanted)).state['acme/2'], { notes: ['two'] })
+  const some = await conflux.readBackup({ ...wanted, prefix: ['acme/1', 'acme/2'], room: 'bolt/1' })
+  assert.deepEqual(Object.keys(some.state), ['acme/1', 'acme/2', 'bolt/1'])
   await conflux.readBackup({ ...wanted, output: at('acme.jsonl') })
 
   node = conflux({ ...second, ...options })
-  await until('the upgrade', async () => (await node.status()).version === 2)
+  await until('the upgrade', () => perform('bolt/1', 'ping').catch(() => false))
   const { host, port } = await node.listen()
   const command = (...words) => run(process.execPath, [PROGRAM, ...words, '--at', `${host}:${port}`])
   async function put(file) {

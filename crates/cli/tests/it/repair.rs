@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
+use conflux::repair::{HoldChange, HoldStep};
 use serde_json::{Value, json};
 
 use crate::common::{Node, Ran, TestDir, conflux, container, within};
@@ -118,6 +119,8 @@ fn one_damaged_tenant_is_listed_put_back_and_undone() {
     let null = format!("{{\"room\":\"acme/1\",\"version\":1,\"state\":null}}\n{}", site.place.read("acme.jsonl"));
     let null = site.node.ask(&["import", &site.place.write("null.jsonl", null), "--dry-run"]);
     null.ended_with(2).says(&["null.jsonl, line 1", "must be an object"]);
+    let broken = site.place.write("broken.jsonl", site.place.read("acme.jsonl").replace(r#"["login:anna"]"#, "null"));
+    site.node.ask(&["import", &broken, "--dry-run"]).ended_with(0).prints(&["would fail"]);
     site.node.ask(&["import", &file]).ended_with(2).says(&["--dry-run first"]);
     let dry_run = site.with_backup(&["import", &file, "--dry-run"]);
     let dry_run = site.node.ask(&Vec::from_iter(dry_run.iter().map(String::as_str))).ended_with(0).prints(&[
@@ -169,10 +172,13 @@ fn a_moved_tenant_runs_its_timers_and_effects_only_in_the_second_cluster() {
         .node
         .ask(&["perform", "archive", "--room", "acme/1", "--timeout", "1s"])
         .ended_with(1)
-        .says(&["holds its room"]);
+        .says(&["holds the room \"acme/1\""]);
     first.perform("bolt/1", "archive", &[]).ended_with(0);
 
     let file = first.export("acme.jsonl", "acme/");
+    let with_wrong_backup = second.with_backup(&["import", &file, "--dry-run"]);
+    let refused = first.node.ask(&Vec::from_iter(with_wrong_backup.iter().map(String::as_str)));
+    refused.ended_with(2).says(&["is not the backup of this cluster"]);
     second.node.ask(&["import", &file, "--dry-run"]).ended_with(0).prints(&["3 created", "which is not open any more"]);
     second.import(&file, &["--release-effects"]).ended_with(0);
     within(|| if second.state("acme/1")["digests"] == 1 { Ok(()) } else { Err("the reminder has not run".to_owned()) });
@@ -198,7 +204,7 @@ fn an_interrupted_import_resumes_with_its_first_way_back_and_migrates() {
     let scope = conflux::RoomScope::new(["acme/".to_owned()], []);
     let import = Some(conflux_http::parse_digest(&digest).unwrap());
     let client = conflux_http::client::Client::new([&site.node.at]).unwrap();
-    client.change_hold(&conflux::repair::HoldChange { scope, import, is_release: false }).unwrap();
+    client.change_hold(&HoldChange { scope, import, step: HoldStep::Begin }).unwrap();
     site.place.write("acme.jsonl.undo", "the first way back");
     site.node.ask(&["status"]).prints(&[&format!("the import with --tested-on {digest} has held")]);
 

@@ -46,6 +46,11 @@ impl Refusal {
         Refusal { message: Some(message.to_string()), exit: Exit::Usage }
     }
 
+    /// Creates an error that the data has caused, and not the command's options.
+    pub(crate) fn of_data(message: impl fmt::Display) -> Refusal {
+        Refusal { message: Some(message.to_string()), exit: Exit::BadLines }
+    }
+
     /// Wraps a library error, replacing the names of options with their command-line flags.
     pub(crate) fn in_flags(message: impl fmt::Display) -> Refusal {
         let named = [

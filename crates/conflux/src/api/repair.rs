@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::sync::OnceLock;
 
-use conflux_core::holds::{HoldChange, ImportPiece, RoomHold};
+use conflux_core::holds::{HoldChange, HoldStep, ImportPiece, RoomHold};
 use conflux_core::room_access::HAS_NO_ROOMS;
 use conflux_core::sleep::{PIECE_BYTES, Piece, PutState, save_room};
 use conflux_core::{Container, Digest, RoomScope, Stamps};
@@ -36,7 +36,7 @@ impl<C: Container> Node<C> {
     /// # Errors
     /// Fails if the container has no rooms, if the format level is below 7, or if no leader answers in time.
     pub async fn hold_rooms(&self, scope: RoomScope) -> Result<(), MemberError> {
-        self.change_hold(HoldChange { scope, import: None, is_release: false }).await.map(drop)
+        self.change_hold(HoldChange { scope, import: None, step: HoldStep::Begin }).await.map(drop)
     }
 
     /// Ends the holds that have exactly this `scope`, including that of an unfinished import. Returns whether there was one.
@@ -44,7 +44,7 @@ impl<C: Container> Node<C> {
     /// # Errors
     /// As [`hold_rooms`](Self::hold_rooms).
     pub async fn release_rooms(&self, scope: RoomScope) -> Result<bool, MemberError> {
-        let before = self.change_hold(HoldChange { scope, import: None, is_release: true }).await?;
+        let before = self.change_hold(HoldChange { scope, import: None, step: HoldStep::Release }).await?;
         Ok(!before.is_empty())
     }
 
@@ -82,6 +82,7 @@ impl<C: Container> Node<C> {
                 holds: store.holds().clone(),
                 now: Stamps { time_ms: node.clock.now_ms().max(store.stamps().time_ms), elapsed: self.elapsed() },
                 purged_before: store.purged_before(),
+                reset_at: store.time_jumps().reset_at(),
                 room_count: store.room_count().unwrap_or(0),
                 rooms_max: node.options.settings.rooms_max(),
                 room_bytes_max: node.options.settings.room_bytes_max(),

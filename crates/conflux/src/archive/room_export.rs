@@ -29,6 +29,9 @@ pub struct ExportSource {
     pub time_ms: u64,
     /// The time that the cluster had served, in milliseconds.
     pub elapsed_ms: u64,
+    /// Whether an unfinished import had written a part of the scope.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_half_written: bool,
 }
 
 type RoomLines = Box<dyn Iterator<Item = io::Result<Vec<u8>>> + Send>;
@@ -55,6 +58,7 @@ impl RoomExport {
             index: store.index(),
             time_ms: store.stamps().time_ms,
             elapsed_ms: store.stamps().elapsed.as_millis() as u64,
+            is_half_written: store.holds().is_half_written(scope),
         };
         let all = store.all_rooms();
         let names = all.names_in(scope)?;

@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use crate::calls::cluster_time::ClusterTime;
 use crate::calls::held::Group;
 use crate::calls::outcome::{Answers, CallAnswer, Numbers, PerformError, Prediction, prediction, request_id};
+use crate::calls::skipped::HeldRoom;
 use crate::calls::trace;
 use crate::calls::window::{MethodEncodingError, PendingCall, Window, send};
 use crate::message::Calls;
@@ -189,7 +190,12 @@ impl<C: Container> CallQueue<C> {
 
     /// Answers the waiting callers with `outcomes`, which must be in call order. The cluster may have forgotten
     /// caller-chosen request ids that were decided up to the time `chosen_forgotten`.
-    pub(crate) fn resolve(&self, outcomes: Vec<(CallNumber, Outcome<C>)>, chosen_forgotten: Duration) {
+    pub(crate) fn resolve(
+        &self,
+        outcomes: Vec<(CallNumber, Outcome<C>)>,
+        chosen_forgotten: Duration,
+        held_room: HeldRoom<'_, C>,
+    ) {
         if outcomes.is_empty() {
             return;
         }
@@ -202,7 +208,7 @@ impl<C: Container> CallQueue<C> {
         answers.extend(
             outcomes
                 .into_iter()
-                .filter_map(|(number, outcome)| queued.window.resolve(number, outcome, chosen_forgotten)),
+                .filter_map(|(number, outcome)| queued.window.resolve(number, outcome, chosen_forgotten, held_room)),
         );
         let has_released = queued.window.release();
         // Unlock first: a woken caller often performs again, which takes the lock.

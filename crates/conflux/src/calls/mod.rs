@@ -4,7 +4,7 @@ pub(crate) mod call_queue;
 pub(crate) mod cluster_time;
 pub(crate) mod held;
 pub(crate) mod outcome;
-mod skipped;
+pub(crate) mod skipped;
 pub(crate) mod stalls;
 pub(crate) mod trace;
 mod window;

@@ -2,6 +2,8 @@
 //!
 //! The log records only that the call did not run, so the explanation lists every cause that is possible for the call.
 
+use conflux_core::{Container, RoomName, Store};
+
 /// The facts about a skipped call that narrow down the causes.
 pub(super) struct SkippedCall {
     /// Whether the call may wait for its turn. The leader's report that it has postponed the call may have been lost.
@@ -11,9 +13,25 @@ pub(super) struct SkippedCall {
     pub(super) has_first_try: bool,
 }
 
+/// Returns the room of a method if an operator holds it.
+pub(crate) type HeldRoom<'a, C> = &'a dyn Fn(&<C as Container>::Method) -> Option<RoomName>;
+
+/// Returns a [`HeldRoom`] for the present holds of `store`, which it does not borrow.
+pub(crate) fn held_rooms<C: Container>(store: &Store<C>) -> impl Fn(&C::Method) -> Option<RoomName> + use<C> {
+    let held = (!store.holds().all().is_empty()).then(|| (store.container().clone(), store.holds().clone()));
+    move |method| {
+        let (container, holds) = held.as_ref()?;
+        container.rooms()?.room_of_method(method).filter(|room| holds.contains(room)).cloned()
+    }
+}
+
+pub(super) fn reason_of_hold(room: &RoomName) -> String {
+    format!("an operator holds the room {room:?}, for a repair or a move. Perform the call again once it is released")
+}
+
 impl SkippedCall {
     pub(super) fn reason(&self) -> String {
-        let mut causes = vec!["an operator holds its room"];
+        let mut causes = vec!["an operator holds a room that it reaches"];
         if self.may_wait {
             causes.push("its room is busy");
             causes.push("an earlier call of its page is not decided yet");

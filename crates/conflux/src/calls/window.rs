@@ -18,7 +18,7 @@ use crate::calls::held::{HeldCalls, Turn};
 use crate::calls::outcome::{
     Answers, CallAnswer, Forgotten, Numbers, PerformError, Performed, Prediction, answer, request_id,
 };
-use crate::calls::skipped::SkippedCall;
+use crate::calls::skipped::{HeldRoom, SkippedCall, held_rooms, reason_of_hold};
 use crate::calls::trace;
 use crate::message::{Calls, SentCall};
 
@@ -228,6 +228,7 @@ impl<C: Container> Window<C> {
         number: CallNumber,
         outcome: Outcome<C>,
         chosen_forgotten: Duration,
+        held_room: HeldRoom<'_, C>,
     ) -> Option<PendingAnswer<C>> {
         if number != self.first {
             // A lower number was already answered from a snapshot. A higher one is impossible, because the log decides
@@ -257,6 +258,7 @@ impl<C: Container> Window<C> {
             }
             return None;
         };
+        let held = pending.method.as_ref().filter(|_| matches!(outcome, Outcome::Void)).and_then(held_room);
         let call_answer = match (outcome, &pending.chosen) {
             (outcome, _) if outcome.is_forgotten() && !self.is_reconciling => Err(Forgotten),
             // The caller is still waiting, so the void came from the leader and this try had no effect. The result of
@@ -265,9 +267,13 @@ impl<C: Container> Window<C> {
                 Some(time) if time.elapsed() < chosen_forgotten => Err(Forgotten),
                 first_try => {
                     let skipped = SkippedCall { may_wait, has_first_try: first_try.is_some() };
-                    Ok(Err(PerformError::NeverProposed { reason: skipped.reason() }))
+                    let reason = held.map_or_else(|| skipped.reason(), |room| reason_of_hold(&room));
+                    Ok(Err(PerformError::NeverProposed { reason }))
                 }
             },
+            (Outcome::Void, None) if let Some(room) = &held => {
+                Ok(Err(PerformError::NeverProposed { reason: reason_of_hold(room) }))
+            }
             (outcome, chosen) => Ok(answer(outcome, || request_id(&self.session, number, chosen.as_deref()))),
         };
         trace::answered(pending.span, self.answers.count::<C>(&call_answer));
@@ -296,7 +302,7 @@ impl<C: Container> Window<C> {
         while self.first < session.next() && !self.pending.is_empty() {
             // Unreachable: an outcome is dropped only after a later call from this node has acknowledged it.
             let Found::Decided(outcome) = session.find(self.first) else { break };
-            if let Some(answer) = self.resolve(self.first, outcome, sessions.chosen_forgotten()) {
+            if let Some(answer) = self.resolve(self.first, outcome, sessions.chosen_forgotten(), &held_rooms(store)) {
                 send::<C>(answer);
             }
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conflux_core::codec::{CodecError, Reader};
-use conflux_core::holds::{HOLDS_MAX, HoldChange, ImportPiece, RoomHold};
+use conflux_core::holds::{HOLDS_MAX, HoldChange, HoldStep, ImportPiece, RoomHold};
 use conflux_core::level::{REPAIR_LEVEL, needs_repair_level};
 use conflux_core::sleep::{LargeRoom, PutState};
 use futures_util::FutureExt;
@@ -131,7 +131,8 @@ impl Repairs {
         let holds = self.node.published.holds();
         if kind == kind::HOLD {
             let change = <HoldChange as Message>::decode(body).map_err(|error| error.to_string())?;
-            let others = || holds.all().iter().filter(|hold| hold.scope != change.scope && !change.is_release);
+            let others =
+                || holds.all().iter().filter(|hold| hold.scope != change.scope && change.step == HoldStep::Begin);
             if others().count() >= HOLDS_MAX {
                 return Err(format!("the cluster has {HOLDS_MAX} holds: release some first"));
             }
@@ -194,7 +195,8 @@ impl LeaderService for Repairs {
                 Err(why) => return LeaderReply::Refused(why),
             };
             // The effects of this scope stay suspended until the hold is committed.
-            let suspended = mark.hold.as_ref().filter(|hold| !hold.is_release).map(|hold| Arc::new(hold.scope.clone()));
+            let suspended =
+                mark.hold.as_ref().filter(|hold| hold.step == HoldStep::Begin).map(|hold| Arc::new(hold.scope.clone()));
             if let Some(scope) = &suspended {
                 self.effects.drain(scope, DRAIN_TIME_MAX).await;
             }

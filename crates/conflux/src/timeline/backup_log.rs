@@ -54,6 +54,15 @@ impl Bound {
 }
 
 impl ContinuousBackup {
+    /// Returns the id of the cluster of each base, in hexadecimal. Blocks.
+    ///
+    /// # Errors
+    /// Fails if the bucket cannot be listed, or has no backup.
+    #[doc(hidden)]
+    pub fn cluster_ids(&self) -> Result<Vec<String>, KeepError> {
+        Ok(self.bases_without_copies()?.iter().map(|base| format!("{:x}", base.series.cluster)).collect())
+    }
+
     /// Passes the calls after `since` and up to `until` to `visit`, oldest first, until it returns `Break`. Without `since`, it
     /// begins with the oldest base. Blocks.
     ///

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use conflux::disk::SimulatedFiles;
-use conflux::repair::{HoldChange, ImportError, ImportOptions, ImportPlan, JsonRepairs, read_source};
+use conflux::repair::{HoldChange, HoldStep, ImportError, ImportOptions, ImportPlan, JsonRepairs, read_source};
 use conflux::{
     After, Caller, Container, Context, Digest, EffectCall, EffectError, Effects, FileDisk, InRoom, JsonNews, JsonNode,
     MemoryChannel, Node, NodeBuilder, PerformError, Random, Reject, RoomScope, Rooms, Table, Users, Wake,
@@ -171,12 +171,12 @@ impl Site {
 
     async fn hold(&self, file: &str) -> Digest {
         let import = Digest(u128::from_str_radix(&self.plan(file).await.unwrap().tested_on, 16).unwrap());
-        self.change_hold(import, false).await;
+        self.change_hold(import, HoldStep::Begin).await;
         import
     }
 
-    async fn change_hold(&self, import: Digest, is_release: bool) {
-        let change = HoldChange { scope: scope("acme/"), import: Some(import), is_release };
+    async fn change_hold(&self, import: Digest, step: HoldStep) {
+        let change = HoldChange { scope: scope("acme/"), import: Some(import), step };
         JsonRepairs::change_hold(&self.nodes[2], change).await.unwrap();
     }
 
@@ -332,6 +332,7 @@ async fn subscribers_of_a_replaced_room_get_a_reset() {
     let [mut own, mut other] =
         ["acme/1", "other/1"].map(|it| site.nodes[0].in_room(&room(it)).unwrap().subscribe(last));
     assert_eq!(site.put(&file, site.hold(&file).await).await, Ok(1));
+    assert!(read_source(site.export("acme/1").await.as_bytes()).unwrap().is_half_written);
     site.call("other/1", Method::Add(1)).await;
     assert!(matches!(own.next().await, Some(JsonNews::Reset(_))));
     assert!(matches!(other.next().await, Some(JsonNews::Change(_))));
@@ -396,7 +397,7 @@ async fn an_earlier_version_is_converted() -> bool {
     let lines = || Box::new(Cursor::new(file.clone()));
     let plan = nodes[0].plan_import(options(&file).unwrap(), lines()).await.unwrap();
     let import = Digest(u128::from_str_radix(&plan.tested_on, 16).unwrap());
-    let hold = HoldChange { scope: scope("acme/"), import: Some(import), is_release: false };
+    let hold = HoldChange { scope: scope("acme/"), import: Some(import), step: HoldStep::Begin };
     JsonRepairs::change_hold(&nodes[0], hold).await.unwrap();
     let put = nodes[0].put_rooms(options(&file).unwrap(), import, lines()).await;
     let mut export = String::new();
@@ -473,7 +474,7 @@ async fn repair_at_random(seed: u64) {
             }
         }
         assert_eq!(site.put(file, import).await, Ok(0), "seed {seed}");
-        site.change_hold(import, true).await;
+        site.change_hold(import, HoldStep::Release).await;
 
         model.retain(|name, _| !name.starts_with("acme/"));
         model.extend(balances_in(file));

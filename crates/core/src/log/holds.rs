@@ -22,6 +22,8 @@ pub struct RoomHold {
     pub import: Option<Digest>,
     /// The time at which the hold began.
     pub since: Stamps,
+    /// Whether an import has put a room under this hold, so that the scope may be half written.
+    pub is_written: bool,
     /// The pieces of the last large room that the import has sent. They end with the hold.
     pub buffer: Option<Arc<LargeRoom>>,
 }
@@ -33,8 +35,19 @@ pub struct HoldChange {
     pub scope: RoomScope,
     /// The import that holds or releases them. It takes over the hold of an earlier import. An operator releases both holds.
     pub import: Option<Digest>,
-    /// Whether the hold ends.
-    pub is_release: bool,
+    /// What happens to the hold.
+    pub step: HoldStep,
+}
+
+/// The kind of a [`HoldChange`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HoldStep {
+    /// The hold begins.
+    Begin,
+    /// The hold ends.
+    Release,
+    /// The hold ends unless a room was put under it. An import that gives up cannot know that, because another one may share its hold.
+    GiveUp,
 }
 
 /// A piece of a large room, for the hold of an import.
@@ -78,7 +91,7 @@ impl HoldChange {
     pub fn encode(&self, bytes: &mut Vec<u8>) {
         self.scope.encode(bytes);
         put_import(bytes, self.import);
-        bytes.put_u8(self.is_release.into());
+        bytes.put_u8(self.step as u8);
     }
 
     /// Decodes the output of [`encode`](Self::encode).
@@ -88,7 +101,9 @@ impl HoldChange {
     pub fn decode(reader: &mut Reader<'_>) -> Result<HoldChange, CodecError> {
         let scope = RoomScope::decode(reader)?;
         let import = read_import(reader)?;
-        Ok(HoldChange { scope, import, is_release: reader.flag("whether a hold ends")? })
+        let nth = reader.u8("the step of a hold")?;
+        let step = [HoldStep::Begin, HoldStep::Release, HoldStep::GiveUp].get(usize::from(nth)).copied();
+        Ok(HoldChange { scope, import, step: step.ok_or_else(|| CodecError::invalid("the step of a hold", nth))? })
     }
 }
 
@@ -132,6 +147,20 @@ impl Holds {
         self.large_rooms().find(|room| room.digest() == digest)
     }
 
+    /// Records that an import has put a room.
+    pub(crate) fn note_put(&mut self, room: &str) {
+        let is_first = |hold: &RoomHold| hold.import.is_some() && !hold.is_written && hold.scope.contains(room);
+        if let Some(position) = self.0.iter().position(is_first) {
+            Arc::make_mut(&mut self.0)[position].is_written = true;
+        }
+    }
+
+    /// Returns whether an unfinished import may have written a part of `scope`.
+    #[must_use]
+    pub fn is_half_written(&self, scope: &RoomScope) -> bool {
+        self.0.iter().any(|hold| hold.is_written && hold.scope.overlaps(scope))
+    }
+
     /// Adds a piece to the hold of its import, unless that has ended.
     pub(crate) fn gather(&mut self, ImportPiece { import, piece }: &ImportPiece) {
         if let Some(hold) = Arc::make_mut(&mut self.0).iter_mut().find(|hold| hold.import == Some(*import)) {
@@ -141,25 +170,33 @@ impl Holds {
 
     /// Applies a change that has the time `now`. Repeating a change has no effect.
     pub(crate) fn change(&mut self, change: &HoldChange, now: Stamps) {
-        let HoldChange { scope, import, is_release } = change;
+        let HoldChange { scope, import, step } = change;
         let holds = Arc::make_mut(&mut self.0);
-        if *is_release {
-            holds.retain(|hold| hold.scope != *scope || import.is_some_and(|import| hold.import != Some(import)));
+        if *step != HoldStep::Begin {
+            let is_named = |hold: &RoomHold| hold.scope == *scope && (import.is_none() || hold.import == *import);
+            holds.retain(|hold| !is_named(hold) || (hold.is_written && *step == HoldStep::GiveUp));
             return;
         }
         match holds.iter_mut().find(|hold| hold.scope == *scope && hold.import.is_some() == import.is_some()) {
             Some(hold) => hold.import = *import,
-            None => holds.push(RoomHold { scope: scope.clone(), import: *import, since: now, buffer: None }),
+            None => holds.push(RoomHold {
+                scope: scope.clone(),
+                import: *import,
+                since: now,
+                is_written: false,
+                buffer: None,
+            }),
         }
     }
 
     pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
         bytes.put_varint(self.0.len() as u64);
-        for RoomHold { scope, import, since, buffer } in self.0.iter() {
+        for RoomHold { scope, import, since, is_written, buffer } in self.0.iter() {
             scope.encode(bytes);
             put_import(bytes, *import);
             bytes.put_u64(since.time_ms);
             bytes.put_u64(since.elapsed.as_nanos() as u64);
+            bytes.put_u8((*is_written).into());
             let buffer = buffer.as_ref().filter(|_| !bugs::is(Bug::PiecesLostInSnapshot));
             let pieces = buffer.map_or(&[][..], |room| room.pieces());
             bytes.put_varint(pieces.len() as u64);
@@ -174,11 +211,12 @@ impl Holds {
             let import = read_import(reader)?;
             let time_ms = reader.u64("the time of a hold")?;
             let since = Stamps { time_ms, elapsed: Duration::from_nanos(reader.u64("the time of a hold")?) };
+            let is_written = reader.flag("whether a hold has written rooms")?;
             let mut buffer = None;
             for _ in 0..reader.count("the pieces of a room", 25)? {
                 LargeRoom::gather(&mut buffer, &Piece::decode(reader)?);
             }
-            holds.push(RoomHold { scope, import, since, buffer });
+            holds.push(RoomHold { scope, import, since, is_written, buffer });
         }
         Ok(Holds(Arc::new(holds)))
     }
@@ -191,21 +229,34 @@ mod tests {
     #[test]
     fn an_import_leaves_the_hold_of_an_operator() {
         let mut holds = Holds::default();
-        let mut change = |import: Option<u128>, is_release| {
+        let mut change = |import: Option<u128>, step| {
             let scope = RoomScope::new(["acme/".into()], []);
-            holds.change(&HoldChange { scope, import: import.map(Digest), is_release }, Stamps::default());
+            holds.change(&HoldChange { scope, import: import.map(Digest), step }, Stamps::default());
             let mut bytes = Vec::new();
             holds.encode(&mut bytes);
             assert_eq!(Holds::decode(&mut Reader::new(&bytes)).as_ref(), Ok(&holds));
             assert_eq!((holds.contains("acme/1"), holds.contains("acm")), (!holds.all().is_empty(), false));
             Vec::from_iter(holds.all().iter().map(|hold| hold.import.map(|digest| digest.0)))
         };
-        assert_eq!(change(None, false), [None]);
-        assert_eq!(change(Some(1), false), [None, Some(1)]);
-        assert_eq!(change(Some(2), false), [None, Some(2)]);
-        assert_eq!(change(Some(1), true), [None, Some(2)]);
-        assert_eq!(change(Some(2), true), [None]);
-        assert_eq!(change(Some(3), false), [None, Some(3)]);
-        assert_eq!(change(None, true), []);
+        assert_eq!(change(None, HoldStep::Begin), [None]);
+        assert_eq!(change(Some(1), HoldStep::Begin), [None, Some(1)]);
+        assert_eq!(change(Some(2), HoldStep::Begin), [None, Some(2)]);
+        assert_eq!(change(Some(1), HoldStep::Release), [None, Some(2)]);
+        assert_eq!(change(Some(2), HoldStep::Release), [None]);
+        assert_eq!(change(Some(3), HoldStep::Begin), [None, Some(3)]);
+        assert_eq!(change(None, HoldStep::Release), []);
+    }
+
+    #[test]
+    fn an_import_that_gives_up_never_releases_written_rooms() {
+        let scope = RoomScope::new(["acme/".into()], []);
+        let change = |step| HoldChange { scope: scope.clone(), import: Some(Digest(1)), step };
+        for is_written in [false, true] {
+            let mut holds = Holds::default();
+            holds.change(&change(HoldStep::Begin), Stamps::default());
+            holds.note_put(if is_written { "acme/1" } else { "bolt/1" });
+            holds.change(&change(HoldStep::GiveUp), Stamps::default());
+            assert_eq!((holds.contains("acme/1"), holds.is_half_written(&scope)), (is_written, is_written));
+        }
     }
 }

@@ -734,6 +734,9 @@ impl<C: Container> Store<C> {
         for (index, action) in (self.index.0 + 1..).zip(actions_of(batch)) {
             if let Some((transition, room)) = rooms.transition_of(action).zip(rooms.room_of_action(action)) {
                 Arc::make_mut(&mut self.sleeping).apply(room, transition, Index(index));
+                if transition.is_put() {
+                    self.holds.note_put(room);
+                }
                 if let Transition::Put { state: PutState::Gathered { digest, room }, .. } = transition
                     && let Some(pieces) = self.holds.large_room(*digest)
                 {

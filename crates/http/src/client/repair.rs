@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use conflux::Digest;
-use conflux::repair::{HoldChange, ImportOptions, ImportPlan};
+use conflux::repair::{HoldChange, HoldStep, ImportOptions, ImportPlan};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -30,7 +30,8 @@ impl Client {
     /// Begins or ends a hold.
     pub fn change_hold(&self, change: &HoldChange) -> Result<HoldReport, ClientError> {
         let import = change.import.map(|import| import.to_string());
-        let body = json!(HoldRequest { scope: change.scope.clone(), release: change.is_release, import });
+        let (release, unless_written) = (change.step != HoldStep::Begin, change.step == HoldStep::GiveUp);
+        let body = json!(HoldRequest { scope: change.scope.clone(), release, unless_written, import });
         let ask = |address: &Address, turn| self.post(address, "/rooms/hold", &body, turn);
         self.in_turn_until(Need::Leader, ask, HOLD_TIME, read_good, may_be_asked_again)
     }

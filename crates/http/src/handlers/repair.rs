@@ -7,7 +7,7 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::{Response, StatusCode};
 use bytes::{Buf, Bytes};
-use conflux::repair::{ExportLines, HoldChange, ImportError, JsonRepairs};
+use conflux::repair::{ExportLines, HoldChange, HoldStep, ImportError, JsonRepairs};
 use futures_util::StreamExt;
 use serde_json::json;
 use tokio::sync::mpsc;
@@ -32,9 +32,14 @@ fn digest(text: Option<&String>) -> Result<Option<conflux::Digest>, Refused> {
 
 /// `POST /rooms/hold`: begins or ends a hold.
 pub(crate) async fn hold(State(app): State<Arc<AppState>>, request: Request) -> Result<Response<Body>, Refused> {
-    let form = "`scope`, and the optional fields `release` and `import`";
-    let HoldRequest { scope, release, import } = body::read(request, &app.options.limits, form).await?;
-    let change = HoldChange { scope, import: digest(import.as_ref())?, is_release: release };
+    let form = "`scope`, and the optional fields `release`, `unless_written` and `import`";
+    let HoldRequest { scope, release, unless_written, import } = body::read(request, &app.options.limits, form).await?;
+    let step = match (release, unless_written) {
+        (false, _) => HoldStep::Begin,
+        (true, false) => HoldStep::Release,
+        (true, true) => HoldStep::GiveUp,
+    };
+    let change = HoldChange { scope, import: digest(import.as_ref())?, step };
     match repairs(&app)?.change_hold(change).await {
         Ok(before) => {
             let import = before.iter().find_map(|hold| hold.import).map(|import| import.to_string());

@@ -11,6 +11,9 @@ pub(crate) struct HoldRequest {
     pub(crate) scope: RoomScope,
     #[serde(default)]
     pub(crate) release: bool,
+    /// Whether a release is ignored if a room was put under the hold.
+    #[serde(default)]
+    pub(crate) unless_written: bool,
     /// The digest of the import whose hold it is.
     #[serde(default)]
     pub(crate) import: Option<String>,

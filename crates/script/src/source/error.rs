@@ -43,7 +43,9 @@ impl From<io::Error> for SourceFileError {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ScriptEditionError {
     /// The bytes are not the JSON of an edition.
-    #[error("it is not a valid edition: {0}")]
+    #[error(
+        "it is not a valid edition: {0}. If a node inside Node wrote it, use `readBackup` or `restore` of the npm package"
+    )]
     Malformed(#[from] serde_json::Error),
     /// The edition lacks its own entry file.
     #[error("it is not a valid edition: the file {entry:?} is missing")]

@@ -68,7 +68,8 @@ impl BackupSource {
                 KeepError::Scratch(_) => ". Pass another one with --scratch".into(),
                 _ => String::new(),
             };
-            Refusal::new(format!("{}: {error}{advice}", self.backup.location()))
+            let message = format!("{}: {error}{advice}", self.backup.location());
+            if matches!(error, KeepError::Clock { .. }) { Refusal::of_data(message) } else { Refusal::new(message) }
         })
     }
 }

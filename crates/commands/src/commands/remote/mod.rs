@@ -21,7 +21,7 @@ use std::fs::File;
 use std::io::Write;
 use std::path::Path;
 
-use conflux::repair::HoldChange;
+use conflux::repair::{HoldChange, HoldStep};
 use conflux::{BackupFile, BaseRequest, Incident, JsonEvent, MemberPurge, TimeReset};
 use conflux_core::{Index, RoomName};
 use conflux_http::SnapshotReport;
@@ -94,7 +94,8 @@ fn ask(name: &str, command: RemoteCommand) -> Result<Exit, RemoteError> {
         RemoteCommand::Rooms { prefixes, rooms, hold, release, at, .. } if hold || release => {
             let scope = ScopeOptions::new(prefixes, rooms).read()?;
             let scope = scope.ok_or_else(|| Refusal::new("name the rooms with --prefix or --rooms"))?;
-            change_hold(&at.client()?, &HoldChange { scope, import: None, is_release: release })
+            let step = if release { HoldStep::Release } else { HoldStep::Begin };
+            change_hold(&at.client()?, &HoldChange { scope, import: None, step })
         }
         RemoteCommand::Rooms { prefixes, .. } if prefixes.len() > 1 => {
             Err(Refusal::new("a list has one --prefix: run the command once for each").into())
@@ -193,7 +194,12 @@ fn rooms(client: &Client, prefix: &str, is_kind: bool) -> Result<Exit, RemoteErr
 fn change_hold(client: &Client, change: &HoldChange) -> Result<Exit, RemoteError> {
     let before = client.change_hold(change)?;
     let scope = conflux::text::one_line(&change.scope.to_string()).into_owned();
-    if !change.is_release {
+    if change.step == HoldStep::Begin {
+        for prefix in change.scope.prefixes() {
+            if client.rooms(prefix, None, 1)?.rooms.is_empty() {
+                tell!("warning: no room begins with {prefix:?}. With kinds of room, a name begins with its kind");
+            }
+        }
         return print_answer(&format!("the rooms {scope} are held"));
     }
     if !before.was_held {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use conflux_core::addressing::{check_room, kinds};
 use conflux_core::bugs::{self, Bug};
@@ -36,6 +37,8 @@ pub(crate) struct TargetCluster<C: Container> {
     pub(crate) holds: Holds,
     pub(crate) now: Stamps,
     pub(crate) purged_before: u64,
+    /// The elapsed time at which its time was last set back, or zero.
+    pub(crate) reset_at: Duration,
     pub(crate) room_count: usize,
     pub(crate) rooms_max: usize,
     pub(crate) room_bytes_max: usize,
@@ -243,7 +246,9 @@ impl<C: Container> Importer<C> {
 
     /// Returns the time up to which the timers of a room may have run.
     fn last_run(&self, room: &RoomName) -> Stamps {
-        self.target.holds.of_room(room).map_or(self.target.now, |hold| hold.since)
+        let since = self.target.holds.of_room(room).map_or(self.target.now, |hold| hold.since);
+        // The time may have been set back since the hold began.
+        Stamps { time_ms: since.time_ms.min(self.target.now.time_ms), ..since }
     }
 
     /// Decides about the timers and effects of mutations. Returns `None` if the container has no mutations.

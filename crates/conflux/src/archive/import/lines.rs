@@ -49,11 +49,13 @@ fn parse(text: &str) -> Result<Line, String> {
         return Err("npm has printed it: export the rooms with `npm run --silent`".into());
     }
     let Some(fields) = plain_json::entries(text) else {
-        return Err(format!("it is not valid JSON, or is cut short: {FORM}"));
+        return Err("it is not valid JSON, or is cut short. Keep each room on one line, as `jq -c` does".into());
     };
     let field = |name: &str| fields.iter().find(|(key, _)| key == name).map(|(_, value)| *value);
-    if let (Some(source), 1) = (field("export"), fields.len()) {
-        return parse_source(source).map(Line::End);
+    match (field("export"), fields.len()) {
+        (Some(source), 1) => return parse_source(source).map(Line::End),
+        (Some(_), _) => return Err("the line `export` has got another field: edit only the lines of rooms".into()),
+        (None, _) => {}
     }
     let (Some(room), Some(version), Some(state), 3) = (field("room"), field("version"), field("state"), fields.len())
     else {

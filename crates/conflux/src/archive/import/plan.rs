@@ -21,6 +21,9 @@ const EXAMINED_BYTES_MAX: usize = 16 << 20;
 const VIEWS_TIME_MAX: Duration = Duration::from_secs(2);
 const USERS_MAX: usize = 64;
 
+/// The views are also tried as this user, because the rooms may name none.
+const STRANGER: &str = "user:stranger";
+
 /// The number of groups of changes that a plan lists.
 const GROUPS_MAX: usize = 40;
 
@@ -115,9 +118,19 @@ pub(crate) fn plan<C: Container>(mut importer: Importer<C>) -> Result<ImportPlan
     plan.is_own = !importer.is_foreign();
     plan.changes = grouped_changes(&examined);
 
-    if source.time_ms < target.purged_before {
+    let precedes_reset = plan.is_own && Duration::from_millis(source.elapsed_ms) < target.reset_at;
+    if precedes_reset {
+        let warning = "the cluster's time was set back after this export. A timer that has run early, and is not due yet, would \
+            run a second time: delete it from `$conflux` in the file";
+        plan.warnings.push(warning.into());
+    }
+    if source.is_half_written {
+        plan.warnings.push("the export was made during an unfinished import, and may mix old and new rooms".into());
+    }
+    // The time of an export from before a reset may be wrong.
+    if source.time_ms < target.purged_before || (precedes_reset && target.purged_before > 0) {
         let purge = format_time(target.purged_before);
-        plan.warnings.push(format!("the file is older than the purge of {purge}, so erased data may return"));
+        plan.warnings.push(format!("the file may be older than the purge of {purge}, so erased data may return"));
     }
     if importer.skips_accounts {
         plan.warnings.push("the rooms of `authKind()` stay as they are, because all tenants share them".into());
@@ -150,7 +163,7 @@ fn json_of<C: Container>(room: &Option<SoleRoom<C>>) -> Option<&str> {
     room.as_ref().map(|room| &*room.json)
 }
 
-/// Warns of the users in the changed rooms whom a view rejects now, and would admit afterwards.
+/// Warns of the views that would fail, and of the users in the changed rooms whom a view rejects now, and would admit afterwards.
 fn try_views<C: Container>(importer: &Importer<C>, steps: &[RoomStep<C>], plan: &mut ImportPlan) {
     let all = &importer.target.all;
     let rooms = all.container.rooms().expect("the importer has listed the rooms");
@@ -160,7 +173,8 @@ fn try_views<C: Container>(importer: &Importer<C>, steps: &[RoomStep<C>], plan: 
     }
     let changed = steps.iter().filter(|step| step.is_change()).filter_map(|step| json_of(&step.after));
     let ids = BTreeSet::from_iter(changed.flat_map(user_ids));
-    let callers = Vec::from_iter(ids.iter().filter_map(|id| Caller::new(id).ok()).take(USERS_MAX));
+    let tried = ids.iter().take(USERS_MAX).chain([&STRANGER]);
+    let callers = Vec::from_iter(tried.filter_map(|id| Caller::new(id).ok()));
     // A view may read its members from another room of the scope.
     let merged = |side: fn(&RoomStep<C>) -> Option<&SoleRoom<C>>| {
         steps.iter().filter_map(side).fold(C::State::clone(&all.state), |state, room| rooms.merged(&state, &room.state))
@@ -171,6 +185,7 @@ fn try_views<C: Container>(importer: &Importer<C>, steps: &[RoomStep<C>], plan: 
     let begun = Instant::now();
     let mut is_complete = ids.len() <= USERS_MAX;
     let mut admitted = BTreeSet::new();
+    let mut broken = BTreeSet::new();
     for step in steps.iter().filter(|step| step.before.is_some() && step.after.is_some()) {
         if begun.elapsed() > VIEWS_TIME_MAX {
             is_complete = false;
@@ -181,6 +196,15 @@ fn try_views<C: Container>(importer: &Importer<C>, steps: &[RoomStep<C>], plan: 
             let admits = |name: &&str| {
                 matches!(run(name, &before), Err(ViewError::Rejected { .. })) && run(name, &after).is_ok()
             };
+            for name in users.views() {
+                if !broken.contains(name)
+                    && let Err(failure @ ViewError::Failed { .. }) = run(name, &after)
+                    && !matches!(run(name, &before), Err(ViewError::Failed { .. }))
+                {
+                    broken.insert(name);
+                    plan.warnings.push(format!("a view of {} would fail: {failure}", step.room));
+                }
+            }
             if !admitted.contains(caller.id())
                 && let Some(name) = users.views().find(admits)
             {

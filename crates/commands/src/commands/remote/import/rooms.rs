@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use conflux::keep::BackupPoint;
-use conflux::repair::{HoldChange, ImportOptions, ImportPlan, RoomChange, is_same_input, read_source};
+use conflux::repair::{HoldChange, HoldStep, ImportOptions, ImportPlan, RoomChange, is_same_input, read_source};
 use conflux::text::one_line;
 use conflux::timeline::{LogQuery, LoggedCall};
 use conflux::{ExportSource, RoomScope};
@@ -133,6 +133,10 @@ impl PutOptions {
         plan: &mut ImportPlan,
     ) -> Result<(), Refusal> {
         let backup = keep::open(location, self.keep_key_file.as_deref())?;
+        if backup.cluster_ids().is_ok_and(|ids| !ids.contains(&source.cluster)) {
+            let location = backup.location();
+            return Err(Refusal::new(format!("{location} is not the backup of this cluster: correct --from")));
+        }
         let changed = BTreeSet::from_iter(plan.rooms.iter().map(|(room, _)| &**room));
         let mut printed = Ok(());
         let visit = &mut |call: LoggedCall| {
@@ -177,12 +181,14 @@ fn name_of(change: RoomChange) -> &'static str {
 fn summary(plan: &ImportPlan) -> String {
     let count = |wanted| plan.rooms.iter().filter(|(_, change)| *change == wanted).count();
     let [replaced, created, removed] = [RoomChange::Replaced, RoomChange::Created, RoomChange::Removed].map(count);
-    format!("{replaced} rooms are replaced, {created} created, {removed} removed")
+    let rooms = if replaced == 1 { "room is" } else { "rooms are" };
+    format!("{replaced} {rooms} replaced, {created} created, {removed} removed")
 }
 
 fn describe(call: &LoggedCall) -> String {
     let of_action = call.result.action.as_ref().and_then(|action| action["type"].as_str());
-    let name = of_action.or(call.method.as_deref()).unwrap_or("an action");
+    let of_import = call.result.action.as_ref().and_then(|action| action.get("replaced")).map(|_| "an import");
+    let name = of_action.or(of_import).or(call.method.as_deref()).unwrap_or("an action");
     let caller = call.caller.as_ref().map(|caller| format!(" by {caller}")).unwrap_or_default();
     format!(
         "{}  {}  {}  {name}{caller}",
@@ -215,9 +221,9 @@ impl RoomImport<'_> {
         })
     }
 
-    fn change_hold(&self, import: Digest, is_release: bool) -> Result<(), RemoteError> {
+    fn change_hold(&self, import: Digest, step: HoldStep) -> Result<(), RemoteError> {
         let scope = self.options.source.scope.clone();
-        self.client.change_hold(&HoldChange { scope, import: Some(import), is_release })?;
+        self.client.change_hold(&HoldChange { scope, import: Some(import), step })?;
         Ok(())
     }
 
@@ -237,18 +243,17 @@ impl RoomImport<'_> {
         } else if digest != tested_on {
             return Ok(outdated(&first));
         } else if undo.exists() && first.held_by.is_some() {
-            self.change_hold(tested_on, false)?;
+            self.change_hold(tested_on, HoldStep::Begin)?;
             tell!("taking the place of the unfinished import; {} stays the way back", undo.display());
         } else if undo.exists() {
             let message =
                 format!("{} exists, and is never overwritten: move it away first. Nothing was changed", undo.display());
             return Err(Refusal::new(message).into());
         } else {
-            self.change_hold(tested_on, false)?;
+            self.change_hold(tested_on, HoldStep::Begin)?;
             let prepared = self.prepare(tested_on, &undo);
-            // The rooms of an unfinished import may be half written, and so stay held.
-            if !matches!(prepared, Ok(true)) && first.held_by.is_none() {
-                self.change_hold(tested_on, true)?;
+            if !matches!(prepared, Ok(true)) {
+                self.change_hold(tested_on, HoldStep::GiveUp)?;
             }
             if !prepared? {
                 return Ok(outdated(&first));
@@ -256,12 +261,14 @@ impl RoomImport<'_> {
         }
 
         let written = waiting("putting the rooms", || self.client.put_rooms(&self.options, tested_on, self.file));
-        let released =
-            written.map_err(RemoteError::from).and_then(|count| self.change_hold(tested_on, true).map(|()| count));
+        let released = written
+            .map_err(RemoteError::from)
+            .and_then(|count| self.change_hold(tested_on, HoldStep::Release).map(|()| count));
         let count = released.inspect_err(|_| {
-            tell!("the rooms may be half written, and stay held. Run this command again, or import {}", undo.display());
+            tell!("the rooms may be half written. If `conflux status` shows the hold of this import, run this command again, or import {}", undo.display());
         })?;
-        print_line(&format!("{count} rooms were changed. To go back, import {}", undo.display()))?;
+        let changed = if count == 1 { "1 room was".to_owned() } else { format!("{count} rooms were") };
+        print_line(&format!("{changed} changed. To go back, import {}", undo.display()))?;
         Ok(Exit::Good)
     }
 
