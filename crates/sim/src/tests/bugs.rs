@@ -52,7 +52,7 @@ const FOUND: [(Bug, u64, Promise); 23] = [
     (Bug::ProvisionalWithoutTail, 6, Promise::Provisional),
     (Bug::UnknownSentAnew, 2, Promise::ExactlyOnce),
     (Bug::GapAtSnapshot, 0, Promise::Subscriptions),
-    (Bug::NoUpToDateCheck, 0, Promise::LeaderCompleteness),
+    (Bug::NoUpToDateCheck, 3, Promise::LeaderCompleteness),
     (Bug::StaleAcknowledgement, 0, Promise::HostileBytes),
     (Bug::ApplyBeforeCommit, 0, Promise::Subscriptions),
     (Bug::IncarnationOfTheName, 0, Promise::SafeMembership),
