@@ -268,3 +268,20 @@ mod slow {
         close(&nodes).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_recent_calls_keep_no_earlier_container_in_memory() {
+    let nodes = opened(&MemoryChannel::new(), &["a", "b", "c"], 1).await;
+    let mut containers = Vec::new();
+    for factor in 2..8 {
+        nodes[0].upgrade(to(factor)).await.expect("it loads");
+        for node in &nodes {
+            node.perform(1).await.expect("no call fails");
+            containers.push(Arc::downgrade(&node.container()));
+        }
+    }
+    // A node may still need the container that its last upgrade has replaced.
+    let earlier = &containers[..containers.len() - 2 * nodes.len()];
+    assert!(earlier.iter().all(|container| container.strong_count() == 0));
+    close(&nodes).await;
+}
