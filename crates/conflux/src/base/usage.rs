@@ -70,6 +70,12 @@ impl WorkStopwatch {
         WorkStopwatch { at: Instant::now(), waited: long::total_waited(), pretended: long::total_pretended() }
     }
 
+    /// Returns a reading of a clock that a test controls.
+    #[cfg(test)]
+    pub(crate) fn at(at: Instant) -> WorkStopwatch {
+        WorkStopwatch { at, waited: Duration::ZERO, pretended: Duration::ZERO }
+    }
+
     /// Returns the time used between the starts of this stopwatch and of a `later` one.
     pub(crate) fn until(self, later: WorkStopwatch) -> Duration {
         self.passed(later).saturating_sub(later.waited.saturating_sub(self.waited))
@@ -78,10 +84,6 @@ impl WorkStopwatch {
     /// Like [`until`](Self::until), including the time for which the container waited.
     pub(crate) fn passed(self, later: WorkStopwatch) -> Duration {
         later.at - self.at + later.pretended.saturating_sub(self.pretended)
-    }
-
-    pub(crate) fn used(self) -> Duration {
-        self.until(WorkStopwatch::start())
     }
 }
 

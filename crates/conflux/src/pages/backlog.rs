@@ -41,6 +41,10 @@ impl Backlog {
             .any(|reason| self.pages.contains_key(&(room.clone(), reason)))
     }
 
+    pub(super) fn contains(&self, lane: &BacklogLane, page: PageId) -> bool {
+        self.pages.get(lane).is_some_and(|pages| pages.contains(&page))
+    }
+
     /// Adds a page to a lane, unless that is among the lanes that it has `joined`.
     pub(super) fn join(&mut self, lane: BacklogLane, page: PageId, joined: &mut Vec<BacklogLane>) {
         let Err(place) = joined.binary_search(&lane) else { return };

@@ -1,91 +1,47 @@
-//! The messages to the task that computes updates.
+//! The messages about a page to the task that serves it.
 
 use std::sync::Arc;
 
 use conflux_core::{Caller, RoomName};
-use futures_core::future::BoxFuture;
 
 use crate::api::json::Principal;
 use crate::pages::backlog::PageId;
 use crate::pages::sent_signals::Signal;
 use crate::pages::tab::{OpenQuery, PageLink, Tab};
-use crate::pages::update::{ViewKey, Watch};
+use crate::pages::view::{ViewKey, Watch};
 
-/// The JSON of the answer to a page's call in `room`.
-pub(super) struct PageAnswer {
+/// An event of one page.
+pub(super) struct PageCommand {
     pub(super) id: PageId,
-    pub(super) room: Option<RoomName>,
-    pub(super) text: String,
+    pub(super) event: PageEvent,
 }
 
-/// A request to the task that computes updates.
-pub(super) enum HubCommand {
+pub(super) enum PageEvent {
     Open {
-        id: PageId,
         link: Arc<PageLink>,
         principal: Principal,
     },
     Query {
-        id: PageId,
         link: Arc<PageLink>,
         query: Box<OpenQuery>,
     },
-    Close {
-        id: PageId,
-    },
-    Renew {
-        id: PageId,
-        caller: Caller,
-    },
+    Close,
+    Renew(Caller),
     /// `key` is `None` if the arguments are too large, in which case the view fails.
     OpenView {
-        id: PageId,
         view: u32,
         key: Option<ViewKey>,
         watch: Watch,
     },
-    CloseView {
-        id: PageId,
-        view: u32,
+    CloseView(u32),
+    Signal(Signal),
+    /// The JSON of the answer to a call in `room`.
+    Answer {
+        room: Option<RoomName>,
+        text: String,
     },
-    Signal {
-        id: PageId,
-        signal: Signal,
-    },
-    Answer(PageAnswer),
-    /// Awaits the answer to a call.
-    Await(BoxFuture<'static, PageAnswer>),
-    /// A page that was skipped has sent its previous update.
-    Ready {
-        id: PageId,
-    },
-    /// Takes over a page from the other task. See [`Lending`](super::lending::Lending).
-    Adopt {
-        id: PageId,
-        tab: Box<Tab>,
-    },
-    /// Gives a page back to the task that has lent it.
-    Release {
-        id: PageId,
-    },
-}
-
-impl HubCommand {
-    /// Returns the page that the command is for.
-    pub(super) fn page(&self) -> Option<PageId> {
-        match self {
-            HubCommand::Open { id, .. }
-            | HubCommand::Query { id, .. }
-            | HubCommand::Close { id }
-            | HubCommand::Renew { id, .. }
-            | HubCommand::OpenView { id, .. }
-            | HubCommand::CloseView { id, .. }
-            | HubCommand::Signal { id, .. }
-            | HubCommand::Answer(PageAnswer { id, .. })
-            | HubCommand::Ready { id }
-            | HubCommand::Adopt { id, .. }
-            | HubCommand::Release { id } => Some(*id),
-            HubCommand::Await(_) => None,
-        }
-    }
+    /// The page was skipped, and has now sent its previous update.
+    Ready,
+    /// The page comes from the other task.
+    Adopt(Box<Tab>),
 }

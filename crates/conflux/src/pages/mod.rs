@@ -2,19 +2,56 @@
 //!
 //! `conflux-http` connects a [`Page`] to a WebSocket, and the simulation drives it directly.
 //! `docs/reference/users-socket.md` describes the updates.
+//!
+//! # Two tasks
+//!
+//! An update shows one state, and the tables lag behind the committed state. So one task serves the pages without selects from the
+//! committed state (`state_task.rs`), and another serves the pages with selects from the state of the tables (`tables_task.rs`). Each
+//! task is a loop around its own `Rounds`, which has no clock. A page always sends its commands to the first task:
+//!
+//! ```text
+//!  page        state task: Lending                    tables task: Borrowing
+//!   |                 |                                         |
+//!   |-- OpenView ---->| its turn finds a select                 |
+//!   |                 |---------------- Adopt ----------------->| waits for a pass of the writer that starts
+//!   |-- Answer ------>|--------------- Answer ----------------->| later, so that no page goes back in time
+//!   |<---------------------------- update ----------------------|
+//!   |                 |                                         |
+//!   |                 |<-------------- Unwanted ----------------| no select is left, or the tables are behind
+//!   |                 |--------------- Release ---------------->| handles the page's waiting commands at once
+//!   |-- CloseView --->| holds the command                       |
+//!   |                 |<-------------- Returned ----------------|
+//!   |                 | adopts the page, and then handles       |
+//!   |<---- update ----| the held commands                       |
+//! ```
+//!
+//! Exactly one task or one message has a page at a time, and its commands stay in order. Inside a task, `PageWait` says what a page
+//! waits for, and `Rounds::check_queues` asserts that the queues agree with that.
 
 mod account;
 mod answer;
 mod backlog;
+mod borrowing;
+mod caches;
 mod command;
-mod hub;
+mod host;
 mod lending;
+mod links;
 mod pauses;
 mod quickness;
+mod room_reads;
+mod rounds;
 mod selects;
 mod sent_signals;
+mod state_task;
+#[cfg(test)]
+mod stories;
 mod tab;
+mod tables_task;
+mod turns;
 mod update;
+mod view;
+mod view_round;
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -38,16 +75,16 @@ use crate::api::json::{JsonNode, PageOrder};
 use crate::calls::cluster_time::ClusterTime;
 use crate::node::read::ReadError;
 use crate::pages::answer::{Audience, answer, in_series, invalid_call};
-use crate::pages::command::{HubCommand, PageAnswer};
-use crate::pages::hub::Hub;
+use crate::pages::command::{PageCommand, PageEvent};
+use crate::pages::state_task::{NO_LEADER, PageMessage, StateTask};
 use crate::pages::tab::{OpenQuery, PageLink};
-use crate::pages::update::ViewKey;
+use crate::pages::view::ViewRequest;
 
 pub use crate::api::json::Principal;
 pub use account::{Account, Unlimited};
 pub use sent_signals::Signal;
 pub use tab::Query;
-pub use update::Watch;
+pub use view::Watch;
 
 /// The time that a new page waits for its node to catch up with the leader, and a query for the tables.
 const CATCH_UP_TIME: Duration = Duration::from_secs(5);
@@ -59,7 +96,7 @@ pub const VIEW_ARGUMENT_BYTES_MAX: usize = 256 << 10;
 pub struct Pages {
     node: Arc<dyn JsonNode>,
     /// The queue of the task that computes updates. The task ends when no page is left, or when it cannot serve.
-    hub: Mutex<Option<tokio::sync::mpsc::WeakUnboundedSender<HubCommand>>>,
+    task: Mutex<Option<tokio::sync::mpsc::WeakUnboundedSender<PageMessage>>>,
     last_id: AtomicU64,
 }
 
@@ -93,7 +130,7 @@ pub struct Call {
 pub struct Page {
     id: u64,
     node: Arc<dyn JsonNode>,
-    hub: UnboundedSender<HubCommand>,
+    task: UnboundedSender<PageMessage>,
     link: Arc<PageLink>,
     principal: Principal,
     /// The size of the arguments of each open view.
@@ -120,7 +157,7 @@ impl Pages {
     /// Creates an empty set of pages. This needs no runtime.
     #[must_use]
     pub fn new(node: Arc<dyn JsonNode>) -> Pages {
-        Pages { node, hub: Mutex::default(), last_id: AtomicU64::new(0) }
+        Pages { node, task: Mutex::default(), last_id: AtomicU64::new(0) }
     }
 
     /// Returns the id of the node.
@@ -137,7 +174,7 @@ impl Pages {
     pub async fn open(&self, Hello { key, principal, sent, source, account }: Hello) -> Result<Page, &'static str> {
         let users = self.node.users().ok_or("users are not supported")?;
         if !bugs::is(Bug::PageWithoutCatchUp) {
-            self.node.serves(CATCH_UP_TIME).await.map_err(|_| hub::NO_LEADER)?;
+            self.node.serves(CATCH_UP_TIME).await.map_err(|_| NO_LEADER)?;
         }
         // End users need a container with views, and a format level that supports users. Operators need neither.
         if let Some(why) = principal.user().and_then(|_| users.obstacle()) {
@@ -147,12 +184,12 @@ impl Pages {
         let id = self.last_id.fetch_add(1, Ordering::Relaxed);
         let link = Arc::new(PageLink::new(key, source, sent, account));
         let has_rooms = users.has_rooms();
-        let hub = self.hub();
-        hub.send(HubCommand::Open { id, link: link.clone(), principal: principal.clone() })
-            .map_err(|_| hub::NO_LEADER)?;
+        let task = self.task();
+        let event = PageEvent::Open { link: link.clone(), principal: principal.clone() };
+        task.send(PageMessage::Command(PageCommand { id, event })).map_err(|_| NO_LEADER)?;
         let node = self.node.clone();
         let views = BTreeMap::new();
-        Ok(Page { id, node, hub, link, principal, views, argument_bytes: 0, has_rooms, has_update_out: false })
+        Ok(Page { id, node, task, link, principal, views, argument_bytes: 0, has_rooms, has_update_out: false })
     }
 
     /// Runs a query on a state that includes every call that has ended at any node. It takes its turn as a page's view does.
@@ -175,30 +212,28 @@ impl Pages {
         let id = self.last_id.fetch_add(1, Ordering::Relaxed);
         let link = Arc::new(PageLink::new(0, account.source(), 0, account));
         let (sender, result) = oneshot::channel();
-        let hub = self.hub();
+        let task = self.task();
+        let query = Box::new(OpenQuery { query, result: sender, reads: Vec::new() });
         // A task that has ended drops the sender.
-        let _ = hub.send(HubCommand::Query {
-            id,
-            link: link.clone(),
-            query: Box::new(OpenQuery { query, result: sender, reads: Vec::new() }),
-        });
-        result.await.map_err(|_| PageQueryError::Ended(link.lock().end.unwrap_or(hub::NO_LEADER)))
+        let _ =
+            task.send(PageMessage::Command(PageCommand { id, event: PageEvent::Query { link: link.clone(), query } }));
+        result.await.map_err(|_| PageQueryError::Ended(link.lock().end.unwrap_or(NO_LEADER)))
     }
 
     /// Returns the queue of the task that computes updates, and starts that task if necessary.
-    fn hub(&self) -> UnboundedSender<HubCommand> {
-        let mut known = self.hub.lock().unwrap_or_else(PoisonError::into_inner);
-        let running = known.as_ref().and_then(|hub| hub.upgrade()).filter(|hub| !hub.is_closed());
-        let hub = running.unwrap_or_else(|| Hub::start(self.node.clone(), None));
-        *known = Some(hub.downgrade());
-        hub
+    fn task(&self) -> UnboundedSender<PageMessage> {
+        let mut known = self.task.lock().unwrap_or_else(PoisonError::into_inner);
+        let running = known.as_ref().and_then(|task| task.upgrade()).filter(|task| !task.is_closed());
+        let task = running.unwrap_or_else(|| StateTask::start(self.node.clone()));
+        *known = Some(task.downgrade());
+        task
     }
 }
 
 impl Page {
-    fn send(&self, command: HubCommand) {
+    fn send(&self, event: PageEvent) {
         // A task that has ended has also ended its pages.
-        let _ = self.hub.send(command);
+        let _ = self.task.send(PageMessage::Command(PageCommand { id: self.id, event }));
     }
 
     /// Returns the user, or `None` for an operator.
@@ -215,7 +250,7 @@ impl Page {
             return false;
         }
         self.principal = Principal::User(caller.clone());
-        self.send(HubCommand::Renew { id: self.id, caller });
+        self.send(PageEvent::Renew(caller));
         true
     }
 
@@ -245,12 +280,12 @@ impl Page {
             return false;
         }
         let used = self.argument_bytes;
-        let key = Some(ViewKey::new(room, name, arguments, watch))
+        let key = Some(ViewRequest::new(room, name, arguments, watch))
             .filter(|key| used + key.bytes() <= VIEW_ARGUMENT_BYTES_MAX);
-        let bytes = key.as_ref().map_or(0, ViewKey::bytes);
+        let bytes = key.as_ref().map_or(0, |key| key.bytes());
         self.views.insert(view, bytes);
         self.argument_bytes += bytes;
-        self.send(HubCommand::OpenView { id: self.id, view, key, watch });
+        self.send(PageEvent::OpenView { view, key, watch });
         true
     }
 
@@ -258,7 +293,7 @@ impl Page {
     pub fn close_view(&mut self, view: u32) {
         if let Some(bytes) = self.views.remove(&view) {
             self.argument_bytes -= bytes;
-            self.send(HubCommand::CloseView { id: self.id, view });
+            self.send(PageEvent::CloseView(view));
         }
     }
 
@@ -298,7 +333,7 @@ impl Page {
         // Another tab may have sent the call of an outbox already.
         let again = again || is_from_outbox;
         let refuse = |text: String| {
-            self.send(HubCommand::Answer(PageAnswer { id: self.id, room: None, text: in_series(series, text) }));
+            self.send(PageEvent::Answer { room: None, text: in_series(series, text) });
             false
         };
         {
@@ -329,8 +364,9 @@ impl Page {
                 let link = self.link.clone();
                 let queued = Instant::now();
                 let text = outcome.map(move |outcome| link.answer(series, number, outcome, queued.elapsed(), audience));
-                let answer = text.map(move |text| PageAnswer { id, room, text });
-                self.send(HubCommand::Await(answer.boxed()));
+                let answer = text.map(move |text| PageCommand { id, event: PageEvent::Answer { room, text } });
+                // A task that has ended has also ended its pages.
+                let _ = self.task.send(PageMessage::Await(answer.boxed()));
                 true
             }
             Err(error) => {
@@ -348,11 +384,11 @@ impl Page {
         let bytes = signal.args.iter().map(|it| it.to_string().len()).sum::<usize>();
         let max = sent_signals::ARGUMENT_BYTES_MAX;
         if bytes <= max {
-            return self.send(HubCommand::Signal { id: self.id, signal });
+            return self.send(PageEvent::Signal(signal));
         }
         let message = format!("the arguments of a signal have {bytes} bytes; at most {max} are allowed");
         let text = signal.over_limit(message, &*self.link.account);
-        self.send(HubCommand::Answer(PageAnswer { id: self.id, room: None, text }));
+        self.send(PageEvent::Answer { room: None, text });
     }
 
     fn audience(&self, has_room: bool) -> Audience {
@@ -392,7 +428,7 @@ impl Page {
                 self.link.account.hold_update(0);
                 shared.is_busy = false;
                 if std::mem::take(&mut shared.was_skipped) {
-                    self.send(HubCommand::Ready { id: self.id });
+                    self.send(PageEvent::Ready);
                 }
             }
             if let Some(why) = shared.end {
@@ -411,6 +447,6 @@ impl Page {
 
 impl Drop for Page {
     fn drop(&mut self) {
-        self.send(HubCommand::Close { id: self.id });
+        self.send(PageEvent::Close);
     }
 }

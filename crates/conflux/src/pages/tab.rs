@@ -20,8 +20,12 @@ use crate::pages::answer::{Audience, CONFLICT, answer, answer_of, in_series};
 use crate::pages::backlog::{BacklogLane, PageId};
 use crate::pages::quickness::Quickness;
 use crate::pages::sent_signals::SentSignals;
-use crate::pages::update::{LastCalls, OpenViews};
+use crate::pages::update::LastCalls;
+use crate::pages::view::OpenViews;
 use crate::tables::{FollowedPage, Payer};
+
+/// The reason that pages get if their task ends unexpectedly.
+pub(super) const NO_VIEWS: &str = "this node cannot run views";
 
 /// A single run of a view, of a signal's function or of its audience.
 #[derive(Clone)]
@@ -47,6 +51,56 @@ pub(super) struct OpenQuery {
 pub(super) enum Pool {
     Main,
     Reserve,
+}
+
+/// Whether the sleeping rooms for a page's next turn have been read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ReadAhead {
+    Pending,
+    Done,
+}
+
+/// The event that a page with work waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum PageWait {
+    /// Its turn in the backlog.
+    Turn(ReadAhead),
+    /// The sending of its previous update. Its signals are still checked meanwhile.
+    Connection(ReadAhead),
+    /// The time at which its account can pay again.
+    Account(Instant, ReadAhead),
+    /// The end of the pause after a slow turn of its user.
+    Pause(Instant, ReadAhead),
+    /// The reading of its sleeping rooms.
+    Rooms,
+}
+
+impl Default for PageWait {
+    fn default() -> PageWait {
+        PageWait::Turn(ReadAhead::Pending)
+    }
+}
+
+impl PageWait {
+    /// Returns whether the page may join the backlog.
+    pub(super) fn allows_turn(self) -> bool {
+        matches!(self, PageWait::Turn(_) | PageWait::Connection(_))
+    }
+
+    /// Returns the time at which the wait ends, if that is known.
+    pub(super) fn end(self) -> Option<Instant> {
+        match self {
+            PageWait::Account(end, _) | PageWait::Pause(end, _) => Some(end),
+            PageWait::Turn(_) | PageWait::Connection(_) | PageWait::Rooms => None,
+        }
+    }
+
+    pub(super) fn read_ahead(self) -> ReadAhead {
+        match self {
+            PageWait::Turn(it) | PageWait::Connection(it) | PageWait::Account(_, it) | PageWait::Pause(_, it) => it,
+            PageWait::Rooms => ReadAhead::Pending,
+        }
+    }
 }
 
 /// The part of a page that its connection and the task that computes updates share.
@@ -150,10 +204,7 @@ pub(super) struct Tab {
     /// When the last update was built, and how long that took.
     pub(super) served: Option<(Instant, Duration)>,
     pub(super) quickness: Quickness,
-    /// Whether the page waits for its account, or for its sleeping rooms to be read.
-    pub(super) is_postponed: bool,
-    /// Whether the sleeping rooms for its next turn have been read.
-    pub(super) has_read: bool,
+    pub(super) wait: PageWait,
     /// Set if the tab stands for a query, and ends with it.
     pub(super) query: Option<Box<OpenQuery>>,
     /// The lanes of the backlog in which the page waits, sorted. The first that has its turn updates all views.
@@ -177,14 +228,41 @@ impl Tab {
             last: LastCalls::default(),
             served: None,
             quickness: Quickness::default(),
-            has_read: false,
             query: None,
-            is_postponed: false,
+            wait: PageWait::default(),
             lanes: Vec::new(),
             retry: None,
             signals: None,
             followed: Box::default(),
         }
+    }
+
+    pub(super) fn has_stale_view(&self) -> bool {
+        self.views.values().any(|view| view.is_stale)
+    }
+
+    /// Returns whether the page may need an update.
+    pub(super) fn is_behind(&self) -> bool {
+        !self.answers.is_empty() || self.has_stale_view()
+    }
+
+    /// Returns whether a signal of the page waits for its check.
+    pub(super) fn has_signal(&self) -> bool {
+        self.signals.as_ref().is_some_and(|signals| !signals.waiting.is_empty())
+    }
+
+    /// Returns whether the page needs a turn.
+    pub(super) fn has_work(&self) -> bool {
+        self.query.is_some() || self.has_signal() || self.is_behind()
+    }
+
+    /// Notes that the page has had its turn in a lane.
+    pub(super) fn leave(&mut self, lane: &BacklogLane) {
+        if let Ok(place) = self.lanes.binary_search(lane) {
+            self.lanes.remove(place);
+        }
+        // A page that calls usually waits in two lanes: for its answer, and for its view.
+        self.lanes.shrink_to(2);
     }
 
     /// Returns the page's last applied calls, as far as they may be new to the page.
@@ -201,8 +279,7 @@ impl Tab {
         let Some(until) = self.link.account.charge_views(Duration::ZERO) else { return Ok(Pool::Main) };
         let was_quick = self.quickness.is_quick();
         let mut stale = self.views.values().filter(|view| view.is_stale);
-        let has_signal = self.signals.as_ref().is_some_and(|signals| !signals.waiting.is_empty());
-        if self.query.is_some() || (has_signal && !was_quick) || stale.any(|view| !was_quick || view.is_new()) {
+        if self.query.is_some() || (self.has_signal() && !was_quick) || stale.any(|view| !was_quick || view.is_new()) {
             return Err(until);
         }
         self.link.account.charge_reserve(Duration::ZERO).map_or(Ok(Pool::Reserve), |later| Err(later.min(until)))
@@ -213,6 +290,14 @@ impl Tab {
             Pool::Main => self.link.account.charge_views(spent),
             Pool::Reserve => self.link.account.charge_reserve(spent),
         };
+    }
+
+    /// Records a turn in which only a signal was checked.
+    pub(super) fn charge_signal(&mut self, pool: Pool, begun: Instant, took: Duration) {
+        self.charge(pool, took);
+        self.quickness.note_signal(took);
+        // A quick signal says nothing about the page's views.
+        self.served = Some((begun, took.max(self.served.map_or(Duration::ZERO, |(_, earlier)| earlier))));
     }
 
     /// Returns the party that the page's slow selects count against. An operator is exempt.
