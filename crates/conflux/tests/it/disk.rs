@@ -261,3 +261,16 @@ async fn another_version_is_refused_even_with_an_empty_log() {
     }
     open().await.close().await;
 }
+
+/// The founder saves the id of its cluster on one thread, while it begins to lead on another.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_sole_founder_serves_only_once_it_has_a_cluster() {
+    for _ in 0..10 {
+        let directory = tempfile::tempdir().unwrap();
+        let builder = Node::builder(Words, "a").cluster_size(1).channel(MemoryChannel::new());
+        let node = builder.disk(FileDisk::new(directory.path())).open().await.unwrap();
+        node.serves(Duration::from_secs(60)).await.unwrap();
+        assert!(!node.time().to_string().starts_with("0-"));
+        node.close().await;
+    }
+}

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::base::watch;
 use crate::node::handle::Handle;
@@ -19,6 +19,9 @@ use crate::node::health::Health;
 use crate::node::read::queue::{Reads, answer};
 use crate::raft::{NotLeading, View, decode_read_index};
 use crate::wire::kind;
+
+/// A read checks this often whether its node has finished founding the cluster.
+const FOUNDING_PAUSE: Duration = Duration::from_millis(1);
 
 /// A read that could not be served.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -92,7 +95,13 @@ impl Reader {
     /// Waits until this node's published state includes everything that was committed anywhere before this call.
     pub(crate) async fn read_barrier(&self, patience: Duration) -> Result<(), ReadError> {
         let deadline = Instant::now() + patience;
-        let reached = self.reach_read_index(patience, deadline).await;
+        let mut reached = self.reach_read_index(patience, deadline).await;
+        // A sole founder leads a moment before it has saved the id of its cluster. Its time would meanwhile name no cluster.
+        while reached.is_ok() && self.node.cluster() == 0 {
+            if timeout_at(deadline, sleep(FOUNDING_PAUSE)).await.is_err() {
+                reached = Err(ReadError::Deadline(patience, "this node is still founding its cluster".into()));
+            }
+        }
         if reached == Err(ReadError::Closed) {
             // A stopping node publishes its reason after it records an incident. Wait for that, so the caller can read
             // the reason.
