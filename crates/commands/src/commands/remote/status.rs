@@ -290,6 +290,7 @@ impl Rows {
             Some(_) if self.reports().flat_map(|report| &report.troubles).any(|trouble| trouble.kind == "backup") => {
                 "needs attention".to_owned()
             }
+            Some(0) if backup.base_ms.is_none() => "waiting for its first base".to_owned(),
             Some(0) => "up to date".to_owned(),
             Some(lag_ms) => format!("{:.1} s behind", Duration::from_millis(lag_ms).as_secs_f64()),
         };
