@@ -174,7 +174,7 @@ impl Stage {
         if was_skipped {
             self.send(id, PageEvent::Ready);
         }
-        Some(serde_json::from_str(&update).unwrap())
+        Some(conflux_core::plain_json::from_str(&update).unwrap())
     }
 
     /// Takes a page's update, and describes it like `0=7 1=behind answer a7`. The text is empty if there is none.
