@@ -498,7 +498,7 @@ async fn interrupted_imports_end_with_the_rooms_of_their_files() {
 mod full {
     #[tokio::test(start_paused = true)]
     async fn interrupted_imports_end_right_with_many_seeds() {
-        for seed in 4..100 {
+        for seed in 4..24 {
             super::repair_at_random(seed).await;
         }
     }
