@@ -385,7 +385,8 @@ Examples, for a program named `counter`:
 const CHECK_EXAMPLES: &str = "\
 It repeats each call in a second container that has run other calls before. State hidden in variables, mutation and
 unordered iteration show as differences. It also checks timers, effects and presence after each action, and runs each
-view. In a container with rooms, lines run in a sampled room until a line `:room NAME` selects another.
+view. A select that a line `:view USER NAME` names stays open, and is compared with a fresh run after each action. In a
+container with rooms, lines run in a sampled room until a line `:room NAME` selects another.
 
 Examples:
   conflux check words.js

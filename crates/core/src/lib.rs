@@ -81,6 +81,8 @@ pub use log::batch;
 pub use log::edition;
 #[doc(hidden)]
 pub use log::holds;
+#[doc(hidden)]
+pub use log::kept_tables;
 pub use log::level;
 pub use log::roster;
 pub use log::shared_action;

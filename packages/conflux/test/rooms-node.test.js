@@ -295,6 +295,37 @@ test('an upgrade migrates every room', async () => {
   )
 })
 
+test('an upgrade that changes no row fails no select while rooms sleep', async () => {
+  const counters = {
+    rooms: true,
+    timeout,
+    roomsAwake: 10,
+    initialState: { n: 0 },
+    mutations: { add: ({ state }) => void (state.n += 1) },
+    tables: { counters: { from: '', columns: { n: 'integer' } } },
+    selects: { sum: { sql: 'select sum(n) as n from counters', rooms: 'all', public: true } },
+  }
+  const sumOf = async (node) => (await node.view('sum', [], { caller: 'anna' }))[0].n
+  const first = opened({ ...counters, ...place('kept') })
+  await Promise.all(Array.from({ length: 2000 }, (_, nth) => first.room(`r${nth}`).perform('add')))
+  await until(() => Object.keys(first.getState()).length <= 10)
+  assert.equal(await sumOf(first), 2000)
+  await first.close()
+
+  const second = opened({
+    ...counters,
+    ...place('kept'),
+    initialState: { n: 0, note: '' },
+    version: 2,
+    previous: counters,
+    migrate: (state) => ({ ...state, note: '' }),
+  })
+  for (let after = 0; after < 20;) {
+    assert.equal(await sumOf(second), 2000)
+    if (Object.values(second.getState()).some((room) => 'note' in room)) after += 1
+  }
+})
+
 const notes = {
   initialState: [],
   methods: { note: (_, text) => ({ text }) },

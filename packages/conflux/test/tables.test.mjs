@@ -309,10 +309,10 @@ for (const [form, formOf] of Object.entries({
   })
 
 /** Starts a node with a data directory. `run` resolves with the exit status and the output of a command that asks it. */
-async function operated(t, files) {
+async function operated(t, files, flags = []) {
   const programs = new Programs(t, files)
   const operator = `127.0.0.1:${await freePort()}`
-  const node = await programs.node(['--guests', '--http', operator, '--data', 'data'])
+  const node = await programs.node(['--guests', '--http', operator, '--data', 'data', ...flags])
   await programs.until(() =>
     fetch(`http://${operator}/readyz`).then(
       (response) => response.ok,
@@ -384,6 +384,81 @@ test('the commands query, export and feed an import, and an upgrade changes a li
       mine.error().reason !== 'behind' &&
       !fs.existsSync(path.join(programs.directory, 'data/tables')),
   )
+})
+
+/** Each room has tasks of teams. The function of the select reads the room `site`, which can ban a user. */
+const TEAMS = `
+export const rooms = true
+export const initialState = { tasks: {}, banned: [], visits: 0 }
+export const mutations = {
+  set({ state }, id, fields) { state.tasks[id] = { ...state.tasks[id], ...fields } },
+  ban({ state }, user) { state.banned.push(user) },
+  visit({ state }) { state.visits += 1 },
+}
+export const tables = {
+  tasks: { from: 'tasks.$id', columns: { team: 'text', title: 'text', points: 'integer' }, indexes: [['team']] },
+}
+export const selects = {
+  ofTeam: {
+    sql: 'select title from tasks where team = :team order by room, id',
+    rooms: 'all',
+    params: ({ read, caller, reject }, team) => (read('site').banned.includes(caller) ? reject('banned') : { team }),
+  },
+  total: { sql: 'select count(*) as n from tasks', rooms: 'all', public: true },
+  broken: { sql: 'select json(title) as parsed from tasks', rooms: 'all', public: true },
+}`
+
+test('an open select follows its rows, its function and the rows that make it fail', async (t) => {
+  const { programs, node } = await operated(t, { 'app.js': TEAMS })
+  const [reader, editor] = [programs.connect(node.users, { onError() {} }), programs.connect(node.users)]
+  const red = reader.view('ofTeam', ['red'])
+  const broken = reader.view('broken')
+  assert.deepEqual([await red.ready(), await broken.ready()], [[], []])
+  const shows = (...titles) => programs.until(() => String(red.get().map(({ title }) => title)) === String(titles))
+
+  await editor.room('a').perform('set', [1, { team: 'red', title: 'not JSON' }])
+  await shows('not JSON')
+  await programs.until(() => broken.status() === 'refused')
+  await editor.room('site').perform('visit')
+  await editor.room('a').perform('set', [1, { title: '1' }])
+  await shows('1')
+  await programs.until(() => broken.get()?.length === 1)
+  await editor.room('a').perform('set', [1, { team: 'blue' }])
+  await shows()
+  await editor.room('site').perform('ban', [reader.caller])
+  await programs.until(() => red.status() === 'refused')
+})
+
+test('a deploy that changes no row of a sleeping room interrupts no select', async (t) => {
+  const next = TEAMS.replace('visits: 0', 'visits: 0, note: null')
+  const { programs, node, run } = await operated(t, { 'app.js': TEAMS, 'next.js': next }, ['--rooms-awake', '10'])
+  const calls = Array.from({ length: 2000 }, (_, nth) => ({ room: `r${nth}`, method: 'set', args: [1, {}] }))
+  assert.equal((await run(['import', '-'], calls.map((call) => JSON.stringify(call)).join('\n')))[0], 0)
+  const client = programs.connect(node.users)
+  const total = client.view('total')
+  assert.deepEqual(await total.ready(), [{ n: 2000 }])
+  const statuses = new Set()
+  total.subscribe(() => statuses.add(total.status()))
+
+  assert.equal((await run(['upgrade', 'next.js']))[0], 0, programs.log)
+  await client.room('new').perform('set', [1, {}])
+  assert.deepEqual(total.get(), [{ n: 2001 }])
+  assert.deepEqual([...statuses], ['ready'])
+})
+
+test('check keeps the selects of its lines open, and runs their SQL', async (t) => {
+  const calls = `:room a
+    :view anna ofTeam "red"
+    :view anna total
+    set 1 {"team":"red","title":"1"}
+    set 1 {"points":2}
+    set 1 {"team":"blue","title":"not JSON"}`
+  const programs = new Programs(t, { 'app.js': TEAMS, 'good.txt': calls, 'bad.txt': `${calls}\n:view anna broken` })
+  const good = programs.start(['check', 'app.js', 'good.txt'])
+  assert.equal(await good.ended, 0, programs.log)
+  const bad = programs.start(['check', 'app.js', 'bad.txt'])
+  assert.equal(await bad.ended, 1)
+  assert.match(bad.stdout, /line 7: view broken: failed: .*malformed JSON/)
 })
 
 test('an earlier export named tables is only a warning', async (t) => {

@@ -37,7 +37,7 @@ use crate::node::purge::Purge;
 use crate::node::read::ReadError;
 use crate::node::upgrade::UpgradeError;
 use crate::signals::Board;
-use crate::tables::{Reading, Tables};
+use crate::tables::{EarlierRun, Reading, RecordedRun, Tables};
 use crate::timeline::Timeline;
 use conflux_core::runtime::Reader;
 use std::collections::BTreeMap;
@@ -286,6 +286,19 @@ pub trait JsonViews: Send {
         arguments: &[Value],
         liveness: Liveness<'_>,
     ) -> LiveRun;
+
+    /// Like [`run_live`](Self::run_live), for a select that stays open. It also returns the run of the SQL, if there was one.
+    /// The trace covers only the select's function.
+    fn run_open_select(
+        &self,
+        rooms: (Option<&RoomName>, Option<&[RoomName]>),
+        name: &str,
+        caller: &Caller,
+        arguments: &[Value],
+        _earlier: Option<EarlierRun<'_>>,
+    ) -> (LiveRun, Option<Arc<RecordedRun>>) {
+        (self.run_live(rooms, (Reader::View, name), caller, arguments, Liveness::Once), None)
+    }
 
     /// Returns whether the run of `reader` that left `trace` would have the same result on this state.
     fn is_current(

@@ -1,6 +1,6 @@
 //! The implementation of `JsonViews` for one committed state.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 use conflux_core::addressing::kinds;
@@ -17,7 +17,7 @@ use crate::api::json_node::{comparable, unprintable};
 use crate::base::usage::{Usage, WorkStopwatch};
 use crate::replica::rooms::rooms_sleep;
 use crate::replica::viewing::Viewing;
-use crate::tables::{BEHIND, Reading, SelectRequest};
+use crate::tables::{BEHIND, EarlierRun, Reading, RecordedRun, SelectLife, SelectRequest, Selected};
 
 /// Runs the views and selects of one state.
 pub(super) struct StateViews<C: Container> {
@@ -40,33 +40,65 @@ impl<C: Container> StateViews<C> {
     /// Runs a select: its function, and then its SQL.
     fn select(
         &self,
-        state: &C::State,
-        room: Option<&RoomName>,
+        (room, ahead): (Option<&RoomName>, Option<&[RoomName]>),
         name: &str,
         caller: &Caller,
         arguments: &[Value],
-    ) -> LiveRun {
-        let Some(tables) = &self.tables else {
-            let message = format!("{BEHIND}: this node has not written its newest changes to them");
-            return LiveRun::failed(Reason::Behind, message);
+        life: SelectLife<'_>,
+    ) -> (LiveRun, Option<Arc<RecordedRun>>) {
+        let stand_in = self.stand_in(room, name);
+        let own_room = room.or(stand_in.as_ref());
+        // A short earlier text makes a script return its parameters as text.
+        let short_text = ViewValue::Text(String::new());
+        let liveness = match life {
+            SelectLife::Once => Liveness::Once,
+            SelectLife::Open(_) => Liveness::Live(Some(&short_text)),
         };
-        let mut run = self.users.run_live(room, (Reader::Select, name), state, caller, arguments, Liveness::Once);
-        if let Ok(params) = &run.value {
-            let request = SelectRequest { room, name, caller, params: &params.json() };
-            let selected = tables.borrow_mut().select(request, self.source);
-            match selected {
-                Ok(selected) => {
-                    run.is_shared &= selected.is_shared;
-                    run.value = Ok(ViewValue::Text(selected.json));
-                }
-                Err(fault) => {
-                    run.is_shared = false;
-                    run.reason = fault.reason();
-                    run.value = Err(ViewError::failed(fault));
-                }
+        let recorded = Cell::new(None);
+        let run = self.rooms.run((own_room, ahead), |state| {
+            recorded.set(None);
+            let Some(tables) = &self.tables else {
+                let message = format!("{BEHIND}: this node has not written its newest changes to them");
+                return LiveRun::failed(Reason::Behind, message);
+            };
+            let begun = WorkStopwatch::start();
+            let mut run = self.users.run_live(own_room, (Reader::Select, name), state, caller, arguments, liveness);
+            if let Ok(params) = &run.value {
+                let request = SelectRequest { room: own_room, name, caller, params: &params.json() };
+                let selected = tables.borrow_mut().select(request, life, self.source);
+                let Selected { json, is_shared, run: of_sql } = selected;
+                recorded.set(of_sql);
+                run.is_shared &= is_shared;
+                run.value = match json {
+                    Ok(json) => Ok(ViewValue::Text(json)),
+                    Err(fault) => {
+                        run.reason = fault.reason();
+                        run.trace = None;
+                        Err(ViewError::failed(fault))
+                    }
+                };
             }
-        }
-        LiveRun { trace: None, ..run }
+            self.count_run(begun, room, &self.label(own_room, name));
+            run
+        });
+        (run, recorded.into_inner())
+    }
+
+    /// Returns the room in which a select runs, if its request names none.
+    fn stand_in(&self, room: Option<&RoomName>, name: &str) -> Option<RoomName> {
+        let needs_one = room.is_none() && self.rooms.all.container.rooms().is_some();
+        if needs_one { self.users.stand_in(name) } else { None }
+    }
+
+    fn count_run(&self, begun: WorkStopwatch, room: Option<&RoomName>, label: &SmolStr) {
+        let now = WorkStopwatch::start();
+        let took = begun.until(now);
+        self.usage.record(now.at, |period| {
+            period.views.add_run(label, took);
+            if let Some(room) = room {
+                period.rooms.add(room, took);
+            }
+        });
     }
 
     /// Returns the name under which a view's runs are counted. Several kinds may have a view of the same name.
@@ -91,29 +123,29 @@ impl<C: Container> JsonViews for StateViews<C> {
         arguments: &[Value],
         liveness: Liveness<'_>,
     ) -> LiveRun {
-        let is_select = reader == Reader::View && self.is_select(room, name);
-        let needs_stand_in = is_select && room.is_none() && self.rooms.all.container.rooms().is_some();
-        let stand_in = if needs_stand_in { self.users.stand_in(name) } else { None };
-        let room_or_stand_in = room.or(stand_in.as_ref());
-        self.rooms.run((room_or_stand_in, ahead), |state| {
+        if reader == Reader::View && self.is_select(room, name) {
+            return self.select((room, ahead), name, caller, arguments, SelectLife::Once).0;
+        }
+        self.rooms.run((room, ahead), |state| {
             let begun = WorkStopwatch::start();
-            let run = match is_select {
-                true => self.select(state, room_or_stand_in, name, caller, arguments),
-                false => self.users.run_live(room, (reader, name), state, caller, arguments, liveness),
-            };
+            let run = self.users.run_live(room, (reader, name), state, caller, arguments, liveness);
             // A page can send any name.
-            if is_select || (reader == Reader::View && self.users.views().any(|view| view == name)) {
-                let now = WorkStopwatch::start();
-                let took = begun.until(now);
-                self.usage.record(now.at, |period| {
-                    period.views.add_run(&self.label(room_or_stand_in, name), took);
-                    if let Some(room) = room {
-                        period.rooms.add(room, took);
-                    }
-                });
+            if reader == Reader::View && self.users.views().any(|view| view == name) {
+                self.count_run(begun, room, &self.label(room, name));
             }
             run
         })
+    }
+
+    fn run_open_select(
+        &self,
+        rooms: (Option<&RoomName>, Option<&[RoomName]>),
+        name: &str,
+        caller: &Caller,
+        arguments: &[Value],
+        earlier: Option<EarlierRun<'_>>,
+    ) -> (LiveRun, Option<Arc<RecordedRun>>) {
+        self.select(rooms, name, caller, arguments, SelectLife::Open(earlier))
     }
 
     fn is_current(
@@ -123,6 +155,8 @@ impl<C: Container> JsonViews for StateViews<C> {
         caller: &Caller,
         trace: &Trace,
     ) -> bool {
+        let stand_in = self.stand_in(room, name);
+        let room = room.or(stand_in.as_ref());
         let state = self.rooms.state_with(room.into_iter().chain(others));
         let is_current = state.is_ok_and(|state| self.users.is_current(room, &state, caller, trace));
         if is_current && reader == Reader::View {

@@ -11,8 +11,13 @@ use crate::base::process;
 use crate::node::handle::Handle;
 use crate::tables::Pass;
 
-/// The writer commits at most this often. A pass for each batch would take the time of the calls.
+/// A pass starts at least this many times the duration of the last pass after that one, but at most `PACE` after it. A busy
+/// writer thus puts several batches into each pass, and leaves the time to the calls.
+const PACE_FACTOR: u32 = 4;
 const PACE: Duration = Duration::from_millis(10);
+
+/// The writer skips a shorter pause, because the runtime's timer would make it last up to a millisecond longer.
+const PAUSE_MIN: Duration = Duration::from_millis(1);
 
 /// While no page has a select, the writer waits this long, or for this many actions, unless a reader needs it sooner. A pass
 /// writes whole pages of each index, so fewer passes cost much less.
@@ -45,7 +50,7 @@ pub(super) async fn write_tables(node: Arc<Handle>) {
         let begun = Instant::now();
         match tables.pass().await {
             Pass::Unchanged => {}
-            Pass::Written => write_at = begun + PACE,
+            Pass::Written => write_at = begun + (begun.elapsed() * PACE_FACTOR).min(PACE),
             pass => {
                 let stalled = if pass == Pass::Waiting { WAITING_PAUSE } else { FAILURE_PAUSE };
                 // A quick pass of a build has found a room that it cannot read.
@@ -72,7 +77,9 @@ pub(super) async fn write_tables(node: Arc<Handle>) {
             () = sleep_until(probe_at), if tables.has_file() => {}
         }
         if node.published.index() != index {
-            sleep_until(write_at).await;
+            if write_at > Instant::now() + PAUSE_MIN {
+                sleep_until(write_at).await;
+            }
             let is_idle = || !tables.have_readers() && node.published.index().0 < index.0 + IDLE_PACE.1;
             while is_idle() && Instant::now() < write_at + IDLE_PACE.0 {
                 tokio::select! {

@@ -1,6 +1,6 @@
 //! The side of the hand-over that belongs to the task for the tables. [`pages`](super) draws the protocol.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use conflux_core::RoomName;
@@ -37,12 +37,14 @@ pub(super) struct Borrowing {
     lender: UnboundedSender<BorrowerMessage>,
     /// The commands in the order of their arrival, each with the request whose pass it waits for, or 0.
     waiting: VecDeque<(u64, PageCommand)>,
+    /// The pages that may have no select. Only these are visited, so that idle pages cost nothing.
+    doubtful: BTreeSet<PageId>,
     offer_at: Instant,
 }
 
 impl Borrowing {
     pub(super) fn new(lender: UnboundedSender<BorrowerMessage>, now: Instant) -> Borrowing {
-        Borrowing { lender, waiting: VecDeque::new(), offer_at: now }
+        Borrowing { lender, waiting: VecDeque::new(), doubtful: BTreeSet::new(), offer_at: now }
     }
 
     /// Returns when [`advance_to`](Self::advance_to) must be called, even if no pass ends.
@@ -69,6 +71,9 @@ impl Borrowing {
     pub(super) fn advance_to(&mut self, now: Instant, rounds: &mut Rounds, tables: &dyn BorrowedTables) {
         let served = tables.served();
         while let Some((_, command)) = self.waiting.pop_front_if(|(request, _)| *request <= served) {
+            if matches!(command.event, PageEvent::Adopt(_) | PageEvent::CloseView(_)) {
+                self.doubtful.insert(command.id);
+            }
             rounds.handle(command);
         }
         if self.offer_at <= now {
@@ -77,10 +82,21 @@ impl Borrowing {
         }
     }
 
+    /// Notes that a name may no longer be that of a select.
+    pub(super) fn doubt_all(&mut self, rounds: &Rounds) {
+        self.doubtful.extend(rounds.tabs.keys());
+    }
+
     fn offer_unwanted(&mut self, rounds: &mut Rounds, tables: &dyn BorrowedTables) {
         let are_useless = tables.are_useless();
-        let present = rounds.tabs.iter().filter(|(_, tab)| are_useless || needs_no_tables(tab, tables));
-        let mut unwanted = Vec::from_iter(BTreeMap::from_iter(present.map(|(id, tab)| (*id, tab.query.is_some()))));
+        if are_useless {
+            self.doubt_all(rounds);
+        } else {
+            self.doubtful.retain(|id| rounds.tabs.get(id).is_some_and(|tab| !keeps_select(tab, tables)));
+        }
+        let doubtful = self.doubtful.iter().filter_map(|id| Some((*id, rounds.tabs.get(id)?)));
+        let present = doubtful.filter(|(_, tab)| are_useless || needs_no_tables(tab));
+        let mut unwanted = Vec::from_iter(present.map(|(id, tab)| (id, tab.query.is_some())));
         if are_useless {
             unwanted.extend(self.waiting.iter().filter_map(|(_, PageCommand { id, event })| match event {
                 PageEvent::Adopt(tab) => Some((*id, tab.query.is_some())),
@@ -117,8 +133,14 @@ impl Borrowing {
     }
 }
 
-/// Returns whether a page is known to have no select. One that has not had its turn may know a newer schema than the last round.
-fn needs_no_tables(tab: &Tab, tables: &dyn BorrowedTables) -> bool {
-    let has_select = tab.views.values().any(|view| view.name().is_some_and(|name| tables.is_select(view.room(), name)));
-    tab.query.is_none() && !tab.has_stale_view() && !has_select
+/// Returns whether a page has a select that has run, and stays open.
+fn keeps_select(tab: &Tab, tables: &dyn BorrowedTables) -> bool {
+    let mut open = tab.views.values().filter(|view| !view.is_new());
+    open.any(|view| view.name().is_some_and(|name| tables.is_select(view.room(), name)))
+}
+
+/// Returns whether a page that [keeps no select](keeps_select) is known to have none. One that has not had its turn may
+/// know a newer schema than the last round.
+fn needs_no_tables(tab: &Tab) -> bool {
+    tab.query.is_none() && !tab.has_stale_view()
 }

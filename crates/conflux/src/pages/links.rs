@@ -1,6 +1,7 @@
 //! Finds the open views that a change concerns, so that idle pages cost nothing.
 
 use std::collections::BTreeSet;
+use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use conflux_core::RoomName;
 use conflux_core::bugs::{self, Bug};
@@ -8,6 +9,7 @@ use conflux_core::bugs::{self, Bug};
 use crate::base::lookup::{Lookup, trim};
 use crate::pages::backlog::PageId;
 use crate::pages::view::{OpenView, Watch};
+use crate::tables::{ColumnSet, Hit, ReadKey};
 
 /// The views of a changed room stay listed under it if they are at most this many. A longer list would be visited again at
 /// each further change, while most of its views still wait for their turn.
@@ -20,6 +22,8 @@ pub(super) type ViewId = (PageId, u32);
 pub(super) struct Links {
     /// The open views that have read each room. A stale view may be missing.
     by_room: Lookup<RoomName, BTreeSet<ViewId>>,
+    /// Each read of each [listed](OpenView::listed) select.
+    by_read: BTreeSet<(ReadKey, ColumnSet, ViewId)>,
     /// The subscriptions to signals in each room.
     subscriptions: BTreeSet<(Option<RoomName>, ViewId)>,
 }
@@ -59,6 +63,41 @@ impl Links {
         self.by_room.clear();
     }
 
+    /// Lists a view that has just run under the reads of its result, in place of the earlier ones.
+    pub(super) fn list(&mut self, id: ViewId, view: &mut OpenView) {
+        if view.listed.is_some() && view.sql_run().is_some() && !view.is_hit() {
+            return;
+        }
+        self.unlist(id, view);
+        view.listed = view.sql_run().cloned();
+        let reads = view.listed.iter().flat_map(|run| &run.reads);
+        self.by_read.extend(reads.map(|read| (read.key, read.columns, id)));
+    }
+
+    /// Ends the listing of a select, which then [is hit](OpenView::is_hit).
+    pub(super) fn unlist(&mut self, id: ViewId, view: &mut OpenView) {
+        let Some(run) = view.listed.take() else { return };
+        for read in &run.reads {
+            self.by_read.remove(&(read.key, read.columns, id));
+        }
+    }
+
+    /// Returns the listed selects that a hit concerns. It skips those that use other columns without visiting each.
+    pub(super) fn readers(&self, hit: &Hit) -> Vec<ViewId> {
+        let mut readers = Vec::new();
+        let mut from = Included((*hit.keys.start(), 0, (0, 0)));
+        while let Some(&first @ (key, columns, _)) = self.by_read.range((from, Unbounded)).next()
+            && hit.keys.contains(&key)
+        {
+            let last = (key, columns, (PageId::MAX, u32::MAX));
+            if columns & hit.columns != 0 {
+                readers.extend(self.by_read.range(first..=last).map(|(.., id)| *id));
+            }
+            from = Excluded(last);
+        }
+        readers
+    }
+
     pub(super) fn subscribe(&mut self, room: Option<&RoomName>, id: ViewId) {
         self.subscriptions.insert((room.cloned(), id));
     }
@@ -73,7 +112,8 @@ impl Links {
     }
 
     /// Removes all links of a view.
-    pub(super) fn remove(&mut self, id: ViewId, view: &OpenView) {
+    pub(super) fn remove(&mut self, id: ViewId, view: &mut OpenView) {
+        self.unlist(id, view);
         if view.watch == Watch::Signals {
             self.subscriptions.remove(&(view.room().cloned(), id));
         }
@@ -88,11 +128,15 @@ impl Links {
         let is_listed = |room| self.by_room.get(room).is_some_and(|views| views.contains(&id));
         let is_subscribed = view.watch != Watch::Signals || self.subscriptions.contains(&(view.room().cloned(), id));
         let mut rooms = view.room().into_iter().chain(view.reads.iter().filter(|_| !bugs::is(Bug::ViewIgnoresReads)));
-        is_subscribed && (view.is_stale || rooms.all(is_listed))
+        let mut reads = view.listed.iter().flat_map(|run| &run.reads);
+        let has_reads = reads.all(|read| self.by_read.contains(&(read.key, read.columns, id)));
+        is_subscribed && has_reads && (view.is_stale || rooms.all(is_listed))
     }
 
     /// Returns the views that have a link.
     pub(super) fn views(&self) -> impl Iterator<Item = ViewId> {
-        self.by_room.values().flatten().chain(self.subscriptions.iter().map(|(_, id)| id)).copied()
+        let subscribers = self.subscriptions.iter().map(|(_, id)| id);
+        let readers = self.by_read.iter().map(|(.., id)| id);
+        self.by_room.values().flatten().chain(subscribers).chain(readers).copied()
     }
 }

@@ -21,7 +21,8 @@ use crate::pages::sent_signals::{SentSignals, Signal};
 use crate::pages::tab::{PageWait, ReadAhead, Tab, Tabs};
 use crate::pages::update::{self, LastCalls};
 use crate::pages::view::{OpenView, Watch};
-use crate::signals::SIGNAL_PAUSE;
+use crate::signals::SIGNAL_CHECK_PAUSE;
+use crate::tables::Hit;
 
 /// A page that does not read may pile up this many answers.
 pub(super) const ANSWERS_MAX: usize = 2 * PageSeries::Import.window() as usize;
@@ -77,7 +78,7 @@ impl Rounds {
     /// Puts the pages whose wait is over into the backlog.
     pub(super) fn advance_to(&mut self, now: Instant) {
         if !self.signalling.is_empty() && self.signals_at <= now {
-            self.signals_at = now + SIGNAL_PAUSE;
+            self.signals_at = now + SIGNAL_CHECK_PAUSE;
             for id in std::mem::take(&mut self.signalling) {
                 self.enqueue(id);
             }
@@ -179,7 +180,7 @@ impl Rounds {
 
     fn close_view(&mut self, id: PageId, number: u32) {
         let Some(tab) = self.tabs.get_mut(&id) else { return };
-        let Some(view) = tab.views.remove(&number) else { return };
+        let Some(mut view) = tab.views.remove(&number) else { return };
         if view.is_granted
             && let Some(caller) = tab.principal.user()
         {
@@ -188,7 +189,7 @@ impl Rounds {
         if view.watch == Watch::Signals {
             self.host.signals().watch(view.room().cloned(), false);
         }
-        self.links.remove((id, number), &view);
+        self.links.remove((id, number), &mut view);
     }
 
     fn queue_signal(&mut self, id: PageId, signal: Signal) {
@@ -243,7 +244,7 @@ impl Rounds {
         self.set_wait(id, PageWait::default());
         let mut tab = self.tabs.remove(&id)?;
         trim(&mut self.tabs);
-        for (number, view) in &tab.views {
+        for (number, view) in &mut tab.views {
             self.links.remove((id, *number), view);
         }
         tab.lanes = Vec::new();
@@ -293,6 +294,23 @@ impl Rounds {
         for id in ids {
             self.tabs.entry(id).and_modify(|tab| tab.views.values_mut().for_each(|view| view.invalidate()));
             self.enqueue(id);
+        }
+    }
+
+    /// Ends the listing of the selects that a hit concerns, and returns their pages.
+    pub(super) fn take_readers(&mut self, hit: &Hit) -> Vec<PageId> {
+        let readers = self.links.readers(hit);
+        for (id, number) in &readers {
+            let view = self.tabs.get_mut(id).and_then(|tab| tab.views.get_mut(number));
+            self.links.unlist((*id, *number), view.expect("a listed view is open"));
+        }
+        readers.into_iter().map(|(id, _)| id).collect()
+    }
+
+    /// Ends the listing of all selects. The caller must make all views stale.
+    pub(super) fn unlist_all(&mut self) {
+        for (id, tab) in &mut self.tabs {
+            tab.views.iter_mut().for_each(|(number, view)| self.links.unlist((*id, *number), view));
         }
     }
 

@@ -132,7 +132,10 @@ impl TablesTask {
     }
 
     fn round(&mut self, reading: Reading, time_max: Duration) {
-        self.selects.advance(&reading, &mut self.rounds, Instant::now());
+        self.selects.advance(reading.changes_since(self.seen.versions.serial), &mut self.rounds, Instant::now());
+        if !self.seen.versions.has_schema_of(reading.versions()) {
+            self.borrowing.doubt_all(&self.rounds);
+        }
         self.seen.versions = reading.versions().clone();
         let plan = self.rounds.plan(time_max, &|page| reading.last_of_page(page));
         let state = self.node.users().views_of_tables(reading);

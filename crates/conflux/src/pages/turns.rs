@@ -112,9 +112,13 @@ impl Rounds {
     ) -> RoundOutput {
         let host = self.host.clone();
         let views = ViewRound::new(state, &*host, clock, std::mem::take(&mut self.caches), R::HOLDS_TABLES);
-        let mut round = Round { pages: self, rules, views, unfinished: Vec::new(), output: RoundOutput::default() };
+        let output = RoundOutput::default();
+        let mut round = Round { pages: self, rules, views, unfinished: Vec::new(), has_checked_signal: false, output };
         round.serve_lanes(plan);
-        let Round { views, unfinished, output, .. } = round;
+        let Round { views, unfinished, has_checked_signal, output, .. } = round;
+        if has_checked_signal {
+            host.signals().send_now();
+        }
         for id in unfinished {
             self.enqueue(id);
         }
@@ -132,6 +136,7 @@ struct Round<'a, 'b, R> {
     views: ViewRound<'b>,
     /// The pages that need another turn, because a room must be read first, or their present turn was slow.
     unfinished: Vec<PageId>,
+    has_checked_signal: bool,
     output: RoundOutput,
 }
 
@@ -189,6 +194,7 @@ impl<R: TurnRules> Round<'_, '_, R> {
             return self.run_query(id, pool, begun);
         }
         if let Some((signals, caller)) = tab.signals.as_mut().zip(tab.principal.user()) {
+            self.has_checked_signal |= has_signal;
             let refusal = signals.check_one(&*self.views.state, caller, &*tab.link.account);
             // A page that does not read loses the reasons beyond a few.
             if tab.answers.len() < ANSWERS_MAX / 2 {
@@ -296,6 +302,12 @@ impl<R: TurnRules> Round<'_, '_, R> {
         let is_whole = self.views.changes(page, &mut tab.views);
         for (number, earlier) in self.views.relinks.drain(..) {
             links.replace_rooms((id, number), &earlier, &tab.views[&number]);
+        }
+        for (number, _) in self.views.replaced.drain(..) {
+            // A view that runs once is gone by now.
+            if let Some(view) = tab.views.get_mut(&number) {
+                links.list((id, number), view);
+            }
         }
 
         let ended = self.views.clock.read();

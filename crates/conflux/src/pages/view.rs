@@ -11,6 +11,7 @@ use serde_json::Value;
 use smol_str::SmolStr;
 
 use crate::api::json::JsonState;
+use crate::tables::{EarlierRun, RecordedRun};
 
 /// Identifies what a view computes.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -58,6 +59,8 @@ pub(super) struct Rendered {
     pub(super) trace: Option<Trace>,
     /// The other rooms that the view has read.
     pub(super) reads: Box<[RoomName]>,
+    /// For an open select, the run of its SQL.
+    pub(super) sql_run: Option<Arc<RecordedRun>>,
 }
 
 /// The result of a view, as a page gets it.
@@ -83,7 +86,7 @@ impl Rendered {
     }
 
     pub(super) fn of(content: ViewContent, is_shared: bool) -> Rendered {
-        Rendered { content, is_shared, trace: None, reads: Box::default() }
+        Rendered { content, is_shared, trace: None, reads: Box::default(), sql_run: None }
     }
 
     pub(super) fn value(&self) -> Option<&ViewValue> {
@@ -125,6 +128,8 @@ pub(super) struct OpenView {
     pub(super) is_stale: bool,
     /// The other rooms that the last run has read. The view depends on them, even if it has no value.
     pub(super) reads: Box<[RoomName]>,
+    /// The run of SQL under whose reads the view is [listed](super::links::Links::list). A hit ends the listing.
+    pub(super) listed: Option<Arc<RecordedRun>>,
     /// The room whose change has made the view stale, if that is not its own.
     pub(super) cause: Option<RoomName>,
     /// For a signal: the last result of the audience, and whether the room has changed since.
@@ -146,6 +151,7 @@ impl OpenView {
             sent: None,
             is_stale: true,
             reads: Box::default(),
+            listed: None,
             cause: None,
             audience: None,
             is_audience_stale: true,
@@ -159,6 +165,25 @@ impl OpenView {
     pub(super) fn invalidate(&mut self) {
         self.is_stale = true;
         self.is_audience_stale |= !bugs::is(Bug::AudienceAskedOnce);
+    }
+
+    /// Returns the run of SQL that the last result came from.
+    pub(super) fn sql_run(&self) -> Option<&Arc<RecordedRun>> {
+        self.sent.as_ref()?.sql_run.as_ref()
+    }
+
+    /// Returns whether the view is a select whose rows may have changed. It must run before its page gets any update.
+    pub(super) fn is_hit(&self) -> bool {
+        self.sql_run().is_some_and(|run| !self.listed.as_ref().is_some_and(|listed| Arc::ptr_eq(listed, run)))
+    }
+
+    /// Returns the parts of the last result that the next run of a select can use.
+    pub(super) fn earlier_run(&self) -> Option<EarlierRun<'_>> {
+        let rows = match self.sent.as_ref()?.value() {
+            Some(ViewValue::Text(json)) if !self.is_hit() => Some(json.as_str()),
+            _ => None,
+        };
+        Some(EarlierRun { run: self.sql_run()?, rows })
     }
 
     /// Returns whether the view has never run.

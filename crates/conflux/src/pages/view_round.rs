@@ -82,7 +82,7 @@ pub(super) struct ViewRound<'a> {
     /// The views of the current page that have read other rooms, now or in their previous run.
     pub(super) relinks: Vec<Relink>,
     /// The views of the current page that have run, each with the result that it had before.
-    replaced: Vec<(u32, Option<Arc<Rendered>>)>,
+    pub(super) replaced: Vec<(u32, Option<Arc<Rendered>>)>,
     /// The room of the previous view, and whether it exists. The pages of a room follow each other.
     last_room: Option<(Option<RoomName>, bool)>,
     /// The time that the current page has spent on computing shared results.
@@ -134,10 +134,13 @@ impl<'a> ViewRound<'a> {
     pub(super) fn changes(&mut self, page: ServedPage<'_>, views: &mut OpenViews) -> bool {
         self.items.clear();
         self.relinks.clear();
+        debug_assert!(self.replaced.is_empty(), "the previous turn has listed its views");
         let is_whole = self.run_stale(page, views);
         self.shared_time = self.shared_time.max(std::mem::take(&mut self.page_shared_time));
-        for (id, before) in self.replaced.drain(..).filter(|_| !is_whole) {
-            views.entry(id).and_modify(|view| (view.sent, view.is_stale) = (before, true));
+        if !is_whole {
+            for (id, before) in self.replaced.drain(..) {
+                views.entry(id).and_modify(|view| (view.sent, view.is_stale) = (before, true));
+            }
         }
         views.retain(|_, view| view.watch != Watch::Once || view.is_stale);
         is_whole
@@ -275,6 +278,9 @@ impl<'a> ViewRound<'a> {
         }
         let begun = self.clock.read();
         let is_current = |before: &&Arc<Rendered>| {
+            if view.is_hit() {
+                return false;
+            }
             // After a trial, the rooms of the earlier run have not been read ahead.
             let inputs = page.principal.user().zip(before.trace.as_ref()).filter(|_| before.reads == view.reads);
             let rooms = (room.as_ref(), &*before.reads);
@@ -316,14 +322,23 @@ impl<'a> ViewRound<'a> {
         Ok(match (page.principal, conflux_core::plain_json::from_str::<Vec<Value>>(arguments)) {
             (Principal::User(caller), Ok(arguments)) => {
                 let rooms = (room.as_ref(), Some(&*view.reads));
-                let LiveRun { value, reason, is_shared, trace, rooms, is_trial } =
-                    self.state.run_live(rooms, (*reader, name), caller, &arguments, liveness);
+                let is_select =
+                    self.holds_tables && *reader == Reader::View && self.state.is_select(room.as_ref(), name);
+                let is_open_select = is_select && view.watch != Watch::Once;
+                let (LiveRun { value, reason, is_shared, trace, rooms, is_trial }, sql_run) = if is_open_select {
+                    self.state.run_open_select(rooms, name, caller, &arguments, view.earlier_run())
+                } else {
+                    (self.state.run_live(rooms, (*reader, name), caller, &arguments, liveness), None)
+                };
                 if is_trial {
                     return Err(VoidReads(rooms.into()));
                 }
+                // A select that has run once has no reads, so no open select may take its result.
+                let has_no_reads = is_select && !is_open_select;
                 Rendered {
                     content: render(*reader, name, value, reason, page.account),
-                    is_shared,
+                    is_shared: is_shared && !has_no_reads,
+                    sql_run,
                     trace,
                     reads: rooms.into(),
                 }

@@ -1,13 +1,14 @@
 //! Gives the writer of the tables the committed state, and the rooms that have changed.
 
 use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
 
 use conflux_core::bugs::{self, Bug};
 use conflux_core::room_access::{changed_rooms, only_moves};
 use conflux_core::{Container, Index, Owed};
 
 use crate::replica::local::Local;
-use crate::tables::{Capture, TablesOrigin};
+use crate::tables::{Capture, FollowedPages, TablesOrigin};
 
 impl<C: Container> TablesOrigin for Local<C> {
     fn has_tables(&self) -> bool {
@@ -19,12 +20,20 @@ impl<C: Container> TablesOrigin for Local<C> {
         (store.index(), self.resets())
     }
 
-    fn capture(&self, since: Option<(Index, u64)>, pages: &[u128]) -> Capture {
+    fn capture(&self, earlier: Option<&Capture>, pages: &Mutex<FollowedPages>) -> Capture {
+        let since = earlier.map(|earlier| earlier.version);
         let store = self.store();
         let all = store.all_rooms();
         let version = (store.index(), self.resets());
         let generation = store.generation();
-        let lasts = pages.iter().filter_map(|page| Some((*page, store.sessions().last_of_page(*page)?))).collect();
+        let elapsed = store.stamps().elapsed;
+        let kept_tables = store.kept_tables().clone();
+
+        let sessions = store.sessions();
+        let is_continued = |earlier: &&Capture| earlier.version.1 == version.1;
+        let called = earlier.filter(is_continued).and_then(|earlier| sessions.pages_since(earlier.elapsed));
+        pages.lock().unwrap_or_else(PoisonError::into_inner).update(called, |page| sessions.last_of_page(page));
+
         let owed =
             since.filter(|since| *since != version).map(|(at, resets)| self.since(at, Some(resets), usize::MAX).0);
         drop(store);
@@ -46,6 +55,6 @@ impl<C: Container> TablesOrigin for Local<C> {
             (Some(Owed::Changes(_)), None) => Some(BTreeMap::from([(None, true)])),
             (Some(Owed::Nothing | Owed::Reset), _) => None,
         };
-        Capture { source: Box::new(all), version, generation, changed, lasts }
+        Capture { source: Box::new(all), version, generation, elapsed, changed, kept_tables }
     }
 }

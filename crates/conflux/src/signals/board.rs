@@ -334,6 +334,11 @@ impl Board {
         });
     }
 
+    /// Sends the waiting values to the other nodes, without waiting for the end of a pause.
+    pub(crate) fn send_now(&self) {
+        self.hurry.notify_one();
+    }
+
     /// Notifies the listeners of the changes in crowded rooms.
     pub(crate) fn notify_crowded(&self) {
         let mut state = lock(&self.state);

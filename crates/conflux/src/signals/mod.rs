@@ -15,6 +15,6 @@ mod values;
 pub use board::Board;
 pub(crate) use message::SignalMessage;
 pub use message::fuzz_signals;
-pub(crate) use pace::SIGNAL_PAUSE;
+pub(crate) use pace::{SIGNAL_CHECK_PAUSE, SIGNAL_PAUSE};
 pub use publisher::{Publisher, SIGNAL_LIFE, SignalError};
 pub use values::SIGNAL_LIFE_MAX;

@@ -7,7 +7,10 @@ use tokio::time::Instant;
 
 use crate::signals::values::Room;
 
-/// The signals of a crowded room are checked and passed on at this interval.
+/// The signals of a crowded room are checked at this interval. Their values go to the other nodes when a round of checks ends.
+pub(crate) const SIGNAL_CHECK_PAUSE: Duration = Duration::from_millis(4);
+
+/// The pages in a crowded room get its signals at this interval. An update for each signal would cost four times as much.
 pub(crate) const SIGNAL_PAUSE: Duration = Duration::from_millis(20);
 
 /// A room is crowded if its signals come more often than this. Waiting saves nothing unless another one follows soon.

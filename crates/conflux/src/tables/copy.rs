@@ -1,20 +1,20 @@
 //! The database together with the state whose rows it has. The writer and the selects take turns in holding it.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use conflux_core::bugs::{self, Bug};
 use conflux_core::{RoomName, VIEW_BYTES_MAX};
-use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::base::process;
 use crate::tables::moment::{Capture, Versions};
 use crate::tables::overruns::{Overruns, Payer};
+use crate::tables::reads::Hit;
 use crate::tables::results::{BEHIND, TableFault, TableFaultKind};
-use crate::tables::run::{SelectRequest, SelectRun};
+use crate::tables::run::{EarlierRun, RecordedRun, RunKey, SelectLife, SelectRequest, SelectRun, Witness};
 use crate::tables::runner::{SelectOutcome, SelectRunner, Took};
 use crate::tables::schema::{SELECT_TIME, TableSet, positions};
 use crate::tables::sqlite::Database;
@@ -45,41 +45,44 @@ pub(super) struct TableNotBuilt {
     table: String,
 }
 
-/// The changes of one pass.
-struct Delta {
-    /// `None` if anything may have changed.
-    rooms: Option<Vec<RoomName>>,
-    values: BTreeSet<u32>,
+/// The changes of one or more passes.
+#[derive(Default)]
+pub(crate) struct TableChanges {
+    /// The changed rooms. It is `None` if any part of the state may have changed.
+    pub(crate) rooms: Option<Vec<RoomName>>,
+    /// It is `None` if every run is outdated, as after a deploy, a snapshot or a build. `rooms` is then `None`, too.
+    pub(crate) hits: Option<Vec<Hit>>,
 }
 
 /// The result of a select.
 pub(crate) struct Selected {
-    pub(crate) json: String,
+    pub(crate) json: Result<String, TableFault>,
     /// Whether all users of the room would get these rows for the same parameters.
     pub(crate) is_shared: bool,
+    /// The run of a select that stays open, unless it has failed before its SQL could run.
+    pub(crate) run: Option<Arc<RecordedRun>>,
 }
 
-/// The address of a run's statement, and a text with its room and parameters.
-type RunKey = (usize, String);
+impl Selected {
+    fn failed(fault: impl Into<TableFault>) -> Selected {
+        Selected { json: Err(fault.into()), is_shared: false, run: None }
+    }
+}
 
 /// The results of the runs since the last change of a row.
 #[derive(Default)]
 struct Results {
-    by_run: BTreeMap<RunKey, String>,
+    by_run: BTreeMap<RunKey, (String, Option<Arc<RecordedRun>>)>,
     bytes: usize,
 }
 
 impl Results {
-    fn key_of(run: &SelectRun) -> RunKey {
-        (Arc::as_ptr(&run.statement).addr(), format!("{:?}{}", run.only_room, Value::from(&*run.parameters)))
-    }
-
-    fn insert(&mut self, key: RunKey, json: String) {
+    fn insert(&mut self, key: RunKey, json: String, run: Option<Arc<RecordedRun>>) {
         if self.bytes > RESULT_BYTES_MAX {
             *self = Results::default();
         }
-        self.bytes += key.1.len() + json.len() + 128;
-        self.by_run.insert(key, json);
+        self.bytes += json.len() + run.as_ref().map_or(0, |run| size_of_val(&*run.reads)) + 256;
+        self.by_run.insert(key, (json, run));
     }
 }
 
@@ -92,7 +95,7 @@ pub(super) struct Copy {
     /// The tables that are being built.
     pub(super) building: TableSet,
     /// The latest passes, up to that of `versions`.
-    deltas: VecDeque<Delta>,
+    deltas: VecDeque<TableChanges>,
     results: Results,
     runner: SelectRunner,
     overruns: Overruns,
@@ -125,21 +128,19 @@ impl Copy {
         now.changed.take_if(|_| !has_code);
         let written = database.advance(earlier.as_ref(), &now, &schema)?;
         let building = database.building(&schema);
-        let rooms = now.changed.take().filter(|_| building == self.building).and_then(|changed| {
-            changed.into_iter().filter(|(_, is_changed)| *is_changed).map(|(room, _)| room).collect::<Option<Vec<_>>>()
-        });
-        let serial = self.versions.serial + 1;
-        let earlier_at = &self.versions.changed_at;
-        let is_changed = |nth: usize| rooms.is_none() || written.tables >> nth & 1 == 1;
-        let changed_at = (0..schema.tables.len()).map(|nth| if is_changed(nth) { serial } else { earlier_at[nth] });
-        self.versions = Arc::new(Versions { changed_at: changed_at.collect(), schema, serial });
-        if (rooms.is_none() || written.tables != 0) && !bugs::is(Bug::SelectKeepsResult) {
+        let changed = now.changed.take().filter(|_| building == self.building);
+        if (changed.is_none() || written.tables != 0) && !bugs::is(Bug::SelectKeepsResult) {
             self.results = Results::default();
         }
+        let changes = changed.map(|changed| TableChanges {
+            rooms: changed.into_iter().filter(|(_, is_changed)| *is_changed).map(|(room, _)| room).collect(),
+            hits: Some(written.into_hits()),
+        });
         if self.deltas.len() == DELTAS_MAX {
             self.deltas.pop_front();
         }
-        self.deltas.push_back(Delta { rooms, values: written.values });
+        self.deltas.push_back(changes.unwrap_or_default());
+        self.versions = Arc::new(Versions { schema, serial: self.versions.serial + 1 });
         self.state = Some(now);
         self.building = building;
         Ok(if building == 0 { Pass::Written } else { Pass::Building })
@@ -153,12 +154,13 @@ impl Copy {
         path.into_iter().filter(|_| deletes).for_each(crate::tables::sqlite::delete);
     }
 
-    /// Returns the rooms that have changed after the pass `serial`, unless anything may have, and the values in changed rows.
-    pub(super) fn changes_since(&self, serial: u64) -> (Option<Vec<RoomName>>, BTreeSet<u32>) {
+    /// Returns the changes after the pass `serial`.
+    pub(super) fn changes_since(&self, serial: u64) -> TableChanges {
         let missed = usize::try_from(self.versions.serial - serial).unwrap_or(usize::MAX);
-        let Some(start) = self.deltas.len().checked_sub(missed) else { return (None, BTreeSet::new()) };
+        let Some(start) = self.deltas.len().checked_sub(missed) else { return TableChanges::default() };
         let rooms = self.deltas.range(start..).map(|delta| delta.rooms.as_deref()).collect::<Option<Vec<_>>>();
-        (rooms.map(|rooms| rooms.concat()), self.deltas.range(start..).flat_map(|it| &it.values).copied().collect())
+        let hits = self.deltas.range(start..).map(|delta| delta.hits.as_deref()).collect::<Option<Vec<_>>>();
+        TableChanges { rooms: rooms.map(|rooms| rooms.concat()), hits: hits.map(|hits| hits.concat()) }
     }
 
     /// Fails if one of `tables` is being built.
@@ -169,27 +171,43 @@ impl Copy {
         }
     }
 
-    /// Runs the SQL of a select. `source` is the hash of the user's address, or 0. `path` is the file of the tables.
+    /// Returns the rows of a select. `source` is the hash of the user's address, or 0. `path` is the file of the tables.
     pub(super) fn select(
         &mut self,
         request: SelectRequest<'_>,
+        life: SelectLife<'_>,
         source: u64,
         path: Option<&Path>,
-    ) -> Result<Selected, TableFault> {
+    ) -> Selected {
         let schema = self.versions.schema.clone();
-        let (select, run) = SelectRun::of(&schema, request)?;
-        self.check_built(run.statement.tables).map_err(TableFault::behind)?;
+        let (select, run) = match SelectRun::of(&schema, request) {
+            Ok(found) => found,
+            Err(error) => return Selected::failed(error),
+        };
+        if let Err(error) = self.check_built(run.statement.tables) {
+            return Selected::failed(TableFault::behind(error));
+        }
         // Only the changes of its own room make a page forget a shared result.
         let is_shared = !select.sees_all_rooms && run.statement.parameters.iter().all(|name| name != "caller");
-        let key = Results::key_of(&run);
-        if let Some(json) = self.results.by_run.get(&key) {
-            return Ok(Selected { json: json.clone(), is_shared });
+        let key = run.key();
+        let (is_open, earlier) = match life {
+            SelectLife::Once => (false, None),
+            SelectLife::Open(earlier) => (true, earlier.filter(|earlier| earlier.run.key == key)),
+        };
+        if let Some(EarlierRun { run, rows: Some(json) }) = earlier {
+            return Selected { json: Ok(json.to_owned()), is_shared, run: Some(run.clone()) };
+        }
+        if let Some((json, run)) = self.results.by_run.get(&key).filter(|(_, run)| run.is_some() || !is_open) {
+            return Selected { json: Ok(json.clone()), is_shared, run: run.clone() };
         }
 
         let payer = Payer::of(request.caller, source);
         let begun = Instant::now();
-        self.overruns.admit(&run.statement, &payer, begun)?;
-        let (result, abandoned) = self.run(&run, path);
+        if let Err(refusal) = self.overruns.admit(&run.statement, &payer, begun) {
+            return Selected::failed(refusal);
+        }
+        let has_witness = is_open && earlier.is_none_or(|earlier| earlier.run.is_worth_witness);
+        let (result, abandoned) = self.run(&run, has_witness, path);
         select.runs.fetch_add(1, Ordering::Relaxed);
         select.micros.fetch_add(begun.elapsed().as_micros() as u64, Ordering::Relaxed);
         if result.as_ref().is_err_and(|fault| fault.kind == TableFaultKind::Overrun) {
@@ -197,22 +215,41 @@ impl Copy {
             self.overruns.add(&run.statement, payer, begun, took);
         }
 
-        let json = result?;
-        self.results.insert(key, json.clone());
-        Ok(Selected { json, is_shared })
+        // A row may have caused a failure, so a failed run has reads, too.
+        let (json, witness) = match result {
+            Ok((json, witness)) => (Ok(json), witness),
+            Err(fault) => (Err(fault), Witness::Skipped),
+        };
+        let recorded = match earlier {
+            Some(earlier) if bugs::is(Bug::FirstReadsStay) => Some(earlier.run.clone()),
+            _ => is_open.then(|| Arc::new(run.recorded(witness, &schema))),
+        };
+        if let Ok(json) = &json {
+            self.results.insert(key, json.clone(), recorded.clone());
+        }
+        Selected { is_shared: is_shared && json.is_ok(), json, run: recorded }
     }
 
     /// Returns the JSON of a run's rows. If the run was abandoned, it also returns the cell for the run's duration.
-    fn run(&mut self, run: &SelectRun, path: Option<&Path>) -> (Result<String, TableFault>, Option<Took>) {
+    fn run(
+        &mut self,
+        run: &SelectRun,
+        has_witness: bool,
+        path: Option<&Path>,
+    ) -> (Result<(String, Witness), TableFault>, Option<Took>) {
         let Some(database) = self.database.take() else { return (Err(TableFault::behind(BEHIND)), None) };
+        let work = move |database: &Database, run: &SelectRun| match has_witness {
+            true => database.select_with_witness(run),
+            false => database.select(run).map(|json| (json, Witness::Useless)),
+        };
         // Waking another thread takes about as long as a simple select. Tables in memory have no second connection.
         let Some(path) = path.filter(|_| run.statement.has_long_steps && process::has_threads()) else {
-            return (self.database.insert(database).select(run), None);
+            return (work(self.database.insert(database), run), None);
         };
         let lineage = database.lineage();
         let index = database.index();
         let run = run.clone();
-        match self.runner.run(database, move |database| database.select(&run)) {
+        match self.runner.run(database, move |database| work(database, &run)) {
             SelectOutcome::Ended(database, result) => {
                 self.database = Some(database);
                 (result, None)

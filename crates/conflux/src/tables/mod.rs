@@ -6,11 +6,15 @@
 #![cfg_attr(not(feature = "tables"), allow(dead_code))]
 
 mod condition;
+mod conversion;
 mod copy;
 mod declaration_error;
+mod followed;
 mod moment;
+mod open_selects;
 mod overruns;
 mod parameters;
+mod reads;
 mod results;
 mod run;
 mod runner;
@@ -26,12 +30,19 @@ mod sqlite;
 
 pub use conflux_core::tables::*;
 
-pub(crate) use copy::Pass;
-pub(crate) use moment::{Capture, TablesOrigin, Versions, value_key};
+pub(crate) use conversion::{common_tables, kept_tables};
+pub(crate) use copy::{Pass, Selected, TableChanges};
+pub(crate) use followed::FollowedPages;
+pub(crate) use moment::{Capture, TablesOrigin, Versions};
+#[doc(hidden)]
+pub use open_selects::{OpenSelect, OpenSelects, StaleSelect};
 pub(crate) use overruns::Payer;
+pub(crate) use reads::{ColumnSet, Hit, ReadKey};
 pub(crate) use results::BEHIND;
 pub use results::{SqlError, SqlRows};
-pub(crate) use run::SelectRequest;
+#[doc(hidden)]
+pub use run::{EarlierRun, RecordedRun};
+pub(crate) use run::{SelectLife, SelectRequest};
 pub(crate) use scratch::changes_sql;
 pub use scratch::{Scratch, check};
 pub(crate) use shared::{FollowedPage, WriterProgress};

@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use conflux_core::{Caller, RoomName};
 use serde_json::Value;
+use sha2::{Digest, Sha256};
 
 use crate::tables::parameters::{ParameterError, bind, statement_of};
+use crate::tables::reads::{Hit, Lookups, Read};
 use crate::tables::results::{BEHIND, TableFault};
 use crate::tables::schema::{Integers, Prepared, Schema, Statement};
 
@@ -17,6 +19,49 @@ pub(crate) struct SelectRequest<'a> {
     pub(crate) caller: &'a Caller,
     /// The JSON that the select's function has returned.
     pub(crate) params: &'a str,
+}
+
+/// Whether a select stays open after its run.
+#[derive(Clone, Copy)]
+pub(crate) enum SelectLife<'a> {
+    Once,
+    /// The run must record its reads.
+    Open(Option<EarlierRun<'a>>),
+}
+
+/// The previous run of an open select.
+#[derive(Clone, Copy)]
+pub struct EarlierRun<'a> {
+    pub(crate) run: &'a Arc<RecordedRun>,
+    /// The JSON of its rows, unless it has failed or a change has hit its reads.
+    pub(crate) rows: Option<&'a str>,
+}
+
+/// The hash of everything but the rows that decides the result of a run. It is valid for one [`Schema`].
+pub(super) type RunKey = [u8; 32];
+
+/// A run of an open select. Its result holds until a change hits one of its reads.
+pub struct RecordedRun {
+    pub(super) key: RunKey,
+    pub(crate) reads: Box<[Read]>,
+    /// Whether a later run with this key should have a witness.
+    pub(super) is_worth_witness: bool,
+}
+
+impl RecordedRun {
+    pub(super) fn is_hit_by(&self, hits: &[Hit]) -> bool {
+        hits.iter().any(|hit| self.reads.iter().any(|read| hit.concerns(read)))
+    }
+}
+
+/// The outcome of the second run, which records the lookups of the first.
+pub(super) enum Witness {
+    /// It has returned the same rows.
+    Agrees(Lookups),
+    /// It has not run, but may next time.
+    Skipped,
+    /// It has given up or returned other rows, and would probably do so again.
+    Useless,
 }
 
 /// The reason why a [`SelectRequest`] cannot run.
@@ -65,5 +110,25 @@ impl SelectRun {
         let parameters = bind(&statement, room, caller, &params)?;
         let only_room = (!select.sees_all_rooms).then(|| room.map(ToString::to_string).unwrap_or_default());
         Ok((select, SelectRun { statement, parameters, only_room, integers: schema.integers() }))
+    }
+
+    pub(super) fn key(&self) -> RunKey {
+        let mut hasher = Sha256::new_with_prefix(Arc::as_ptr(&self.statement).addr().to_le_bytes());
+        hasher.update(serde_json::to_vec(&(&self.only_room, &self.parameters)).expect("JSON can be written to memory"));
+        hasher.finalize().into()
+    }
+
+    /// Returns the run with its reads. Without a witness that agrees, it has read all rows that it may see.
+    pub(super) fn recorded(&self, witness: Witness, schema: &Schema) -> RecordedRun {
+        let mut widest = Lookups::default();
+        for table in &self.statement.uses {
+            widest.add_rows_of(table.nth, self.only_room.as_deref(), table.all);
+        }
+        let (lookups, is_worth_witness) = match witness {
+            Witness::Agrees(lookups) if !lookups.include(&widest) => (lookups, true),
+            Witness::Skipped => (widest, true),
+            Witness::Agrees(_) | Witness::Useless => (widest, false),
+        };
+        RecordedRun { key: self.key(), reads: lookups.into_reads(&schema.shapes), is_worth_witness }
     }
 }

@@ -25,8 +25,8 @@ const GRACE: Duration = Duration::from_millis(20);
 pub(super) type Took = Arc<OnceLock<Duration>>;
 
 /// The end of a run: its result together with the connection, or neither.
-pub(super) enum SelectOutcome {
-    Ended(Box<Database>, Result<String, TableFault>),
+pub(super) enum SelectOutcome<T> {
+    Ended(Box<Database>, Result<T, TableFault>),
     Abandoned(Took),
 }
 
@@ -42,11 +42,11 @@ pub(super) struct SelectRunner {
 
 impl SelectRunner {
     /// Runs `work`, and blocks for at most a little longer than the time limit of a select.
-    pub(super) fn run(
+    pub(super) fn run<T: Send + 'static>(
         &mut self,
         database: Box<Database>,
-        work: impl FnOnce(&Database) -> Result<String, TableFault> + Send + 'static,
-    ) -> SelectOutcome {
+        work: impl FnOnce(&Database) -> Result<T, TableFault> + Send + 'static,
+    ) -> SelectOutcome<T> {
         let jobs = match self.jobs.take().map_or_else(start_thread, Ok) {
             Ok(jobs) => jobs,
             Err(error) => return SelectOutcome::Ended(database, Err(format!("cannot start a thread: {error}").into())),
@@ -104,7 +104,7 @@ mod tests {
 
         // A stall of the machine may make the runner abandon a quick run, too.
         let has_ended = |outcome| matches!(outcome, SelectOutcome::Ended(_, Ok(json)) if json == "next");
-        assert!((0..100).any(|_| has_ended(runner.run(open(), |_| Ok("next".into())))));
+        assert!((0..100).any(|_| has_ended(runner.run(open(), |_| Ok("next".to_owned())))));
 
         assert_eq!(took.get(), None);
         release.send("late".to_owned()).unwrap();

@@ -10,6 +10,7 @@ use conflux_core::{ColumnType, RoomName, Select, Table};
 use smol_str::SmolStr;
 
 use crate::base::stopwatch::StallStopwatch;
+use crate::tables::reads::{ColumnSet, ReadShapes};
 
 /// A set of tables has one bit for each position in [`Schema::tables`].
 pub(super) type TableSet = u64;
@@ -17,6 +18,7 @@ pub(super) type TableSet = u64;
 pub(super) const TABLES_MAX: usize = TableSet::BITS as usize;
 
 const COLUMNS_MAX: usize = 100;
+const _: () = assert!(COLUMNS_MAX < ColumnSet::BITS as usize, "a set has a bit for each column, and one for the room");
 
 /// The time limit of one run of a select.
 pub(super) const SELECT_TIME: Duration = Duration::from_millis(100);
@@ -44,12 +46,13 @@ pub(super) fn positions(set: TableSet) -> impl Iterator<Item = usize> {
 #[derive(Default)]
 pub(crate) struct Schema {
     pub(super) tables: Vec<Table>,
-    /// For each table, a text that changes when an upgrade converts its sleeping rooms.
+    /// For each table, a text that changes when an upgrade may convert its sleeping rooms.
     pub(super) stamps: Vec<String>,
     /// The selects by their kind, which is empty without kinds, and then by their name.
     pub(super) selects: BTreeMap<SmolStr, BTreeMap<SmolStr, Prepared>>,
     /// The warnings about selects that read a whole table.
     pub(super) warnings: Vec<String>,
+    pub(super) shapes: ReadShapes,
 }
 
 /// The form that a result gives to an integer which a JavaScript number cannot hold exactly.
@@ -68,8 +71,6 @@ pub(super) struct Prepared {
     /// Whether the node has warned that the select's function returns no object.
     pub(super) has_warned: AtomicBool,
     pub(super) sees_all_rooms: bool,
-    /// The tables that any of the statements reads.
-    pub(super) tables: TableSet,
     /// How often SQLite has run the select, and the total time in microseconds.
     pub(super) runs: AtomicU64,
     pub(super) micros: AtomicU64,
@@ -79,7 +80,6 @@ impl Prepared {
     pub(super) fn new(subject: String, select: &Select, statements: Vec<(String, Arc<Statement>)>) -> Prepared {
         Prepared {
             subject,
-            tables: statements.iter().fold(0, |tables, (_, statement)| tables | statement.tables),
             statements,
             without_object: select.without_object,
             has_warned: false.into(),
@@ -97,15 +97,38 @@ pub(super) struct Statement {
     pub(super) sql: String,
     /// For a select of one room: slower SQL with the same parameters, which reads a copy of the room's rows.
     pub(super) sql_on_copy: Option<String>,
+    /// SQL with the same parameters, which records its lookups. It is `None` if the statement bypasses the declared names.
+    pub(super) sql_of_witness: Option<String>,
     /// The names of the parameters without the colon, in SQLite's order.
     pub(super) parameters: Vec<String>,
     pub(super) tables: TableSet,
+    /// An entry for each of `tables`.
+    pub(super) uses: Vec<TableUse>,
     /// A table that it reads whole.
     pub(super) scanned: Option<String>,
     /// Whether SQLite may be unable to stop it at its time limit.
     pub(super) has_long_steps: bool,
     /// Whether any run has exceeded the time limit.
     pub(super) has_overrun: AtomicBool,
+}
+
+impl Statement {
+    pub(super) fn use_of(&self, table: &str) -> Option<&TableUse> {
+        self.uses.iter().find(|it| it.name == table)
+    }
+}
+
+/// The columns of one table on which the result of a statement can depend.
+pub(super) struct TableUse {
+    /// The table's position in the schema.
+    pub(super) nth: usize,
+    pub(super) name: String,
+    /// The columns of the indexes that the statement opens.
+    pub(super) indexed: ColumnSet,
+    /// The columns that its searches read.
+    pub(super) searched: ColumnSet,
+    /// Those columns, and the ones that it names.
+    pub(super) all: ColumnSet,
 }
 
 impl Schema {

@@ -6,9 +6,9 @@ use serde_json::Value;
 
 use crate::tables::results::TableFault;
 use crate::tables::run::{SelectRequest, SelectRun};
-use crate::tables::schema::{Schema, positions};
+use crate::tables::schema::Schema;
 use crate::tables::shared::OPERATOR_TIME;
-use crate::tables::source::{Declarations, rooms_in, rows_in};
+use crate::tables::source::{Declarations, rooms_in, rows_of_room};
 use crate::tables::sqlite::Database;
 
 /// Checks the tables and selects of a container, and returns warnings about slow selects.
@@ -73,10 +73,7 @@ impl Scratch {
         self.contents = None;
         let mut all = Vec::new();
         for room in rooms_in(container, state).into_iter().filter(|room| only.is_none() || room.as_ref() == only) {
-            let own = Vec::from_iter(positions(self.schema.tables_of(room.as_ref())));
-            let tables = Vec::from_iter(own.iter().map(|nth| &self.schema.tables[*nth]));
-            let found = rows_in(container, None, state, &[room], &tables).map_err(TableFault::other)?;
-            all.extend(found.into_iter().map(|(room, nth, rows)| (room, own[nth], rows)));
+            all.extend(rows_of_room(container, &self.schema, None, state, room).map_err(TableFault::other)?);
         }
         self.database.fill(&self.schema, all)?;
         self.contents = contents;

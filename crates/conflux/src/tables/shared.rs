@@ -1,23 +1,23 @@
 //! The handle through which the parts of a node share its tables.
 
 use std::any::Any;
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use conflux_core::{Index, RoomName, panics};
+use conflux_core::{Index, panics};
 use serde_json::{Map, Value, json};
 use tokio::sync::{Notify, OwnedMutexGuard, Semaphore};
 use tokio::time::{Instant, timeout};
 
 use crate::base::{process, watch};
 use crate::tables::condition::Condition;
-use crate::tables::copy::{Copy, Pass, Selected};
+use crate::tables::copy::{Copy, Pass, Selected, TableChanges};
+use crate::tables::followed::FollowedPages;
 use crate::tables::moment::{TablesOrigin, Versions};
 use crate::tables::results::{BEHIND, SqlError, SqlRows, TableFault, TableFaultKind};
-use crate::tables::run::SelectRequest;
+use crate::tables::run::{SelectLife, SelectRequest};
 use crate::tables::schema::{Schema, TableSet};
 use crate::tables::sqlite::{Database, missing_file};
 
@@ -78,8 +78,8 @@ pub struct Tables {
     wake: Notify,
     /// The start of the running pass, or of the first in a series of failed ones.
     busy_since: Mutex<Option<Instant>>,
-    /// The pages whose last calls each pass looks up, with the number of their connections.
-    pages: Mutex<BTreeMap<u128, usize>>,
+    /// Their last calls change only while the writer has its turn.
+    pages: Mutex<FollowedPages>,
     /// Whether a database or a file may exist.
     is_in_use: AtomicBool,
     /// The damage that a reader has found, until the writer acts on it.
@@ -177,7 +177,7 @@ impl Tables {
 
     /// Makes later passes record the last call of a page, for as long as the result is held.
     pub(crate) fn follow_page(self: &Arc<Self>, key: u128) -> FollowedPage {
-        *lock(&self.pages).entry(key).or_default() += 1;
+        lock(&self.pages).add(key);
         FollowedPage { tables: self.clone(), key }
     }
 
@@ -212,8 +212,7 @@ impl Tables {
             self.begin_repair(copy, damage);
         }
 
-        let pages = Vec::from_iter(lock(&self.pages).keys().copied());
-        let now = self.origin.capture(copy.state.as_ref().map(|state| state.version), &pages);
+        let now = self.origin.capture(copy.state.as_ref(), &self.pages);
         let pass = panics::caught("the writer of the tables", || copy.advance(path, cluster, now));
         match pass.unwrap_or_else(|failure| Err(failure.to_string().into())) {
             Ok(Pass::Waiting) => Pass::Waiting,
@@ -515,11 +514,7 @@ pub(crate) struct FollowedPage {
 
 impl Drop for FollowedPage {
     fn drop(&mut self) {
-        let mut pages = lock(&self.tables.pages);
-        pages.entry(self.key).and_modify(|connections| *connections -= 1);
-        if pages.get(&self.key) == Some(&0) {
-            pages.remove(&self.key);
-        }
+        lock(&self.tables.pages).remove(self.key);
     }
 }
 
@@ -540,14 +535,14 @@ impl Reading {
         &self.copy.versions
     }
 
-    /// Returns the rooms that have changed after the pass `serial`, unless anything may have, and the values in changed rows.
-    pub(crate) fn changes_since(&self, serial: u64) -> (Option<Vec<RoomName>>, BTreeSet<u32>) {
+    /// Returns the changes after the pass `serial`.
+    pub(crate) fn changes_since(&self, serial: u64) -> TableChanges {
         self.copy.changes_since(serial)
     }
 
     /// Returns the number of a [followed](Tables::follow_page) page's last call that the state includes.
     pub(crate) fn last_of_page(&self, page: u128) -> Option<u64> {
-        self.copy.state.as_ref()?.lasts.get(&page).copied()
+        lock(&self.tables.pages).last_of(page)
     }
 
     /// Runs an operator's work. If there is a file, the turn ends as soon as the work has its own connection.
@@ -566,12 +561,12 @@ impl Reading {
     }
 
     /// Runs the SQL of a select. `source` is the hash of the user's address, or 0.
-    pub(crate) fn select(&mut self, request: SelectRequest<'_>, source: u64) -> Result<Selected, TableFault> {
-        let selected = self.copy.select(request, source, self.tables.path.as_deref());
+    pub(crate) fn select(&mut self, request: SelectRequest<'_>, life: SelectLife<'_>, source: u64) -> Selected {
+        let selected = self.copy.select(request, life, source, self.tables.path.as_deref());
         if self.copy.database.is_none() {
             // The file could not be opened again after an abandoned run.
             self.tables.request();
         }
-        selected.map_err(|fault| self.tables.noted(fault))
+        Selected { json: selected.json.map_err(|fault| self.tables.noted(fault)), ..selected }
     }
 }

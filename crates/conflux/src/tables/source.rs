@@ -8,6 +8,8 @@ use conflux_core::tables::Replacement;
 use conflux_core::{Container, Digest, Failure, RoomError, RoomName, Select, Table, panics};
 use smol_str::SmolStr;
 
+use crate::tables::schema::{Schema, positions};
+
 /// A room, or `None` for the state of a container without rooms.
 pub(super) type Room = Option<RoomName>;
 
@@ -19,7 +21,7 @@ pub(super) fn room_text(room: &Room) -> &str {
 /// The replacements for one room, in the table at a position among the requested ones.
 pub(super) type FoundRows = (Room, usize, Vec<Replacement>);
 
-/// The declarations of a container. Each table has a text that changes when an upgrade converts its rooms.
+/// The declarations of a container. Each table has a text that changes when an upgrade may convert its rooms.
 pub(crate) struct Declarations {
     pub(super) tables: Vec<(Table, String)>,
     pub(super) selects: Vec<(Option<SmolStr>, Arc<str>, Arc<Select>)>,
@@ -91,6 +93,20 @@ pub(super) fn rows_in<C: Container>(
     let places = rooms.iter().flat_map(|room| (0..tables.len()).map(move |nth| (room, nth)));
     let rows = rows.flatten()?;
     Ok(places.zip(rows).map(|((room, nth), replacements)| (room.clone(), nth, replacements)).collect())
+}
+
+/// Like [`rows_in`], for all tables of one room. The positions are those of the schema.
+pub(super) fn rows_of_room<C: Container>(
+    container: &C,
+    schema: &Schema,
+    earlier: Option<&C::State>,
+    state: &C::State,
+    room: Room,
+) -> Result<Vec<FoundRows>, Failure> {
+    let own = Vec::from_iter(positions(schema.tables_of(room.as_ref())));
+    let tables = Vec::from_iter(own.iter().map(|nth| &schema.tables[*nth]));
+    let found = rows_in(container, earlier, state, &[room], &tables)?;
+    Ok(found.into_iter().map(|(room, nth, rows)| (room, own[nth], rows)).collect())
 }
 
 /// Returns the rooms that are in a state.

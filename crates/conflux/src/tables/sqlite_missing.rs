@@ -9,9 +9,10 @@ use conflux_core::Index;
 use serde_json::{Map, Value};
 
 use crate::tables::declaration_error::DeclarationError;
-use crate::tables::moment::{Capture, WrittenRows};
+use crate::tables::moment::Capture;
+use crate::tables::reads::WrittenRows;
 use crate::tables::results::TableFault;
-use crate::tables::run::SelectRun;
+use crate::tables::run::{SelectRun, Witness};
 use crate::tables::schema::{Schema, TableSet};
 use crate::tables::source::{Declarations, FoundRows};
 
@@ -53,10 +54,12 @@ impl Database {
         fn index() -> Index;
         fn advance(Option<&Capture>, &Capture, &Schema) -> Result<WrittenRows, TableFault>;
         fn fill(&Schema, Vec<FoundRows>) -> Result<(), TableFault>;
+        fn write(&Schema, Vec<FoundRows>, &mut WrittenRows) -> Result<(), TableFault>;
         fn building(&Schema) -> TableSet;
         fn build_progress() -> Option<String>;
         fn stop_at(Arc<AtomicBool>) -> ();
         fn select(&SelectRun) -> Result<String, TableFault>;
+        fn select_with_witness(&SelectRun) -> Result<(String, Witness), TableFault>;
         fn sql(&Schema, TableSet, &str, &Map<String, Value>, Duration) -> Result<(Vec<String>, Vec<Vec<Value>>), TableFault>;
         fn export(&Schema, TableSet, Index) -> Result<Vec<u8>, TableFault>;
         fn verify(&Schema) -> Result<(), TableFault>;

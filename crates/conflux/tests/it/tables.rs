@@ -34,6 +34,9 @@ enum Method {
 /// Looks for a text that almost occurs at every place in another.
 const SLOW: &str = "select instr(printf('%.*c', :length, 'a'), printf('%.*c', :length / 2, 'a') || 'b') as n";
 
+/// The items in the rooms in which the caller has one.
+const NEIGHBOURS: &str = "items where room in (select room from items where value = :caller)";
+
 /// A room ends with its last item. Version 3 has a further table.
 struct Board(u32);
 
@@ -82,6 +85,10 @@ impl Container for Board {
                 conflux::long::pretend(Duration::from_millis(20));
                 Ok(json!({"user": viewer.caller().id()}))
             })
+            .select("valued", count("items where value = :text").of_all_rooms(), |_, _, (text,): (String,)| {
+                Ok(json!({"text": text}))
+            })
+            .select("neighbours", count(NEIGHBOURS).of_all_rooms(), |_, _, (): ()| Ok(()))
             .select("all", count("items").of_all_rooms(), |_, _, (): ()| Ok(()))
             .select("mine", count("items where value = :caller").without_room(), |_, _, (): ()| Ok(()));
         if self.0 == 3 { users.select("boards", count("boards").of_all_rooms(), |_, _, (): ()| Ok(())) } else { users }
@@ -457,19 +464,42 @@ async fn the_accounts_read_the_latest_rows_beside_other_writes() {
     node.close().await;
 }
 
-/// Upgrades to a version that converts 1,500 sleeping rooms, and adds a table.
-async fn an_upgrade_reaches_sleeping_rooms() -> Checked {
-    const ROOMS: u64 = 1500;
+const ROOMS: u64 = 1500;
+
+/// Returns the disk of a closed node, whose 1,500 rooms each have the text `w0`, and nearly all sleep.
+async fn disk_with_sleeping_rooms() -> (FileDisk, Model) {
     let disk = FileDisk::simulated(SimulatedFiles::new(1), "/data", Duration::ZERO);
-    let mut model = Model::new();
     let node = builder(Rooms::new(Board(1)), disk.clone()).open().await.unwrap();
     let calls = (0..ROOMS).map(|nth| node.perform(InRoom::new(&room(&format!("r{nth}")), Method::Put(1, "w0".into()))));
     assert!(futures_util::future::join_all(calls.map(IntoFuture::into_future)).await.iter().all(Result::is_ok));
-    model.extend((0..ROOMS).map(|nth| ((format!("r{nth}"), 1), "w1".to_owned())));
     until_asleep(&node, ROOMS - 2).await;
     node.compact().await.unwrap();
     node.close().await;
+    (disk, Model::from_iter((0..ROOMS).map(|nth| ((format!("r{nth}"), 1), "w0".to_owned()))))
+}
 
+/// Upgrades to a version that leaves each room as it is, and queries all the while.
+async fn an_upgrade_without_changed_rows_fails_no_select() -> Checked {
+    let (disk, model) = disk_with_sleeping_rooms().await;
+    let versions = After::new(Board(1), Board(2), |items: Items| items).unwrap();
+    let node = builder(Rooms::new(versions), disk).open().await.unwrap();
+    compare(&node, &model).await?;
+    expect(node.editions().len(), 1)?;
+    let anna = Caller::new("anna").unwrap();
+    let mut queries_after = 0;
+    while queries_after < 100 {
+        let all = node.query(Some(&room("r0")), "all", &anna, &[]).await.map_err(|error| error.to_string())?;
+        expect(all, json!([{"n": ROOMS}]))?;
+        queries_after += node.editions().len() - 1;
+        sleep(Duration::from_millis(1)).await;
+    }
+    compare(&node, &model).await
+}
+
+/// Upgrades to a version that converts the sleeping rooms, and adds a table.
+async fn an_upgrade_reaches_sleeping_rooms() -> Checked {
+    let (disk, mut model) = disk_with_sleeping_rooms().await;
+    model.values_mut().for_each(|text| *text = "w1".into());
     let convert = |items: Items| Items::from_iter(items.into_keys().map(|id| (id, "w1".into())));
     let node = builder(Rooms::new(After::new(Board(1), Board(3), convert).unwrap()), disk).open().await.unwrap();
     runs(&node, 3).await;
@@ -544,7 +574,7 @@ async fn each_update_shows_one_state() -> Checked {
             }
         }
         expect((anna.values()[0], last), (number, number))?;
-        // The changed row names this user, so his select needs no turn.
+        // His select has looked up the value of the changed row, so it needs no turn.
         timeout(Duration::from_millis(1), ben.next()).await.map_err(|_| "a related select has waited")?;
         expect(ben.values(), [number])?;
     }
@@ -562,6 +592,51 @@ async fn each_update_shows_one_state() -> Checked {
     change(&node, &mut Model::new(), "a", Method::Remove(1)).await;
     anna.next().await;
     expect(anna.values()[0], 19)
+}
+
+/// Returns how often SQLite has run a select.
+async fn sql_runs(node: &Node<Rooms<Board>>, name: &str) -> u64 {
+    let described = conflux::JsonNode::users(node).unwrap().tables().describe().await.unwrap();
+    let selects = described["selects"].as_array().unwrap();
+    selects.iter().find(|select| select["name"] == name).unwrap()["runs"].as_u64().unwrap()
+}
+
+/// Fifty pages watch one text each, and one page watches the rooms in which its user has an item.
+async fn an_edit_runs_only_its_readers() -> Checked {
+    let node = builder(Rooms::new(Board(1)), MemoryDisk::new()).rooms_awake(100).open().await.unwrap();
+    serving(std::slice::from_ref(&node)).await;
+    let pages = Pages::new(Arc::new(node.clone()));
+    let mut teams = Vec::new();
+    for team in 0..50 {
+        let mut counts = Counts::open(&pages, 100 + team, "other", &[]).await;
+        // All edits are in this room, so each makes the function of every select run.
+        assert!(counts.0.open_view(0, Some(room("a")), "valued".into(), vec![json!(format!("team{team}"))]));
+        counts.next().await;
+        teams.push(counts);
+    }
+    let put = async |name: &str, id: u64, text: &str| {
+        change(&node, &mut Model::new(), name, Method::Put(id, text.into())).await;
+    };
+    let shows = async |counts: &mut Counts, wanted: u64| {
+        timeout(Duration::from_millis(100), counts.next()).await.map_err(|_| "an update is missing")?;
+        expect(counts.values(), [wanted])
+    };
+    put("a", 1, "team7").await;
+    shows(&mut teams[7], 1).await?;
+    put("a", 1, "team8").await;
+    shows(&mut teams[7], 0).await?;
+    shows(&mut teams[8], 1).await?;
+    sleep(Duration::from_secs(1)).await;
+    expect(sql_runs(&node, "valued").await, 50 + 3)?;
+
+    let mut anna = Counts::open(&pages, 1, "anna", &[("elsewhere", "neighbours")]).await;
+    put("b", 1, "anna").await;
+    shows(&mut anna, 1).await?;
+    put("c", 1, "ben").await;
+    put("b", 2, "ben").await;
+    shows(&mut anna, 2).await?;
+    sleep(Duration::from_secs(1)).await;
+    expect(sql_runs(&node, "neighbours").await, 3)
 }
 
 #[tokio::test]
@@ -674,6 +749,16 @@ fn a_table_answers_only_once_it_has_all_converted_rooms() {
 }
 
 #[test]
+fn selects_continue_through_an_upgrade_that_changes_no_row() {
+    simulated(an_upgrade_without_changed_rows_fails_no_select()).unwrap();
+}
+
+#[test]
+fn only_the_selects_that_have_read_a_row_run_again() {
+    simulated(an_edit_runs_only_its_readers()).unwrap();
+}
+
+#[test]
 fn views_selects_and_answers_of_an_update_have_one_index() {
     simulated(each_update_shows_one_state()).unwrap();
 }
@@ -695,10 +780,33 @@ mod planted {
 
     #[test]
     fn bugs_of_builds_are_found() {
-        for bug in [Bug::TableMissesMigration, Bug::HalfBuiltTableAnswers] {
+        for bug in [Bug::TableMissesMigration, Bug::TrialOverlooksRows, Bug::HalfBuiltTableAnswers] {
             plant(Some(bug));
             assert!(simulated(an_upgrade_reaches_sleeping_rooms()).is_err(), "{bug:?}");
         }
+    }
+
+    #[test]
+    fn open_selects_outside_a_node_find_a_missing_read() {
+        let stale_after_a_first_item = || {
+            let container = Rooms::new(Board(1));
+            let before = container.initial();
+            let mut selects = conflux::tables::OpenSelects::new(&container, &before).unwrap();
+            let caller = Caller::new("anna").unwrap();
+            let mine = conflux::tables::OpenSelect { room: None, name: "mine".into(), caller, arguments: Vec::new() };
+            selects.open(&container, &before, mine).unwrap();
+            let mut after = before.clone();
+            container.reduce(
+                &mut after,
+                &InRoom::new(&room("a"), Method::Put(1, "anna".into())),
+                &Context::for_tests(),
+            );
+            selects.advance(&container, &before, &after, vec![Some(room("a"))]).unwrap().len()
+        };
+        assert_eq!(stale_after_a_first_item(), 0);
+        plant(Some(Bug::EmptyLookupIsNoRead));
+        // A stall of the machine may cost a run its witness.
+        assert!((0..5).any(|_| stale_after_a_first_item() == 1));
     }
 
     #[test]
@@ -707,5 +815,7 @@ mod planted {
             plant(Some(bug));
             assert!(simulated(each_update_shows_one_state()).is_err(), "{bug:?}");
         }
+        plant(Some(Bug::FirstReadsStay));
+        assert!(simulated(an_edit_runs_only_its_readers()).is_err());
     }
 }

@@ -225,11 +225,33 @@ pub enum Bug {
     PutKeepsRows,
     /// A snapshot omits the pieces of a large room, so a node that starts from it cannot apply the put.
     PiecesLostInSnapshot,
+    /// A lookup that finds no row leaves no read, so a user's first row never appears.
+    EmptyLookupIsNoRead,
+    /// An equality that ignores case is recorded as if it compared bytes.
+    ReadIgnoresCollation,
+    /// A read omits the columns of its index, which decide the rows of a `limit` without an order.
+    ReadOmitsIndexColumns,
+    /// A read takes a value as it is, although SQLite converts it for the comparison.
+    ReadIgnoresTypes,
+    /// A changed row hits only the reads of its new values.
+    OnlyNewRowHits,
+    /// A row hits the reads of a text, although SQLite has stored that text as a number.
+    RowHitsAsGiven,
+    /// A search leaves no read.
+    SearchRecordsNothing,
+    /// A run with too many reads keeps the first ones, instead of widening them.
+    LongReadListIsCut,
+    /// The lookups of a witness count although it has given up.
+    FailedWitnessCounts,
+    /// A select that runs again keeps the reads of its first run.
+    FirstReadsStay,
+    /// The trial of an upgrade reports every table as unchanged.
+    TrialOverlooksRows,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 106] = [
+    pub const ALL: [Bug; 117] = [
         Bug::NoChainCheck,
         Bug::SessionsLostInSnapshot,
         Bug::SessionsExpireByLocalClock,
@@ -336,6 +358,17 @@ impl Bug {
         Bug::PutSkipsMigrate,
         Bug::PutKeepsRows,
         Bug::PiecesLostInSnapshot,
+        Bug::EmptyLookupIsNoRead,
+        Bug::ReadIgnoresCollation,
+        Bug::ReadOmitsIndexColumns,
+        Bug::ReadIgnoresTypes,
+        Bug::OnlyNewRowHits,
+        Bug::RowHitsAsGiven,
+        Bug::SearchRecordsNothing,
+        Bug::LongReadListIsCut,
+        Bug::FailedWitnessCounts,
+        Bug::FirstReadsStay,
+        Bug::TrialOverlooksRows,
     ];
 }
 

@@ -16,6 +16,7 @@ use crate::base::ids::Index;
 use crate::leader::fork::Fork;
 use crate::log::batch::{Batch, Record};
 use crate::log::edition::{self, Edition, Editions, Upgrade};
+use crate::log::level::REPAIR_LEVEL;
 use crate::log::roster::Roster;
 use crate::state::all_rooms::{NEEDS_VERSION, Sweep, converts, has_mutations};
 use crate::state::store::{Changes, Halt, Store};
@@ -199,6 +200,11 @@ impl<C: Container> Store<C> {
         self.advance(batch, |_, _, _| {})?;
         if self.editions.ran.is_empty() {
             self.editions.add(self.first_edition(), None);
+        }
+        if self.level >= REPAIR_LEVEL {
+            let kept = batch.addendum().map_or(&[][..], |addendum| &addendum.kept_tables);
+            let previous = self.editions.ran.last().map_or(Index(0), |edition| edition.index);
+            self.kept_tables.note_upgrade(kept, previous, self.index);
         }
         // This holds even if `migrate` changed nothing: a list that it converts may have been empty.
         let has_new_shape = hints::migrates(&*container)

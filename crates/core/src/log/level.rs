@@ -7,12 +7,14 @@
 //! | 4 | rooms that sleep |
 //! | 5 | request ids that belong to their caller; a field for the time of a purge; actions that change several rooms |
 //! | 6 | the patches of mutations, whose request ids keep only the result; the receipts of outboxes; the wide window of imports |
-//! | 7 | a time that is set back; holds; rooms that an import puts |
+//! | 7 | a time that is set back; holds; rooms that an import puts; the tables that an upgrade keeps |
 //!
 //! A cluster's level never decreases, and a release of conflux cannot read data above its own level. A leader therefore
 //! raises the level only if all members support the new one.
 
 use std::sync::Arc;
+
+use smol_str::SmolStr;
 
 use crate::api::tables::TABLES;
 use crate::base::codec::{CodecError, Reader, Writer};
@@ -21,6 +23,7 @@ use crate::base::mutation::MUTATIONS;
 use crate::base::random::RandomKey;
 use crate::base::reach::ALSO;
 use crate::log::holds::{HoldChange, ImportPiece};
+use crate::log::kept_tables::{put_table_names, read_table_names};
 
 /// The highest version of the log and snapshot formats that this release of conflux supports. Every cluster reaches it.
 pub const FORMAT_LEVEL: u8 = 7;
@@ -112,6 +115,9 @@ pub struct Addendum {
     /// A piece of a large room. Needs [`REPAIR_LEVEL`].
     #[doc(hidden)]
     pub piece: Option<Box<ImportPiece>>,
+    /// If the batch is an upgrade: the [tables that it keeps](crate::log::kept_tables). Ignored below [`REPAIR_LEVEL`].
+    #[doc(hidden)]
+    pub kept_tables: Vec<SmolStr>,
 }
 
 impl Addendum {
@@ -119,7 +125,16 @@ impl Addendum {
     #[must_use]
     pub fn new(key: RandomKey, mut settled: Vec<Digest>) -> Addendum {
         settled.truncate(SETTLED_MAX);
-        Addendum { level: USERS_LEVEL, key, settled, ends_sweep: false, purge: None, hold: None, piece: None }
+        Addendum {
+            level: USERS_LEVEL,
+            key,
+            settled,
+            ends_sweep: false,
+            purge: None,
+            hold: None,
+            piece: None,
+            kept_tables: Vec::new(),
+        }
     }
 
     pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
@@ -134,6 +149,7 @@ impl Addendum {
             self.hold.iter().for_each(|hold| hold.encode(bytes));
             bytes.put_u8(self.piece.is_some().into());
             self.piece.iter().for_each(|piece| piece.encode(bytes));
+            put_table_names(bytes, &self.kept_tables);
         }
     }
 
@@ -147,8 +163,9 @@ impl Addendum {
         let hold = has_hold.then(|| HoldChange::decode(reader).map(Box::new)).transpose()?;
         let has_piece = level >= REPAIR_LEVEL && reader.flag("whether a piece follows")?;
         let piece = has_piece.then(|| ImportPiece::decode(reader).map(Box::new)).transpose()?;
+        let kept_tables = if level >= REPAIR_LEVEL { read_table_names(reader)? } else { Vec::new() };
         let purge = (purged_before > 0).then_some(purged_before);
-        Ok(Addendum { level, key, settled, ends_sweep, purge, hold, piece })
+        Ok(Addendum { level, key, settled, ends_sweep, purge, hold, piece, kept_tables })
     }
 }
 

@@ -339,6 +339,13 @@ impl<C: Container> ChosenIds<C> {
         last.filter(|_| self.is_bounded)
     }
 
+    /// Returns the keys of at least the browser tabs and outboxes with a call that was decided at the elapsed time `since` or
+    /// later. Returns `None` if such a call may be forgotten.
+    pub(crate) fn pages_since(&self, since: Duration) -> Option<impl Iterator<Item = u128>> {
+        let recent = self.order.values().rev().take_while(move |(decided, _)| *decided >= since);
+        (self.forgotten < since).then(|| recent.filter_map(|(_, id)| Some(SeriesId::parse(id)?.series)))
+    }
+
     /// Returns whether `id` is the next call expected from its browser tab, once the ids in `added` are inserted. The
     /// tab has given up on every undecided call with a number below `oldest_open`.
     pub(crate) fn is_next(&self, added: &BTreeMap<Arc<str>, Digest>, id: &str, oldest_open: u64) -> bool {

@@ -247,6 +247,14 @@ impl<C: Container> Sessions<C> {
         self.chosen.last_of_page(page)
     }
 
+    /// Returns at least the pages whose [last call](Self::last_of_page) was decided at the elapsed time `since` or later, or
+    /// `None` if they are no longer known.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn pages_since(&self, since: Duration) -> Option<impl Iterator<Item = u128>> {
+        self.chosen.pages_since(since)
+    }
+
     /// Returns the number of user-chosen request ids that are remembered.
     #[must_use]
     pub fn chosen_count(&self) -> usize {

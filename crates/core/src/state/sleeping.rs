@@ -281,6 +281,9 @@ impl Sleeping {
     /// # Errors
     /// Fails if the cold store cannot be read.
     pub fn changed_since(&self, since: Index) -> Result<Option<Vec<RoomName>>, RoomError> {
+        if self.changed_at <= since {
+            return Ok(Some(Vec::new()));
+        }
         let earlier = match &self.flushed {
             // Without a cold store, the changes may lack the rooms that have woken.
             None => None,

@@ -32,6 +32,7 @@ use crate::base::payload_error::PayloadError;
 use crate::log::batch::BatchError;
 use crate::log::edition::Editions;
 use crate::log::holds::Holds;
+use crate::log::kept_tables::KeptTables;
 use crate::log::level::{
     FORMAT_LEVEL_MIN, OWNERS_LEVEL, RECEIPTS_LEVEL, REPAIR_LEVEL, SLEEP_LEVEL, SettledFiles, read_level,
 };
@@ -152,6 +153,7 @@ impl<C: Container> Store<C> {
             let lost = bugs::is(Bug::HoldsLostInSnapshot).then(Holds::default);
             lost.as_ref().unwrap_or(&self.holds).encode(&mut table);
             self.time_jumps.encode(&mut table);
+            self.kept_tables.encode(&mut table);
         }
         if let Some(receipts) = self.sessions.chosen.receipts.as_ref().filter(|receipts| !receipts.is_empty()) {
             receipts.encode(&mut table);
@@ -320,8 +322,8 @@ impl<C: Container> Store<C> {
             sleeping.changed_at = Index(reader.u64("the index of the last transition")?);
             sweep = Store::read_sweep(&*maker, &mut reader)?;
         }
-        let (holds, time_jumps) = match level >= REPAIR_LEVEL {
-            true => (Holds::decode(&mut reader)?, TimeJumps::decode(&mut reader)?),
+        let (holds, time_jumps, kept_tables) = match level >= REPAIR_LEVEL {
+            true => (Holds::decode(&mut reader)?, TimeJumps::decode(&mut reader)?, KeptTables::decode(&mut reader)?),
             false => Default::default(),
         };
         if level >= RECEIPTS_LEVEL && reader.left() > 0 {
@@ -390,6 +392,7 @@ impl<C: Container> Store<C> {
             purged_before,
             holds,
             time_jumps,
+            kept_tables: if code == Code::Same { kept_tables } else { KeptTables::default() },
             sleeping: Arc::new(sleeping),
             sweep,
         };

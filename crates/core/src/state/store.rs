@@ -19,6 +19,7 @@ use crate::base::transition::{Row, Transition};
 use crate::log::batch::{Batch, Header, Record, Verdict};
 use crate::log::edition::Editions;
 use crate::log::holds::Holds;
+use crate::log::kept_tables::KeptTables;
 use crate::log::level::{
     FORMAT_LEVEL, FORMAT_LEVEL_MIN, OWNERS_LEVEL, RECEIPTS_LEVEL, REPAIR_LEVEL, SLEEP_LEVEL, SettledFiles,
 };
@@ -78,6 +79,7 @@ pub struct Store<C: Container> {
     pub(crate) purged_before: u64,
     pub(crate) holds: Holds,
     pub(crate) time_jumps: TimeJumps,
+    pub(crate) kept_tables: KeptTables,
     /// The rooms that are not in `state`.
     pub(crate) sleeping: Arc<Sleeping>,
     pub(crate) sweep: Option<Sweep<C>>,
@@ -94,6 +96,7 @@ impl<C: Container> Clone for Store<C> {
             settled: self.settled.clone(),
             holds: self.holds.clone(),
             time_jumps: self.time_jumps.clone(),
+            kept_tables: self.kept_tables.clone(),
             sleeping: self.sleeping.clone(),
             sweep: self.sweep.clone(),
             ..*self
@@ -241,6 +244,7 @@ impl<C: Container> Store<C> {
             purged_before: 0,
             holds: Holds::default(),
             time_jumps: TimeJumps::default(),
+            kept_tables: KeptTables::default(),
             sleeping: Arc::default(),
             sweep: None,
         }
@@ -388,6 +392,13 @@ impl<C: Container> Store<C> {
     #[must_use]
     pub fn time_jumps(&self) -> &TimeJumps {
         &self.time_jumps
+    }
+
+    /// Returns the tables whose rows the latest upgrades have kept. They are recorded from format level 7 on.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn kept_tables(&self) -> &KeptTables {
+        &self.kept_tables
     }
 
     /// Erases the remembered outcomes as a purge does, so that the store has nothing that has left the state.
@@ -551,6 +562,7 @@ impl<C: Container> Store<C> {
         if let Some(upgrade) = batch.upgrade() {
             if code == Code::Changed {
                 // With changed code, the caller has already converted the state.
+                self.kept_tables = KeptTables::default();
                 return Ok(Applied::Changes(self.changes(batch, decided)?));
             }
             return self.apply_upgrade(batch, upgrade, precomputed, false).map(Applied::Changes);

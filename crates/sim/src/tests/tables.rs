@@ -29,6 +29,10 @@ enum Method {
 const SEARCH: &str = "select room, id, rank from items_text(words_in(:caller, json_array(:room, 'r0', 'r1', 'r2')))
                       order by room, id";
 
+/// The items in the rooms in which the caller has one. Its reads change with the caller's rooms.
+const NEIGHBOURS: &str = "select item.room, item.id, item.value from items own join items item using (room)
+                          where own.value = :caller order by item.room, item.id, own.id";
+
 /// A room ends with its last item.
 struct Board;
 
@@ -73,6 +77,7 @@ impl Container for Board {
             .select("listed", select("items_text"), |_, _, (): ()| Ok(()))
             .select("found", Select::new(SEARCH), |_, _, (): ()| Ok(()))
             .select("mine", select("items where value = :caller").of_all_rooms(), |_, _, (): ()| Ok(()))
+            .select("neighbours", Select::new(NEIGHBOURS).of_all_rooms(), |_, _, (): ()| Ok(()))
             .select("all", select("items").of_all_rooms(), |_, _, (): ()| Ok(()))
     }
 }
@@ -90,9 +95,12 @@ fn boards() -> Simulation<Rooms<Board>> {
 }
 
 /// Each bug, the fault that exposes it, and the seed at which the search starts.
-const FOUND: [(Bug, FaultKind, u64); 7] = [
+const FOUND: [(Bug, FaultKind, u64); 10] = [
     (Bug::TableKeepsRows, FaultKind::Delay, 0),
     (Bug::SelectKeepsResult, FaultKind::Delay, 0),
+    (Bug::EmptyLookupIsNoRead, FaultKind::Delay, 0),
+    (Bug::OnlyNewRowHits, FaultKind::Delay, 0),
+    (Bug::FirstReadsStay, FaultKind::Delay, 0),
     (Bug::SearchIgnoresScope, FaultKind::Delay, 0),
     (Bug::ScoreCountsAllRows, FaultKind::Delay, 0),
     (Bug::AnswerBeforeTables, FaultKind::Delay, 0),

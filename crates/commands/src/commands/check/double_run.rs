@@ -3,9 +3,11 @@
 
 use std::fmt;
 
+use conflux::tables::{OpenSelect, OpenSelects, StaleSelect};
 use conflux_core::addressing::{RoomAddressError, check_room, kinds, method_in};
 use conflux_core::container::holds;
 use conflux_core::difference::{LISTED_MAX, excerpts, paths_that_differ};
+use conflux_core::room_access::changed_rooms;
 use conflux_core::runtime::Submission;
 use conflux_core::runtime::{Liveness, Reader};
 use conflux_core::{
@@ -30,6 +32,9 @@ const STEPS_MAX: usize = 64;
 /// The number of throwaway calls that a new container instance runs before it repeats the checked calls. Otherwise both
 /// runs could start with the same hidden state, and the check would miss it.
 const PRIMING: usize = 8;
+
+/// The number of selects that stay open. Each runs again after every call.
+const OPEN_SELECTS_MAX: usize = 64;
 
 const PATHS_MAX: usize = 3;
 
@@ -58,6 +63,10 @@ pub(crate) struct DoubleRun<'a, F: Factory> {
     broken: Option<String>,
     /// The last error in computing the timers, effects and presence, kept so that it is reported only once.
     agenda_failure: Option<Failure>,
+    /// The tables, once a line has opened a select.
+    selects: Option<OpenSelects>,
+    /// Whether an earlier select was closed to make space.
+    has_closed_select: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -106,6 +115,8 @@ enum CheckProblemKind {
     Broken(String),
     /// The container's `wake`, `effects`, `present` or `ended` fails on the resulting state.
     Agenda(Failure),
+    /// A node would not run an open select again, although its result has changed.
+    StaleSelect(StaleSelect),
 }
 
 impl CheckProblem {
@@ -141,6 +152,8 @@ impl<'a, F: Factory> DoubleRun<'a, F> {
             differences: Vec::new(),
             broken: None,
             agenda_failure: None,
+            selects: None,
+            has_closed_select: false,
         };
         trial.examine_state(0, "the initial state");
         Ok(trial)
@@ -168,17 +181,53 @@ impl<'a, F: Factory> DoubleRun<'a, F> {
         Ok(())
     }
 
-    /// Runs a view in the selected room, and returns its failure. A rejection is not a failure.
-    pub(crate) fn view_failure(&self, name: &str, caller: &Caller, arguments: &[Value]) -> Option<Failure> {
-        self.failure_in(self.room.as_ref(), name, caller, arguments)
+    /// Runs a view in the selected room, and returns its failure. A rejection is not a failure. A select stays open, and is
+    /// compared with a fresh run after each later call.
+    pub(crate) fn view(
+        &mut self,
+        name: &str,
+        caller: Caller,
+        arguments: Vec<Value>,
+    ) -> Result<Option<Failure>, Refusal> {
+        if !self.container.users().has_select(self.room.as_ref(), name) {
+            return Ok(self.failure_in(self.room.as_ref(), name, &caller, &arguments));
+        }
+        let selects = match &mut self.selects {
+            Some(selects) => selects,
+            none => none.insert(OpenSelects::new(&self.container, &self.state).map_err(Refusal::new)?),
+        };
+        if selects.count() == OPEN_SELECTS_MAX {
+            selects.close_oldest();
+            if !std::mem::replace(&mut self.has_closed_select, true) {
+                tell!("only the latest {OPEN_SELECTS_MAX} selects stay open, and are checked after each call");
+            }
+        }
+        let select = OpenSelect { room: self.room.clone(), name: name.into(), caller, arguments };
+        Ok(match selects.open(&self.container, &self.state, select) {
+            Err(ViewError::Failed(failure)) => Some(failure),
+            _ => None,
+        })
     }
 
-    /// Like [`view_failure`](Self::view_failure) without arguments, in a room of each kind that has the view.
+    /// Brings the tables from the state `before` an action to the present one, and reports the stale selects.
+    fn examine_selects(&mut self, line: u64, text: &str, before: &State<F>, action: &Action<F>) -> Result<(), Refusal> {
+        let Some(selects) = &mut self.selects else { return Ok(()) };
+        let changed = match self.container.rooms() {
+            Some(rooms) => changed_rooms(rooms, action).cloned().map(Some).collect(),
+            None => vec![None],
+        };
+        for stale in selects.advance(&self.container, before, &self.state, changed).map_err(Refusal::new)? {
+            self.differ(line, text, CheckProblemKind::StaleSelect(stale));
+        }
+        Ok(())
+    }
+
+    /// Runs a view without arguments, in a room of each kind that has the view, and returns its failure.
     pub(crate) fn bare_view_failure(&self, name: &str, caller: &Caller) -> Option<Failure> {
         let kinds = kinds(&self.container);
         let selected = self.room.as_ref();
         if kinds.is_empty() {
-            return self.view_failure(name, caller, &[]);
+            return self.failure_in(selected, name, caller, &[]);
         }
         kinds.iter().filter(|kind| kind.views.iter().any(|view| view == name)).find_map(|kind| {
             let room = selected.filter(|room| room.kind() == kind.name).cloned().unwrap_or_else(|| kind.room("r1"));
@@ -236,9 +285,10 @@ impl<'a, F: Factory> DoubleRun<'a, F> {
             Decision::Failed(failure) => return Ok(Ok(Answered::Failed(failure))),
         };
         let digest = digest(&self.state)?;
-        if action.is_some() {
+        if let Some(action) = &action {
             self.index = self.index.next();
             self.examine_state(line, &text);
+            self.examine_selects(line, &text, &before, action)?;
         } else if digest != self::digest(&before)? {
             let paths = paths(&before, &self.state)?;
             self.differ(line, &text, CheckProblemKind::Changed { paths });
@@ -346,6 +396,13 @@ impl fmt::Display for CheckProblem {
         match what {
             CheckProblemKind::Broken(message) => write!(f, "the invariant does not hold: {message}"),
             CheckProblemKind::Agenda(failure) => write!(f, "{failure}"),
+            CheckProblemKind::StaleSelect(StaleSelect { name, kept, fresh }) => write!(
+                f,
+                "an open page would keep showing {} for the select {name}, but a new one gets {}: give the SQL an \
+                 `order by` that decides the order of all rows. If it has one, report this as a bug in conflux",
+                shortened(kept, SHOWN_CHARS),
+                shortened(fresh, SHOWN_CHARS)
+            ),
             CheckProblemKind::Decision { first, again } => write!(
                 f,
                 "the method produced {first}, but {again} when run again: it depends on something other than its \

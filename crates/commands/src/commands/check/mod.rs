@@ -83,7 +83,7 @@ fn perform<F: Factory>(factory: &F, path: &Path, lines: Box<dyn BufRead>, method
             }
             Ok(Some(Line { body: Body::Command(Command::View { caller, name, arguments }), .. })) => {
                 untried_views.retain(|view| *view != name);
-                if let Some(failure) = trial.view_failure(&name, &caller, &arguments) {
+                if let Some(failure) = trial.view(&name, caller, arguments)? {
                     say!("line {}: view {name}: failed: {failure}", input.number)?;
                     counts.failed += 1;
                 }

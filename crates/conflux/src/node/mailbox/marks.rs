@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use conflux_core::Digest;
 use conflux_core::holds::{HoldChange, ImportPiece};
+use smol_str::SmolStr;
 use tokio::sync::{Notify, oneshot};
 
 use crate::message::PutRooms;
@@ -30,6 +31,8 @@ pub(crate) struct Mark {
     /// The digests of scripts that must no longer trigger an automatic upgrade when nodes restart with them. Ignored
     /// while the cluster's formats are older than version 3.
     pub(crate) settled: Vec<Digest>,
+    /// For an upgrade, the tables in which its trial has found no changed row.
+    pub(crate) kept_tables: Vec<SmolStr>,
 }
 
 pub(crate) struct WantedMark {

@@ -228,7 +228,7 @@ impl<'a, C: Container> Leadership<'a, C> {
 
     /// Like [`attach`](Self::attach), with the secret in `key`. If there is none, a new one is put there.
     fn attach_with(&mut self, mark: Mark, key: &mut Option<RandomKey>) {
-        let Mark { level, ends_sweep, purge, hold, piece, mut settled, .. } = mark;
+        let Mark { level, ends_sweep, purge, hold, piece, mut settled, kept_tables, .. } = mark;
         let store = self.fork.store();
         let level = level.max(self.first_level).max(store.level());
         if level < USERS_LEVEL {
@@ -245,6 +245,7 @@ impl<'a, C: Container> Leadership<'a, C> {
         addendum.purge = purge;
         addendum.hold = hold.map(Box::new);
         addendum.piece = piece.map(Box::new);
+        addendum.kept_tables = kept_tables;
         self.fork.attach(Some(addendum));
     }
 

@@ -12,7 +12,9 @@ use conflux_core::container::holds;
 use conflux_core::sleep::{
     Alarms, AllRooms, NEEDS_VERSION, Part, RowChange, Sweep, after, has_same_versions, save_room, state_of,
 };
-use conflux_core::{Agenda, Container, Digest, Failure, Index, RoomError, RoomName, Store, agendas_since, hints};
+use conflux_core::{
+    Agenda, Container, Digest, Failure, Index, RoomError, RoomName, Store, Table, agendas_since, hints,
+};
 use tokio::time::Instant;
 
 use crate::node::mailbox::ReadyUpgrade;
@@ -30,10 +32,17 @@ pub(super) enum ScanStep {
         covered: Covered,
     },
     /// The error says why the upgrade is refused.
-    Tried(Result<Covered, RoomTrialError>),
+    Tried(Result<TriedRooms, RoomTrialError>),
     Unreadable(RoomError),
     /// The step only waited for a flush.
     Waited,
+}
+
+/// A step of a trial that has found no reason to refuse the upgrade.
+pub(super) struct TriedRooms {
+    pub(super) covered: Covered,
+    /// The new value of [`UpgradeScan::kept_tables`].
+    pub(super) kept_tables: Vec<Table>,
 }
 
 /// The rooms that a step has read in the order of their names.
@@ -88,6 +97,8 @@ pub(super) struct UpgradeScan<C: Container> {
     pub(super) again: BTreeSet<RoomName>,
     /// Those of them that the running step has taken.
     pub(super) taken: Vec<RoomName>,
+    /// The tables in which the upgrade changes no row of the rooms that have been tried.
+    pub(super) kept_tables: Vec<Table>,
     pub(super) asked_at: Instant,
     pub(super) refusal: Option<String>,
     pub(super) closing: Option<TrialClosing>,

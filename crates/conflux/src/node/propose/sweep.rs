@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conflux_core::addressing::sorts_rooms;
-use conflux_core::sleep::{AllRooms, STEP, Sweep, converts};
-use conflux_core::{Container, Index, RoomError, Store, on_copy};
+use conflux_core::sleep::{AllRooms, RowChange, STEP, Sweep, converts};
+use conflux_core::{Container, Index, RoomError, RoomName, Store, on_copy};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
@@ -16,10 +16,12 @@ use crate::node::handle::Handle;
 use crate::node::mailbox::marks::Mark;
 use crate::node::mailbox::{AFTER_REPAIR, ReadyUpgrade, UpgradeAnswer};
 use crate::node::propose::scans::{
-    AWAKE_AT_UPGRADE, Covered, ScanCursor, ScanStep, TrialClosing, TrialKey, UpgradeScan, outdated, try_rooms,
+    AWAKE_AT_UPGRADE, Covered, ScanCursor, ScanStep, TrialClosing, TrialKey, TriedRooms, UpgradeScan, outdated,
+    try_rooms,
 };
 use crate::node::propose::sleep::{Sleep, is_disk_full};
 use crate::node::scheduler::{Cause, Rooms, Unloaded};
+use crate::tables::{common_tables, kept_tables};
 
 /// A trial ends if its upgrade is not requested again within this time.
 const TRIAL_PATIENCE: Duration = Duration::from_secs(30);
@@ -127,6 +129,7 @@ impl<C: Container> Sleep<C> {
         self.step = None;
         self.scans.trial = Some(UpgradeScan {
             key,
+            kept_tables: common_tables(&**running, &*next),
             next,
             sweep: Some(Sweep { since: TRIED_AT, earlier }),
             cursor: ScanCursor::default(),
@@ -166,7 +169,8 @@ impl<C: Container> Sleep<C> {
         if trial.cursor.is_over && trial.again.is_empty() {
             // Every sleeping room has been tried. The upgrade still waits for more rooms to sleep, because calls stand
             // still while it converts those that are awake.
-            let closing = trial.closing.take_if(|closing| is_settled || closing.steps_left == 0)?;
+            let mut closing = trial.closing.take_if(|closing| is_settled || closing.steps_left == 0)?;
+            closing.ready.mark.kept_tables = trial.kept_tables.iter().map(|table| table.name.as_str().into()).collect();
             self.scans.trial = None;
             return Some(closing.ready);
         }
@@ -182,14 +186,24 @@ impl<C: Container> Sleep<C> {
 
 /// Starts a step that tries the next rooms in order or, after the last one, some that have gone to sleep meanwhile.
 fn trial_step<C: Container>(trial: &mut UpgradeScan<C>, store: &Store<C>) -> BoxFuture<'static, ScanStep> {
-    let all = AllRooms { container: trial.next.clone(), sweep: trial.sweep.clone(), ..store.all_rooms() };
+    let before = store.all_rooms();
+    let sleeping = before.sleeping.clone();
+    let after = AllRooms { container: trial.next.clone(), sweep: trial.sweep.clone(), ..before.clone() };
     let is_careful = trial.key.is_careful;
+    let tables = trial.kept_tables.clone();
+    let try_rows = move |rows: Vec<(RoomName, RowChange)>, covered| {
+        let tried = try_rooms(&after, &rows, is_careful);
+        ScanStep::Tried(
+            tried.map(|()| TriedRooms { covered, kept_tables: kept_tables(&before, &after, &rows, tables) }),
+        )
+    };
     if !trial.cursor.is_over {
         trial.taken.clear();
         let from = trial.cursor.from.clone();
         return spawn(move || {
-            let rows = all.sleeping.rows_from(&from, STEP)?;
-            Ok(ScanStep::Tried(try_rooms(&all, &rows, is_careful).map(|()| Covered::by(&rows))))
+            let rows = sleeping.rows_from(&from, STEP)?;
+            let covered = Covered::by(&rows);
+            Ok(try_rows(rows, covered))
         });
     }
     trial.taken = std::iter::from_fn(|| trial.again.pop_first()).take(STEP_ROOMS).collect();
@@ -198,11 +212,11 @@ fn trial_step<C: Container>(trial: &mut UpgradeScan<C>, store: &Store<C>) -> Box
         let mut rows = Vec::new();
         for room in rooms {
             // The room may have been loaded again.
-            if let Some(stored) = all.sleeping.get(&room)? {
+            if let Some(stored) = sleeping.get(&room)? {
                 rows.push((room, stored));
             }
         }
-        Ok(ScanStep::Tried(try_rooms(&all, &rows, is_careful).map(|()| Covered::default())))
+        Ok(try_rows(rows, Covered::default()))
     })
 }
 
@@ -254,8 +268,9 @@ impl<C: Container> Sleep<C> {
                     rooms.want(room, Cause::Sweep);
                 }
             }
-            ScanStep::Tried(Ok(covered)) => {
+            ScanStep::Tried(Ok(TriedRooms { covered, kept_tables })) => {
                 let Some(trial) = &mut self.scans.trial else { return };
+                trial.kept_tables = kept_tables;
                 if !trial.cursor.is_over {
                     trial.cursor.advance(covered);
                 }

@@ -10,7 +10,8 @@ use conflux_core::tables::Replacement;
 use conflux_core::{Index, RoomName};
 use tokio::time::Instant;
 
-use crate::tables::moment::{Capture, WrittenRows};
+use crate::tables::moment::Capture;
+use crate::tables::reads::WrittenRows;
 use crate::tables::results::TableFault;
 use crate::tables::schema::{Schema, TableSet, positions};
 use crate::tables::source::{FindRowsError, FoundRows, Room, RowSource, room_text};
@@ -50,8 +51,11 @@ impl Database {
         let changed = match &now.changed {
             Some(changed) => changed,
             None => {
-                self.lay_out(schema, has_sleepers && !bugs::is(Bug::TableMissesMigration))?;
-                found = self.candidates(source, earlier.map_or(self.meta.index, |it| it.version.0), has_sleepers)?;
+                let since = earlier.map_or(self.meta.index, |it| it.version.0);
+                self.lay_out(schema, |table| {
+                    has_sleepers && !now.kept_tables.is_kept(&table.name, since) && !bugs::is(Bug::TableMissesMigration)
+                })?;
+                found = self.candidates(source, since, has_sleepers)?;
                 &found
             }
         };
@@ -138,12 +142,16 @@ impl Database {
     }
 
     /// Applies replacements whose positions are those of the schema.
-    fn write(&self, schema: &Schema, found: Vec<FoundRows>, written: &mut WrittenRows) -> Result<(), TableFault> {
+    pub(in crate::tables) fn write(
+        &self,
+        schema: &Schema,
+        found: Vec<FoundRows>,
+        written: &mut WrittenRows,
+    ) -> Result<(), TableFault> {
         let mut writers = BTreeMap::new();
         for (room, nth, replacements) in found {
             for replacement in replacements {
-                let writer =
-                    writers.entry(nth).or_insert_with(|| RowWriter::new(&self.connection, &schema.tables[nth], nth));
+                let writer = writers.entry(nth).or_insert_with(|| RowWriter::new(&self.connection, schema, nth));
                 writer.replace(room_text(&room), replacement, written)?;
             }
         }

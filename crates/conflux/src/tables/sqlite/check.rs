@@ -18,6 +18,7 @@ use crate::tables::sqlite::database::Database;
 use crate::tables::sqlite::dates;
 use crate::tables::sqlite::decoy::{Decoy, stand_in};
 use crate::tables::sqlite::program::{OpenedTable, SqlProgram};
+use crate::tables::sqlite::recording::PlainStatement;
 use crate::tables::sqlite::search::{LISTING_PLAN, QUERY_FUNCTIONS, SEARCHING_PLAN};
 
 /// The functions whose results differ between runs or between nodes, whatever their arguments are.
@@ -63,7 +64,7 @@ impl Database {
         check_tables(&schema.tables)?;
 
         let mut database = Database::open(None, (0, 0))?;
-        database.lay_out(&schema, false)?;
+        database.lay_out(&schema, |_| false)?;
         let decoy = Decoy::new(&schema.tables)?;
         for (kind, name, select) in selects {
             let subject = match &kind {
@@ -177,11 +178,17 @@ impl Database {
             return Err(format!("a search must get its text from words(), as in: {example}").into());
         }
 
+        let tables = self.tables_read_by(&program, schema)?;
+        let sees_all_rooms = select.sees_all_rooms;
+        let plain = PlainStatement { written, program: &program, parameters: &parameters, tables, sees_all_rooms };
+        let (sql_of_witness, uses) = self.prepare_witness(schema, &plain)?;
         Ok(Statement {
             sql_on_copy: (visible != 0).then(|| confined(written, schema, visible, all_rows, RoomRowsAccess::Copied)),
             sql,
+            sql_of_witness,
             parameters,
-            tables: self.tables_read_by(&program, schema)?,
+            tables,
+            uses,
             scanned: plan.iter().find_map(|step| scanned_table(step, select)).map(str::to_owned),
             has_long_steps: program.has_long_steps(),
             has_overrun: false.into(),
@@ -189,7 +196,7 @@ impl Database {
     }
 
     /// Returns all tables except those whose names the statement's own `with` clause defines, and thereby hides.
-    fn tables_not_redefined(&self, sql: &str, schema: &Schema) -> TableSet {
+    pub(super) fn tables_not_redefined(&self, sql: &str, schema: &Schema) -> TableSet {
         let all = set_of(0..schema.tables.len());
         if !has_with_clause(sql) {
             return all;

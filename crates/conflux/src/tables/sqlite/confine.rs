@@ -9,6 +9,8 @@ pub(super) enum RoomRowsAccess {
     Indexed,
     /// From a copy of the room's rows. No expression of the statement then meets a row of another room.
     Copied,
+    /// Through the indexes, and without hiding any room. The witness of a select over all rooms reads this way.
+    Unconfined,
 }
 
 /// Puts a `with` clause for `tables` before a statement. `source` returns the name under which a table has all rows.
@@ -22,13 +24,14 @@ pub(super) fn confined(
     if tables == 0 {
         return sql.into();
     }
-    let hint = match access {
-        RoomRowsAccess::Indexed => "not materialized",
-        RoomRowsAccess::Copied => "materialized",
+    let (hint, condition) = match access {
+        RoomRowsAccess::Indexed => ("not materialized", " where room = :room"),
+        RoomRowsAccess::Copied => ("materialized", " where room = :room"),
+        RoomRowsAccess::Unconfined => ("not materialized", ""),
     };
     let definitions = positions(tables).map(|nth| {
         let name = &schema.tables[nth].name;
-        format!(r#""{name}" as {hint} (select * from {} where room = :room)"#, source(name))
+        format!(r#""{name}" as {hint} (select * from {}{condition})"#, source(name))
     });
     let definitions = Vec::from_iter(definitions).join(", ");
     match after_keyword(sql, "with") {

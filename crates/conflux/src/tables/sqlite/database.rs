@@ -18,10 +18,10 @@ use crate::tables::schema::{Schema, TableSet};
 use crate::tables::sqlite::checkpoints::Checkpoints;
 use crate::tables::sqlite::guard::StatementGuard;
 use crate::tables::sqlite::scope::SharedScope;
-use crate::tables::sqlite::{dates, functions, math, search};
+use crate::tables::sqlite::{dates, functions, math, recording_table, search};
 
 /// The version of the file's layout. A file of another one is rebuilt.
-const LAYOUT: u32 = 3001;
+const LAYOUT: u32 = 3002;
 
 /// The size of the writer's cache of pages, in KiB.
 const CACHE_KIB: usize = 64 << 10;
@@ -195,6 +195,7 @@ impl Database {
         math::register(&connection)?;
         dates::register(&connection, &scope)?;
         search::register(&connection, scope.clone())?;
+        recording_table::register(&connection, scope.clone())?;
         let guard = StatementGuard::install(&mut connection)?;
         Ok(Database { checkpoints: None, connection, meta: Meta::default(), scope, build_problem: None, guard })
     }

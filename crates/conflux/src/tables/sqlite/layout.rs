@@ -1,14 +1,16 @@
 //! Creates and drops the objects of the declared tables.
 //!
 //! The rows of `issues` are in the table `_issues`, which has two further columns: the row's number `_row`, and its checksum
-//! `_sum`. `issues` is a view without them, and `issues_text` is its search table.
+//! `_sum`. `issues` is a view without them, `issues_text` is its search table, and `_issues reads` its recording table.
 
 use conflux_core::Table;
 use conflux_core::tables::Column;
 
+use crate::tables::reads::ColumnSet;
 use crate::tables::results::TableFault;
 use crate::tables::schema::Schema;
 use crate::tables::sqlite::database::{Database, Stored};
+use crate::tables::sqlite::recording_table::{create_recording_sql, recording_name};
 use crate::tables::sqlite::search;
 use crate::tables::sqlite::values::{ROOM_DEFINITION, definition};
 
@@ -32,10 +34,24 @@ pub(super) fn definitions(table: &Table) -> String {
     columns.fold(ROOM_DEFINITION.to_owned(), |all, column| format!("{all}, {}", definition(column)))
 }
 
+/// Returns the set of a table's columns with these names.
+pub(super) fn column_set<'a>(table: &Table, wanted: impl Iterator<Item = &'a str>) -> ColumnSet {
+    let all = || ["room"].into_iter().chain(names(&table.keys).chain(names(&table.fields)).map(String::as_str));
+    wanted.filter_map(|name| all().position(|it| it == name)).fold(0, |set, column| set | 1 << column)
+}
+
+pub(super) fn index_name(table: &Table, columns: &[String]) -> String {
+    format!("_{}({})", table.name, columns.join(", "))
+}
+
 impl Database {
-    /// Changes the file to the tables of `schema`. A new table is empty, and must be built. `has_sleepers` is whether an
-    /// upgrade may have converted rooms without an action.
-    pub(super) fn lay_out(&mut self, schema: &Schema, has_sleepers: bool) -> Result<(), TableFault> {
+    /// Changes the file to the tables of `schema`. A new table is empty, and must be built. So must a table whose stamp has
+    /// changed, if `may_be_converted` says that an upgrade may have changed its rows without an action.
+    pub(super) fn lay_out(
+        &mut self,
+        schema: &Schema,
+        may_be_converted: impl Fn(&Table) -> bool,
+    ) -> Result<(), TableFault> {
         let rows_of = |table: &Table| format!("{:?} {:?} {}", table.kind, table.path, definitions(table));
         let is_kept =
             |name: &str, stored: &Stored| schema.tables.iter().any(|it| it.name == name && rows_of(it) == stored.rows);
@@ -47,7 +63,9 @@ impl Database {
             if !stored.searched.is_empty() {
                 self.drop_search(&name)?;
             }
-            self.connection.execute_batch(&format!(r#"drop view "{name}"; drop table "_{name}""#))?;
+            let recording = recording_name(&name);
+            self.connection
+                .execute_batch(&format!(r#"drop table {recording}; drop view "{name}"; drop table "_{name}""#))?;
         }
         for (table, stamp) in schema.tables.iter().zip(&schema.stamps) {
             let named = |fault: TableFault| TableFault {
@@ -55,7 +73,7 @@ impl Database {
                 ..fault
             };
             let mut stored = match self.meta.tables.remove(&table.name) {
-                Some(stored) if stored.stamp == *stamp || !has_sleepers => stored,
+                Some(stored) if stored.stamp == *stamp || !may_be_converted(table) => stored,
                 Some(stored) => Stored { build: Some(Default::default()), ..stored },
                 None => {
                     self.create(table).map_err(named)?;
@@ -77,27 +95,30 @@ impl Database {
         Ok(self.connection.execute_batch(&format!(
             r#"create table "_{name}" (_row integer primary key, {},
                    _sum integer as (checksum({columns})) stored, unique (room{keys}));
-               create view "{name}" as select {columns} from "_{name}""#,
-            definitions(table)
+               create view "{name}" as select {columns} from "_{name}";
+               {}"#,
+            definitions(table),
+            create_recording_sql(table)
         ))?)
     }
 
     fn set_indexes(&self, table: &Table) -> Result<(), TableFault> {
         let name = &table.name;
-        let name_of = |columns: &[String]| format!("_{}({})", table.name, columns.join(", "));
         let sql = "select name from sqlite_schema where type = 'index' and tbl_name = ? and sql is not null";
         let present: Vec<String> = self
             .connection
             .prepare(sql)?
             .query_map([format!("_{name}")], |row| row.get(0))?
             .collect::<Result<_, _>>()?;
-        for index in present.iter().filter(|index| table.indexes.iter().all(|columns| name_of(columns) != **index)) {
+        for index in
+            present.iter().filter(|index| table.indexes.iter().all(|columns| index_name(table, columns) != **index))
+        {
             self.connection.execute_batch(&format!(r#"drop index "{index}""#))?;
         }
         for columns in &table.indexes {
             let quoted =
                 |it: &String| it.strip_suffix(" desc").map_or(format!("\"{it}\""), |it| format!("\"{it}\" desc"));
-            let index = name_of(columns);
+            let index = index_name(table, columns);
             // With the room at its end, the index lets a select of one room skip the rows of the other rooms.
             let has_room = columns.iter().any(|column| column == "room" || column == "room desc");
             let room = (!has_room).then(|| "room".to_owned());

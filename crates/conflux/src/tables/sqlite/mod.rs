@@ -14,6 +14,11 @@ mod long_run;
 mod math;
 mod program;
 mod read;
+mod recorder;
+mod recording;
+mod recording_table;
+#[cfg(test)]
+mod recording_tests;
 mod rows;
 mod scope;
 mod search;

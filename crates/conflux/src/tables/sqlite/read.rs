@@ -48,7 +48,7 @@ impl Database {
 
     /// Runs a statement of a select, and returns the JSON of its rows.
     pub(in crate::tables) fn select(&self, run: &SelectRun) -> Result<String, TableFault> {
-        self.scope.begin(run.only_room.clone().map_or(Scope::AllRooms, Scope::Room));
+        self.scope.begin(run.scope());
         let work = || match (self.rows_as_json(&run.statement.sql, run), &run.statement.sql_on_copy) {
             // The cause may be a row of another room, which must not influence the result.
             (Err(TableFault { kind: TableFaultKind::Sql, .. }), Some(sql_on_copy)) => {
@@ -60,7 +60,7 @@ impl Database {
         self.guard.restricted(|| self.within(SELECT_TIME, work)).0
     }
 
-    fn rows_as_json(&self, sql: &str, run: &SelectRun) -> Result<String, TableFault> {
+    pub(super) fn rows_as_json(&self, sql: &str, run: &SelectRun) -> Result<String, TableFault> {
         let mut statement = self.connection.prepare_cached(sql)?;
         let keys = Vec::from_iter(statement.column_names().map(|name| format!("{}:", Value::from(name))));
         let mut json = vec![b'['];

@@ -2,20 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use conflux_core::Table;
 use conflux_core::bugs::{self, Bug};
 use conflux_core::tables::Replacement;
+use conflux_core::{ColumnType, Table};
 use rusqlite::types::Value as SqlValue;
 use rusqlite::{Connection, params_from_iter};
 
-use crate::tables::moment::{VALUES_MAX, WrittenRows, value_key};
+use crate::tables::reads::{ColumnSet, WrittenRows};
 use crate::tables::results::TableFault;
+use crate::tables::schema::Schema;
 use crate::tables::sqlite::layout::{all_columns, listed, names};
 use crate::tables::sqlite::search::IndexWriter;
 use crate::tables::sqlite::values;
-
-/// No caller or room has a longer name.
-const VALUE_BYTES_MAX: usize = 256;
 
 /// Writes to one table.
 pub(super) struct RowWriter<'a> {
@@ -27,10 +25,22 @@ pub(super) struct RowWriter<'a> {
     read: Vec<String>,
     insert: String,
     index: IndexWriter<'a>,
+    /// The sets of columns by which open selects have looked up rows.
+    shapes: Vec<ColumnSet>,
+}
+
+/// A row's place in its table.
+#[derive(Clone, Copy)]
+struct RowPlace<'a> {
+    room: &'a SqlValue,
+    /// The keys as the path has them.
+    keys: &'a [String],
+    number: i64,
 }
 
 impl<'a> RowWriter<'a> {
-    pub(super) fn new(connection: &'a Connection, table: &'a Table, nth: usize) -> RowWriter<'a> {
+    pub(super) fn new(connection: &'a Connection, schema: &'a Schema, nth: usize) -> RowWriter<'a> {
+        let table = &schema.tables[nth];
         let name = &table.name;
         let columns = all_columns(table);
         let read = (0..=table.keys.len()).map(|length| {
@@ -45,6 +55,7 @@ impl<'a> RowWriter<'a> {
             read: read.collect(),
             insert: format!(r#"insert into "_{name}" ({columns}) values (?{marks})"#),
             index: IndexWriter::new(connection, table),
+            shapes: schema.shapes.of_table(nth),
         }
     }
 
@@ -83,7 +94,7 @@ impl<'a> RowWriter<'a> {
                 let all = [&room].into_iter().chain(&keys).chain(&new);
                 let row = self.connection.prepare_cached(&self.insert)?.insert(params_from_iter(all))?;
                 self.index.add(room_name, row, &new)?;
-                self.note(written, &room, &texts, &new);
+                self.note_new(written, RowPlace { room: &room, keys: &texts, number: row }, &new, ColumnSet::MAX)?;
                 continue;
             };
             let changed = Vec::from_iter((0..new.len()).filter(|nth| old[*nth] != new[*nth]));
@@ -99,27 +110,52 @@ impl<'a> RowWriter<'a> {
                 self.index.remove(room_name, row, &old)?;
                 self.index.add(room_name, row, &new)?;
             }
-            self.note(written, &room, &texts, &old);
-            self.note(written, &room, &texts, &new);
+            let place = RowPlace { room: &room, keys: &texts, number: row };
+            let changed = changed.iter().fold(0, |set, nth| set | 1 << (1 + keys.len() + nth));
+            if !bugs::is(Bug::OnlyNewRowHits) {
+                self.note(written, place, &old, changed);
+            }
+            self.note_new(written, place, &new, changed)?;
         }
         for (texts, (row, old)) in present.into_iter().filter(|_| !bugs::is(Bug::TableKeepsRows)) {
             self.connection.prepare_cached(&format!(r#"delete from "_{name}" where _row = ?"#))?.execute([row])?;
             self.index.remove(room_name, row, &old)?;
-            self.note(written, &room, &texts, &old);
+            self.note(written, RowPlace { room: &room, keys: &texts, number: row }, &old, ColumnSet::MAX);
         }
         Ok(())
     }
 
-    fn note(&self, written: &mut WrittenRows, room: &SqlValue, keys: &[String], fields: &[SqlValue]) {
-        written.tables |= 1 << self.nth;
-        if written.values.len() < VALUES_MAX {
-            let texts = fields
-                .iter()
-                .chain([room])
-                .filter_map(|it| if let SqlValue::Text(text) = it { Some(text) } else { None });
-            written
-                .values
-                .extend(texts.chain(keys).filter(|text| text.len() <= VALUE_BYTES_MAX).map(|text| value_key(text)));
+    /// Like [`note`](Self::note), for fields that have just been written. SQLite may have stored a text as a number.
+    fn note_new(
+        &self,
+        written: &mut WrittenRows,
+        place: RowPlace<'_>,
+        given: &[SqlValue],
+        changed: ColumnSet,
+    ) -> Result<(), TableFault> {
+        let Table { name, fields, .. } = self.table;
+        let has_text_for_number = given.iter().zip(fields).any(|(value, (_, column_type))| {
+            matches!(value, SqlValue::Text(_)) && !column_type.is_text() && *column_type != ColumnType::Json
+        });
+        if !has_text_for_number || self.shapes.is_empty() || bugs::is(Bug::RowHitsAsGiven) {
+            self.note(written, place, given, changed);
+            return Ok(());
         }
+        let sql = format!(r#"select _row{} from "_{name}" where _row = ?"#, listed(names(fields), ""));
+        let read_fields = |row: &rusqlite::Row<'_>| (1..=fields.len()).map(|nth| row.get(nth)).collect();
+        let stored: Vec<SqlValue> = self.connection.prepare_cached(&sql)?.query_row([place.number], read_fields)?;
+        self.note(written, place, &stored, changed);
+        Ok(())
+    }
+
+    /// Records the hits of a row whose `changed` columns have had, or now have, the stored values in `fields`.
+    fn note(&self, written: &mut WrittenRows, place: RowPlace<'_>, fields: &[SqlValue], changed: ColumnSet) {
+        written.tables |= 1 << self.nth;
+        if self.shapes.is_empty() {
+            return;
+        }
+        let keys = Vec::from_iter(place.keys.iter().zip(&self.table.keys).map(|(key, (_, it))| values::key(key, *it)));
+        let row = [place.room].into_iter().chain(&keys).chain(fields);
+        written.note(self.nth, &self.shapes, &Vec::from_iter(row.map(|value| values::cell(value.into()))), changed);
     }
 }

@@ -1,6 +1,9 @@
-//! Tells the functions and the search tables of a connection whose statement is running.
+//! Tells the functions and the virtual tables of a connection whose statement is running.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::tables::run::SelectRun;
+use crate::tables::sqlite::recorder::Recorder;
 
 /// The kind of a statement, which decides what it may see.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -14,6 +17,12 @@ pub(in crate::tables) enum Scope {
     Operator,
 }
 
+impl SelectRun {
+    pub(super) fn scope(&self) -> Scope {
+        self.only_room.clone().map_or(Scope::AllRooms, Scope::Room)
+    }
+}
+
 /// The scope and the number of the statement that runs.
 #[derive(Default)]
 struct RunningStatement {
@@ -23,7 +32,10 @@ struct RunningStatement {
 
 /// The scope of the statement that runs on one connection.
 #[derive(Clone, Default)]
-pub(super) struct SharedScope(Arc<Mutex<RunningStatement>>);
+pub(super) struct SharedScope {
+    running: Arc<Mutex<RunningStatement>>,
+    recorder: Arc<Mutex<Recorder>>,
+}
 
 impl SharedScope {
     /// Must be called before each statement of a select or an operator.
@@ -42,7 +54,11 @@ impl SharedScope {
         self.running().statement
     }
 
+    pub(super) fn recorder(&self) -> MutexGuard<'_, Recorder> {
+        self.recorder.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn running(&self) -> MutexGuard<'_, RunningStatement> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

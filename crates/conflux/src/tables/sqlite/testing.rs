@@ -4,7 +4,7 @@ use conflux_core::tables::Replacement;
 use conflux_core::{Caller, ColumnType, Select, Table};
 use serde_json::{Value, json};
 
-use crate::tables::moment::WrittenRows;
+use crate::tables::reads::{Hit, WrittenRows};
 use crate::tables::run::{SelectRequest, SelectRun};
 use crate::tables::schema::Schema;
 use crate::tables::source::Declarations;
@@ -37,12 +37,14 @@ impl Fixture {
     }
 
     /// Sets the fields of a row, as the writer does. `None` removes the row.
-    pub(super) fn set(&self, table: &str, room: &str, id: impl ToString, fields: Option<Vec<Value>>) {
+    pub(super) fn set(&self, table: &str, room: &str, id: impl ToString, fields: Option<Vec<Value>>) -> Vec<Hit> {
         let nth = self.schema.tables.iter().position(|it| it.name == table).unwrap();
         let prefix = vec![id.to_string()];
         let rows = Vec::from_iter(fields.map(|fields| (prefix.clone(), fields)));
-        let writer = RowWriter::new(&self.database.connection, &self.schema.tables[nth], nth);
-        writer.replace(room, Replacement { prefix, rows }, &mut WrittenRows::default()).unwrap();
+        let writer = RowWriter::new(&self.database.connection, &self.schema, nth);
+        let mut written = WrittenRows::default();
+        writer.replace(room, Replacement { prefix, rows }, &mut written).unwrap();
+        written.into_hits()
     }
 
     pub(super) fn set_note(&self, room: &str, id: u64, title: &str, body: &str) {
@@ -51,11 +53,15 @@ impl Fixture {
 
     /// Runs the select in the room `own`, and returns the JSON of its rows.
     pub(super) fn run(&self, params: &Value) -> Result<String, String> {
+        Ok(self.database.select(&self.prepare(params)?)?)
+    }
+
+    pub(super) fn prepare(&self, params: &Value) -> Result<SelectRun, String> {
         let room = "own".parse().unwrap();
         let caller = Caller::new("anna").unwrap();
         let request = SelectRequest { room: Some(&room), name: "it", caller: &caller, params: &params.to_string() };
         let (_, run) = SelectRun::of(&self.schema, request).map_err(|error| error.to_string())?;
-        Ok(self.database.select(&run)?)
+        Ok(run)
     }
 
     /// Like [`run`](Self::run), but returns the values of the first column.

@@ -35,6 +35,7 @@ fn first_escape() -> Option<String> {
         "select id from _notes",
         "select id from '_notes'",
         "select 1 where ('other', 2) in main . tags",
+        r#"select id from "_notes reads""#,
         "select room from __awake",
         "select json from __meta",
         "select id from main . notes_text(words('word', :room))",
@@ -155,7 +156,7 @@ fn a_select_depends_on_each_table_that_it_reads() {
         ("select tags.id from tags join notes_text(words('a', 'own')) using (id)", 0b11),
     ] {
         let fixture = Fixture::new([notes(), table("tags")], Select::new(sql).of_all_rooms()).unwrap();
-        assert_eq!(fixture.schema.select(None, "it").unwrap().tables, tables, "{sql}");
+        assert_eq!(fixture.schema.select(None, "it").unwrap().statements[0].1.tables, tables, "{sql}");
     }
 }
 

@@ -5,6 +5,7 @@ use conflux_core::tables::Column;
 use rusqlite::types::{Value as SqlValue, ValueRef};
 use serde_json::Value;
 
+use crate::tables::reads::Cell;
 use crate::tables::schema::Integers;
 
 pub(super) const ROOM_DEFINITION: &str = "room TEXT";
@@ -84,6 +85,16 @@ pub(super) fn key(key: &str, column_type: ColumnType) -> SqlValue {
         // SQLite converts text that looks like a number up to its first NUL, but never converts a blob.
         _ if key.contains('\0') || key.trim().parse::<f64>().is_ok() => SqlValue::Blob(key.into()),
         _ => SqlValue::Text(key.into()),
+    }
+}
+
+/// Returns a stored value as reads and hits compare it.
+pub(super) fn cell(value: ValueRef<'_>) -> Cell<'_> {
+    match value {
+        ValueRef::Null => Cell::Null,
+        ValueRef::Integer(number) => Cell::Number(number as f64),
+        ValueRef::Real(number) => Cell::Number(number),
+        ValueRef::Text(bytes) | ValueRef::Blob(bytes) => Cell::Bytes(bytes),
     }
 }
 

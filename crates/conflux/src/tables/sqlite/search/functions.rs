@@ -1,7 +1,5 @@
 //! The SQL functions for searching. `highlight`, `snippet` and `bm25` take the same arguments as those of FTS5.
 
-use std::collections::BTreeSet;
-
 use rusqlite::functions::{Context, FunctionFlags};
 use rusqlite::types::{Value as SqlValue, ValueRef};
 use rusqlite::{Connection, Result};
@@ -9,7 +7,7 @@ use rusqlite::{Connection, Result};
 use crate::tables::sqlite::functions::{PURE, function_error};
 use crate::tables::sqlite::scope::SharedScope;
 use crate::tables::sqlite::search::found::{Match, Tickets};
-use crate::tables::sqlite::search::index::indexed_text;
+use crate::tables::sqlite::search::index::{common_text, indexed_text};
 use crate::tables::sqlite::search::marks::{Brackets, Marked};
 use crate::tables::sqlite::search::request::{SearchRequest, SearchRequests};
 use crate::tables::sqlite::search::table::{self, SearchState};
@@ -18,7 +16,7 @@ use crate::tables::sqlite::values::text_of;
 /// The functions that make the argument of a search table.
 pub(in crate::tables::sqlite) const QUERY_FUNCTIONS: [&str; 2] = ["words", "words_in"];
 
-type ReadRooms = fn(String) -> Result<BTreeSet<String>>;
+type ReadRooms = fn(String) -> Result<Vec<String>>;
 
 type MatchFunction = fn(&Match, &Context<'_>) -> Result<SqlValue>;
 
@@ -40,8 +38,11 @@ pub(in crate::tables::sqlite) fn register(connection: &Connection, scope: Shared
     connection.create_scalar_function("words_of", 2, PURE, |context| {
         Ok(indexed_text(&text_of(context.get_raw(0)), &text_of(context.get_raw(1))))
     })?;
+    connection.create_scalar_function("common_words_of", -1, PURE, |context| {
+        Ok(common_text((0..context.len()).filter_map(|nth| context.get_raw(nth).as_str().ok())))
+    })?;
     // One function for both would mistake a room whose name looks like a list for the rooms in that list.
-    let readers: [ReadRooms; 2] = [|room| Ok(BTreeSet::from([room])), rooms_in];
+    let readers: [ReadRooms; 2] = [|room| Ok(vec![room]), rooms_in];
     for (name, read_rooms) in QUERY_FUNCTIONS.into_iter().zip(readers) {
         let requests = requests.clone();
         connection
@@ -58,14 +59,16 @@ pub(in crate::tables::sqlite) fn register(connection: &Connection, scope: Shared
 
 /// Returns a text and the rooms that `read_rooms` finds in the second argument.
 fn request(context: &Context<'_>, read_rooms: ReadRooms) -> Result<SearchRequest> {
-    let rooms = match context.get_raw(1) {
-        ValueRef::Null => BTreeSet::new(),
+    let mut rooms = match context.get_raw(1) {
+        ValueRef::Null => Vec::new(),
         rooms => read_rooms(text_of(rooms))?,
     };
+    rooms.sort_unstable();
+    rooms.dedup();
     Ok(SearchRequest { text: text_of(context.get_raw(0)), rooms })
 }
 
-fn rooms_in(list: String) -> Result<BTreeSet<String>> {
+fn rooms_in(list: String) -> Result<Vec<String>> {
     conflux_core::plain_json::from_str(&list).map_err(|_| function_error("words_in() takes a JSON list of rooms"))
 }
 

@@ -4,18 +4,28 @@
 //! hash of its room, so a search reads no entry of another room. FTS5's own queries are not used: they score by the statistics
 //! of all rooms, and one of their steps can take seconds. Instead, the table `_NAME occurrences` returns one occurrence of a
 //! token in each step, and SQLite checks the time limit between the steps.
+//!
+//! The last column, `common`, has each token of a row once more, without a room. A search in many rooms asks it which of those
+//! rooms have a rare word at all. That saves time, and never changes a result.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use conflux_core::Table;
 use conflux_core::bugs::{self, Bug};
-use rusqlite::types::Value as SqlValue;
+use rusqlite::types::{Value as SqlValue, ValueRef};
 use rusqlite::{Connection, OptionalExtension, Result, ffi, params_from_iter};
 use sha2::{Digest, Sha256};
 
+use crate::tables::sqlite::layout::listed;
 use crate::tables::sqlite::search::query::Word;
 use crate::tables::sqlite::search::tokens::{TokenKind, tokens};
+
+/// The start of each token in the column `common`. It is not a hexadecimal digit, so no room's tokens start with it.
+const COMMON_PREFIX: &str = "x";
+
+/// A search in fewer rooms than this asks each of them.
+const MANY_ROOMS: usize = 16;
 
 /// Returns the start of each token of a room in the index. It is so long that nobody can find two rooms that share it.
 fn prefix_of(room: &str) -> String {
@@ -34,12 +44,18 @@ pub(super) fn indexed_text(room: &str, text: &str) -> String {
     indexed
 }
 
+/// Returns the text that FTS5 indexes in the column `common`, for a row with these searched texts.
+pub(super) fn common_text<'a>(texts: impl Iterator<Item = &'a str>) -> String {
+    let distinct = BTreeSet::from_iter(texts.flat_map(tokens).map(|token| token.text));
+    distinct.iter().flat_map(|token| [COMMON_PREFIX, token, " "]).collect()
+}
+
 fn words_table(table: &str) -> String {
     format!(r#""_{table} words""#)
 }
 
 fn index_columns(table: &Table) -> String {
-    Vec::from_iter((0..table.searched.len()).map(|nth| format!("c{nth}"))).join(", ")
+    String::from_iter((0..table.searched.len()).map(|nth| format!("c{nth}, "))) + "common"
 }
 
 /// Creates the empty index of a table.
@@ -63,6 +79,7 @@ pub(in crate::tables::sqlite) fn fill_index(connection: &Connection, table: &Tab
     let words = words_table(name);
     let columns = index_columns(table);
     let texts = String::from_iter(table.searched.iter().map(|column| format!(r#", words_of(room, "{column}")"#)));
+    let texts = format!("{texts}, common_words_of({})", &listed(&table.searched, "")[2..]);
     connection.execute_batch(&format!(
         r#"insert into {words} ({words}) values ('delete-all');
            insert into {words} (rowid, {columns}) select _row{texts} from "_{name}" order by _row"#
@@ -84,7 +101,7 @@ impl<'a> IndexWriter<'a> {
         let searched = table.searched.iter().map(|name| position(name).expect("a searched column is a field"));
         let words = words_table(&table.name);
         let columns = index_columns(table);
-        let marks = ", ?".repeat(table.searched.len());
+        let marks = ", ?".repeat(table.searched.len() + 1);
         let sql = format!("insert into {words} ({words}, rowid, {columns}) values (?, ?{marks})");
         IndexWriter { connection, searched: searched.collect(), sql }
     }
@@ -115,11 +132,10 @@ impl<'a> IndexWriter<'a> {
         if self.searched.is_empty() {
             return Ok(());
         }
-        let texts = self.searched.iter().map(|field| match &fields[*field] {
-            SqlValue::Text(text) => SqlValue::Text(indexed(text)),
-            _ => SqlValue::Null,
-        });
-        let values = [command, SqlValue::Integer(row)].into_iter().chain(texts);
+        let texts = self.searched.iter().map(|field| ValueRef::from(&fields[*field]).as_str().ok());
+        let common = SqlValue::Text(common_text(texts.clone().flatten()));
+        let of_room = texts.map(|text| SqlValue::from(text.map(&indexed)));
+        let values = [command, SqlValue::Integer(row)].into_iter().chain(of_room).chain([common]);
         self.connection.prepare_cached(&self.sql)?.execute(params_from_iter(values))?;
         Ok(())
     }
@@ -143,7 +159,7 @@ pub(super) struct Frequency {
 /// Reads the index and the rows of one table.
 pub(super) struct IndexReader {
     connection: Mutex<Connection>,
-    table: String,
+    pub(super) table: String,
     /// For each column of the search table, the statement that reads its value in one row.
     value_sql: Vec<String>,
     occurrences_sql: String,
@@ -154,7 +170,7 @@ pub(super) struct IndexReader {
 
 impl IndexReader {
     pub(super) fn new(connection: Connection, table: &str, columns: &[&str], searched_count: usize) -> IndexReader {
-        connection.set_prepared_statement_cache_capacity(columns.len() + 4);
+        connection.set_prepared_statement_cache_capacity(columns.len() + 8);
         let value_sql = |column| format!(r#"select {column} from "_{table}" where _row = ? and room = ?"#);
         IndexReader {
             connection: connection.into(),
@@ -192,6 +208,46 @@ impl IndexReader {
         let mut statement = connection.prepare_cached(&self.value_sql[column])?;
         let value = statement.query_row((row, room), |row| row.get(0)).optional()?;
         value.ok_or_else(|| self.damage("has a row that the table lacks"))
+    }
+
+    /// Returns those of the sorted `rooms` that may have a row with all `words`.
+    ///
+    /// It reads at most one entry of other rooms for each word and each of `rooms`, which takes less time than asking them all.
+    pub(super) fn promising_rooms<'a>(&self, rooms: Vec<&'a str>, words: &[Word]) -> Result<Vec<&'a str>> {
+        debug_assert!(rooms.is_sorted(), "the rooms are looked up by a binary search");
+        if rooms.len() < MANY_ROOMS {
+            return Ok(rooms);
+        }
+        let mut fewest: Option<Vec<i64>> = None;
+        for word in words {
+            let most = fewest.as_ref().map_or(rooms.len(), Vec::len);
+            fewest = self.rows_in_any_room(word, most)?.or(fewest);
+        }
+        let Some(rows) = fewest else { return Ok(if words.is_empty() { Vec::new() } else { rooms }) };
+
+        let connection = self.connection();
+        let mut room_of =
+            connection.prepare_cached(&format!(r#"select room from "_{}" where _row = ?"#, self.table))?;
+        let mut promising = BTreeSet::new();
+        for row in rows {
+            let room: Option<String> = room_of.query_row([row], |row| row.get(0)).optional()?;
+            // A stray entry belongs to no room in scope, so it must not fail the search.
+            promising.extend(room.and_then(|room| Some(rooms[rooms.binary_search(&&*room).ok()?])));
+        }
+        Ok(promising.into_iter().collect())
+    }
+
+    /// Returns the rows of all rooms that have the first token of a word, or `None` if they may be more than `most`.
+    fn rows_in_any_room(&self, word: &Word, most: usize) -> Result<Option<Vec<i64>>> {
+        let (first, last) = match word {
+            Word::Exact(texts) => (format!("{COMMON_PREFIX}{}", texts[0]), format!("{COMMON_PREFIX}{}", texts[0])),
+            Word::Prefix(start) => (format!("{COMMON_PREFIX}{start}"), format!("{COMMON_PREFIX}{start}{}", char::MAX)),
+        };
+        let connection = self.connection();
+        let mut statement = connection.prepare_cached(&format!("{} between ? and ?", self.occurrences_sql))?;
+        let rows = statement.query_map([first, last], |entry| entry.get(0))?.take(most + 1);
+        let rows = rows.collect::<Result<Vec<i64>>>()?;
+        Ok((rows.len() <= most).then_some(rows))
     }
 
     /// Returns the rows of a room that have all `words`, with the frequencies of the words.

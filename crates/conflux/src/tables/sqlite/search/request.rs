@@ -15,7 +15,8 @@ const NESTING_MAX: usize = 32;
 #[derive(Serialize, Deserialize)]
 pub(super) struct SearchRequest {
     pub(super) text: String,
-    pub(super) rooms: BTreeSet<String>,
+    /// Sorted, and without repetitions.
+    pub(super) rooms: Vec<String>,
 }
 
 /// The way in which a search combines the rows of its operands.
@@ -132,7 +133,7 @@ impl Parser<'_> {
 pub(super) fn fuzz_requests(text: &str) {
     let requests = SearchRequests::new(SharedScope::default());
     assert!(requests.read(text).is_none(), "no request has been written");
-    let request = requests.write(&SearchRequest { text: text.into(), rooms: BTreeSet::new() });
+    let request = requests.write(&SearchRequest { text: text.into(), rooms: Vec::new() });
     assert!(matches!(requests.read(&request), Some(Search::Words(read)) if read.text == text));
     requests.read(&text.splitn(64, '#').collect::<Vec<_>>().join(&request));
 }

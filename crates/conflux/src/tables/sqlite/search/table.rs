@@ -12,7 +12,7 @@
 
 use std::borrow::Cow;
 use std::cell::OnceCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ffi::{CStr, CString, c_int};
 use std::sync::Arc;
 
@@ -160,6 +160,7 @@ impl SearchTable {
 
     /// Returns all rows in scope.
     fn list(&self) -> Result<SearchHits> {
+        self.shared.tickets.scope.recorder().note_search(&self.index.table, self.only_room().as_deref());
         let rooms = match self.only_room() {
             Some(room) => vec![room],
             None => self.index.rooms()?,
@@ -173,7 +174,7 @@ impl SearchTable {
 
     fn read_search(&self, argument: ValueRef<'_>) -> Result<Search> {
         let search = match argument {
-            ValueRef::Null => Some(Search::Words(SearchRequest { text: String::new(), rooms: BTreeSet::new() })),
+            ValueRef::Null => Some(Search::Words(SearchRequest { text: String::new(), rooms: Vec::new() })),
             argument => argument.as_str().ok().and_then(|text| self.shared.requests.read(text)),
         };
         let advice = "a search must get the results of words(), with nothing but AND, OR, NOT and parentheses between them, \
@@ -209,9 +210,17 @@ impl SearchTable {
     fn find(&self, request: &SearchRequest, marked: &mut Vec<Word>) -> Result<SearchHits> {
         let words = words_of(&request.text);
         let only_room = self.only_room();
+        let in_scope = request.rooms.iter().filter(|room| only_room.as_ref().is_none_or(|own| own == *room));
+        let rooms = Vec::from_iter(in_scope.map(String::as_str));
+        let mut recorder = self.shared.tickets.scope.recorder();
+        if recorder.is_recording() {
+            rooms.iter().for_each(|room| recorder.note_search(&self.index.table, Some(room)));
+        }
+        drop(recorder);
+
         let mut found = SearchHits::new();
-        for room in request.rooms.iter().filter(|room| only_room.as_ref().is_none_or(|own| own == *room)) {
-            let room = Arc::<str>::from(room.as_str());
+        for room in self.index.promising_rooms(rooms, &words)? {
+            let room = Arc::<str>::from(room);
             let rows = self.index.find(&room, &words)?;
             found.extend(rows.into_iter().map(|(row, frequencies)| ((room.clone(), row), frequencies)));
         }

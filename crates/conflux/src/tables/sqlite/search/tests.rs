@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use conflux_core::{Random, Select};
 use serde_json::{Value, json};
 
-use crate::tables::sqlite::search::fuzz_search;
 use crate::tables::sqlite::search::query::words_of;
 use crate::tables::sqlite::search::tokens::tokens;
+use crate::tables::sqlite::search::{fill_index, fuzz_search};
 use crate::tables::sqlite::testing::{Fixture, notes};
 
 const SEARCH: &str = "notes_text(words(:text, :room))";
@@ -177,6 +177,34 @@ fn a_ticket_is_void_in_the_next_statement() {
 }
 
 /// Draws a text from few parts, so that words repeat, and scripts and marks meet in every order.
+#[test]
+fn a_search_in_many_rooms_equals_the_searches_in_each() {
+    let sql = "select room || ' ' || id || ' ' || rank from notes_text(words_in(:text, :rooms)) order by room, id";
+    let fixture = Fixture::new([notes()], Select::new(sql).of_all_rooms()).unwrap();
+    let rooms = Vec::from_iter((10..70).map(|nth| format!("r{nth}")));
+    let mut random = Random::new(1);
+    let mut found = 0;
+    for step in 0..400 {
+        let room = &rooms[random.below(60) as usize];
+        if random.below(5) == 0 {
+            fixture.set("notes", room, random.below(3), None);
+        } else {
+            fixture.set_note(room, random.below(3), &draw_text(&mut random, 2), &draw_text(&mut random, 4));
+        }
+        if step == 200 {
+            fill_index(&fixture.database.connection, &notes()).unwrap();
+        }
+        // The rooms outside the scope have the same words.
+        let in_scope = &rooms[..20];
+        let text = draw_text(&mut random, 2);
+        let search = |rooms: &[String]| fixture.column(&json!({"text": text, "rooms": rooms}));
+        let together = search(in_scope);
+        assert_eq!(together, Vec::from_iter(in_scope.chunks(5).flat_map(search)), "{text}");
+        found += together.len();
+    }
+    assert!(found > 100);
+}
+
 fn draw_text(random: &mut Random, parts_max: u64) -> String {
     const PARTS: [&str; 20] = [
         " ", " ", " ", "-", "a", "log", "Login", "É", "\u{301}", "\u{200d}", "中", "文", "文", "か", "ﾞ", "น", "ำ",

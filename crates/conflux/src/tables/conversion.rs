@@ -1,0 +1,52 @@
+//! Compares the rows that two versions of a container find in the same sleeping rooms.
+
+use conflux_core::bugs::{self, Bug};
+use conflux_core::sleep::{AllRooms, RowChange};
+use conflux_core::tables::Row;
+use conflux_core::{Container, Failure, RoomName, Table};
+
+use crate::tables::source::{Room, rows_in};
+
+/// Returns the tables whose rows both containers declare alike. Any other table is built anyway.
+pub(crate) fn common_tables<C: Container>(running: &C, next: &C) -> Vec<Table> {
+    let rows_of = |it: &Table| (it.name.clone(), it.kind.clone(), it.path.clone(), it.keys.clone(), it.fields.clone());
+    let earlier = Vec::from_iter(running.tables().iter().map(rows_of));
+    next.tables().into_iter().filter(|table| earlier.contains(&rows_of(table))).collect()
+}
+
+/// Returns those of `tables` that have the same rows in the sleeping `rooms` before and after an upgrade. Blocks.
+pub(crate) fn kept_tables<C: Container>(
+    before: &AllRooms<C>,
+    after: &AllRooms<C>,
+    rooms: &[(RoomName, RowChange)],
+    tables: Vec<Table>,
+) -> Vec<Table> {
+    let has_room = |table: &Table, room: &RoomName| table.kind.as_ref().is_none_or(|kind| room.kind() == kind);
+    let has_rows = |(room, _): &&(RoomName, RowChange)| tables.iter().any(|table| has_room(table, room));
+    let rooms = Vec::from_iter(rooms.iter().filter(has_rows).cloned());
+    if rooms.is_empty() || bugs::is(Bug::TrialOverlooksRows) {
+        return tables;
+    }
+    let rows_by_table = |all: &AllRooms<C>| -> Result<Vec<Vec<(Room, Row)>>, Failure> {
+        let mut by_table = vec![Vec::new(); tables.len()];
+        for part in all.parts(&rooms, false)? {
+            for (table, rows) in tables.iter().zip(&mut by_table) {
+                let own = part.saved.iter().filter(|(room, _)| has_room(table, room));
+                let own = Vec::from_iter(own.map(|(room, _)| Some(room.clone())));
+                for (room, _, replacements) in rows_in(&*all.container, None, &part.state, &own, &[table])? {
+                    rows.extend(replacements.into_iter().flat_map(|it| it.rows).map(|row| (room.clone(), row)));
+                }
+            }
+        }
+        // The order of a map's entries may differ, and decides nothing.
+        for rows in &mut by_table {
+            rows.sort_by(|(room, (keys, _)), (other_room, (other_keys, _))| {
+                (room, keys).cmp(&(other_room, other_keys))
+            });
+        }
+        Ok(by_table)
+    };
+    let (Ok(old), Ok(new)) = (rows_by_table(before), rows_by_table(after)) else { return Vec::new() };
+    let is_same = old.iter().zip(&new).map(|(old, new)| old == new);
+    tables.into_iter().zip(is_same).filter(|(_, is_same)| *is_same).map(|(table, _)| table).collect()
+}

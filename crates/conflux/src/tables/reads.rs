@@ -1,0 +1,266 @@
+//! The *reads* of a select's run, and the *hits* by which a changed row finds them.
+//!
+//! A read names the rows of one table that have certain values in certain columns, and the columns that the run has used in
+//! those rows. A change of a row hits the read if the old or the new row has those values, and a used column differs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::RangeInclusive;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use conflux_core::bugs::{self, Bug};
+
+use crate::tables::schema::{TABLES_MAX, TableSet, positions};
+
+/// A run keeps at most this many reads in one table. More are widened to their rooms, or else to the table.
+const READS_MAX: usize = 256;
+
+/// A pass keeps at most this many hits. Each further row hits all reads in its table.
+const HITS_MAX: usize = 8192;
+
+/// A set of a table's columns. The lowest bit is `room`, and the keys and the fields follow.
+pub(crate) type ColumnSet = u128;
+
+/// The position of the column `room`. Each read uses it, so that a new or removed row hits even a `count(*)`.
+pub(super) const ROOM_COLUMN: usize = 0;
+
+/// A value as `=` compares it. Values that SQLite finds equal are equal cells.
+#[derive(Clone, Copy)]
+pub(super) enum Cell<'a> {
+    Null,
+    Number(f64),
+    Bytes(&'a [u8]),
+}
+
+/// The condition that the column at a position has a value.
+pub(super) type Equality<'a> = (usize, Cell<'a>);
+
+/// Identifies a table, and equalities on its columns. A collision only makes a select run without need.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ReadKey(u64);
+
+impl ReadKey {
+    /// The highest bits are the position of the table. The others are a hash, which is 0 only without equalities.
+    const HASH_BITS: u32 = u64::BITS - TABLES_MAX.ilog2();
+    const HASH_MAX: u64 = (1 << Self::HASH_BITS) - 1;
+
+    /// The equalities must be sorted by their columns.
+    fn new<'a>(table: usize, equalities: impl IntoIterator<Item = Equality<'a>>) -> ReadKey {
+        let mut hasher = DefaultHasher::new();
+        let mut is_whole_table = true;
+        for (column, cell) in equalities {
+            is_whole_table = false;
+            match cell {
+                Cell::Null => (column, 0_u8).hash(&mut hasher),
+                // Adding zero turns -0 into 0.
+                Cell::Number(number) => (column, 1_u8, (number + 0.0).to_bits()).hash(&mut hasher),
+                Cell::Bytes(bytes) => (column, 2_u8, bytes).hash(&mut hasher),
+            }
+        }
+        let hash = if is_whole_table { 0 } else { hasher.finish() & Self::HASH_MAX | 1 };
+        ReadKey((table as u64) << Self::HASH_BITS | hash)
+    }
+
+    fn all_of(table: usize) -> RangeInclusive<ReadKey> {
+        let first = ReadKey::new(table, []);
+        first..=ReadKey(first.0 | Self::HASH_MAX)
+    }
+
+    pub(super) fn is_whole_table(self) -> bool {
+        self.0 & Self::HASH_MAX == 0
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Read {
+    pub(crate) key: ReadKey,
+    pub(crate) columns: ColumnSet,
+}
+
+/// A change that concerns the reads which have one of `keys` and use one of `columns`.
+#[derive(Clone, Debug)]
+pub(crate) struct Hit {
+    pub(crate) keys: RangeInclusive<ReadKey>,
+    pub(crate) columns: ColumnSet,
+}
+
+impl Hit {
+    /// Returns whether the changed row has values that the readers have looked up, so that their results probably change.
+    pub(crate) fn is_exact(&self) -> bool {
+        !self.keys.start().is_whole_table()
+    }
+
+    pub(super) fn concerns(&self, read: &Read) -> bool {
+        self.keys.contains(&read.key) && self.columns & read.columns != 0
+    }
+}
+
+/// For each table, the sets of columns on which any read has had its equalities. The statements of the selects bound their number.
+#[derive(Default)]
+pub(super) struct ReadShapes(Mutex<BTreeSet<(usize, ColumnSet)>>);
+
+impl ReadShapes {
+    fn lock(&self) -> MutexGuard<'_, BTreeSet<(usize, ColumnSet)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn of_table(&self, table: usize) -> Vec<ColumnSet> {
+        self.lock().range((table, 0)..=(table, ColumnSet::MAX)).map(|(_, shape)| *shape).collect()
+    }
+}
+
+/// The lookups of one run in one table.
+#[derive(Default)]
+struct TableLookups {
+    /// The columns of each key's equalities, and its used columns. No key is added once there are more than [`READS_MAX`].
+    by_key: BTreeMap<ReadKey, (ColumnSet, ColumnSet)>,
+    /// The columns that any lookup has used.
+    columns: ColumnSet,
+    /// A key for each room that the lookups have named, unless `spans_rooms` is set.
+    rooms: BTreeSet<ReadKey>,
+    /// Whether a lookup has named no room, or the rooms are too many.
+    spans_rooms: bool,
+}
+
+/// Collects the lookups of one run, in bounded memory.
+#[derive(Default)]
+pub(super) struct Lookups(BTreeMap<usize, TableLookups>);
+
+impl Lookups {
+    /// Adds a lookup. The equalities must be sorted by their columns, which must differ.
+    pub(super) fn add(&mut self, table: usize, equalities: &[Equality<'_>], columns: ColumnSet) {
+        debug_assert!(
+            equalities.is_sorted_by(|one, next| one.0 < next.0),
+            "the writer hashes the columns in this order"
+        );
+        let columns = columns | 1 << ROOM_COLUMN;
+        let lookups = self.0.entry(table).or_default();
+        lookups.columns |= columns;
+        if lookups.by_key.len() <= READS_MAX {
+            let shape = equalities.iter().fold(0, |shape, (column, _)| shape | 1 << column);
+            let key = ReadKey::new(table, equalities.iter().copied());
+            lookups.by_key.entry(key).or_insert((shape, 0)).1 |= columns;
+        }
+        match equalities.first() {
+            _ if lookups.spans_rooms => {}
+            Some(room @ (ROOM_COLUMN, _)) => {
+                lookups.rooms.insert(ReadKey::new(table, [*room]));
+                lookups.spans_rooms = lookups.rooms.len() > READS_MAX;
+            }
+            _ => lookups.spans_rooms = true,
+        }
+    }
+
+    /// Adds a lookup of all rows in a room, or in the whole table.
+    pub(super) fn add_rows_of(&mut self, table: usize, room: Option<&str>, columns: ColumnSet) {
+        let equality = room.map(|room| (ROOM_COLUMN, Cell::Bytes(room.as_bytes())));
+        self.add(table, equality.as_slice(), columns);
+    }
+
+    /// Returns whether each lookup of `other` is also one of these.
+    pub(super) fn include(&self, other: &Lookups) -> bool {
+        other.0.iter().all(|(table, theirs)| {
+            self.0.get(table).is_some_and(|ours| theirs.by_key.keys().all(|key| ours.by_key.contains_key(key)))
+        })
+    }
+
+    /// Returns the reads, and makes the writer look for them from its next pass on.
+    pub(super) fn into_reads(self, shapes: &ReadShapes) -> Box<[Read]> {
+        let mut shapes = shapes.lock();
+        let mut reads = Vec::new();
+        for (table, TableLookups { by_key, columns, rooms, spans_rooms }) in self.0 {
+            let mut keep = |key, shape, columns| {
+                shapes.insert((table, shape));
+                reads.push(Read { key, columns });
+            };
+            if by_key.len() <= READS_MAX || bugs::is(Bug::LongReadListIsCut) {
+                by_key.into_iter().for_each(|(key, (shape, columns))| keep(key, shape, columns));
+            } else if spans_rooms {
+                keep(ReadKey::new(table, []), 0, columns);
+            } else {
+                rooms.into_iter().for_each(|key| keep(key, 1 << ROOM_COLUMN, columns));
+            }
+        }
+        reads.into()
+    }
+}
+
+/// The changes of rows in one pass.
+#[derive(Default)]
+pub(super) struct WrittenRows {
+    pub(super) tables: TableSet,
+    /// The changed columns of the rows with each key.
+    by_key: BTreeMap<ReadKey, ColumnSet>,
+    /// The tables with rows that `by_key` has no space for.
+    flooded: TableSet,
+}
+
+impl WrittenRows {
+    /// Records that the `changed` columns of a row have had, or now have, the values in `row`. `shapes` are those of its table.
+    pub(super) fn note(&mut self, table: usize, shapes: &[ColumnSet], row: &[Cell<'_>], changed: ColumnSet) {
+        if self.by_key.len() >= HITS_MAX {
+            self.flooded |= 1 << table;
+            return;
+        }
+        for shape in shapes {
+            let equalities = row.iter().copied().enumerate().filter(|(column, _)| shape >> column & 1 == 1);
+            *self.by_key.entry(ReadKey::new(table, equalities)).or_default() |= changed;
+        }
+    }
+
+    pub(super) fn into_hits(self) -> Vec<Hit> {
+        let of_rows = self.by_key.into_iter().map(|(key, columns)| Hit { keys: key..=key, columns });
+        let of_tables = positions(self.flooded).map(|nth| Hit { keys: ReadKey::all_of(nth), columns: ColumnSet::MAX });
+        of_rows.chain(of_tables).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns whether a new row of the table 1, with a room and a number, hits one of `reads`.
+    fn is_hit(reads: &[Read], shapes: &ReadShapes, room: &str, number: u32) -> bool {
+        let mut written = WrittenRows::default();
+        let row = [Cell::Bytes(room.as_bytes()), Cell::Number(number.into())];
+        written.note(1, &shapes.of_table(1), &row, ColumnSet::MAX);
+        written.into_hits().iter().any(|hit| reads.iter().any(|read| hit.concerns(read)))
+    }
+
+    fn look_up(count: u32, room_of: impl Fn(u32) -> String, shapes: &ReadShapes) -> Box<[Read]> {
+        let mut lookups = Lookups::default();
+        for number in 0..count {
+            let room = room_of(number);
+            lookups.add(1, &[(ROOM_COLUMN, Cell::Bytes(room.as_bytes())), (1, Cell::Number(number.into()))], 0);
+        }
+        lookups.into_reads(shapes)
+    }
+
+    #[test]
+    fn many_reads_widen_to_their_rooms_and_then_to_the_table() {
+        let shapes = ReadShapes::default();
+        let exact = look_up(256, |_| "a".into(), &shapes);
+        assert!(is_hit(&exact, &shapes, "a", 255) && !is_hit(&exact, &shapes, "a", 256));
+
+        let of_rooms = look_up(1000, |number| format!("r{}", number % 2), &shapes);
+        assert_eq!(of_rooms.len(), 2);
+        assert!(is_hit(&of_rooms, &shapes, "r1", 5000) && !is_hit(&of_rooms, &shapes, "r2", 0));
+
+        let of_table = look_up(1000, |number| format!("r{number}"), &shapes);
+        assert_eq!(of_table.len(), 1);
+        assert!(is_hit(&of_table, &shapes, "other", 5000));
+    }
+
+    #[test]
+    fn a_pass_with_many_rows_hits_all_reads_of_their_table() {
+        let shapes = ReadShapes::default();
+        let reads = look_up(1, |_| "last".into(), &shapes);
+        let mut written = WrittenRows::default();
+        for number in 1..=2 * HITS_MAX as u32 {
+            written.note(1, &shapes.of_table(1), &[Cell::Null, Cell::Number(number.into())], ColumnSet::MAX);
+        }
+        let hits = written.into_hits();
+        assert_eq!(hits.len(), HITS_MAX + 1);
+        assert!(hits.iter().any(|hit| hit.concerns(&reads[0]) && !hit.is_exact()));
+    }
+}
