@@ -1,15 +1,16 @@
 /** Measures tables and selects with a million issues, beside PostgreSQL. `cargo xtask bench tables` builds the program and runs this. */
-import { percentiles, spread, table } from '../launcher/figures.js'
+import { comparison, percentiles, table } from '../launcher/figures.js'
 import { parseRun } from '../launcher/options.js'
 import { kill } from '../launcher/processes.js'
 
-const run = parseRun('tables', ['boards', 'page', 'search', 'live', 'calls', 'import', 'rebuild'])
+const run = parseRun('tables', ['boards', 'page', 'search', 'live', 'rate', 'selects', 'rooms', 'calls', 'import', 'rebuild'])
 const { conflux, rounds, scale, chosen } = run
 
 // `--check` runs before the dependencies of these modules are installed.
 const { projectsOf, startConflux, startPeer } = await import('./subjects.js')
 const pages = await import('./pages.js')
 const costs = await import('./costs.js')
+const growth = await import('./growth.js')
 const { imports } = await import('./imports.js')
 
 const TITLES = {
@@ -23,6 +24,9 @@ const sizeOf = (/** @type {number} */ projects) => projectsOf(10 * Math.ceil((pr
 
 const compared = /** @type {string[][]} */ ([])
 const alone = /** @type {string[][]} */ ([])
+const grown = /** @type {string[][]} */ ([])
+if (chosen.includes('selects')) grown.push(...(await growth.selects(run)))
+if (chosen.includes('rooms')) grown.push(...(await growth.rooms(run)))
 if (chosen.includes('calls')) alone.push(...(await costs.calls(run)))
 if (chosen.includes('import')) alone.push(...(await imports(run)))
 if (chosen.includes('rebuild')) {
@@ -32,12 +36,13 @@ if (chosen.includes('rebuild')) {
 }
 
 const sections = /** @type {(keyof typeof TITLES)[]} */ (chosen.filter((section) => section in TITLES))
-if (sections.length > 0 || chosen.includes('rebuild')) {
+const hasPeer = sections.length > 0 || chosen.includes('rate')
+if (hasPeer || chosen.includes('rebuild')) {
   report('filling')
   const projects = sizeOf(2000)
   const [own, peer] = await Promise.all([
     startConflux(conflux, projects),
-    sections.length > 0 ? startPeer(projects) : null,
+    hasPeer ? startPeer(projects) : null,
   ])
   for (const section of sections) {
     const results = []
@@ -52,17 +57,16 @@ if (sections.length > 0 || chosen.includes('rebuild')) {
       ['p99', 'p99'],
     ])) {
       const pairs = results.map((pair) => pair.map((result) => result[figure]))
-      compared.push([
-        `${TITLES[section]}: ${name}`,
-        ...[0, 1].map((side) =>
-          spread(
-            pairs.map((pair) => pair[side]),
-            'ms',
-          ),
-        ),
-        spread(pairs.map(([one, other]) => one / other)),
-      ])
+      compared.push(comparison(`${TITLES[section]}: ${name}`, 'ms', pairs))
     }
+  }
+  if (peer && chosen.includes('rate')) {
+    const pairs = []
+    for (let round = 0; round < rounds; round++) {
+      report(`rate: round ${round + 1} of ${rounds}`)
+      pairs.push([await pages.rate(own, projects, scale), await pages.rate(peer, projects, scale)])
+    }
+    compared.push(comparison('the most edits a second with p99 under 100 ms, among 10,000 selects', '', pairs))
   }
   if (chosen.includes('rebuild')) {
     report('rebuilding')
@@ -72,6 +76,6 @@ if (sections.length > 0 || chosen.includes('rebuild')) {
 
 report(`\n${conflux}`)
 console.log(
-  table(['', 'one synced node', 'PostgreSQL and Node', 'ratio'], compared) + table(['', 'conflux'], alone),
+  table(['', 'one synced node', 'PostgreSQL and Node', 'ratio'], compared) + table(['', 'many', 'few', 'ratio'], grown) + table(['', 'conflux'], alone),
 )
 process.exit()

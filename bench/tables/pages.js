@@ -1,13 +1,17 @@
 /** The measurements that run against both subjects. Each returns its latencies in milliseconds. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { fail, until } from '../launcher/processes.js'
+import { percentiles } from '../launcher/figures.js'
+import { fail } from '../launcher/processes.js'
 import { FILTERS, PROJECTS_PER_ORG, STATUSES, issueOf } from './issues.js'
+import { EditStream, nextTitle } from './stream.js'
 
 /** @typedef {(subject: import('./subjects.js').Subject, projects: import('./subjects.js').Project[], scale: number) => Promise<number[]>} Measurement */
 
 const BOARDS = 20
 const CHANGES_PER_SECOND = 500
-let edits = 0
+/** The rates that `rate` tries in turn, and the latency at p99 that ends it. */
+const RATES = Array.from({ length: 24 }, (_, step) => Math.round(500 * 2 ** (step / 4)))
+const LATENCY_MAX_MS = 100
 
 /** Returns a board's parameters. Different numbers below 20 share no run. @param {number} nth */
 const boardOf = (nth) => ({
@@ -47,7 +51,7 @@ export async function boards({ signIn }, [{ room }]) {
   const latencies = await timed(
     () =>
       new Promise((done) => {
-        awaited = { title: `edit ${(edits += 1)}`, missing: new Set(viewers), done }
+        awaited = { title: nextTitle(), missing: new Set(viewers), done }
         editor.edit(room, 1, { title: awaited.title })
       }),
   )
@@ -82,17 +86,13 @@ export async function search({ signIn }, projects) {
   return latencies
 }
 
-/** Edits the issues of 2,500 users, who each have four selects over all rooms open, until the assignee sees the edit. @type {Measurement} */
-export async function live({ signIn }, projects, scale) {
-  /** The start of each edit that its assignee has not seen yet, by its title. @type {Map<string, number>} */
-  const unseen = new Map()
-  /** @type {number[]} */
-  const latencies = []
-  const onValue = (/** @type {{ title: string }[]} */ rows) =>
-    rows.forEach(({ title }) => {
-      if (unseen.has(title)) latencies.push(performance.now() - Number(unseen.get(title)))
-      unseen.delete(title)
-    })
+/**
+ * Signs in 2,500 users, who each have four selects over all rooms open. `edit` changes their issues until the assignees see that.
+ *
+ * @param {import('./subjects.js').Subject} subject @param {import('./subjects.js').Project[]} projects @param {number} scale
+ */
+async function openLists({ signIn }, projects, scale) {
+  const stream = new EditStream()
   const users = [await signIn()]
   const issues = /** @type {{ room: string, id: number }[]} */ ([])
   while (users.length <= 2500 * scale) {
@@ -108,27 +108,47 @@ export async function live({ signIn }, projects, scale) {
             }
             issues.push(issue)
             await user.edit(issue.room, issue.id, { assignee: user.caller, status })
-            await user.watch(issue.room, 'mine', { status }, onValue)
+            await user.watch(issue.room, 'mine', { status }, stream.see)
           }),
         )
       }),
     )
   }
   const editors = await Promise.all(Array.from({ length: 20 }, signIn))
-  const begun = performance.now()
-  const count = Math.min(issues.length, 10 * CHANGES_PER_SECOND)
-  const calls = []
-  for (let nth = 0; nth < count; nth++) {
-    const due = begun + (nth * 1000) / CHANGES_PER_SECOND
-    if (due > performance.now()) await sleep(due - performance.now())
-    // The stride is a prime, so no issue is edited twice.
-    const { room, id } = issues[(nth * 7919) % issues.length]
-    const title = `edit ${(edits += 1)}`
-    unseen.set(title, due)
-    calls.push(editors[nth % editors.length].edit(room, id, { title }))
+  return {
+    /** @param {number} perSecond @param {number} seconds */
+    edit: (perSecond, seconds) =>
+      stream.run({ count: Math.min(issues.length, seconds * perSecond), perSecond }, (nth, title) => {
+        // The stride is a prime, so no issue is edited twice.
+        const { room, id } = issues[(nth * 7919) % issues.length]
+        return editors[nth % editors.length].edit(room, id, { title })
+      }),
+    close: () => [...users, ...editors].forEach((user) => user.close()),
   }
-  await Promise.all(calls)
-  await until('the last edits', () => unseen.size === 0)
-  for (const user of [...users, ...editors]) user.close()
+}
+
+/** Edits issues among 10,000 selects, at a rate that saturates neither subject. @type {Measurement} */
+export async function live(subject, projects, scale) {
+  const lists = await openLists(subject, projects, scale)
+  const latencies = await lists.edit(CHANGES_PER_SECOND, 10)
+  lists.close()
   return latencies
+}
+
+/**
+ * Returns the highest rate of edits among 10,000 selects at which p99 stays under its limit. A rate fails only in two attempts.
+ *
+ * @param {import('./subjects.js').Subject} subject @param {import('./subjects.js').Project[]} projects @param {number} scale
+ */
+export async function rate(subject, projects, scale) {
+  const lists = await openLists(subject, projects, scale)
+  const holds = async (/** @type {number} */ perSecond) =>
+    percentiles(await lists.edit(perSecond, 2)).p99 < LATENCY_MAX_MS
+  let highest = 0
+  for (const perSecond of RATES) {
+    if (!(await holds(perSecond)) && !(await holds(perSecond))) break
+    highest = perSecond
+  }
+  lists.close()
+  return highest
 }

@@ -54,7 +54,7 @@ Options:
   --only SECTION         transfer: stores or rooms; users: sockets or transfers; cards: any of load, quiet, cost, size, failover, timers and webhooks;
                          neighbours: any of methods, views, effects, payers, timers, scheduled, tables, backlog and repair; devtools: any of load, audit, history, past and large;
                          server: any of signals, routes and effects; scale: any of cards and calls; writes: any of transfers, list, cards and sizes;
-                         tables: any of boards, page, search, live, calls, import and rebuild;
+                         tables: any of boards, page, search, live, rate, selects, rooms, calls, import and rebuild;
                          keep: any of calls, loss, outage and restore;
                          sleep: any of calls, restart, away, repair, backup, purge and upgrade; scatter ages the file first, and small has ten million small rooms
   --subjects NAME,...    users: rust, script, postgres; cards: ws, colyseus, objects, rust, script, mutations, one, single. A partial run writes no page
