@@ -32,7 +32,11 @@ export function spread(values, unit = '') {
 /** Returns a row with the figures of two subjects, and their ratio within each round. @param {string} title @param {string} unit @param {number[][]} pairs */
 export function comparison(title, unit, pairs) {
   const sides = [0, 1].map((side) => pairs.map((pair) => pair[side]))
-  return [title, ...sides.map((values) => spread(values, unit)), spread(pairs.map(([one, other]) => one / other))]
+  return [
+    title,
+    ...sides.map((values) => spread(values, unit)),
+    spread(pairs.map(([one, other]) => one / other)),
+  ]
 }
 
 /** @param {string[]} head @param {string[][]} rows */

@@ -14,6 +14,9 @@ const EDITS = { count: 1000, perSecond: 200 }
 /** A prime, so that a stream edits no task twice. */
 const STRIDE = 7919
 
+const roomOf = (/** @type {number} */ user) => `r${user % ROOMS}`
+const textOf = (/** @type {number} */ id) => (id === 7 ? 'about a zebra' : `note ${id}`)
+
 let nodes = 0
 
 /** @param {string} conflux */
@@ -40,7 +43,6 @@ async function inGroups(count, step) {
 async function openLists(conflux, select, users, pages) {
   const cluster = await startNode(conflux)
   const stream = new EditStream()
-  const roomOf = (/** @type {number} */ user) => `r${user % ROOMS}`
   const editors = await Promise.all(Array.from({ length: 20 }, () => cluster.signIn()))
   const clients = [...editors]
   await inGroups(users, async (user) => {
@@ -60,7 +62,9 @@ async function openLists(conflux, select, users, pages) {
     const latencies = await stream.run(EDITS, (nth, title) => {
       const task = (nth * STRIDE) % (pages * LISTS)
       const user = Math.floor(task / LISTS)
-      return editors[nth % editors.length].room(roomOf(user)).perform('rename', [`team${user}/${task % LISTS}`, title])
+      return editors[nth % editors.length]
+        .room(roomOf(user))
+        .perform('rename', [`team${user}/${task % LISTS}`, title])
     })
     return { cpu: (cpuOf(pid) - before) / EDITS.count, ...percentiles(latencies) }
   }
@@ -104,7 +108,6 @@ export async function rooms({ conflux, rounds, scale }) {
   for (const roomCount of [documents, 10]) {
     const cluster = await startNode(conflux)
     const client = await cluster.signIn()
-    const textOf = (/** @type {number} */ id) => (id === 7 ? 'about a zebra' : `note ${id}`)
     await inGroups(documents, (id) => client.room(`r${id % roomCount}`).perform('write', [id, textOf(id)]))
     subjects.push({ client, pid: cluster.nodes[0].pid })
   }

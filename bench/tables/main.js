@@ -3,7 +3,18 @@ import { comparison, percentiles, table } from '../launcher/figures.js'
 import { parseRun } from '../launcher/options.js'
 import { kill } from '../launcher/processes.js'
 
-const run = parseRun('tables', ['boards', 'page', 'search', 'live', 'rate', 'selects', 'rooms', 'calls', 'import', 'rebuild'])
+const run = parseRun('tables', [
+  'boards',
+  'page',
+  'search',
+  'live',
+  'rate',
+  'selects',
+  'rooms',
+  'calls',
+  'import',
+  'rebuild',
+])
 const { conflux, rounds, scale, chosen } = run
 
 // `--check` runs before the dependencies of these modules are installed.
@@ -66,7 +77,9 @@ if (hasPeer || chosen.includes('rebuild')) {
       report(`rate: round ${round + 1} of ${rounds}`)
       pairs.push([await pages.rate(own, projects, scale), await pages.rate(peer, projects, scale)])
     }
-    compared.push(comparison('the most edits a second with p99 under 100 ms, among 10,000 selects', '', pairs))
+    compared.push(
+      comparison('the most edits a second with p99 under 100 ms, among 10,000 selects', '', pairs),
+    )
   }
   if (chosen.includes('rebuild')) {
     report('rebuilding')
@@ -76,6 +89,8 @@ if (hasPeer || chosen.includes('rebuild')) {
 
 report(`\n${conflux}`)
 console.log(
-  table(['', 'one synced node', 'PostgreSQL and Node', 'ratio'], compared) + table(['', 'many', 'few', 'ratio'], grown) + table(['', 'conflux'], alone),
+  table(['', 'one synced node', 'PostgreSQL and Node', 'ratio'], compared) +
+    table(['', 'many', 'few', 'ratio'], grown) +
+    table(['', 'conflux'], alone),
 )
 process.exit()

@@ -14,7 +14,9 @@ test('the files of the guide are imported', async (t) => {
     'issues.csv': blockOf(page, 'csv'),
     'calls.jsonl': blockOf(page, 'json', 1),
     'group.mjs': blockOf(page, 'js', 1),
-    'issues.json': JSON.stringify(Array.from({ length: 450 }, (_, points) => ({ key: 'many', title: 'Old', points }))),
+    'issues.json': JSON.stringify(
+      Array.from({ length: 450 }, (_, points) => ({ key: 'many', title: 'Old', points })),
+    ),
   })
   const operator = `127.0.0.1:${await freePort()}`
   programs.start([
@@ -60,7 +62,10 @@ test('the files of the guide are imported', async (t) => {
   programs.write({ 'many.jsonl': execFileSync(process.execPath, ['group.mjs'], { cwd: programs.directory }) })
   assert.deepEqual(await run(['import', 'many.jsonl']), [0, null])
   const [, { state: many }] = await run(['state', '--room', 'project/many'])
-  assert.deepEqual(many.issues.map(({ points }) => points), [...Array(450).keys()])
+  assert.deepEqual(
+    many.issues.map(({ points }) => points),
+    [...Array(450).keys()],
+  )
 })
 
 test("the guide's job reaches each room, beyond one page of names", async (t) => {

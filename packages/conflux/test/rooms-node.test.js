@@ -295,6 +295,8 @@ test('an upgrade migrates every room', async () => {
   )
 })
 
+const sumOf = async (node) => (await node.view('sum', [], { caller: 'anna' }))[0].n
+
 test('an upgrade that changes no row fails no select while rooms sleep', async () => {
   const counters = {
     rooms: true,
@@ -305,7 +307,6 @@ test('an upgrade that changes no row fails no select while rooms sleep', async (
     tables: { counters: { from: '', columns: { n: 'integer' } } },
     selects: { sum: { sql: 'select sum(n) as n from counters', rooms: 'all', public: true } },
   }
-  const sumOf = async (node) => (await node.view('sum', [], { caller: 'anna' }))[0].n
   const first = opened({ ...counters, ...place('kept') })
   await Promise.all(Array.from({ length: 2000 }, (_, nth) => first.room(`r${nth}`).perform('add')))
   await until(() => Object.keys(first.getState()).length <= 10)
@@ -320,9 +321,9 @@ test('an upgrade that changes no row fails no select while rooms sleep', async (
     previous: counters,
     migrate: (state) => ({ ...state, note: '' }),
   })
-  for (let after = 0; after < 20;) {
+  for (let upgraded = 0; upgraded < 20;) {
     assert.equal(await sumOf(second), 2000)
-    if (Object.values(second.getState()).some((room) => 'note' in room)) after += 1
+    if (Object.values(second.getState()).some((room) => 'note' in room)) upgraded += 1
   }
 })
 

@@ -414,7 +414,8 @@ test('an open select follows its rows, its function and the rows that make it fa
   const red = reader.view('ofTeam', ['red'])
   const broken = reader.view('broken')
   assert.deepEqual([await red.ready(), await broken.ready()], [[], []])
-  const shows = (...titles) => programs.until(() => String(red.get().map(({ title }) => title)) === String(titles))
+  const shows = (...titles) =>
+    programs.until(() => String(red.get().map(({ title }) => title)) === String(titles))
 
   await editor.room('a').perform('set', [1, { team: 'red', title: 'not JSON' }])
   await shows('not JSON')
@@ -431,7 +432,10 @@ test('an open select follows its rows, its function and the rows that make it fa
 
 test('a deploy that changes no row of a sleeping room interrupts no select', async (t) => {
   const next = TEAMS.replace('visits: 0', 'visits: 0, note: null')
-  const { programs, node, run } = await operated(t, { 'app.js': TEAMS, 'next.js': next }, ['--rooms-awake', '10'])
+  const { programs, node, run } = await operated(t, { 'app.js': TEAMS, 'next.js': next }, [
+    '--rooms-awake',
+    '10',
+  ])
   const calls = Array.from({ length: 2000 }, (_, nth) => ({ room: `r${nth}`, method: 'set', args: [1, {}] }))
   assert.equal((await run(['import', '-'], calls.map((call) => JSON.stringify(call)).join('\n')))[0], 0)
   const client = programs.connect(node.users)
@@ -453,7 +457,11 @@ test('check keeps the selects of its lines open, and runs their SQL', async (t) 
     set 1 {"team":"red","title":"1"}
     set 1 {"points":2}
     set 1 {"team":"blue","title":"not JSON"}`
-  const programs = new Programs(t, { 'app.js': TEAMS, 'good.txt': calls, 'bad.txt': `${calls}\n:view anna broken` })
+  const programs = new Programs(t, {
+    'app.js': TEAMS,
+    'good.txt': calls,
+    'bad.txt': `${calls}\n:view anna broken`,
+  })
   const good = programs.start(['check', 'app.js', 'good.txt'])
   assert.equal(await good.ended, 0, programs.log)
   const bad = programs.start(['check', 'app.js', 'bad.txt'])
