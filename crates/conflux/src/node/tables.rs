@@ -11,13 +11,14 @@ use crate::base::process;
 use crate::node::handle::Handle;
 use crate::tables::Pass;
 
-/// A pass starts at least this many times the duration of the last pass after that one, but at most `PACE` after it. A busy
-/// writer thus puts several batches into each pass, and leaves the time to the calls.
-const PACE_FACTOR: u32 = 4;
-const PACE: Duration = Duration::from_millis(10);
+/// A writer that uses more than this fraction of the time pauses, and so puts several batches into each pass.
+const SHARE: u32 = 3;
 
-/// The writer skips a shorter pause, because the runtime's timer would make it last up to a millisecond longer.
-const PAUSE_MIN: Duration = Duration::from_millis(1);
+/// Passes may be ahead of that share by this much, so that a single slow one delays no later edit.
+const BURST: Duration = Duration::from_millis(30);
+
+/// Even a busy writer starts a pass this often.
+const PACE: Duration = Duration::from_millis(10);
 
 /// While no page has a select, the writer waits this long, or for this many actions, unless a reader needs it sooner. A pass
 /// writes whole pages of each index, so fewer passes cost much less.
@@ -33,10 +34,33 @@ const CHECK_PAUSE: Duration = Duration::from_secs(6 * 3600);
 /// The file is opened this often, which shows at little cost whether readers could use it.
 const PROBE_PAUSE: Duration = Duration::from_secs(10);
 
+/// Decides when the writer's next pass may start.
+struct WriterPace {
+    /// The start of the last pass that has written.
+    written_at: Instant,
+    /// The time at which the passes so far would have used exactly the writer's share.
+    paid_until: Instant,
+}
+
+impl WriterPace {
+    fn new(now: Instant) -> WriterPace {
+        WriterPace { written_at: now, paid_until: now }
+    }
+
+    fn note_pass(&mut self, begun: Instant, took: Duration) {
+        self.written_at = begun;
+        self.paid_until = (self.paid_until.max(begun) + took * SHARE).min(begun + PACE + BURST);
+    }
+
+    fn pause(&self, now: Instant) -> Option<Duration> {
+        self.paid_until.checked_duration_since(now + BURST).filter(|pause| !pause.is_zero())
+    }
+}
+
 pub(super) async fn write_tables(node: Arc<Handle>) {
     let tables = &node.tables;
     let mut news = node.published.news();
-    let mut write_at = Instant::now();
+    let mut pace = WriterPace::new(Instant::now());
     let mut check_at = Instant::now();
     let mut probe_at = Instant::now() + PROBE_PAUSE;
     let mut check: Option<BoxFuture<'static, ()>> = None;
@@ -50,7 +74,7 @@ pub(super) async fn write_tables(node: Arc<Handle>) {
         let begun = Instant::now();
         match tables.pass().await {
             Pass::Unchanged => {}
-            Pass::Written => write_at = begun + (begun.elapsed() * PACE_FACTOR).min(PACE),
+            Pass::Written => pace.note_pass(begun, begun.elapsed()),
             pass => {
                 let stalled = if pass == Pass::Waiting { WAITING_PAUSE } else { FAILURE_PAUSE };
                 // A quick pass of a build has found a room that it cannot read.
@@ -77,11 +101,12 @@ pub(super) async fn write_tables(node: Arc<Handle>) {
             () = sleep_until(probe_at), if tables.has_file() => {}
         }
         if node.published.index() != index {
-            if write_at > Instant::now() + PAUSE_MIN {
-                sleep_until(write_at).await;
+            // Even a sleep of no time may last until the timer's next millisecond.
+            if let Some(pause) = pace.pause(Instant::now()) {
+                sleep(pause).await;
             }
             let is_idle = || !tables.have_readers() && node.published.index().0 < index.0 + IDLE_PACE.1;
-            while is_idle() && Instant::now() < write_at + IDLE_PACE.0 {
+            while is_idle() && Instant::now() < pace.written_at + IDLE_PACE.0 {
                 tokio::select! {
                     biased;
                     () = tables.requested() => {}
@@ -89,5 +114,35 @@ pub(super) async fn write_tables(node: Arc<Handle>) {
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs passes of the given lengths in microseconds, each at least `gap` after the last. Returns the pause before each.
+    fn pauses(passes: impl Iterator<Item = u64>, gap: Duration) -> Vec<Duration> {
+        let mut now = Instant::now();
+        let mut pace = WriterPace::new(now);
+        let pauses = passes.map(Duration::from_micros).map(|took| {
+            let pause = pace.pause(now).unwrap_or_default();
+            pace.note_pass(now + pause, took);
+            now += pause + took + gap;
+            pause
+        });
+        pauses.collect()
+    }
+
+    #[test]
+    fn a_lightly_loaded_writer_never_pauses() {
+        let passes = (0..1000).map(|nth| if nth % 100 == 0 { 8000 } else { 300 });
+        assert!(pauses(passes, Duration::from_millis(2)).iter().all(Duration::is_zero));
+    }
+
+    #[test]
+    fn a_busy_writer_keeps_to_its_share_and_to_its_longest_pause() {
+        let last_pause = |micros| pauses(std::iter::repeat_n(micros, 100), Duration::ZERO)[99];
+        assert_eq!([1000, 6000, 20_000].map(last_pause), [2, 4, 0].map(Duration::from_millis));
     }
 }
