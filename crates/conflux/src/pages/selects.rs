@@ -1,7 +1,7 @@
 //! Decides when the selects run whose reads a change has hit.
 //!
-//! A select runs at once if the changed row has values that it has looked up. One that has read a whole table waits for its
-//! turn, because every change of that table hits it. Each runs before its page gets any update.
+//! A select runs at once if the changed row has values that it has looked up. It waits for its turn if it has read the whole
+//! table, or if hundreds of others have looked up the same values. Each runs before its page gets any update.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,6 +20,9 @@ use crate::tables::{Hit, TableChanges};
 /// The selects that wait for their turn run in portions of about this much work, and get a quarter of the time.
 const PORTION: Duration = Duration::from_millis(2);
 const SHARE: u32 = 4;
+
+/// If a hit concerns more selects than this, as with `status = 'open'`, they wait for their turns, and delay no others.
+const READERS_AT_ONCE_MAX: usize = 256;
 
 /// The least time that a page counts for in a portion.
 const PAGE_TIME_MIN: Duration = Duration::from_micros(20);
@@ -52,7 +55,11 @@ impl Selects {
         }
         // A select that both kinds of hit concern must not wait.
         let (exact, wide): (Vec<Hit>, Vec<Hit>) = hits.into_iter().flatten().partition(Hit::is_exact);
-        let mut due = Vec::from_iter(exact.iter().flat_map(|hit| rounds.take_readers(hit)));
+        let mut due = Vec::new();
+        for hit in &exact {
+            let readers = rounds.take_readers(hit);
+            if readers.len() <= READERS_AT_ONCE_MAX { due.extend(readers) } else { self.waiting.extend(readers) }
+        }
         self.waiting.extend(wide.iter().flat_map(|hit| rounds.take_readers(hit)));
         if self.next_deadline().is_some_and(|at| at <= now) {
             due.extend(self.take_portion(rounds, now));
