@@ -450,6 +450,22 @@ test('a deploy that changes no row of a sleeping room interrupts no select', asy
   assert.deepEqual([...statuses], ['ready'])
 })
 
+test('a deploy that only reorders the keys of a stored object changes its rows', async (t) => {
+  const next = `${TEAMS}
+    export const version = 2
+    export const migrate = (state) => ({ ...state, tasks: { 1: { title: { b: 2, a: 1 } } } })`
+  const { programs, run } = await operated(t, { 'app.js': TEAMS, 'next.js': next }, ['--rooms-awake', '2'])
+  const args = [1, { title: { a: 1, b: 2 } }]
+  const calls = Array.from({ length: 600 }, (_, nth) =>
+    JSON.stringify({ room: `r${nth}`, method: 'set', args }),
+  )
+  assert.equal((await run(['import', '-'], calls.join('\n')))[0], 0)
+  assert.equal((await run(['upgrade', 'next.js']))[0], 0, programs.log)
+  const titles = ['sql', 'select distinct title from tasks']
+  await programs.until(async () => (await run(titles))[0] === 0)
+  assert.deepEqual(JSON.parse((await run(titles))[1]), { title: '{"b":2,"a":1}' })
+})
+
 test('check keeps the selects of its lines open, and runs their SQL', async (t) => {
   const calls = `:room a
     :view anna ofTeam "red"
@@ -460,13 +476,16 @@ test('check keeps the selects of its lines open, and runs their SQL', async (t) 
   const programs = new Programs(t, {
     'app.js': TEAMS,
     'good.txt': calls,
-    'bad.txt': `${calls}\n:view anna broken`,
+    'bad.txt': `:view anna broken\n${calls}\n:view anna broken`,
   })
   const good = programs.start(['check', 'app.js', 'good.txt'])
   assert.equal(await good.ended, 0, programs.log)
   const bad = programs.start(['check', 'app.js', 'bad.txt'])
   assert.equal(await bad.ended, 1)
-  assert.match(bad.stdout, /line 7: view broken: failed: .*malformed JSON/)
+  assert.match(
+    bad.stdout,
+    /line 7: .*the open select broken now fails: .*malformed JSON.*\nline 8: view broken: failed/,
+  )
 })
 
 test('an earlier export named tables is only a warning', async (t) => {

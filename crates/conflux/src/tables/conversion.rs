@@ -2,10 +2,13 @@
 
 use conflux_core::bugs::{self, Bug};
 use conflux_core::sleep::{AllRooms, RowChange};
-use conflux_core::tables::Row;
 use conflux_core::{Container, Failure, RoomName, Table};
+use serde_json::Value;
 
 use crate::tables::source::{Room, rows_in};
+
+/// The room and the keys of a row, and the JSON of its fields. A column stores an object as text, so the order of its keys counts.
+type ComparedRow = (Room, Vec<String>, String);
 
 /// Returns the tables whose rows both containers declare alike. Any other table is built anyway.
 pub(crate) fn common_tables<C: Container>(running: &C, next: &C) -> Vec<Table> {
@@ -27,23 +30,20 @@ pub(crate) fn kept_tables<C: Container>(
     if rooms.is_empty() || bugs::is(Bug::TrialOverlooksRows) {
         return tables;
     }
-    let rows_by_table = |all: &AllRooms<C>| -> Result<Vec<Vec<(Room, Row)>>, Failure> {
+    let rows_by_table = |all: &AllRooms<C>| -> Result<Vec<Vec<ComparedRow>>, Failure> {
         let mut by_table = vec![Vec::new(); tables.len()];
         for part in all.parts(&rooms, false)? {
             for (table, rows) in tables.iter().zip(&mut by_table) {
                 let own = part.saved.iter().filter(|(room, _)| has_room(table, room));
                 let own = Vec::from_iter(own.map(|(room, _)| Some(room.clone())));
                 for (room, _, replacements) in rows_in(&*all.container, None, &part.state, &own, &[table])? {
-                    rows.extend(replacements.into_iter().flat_map(|it| it.rows).map(|row| (room.clone(), row)));
+                    let found = replacements.into_iter().flat_map(|it| it.rows);
+                    rows.extend(found.map(|(keys, fields)| (room.clone(), keys, Value::Array(fields).to_string())));
                 }
             }
         }
-        // The order of a map's entries may differ, and decides nothing.
-        for rows in &mut by_table {
-            rows.sort_by(|(room, (keys, _)), (other_room, (other_keys, _))| {
-                (room, keys).cmp(&(other_room, other_keys))
-            });
-        }
+        // The order of the rows decides nothing.
+        by_table.iter_mut().for_each(|rows| rows.sort());
         Ok(by_table)
     };
     let (Ok(old), Ok(new)) = (rows_by_table(before), rows_by_table(after)) else { return Vec::new() };

@@ -206,8 +206,8 @@ impl Copy {
         if let Err(refusal) = self.overruns.admit(&run.statement, &payer, begun) {
             return Selected::failed(refusal);
         }
-        let has_witness = is_open && earlier.is_none_or(|earlier| earlier.run.is_worth_witness);
-        let (result, abandoned) = self.run(&run, has_witness, path);
+        let final_run = earlier.map(|it| it.run).filter(|run| run.is_final || bugs::is(Bug::FirstReadsStay));
+        let (result, abandoned) = self.run(&run, is_open && final_run.is_none(), path);
         select.runs.fetch_add(1, Ordering::Relaxed);
         select.micros.fetch_add(begun.elapsed().as_micros() as u64, Ordering::Relaxed);
         if result.as_ref().is_err_and(|fault| fault.kind == TableFaultKind::Overrun) {
@@ -220,8 +220,8 @@ impl Copy {
             Ok((json, witness)) => (Ok(json), witness),
             Err(fault) => (Err(fault), Witness::Skipped),
         };
-        let recorded = match earlier {
-            Some(earlier) if bugs::is(Bug::FirstReadsStay) => Some(earlier.run.clone()),
+        let recorded = match final_run {
+            Some(run) if json.is_ok() => Some(run.clone()),
             _ => is_open.then(|| Arc::new(run.recorded(witness, &schema))),
         };
         if let Ok(json) = &json {

@@ -35,7 +35,7 @@ pub(crate) use copy::{Pass, Selected, TableChanges};
 pub(crate) use followed::FollowedPages;
 pub(crate) use moment::{Capture, TablesOrigin, Versions};
 #[doc(hidden)]
-pub use open_selects::{OpenSelect, OpenSelects, StaleSelect};
+pub use open_selects::{OpenSelect, OpenSelects, SelectProblem};
 pub(crate) use overruns::Payer;
 pub(crate) use reads::{ColumnSet, Hit, ReadKey};
 pub(crate) use results::BEHIND;

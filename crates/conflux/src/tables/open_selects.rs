@@ -2,7 +2,7 @@
 
 use conflux_core::runtime::{Liveness, Reader};
 use conflux_core::tables::Replacement;
-use conflux_core::{Caller, Container, RoomName, ViewError};
+use conflux_core::{Caller, Container, Failure, RoomName, ViewError};
 use serde_json::Value;
 
 use crate::tables::reads::{Hit, WrittenRows};
@@ -22,16 +22,14 @@ pub struct OpenSelect {
     pub arguments: Vec<Value>,
 }
 
-/// An open select whose result has changed, although no change has hit its reads.
+/// A problem that a change has caused in the open select `name`.
 #[derive(Debug, PartialEq, Eq)]
 #[doc(hidden)]
-pub struct StaleSelect {
-    /// The name of the select.
-    pub name: String,
-    /// The JSON that an open page keeps showing.
-    pub kept: String,
-    /// The JSON that a new page gets.
-    pub fresh: String,
+pub enum SelectProblem {
+    /// Its result has changed, although no change has hit its reads. An open page keeps one JSON, and a new page gets the other.
+    Stale { name: String, kept: String, fresh: String },
+    /// It had a result, and now fails.
+    Failed { name: String, failure: Failure },
 }
 
 /// The rows of a select, and the run that has returned them.
@@ -84,8 +82,8 @@ impl OpenSelects {
         result
     }
 
-    /// Takes the tables from the state `earlier` to `state`, which differs in the `changed` rooms. Returns the selects that a
-    /// node would wrongly not run again.
+    /// Takes the tables from the state `earlier` to `state`, which differs in the `changed` rooms. Returns the problems that
+    /// this has caused.
     ///
     /// # Errors
     /// Fails if the rows cannot be found.
@@ -95,24 +93,30 @@ impl OpenSelects {
         earlier: &C::State,
         state: &C::State,
         changed: Vec<Option<RoomName>>,
-    ) -> Result<Vec<StaleSelect>, String> {
+    ) -> Result<Vec<SelectProblem>, String> {
         let hits = self.write(container, Some(earlier), state, changed)?;
-        let mut stale = Vec::new();
+        let mut problems = Vec::new();
         for (select, kept) in std::mem::take(&mut self.open) {
-            let fresh = self.run(container, state, &select).ok();
-            let is_kept = |(_, run): &RecordedRows| {
-                fresh.as_ref().is_some_and(|(_, fresh)| fresh.key == run.key) && !run.is_hit_by(&hits)
-            };
-            let rows = match (kept.filter(is_kept), fresh) {
-                (Some(kept), Some(fresh)) if kept.0 != fresh.0 => {
-                    stale.push(StaleSelect { name: select.name.clone(), kept: kept.0, fresh: fresh.0.clone() });
-                    Some(fresh)
+            let name = select.name.clone();
+            let rows = match (kept, self.run(container, state, &select)) {
+                (Some((kept, run)), Ok((fresh, fresh_run))) if run.key == fresh_run.key && !run.is_hit_by(&hits) => {
+                    if kept != fresh {
+                        problems.push(SelectProblem::Stale { name, kept, fresh: fresh.clone() });
+                    }
+                    Some((fresh, run))
                 }
-                (kept, fresh) => kept.or(fresh),
+                (Some((_, run)), Ok((fresh, fresh_run))) if run.key == fresh_run.key && run.is_final => {
+                    Some((fresh, run))
+                }
+                (Some(_), Err(ViewError::Failed(failure))) => {
+                    problems.push(SelectProblem::Failed { name, failure });
+                    None
+                }
+                (_, fresh) => fresh.ok(),
             };
             self.open.push((select, rows));
         }
-        Ok(stale)
+        Ok(problems)
     }
 
     fn write<C: Container>(

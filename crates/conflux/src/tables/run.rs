@@ -44,8 +44,8 @@ pub(super) type RunKey = [u8; 32];
 pub struct RecordedRun {
     pub(super) key: RunKey,
     pub(crate) reads: Box<[Read]>,
-    /// Whether a later run with this key should have a witness.
-    pub(super) is_worth_witness: bool,
+    /// Whether the reads also hold for later runs with this key, which then need no witness.
+    pub(super) is_final: bool,
 }
 
 impl RecordedRun {
@@ -124,11 +124,11 @@ impl SelectRun {
         for table in &self.statement.uses {
             widest.add_rows_of(table.nth, self.only_room.as_deref(), table.all);
         }
-        let (lookups, is_worth_witness) = match witness {
-            Witness::Agrees(lookups) if !lookups.include(&widest) => (lookups, true),
-            Witness::Skipped => (widest, true),
-            Witness::Agrees(_) | Witness::Useless => (widest, false),
+        let (lookups, is_final) = match witness {
+            Witness::Agrees(lookups) if !lookups.include(&widest) => (lookups, self.statement.has_fixed_lookup),
+            Witness::Skipped => (widest, false),
+            Witness::Agrees(_) | Witness::Useless => (widest, true),
         };
-        RecordedRun { key: self.key(), reads: lookups.into_reads(&schema.shapes), is_worth_witness }
+        RecordedRun { key: self.key(), reads: lookups.into_reads(&schema.shapes), is_final }
     }
 }

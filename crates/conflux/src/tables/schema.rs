@@ -97,8 +97,10 @@ pub(super) struct Statement {
     pub(super) sql: String,
     /// For a select of one room: slower SQL with the same parameters, which reads a copy of the room's rows.
     pub(super) sql_on_copy: Option<String>,
-    /// SQL with the same parameters, which records its lookups. It is `None` if the statement bypasses the declared names.
+    /// SQL with the same parameters, which records its lookups. It is `None` if such SQL could miss a lookup.
     pub(super) sql_of_witness: Option<String>,
+    /// Whether the witness makes a single lookup, which depends only on the parameters.
+    pub(super) has_fixed_lookup: bool,
     /// The names of the parameters without the colon, in SQLite's order.
     pub(super) parameters: Vec<String>,
     pub(super) tables: TableSet,

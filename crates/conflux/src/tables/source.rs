@@ -3,9 +3,9 @@
 use std::any::Any;
 use std::sync::Arc;
 
-use conflux_core::sleep::{AllRooms, Sleeping};
+use conflux_core::sleep::{AllRooms, Sleeping, Sweep};
 use conflux_core::tables::Replacement;
-use conflux_core::{Container, Digest, Failure, RoomError, RoomName, Select, Table, panics};
+use conflux_core::{Container, Digest, Failure, Index, RoomError, RoomName, Select, Table, panics};
 use smol_str::SmolStr;
 
 use crate::tables::schema::{Schema, positions};
@@ -68,6 +68,9 @@ pub(crate) trait RowSource: Any + Send + Sync {
     fn is_awake(&self, room: &Room) -> bool;
 
     fn sleeping(&self) -> &Sleeping;
+
+    /// Returns whether an upgrade after the index `since` has replaced the code that converts rooms for an earlier upgrade.
+    fn has_replaced_conversion(&self, since: Index) -> bool;
 
     /// Returns how the rows of `rooms` differ from those in `earlier`. A room may be awake, asleep or gone. Blocks.
     fn rows(
@@ -146,6 +149,11 @@ impl<C: Container> RowSource for AllRooms<C> {
 
     fn sleeping(&self) -> &Sleeping {
         &self.sleeping
+    }
+
+    fn has_replaced_conversion(&self, since: Index) -> bool {
+        let Some(Sweep { since: upgraded_at, earlier: Some((converted_at, _)) }) = &self.sweep else { return false };
+        *upgraded_at > since.max(*converted_at)
     }
 
     fn rows(

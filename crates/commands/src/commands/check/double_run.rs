@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use conflux::tables::{OpenSelect, OpenSelects, StaleSelect};
+use conflux::tables::{OpenSelect, OpenSelects, SelectProblem};
 use conflux_core::addressing::{RoomAddressError, check_room, kinds, method_in};
 use conflux_core::container::holds;
 use conflux_core::difference::{LISTED_MAX, excerpts, paths_that_differ};
@@ -115,13 +115,17 @@ enum CheckProblemKind {
     Broken(String),
     /// The container's `wake`, `effects`, `present` or `ended` fails on the resulting state.
     Agenda(Failure),
-    /// A node would not run an open select again, although its result has changed.
-    StaleSelect(StaleSelect),
+    /// The call has made an open select fail, or has left it stale.
+    Select(SelectProblem),
 }
 
 impl CheckProblem {
     pub(crate) fn is_broken(&self) -> bool {
         matches!(self.what, CheckProblemKind::Broken(_))
+    }
+
+    pub(crate) fn is_failed_select(&self) -> bool {
+        matches!(self.what, CheckProblemKind::Select(SelectProblem::Failed { .. }))
     }
 
     pub(crate) fn is_of_agenda(&self) -> bool {
@@ -209,15 +213,15 @@ impl<'a, F: Factory> DoubleRun<'a, F> {
         })
     }
 
-    /// Brings the tables from the state `before` an action to the present one, and reports the stale selects.
+    /// Brings the tables from the state `before` an action to the present one, and reports the problems of selects.
     fn examine_selects(&mut self, line: u64, text: &str, before: &State<F>, action: &Action<F>) -> Result<(), Refusal> {
         let Some(selects) = &mut self.selects else { return Ok(()) };
         let changed = match self.container.rooms() {
             Some(rooms) => changed_rooms(rooms, action).cloned().map(Some).collect(),
             None => vec![None],
         };
-        for stale in selects.advance(&self.container, before, &self.state, changed).map_err(Refusal::new)? {
-            self.differ(line, text, CheckProblemKind::StaleSelect(stale));
+        for problem in selects.advance(&self.container, before, &self.state, changed).map_err(Refusal::new)? {
+            self.differ(line, text, CheckProblemKind::Select(problem));
         }
         Ok(())
     }
@@ -396,10 +400,13 @@ impl fmt::Display for CheckProblem {
         match what {
             CheckProblemKind::Broken(message) => write!(f, "the invariant does not hold: {message}"),
             CheckProblemKind::Agenda(failure) => write!(f, "{failure}"),
-            CheckProblemKind::StaleSelect(StaleSelect { name, kept, fresh }) => write!(
+            CheckProblemKind::Select(SelectProblem::Failed { name, failure }) => {
+                write!(f, "the open select {name} now fails: {failure}")
+            }
+            CheckProblemKind::Select(SelectProblem::Stale { name, kept, fresh }) => write!(
                 f,
-                "an open page would keep showing {} for the select {name}, but a new one gets {}: give the SQL an \
-                 `order by` that decides the order of all rows. If it has one, report this as a bug in conflux",
+                "an open page would keep showing {} for the select {name}, but a new one gets {}. If the SQL leaves \
+                 the order of rows open, complete its `order by`. Otherwise report this as a bug in conflux",
                 shortened(kept, SHOWN_CHARS),
                 shortened(fresh, SHOWN_CHARS)
             ),

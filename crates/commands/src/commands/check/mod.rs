@@ -212,6 +212,8 @@ impl CheckCounts {
                 &mut self.broken
             } else if difference.is_of_agenda() {
                 &mut self.failed_agendas
+            } else if difference.is_failed_select() {
+                &mut self.failed
             } else {
                 &mut self.differences
             };

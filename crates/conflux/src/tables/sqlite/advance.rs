@@ -52,8 +52,9 @@ impl Database {
             Some(changed) => changed,
             None => {
                 let since = earlier.map_or(self.meta.index, |it| it.version.0);
-                self.lay_out(schema, |table| {
-                    has_sleepers && !now.kept_tables.is_kept(&table.name, since) && !bugs::is(Bug::TableMissesMigration)
+                self.lay_out(schema, |table, has_new_stamp| {
+                    let converts = has_sleepers && (has_new_stamp || source.has_replaced_conversion(since));
+                    converts && !now.kept_tables.is_kept(&table.name, since) && !bugs::is(Bug::TableMissesMigration)
                 })?;
                 found = self.candidates(source, since, has_sleepers)?;
                 &found

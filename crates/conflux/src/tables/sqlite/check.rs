@@ -18,7 +18,7 @@ use crate::tables::sqlite::database::Database;
 use crate::tables::sqlite::dates;
 use crate::tables::sqlite::decoy::{Decoy, stand_in};
 use crate::tables::sqlite::program::{OpenedTable, SqlProgram};
-use crate::tables::sqlite::recording::PlainStatement;
+use crate::tables::sqlite::recording::{PlainStatement, PreparedWitness};
 use crate::tables::sqlite::search::{LISTING_PLAN, QUERY_FUNCTIONS, SEARCHING_PLAN};
 
 /// The functions whose results differ between runs or between nodes, whatever their arguments are.
@@ -64,7 +64,7 @@ impl Database {
         check_tables(&schema.tables)?;
 
         let mut database = Database::open(None, (0, 0))?;
-        database.lay_out(&schema, |_| false)?;
+        database.lay_out(&schema, |_, _| false)?;
         let decoy = Decoy::new(&schema.tables)?;
         for (kind, name, select) in selects {
             let subject = match &kind {
@@ -181,11 +181,12 @@ impl Database {
         let tables = self.tables_read_by(&program, schema)?;
         let sees_all_rooms = select.sees_all_rooms;
         let plain = PlainStatement { written, program: &program, parameters: &parameters, tables, sees_all_rooms };
-        let (sql_of_witness, uses) = self.prepare_witness(schema, &plain)?;
+        let PreparedWitness { sql_of_witness, has_fixed_lookup, uses } = self.prepare_witness(schema, &plain)?;
         Ok(Statement {
             sql_on_copy: (visible != 0).then(|| confined(written, schema, visible, all_rows, RoomRowsAccess::Copied)),
             sql,
             sql_of_witness,
+            has_fixed_lookup,
             parameters,
             tables,
             uses,

@@ -45,12 +45,12 @@ pub(super) fn index_name(table: &Table, columns: &[String]) -> String {
 }
 
 impl Database {
-    /// Changes the file to the tables of `schema`. A new table is empty, and must be built. So must a table whose stamp has
-    /// changed, if `may_be_converted` says that an upgrade may have changed its rows without an action.
+    /// Changes the file to the tables of `schema`. A new table is empty, and must be built. So must one for which
+    /// `may_be_converted` says that an upgrade may have changed rows without an action. It also learns whether the stamp is new.
     pub(super) fn lay_out(
         &mut self,
         schema: &Schema,
-        may_be_converted: impl Fn(&Table) -> bool,
+        may_be_converted: impl Fn(&Table, bool) -> bool,
     ) -> Result<(), TableFault> {
         let rows_of = |table: &Table| format!("{:?} {:?} {}", table.kind, table.path, definitions(table));
         let is_kept =
@@ -73,7 +73,7 @@ impl Database {
                 ..fault
             };
             let mut stored = match self.meta.tables.remove(&table.name) {
-                Some(stored) if stored.stamp == *stamp || !may_be_converted(table) => stored,
+                Some(stored) if !may_be_converted(table, stored.stamp != *stamp) => stored,
                 Some(stored) => Stored { build: Some(Default::default()), ..stored },
                 None => {
                     self.create(table).map_err(named)?;

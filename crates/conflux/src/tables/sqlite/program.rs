@@ -12,6 +12,10 @@ use crate::tables::sqlite::values::text_of;
 /// The instructions whose time can grow faster than the size of one row. SQLite checks a time limit only between instructions.
 const LONG_OPCODES: [&str; 7] = ["AggStep", "Concat", "Count", "Function", "PureFunc", "SorterOpen", "VOpen"];
 
+/// The instructions that begin a loop, a subroutine or a coroutine.
+const ENCLOSING_OPCODES: [&str; 8] =
+    ["BeginSubrtn", "Gosub", "Goto", "InitCoroutine", "Last", "Once", "Rewind", "Yield"];
+
 /// The aggregate functions that keep at most one value.
 const QUICK_AGGREGATES: [&str; 6] = ["avg", "count", "max", "min", "sum", "total"];
 
@@ -84,6 +88,13 @@ impl SqlProgram {
     pub(super) fn has_long_steps(&self) -> bool {
         let is_quick_aggregate = |it: &Instruction| it.opcode == "AggStep" && QUICK_AGGREGATES.contains(&it.function());
         self.0.iter().any(|it| LONG_OPCODES.contains(&&*it.opcode) && !is_quick_aggregate(it))
+    }
+
+    /// Returns whether the program searches a virtual table only once: in one instruction, which no loop or subroutine encloses.
+    pub(super) fn filters_once(&self) -> bool {
+        let is_filter = |it: &&Instruction| it.opcode == "VFilter";
+        let mut before = self.0.iter().take_while(|it| !is_filter(it));
+        self.0.iter().filter(is_filter).count() == 1 && before.all(|it| !ENCLOSING_OPCODES.contains(&&*it.opcode))
     }
 
     /// Returns the texts that the SQL writes directly as arguments of functions.

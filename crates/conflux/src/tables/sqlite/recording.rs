@@ -36,6 +36,20 @@ pub(super) struct PlainStatement<'a> {
     pub(super) sees_all_rooms: bool,
 }
 
+/// The parts of a [`Statement`](crate::tables::schema::Statement) that concern its reads.
+pub(super) struct PreparedWitness {
+    pub(super) sql_of_witness: Option<String>,
+    pub(super) has_fixed_lookup: bool,
+    pub(super) uses: Vec<TableUse>,
+}
+
+/// Returns whether the SQL may be like `a in (select b collate nocase)`. SQLite tells a virtual table only the collation of `a`.
+fn may_hide_collation(sql: &str) -> bool {
+    let words = sql.split(|character: char| !character.is_alphanumeric() && character != '_');
+    let has_word = |wanted: &str| words.clone().any(|word| word.eq_ignore_ascii_case(wanted));
+    has_word("in") && (has_word("nocase") || has_word("rtrim"))
+}
+
 impl Database {
     /// Runs a statement of an open select. Returns the JSON of its rows, and what its witness has found.
     pub(in crate::tables) fn select_with_witness(&self, run: &SelectRun) -> Result<(String, Witness), TableFault> {
@@ -54,17 +68,16 @@ impl Database {
         Ok((json, if is_same { Witness::Agrees(lookups) } else { Witness::Useless }))
     }
 
-    /// Returns the SQL of a statement's witness if it can have one, and how the statement uses each of its tables.
     pub(super) fn prepare_witness(
         &self,
         schema: &Schema,
         plain: &PlainStatement<'_>,
-    ) -> Result<(Option<String>, Vec<TableUse>), TableFault> {
+    ) -> Result<PreparedWitness, TableFault> {
         let access = if plain.sees_all_rooms { RoomRowsAccess::Unconfined } else { RoomRowsAccess::Indexed };
         let visible = self.tables_not_redefined(plain.written, schema);
         let sql = confined(plain.written, schema, visible, |table| format!("main.{}", recording_name(table)), access);
         self.scope.recorder().take_compiled();
-        let is_recorded = self.reads_only_virtual_tables(&sql, plain.parameters);
+        let is_recorded = self.reads_only_virtual_tables(&sql, plain.parameters) && !may_hide_collation(plain.written);
         let compiled: BTreeMap<String, ColumnSet> = self.scope.recorder().take_compiled();
 
         let may_search = plain.program.opened().iter().any(|it| matches!(it, OpenedTable::Virtual { .. }));
@@ -76,7 +89,8 @@ impl Database {
             let named = if is_recorded { compiled.get(&table.name).copied().unwrap_or(0) } else { ColumnSet::MAX };
             uses.push(TableUse { nth, name: table.name.clone(), indexed, searched, all: named | indexed | searched });
         }
-        Ok((is_recorded.then_some(sql), uses))
+        let has_fixed_lookup = is_recorded && SqlProgram::of(&self.connection, &sql)?.filters_once();
+        Ok(PreparedWitness { sql_of_witness: is_recorded.then_some(sql), has_fixed_lookup, uses })
     }
 
     /// Returns `false` if a statement bypasses the recording tables, as one over all rooms can with `main.issues`.

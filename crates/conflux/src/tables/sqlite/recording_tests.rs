@@ -10,9 +10,16 @@ const ROOMS: [&str; 3] = ["own", "other", "third"];
 const PEOPLE: [&str; 6] = ["anna", "ANNA", "ben", "1", "01", "2"];
 
 /// Each is tried for one room and for all rooms, with the parameters `:who` and `:n`.
-const STATEMENTS: [&str; 28] = [
+const STATEMENTS: [&str; 34] = [
     "select id, title from issues where owner = :who order by room, id",
     "select id from issues where owner = :who collate nocase order by room, id",
+    "select id from issues where owner in (select :who collate nocase) order by room, id",
+    "select id from issues where owner in (select person collate NOCASE from members where id = :n) order by room, id",
+    "select id from issues where (points, owner) in (select :n, :who || ' ' collate rtrim) order by room, id",
+    "select id from issues where points in (0, 1, 2) and owner = :who order by points, room, id limit 1",
+    "select coalesce((select id from issues where owner = value order by id), 9) as n from json_each(json_array(:who, 'ben'))
+     where n < 9 limit 1",
+    "with recursive chain(n) as (select :n union select points from chain join issues on id = n) select n from chain order by n",
     "select id from issues where owner is null order by room, id",
     "select id from issues where owner is :who and points = :n order by room, id",
     "select id from issues where owner in (:who, 'ben') order by room, id",
@@ -104,7 +111,11 @@ fn find_stale(sql: &str, sees_all_rooms: bool, seed: u64) -> Option<String> {
         let hits = fixture.set(table, room, id, rows.get(&place).cloned());
         for kept in &mut runs {
             if kept.run.is_hit_by(&hits) {
-                *kept = open(&fixture, kept.params.clone());
+                let OpenRun { json, run, .. } = open(&fixture, kept.params.clone());
+                kept.json = json;
+                if !kept.run.is_final {
+                    kept.run = run;
+                }
             }
             let fresh = fixture.run(&kept.params).unwrap();
             if fresh != kept.json {
@@ -134,7 +145,7 @@ fn the_comparison_finds_each_planted_bug() {
     for (bug, in_statement) in [
         (Bug::EmptyLookupIsNoRead, "where owner = :who order"),
         (Bug::OnlyNewRowHits, "where owner = :who order"),
-        (Bug::ReadIgnoresCollation, "nocase"),
+        (Bug::ReadIgnoresCollation, "= :who collate"),
         (Bug::ReadOmitsIndexColumns, "limit 1"),
         (Bug::ReadIgnoresTypes, "points = :who"),
         (Bug::RowHitsAsGiven, ":n + 0.0"),
@@ -144,6 +155,25 @@ fn the_comparison_finds_each_planted_bug() {
     ] {
         plant(Some(bug));
         assert!(first_stale(0..20, |sql| sql.contains(in_statement)).is_some(), "{bug:?}");
+    }
+}
+
+#[test]
+fn only_a_single_lookup_by_parameters_is_fixed() {
+    for (sql, is_fixed) in [
+        ("select id from issues where owner = :who order by points, id limit :n", true),
+        ("select count(*) as n from issues where owner = :who", true),
+        ("select id from issues_text(words(:who, :room)) order by rank", true),
+        ("select id from issues where owner in (:who, 'ben') limit 1", false),
+        ("select title from members join issues using (id) where person = :who", false),
+        (
+            "with recursive up(n) as (select :n union select points from up join issues on id = n) select n from up",
+            false,
+        ),
+    ] {
+        let fixture = Fixture::new(tables(), Select::new(sql)).unwrap();
+        let run = fixture.prepare(&json!({"who": "anna", "n": 1})).unwrap();
+        assert_eq!(run.statement.has_fixed_lookup, is_fixed, "{sql}");
     }
 }
 
