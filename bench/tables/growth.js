@@ -8,8 +8,8 @@ import { EditStream } from './stream.js'
 
 /** @typedef {import('../launcher/options.js').Run} Run */
 
-const ROOMS = 100
-const FEW_PAGES = 100
+const ROOMS = 50
+const FEW_PAGES = 50
 const EDITS = { count: 1000, perSecond: 200 }
 /** A prime, so that a stream edits no task twice. */
 const STRIDE = 7919
@@ -77,7 +77,7 @@ async function openLists(conflux, select, users, pages) {
 
 /** Edits tasks among 100,000 open selects, and among 1,000. Both nodes have the same rows. @param {Run} run */
 export async function selects({ conflux, rounds, scale }) {
-  const users = Math.max(FEW_PAGES, Math.round(10_000 * scale))
+  const users = Math.max(FEW_PAGES, Math.round(5000 * scale))
   const rows = []
   for (const [select, key] of [
     ['ofCaller', 'caller'],

@@ -4,7 +4,7 @@
 /** @typedef {{ tasks: Record<string, Task>, members: Record<string, true>, documents: Record<number, { text: string }> }} State */
 
 /** The number of lists that each page shows. Each has one task. */
-export const LISTS = 10
+export const LISTS = 20
 
 export const rooms = true
 /** @type {State} */

@@ -36,7 +36,8 @@ export class EditStream {
       const due = begun + (nth * 1000) / perSecond
       if (due > performance.now()) await sleep(due - performance.now())
       const title = nextTitle()
-      this.#unseen.set(title, due)
+      // A timer may fire early.
+      this.#unseen.set(title, Math.min(due, performance.now()))
       calls.push(edit(nth, title))
     }
     await Promise.all(calls)
