@@ -129,7 +129,7 @@ impl Copy {
         let written = database.advance(earlier.as_ref(), &now, &schema)?;
         let building = database.building(&schema);
         let changed = now.changed.take().filter(|_| building == self.building);
-        if (changed.is_none() || written.tables != 0) && !bugs::is(Bug::SelectKeepsResult) {
+        if (changed.is_none() || written.has_any) && !bugs::is(Bug::SelectKeepsResult) {
             self.results = Results::default();
         }
         let changes = changed.map(|changed| TableChanges {

@@ -10,7 +10,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use conflux_core::bugs::{self, Bug};
 
-use crate::tables::schema::{TABLES_MAX, TableSet, positions};
+/// The number of bits in a [`ReadKey`] for the position of its table.
+pub(super) const TABLE_BITS: u32 = 6;
 
 /// A run keeps at most this many reads in one table. More are widened to their rooms, or else to the table.
 const READS_MAX: usize = 256;
@@ -41,7 +42,7 @@ pub(crate) struct ReadKey(u64);
 
 impl ReadKey {
     /// The highest bits are the position of the table. The others are a hash, which is 0 only without equalities.
-    const HASH_BITS: u32 = u64::BITS - TABLES_MAX.ilog2();
+    const HASH_BITS: u32 = u64::BITS - TABLE_BITS;
     const HASH_MAX: u64 = (1 << Self::HASH_BITS) - 1;
 
     /// The equalities must be sorted by their columns.
@@ -188,18 +189,18 @@ impl Lookups {
 /// The changes of rows in one pass.
 #[derive(Default)]
 pub(super) struct WrittenRows {
-    pub(super) tables: TableSet,
+    pub(super) has_any: bool,
     /// The changed columns of the rows with each key.
     by_key: BTreeMap<ReadKey, ColumnSet>,
     /// The tables with rows that `by_key` has no space for.
-    flooded: TableSet,
+    flooded: BTreeSet<usize>,
 }
 
 impl WrittenRows {
     /// Records that the `changed` columns of a row have had, or now have, the values in `row`. `shapes` are those of its table.
     pub(super) fn note(&mut self, table: usize, shapes: &[ColumnSet], row: &[Cell<'_>], changed: ColumnSet) {
         if self.by_key.len() >= HITS_MAX {
-            self.flooded |= 1 << table;
+            self.flooded.insert(table);
             return;
         }
         for shape in shapes {
@@ -210,7 +211,7 @@ impl WrittenRows {
 
     pub(super) fn into_hits(self) -> Vec<Hit> {
         let of_rows = self.by_key.into_iter().map(|(key, columns)| Hit { keys: key..=key, columns });
-        let of_tables = positions(self.flooded).map(|nth| Hit { keys: ReadKey::all_of(nth), columns: ColumnSet::MAX });
+        let of_tables = self.flooded.into_iter().map(|nth| Hit { keys: ReadKey::all_of(nth), columns: ColumnSet::MAX });
         of_rows.chain(of_tables).collect()
     }
 }

@@ -10,12 +10,13 @@ use conflux_core::{ColumnType, RoomName, Select, Table};
 use smol_str::SmolStr;
 
 use crate::base::stopwatch::StallStopwatch;
-use crate::tables::reads::{ColumnSet, ReadShapes};
+use crate::tables::reads::{ColumnSet, ReadShapes, TABLE_BITS};
 
 /// A set of tables has one bit for each position in [`Schema::tables`].
 pub(super) type TableSet = u64;
 
 pub(super) const TABLES_MAX: usize = TableSet::BITS as usize;
+const _: () = assert!(TABLES_MAX <= 1 << TABLE_BITS, "the key of a read names its table");
 
 const COLUMNS_MAX: usize = 100;
 const _: () = assert!(COLUMNS_MAX < ColumnSet::BITS as usize, "a set has a bit for each column, and one for the room");

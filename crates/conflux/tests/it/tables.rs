@@ -558,6 +558,8 @@ async fn each_update_shows_one_state() -> Checked {
     }
     let mut ben = Counts::open(&pages, 302, "ben", &[("elsewhere", "mine")]).await;
     let mut anna = Counts::open(&pages, 1, "anna", &[("a", "length"), ("a", "own"), ("b", "all")]).await;
+    // Only his view makes this page due, while his select waits for its turn.
+    let mut carl = Counts::open(&pages, 303, "carl", &[("a", "length"), ("b", "all")]).await;
     for number in 1..=20 {
         let since = node.time();
         let args = vec![json!(number), json!("ben")];
@@ -577,6 +579,8 @@ async fn each_update_shows_one_state() -> Checked {
         // His select has looked up the value of the changed row, so it needs no turn.
         timeout(Duration::from_millis(1), ben.next()).await.map_err(|_| "a related select has waited")?;
         expect(ben.values(), [number])?;
+        carl.next().await;
+        expect(carl.values(), [number; 2])?;
     }
     for other in &mut others {
         while other.values() != [&json!(20)] {

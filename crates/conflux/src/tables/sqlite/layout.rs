@@ -98,7 +98,7 @@ impl Database {
                create view "{name}" as select {columns} from "_{name}";
                {}"#,
             definitions(table),
-            create_recording_sql(table)
+            create_recording_sql(name, &definitions(table))
         ))?)
     }
 

@@ -10,7 +10,6 @@ use std::ffi::{CStr, CString, c_int};
 use std::mem::ManuallyDrop;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use conflux_core::Table;
 use conflux_core::bugs::{self, Bug};
 use rusqlite::types::{Value as SqlValue, ValueRef};
 use rusqlite::vtab::{
@@ -19,7 +18,6 @@ use rusqlite::vtab::{
 use rusqlite::{CachedStatement, Connection, Error, Result, ffi};
 
 use crate::tables::reads::{Cell, ColumnSet, Equality};
-use crate::tables::sqlite::layout::definitions;
 use crate::tables::sqlite::recorder::WitnessEnd;
 use crate::tables::sqlite::scope::SharedScope;
 use crate::tables::sqlite::values::{NAME_COLLATION, cell};
@@ -40,9 +38,9 @@ pub(super) fn recording_name(table: &str) -> String {
     format!(r#""_{table} reads""#)
 }
 
-pub(super) fn create_recording_sql(table: &Table) -> String {
-    let name = &table.name;
-    format!(r#"create virtual table {} using recording("{name}", {})"#, recording_name(name), definitions(table))
+/// Returns the statement that creates the recording table of a table whose columns have these definitions.
+pub(super) fn create_recording_sql(table: &str, definitions: &str) -> String {
+    format!(r#"create virtual table {} using recording("{table}", {definitions})"#, recording_name(table))
 }
 
 struct RecordedColumn {

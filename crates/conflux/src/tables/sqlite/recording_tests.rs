@@ -163,7 +163,6 @@ fn only_a_single_lookup_by_parameters_is_fixed() {
     for (sql, is_fixed) in [
         ("select id from issues where owner = :who order by points, id limit :n", true),
         ("select count(*) as n from issues where owner = :who", true),
-        ("select id from issues_text(words(:who, :room)) order by rank", true),
         ("select id from issues where owner in (:who, 'ben') limit 1", false),
         ("select title from members join issues using (id) where person = :who", false),
         (

@@ -150,7 +150,7 @@ impl<'a> RowWriter<'a> {
 
     /// Records the hits of a row whose `changed` columns have had, or now have, the stored values in `fields`.
     fn note(&self, written: &mut WrittenRows, place: RowPlace<'_>, fields: &[SqlValue], changed: ColumnSet) {
-        written.tables |= 1 << self.nth;
+        written.has_any = true;
         if self.shapes.is_empty() {
             return;
         }

@@ -17,7 +17,6 @@ use rusqlite::types::{Value as SqlValue, ValueRef};
 use rusqlite::{Connection, OptionalExtension, Result, ffi, params_from_iter};
 use sha2::{Digest, Sha256};
 
-use crate::tables::sqlite::layout::listed;
 use crate::tables::sqlite::search::query::Word;
 use crate::tables::sqlite::search::tokens::{TokenKind, tokens};
 
@@ -79,7 +78,8 @@ pub(in crate::tables::sqlite) fn fill_index(connection: &Connection, table: &Tab
     let words = words_table(name);
     let columns = index_columns(table);
     let texts = String::from_iter(table.searched.iter().map(|column| format!(r#", words_of(room, "{column}")"#)));
-    let texts = format!("{texts}, common_words_of({})", &listed(&table.searched, "")[2..]);
+    let searched = Vec::from_iter(table.searched.iter().map(|column| format!(r#""{column}""#))).join(", ");
+    let texts = format!("{texts}, common_words_of({searched})");
     connection.execute_batch(&format!(
         r#"insert into {words} ({words}) values ('delete-all');
            insert into {words} (rowid, {columns}) select _row{texts} from "_{name}" order by _row"#
