@@ -815,7 +815,7 @@ mod planted {
 
     #[test]
     fn bugs_of_updates_are_found() {
-        for bug in [Bug::SelectKeepsResult, Bug::SelectLagsUpdate, Bug::AnswerBeforeTables] {
+        for bug in [Bug::SelectKeepsResult, Bug::SelectLagsUpdate] {
             plant(Some(bug));
             assert!(simulated(each_update_shows_one_state()).is_err(), "{bug:?}");
         }

@@ -88,6 +88,17 @@ fn an_answer_waits_until_the_tables_have_its_call() {
     assert_eq!(stage.take(ANNA), "0=1 1=1 answer a1");
 }
 
+#[cfg(feature = "bugs")]
+#[test]
+fn an_answer_before_the_tables_is_found() {
+    conflux_core::bugs::plant(Some(conflux_core::bugs::Bug::AnswerBeforeTables));
+    let mut stage = with_lent_page();
+    stage.call(ANNA, "a");
+    stage.step_state();
+    stage.step_tables();
+    assert_eq!(stage.take(ANNA), "answer a1");
+}
+
 #[test]
 fn commands_stay_in_order_while_a_page_returns() {
     let mut stage = with_lent_page();
