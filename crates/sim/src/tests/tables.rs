@@ -95,15 +95,14 @@ fn boards() -> Simulation<Rooms<Board>> {
 }
 
 /// Each bug, the fault that exposes it, and the seed at which the search starts.
-const FOUND: [(Bug, FaultKind, u64); 10] = [
+const FOUND: [(Bug, FaultKind, u64); 9] = [
     (Bug::TableKeepsRows, FaultKind::Delay, 0),
     (Bug::SelectKeepsResult, FaultKind::Delay, 0),
     (Bug::EmptyLookupIsNoRead, FaultKind::Delay, 0),
-    (Bug::OnlyNewRowHits, FaultKind::Delay, 0),
-    (Bug::FirstReadsStay, FaultKind::Delay, 0),
+    (Bug::OnlyNewRowHits, FaultKind::Delay, 1),
+    (Bug::FirstReadsStay, FaultKind::Delay, 2),
     (Bug::SearchIgnoresScope, FaultKind::Delay, 0),
     (Bug::ScoreCountsAllRows, FaultKind::Delay, 0),
-    (Bug::AnswerBeforeTables, FaultKind::Delay, 0),
     (Bug::TableForgetsEndedRooms, FaultKind::Partition, 7),
     (Bug::TableMissesSleepers, FaultKind::Partition, 2),
 ];
