@@ -3,13 +3,14 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { onBothHosts, startOn } from './hosts.mjs'
 
-const COUNT = 100_000
+// A debug build needs a good part of a call's time limit for 100,000 items, so the collections are only as large as they must be.
+const COUNT = 30_000
 
 /** A patch may have a million characters, so a change that rewrote one of these collections would fail. */
 const initialState = () => ({
-  list: Array.from({ length: COUNT }, (_, id) => ({ id })),
-  byId: Object.fromEntries(Array.from({ length: COUNT }, (_, id) => [`key-${id}`, id])),
-  grid: Array.from({ length: 400 }, () => Array(400).fill('a cell')),
+  list: Array.from({ length: COUNT }, (_, id) => ({ id, text: 'an item of the long list' })),
+  byId: Object.fromEntries(Array.from({ length: COUNT }, (_, id) => [`key-${id}`, 'an entry of the large object'])),
+  grid: Array.from({ length: 150 }, () => Array(150).fill('a cell'.padEnd(50))),
 })
 
 const CHANGES = {
@@ -18,9 +19,9 @@ const CHANGES = {
   'splicing all items away': (state) => void state.list.splice(0),
   'assigning an empty object': (state) => void (state.byId = {}),
   'keeping one entry': (state) => void (state.byId = { 'key-7': state.byId['key-7'] }),
-  'pasting into the middle': (state) => void state.list.splice(50_000, 0, ...state.list.slice(7, 1007)),
-  'inserting a row': (state) => void state.grid.splice(200, 0, Array(400).fill('a cell')),
-  'inserting a column': (state) => state.grid.forEach((row) => row.splice(200, 0, 'new')),
+  'pasting into the middle': (state) => void state.list.splice(15_000, 0, ...state.list.slice(7, 1007)),
+  'inserting a row': (state) => void state.grid.splice(75, 0, Array(150).fill('a cell')),
+  'inserting a column': (state) => state.grid.forEach((row) => row.splice(75, 0, 'new')),
 }
 
 const APP = `const COUNT = ${COUNT}
