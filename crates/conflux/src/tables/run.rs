@@ -37,12 +37,15 @@ pub struct EarlierRun<'a> {
     pub(crate) rows: Option<&'a str>,
 }
 
-/// The hash of everything but the rows that decides the result of a run. It is valid for one [`Schema`].
+/// The hash of everything but the rows that decides the result of a run. It includes the address of the [`Statement`], so it is
+/// valid only while that is alive.
 pub(super) type RunKey = [u8; 32];
 
 /// A run of an open select. Its result holds until a change hits one of its reads.
 pub struct RecordedRun {
     pub(super) key: RunKey,
+    /// Keeps a statement of a later schema from getting the address that `key` includes.
+    _statement: Arc<Statement>,
     pub(crate) reads: Box<[Read]>,
     /// Whether the reads also hold for later runs with this key, which then need no witness.
     pub(super) is_final: bool,
@@ -129,6 +132,7 @@ impl SelectRun {
             Witness::Skipped => (widest, false),
             Witness::Agrees(_) | Witness::Useless => (widest, true),
         };
-        RecordedRun { key: self.key(), reads: lookups.into_reads(&schema.shapes), is_final }
+        let reads = lookups.into_reads(&schema.shapes);
+        RecordedRun { key: self.key(), _statement: self.statement.clone(), reads, is_final }
     }
 }
