@@ -46,6 +46,17 @@ type ArgumentsAfterContext<Mutation> = Mutation extends (context: any, ...args: 
   ? Args
   : never
 
+/** The names of the mutations that can get the progress of an effect with the arguments `Args`. */
+type ProgressName<Mutations, Args> = {
+  [Name in keyof Mutations & string]: Mutations[Name] extends (
+    context: any,
+    progress: conflux.EffectProgress<any>,
+    args: Args,
+  ) => unknown
+    ? Name
+    : never
+}[keyof Mutations & string]
+
 /** The names of the mutations that can get the outcome of an effect with the arguments `Args`. */
 type DoneName<Mutations, Args> = {
   [Name in keyof Mutations & string]: Mutations[Name] extends (
@@ -251,17 +262,32 @@ declare namespace conflux {
     run<Kind extends keyof Effects & string>(
       kind: Kind,
       ...more: null extends Effects[Kind]
-        ? [args?: Effects[Kind], options?: RunOptions<DoneName<Scheduled, any>>]
-        : [args: Effects[Kind], options?: RunOptions<DoneName<Scheduled, Effects[Kind]>>]
+        ? [args?: Effects[Kind], options?: RunOptions<DoneName<Scheduled, any>, ProgressName<Scheduled, any>>]
+        : [
+            args: Effects[Kind],
+            options?: RunOptions<DoneName<Scheduled, Effects[Kind]>, ProgressName<Scheduled, Effects[Kind]>>,
+          ]
     ): string
   }
 
   /** The options of `run`. */
-  interface RunOptions<Name = string> {
+  interface RunOptions<Name = string, Progress = string> {
     /** The mutation that gets the {@link EffectOutcome} and the effect's arguments. Without it, an error is only logged. */
     done?: Name
     /** The `elapsed` time at which the leader gives up. Default: never. */
     until?: number
+    /** The number of attempts, under all leaders, after which the leader gives up. Default: no limit. */
+    attempts?: number
+    /** The mutation that gets an {@link EffectProgress} and the effect's arguments, when an attempt begins and when it has parts. */
+    progress?: Progress
+  }
+
+  /** The parts that an attempt has passed to its function `progress`. */
+  interface EffectProgress<Part = Json> {
+    /** The number of the attempt, from 1. */
+    attempt: number
+    /** The new parts, in order. The list is empty exactly when the attempt begins. */
+    parts: Part[]
   }
 
   /** The action of a mutation, as subscribers get it. */
@@ -343,6 +369,8 @@ declare namespace conflux {
     origins?: string | readonly string[]
     /** The IP addresses or ranges of the proxies that may state users' addresses in `X-Forwarded-For`. */
     trustedProxies?: string | readonly string[]
+    /** The path of a file with the secret by which your web server may state its visitors' addresses, as for `--web-key-file`. */
+    webKeyFile?: string
     /** The limits on sockets, views and messages. */
     limits?: UserLimits
   }

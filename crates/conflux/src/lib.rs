@@ -164,7 +164,8 @@ pub use json::{
 };
 pub use metrics::Metrics;
 pub use node::clocks::TimeReset;
-pub use node::effect_call::{EFFECT_ATTEMPT_MAX, EFFECT_TIMEOUT_MAX, EffectCall, EffectError, ROOM_EFFECT};
+pub use node::effect_call::{EFFECT_ATTEMPT_MAX, EFFECT_TIMEOUT_MAX, EffectCall, ROOM_EFFECT};
+pub use node::effect_error::EffectError;
 pub use node::export::{CompactError, Compacted, TakeError};
 pub use node::keep::BaseRequest;
 pub use node::leader_requests::MemberError;

@@ -140,7 +140,7 @@ pub use api::agenda::Presence;
 pub use api::agenda::{Agenda, Agendas};
 pub use api::container::{BatchContext, Call, Container, Decided, Decision, Failure, Reduction};
 #[doc(hidden)]
-pub use api::effects::{Bookmark, Effect, InvalidEffect, Listing};
+pub use api::effects::{AttemptCount, Bookmark, Effect, InvalidEffect, Listing};
 pub use api::effects::{EffectOutcome, Effects};
 pub use api::reject::{Never, Reject};
 pub use api::room_access::RoomAccess;

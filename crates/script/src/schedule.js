@@ -5,6 +5,7 @@
 'use strict'
 
 const { isArray } = Array
+const { isInteger } = Number
 const { hasOwn, keys } = Object
 const { stringify } = JSON
 const { ceil, floor, max, min } = Math
@@ -14,6 +15,7 @@ const SCHEDULE = '$conflux'
 
 /** The names of the leader's own calls, as in `mutation.rs`. */
 const TIMER = '(timer)'
+const ATTEMPT = '(attempt)'
 const OUTCOME = '(outcome)'
 const RESCHEDULE = '(reschedule)'
 
@@ -31,6 +33,10 @@ const PATIENCE_MS_MAX = 6.3e11
 
 const ID_LENGTH_MAX = 256
 
+const ATTEMPTS_MAX = 1_000_000
+
+const RUN_OPTIONS = ['done', 'until', 'attempts', 'progress']
+
 /**
  * @typedef {object} Timer
  * @property {number} time
@@ -40,7 +46,18 @@ const ID_LENGTH_MAX = 256
  * @property {number} [minutes] the length of the last pause, if the mutation has failed
  */
 
-/** @typedef {{ run: string, args: unknown, method: string, done?: string, until?: number }} Effect */
+/**
+ * @typedef {object} Effect
+ * @property {string} run
+ * @property {unknown} args
+ * @property {string} method
+ * @property {string} [done]
+ * @property {number} [until]
+ * @property {number} [attempts]
+ * @property {string} [progress]
+ * @property {number} [attempt] the number of the last attempt that has begun. Only an effect with `attempts` or `progress` has it
+ * @property {number} [steps] counts the calls of those attempts. Each accepted call therefore has an action, unlike a refused one
+ */
 
 /**
  * @typedef {object} Schedule
@@ -58,7 +75,7 @@ const ID_LENGTH_MAX = 256
  *
  * @typedef {{ id: string, timer: Omit<Timer, 'turn'> } | { id: string, effect: Effect } | { cancel: string }
  *   | { fired: string | null, rejection?: string } | { closed: string, rejection?: string, error?: unknown }
- *   | { postpone: string | null, failure: string }} Request
+ *   | { postpone: string | null, failure: string } | { advanced: string, attempt: number }} Request
  */
 
 /**
@@ -139,15 +156,24 @@ function effectRequest(kind, { id, elapsed }, name, args, options) {
     throw new TypeError('run cannot be used beside the export "effects": move those effects to run, too')
   if (typeof name !== 'string' || name === '' || !name.isWellFormed())
     throw new TypeError(`run takes the name of a kind of effect, not ${kind.show(name)}`)
+  const takes = 'run takes the options { done, until, attempts, progress }'
   if (typeof options !== 'object' || options === null)
-    throw new TypeError(`run takes the options { done, until }, not ${kind.show(options)}`)
-  const unknown = keys(options).find((key) => key !== 'done' && key !== 'until')
-  if (unknown !== undefined)
-    throw new TypeError(`run takes the options { done, until }, not ${kind.show(unknown)}`)
+    throw new TypeError(`${takes}, not ${kind.show(options)}`)
+  const unknown = keys(options).find((key) => !RUN_OPTIONS.includes(key))
+  if (unknown !== undefined) throw new TypeError(`${takes}, not ${kind.show(unknown)}`)
   /** @type {Effect} */
   const effect = { run: name, args: kind.copy('run', args), method: OUTCOME }
-  const { done, until } = options
+  const { done, until, attempts, progress } = options
   if (done !== undefined) effect.done = checkedMutation('run', done, kind)
+  if (progress !== undefined) effect.progress = checkedMutation('run', progress, kind)
+  if (attempts !== undefined) {
+    if (!(isInteger(attempts) && attempts >= 1 && attempts <= ATTEMPTS_MAX))
+      throw new TypeError(
+        `run takes \`attempts\` as a whole number from 1 to ${ATTEMPTS_MAX}, not ${kind.show(attempts)}`,
+      )
+    effect.attempts = attempts
+  }
+  if (progress !== undefined || attempts !== undefined) effect.attempt = 0
   if (until === undefined) return { id, effect }
   if (!(typeof until === 'number' && until > -Infinity && until <= elapsed + PATIENCE_MS_MAX))
     throw new TypeError(
@@ -194,6 +220,12 @@ function removeEffect(schedule, id) {
   if (!hasOwn(schedule.effects, id)) return
   delete schedule.effects[id]
   schedule.effectCount -= 1
+}
+
+/** @param {Effect} effect @param {number} attempt */
+function advanceEffect(effect, attempt) {
+  effect.attempt = attempt
+  effect.steps = (effect.steps ?? 0) + 1
 }
 
 /**
@@ -258,6 +290,7 @@ function applyRequests(draft, requests, now) {
       draft.effectCount += 1
     } else if ('fired' in request) removeTimer(draft, firedId)
     else if ('closed' in request) removeEffect(draft, request.closed)
+    else if ('advanced' in request) advanceEffect(draft.effects[request.advanced], request.attempt)
     else {
       removeTimer(draft, request.cancel)
       removeEffect(draft, request.cancel)
@@ -295,6 +328,7 @@ function problemOf({ timers, order, effects }, request, isThrown) {
 }
 
 module.exports = {
+  ATTEMPT,
   OUTCOME,
   RESCHEDULE,
   SCHEDULE,

@@ -5,7 +5,7 @@ const { performance } = require('node:perf_hooks')
 const { types } = require('node:util')
 const { MESSAGES } = require('../cjs/call-rules')
 const { HOOKS, InvalidResult, fieldsOfEffect } = require('../cjs/exports')
-const { TIMER } = require('../cjs/schedule')
+const { OUTCOME, TIMER } = require('../cjs/schedule')
 const { Unfit } = require('../cjs/values')
 const { NOTHING, failed, lineOf } = require('./decision')
 const { thrownText } = require('./error')
@@ -44,7 +44,10 @@ function resultOf(container, name, state) {
 /** Returns an effect as `EffectReader::read_list` reads it. Rust checks its fields. @param {[string, any]} entry */
 function listed([id, found]) {
   try {
-    return [id.toWellFormed(), JSON.stringify(namedCopy(fieldsOfEffect(found), 'effect', 'an effect')), true]
+    const effect = fieldsOfEffect(found)
+    // An effect of `run` also has the count of its attempts.
+    const fields = effect?.method === OUTCOME ? found : effect
+    return [id.toWellFormed(), JSON.stringify(namedCopy(fields, 'effect', 'an effect')), true]
   } catch (error) {
     if (!(error instanceof Unfit)) throw error
     return [id.toWellFormed(), error.message.toWellFormed(), false]

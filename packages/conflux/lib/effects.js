@@ -6,6 +6,7 @@ const { DEPTH_MAX } = require('../cjs/json-rules')
 const { Unfit, classOf, copied, lengthOfText, tooDeep, weigh, withinWeight } = require('../cjs/values')
 const { newContext } = require('./async-context')
 const { isError, shown, textOf, thrownText, wrong } = require('./error')
+const { Progress } = require('./progress')
 const { COPY_WEIGHT_MAX } = require('./weight')
 
 /** @typedef {(args: any, context: object) => unknown} EffectFunction */
@@ -100,6 +101,18 @@ function threw(error) {
   })
 }
 
+/** Returns the copy of a part that `progress` commits. @param {unknown} part */
+function checkedPart(part) {
+  try {
+    return copied(asJson(part), 'part')
+  } catch (error) {
+    throw error instanceof Unfit ? new TypeError(`progress got ${error.message}`) : error
+  }
+}
+
+/** The queue behind each function `progress`, for which a test waits. @type {WeakMap<Function, InstanceType<typeof Progress>>} */
+const progressQueues = new WeakMap()
+
 /** The attempts in progress on this thread. */
 class Attempts {
   /** The functions that abort them, by the numbers that Rust gives them. @type {Map<number, () => void>} */
@@ -108,34 +121,57 @@ class Attempts {
   /**
    * Calls an effect function, and resolves with the JSON of an `Attempted`. It never rejects.
    *
-   * @param {number} number @param {EffectFunction} run @param {any} args @param {{ room: string | null }} context
+   * @param {number} number @param {EffectFunction} run @param {any} args @param {{ room: string | null, takesParts: boolean }} described
    * @param {InstanceType<typeof import('./server-context').Operator>} operator
    */
-  run(number, run, args, context, operator) {
+  async run(number, run, args, { takesParts, ...context }, operator) {
     const controller = new AbortController()
     const own = newContext()
     const { signal } = controller
     const { publish, sent } = operator.publisherOf(number, context.room)
-    this.#running.set(number, () => own.runInAsyncScope(() => controller.abort()))
+
+    /** The end of an attempt whose progress has failed. It takes the place of the function's own. @type {string | undefined} */
+    let cutShort
+    /** @type {(json: string) => void} */
+    let onCutShort
+    /** @type {Promise<string>} */
+    const failed = new Promise((resolve) => {
+      onCutShort = resolve
+    })
+    const parts = new Progress(
+      (batch) => operator.run({ verb: 'progress', attempt: number, args: batch }),
+      (error) => {
+        cutShort ??= threw(error.code === 'rejected' ? Object.assign(error, { permanent: true }) : error)
+        onCutShort(cutShort)
+        this.abort(number)
+      },
+    )
+    const progress = (/** @type {unknown} */ part) => {
+      if (!takesParts)
+        throw new TypeError(
+          "progress needs a mutation that takes the parts: pass run the option { progress: 'NAME' }",
+        )
+      parts.add(checkedPart(part))
+    }
+    progressQueues.set(progress, parts)
+    this.#running.set(number, () => {
+      parts.abort()
+      own.runInAsyncScope(() => controller.abort())
+    })
+
     // Leave the job first: it may run in the middle of the application's call of `getProvisionalState`.
     const attempt = Promise.resolve().then(() => {
       if (!this.#running.has(number)) throw new Error('the attempt was aborted before it started')
-      return own.runInAsyncScope(run, undefined, args, {
-        ...context,
-        signal,
-        publish,
-        asOperator: operator.handle,
-      })
+      const whole = { ...context, signal, publish, progress, asOperator: operator.handle }
+      return own.runInAsyncScope(run, undefined, args, whole)
     })
-    const end = (/** @type {string} */ json) => {
-      this.#running.delete(number)
-      // The node ignores the values of an attempt that has ended.
-      return sent()?.then(() => json) ?? json
-    }
-    return attempt.then(
-      (result) => end(succeeded(run, result)),
-      (error) => end(threw(error)),
-    )
+    const json = await Promise.race([attempt.then((result) => succeeded(run, result), threw), failed])
+    this.#running.delete(number)
+    parts.close()
+    // The node ignores the parts and the values of an attempt that has ended.
+    await parts.flush()
+    await sent()
+    return cutShort ?? json
   }
 
   /** Aborts the `signal` of an attempt whose result is no longer needed. @param {number} number */
@@ -146,4 +182,4 @@ class Attempts {
   }
 }
 
-module.exports = { Attempts, asJson, checkEffects, isTable }
+module.exports = { Attempts, asJson, checkEffects, isTable, progressQueues }

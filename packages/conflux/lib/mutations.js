@@ -13,7 +13,7 @@ const { isError, textOf } = require('./error')
 const { warnOnce } = require('./options')
 const { CALL, boundedCopy, keptCopy, namedCopy, withinGrowth } = require('./weight')
 
-const { OUTCOME, RESCHEDULE, SCHEDULE, TIMER, problemOf } = scheduling
+const { ATTEMPT, OUTCOME, RESCHEDULE, SCHEDULE, TIMER, problemOf } = scheduling
 
 /** @typedef {import('../cjs/patch').Change} Change */
 /** @typedef {import('../cjs/schedule').Request} Request */
@@ -285,7 +285,9 @@ const withPatch = (state, patch) => patched(state, patch, checkedStep)
  * @param {{ name: string | null, user: unknown, dropsResult?: boolean }} call
  */
 const isScheduled = ({ name, user, dropsResult }) =>
-  (name === TIMER || name === OUTCOME || name === RESCHEDULE) && user === null && !dropsResult
+  (name === TIMER || name === ATTEMPT || name === OUTCOME || name === RESCHEDULE) &&
+  user === null &&
+  !dropsResult
 
 /**
  * Returns the request that removes the timer or the effect of a scheduled call.
@@ -298,7 +300,7 @@ const ending = (name, id) => (name === TIMER ? { fired: id } : { closed: id })
 
 /**
  * Resolves a scheduled call to its mutation, if it has one, and to the request that is part of its action. Returns `undefined` if its timer
- * or effect no longer exists, or if it is for the earliest timer and that is not due.
+ * or effect no longer exists, if it is for the earliest timer and that is not due, or if its attempt was replaced.
  *
  * @param {ReturnType<typeof scheduleOf>} schedule
  * @param {string} name
@@ -306,19 +308,37 @@ const ending = (name, id) => (name === TIMER ? { fired: id } : { closed: id })
  * @param {number} now
  * @returns {{ mutation?: string, args?: any[], request: Request } | undefined}
  */
-function scheduledCall(schedule, name, [first, outcome], now) {
+function scheduledCall(schedule, name, [first, ...more], now) {
   if (name === RESCHEDULE) return { request: first }
   const id = first ?? schedule?.order[0]
   if (schedule === undefined || id === undefined) return undefined
   if (!Object.hasOwn(name === TIMER ? schedule.timers : schedule.effects, id)) return undefined
+  if (name === ATTEMPT) return attemptCall(id, schedule.effects[id], more[0], more[1])
   const request = ending(name, id)
   if (name === TIMER) {
     const { time, mutation, args } = schedule.timers[id]
     return first === null && time > now ? undefined : { mutation, args: structuredClone(args), request }
   }
   const { args, done } = schedule.effects[id]
+  const [outcome] = more
   if (done === undefined) return { request: { closed: id, error: outcome.error } }
   return { mutation: done, args: [outcome, structuredClone(args)], request }
+}
+
+/**
+ * Like `scheduledCall`, for the call that begins an attempt or records its progress.
+ *
+ * @param {string} id
+ * @param {import('../cjs/schedule').Effect} effect
+ * @param {number} attempt
+ * @param {unknown[]} parts
+ */
+function attemptCall(id, { attempt: last, progress, args }, attempt, parts) {
+  const isCurrent = last !== undefined && (parts.length === 0 ? attempt > last : attempt === last)
+  if (!isCurrent) return undefined
+  const request = { advanced: id, attempt }
+  if (progress === undefined) return { request }
+  return { mutation: progress, args: [{ attempt, parts }, structuredClone(args)], request }
 }
 
 /**
@@ -329,7 +349,7 @@ function scheduledCall(schedule, name, [first, outcome], now) {
  * @returns {Request | undefined}
  */
 function replacementOf({ name, args: [id] }, decision) {
-  if (name !== RESCHEDULE && decision.kind === 'rejected')
+  if ((name === TIMER || name === OUTCOME) && decision.kind === 'rejected')
     return { ...ending(name, id), rejection: decision.message.slice(0, MESSAGE_MAX).toWellFormed() }
   if (name !== TIMER || decision.kind !== 'failed') return undefined
   const { message, at } = decision

@@ -6,6 +6,7 @@ const { clearTimeout, setTimeout } = require('node:timers')
 const { fileURLToPath } = require('node:url')
 const { hasMutations } = require('../cjs/exports')
 const { AccessTable } = require('./access')
+const { progressQueues } = require('./effects')
 const { checkNames, failure, wrong } = require('./error')
 const { eventually, filesWith, freePort, launch, until } = require('./launcher')
 const { checkedServer } = require('./server')
@@ -151,16 +152,14 @@ class Test {
     if (this.#server !== undefined && Object.hasOwn(this.#server.effects, kind))
       return this.#runOnServer(kind, args, context)
     return new Promise((resolve, reject) => {
+      const hasEnded = () =>
+        failure('invalid', `this attempt of ${kind} has ended already: take the current one from effects()`)
       const end = async (/** @type {() => void} */ finish) => {
-        if (!this.#held.delete(held))
-          throw failure(
-            'invalid',
-            `this attempt of ${kind} has ended already: take the current one from effects()`,
-          )
+        if (!this.#held.delete(held)) throw hasEnded()
         finish()
         await this.#settle(0)
       }
-      const { id, key, room, attempt, signal } = context
+      const { id, key, room, attempt, signal, progress } = context
       const held = {
         kind,
         args,
@@ -168,6 +167,12 @@ class Test {
         key,
         room,
         attempt,
+        progress: async (/** @type {unknown[]} */ ...parts) => {
+          if (!this.#held.has(held)) throw hasEnded()
+          for (const part of parts) progress(part)
+          await progressQueues.get(progress)?.flush()
+          await this.#settle(0)
+        },
         answer: (/** @type {unknown} */ result) => end(() => resolve(result)),
         fail: (/** @type {string} */ message) =>
           end(() => reject(Object.assign(new Error(message), { permanent: true }))),

@@ -134,15 +134,20 @@ export interface EffectContext<App extends Application = any> {
   key: string
   /** The room whose state lists the effect, or `null` if the container has no rooms. */
   room: string | null
-  /** The number of this attempt. It counts from 1, and starts again under a new leader. */
+  /** The number of this attempt. It counts from 1, and starts again under a new leader unless `run` got `attempts` or `progress`. */
   attempt: number
-  /** Aborts at the timeout of the effect's kind (`effectTimeouts`, 30 seconds by default), and when the node stops leading or closes. */
+  /** Aborts at the timeout of the effect's kind (`effectTimeouts`, 30 seconds by default), when the effect is closed, when `progress` fails, and when the node stops leading. */
   signal: AbortSignal
   /** Sends a signal in the effect's room. It lasts until a second after the attempt, or for a minute. */
   publish: <Name extends SignalName<ContainerOf<App>>>(
     name: Name,
     value: SignalValue<ContainerOf<App>, Name> | null,
   ) => void
+  /**
+   * Passes any JSON to the mutation that the option `progress` of `run` names. The parts are committed in order, several at a time, and
+   * before the effect's outcome. Throws if the effect lacks that option.
+   */
+  progress: (part: unknown) => void
   /** Reads the state and performs methods, without a caller. */
   asOperator: AsOperator<App>
 }

@@ -98,6 +98,8 @@ export interface Attempt {
   room: string | null
   /** The number of this attempt, from 1. */
   attempt: number
+  /** Passes parts to the mutation that the option `progress` of `run` names. */
+  progress: (...parts: unknown[]) => Promise<void>
   /** Ends the effect with a result. */
   answer: (result?: unknown) => Promise<void>
   /** Ends the effect with an error. */

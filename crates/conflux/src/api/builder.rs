@@ -10,7 +10,7 @@ use conflux_core::{Code, Container, NodeName, Random, Retention};
 use serde_json::Value;
 
 use crate::api::node::Node;
-use crate::api::room_effect;
+use crate::api::{attempt_calls, room_effect};
 use crate::archive::keep::ContinuousBackup;
 use crate::base::clock::WallClock;
 use crate::base::options::{BadOption, Timing, written};
@@ -22,7 +22,8 @@ use crate::disk::{Disk, DiskError, MemoryDisk};
 use crate::identity::Identity;
 use crate::message::FOUNDERS_MAX;
 use crate::node::discovery::peers::Founders;
-use crate::node::effect_call::{EFFECT_TIMEOUT_MAX, EffectCall, EffectError, ROOM_EFFECT};
+use crate::node::effect_call::{EFFECT_TIMEOUT_MAX, EffectCall, ROOM_EFFECT};
+use crate::node::effect_error::EffectError;
 use crate::node::handle::Options;
 use crate::node::instance::Instance;
 use crate::node::purge::FORGET_AFTER_MIN;
@@ -385,7 +386,7 @@ impl<C: Container> NodeBuilder<C> {
         let random = Random::new(self.seed.unwrap_or_else(rand::random));
         let port = attached.port.clone();
         let opened = Instance::open(self.container, name, founders, self.options, opened, attached, random).await;
-        opened.map(Node::of).inspect(room_effect::register).map_err(|stop| {
+        opened.map(Node::of).inspect(room_effect::register).inspect(attempt_calls::register).map_err(|stop| {
             port.close();
             journal.close();
             stop.into()

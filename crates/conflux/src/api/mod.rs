@@ -1,5 +1,6 @@
 //! The public API for applications.
 
+mod attempt_calls;
 pub(crate) mod builder;
 mod incident;
 pub mod json;

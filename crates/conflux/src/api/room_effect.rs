@@ -13,7 +13,8 @@ use crate::api::node::Node;
 use crate::calls::call_queue::Sender;
 use crate::calls::held::Group;
 use crate::calls::outcome::PerformError;
-use crate::node::effect_call::{EffectCall, EffectError, ROOM_EFFECT};
+use crate::node::effect_call::{EffectCall, ROOM_EFFECT};
+use crate::node::effect_error::EffectError;
 use crate::replica::rooms::{method_in, too_many_rooms};
 
 /// Lets a node run the effect, if its container has rooms.

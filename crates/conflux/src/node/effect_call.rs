@@ -12,6 +12,8 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
+use crate::node::counted_attempts::CountedAttempts;
+use crate::node::effect_error::EffectError;
 use crate::signals::{Publisher, SIGNAL_LIFE_MAX, SignalError};
 
 /// The kind of the built-in effect that performs a method in another room.
@@ -39,6 +41,8 @@ pub struct EffectCall {
     pub(crate) time_ms: Option<u64>,
     /// The sender of the attempt's signals. It is set when the attempt begins.
     pub(crate) publisher: Option<Arc<Publisher>>,
+    /// Set if the state counts the attempts.
+    pub(crate) counted: Option<Arc<CountedAttempts>>,
 }
 
 impl EffectCall {
@@ -54,6 +58,7 @@ impl EffectCall {
             deadline: None,
             time_ms: None,
             publisher: None,
+            counted: None,
         }
     }
 
@@ -108,7 +113,8 @@ impl EffectCall {
         &self.arguments
     }
 
-    /// Returns the number of this attempt, from 1. It starts again under a new leader.
+    /// Returns the number of this attempt, from 1. It starts again under a new leader, unless a mutation in JavaScript has
+    /// started the effect with the option `attempts` or `progress`.
     #[must_use]
     pub fn attempt(&self) -> u32 {
         self.attempt
@@ -123,38 +129,31 @@ impl EffectCall {
         self.publisher.as_ref().map_or(Ok(()), |it| it.publish(self.room(), name, value, SIGNAL_LIFE_MAX))
     }
 
+    /// Returns whether the effect has the option `progress`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn takes_parts(&self) -> bool {
+        self.counted.as_ref().is_some_and(|counted| counted.takes_parts())
+    }
+
+    /// Passes parts to the mutation that the option `progress` names, and waits for their commit.
+    ///
+    /// # Errors
+    /// Fails if the parts may not have been recorded. The attempt must then end with this error.
+    #[doc(hidden)]
+    pub async fn progress(&self, parts: Vec<Value>) -> Result<(), EffectError> {
+        match &self.counted {
+            // A call without parts would begin an attempt.
+            _ if parts.is_empty() => Ok(()),
+            Some(counted) if counted.takes_parts() => counted.commit(self.attempt, parts).await,
+            _ => Err(EffectError::retry("the effect has no option `progress`")),
+        }
+    }
+
     /// Returns the time until the node drops this attempt and retries the effect.
     #[must_use]
     pub fn time_left(&self) -> Duration {
         self.deadline.map_or(EFFECT_ATTEMPT_MAX, |deadline| deadline.saturating_duration_since(Instant::now()))
-    }
-}
-
-/// A failed attempt to run an effect.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{message}")]
-pub struct EffectError {
-    pub(crate) message: String,
-    pub(crate) is_permanent: bool,
-    pub(crate) retry_after: Option<Duration>,
-}
-
-impl EffectError {
-    /// Returns an error after which the effect is retried, with growing pauses.
-    pub fn retry(message: impl ToString) -> EffectError {
-        let mut message = message.to_string();
-        message.truncate(message.floor_char_boundary(1024));
-        EffectError { message, is_permanent: false, retry_after: None }
-    }
-
-    /// Like [`retry`](Self::retry), but no effect of this kind is attempted for `pause`, which is capped at one hour.
-    pub fn retry_after(message: impl ToString, pause: Duration) -> EffectError {
-        EffectError { retry_after: Some(pause.min(Duration::from_secs(3600))), ..EffectError::retry(message) }
-    }
-
-    /// Returns an error that ends the effect. The container's method gets the message.
-    pub fn permanent(message: impl ToString) -> EffectError {
-        EffectError { is_permanent: true, ..EffectError::retry(message) }
     }
 }
 

@@ -6,10 +6,12 @@
 pub(crate) mod clocks;
 mod cold_store;
 pub(crate) mod core;
+pub(crate) mod counted_attempts;
 pub(crate) mod discovery;
 mod dispatch;
 mod divergence;
 pub(crate) mod effect_call;
+pub(crate) mod effect_error;
 pub(crate) mod effects;
 pub(crate) mod export;
 pub(crate) mod files;

@@ -85,9 +85,10 @@ impl<M: 'static> Agenda<M> {
     /// Converts the methods for a wrapper with another method type.
     #[must_use]
     pub fn map<N>(self, wrap: impl Fn(M) -> N + Clone + Send + Sync + 'static) -> Agenda<N> {
-        let effect = |Effect { id, kind, arguments, until, method }: Effect<M>| {
+        let effect = |Effect { id, kind, arguments, until, method, count }: Effect<M>| {
+            let count = count.map(|count| count.map(wrap.clone()));
             let wrap = wrap.clone();
-            Effect { id, kind, arguments, until, method: Box::new(move |outcome| wrap(method(outcome))) }
+            Effect { id, kind, arguments, until, method: Box::new(move |outcome| wrap(method(outcome))), count }
         };
         let presence = |Presence { users, method }: Presence<M>| {
             let wrap = wrap.clone();

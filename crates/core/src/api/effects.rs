@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::base::failure::Failure;
+use crate::reflect::call::CallError;
 
 /// How an effect ended. Its JSON is `{"result": ...}` or `{"error": "..."}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +33,33 @@ pub struct Effect<M> {
     pub until: Option<Duration>,
     /// Builds the call that records the outcome.
     pub method: Box<dyn Fn(EffectOutcome) -> M + Send + Sync>,
+    /// Set if the state counts the attempts.
+    pub count: Option<AttemptCount<M>>,
+}
+
+/// Builds the call that begins the attempt with a number or, if there are parts, that records its progress.
+type AttemptMethod<M> = dyn Fn(u32, Vec<Value>) -> Result<M, CallError> + Send + Sync;
+
+/// The count of an effect's attempts, which the leader commits before each attempt.
+#[doc(hidden)]
+pub struct AttemptCount<M> {
+    /// The number of the last attempt that has begun, under any leader.
+    pub last: u32,
+    /// The number of the attempt after which the leader gives up.
+    pub max: Option<u32>,
+    /// Whether the effect has a mutation that takes parts.
+    pub takes_parts: bool,
+    /// Builds the calls of an attempt. A call without an action means that the attempt must end.
+    pub method: Arc<AttemptMethod<M>>,
+}
+
+impl<M: 'static> AttemptCount<M> {
+    /// Converts the calls for a wrapper with another method type.
+    #[must_use]
+    pub fn map<N>(self, wrap: impl Fn(M) -> N + Send + Sync + 'static) -> AttemptCount<N> {
+        let AttemptCount { last, max, takes_parts, method } = self;
+        AttemptCount { last, max, takes_parts, method: Arc::new(move |number, parts| method(number, parts).map(&wrap)) }
+    }
 }
 
 /// An open effect that cannot run. It does not affect the others.
@@ -153,7 +181,7 @@ impl<M: 'static> Effects<M> {
                     let id: Arc<str> = id.into();
                     let own = id.clone();
                     let method = Box::new(move |outcome| method(own.to_string(), outcome));
-                    effects.push(Effect { id, kind: kind.into(), arguments, until, method });
+                    effects.push(Effect { id, kind: kind.into(), arguments, until, method, count: None });
                 }
                 Err(error) => {
                     let message = format!("the arguments of the effect {id:?} are not JSON: {error}");

@@ -26,6 +26,10 @@ pub const TIMER: &str = "(timer)";
 /// The call `(outcome)(id, outcome)` closes an effect, and runs its mutation.
 pub const OUTCOME: &str = "(outcome)";
 
+/// The call `(attempt)(id, number, parts)` runs the mutation that an effect names as `progress`. Without parts, it begins the
+/// attempt with that number. It has no action if the effect is closed, or if another attempt has taken the place of this one.
+pub const ATTEMPT: &str = "(attempt)";
+
 /// The call `(reschedule)(request)` changes only the schedule. It replaces a scheduled call that had no effect.
 pub const RESCHEDULE: &str = "(reschedule)";
 

@@ -46,7 +46,7 @@ struct Operation {
     request_id: Option<String>,
     /// The timeout of a call, the life of a signal, or the move of a clock, in milliseconds.
     ms: Option<u64>,
-    /// The attempt that sends a signal.
+    /// The attempt that sends a signal or parts.
     attempt: Option<u64>,
 }
 
@@ -69,6 +69,8 @@ enum Verb {
     /// Like `Sql`, for the adapter of the accounts.
     AccountsSql,
     Publish,
+    /// Commits the parts in `args` for an attempt.
+    Progress,
     /// Moves the clock of a test.
     Advance,
 }
@@ -148,7 +150,7 @@ impl Attempt<'_> {
     #[must_use]
     pub fn description(&self) -> String {
         let Attempt { number, call, .. } = self;
-        let context = json!({"id": call.id(), "key": call.key(), "room": call.room().map(|room| &**room), "attempt": call.attempt()});
+        let context = json!({"id": call.id(), "key": call.key(), "room": call.room().map(|room| &**room), "attempt": call.attempt(), "takesParts": call.takes_parts()});
         format!("[{number},{},{},{context}]", json!(call.kind()), call.arguments_json())
     }
 
@@ -250,7 +252,7 @@ impl Operations {
         let caller =
             user.map(|user| Caller::new(&user.caller)?.with_claims(&user.claims)).transpose().map_err(invalid)?;
         let needs_room = || match verb {
-            Verb::Advance | Verb::Rooms | Verb::Sql | Verb::AccountsSql | Verb::Names => false,
+            Verb::Advance | Verb::Rooms | Verb::Sql | Verb::AccountsSql | Verb::Names | Verb::Progress => false,
             Verb::Query => users.needs_room(&name),
             _ => users.has_rooms(),
         };
@@ -334,6 +336,18 @@ impl Operations {
                 let advance = self.advance.get().ok_or_else(|| invalid("this node has the real clock"))?;
                 let report = advance(ms.unwrap_or_default());
                 Ok(report.map(|it| it.map_or_else(|why| failure("closed", &why), |it| value(&it.to_string()))).boxed())
+            }
+            Verb::Progress => {
+                let call = attempt.and_then(|attempt| self.attempts().get(&attempt).cloned());
+                let call = call.ok_or_else(|| failure("failed", "the attempt has ended"))?;
+                let answer = async move {
+                    match call.progress(args).await {
+                        Ok(()) => value("null"),
+                        Err(error) if error.is_permanent() => failure("rejected", &error.to_string()),
+                        Err(error) => failure("failed", &error.to_string()),
+                    }
+                };
+                Ok(answer.boxed())
             }
             Verb::Publish => {
                 let signal = args.first().unwrap_or(&Value::Null);

@@ -5,11 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use conflux_core::plain_json::{self, entries};
-use conflux_core::{Agenda, Effect, EffectOutcome, Failure, InvalidEffect, Listing, Payload, Presence, RoomName};
+use conflux_core::{
+    Agenda, AttemptCount, Effect, EffectOutcome, Failure, InvalidEffect, Listing, Payload, Presence, RoomName,
+};
 use serde_json::{Value, json};
 
 use crate::base::call::Method;
-use crate::base::mutation::OUTCOME;
+use crate::base::mutation::{ATTEMPT, OUTCOME};
 
 /// Checks and collects the open effects of one room.
 pub struct EffectReader<'a> {
@@ -68,12 +70,25 @@ impl<'a> EffectReader<'a> {
         };
         let id: Arc<str> = id.into();
         let room = self.room.cloned();
+        // Only `run` counts attempts. The effects that a container lists itself may have any other fields.
+        let number = |name| plain_json::from_str::<u32>(field(name)).ok();
+        let count = number("attempt").filter(|_| method == OUTCOME).map(|last| {
+            let id = id.clone();
+            let room = room.clone();
+            let method = move |attempt: u32, parts: Vec<Value>| {
+                let method = Method::from_call(ATTEMPT, vec![(*id).into(), attempt.into(), parts.into()])?;
+                Ok(method.with_room(room.as_ref()))
+            };
+            let takes_parts = text("progress").is_some();
+            AttemptCount { last, max: number("attempts"), takes_parts, method: Arc::new(method) }
+        });
         self.effects.push(Effect {
             id: id.clone(),
             kind,
             arguments: field("args").to_owned(),
             until: until.map(|ms| Duration::try_from_secs_f64(ms.max(0.0) / 1_000.0).unwrap_or(Duration::MAX)),
             method: Box::new(move |outcome| recording(&method, &id, outcome).with_room(room.as_ref())),
+            count,
         });
     }
 

@@ -1,21 +1,23 @@
 //! Reads the timers and effects that mutations have put into a room's state. `schedule.js` writes them, and describes their form.
 
+use std::cmp::Ordering;
+
 use conflux_core::bugs::{self, Bug};
 use conflux_core::tables::Entries;
 use conflux_core::{Decision, Failure, Payload, Reject, RoomName, Wake};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::base::call::{Action, Method};
-use crate::base::mutation::{OUTCOME, RESCHEDULE, TIMER};
+use crate::base::mutation::{ATTEMPT, OUTCOME, RESCHEDULE, TIMER};
 use crate::base::rules::MESSAGE_MAX;
 use crate::runtime::exports::Script;
 use crate::tree::{self, Tree};
 
-/// One of the leader's own calls that ends a timer or an effect.
+/// One of the leader's own calls for a timer or an effect.
 pub(super) struct ScheduledCall {
     /// The mutation to run, if there is one.
     pub(super) mutation: Option<Method>,
-    /// The JSON of the request that removes the timer or the effect, in the same action.
+    /// The JSON of the request that removes the timer, or that closes or advances the effect, in the same action.
     pub(super) request: String,
     /// Whether the call runs whichever timer follows those that the batch has run.
     pub(super) is_follower: bool,
@@ -51,15 +53,14 @@ impl Script {
         scheduled.and_then(|scheduled| scheduled.mutation).as_ref().unwrap_or(call).name().into()
     }
 
-    /// Resolves a call for which [`is_scheduled`] holds. Returns `None` if its timer or effect no longer exists, or if it is for the
-    /// earliest timer and that is not due.
+    /// Resolves a call for which [`is_scheduled`] holds. Returns `None` if its timer or effect no longer exists, if it is for the
+    /// earliest timer and that is not due, or if its attempt was replaced.
     pub(super) fn scheduled_call(
         &self,
         own: &Tree,
         call: &Method,
         is_due: impl Fn(f64) -> bool,
     ) -> Option<ScheduledCall> {
-        let text = |value: &Tree| String::from_utf8_lossy(&value.to_json()).into_owned();
         let arguments = tree::read(call.arguments()).ok()?;
         let first = arguments.item(0)?;
         if call.name() == RESCHEDULE {
@@ -70,6 +71,22 @@ impl Script {
         let method = |name: &Tree, arguments: &Tree| {
             Some(Method::of_text(name.as_str()?, &text(arguments), call.room().cloned()))
         };
+        if call.name() == ATTEMPT {
+            let effect = self.scheduled(own, "effects")?.field(id)?;
+            let (Tree::Number(last), Tree::Number(attempt)) = (effect.field("attempt")?, arguments.item(1)?) else {
+                return None;
+            };
+            let parts = arguments.item(2)?;
+            let needed = if parts.len() == 0 { Ordering::Greater } else { Ordering::Equal };
+            if attempt.total_cmp(last) != needed {
+                return None;
+            }
+            let progress = format!(r#"{{"attempt":{attempt},"parts":{}}}"#, text(parts));
+            let arguments = Tree::list([tree::read(&progress).ok()?, effect.field("args")?.clone()]);
+            let mutation = effect.field("progress").and_then(|progress| method(progress, &arguments));
+            let request = json!({"advanced": id, "attempt": attempt}).to_string();
+            return Some(ScheduledCall { mutation, request, is_follower });
+        }
         let mut request = ending(call, id.into());
         let mutation = if call.name() == TIMER {
             let timer = self.scheduled(own, "timers")?.field(id)?;
@@ -90,6 +107,10 @@ impl Script {
     }
 }
 
+fn text(value: &Tree) -> String {
+    String::from_utf8_lossy(&value.to_json()).into_owned()
+}
+
 /// Returns the request that removes the timer or the effect of a scheduled call.
 fn ending(call: &Method, id: Value) -> Value {
     let field = if call.name() == TIMER { "fired" } else { "closed" };
@@ -99,7 +120,7 @@ fn ending(call: &Method, id: Value) -> Value {
 /// Returns whether a call is one that the leader makes for a timer or an effect of a mutation.
 pub(super) fn is_scheduled(call: &Method) -> bool {
     // With audit, even a user's call of an unknown method reaches the leader.
-    [TIMER, OUTCOME, RESCHEDULE].contains(&call.name()) && call.requester().caller().is_none()
+    [TIMER, ATTEMPT, OUTCOME, RESCHEDULE].contains(&call.name()) && call.requester().caller().is_none()
 }
 
 /// Returns the call that takes the place of a scheduled call without an effect, so that this holds up no others.

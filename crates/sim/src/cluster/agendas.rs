@@ -54,7 +54,7 @@ impl AgendaChecks {
     /// Checks a leader's own action against the agenda of the state before it.
     pub(crate) fn allows(&self, room: &Option<RoomName>, purpose: Option<&OwnCallPurpose>) -> Checked {
         match purpose {
-            Some(OwnCallPurpose::Outcome(id)) => self.effects.recorded(room, id),
+            Some(OwnCallPurpose::Outcome(id) | OwnCallPurpose::Attempt(id)) => self.effects.recorded(room, id),
             Some(OwnCallPurpose::Presence { left, .. }) => self.presence.left(room, left),
             Some(OwnCallPurpose::Removal) => {
                 may_be_removed(room.as_ref(), self.ended.contains(room), self.effects.open_in(room))

@@ -51,6 +51,8 @@ pub(crate) enum OwnCallPurpose {
     Timer(Duration),
     /// The outcome of the effect with this id.
     Outcome(Arc<str>),
+    /// Begins an attempt of the effect with this id, or records its progress.
+    Attempt(Arc<str>),
     Presence {
         arrived: Vec<String>,
         left: Vec<String>,

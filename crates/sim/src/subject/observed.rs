@@ -101,12 +101,18 @@ impl Observed {
 
     /// Tags the calls that an agenda asks the leader for.
     fn tag_agenda(&self, room: &Option<RoomName>, agenda: Agenda<AnyMethod>) -> Agenda<Tagged<AnyMethod>> {
-        let effect = |Effect { id, kind, arguments, until, method }: Effect<AnyMethod>| {
+        let effect = |Effect { id, kind, arguments, until, method, count }: Effect<AnyMethod>| {
+            let count = count.map(|count| {
+                let calls = self.decided.clone();
+                let room = room.clone();
+                let purpose = OwnCallPurpose::Attempt(id.clone());
+                count.map(move |method| calls.own(room.as_ref(), purpose.clone(), method))
+            });
             let calls = self.decided.clone();
             let room = room.clone();
             let purpose = OwnCallPurpose::Outcome(id.clone());
             let method = Box::new(move |outcome| calls.own(room.as_ref(), purpose.clone(), method(outcome)));
-            Effect { id, kind, arguments, until, method }
+            Effect { id, kind, arguments, until, method, count }
         };
         let presence = |Presence { users, method }: Presence<AnyMethod>| {
             let calls = self.decided.clone();

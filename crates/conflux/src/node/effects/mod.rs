@@ -8,7 +8,7 @@ mod turns;
 
 use std::collections::BTreeMap;
 use std::future::Future;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
@@ -19,16 +19,18 @@ use conflux_core::{Failure, RoomName, RoomScope};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use serde_json::Value;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, SetOnce};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::base::notice::Notice;
 use crate::base::test_clock::Idle;
 use crate::base::{process, watch};
+use crate::node::counted_attempts::AttemptPerformer;
 use crate::node::effect_call::{
-    EFFECT_ATTEMPT_MAX, EFFECT_TIMEOUT_MAX, EffectCall, EffectError, EffectMetrics, ROOM_EFFECT, Runner,
+    EFFECT_ATTEMPT_MAX, EFFECT_TIMEOUT_MAX, EffectCall, EffectMetrics, ROOM_EFFECT, Runner,
 };
+use crate::node::effect_error::EffectError;
 use crate::node::effects::queue::{EffectQueue, StartedAttempt};
 use crate::node::handle::Handle;
 use crate::signals::Publisher;
@@ -57,6 +59,7 @@ pub(crate) struct EffectRunner {
     next_work: Mutex<Option<Option<Instant>>>,
     /// The status warning about effects that are stuck.
     pub(crate) notice: Notice,
+    pub(crate) performer: Arc<SetOnce<AttemptPerformer>>,
 }
 
 /// An attempt in a task of its own, so that the application's function cannot delay the queue. Dropping aborts it.
@@ -75,7 +78,12 @@ impl Attempt {
             let mut declared = effects.declared_timeouts.subscribe();
             call.deadline = Some(start + effects.timeout_of(&kind));
             call.time_ms = effects.node.options.test_clock.is_none().then(|| effects.node.clock.now_ms());
-            let mut attempt = runner(call);
+            let mut attempt = pin!(async move {
+                if let Some(counted) = &call.counted {
+                    counted.begin(call.attempt).await?;
+                }
+                runner(call).await
+            });
             loop {
                 let limit = effects.timeout_of(&kind);
                 tokio::select! {
@@ -126,6 +134,7 @@ impl EffectRunner {
             declared_timeouts: watch::channel(BTreeMap::new()).0,
             next_work: Default::default(),
             notice: Default::default(),
+            performer: Default::default(),
         }
     }
 

@@ -9,7 +9,8 @@ use conflux_core::{EffectOutcome, Random, RoomName, RoomScope};
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::node::effect_call::{EffectCall, EffectError, EffectMetrics, ROOM_EFFECT, Runner};
+use crate::node::effect_call::{EffectCall, EffectMetrics, ROOM_EFFECT, Runner};
+use crate::node::effect_error::EffectError;
 use crate::node::effects::turns::{AttemptSlot, EffectTurns, Occupancy, Ticket};
 
 /// The pause after the first failed attempt. It doubles each time, up to `PAUSE_MAX`, and is shortened at random by up
@@ -250,11 +251,14 @@ impl EffectQueue {
     }
 
     /// Records the end of an attempt.
-    pub(super) fn end(&mut self, begun: StartedAttempt, result: Result<Value, EffectError>, now: Instant) {
+    pub(super) fn end(&mut self, begun: StartedAttempt, mut result: Result<Value, EffectError>, now: Instant) {
         self.release(&begun, result.as_ref().is_err_and(|error| !error.is_permanent), now);
         let StartedAttempt { ticket, kind, room, .. } = begun;
-        if let Some(entry) = self.entries.get_mut(&ticket) {
-            entry.is_running = false;
+        if let Some(QueuedEffect { call, is_running, .. }) = self.entries.get_mut(&ticket) {
+            *is_running = false;
+            if let Some(counted) = &call.counted {
+                result = result.map_err(|error| counted.error_of(call.attempt, error));
+            }
         }
         let kind = self.kinds.get_mut(&kind).expect("a kind with a runner is never removed");
         let error = match result {

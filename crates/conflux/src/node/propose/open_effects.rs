@@ -9,6 +9,7 @@ use conflux_core::text::one_line;
 use conflux_core::{Bookmark, Effect, EffectOutcome, Failure, InvalidEffect, Listing, RoomName, panics};
 use tokio::time::Instant;
 
+use crate::node::counted_attempts::CountedAttempts;
 use crate::node::effect_call::EffectCall;
 use crate::node::effects::{EffectRunner, Ticket, UNKNOWN_KIND};
 use crate::node::propose::timer_budget::{Try, next_pause, no_effect};
@@ -68,7 +69,7 @@ pub(super) struct OpenEffects<M> {
     failure: Option<Ticket>,
 }
 
-impl<M> OpenEffects<M> {
+impl<M: Send + 'static> OpenEffects<M> {
     pub(super) fn new(runner: Arc<EffectRunner>, room: Option<RoomName>) -> Self {
         OpenEffects {
             runner,
@@ -109,6 +110,7 @@ impl<M> OpenEffects<M> {
             deadline: None,
             time_ms: None,
             publisher: None,
+            counted: None,
         }
     }
 
@@ -216,7 +218,13 @@ impl<M> OpenEffects<M> {
             Some(_) => self.close(&effect.id),
             None => {}
         }
-        let new = NewEffect { call: self.call(&effect.id, &effect.kind, &effect.arguments), until: effect.until };
+        let mut call = self.call(&effect.id, &effect.kind, &effect.arguments);
+        if let Some(count) = &effect.count {
+            call.attempt = count.last;
+            call.counted =
+                Some(Arc::new(CountedAttempts::new(count, self.room.clone(), self.runner.performer.clone())));
+        }
+        let new = NewEffect { call, until: effect.until };
         let open = OpenEffect { valid: Some((effect, EffectStage::Uncommitted)), stuck: None, pass: self.pass };
         self.open.insert(new.call.id.clone(), open);
         Some(new)

@@ -54,7 +54,7 @@ fn failed(message: String) -> Failure {
 }
 
 impl<'js, 'a> BatchRunner<'js, 'a> {
-    /// Runs the mutation of a timer or an effect, if it has one, and removes the timer or the effect in the same action.
+    /// Runs the mutation of a timer or an effect, if it has one, and updates the schedule in the same action.
     pub(super) fn run_scheduled(
         &mut self,
         call: &'a Call<Method>,

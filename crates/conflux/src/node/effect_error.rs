@@ -1,0 +1,37 @@
+//! The error with which an attempt of an effect ends.
+
+use std::time::Duration;
+
+/// A failed attempt to run an effect.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct EffectError {
+    pub(crate) message: String,
+    pub(crate) is_permanent: bool,
+    pub(crate) retry_after: Option<Duration>,
+}
+
+impl EffectError {
+    /// Returns an error after which the effect is retried, with growing pauses.
+    pub fn retry(message: impl ToString) -> EffectError {
+        let mut message = message.to_string();
+        message.truncate(message.floor_char_boundary(1024));
+        EffectError { message, is_permanent: false, retry_after: None }
+    }
+
+    /// Like [`retry`](Self::retry), but no effect of this kind is attempted for `pause`, which is capped at one hour.
+    pub fn retry_after(message: impl ToString, pause: Duration) -> EffectError {
+        EffectError { retry_after: Some(pause.min(Duration::from_secs(3600))), ..EffectError::retry(message) }
+    }
+
+    /// Returns an error that ends the effect. The container's method gets the message.
+    pub fn permanent(message: impl ToString) -> EffectError {
+        EffectError { is_permanent: true, ..EffectError::retry(message) }
+    }
+
+    /// Returns whether the error ends the effect.
+    #[must_use]
+    pub fn is_permanent(&self) -> bool {
+        self.is_permanent
+    }
+}
