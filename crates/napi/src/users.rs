@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use conflux::room_access::NEEDS_ROOM;
 use conflux::{Caller, CallerError, JsonNode, Node, RoomName, ViewError};
-use conflux_http::users::{Certificate, Jwt, SignInError, SignedIn, UserLimits, UserOptions};
+use conflux_http::users::{Certificate, Jwt, SignInError, SignedIn, UserLimits, UserOptions, WebKey};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -67,6 +67,7 @@ pub(crate) struct PortOptions {
     authenticate: Option<u32>,
     origins: Vec<String>,
     trusted_proxies: Vec<String>,
+    web_key_file: Option<PathBuf>,
     limits: LimitOptions,
 }
 
@@ -100,6 +101,9 @@ impl PortOptions {
         }
         for proxy in &self.trusted_proxies {
             options = options.trusted_proxies(proxy.parse().map_err(|error| format!("trustedProxies: {error}"))?);
+        }
+        if let Some(file) = &self.web_key_file {
+            options = options.web_key(WebKey::from_file(file).map_err(|error| format!("webKeyFile: {error}"))?);
         }
         if let Some(wrong) = self.origins.iter().find(|origin| !conflux_http::is_origin(origin)) {
             return Err(format!("origins has {wrong:?}, which is not an origin: write it like https://app.example"));

@@ -19,6 +19,7 @@ const OF_PORT = [
   'authenticate',
   'origins',
   'trustedProxies',
+  'webKeyFile',
   'limits',
   'tls',
   'revealErrors',
@@ -115,7 +116,7 @@ function checkSignIn({ guests, audience, issuerKey, authenticate }, issuers) {
 function describePort(options) {
   if (!isRecord(options)) wrong('listenForUsers', `takes an object of options, not ${shown(options)}`)
   checkNames('listenForUsers', options, OF_PORT)
-  for (const name of ['host', 'www', 'issuerKey']) {
+  for (const name of ['host', 'www', 'issuerKey', 'webKeyFile']) {
     if (options[name] !== undefined && !isText(options[name]))
       wrong(name, `must be a non-empty string, not ${shown(options[name])}`)
   }
@@ -137,6 +138,7 @@ function describePort(options) {
     issuerKey,
     origins,
     trustedProxies,
+    webKeyFile: options.webKeyFile,
     limits,
     revealErrors,
     tls: checkedTls(options.tls),

@@ -7,7 +7,7 @@ use clap::{Command, Parser};
 use conflux::secret;
 
 /// Options whose value is the path of a secret, or of a file that is kept with one, such as a certificate.
-const OF_SECRETS: [&str; 10] = [
+const OF_SECRETS: [&str; 11] = [
     "cluster-key-file",
     "effect-secret-file",
     "issuer-key",
@@ -18,6 +18,7 @@ const OF_SECRETS: [&str; 10] = [
     "tls-ca",
     "users-cert",
     "users-key",
+    "web-key-file",
 ];
 
 /// Shell and Windows spellings of the home directory. They are not expanded in single quotes, in a file or in

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use conflux_http::is_origin;
-use conflux_http::users::{AddressRange, Certificate, Jwt, UserLimits, UserOptions};
+use conflux_http::users::{AddressRange, Certificate, Jwt, UserLimits, UserOptions, WebKey};
 
 use crate::args::values::socket;
 use crate::ui::exit::Refusal;
@@ -47,6 +47,10 @@ pub(crate) struct UserArguments {
     /// 10.0.0.0/8
     #[arg(long, value_name = "IP,...", value_delimiter = ',')]
     pub(crate) trusted_proxy: Vec<String>,
+    /// A file with the secret by which your web server may state the address of the visitor for whom it asks. During a
+    /// rotation, it has one secret on each line
+    #[arg(long, value_name = "FILE")]
+    pub(crate) web_key_file: Option<PathBuf>,
     /// The messages per second that one user may send to this node; a failed call counts as 100 [default: 100]
     #[arg(long, value_name = "N")]
     pub(crate) user_rate: Option<u32>,
@@ -68,6 +72,7 @@ pub(crate) struct UserSettings {
     tokens: Option<TokenSettings>,
     origins: Vec<String>,
     trusted_proxies: Vec<AddressRange>,
+    web_key_file: Option<PathBuf>,
     /// The files of the certificate and its key.
     pub(crate) tls: Option<(PathBuf, PathBuf)>,
     limits: UserLimits,
@@ -94,6 +99,7 @@ impl UserArguments {
             issuer_key: self.issuer_key.or(file.issuer_key),
             origin: list(self.origin, file.origin),
             trusted_proxy: list(self.trusted_proxy, file.trusted_proxy),
+            web_key_file: self.web_key_file.or(file.web_key_file),
             user_rate: self.user_rate.or(file.user_rate),
             address_rate: self.address_rate.or(file.address_rate),
             user_sockets: self.user_sockets.or(file.user_sockets),
@@ -131,6 +137,7 @@ impl UserArguments {
             tokens,
             origins: self.origin,
             trusted_proxies,
+            web_key_file: self.web_key_file,
             limits,
         }))
     }
@@ -145,6 +152,7 @@ impl UserArguments {
             ("issuer-key", self.issuer_key.is_some()),
             ("origin", !self.origin.is_empty()),
             ("trusted-proxy", !self.trusted_proxy.is_empty()),
+            ("web-key-file", self.web_key_file.is_some()),
             ("user-rate", self.user_rate.is_some()),
             ("address-rate", self.address_rate.is_some()),
             ("user-sockets", self.user_sockets.is_some()),
@@ -196,7 +204,8 @@ pub(crate) fn check_origins(option: &str, origins: &[String]) -> Result<(), Refu
 impl UserSettings {
     /// Returns the files that may hold secrets.
     pub(crate) fn key_files(&self) -> impl Iterator<Item = &PathBuf> {
-        self.tokens.iter().flat_map(|tokens| &tokens.key_file).chain(self.tls.as_ref().map(|(_, key)| key))
+        let of_tokens = self.tokens.iter().flat_map(|tokens| &tokens.key_file);
+        of_tokens.chain(self.tls.as_ref().map(|(_, key)| key)).chain(&self.web_key_file)
     }
 
     pub(crate) fn scheme(&self) -> &'static str {
@@ -213,7 +222,11 @@ impl UserSettings {
     pub(crate) fn options(&self) -> Result<UserOptions, Refusal> {
         let options = UserOptions::default().guests(self.guests).limits(self.limits.clone());
         let options = self.origins.iter().cloned().fold(options, UserOptions::origin);
-        let options = self.trusted_proxies.iter().copied().fold(options, UserOptions::trusted_proxies);
+        let mut options = self.trusted_proxies.iter().copied().fold(options, UserOptions::trusted_proxies);
+        if let Some(file) = &self.web_key_file {
+            let key = WebKey::from_file(file).map_err(|error| Refusal::new(format!("--web-key-file: {error}")))?;
+            options = options.web_key(key);
+        }
         let Some(TokenSettings { issuers, audiences, key_file }) = &self.tokens else { return Ok(options) };
         let jwt = Jwt::from_options(issuers, audiences, key_file.as_deref());
         Ok(options.authenticate(jwt.map_err(|error| Refusal::new(format!("--issuer: {error}")))?))

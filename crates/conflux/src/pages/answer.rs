@@ -44,6 +44,28 @@ pub(super) fn explained(mut fields: Value, reason: Option<Reason>, revealed: Opt
     fields
 }
 
+/// Adds to `fields` what a user learns of the rejection of a call.
+pub(super) fn with_rejection(mut fields: Value, message: String, rejection: &Value) -> Value {
+    fields["message"] = message.into();
+    // A `Reject` repeats its message. A container's own type of rejection is the data.
+    let is_reject = rejection.as_object().is_some_and(|own| {
+        own.get("message") == Some(&fields["message"]) && own.keys().all(|it| it == "message" || it == "data")
+    });
+    if let Some(data) = if is_reject { rejection.get("data") } else { Some(rejection) } {
+        fields["data"] = data.clone();
+    }
+    fields
+}
+
+/// Returns the reason for any failure of a call whose room is missing or superfluous.
+pub(super) fn misplacement(has_room: bool, has_rooms: bool) -> Option<Reason> {
+    match (has_room, has_rooms) {
+        (true, false) => Some(Reason::NoRooms),
+        (false, true) => Some(Reason::RoomRequired),
+        _ => None,
+    }
+}
+
 /// Returns what a user learns of the error of a view, a signal or the audience.
 pub(super) fn refusal(error: ViewError, reason: Option<Reason>, reveals_errors: bool) -> Value {
     match error {
@@ -109,15 +131,7 @@ pub(super) fn answer_of(number: u64, mut outcome: JsonOutcome, audience: Audienc
             json!({"outcome": "rejected", "message": message, "rejection": rejection, "index": index.0})
         }
         JsonOutcome::Rejected { message, rejection, .. } => {
-            let mut fields = json!({"outcome": "rejected", "message": message});
-            // A `Reject` repeats its message. A container's own type of rejection is the data.
-            let is_reject = rejection.as_object().is_some_and(|own| {
-                own.get("message") == Some(&fields["message"]) && own.keys().all(|it| it == "message" || it == "data")
-            });
-            if let Some(data) = if is_reject { rejection.get("data") } else { Some(&rejection) } {
-                fields["data"] = data.clone();
-            }
-            fields
+            with_rejection(json!({"outcome": "rejected"}), message, &rejection)
         }
         JsonOutcome::Conflict { .. } if !is_operator => return answer(number, "failed"),
         JsonOutcome::Failed(failure) => match audience {

@@ -43,6 +43,7 @@ mod room_reads;
 mod rounds;
 mod selects;
 mod sent_signals;
+pub mod single;
 mod state_task;
 #[cfg(test)]
 mod stories;
@@ -74,7 +75,7 @@ use tokio::time::Instant;
 use crate::api::json::{JsonNode, PageOrder};
 use crate::calls::cluster_time::ClusterTime;
 use crate::node::read::ReadError;
-use crate::pages::answer::{Audience, answer, in_series, invalid_call};
+use crate::pages::answer::{Audience, answer, in_series, invalid_call, misplacement};
 use crate::pages::command::{PageCommand, PageEvent};
 use crate::pages::state_task::{NO_LEADER, PageMessage, StateTask};
 use crate::pages::tab::{OpenQuery, PageLink};
@@ -260,6 +261,14 @@ impl Page {
         self.views.len()
     }
 
+    /// Waits until this node has everything that was committed before. Views that are opened afterwards include it.
+    ///
+    /// # Errors
+    /// Fails if no leader answers in time. The text is safe to show to a user.
+    pub async fn catch_up(&mut self) -> Result<(), &'static str> {
+        self.node.serves(CATCH_UP_TIME).await.map_err(|_| NO_LEADER)
+    }
+
     /// Opens a view. An operator's only view is `state`. Returns `false`, and does nothing, if `view` is open already.
     #[must_use]
     pub fn open_view(&mut self, view: u32, room: Option<RoomName>, name: String, arguments: Vec<Value>) -> bool {
@@ -395,8 +404,7 @@ impl Page {
         if self.principal.is_operator() {
             return Audience::Operator;
         }
-        let misplaced = if has_room { Reason::NoRooms } else { Reason::RoomRequired };
-        let misplaced = (has_room != self.has_rooms).then_some(misplaced);
+        let misplaced = misplacement(has_room, self.has_rooms);
         Audience::User { reveals_errors: self.link.account.reveals_errors(), misplaced }
     }
 

@@ -16,9 +16,7 @@ use crate::protocol::response::Refused;
 
 /// Parses the body as `T`. `form` describes the expected fields in error messages.
 pub(crate) async fn read<T: DeserializeOwned>(request: Request, limits: &Limits, form: &str) -> Result<T, Refused> {
-    let (head, body) = request.into_parts();
-    check_json(&head.headers)?;
-    let bytes = collect(&head.headers, body, limits).await?;
+    let bytes = read_bytes(request, limits).await?;
     let text = text::decode(&bytes)
         .map_err(|error| Refused::bad("bad_json", format!("the body is not JSON: it is {error}")))?;
     if let Some(number) = too_long(&text) {
@@ -34,6 +32,13 @@ pub(crate) async fn read<T: DeserializeOwned>(request: Request, limits: &Limits,
         let message = format!("the body is invalid: {error}; expected a JSON object with {form}");
         Refused::bad(if error.is_data() { "bad_body" } else { "bad_json" }, message)
     })
+}
+
+/// Returns a body that claims to be JSON.
+pub(crate) async fn read_bytes(request: Request, limits: &Limits) -> Result<Bytes, Refused> {
+    let (head, body) = request.into_parts();
+    check_json(&head.headers)?;
+    collect(&head.headers, body, limits).await
 }
 
 /// Requires a JSON content type. A cross-origin form needs no preflight, but cannot send this type.

@@ -18,8 +18,8 @@ use serde_json::Value;
 const NUMBER_MAX: u64 = (1 << 53) - 1;
 
 /// The maximum length of the name of a method, view or signal.
-const NAME_BYTES_MAX: usize = 256;
-const LONG_NAME: &str = "a name may have at most 256 bytes";
+pub(crate) const NAME_BYTES_MAX: usize = 256;
+pub(crate) const LONG_NAME: &str = "a name may have at most 256 bytes";
 
 pub(crate) const GUEST_SECRET_BYTES: RangeInclusive<usize> = 32..=256;
 
@@ -56,6 +56,9 @@ pub(crate) struct View {
     once: bool,
     #[serde(default)]
     signals: bool,
+    /// Whether the view must include everything that any node has shown before.
+    #[serde(default)]
+    pub(super) fresh: bool,
 }
 
 impl View {
@@ -128,6 +131,8 @@ struct Fields {
     once: bool,
     #[serde(default)]
     signals: bool,
+    #[serde(default)]
+    fresh: bool,
     ttl: Option<u64>,
     number: Option<u64>,
     oldest: Option<u64>,
@@ -210,6 +215,7 @@ pub(crate) fn parse(text: &str) -> Result<FromPage, SocketEnd> {
         presence,
         once,
         signals,
+        fresh,
         ttl,
         number,
         oldest,
@@ -235,6 +241,7 @@ pub(crate) fn parse(text: &str) -> Result<FromPage, SocketEnd> {
                 presence,
                 once,
                 signals,
+                fresh,
             }],
         },
         Kind::Close => FromPage::Views { close: vec![required(id, "id")?], open: Vec::new() },

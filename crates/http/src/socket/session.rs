@@ -28,7 +28,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 /// The time allowed for delivering the error that ends a socket.
 const CLOSE_TIME: Duration = Duration::from_secs(1);
 /// For rate limiting, a large message counts as one more message per this many bytes.
-const BYTES_PER_MESSAGE: usize = 4 << 10;
+pub(crate) const BYTES_PER_MESSAGE: usize = 4 << 10;
 /// The maximum size of `hello`, apart from its token. Its sender is unknown, and parsing multiplies its size.
 const HELLO_BYTES_MAX: usize = 16 << 10;
 
@@ -196,6 +196,11 @@ async fn converse<V: Visitor>(socket: &mut WebSocket, visitor: &mut V) -> Result
                 }
                 send(socket, text).await?;
             }
+            SocketWork::FreshViews { close, open } => {
+                // Later messages wait meanwhile, so that they stay in order.
+                Box::pin(page.catch_up()).await.map_err(SocketEnd::unavailable)?;
+                change_views(close, open, &mut page, visitor)?;
+            }
             SocketWork::Renew(token) => {
                 Box::pin(visitor.renew(&mut page, token)).await?;
                 let text = welcome(&page, visitor);
@@ -210,6 +215,7 @@ enum SocketWork {
     Nothing,
     Refusal(String),
     Renew(String),
+    FreshViews { close: Vec<u32>, open: Vec<View> },
     Update(String),
     Part,
     Ping,
@@ -274,29 +280,35 @@ fn handle<V: Visitor>(message: FromPage, page: &mut Page, visitor: &mut V) -> Re
         FromPage::Signal(signal) => page.signal(signal),
         FromPage::Token(token) => return Ok(SocketWork::Renew(token)),
         FromPage::Hello(_) => return Err(SocketEnd::bad_message("`hello` may come only once")),
-        FromPage::Views { close, open } => {
-            let (views_max, _) = visitor.limits();
-            for id in close {
-                page.close_view(id);
-            }
-            for view in open {
-                let watch = view.watch();
-                let View { id, room, name, args, .. } = view;
-                let room = room.map(|room| room.0);
-                if page.view_count() >= views_max {
-                    return Err(SocketEnd::bad_message(format!("a page may have at most {views_max} open views")));
-                }
-                if let Some(room) = &room {
-                    visitor.check_room(room)?;
-                }
-                if !page.watch_view(id, room, name, args, watch) {
-                    return Err(SocketEnd::bad_message(format!("the view {id} is open already")));
-                }
-            }
+        FromPage::Views { close, open } if open.iter().any(|view| view.fresh) => {
+            return Ok(SocketWork::FreshViews { close, open });
         }
+        FromPage::Views { close, open } => change_views(close, open, page, visitor)?,
         FromPage::Pong | FromPage::Control => {}
     }
     Ok(SocketWork::Nothing)
+}
+
+fn change_views<V: Visitor>(close: Vec<u32>, open: Vec<View>, page: &mut Page, visitor: &V) -> Result<(), SocketEnd> {
+    let (views_max, _) = visitor.limits();
+    for id in close {
+        page.close_view(id);
+    }
+    for view in open {
+        let watch = view.watch();
+        let View { id, room, name, args, .. } = view;
+        let room = room.map(|room| room.0);
+        if page.view_count() >= views_max {
+            return Err(SocketEnd::bad_message(format!("a page may have at most {views_max} open views")));
+        }
+        if let Some(room) = &room {
+            visitor.check_room(room)?;
+        }
+        if !page.watch_view(id, room, name, args, watch) {
+            return Err(SocketEnd::bad_message(format!("the view {id} is open already")));
+        }
+    }
+    Ok(())
 }
 
 fn welcome<V: Visitor>(page: &Page, visitor: &V) -> String {

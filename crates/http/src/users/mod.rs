@@ -20,8 +20,10 @@ mod jwt;
 mod limits;
 mod options;
 mod release;
+mod requests;
 mod routes;
 mod socket;
+mod web_key;
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, LazyLock};
@@ -66,9 +68,13 @@ pub use jwt::fuzz_jwt;
 #[cfg(feature = "jwt")]
 pub use jwt::{Issuer, Jwt, JwtError};
 pub use options::{Authenticate, SignInError, SignedIn, UserLimits, UserOptions};
+#[doc(hidden)]
+pub use requests::fuzz_request;
 pub use routes::Visit;
+pub use web_key::{WebKey, WebKeyError};
 
 /// Builds the routes for end users' browsers: the WebSocket `/socket`, the client `/users.js` and `/users-offline.js`,
+/// `/conflux/query` and `/conflux/perform` for programs without a socket,
 /// the health checks `/healthz` and `/readyz`, the application's [routes](UserOptions::routes), and the files of [`UserOptions::www`].
 ///
 /// If axum serves them, use `into_make_service_with_connect_info::<SocketAddr>()`. Otherwise all users share the limits
@@ -100,8 +106,13 @@ fn module(asset: &Asset, headers: &HeaderMap) -> Response {
     ([("access-control-allow-origin", "*")], asset.respond(headers)).into_response()
 }
 
-/// Serves the health checks, the server functions and the files. The checks are not routes, so that an application can add its own.
+/// Serves the single requests, the health checks, the server functions and the files. The first two are not routes, so that an
+/// application can add its own at their paths.
 async fn other(State(port): State<Arc<Port>>, request: Request) -> Response {
+    if let Some(verb) = requests::Verb::of_path(request.uri().path()) {
+        let respond = |request| requests::respond(port.clone(), verb, request);
+        return cors::allowing(&port.options.origins, request, respond).await;
+    }
     if let Some(functions) =
         port.options.functions.as_ref().filter(|_| !matches!(request.uri().path(), "/healthz" | "/readyz"))
         && let Some(route) = functions.route_of(request.uri().path()).await

@@ -11,6 +11,7 @@ use futures_core::future::BoxFuture;
 
 use crate::config::proxies::{AddressRange, Proxies};
 use crate::functions::Functions;
+use crate::users::web_key::WebKey;
 
 /// Verifies the tokens with which end users' browsers sign in.
 ///
@@ -128,6 +129,7 @@ pub struct UserOptions {
     pub(super) guests: bool,
     pub(super) origins: Vec<String>,
     pub(super) trusted_proxies: Proxies,
+    pub(super) web_key: Option<WebKey>,
     pub(super) www: Option<(PathBuf, Vec<PathBuf>)>,
     pub(super) reveals_errors: bool,
     pub(super) limits: UserLimits,
@@ -167,6 +169,12 @@ impl UserOptions {
     pub fn trusted_proxies(mut self, range: AddressRange) -> Self {
         self.trusted_proxies.0.push(range);
         self
+    }
+
+    /// Trusts the web servers that have this key to state the addresses of their visitors.
+    #[must_use]
+    pub fn web_key(self, key: WebKey) -> Self {
+        UserOptions { web_key: Some(key), ..self }
     }
 
     /// Serves a single-page application from `directory`, as [`with_pages_except`](crate::with_pages_except) does. In

@@ -33,9 +33,9 @@ const SLOW_FAILURE: Duration = Duration::from_millis(400);
 const SLOW_FAILURE_COST: Duration = Duration::from_secs(2);
 /// The extra messages charged to the IP address's rate limit for each of a socket's first 16 calls. Those calls grow
 /// the cluster's table of request ids, whereas later ones replace entries.
-const FIRST_CALL_COST: u32 = 4;
+pub(super) const FIRST_CALL_COST: u32 = 4;
 /// The extra messages charged for a call that would create a room, which takes memory on every node.
-const NEW_ROOM_COST: u32 = 20;
+pub(super) const NEW_ROOM_COST: u32 = 20;
 
 /// The claim with the id that a signed-in user had as a guest. Only the node sets it.
 const GUEST_CLAIM: &str = "conflux_guest";
@@ -82,14 +82,38 @@ impl Port {
     }
 }
 
-/// The account of a query that a server function makes for a user. It holds no budget, because that would count as a socket.
-struct QueryAccount {
-    port: Arc<Port>,
-    address: Option<IpAddr>,
-    user: Caller,
+/// The account of a user's request, or of a query that a server function makes for a user. It holds no budget, because that
+/// would count as a socket.
+pub(super) struct RequestAccount {
+    pub(super) port: Arc<Port>,
+    pub(super) address: Option<IpAddr>,
+    pub(super) user: Caller,
 }
 
-impl Account for QueryAccount {
+/// Charges for a failed call. Without an address, the user also pays for the time that a slow call has blocked the cluster.
+fn charge_failure(user: Option<&Budget>, address: Option<&Budget>, why: &str, took: Duration) {
+    refusals::record("user_call", &format!("a user's call failed: {why}"));
+    for budget in user.into_iter().chain(address) {
+        budget.charge(FAILURE_COST);
+    }
+    if took > SLOW_FAILURE
+        && let Some(payer) = address.or(user)
+    {
+        payer.messages.add(SLOW_FAILURE_COST);
+    }
+}
+
+impl Account for RequestAccount {
+    fn charge_failure(&self, why: &str, took: Duration) {
+        let quotas = &self.port.quotas;
+        let address = self.address.map(|address| quotas.of_address(address));
+        charge_failure(Some(&quotas.of_user(self.user.id())), address.as_deref(), why, took);
+    }
+
+    fn reveals_errors(&self) -> bool {
+        self.port.options.reveals_errors
+    }
+
     fn charge_views(&self, spent: Duration) -> Option<Instant> {
         let quotas = &self.port.quotas;
         let user = quotas.of_user(self.user.id());
@@ -120,7 +144,7 @@ impl Payers for Port {
     }
 
     fn account(self: Arc<Self>, address: Option<IpAddr>, user: Caller) -> Arc<dyn Account> {
-        Arc::new(QueryAccount { port: self, address, user })
+        Arc::new(RequestAccount { port: self, address, user })
     }
 }
 
@@ -153,11 +177,7 @@ impl Budgets {
 
 impl Account for Budgets {
     fn charge_failure(&self, why: &str, took: Duration) {
-        refusals::record("user_call", &format!("a user's call failed: {why}"));
-        self.charge(FAILURE_COST);
-        if took > SLOW_FAILURE {
-            self.admitted.address.messages.add(SLOW_FAILURE_COST);
-        }
+        charge_failure(self.user.get().map(|user| &**user), Some(&self.admitted.address), why, took);
     }
 
     fn charge_views(&self, spent: Duration) -> Option<Instant> {

@@ -171,7 +171,7 @@ function setToken(user, token) {
 }
 
 /** @param {unknown} token */
-function checkedToken(token) {
+export function checkedToken(token) {
   if (token === null) return null
   if (typeof token !== 'string')
     throw invalid(`the token function must return a string or null, got ${kindOf(token)}`)

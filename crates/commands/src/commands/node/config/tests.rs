@@ -149,9 +149,9 @@ fn addresses_parse_in_any_spelling_and_errors_name_the_option() {
 fn options_for_users_are_equal_as_flags_and_keys() {
     let alone = "id = 'a'\nlisten = 'h:1'\ncluster-size = 1\n";
     let line = "--users h:2 --guests --issuer https://h --audience shop --issuer-key k --origin https://a --origin \
-                    https://b --trusted-proxy ::1 --user-rate 1 --address-rate 2 --user-sockets 3 --address-sockets 4";
+                    https://b --trusted-proxy ::1 --web-key-file w --user-rate 1 --address-rate 2 --user-sockets 3 --address-sockets 4";
     let keys = "users = 'h:2'\nguests = true\nissuer = 'https://h'\naudience = 'shop'\nissuer-key = 'k'\n\
-                    origin = ['https://a', 'https://b']\ntrusted-proxy = ['::1']\nuser-rate = 1\naddress-rate = 2\n\
+                    origin = ['https://a', 'https://b']\ntrusted-proxy = ['::1']\nweb-key-file = 'w'\nuser-rate = 1\naddress-rate = 2\n\
                     user-sockets = 3\naddress-sockets = 4\n";
     let file = format!("{alone}{keys}");
     let settings = merged(&line.split(' ').collect::<Vec<_>>(), alone).expect("it is complete");
