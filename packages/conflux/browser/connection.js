@@ -93,8 +93,8 @@ export class Connection {
   lastFailure = ''
   /** The limits in the last `welcome`. Until then, views and calls wait unchecked. */
   limits = { views: Infinity, messageBytes: Infinity, argumentBytes: Infinity }
-  /** Identifies the calls of this connection across sockets. */
-  page = randomHex(16)
+  /** Identifies the calls of this connection across sockets. It is drawn with the first one, because a server's rendering may forbid randomness. */
+  #page = ''
   /** The calls that were never sent, in order. @type {Set<Call>} */
   queued = new Set()
   /** The calls that were sent, in the order of their numbers. @type {Map<number, Call>} */
@@ -235,7 +235,7 @@ export class Connection {
 
   /** Numbers calls from 1 again, under a new identity. No call may be in `sent`, and the next message must be `hello`. */
   newPage() {
-    this.page = randomHex(16)
+    this.#page = ''
     this.#lastNumber = 0
   }
 
@@ -335,7 +335,7 @@ export class Connection {
       this.#expect('the node did not answer', SILENCE_MS)
       this.send({
         type: 'hello',
-        page: this.page,
+        page: (this.#page ||= randomHex(16)),
         ...credentials,
         sent: Math.max(0, ...this.sent.keys()),
         features: features(this.#hasReadFailed),
