@@ -19,6 +19,7 @@ import {
   useSyncExternalStore,
 } from 'react'
 import { ConfluxError } from './users.js'
+import { FirstValue } from './users/first-value.js'
 import { NO_SIGNALS } from './users/view.js'
 import { copied } from './values.js'
 
@@ -50,18 +51,26 @@ export function useClient() {
  *
  * @param {string} name
  * @param {any[]} [args]
- * @param {{ room?: string, presence?: boolean }} [options]
+ * @param {{ room?: string, presence?: boolean, fresh?: boolean, initial?: unknown }} [given] `initial` is the value until the view is live
  * @returns {Snapshot}
  */
-export function useView(name, args = [], options = {}) {
+export function useView(name, args = [], given = {}) {
   const client = useClient()
+  const { initial, ...options } = given ?? {}
   const [json, problem] = textOf(name, args, options)
-  const { subscribe, get } = useMemo(
-    () => sourceOf(client, name, json, problem),
-    [client, name, json, problem],
-  )
+  /** The `initial` of the last render, and the view to which it belongs. */
+  const last = useRef({ key: name + json, initial })
+  const source = useMemo(() => {
+    const key = name + json
+    // A value that stays while the arguments change belongs to the earlier arguments.
+    const isOwn = initial !== undefined && (last.current.key === key || last.current.initial !== initial)
+    return sourceOf(client, name, json, problem, isOwn ? new FirstValue(client, key, initial) : null)
+  }, [client, name, json, problem])
+  useEffect(() => {
+    if (last.current.initial !== initial) last.current = { key: name + json, initial }
+  })
   // Hydration must see what the server rendered, even if the value has arrived since.
-  return useSyncExternalStore(subscribe, get, () => LOADING)
+  return useSyncExternalStore(source.subscribe, source.get, source.getRendered)
 }
 
 /** A list has at most this many rows. Beyond that, it loses rows at its start. */
@@ -277,7 +286,7 @@ function textOf(name, args, options) {
  *
  * @param {string} name
  * @param {{
- *   room?: string, timeout?: number,
+ *   room?: string, timeout?: number, latest?: (...args: any[]) => string | number,
  *   predict?: (...args: any[]) => import('./users.js').Predict, predictIn?: (...args: any[]) => Record<string, import('./users.js').Predict>,
  * }} [options]
  * @returns {(...args: any[]) => Promise<void>}
@@ -292,7 +301,13 @@ export function usePerform(name, options = {}) {
   })
   return useCallback(
     async (...args) => {
-      const { predict, predictIn, ...rest } = latest.current
+      const { predict, predictIn, latest: keyOf, ...rest } = latest.current
+      if (keyOf !== undefined && typeof keyOf !== 'function') {
+        throw new ConfluxError(
+          "the option latest of usePerform must be a function of the call's arguments, as in (id) => id",
+          'invalid',
+        )
+      }
       if (predict !== undefined && typeof predict !== 'function') {
         const example = '(seat) => ({ mine: (seats) => [...seats, seat] })'
         throw new ConfluxError(
@@ -312,6 +327,7 @@ export function usePerform(name, options = {}) {
         room,
         predict: predict?.(...args),
         predictIn: predictIn?.(...args),
+        latest: keyOf?.(...args),
       })
     },
     [client, name, room],
@@ -392,24 +408,46 @@ export function useOutdated() {
  * Only `subscribe` opens the view, because React may discard a render, and a server never unmounts.
  *
  * @param {Client} client @param {string} name @param {string} json arguments and options @param {string} problem why they are not JSON, or empty
+ * @param {FirstValue | null} first
  */
-function sourceOf(client, name, json, problem) {
-  const [args, options] = problem ? [] : JSON.parse(json)
+function sourceOf(client, name, json, problem, first) {
+  const [args, given] = problem ? [] : JSON.parse(json)
+  // A node that lags would replace the server's value by an older one.
+  const options = first ? { ...given, fresh: true } : given
   let refusal = problem ? refused(new ConfluxError(problem, 'invalid')) : null
+  /** A fresh view is not shared, so `peek` does not find it. */
+  let ofFreshView = LOADING
   const subscribe = (/** @type {() => void} */ listener) => {
     if (problem) return () => {}
     try {
       const view = client.view(name, args, options)
       refusal = null
-      view.subscribe(listener)
-      return view.close
+      const update = () => {
+        if (options.fresh)
+          ofFreshView = Object.freeze({ value: view.get(), status: view.status(), error: view.error() })
+        listener()
+      }
+      view.subscribe(update)
+      const unsubscribe = first && client.subscribe(listener)
+      if (options.fresh) update()
+      return () => {
+        unsubscribe?.()
+        view.close()
+        // React may show the component again, after the user has changed.
+        ofFreshView = LOADING
+      }
     } catch (error) {
       refusal = refused(/** @type {ConfluxError} */ (error))
       listener()
       return () => {}
     }
   }
-  return { subscribe, get: () => refusal ?? client.peek(name, args, options ?? {}) ?? LOADING }
+  const own = () => refusal ?? (options.fresh ? ofFreshView : (client.peek(name, args, options) ?? LOADING))
+  return {
+    subscribe,
+    get: () => first?.over(own()) ?? own(),
+    getRendered: () => first?.rendered() ?? LOADING,
+  }
 }
 
 /** @param {ConfluxError} error @returns {Snapshot} */

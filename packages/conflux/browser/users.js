@@ -15,6 +15,7 @@
 import {
   checkOptions,
   checkedArguments,
+  checkedKey,
   checkedPredictions,
   checkedRoom,
   checkedTimeout,
@@ -126,11 +127,14 @@ class Client {
   /** Returns whether the application was deployed again since this client first connected. */
   isOutdated = () => this.#session.release.isOutdated
 
+  /** Returns whether a signed-in user has left this client, or may have. What a server has rendered may belong to that user. */
+  hasLostUser = () => this.#session.hasLostUser
+
   /** Returns the time by the node's wall clock, in milliseconds since 1970. */
   now = () => Date.now() + this.#session.clockOffset
 
   /**
-   * Calls `listener` whenever the status, the caller or `isOutdated` has changed.
+   * Calls `listener` whenever the status, the caller, `isOutdated` or `hasLostUser` has changed.
    *
    * @param {() => void} listener
    * @returns {() => void} unsubscribes
@@ -164,10 +168,11 @@ class Client {
    *
    * @param {string} name
    * @param {any[]} [args]
-   * @param {{ room?: string, presence?: boolean }} [options] with `presence: false`, the view does not make the user present
+   * @param {{ room?: string, presence?: boolean, fresh?: boolean }} [options] with `presence: false`, the view does not make the user
+   *   present. With `fresh`, its first value includes everything that any node has shown before
    */
   view = (name, args = [], options = {}) => {
-    checkOptions('view', options, ['room', 'presence'])
+    checkOptions('view', options, ['room', 'presence', 'fresh'])
     return this.#open(roomOf(options), name, checkedArguments('view', name, args), modeOf(options))
   }
 
@@ -331,7 +336,7 @@ class Client {
     return {
       name: room,
       view: (/** @type {string} */ name, /** @type {any[]} */ args = [], options = NO_OPTIONS) => {
-        checkOptions("a room's view", options, ['presence'])
+        checkOptions("a room's view", options, ['presence', 'fresh'])
         return this.view(name, args, { ...options, room })
       },
       query: async (/** @type {string} */ name, /** @type {any[]} */ args = [], options = NO_OPTIONS) => {
@@ -357,7 +362,7 @@ class Client {
    *
    * @param {string} method
    * @param {any[]} [args]
-   * @param {{ room?: string, predict?: Predict, predictIn?: Record<string, Predict>, timeout?: number }} [options]
+   * @param {{ room?: string, predict?: Predict, predictIn?: Record<string, Predict>, timeout?: number, latest?: string | number }} [options]
    * @returns {Promise<void>}
    */
   perform = (method, args = [], options = NO_OPTIONS) => this.#perform(method, args, options, undefined)
@@ -365,7 +370,7 @@ class Client {
   /**
    * @param {string} method
    * @param {any[]} args
-   * @param {{ room?: string, predict?: Predict, predictIn?: Record<string, Predict>, timeout?: number }} options
+   * @param {{ room?: string, predict?: Predict, predictIn?: Record<string, Predict>, timeout?: number, latest?: string | number }} options
    * @param {string | undefined} fixedRoom the room of a handle from `room`
    * @returns {Promise<void>}
    */
@@ -374,8 +379,8 @@ class Client {
       args = checkedArguments('perform', method, args)
       if (options !== NO_OPTIONS) {
         if (fixedRoom === undefined)
-          checkOptions('perform', options, ['room', 'predict', 'predictIn', 'timeout'])
-        else checkOptions("a room's perform", options, ['predict', 'predictIn', 'timeout'])
+          checkOptions('perform', options, ['room', 'predict', 'predictIn', 'timeout', 'latest'])
+        else checkOptions("a room's perform", options, ['predict', 'predictIn', 'timeout', 'latest'])
       }
       const room = fixedRoom ?? roomOf(options)
       const predict =
@@ -383,9 +388,10 @@ class Client {
           ? null
           : checkedPredictions(room, options)
       const timeout = options.timeout === undefined ? this.#timeout : checkedTimeout(options.timeout)
+      const latest = checkedKey(options.latest)
       if (this.#session.stopped !== null) throw this.#session.stopped
       this.#start()
-      this.#session.perform({ method, args, room, predict, timeout }, resolve, reject)
+      this.#session.perform({ method, args, room, predict, timeout, latest }, resolve, reject)
     })
 
   /**

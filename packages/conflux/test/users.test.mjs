@@ -126,6 +126,66 @@ test('at most 16 calls are in flight, counted from the oldest', async (t) => {
   assert.deepEqual(numbersOf(socket), [17, 18])
 })
 
+test('a call with a key replaces an unsent one, but passes no call without a key', async (t) => {
+  const { client, accept } = scripted(t)
+  const perform = (method, value, latest, room) => client.perform(method, [value], { latest, room })
+  const calls = [
+    perform('move', 1, 'a'),
+    perform('copy', 2),
+    perform('move', 3, 'a'),
+    perform('move', 4, 7),
+    perform('turn', 5, 'a'),
+    perform('move', 6, 'a', 'other'),
+    perform('move', 7, 'a'),
+  ]
+  const socket = await accept()
+  assert.deepEqual(
+    socket.take().map(({ args }) => args[0]),
+    [1, 2, 4, 5, 6, 7],
+  )
+  socket.update({ answers: [1, 2, 3, 4, 5, 6].map((number) => ({ ...answer(number), result: number })) })
+  assert.deepEqual(await Promise.all(calls), [1, 2, 6, 3, 4, 5, 6])
+  await assert.rejects(perform('move', 1, {}), /latest must be a string or a number/)
+})
+
+test('a drag on a slow link is never more than two round trips behind', async (t) => {
+  const { client, accept } = scripted(t)
+  const socket = await accept()
+  const view = client.view('place', [])
+  await settle()
+  socket.update({ views: [{ id: socket.take()[0].id, value: 0 }] })
+  // The page moves once in each step, and a round trip takes 24 steps.
+  const underWay = []
+  const calls = []
+  let arrived = 0
+  for (let step = 1; step <= 600; step++) {
+    calls.push(outcomeOf(client.perform('move', [step], { latest: 'shape', predict: { place: () => step } })))
+    for (const call of socket.take()) underWay.push({ ...call, due: step + 24 })
+    while (underWay[0]?.due === step) {
+      const { number, args } = underWay.shift()
+      arrived = args[0]
+      socket.update({ answers: [answer(number)] })
+    }
+    assert.ok(step - arrived <= 48 && view.get() === step, `at ${step}: ${arrived} and ${view.get()}`)
+  }
+  assert.deepEqual(new Set(await Promise.all(calls.slice(0, 500))), new Set(['done']))
+})
+
+test('a lazy client reads neither a clock nor a random number before its first use', (t) => {
+  const forbidden = [
+    t.mock.method(crypto, 'getRandomValues'),
+    t.mock.method(Math, 'random'),
+    t.mock.method(Date, 'now'),
+  ]
+  const client = connect('http://a', { lazy: true })
+  client.room('r')
+  client.peek('list')
+  assert.deepEqual(
+    forbidden.map(({ mock }) => mock.callCount()),
+    [0, 0, 0],
+  )
+})
+
 test('retried calls are repeated in order after a pause, before new ones', async (t) => {
   const { client, accept } = scripted(t)
   const socket = await accept()

@@ -59,6 +59,24 @@ export function UsersProvider<Own extends Application>(props: {
 /** Returns the client of the nearest `UsersProvider`. */
 export function useClient(): Client<App, Waiting>
 
+/** The snapshot of a view that has an `initial` value. It can have a value while it is `loading`. */
+export type InitialSnapshot<Value = any> =
+  | Exclude<ViewSnapshot<Value>, { status: 'loading' }>
+  | { readonly status: 'loading'; readonly value: Value | undefined; readonly error: null }
+
+/**
+ * Like the next form, with a value that a server has queried. The hook returns `initial` until the view is live or refused, or the user
+ * changes. The guide is `docs/guide/nextjs.md`.
+ */
+export function useView<Name extends ViewName<ContainerOf<App>>, In extends string = string>(
+  name: Name,
+  args: Readonly<ViewArguments<ContainerOf<App>, Name>>,
+  options: ViewOptions &
+    Having<App, In, 'views', Name> &
+    (ViewNeedsRoom<App, Name> extends true ? { room: string } : unknown) & {
+      initial: ViewValue<ContainerOf<App>, Name> | undefined
+    },
+): InitialSnapshot<ViewValue<ContainerOf<App, In>, Name>>
 /** Keeps a view open while the component is mounted. Arguments are compared as JSON. On a server, the status is `loading`. */
 export function useView<
   Name extends ViewName<ContainerOf<App>>,
@@ -132,7 +150,7 @@ export function useLink(path: string): Exclude<ViewSnapshot<string>, { status: '
 }
 
 /**
- * Returns a function that performs a method with its arguments. `predict` and `predictIn` get the same arguments, and return the client's
+ * Returns a function that performs a method with its arguments. `predict`, `predictIn` and `latest` get the same arguments, and return the client's
  * options of the same names. The function changes only with the room.
  */
 export function usePerform<
@@ -146,6 +164,7 @@ export function usePerform<
     Having<App, In, 'methods', Name> & {
       predict?: (...args: MethodArguments<ContainerOf<App>, Name>) => Predict<ContainerOf<App>>
       timeout?: number
+      latest?: (...args: MethodArguments<ContainerOf<App>, Name>) => string | number
       predictIn?: (...args: MethodArguments<ContainerOf<App>, Name>) => PredictIn<App>
     },
     Given

@@ -485,6 +485,11 @@ export interface RoomOption {
 export interface ViewOptions {
   /** With `false`, the view does not make the user present in its room. Default: `true`. */
   presence?: boolean
+  /**
+   * With `true`, the view's first value includes everything that any node has shown before, such as a value that a server has rendered.
+   * Such a view is not shared with equal ones, and `peek` does not find it. Default: `false`.
+   */
+  fresh?: boolean
 }
 
 /** The options of a query. */
@@ -499,6 +504,11 @@ export interface PerformOptions<App extends Container = any, Whole = any> extend
   predict?: Predict<App>
   /** Like `predict`, for the views of other rooms. */
   predictIn?: PredictIn<Whole>
+  /**
+   * Replaces an unsent call that has the same key, name and room, unless a call without a key follows that one. Both calls then have this
+   * call's outcome. Use it for a call that overwrites the earlier one, such as a move to a position.
+   */
+  latest?: string | number
   /** How long to wait for the answer, in milliseconds. Default: the timeout of the client. */
   timeout?: number
 }
@@ -690,12 +700,14 @@ export interface Client<App extends Application = any, Waiting = any> {
   status: () => ClientStatus
   /** Returns whether the application was deployed again since this client first connected. */
   isOutdated: () => boolean
+  /** Returns whether a signed-in user has left this client, or may have. What a server has rendered may belong to that user. */
+  hasLostUser: () => boolean
   /**
    * Returns the time by the node's wall clock, in milliseconds since 1970. Compare it with a `time` that a method has stored. It lags by the
    * network's delay. Until a node has signed the user in, and with nodes of 0.1.11 or earlier, it is the device's own time.
    */
   now: () => number
-  /** Calls `listener` whenever the status, the caller or `isOutdated` has changed. Returns a function that unsubscribes. */
+  /** Calls `listener` whenever the status, the caller, `isOutdated` or `hasLostUser` has changed. Returns a function that unsubscribes. */
   subscribe: (listener: () => void) => () => void
   /** Resolves once the user is signed in. Rejects if the user is refused or the client is closed. */
   ready: () => Promise<void>

@@ -123,7 +123,7 @@ export class Account {
     this.#known.set(view, known)
     if (known !== null) this.#checkFirst(view, value)
     const isNew = known !== null || before !== null
-    if (isNew && mayStore && this.#settings.isStored(view)) this.values.set(view.key, known)
+    if (isNew && mayStore && this.#settings.isStored(view)) this.values.set(view.storedKey, known)
   }
 
   /** Reports a stored view whose first live value contradicts the contract. @param {View} view @param {unknown} value */
@@ -145,7 +145,7 @@ export class Account {
     for (const view of views) {
       const known = this.#known.get(view)
       const isSettled = view.isLive && known !== undefined && (view.error === null || known === null)
-      if (isSettled && this.#settings.isStored(view)) this.values.set(view.key, known)
+      if (isSettled && this.#settings.isStored(view)) this.values.set(view.storedKey, known)
     }
   }
 
@@ -171,7 +171,7 @@ export class Account {
     if (record === null || !this.#settings.isStored(view) || this.#read.has(view)) return null
     this.#read.add(view)
     const all = this.#known
-    void this.values.get(view.key).then((known) => {
+    void this.values.get(view.storedKey).then((known) => {
       if (known === null || all.has(view) || view.isLive) return
       // Another build of the page, or of the container, may have stored the value.
       if (this.#settings.misfitOf(view, known.value) !== null) return

@@ -8,11 +8,15 @@ import { predicted } from './predictions.js'
 /** @typedef {import('./identity.js').User} User */
 /** @typedef {import('./predictions.js').Predictions} Predictions */
 
+/** @typedef {{ resolve: (result: any) => void, reject: (error: Error) => void }} Waiter */
+
 /**
  * @typedef {object} Perform
  * @property {User} user the only user as whom the call may run
  * @property {string} method
  * @property {string | undefined} room
+ * @property {string | undefined} latest a later call with the same key, method and room replaces this one while it is unsent
+ * @property {Waiter[]} waiters those of this call, and of the calls that it has replaced
  * @property {boolean} isHeld whether it waits for earlier calls of the outbox
  * @property {(error?: ConfluxError, result?: unknown) => void} settle
  * @property {(() => void)[] | null} followers are called when it has ended
@@ -20,7 +24,7 @@ import { predicted } from './predictions.js'
 
 /** @typedef {import('../connection.js').Numbered & import('./predictions.js').Predicting & Perform} Call */
 
-/** @typedef {{ method: string, args: any[], room: string | undefined, predict: Predictions | null, timeout: number }} Request */
+/** @typedef {{ method: string, args: any[], room: string | undefined, predict: Predictions | null, timeout: number, latest: string | undefined }} Request */
 
 export class Calls {
   #connection
@@ -50,15 +54,19 @@ export class Calls {
    * @param {User} user @param {Request} request @param {(result: any) => void} resolve @param {(error: Error) => void} reject
    * @param {Promise<void> | null} turn resolves when the earlier calls of the outbox have ended
    */
-  add(user, { method, args, room, predict, timeout }, resolve, reject, turn) {
+  add(user, { method, args, room, predict, timeout, latest }, resolve, reject, turn) {
+    // With a turn, a call of the outbox may lie between the two.
+    const replaced = latest === undefined || turn ? undefined : this.#replaceable(user, method, room, latest)
     const timer = setTimeout(() => this.#giveUp(call, timeout), timeout)
     /** @type {Call['settle']} */
     const settle = (error, result) => {
       clearTimeout(timer)
       this.#connection.remove(call)
       if (predict !== null) this.#predicting.delete(call)
-      if (error) reject(error)
-      else resolve(result)
+      for (const waiter of call.waiters) {
+        if (error) waiter.reject(error)
+        else waiter.resolve(result)
+      }
       call.followers?.forEach((follow) => follow())
     }
     /** @type {Call} */
@@ -74,14 +82,32 @@ export class Calls {
       predict,
       runs: null,
       settle,
-      followers: null,
+      latest,
+      waiters: replaced?.waiters ?? [],
+      followers: replaced?.followers ?? null,
     }
+    call.waiters.push({ resolve, reject })
+    if (replaced) Object.assign(replaced, { waiters: [], followers: null }).settle()
     if (predict !== null) this.#predicting.add(call)
     this.#connection.add(call)
     void turn?.then(() => {
       call.isHeld = false
       this.#connection.sendCalls()
     })
+  }
+
+  /**
+   * Returns the unsent call that a new one replaces. A call without a key may depend on it, so none may follow it.
+   *
+   * @param {User} user @param {string} method @param {string | undefined} room @param {string} latest
+   */
+  #replaceable(user, method, room, latest) {
+    let found
+    for (const call of this.#connection.queued) {
+      if (call.latest === undefined || call.user !== user) found = undefined
+      else if (call.latest === latest && call.method === method && call.room === room) found = call
+    }
+    return found
   }
 
   /** Returns whether a call may be sent now. Ends one that is too large for the node. @param {Call} call */

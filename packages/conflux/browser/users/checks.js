@@ -14,11 +14,19 @@ import { invalid, kindOf, overLimit } from './errors.js'
 /** @param {{ room?: string }} options */
 export const roomOf = ({ room }) => (room === undefined ? undefined : checkedRoom(room))
 
-/** @param {{ presence?: boolean }} options @returns {import('./view.js').Mode} */
-export function modeOf({ presence = true }) {
-  if (typeof presence !== 'boolean')
-    throw invalid(`the option presence must be true or false, got ${kindOf(presence)}`)
-  return presence ? {} : { presence }
+/** @param {{ presence?: boolean, fresh?: boolean }} options @returns {import('./view.js').Mode} */
+export function modeOf({ presence = true, fresh = false }) {
+  for (const [name, value] of Object.entries({ presence, fresh }))
+    if (typeof value !== 'boolean')
+      throw invalid(`the option ${name} must be true or false, got ${kindOf(value)}`)
+  return { ...(!presence && { presence }), ...(fresh && { fresh }) }
+}
+
+/** @param {unknown} latest */
+export function checkedKey(latest) {
+  if (latest === undefined) return latest
+  if (typeof latest === 'string' || typeof latest === 'number') return String(latest)
+  throw invalid(`the option latest must be a string or a number, got ${kindOf(latest)}`)
 }
 
 /** @param {string} room */

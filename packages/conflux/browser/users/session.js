@@ -38,6 +38,8 @@ export class Session {
   release
   /** By how many milliseconds the wall clock of the node was ahead of this device's at the last `welcome`. */
   clockOffset = 0
+  /** Whether a signed-in user has left, or may have. */
+  hasLostUser = false
   listeners = new Listeners()
   views
   signals
@@ -50,8 +52,8 @@ export class Session {
   #calls
   #identity
   #report
-  /** The status and caller that were last reported to listeners. */
-  #announced = { status: this.status, caller: this.#caller }
+  /** The values that were last reported to listeners. */
+  #announced = { status: this.status, caller: this.#caller, hasLostUser: false }
   /** The token in the last `hello` or renewal. @type {string | null} */
   #sentToken = null
   /** The number of tokens that were missing or refused since the last `welcome`. */
@@ -120,6 +122,8 @@ export class Session {
 
   /** Connects as the user of the next token, who may be a guest. */
   reconnect() {
+    // No node has named the user of this token, so the next user cannot be compared with that one.
+    if (this.#identity.confirmed === null && this.#identity.user.token) this.hasLostUser = true
     this.#enter('reconnect')
     this.#identity.reset(true)
     this.#identity.refusal = null
@@ -389,6 +393,7 @@ export class Session {
   #forgetUser() {
     this.#endCalls(({ number }) => number > 0)
     this.#hide()
+    if (this.#identity.confirmed?.token) this.hasLostUser = true
     this.#identity.confirmed = null
     this.#connection.newPage()
   }
@@ -438,11 +443,12 @@ export class Session {
 
   /** Brings the views up to date, and only then runs the listeners. @param {Iterable<View>} [views] those that may have changed */
   #show(views = this.views.all()) {
-    const { status, caller } = this
+    const { status, caller, hasLostUser } = this
+    const last = this.#announced
     const changed = []
     for (const view of views) if (this.refresh(view)) changed.push(view)
-    if (this.#announced.status !== status || this.#announced.caller !== caller) {
-      this.#announced = { status, caller }
+    if (last.status !== status || last.caller !== caller || last.hasLostUser !== hasLostUser) {
+      this.#announced = { status, caller, hasLostUser }
       this.listeners.notify(this.#report)
     }
     for (const view of changed) view.listeners.notify(this.#report)

@@ -8,7 +8,7 @@ import { Listeners } from './listeners.js'
 
 /** @typedef {Readonly<{ value: any, status: 'loading' | 'ready' | 'offline' | 'refused', error: ConfluxError | null }>} Snapshot */
 
-/** @typedef {{ presence?: false, once?: true, signals?: true }} Mode the fields of the message that opens a view. By default, it stays live and makes its user present */
+/** @typedef {{ presence?: false, once?: true, fresh?: true, signals?: true }} Mode the fields of the message that opens a view. By default, it stays live and makes its user present */
 
 /** @param {string | undefined} room @param {string} name @param {any[]} args @param {Mode} mode */
 export const keyOf = (room, name, args, { presence, signals }) =>
@@ -47,8 +47,10 @@ export class View {
     this.id = id
     this.room = room
     this.mode = mode
-    // A query is never shared, because it must run after the calls that precede it.
-    this.key = keyOf(room, name, args, mode) + (mode.once ? id : '')
+    /** The key of the value on the device. */
+    this.storedKey = keyOf(room, name, args, mode)
+    // A query or a fresh view is never shared, because it must include what precedes it.
+    this.key = this.storedKey + (mode.once || mode.fresh ? id : '')
     this.bytes = bytesOf(JSON.stringify(args))
     this.name = name
     this.args = args

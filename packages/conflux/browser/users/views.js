@@ -76,7 +76,7 @@ export class Views {
 
   /** @param {string | undefined} room @param {string} name @param {any[]} args @param {Mode} mode */
   find(room, name, args, mode) {
-    return mode.once ? undefined : this.#byKey.get(keyOf(room, name, args, mode))
+    return mode.once || mode.fresh ? undefined : this.#byKey.get(keyOf(room, name, args, mode))
   }
 
   /** Returns the view for an item of an update, unless it has closed. @param {number} id */

@@ -207,3 +207,75 @@ test(
     await shows('reload')
   }),
 )
+
+/** Records each text that it renders. */
+function Rendered({ name = 'mine', args = [], initial, seen }) {
+  const { value, status } = useView(name, args, { initial })
+  const text = `${status} ${value}`
+  if (seen?.at(-1) !== text) seen?.push(text)
+  return text
+}
+
+test(
+  "a server's value becomes live without a flash, and does not return after a navigation back",
+  quietly(async (t) => {
+    const { client, element, shows } = await signIn(t)
+    await client.perform('book', [1])
+    const props = { initial: ['1'], seen: [] }
+    const opened = t.mock.method(client, 'view')
+    element.innerHTML = renderToString(page(client, Rendered, props))
+    assert.equal(element.textContent, 'loading 1')
+    const root = await act(async () => hydrateRoot(element, page(client, Rendered, props)))
+    await shows('ready 1')
+    await act(() => client.perform('book', [2]))
+    assert.deepEqual(props.seen, ['loading 1', 'ready 1', 'ready 1,2'])
+    assert.ok(opened.mock.calls.every((call) => call.arguments[2].fresh))
+
+    const again = { ...props, seen: [], key: 'again' }
+    await act(async () => root.render(page(client, Rendered, again)))
+    await shows('ready 1,2')
+    assert.deepEqual(again.seen, ['loading undefined', 'ready 1,2'])
+  }),
+)
+
+test(
+  "a server's value ends with a refusal, and is not shown for other arguments",
+  quietly(async (t) => {
+    const { client, element, shows } = await signIn(t)
+    const root = createRoot(element)
+    const seen = []
+    const render = (row, initial) =>
+      act(async () => root.render(page(client, Rendered, { name: 'row', args: [row], initial, seen })))
+    await render(10, 'secret')
+    await shows('refused undefined')
+    await render(1, 'secret')
+    await shows('ready row 1')
+    await render(2, 'row 2')
+    await shows('ready row 2')
+    assert.deepEqual(seen, [
+      'loading secret',
+      'refused undefined',
+      'loading undefined',
+      'ready row 1',
+      'loading row 2',
+      'ready row 2',
+    ])
+  }),
+)
+
+test(
+  "a server's value stays while the page is offline, and ends with its user",
+  quietly(async (t) => {
+    let user = 'anna'
+    const { node, client, element, shows } = await signIn(t, () => user)
+    await node.close()
+    const root = createRoot(element)
+    await act(async () => root.render(page(client, Rendered, { initial: ["Anna's"] })))
+    await shows("offline Anna's")
+    user = null
+    await act(async () => void client.reconnect())
+    await shows('offline undefined')
+    await act(async () => root.render(page(client, Rendered, { initial: ["Anna's, too"], key: 'a dialog' })))
+    assert.equal(element.textContent, 'offline undefined')
+  }),
+)
