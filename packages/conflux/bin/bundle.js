@@ -16,6 +16,7 @@ const PARTS = new Map([
   ['conflux/checked', 'checked.js'],
   ['conflux/zones', 'zones.js'],
   ['conflux/better-auth/kind', 'auth-kind.js'],
+  ['conflux/yjs/kind', 'yjs-kind.js'],
 ])
 
 /** Returns a path without the directories in front of its last `node_modules`. @param {string} file */
@@ -51,7 +52,7 @@ const unsupported = (isForBrowsers) => ({
     build.onResolve({ filter: /^[^.]/ }, async ({ path: name, resolveDir, kind, pluginData }) => {
       if (PARTS.has(name))
         return { path: `node_modules/${name}.js`, namespace: 'conflux', pluginData: PARTS.get(name) }
-      if (name === 'conflux/better-auth')
+      if (name === 'conflux/better-auth' || name === 'conflux/yjs')
         return { errors: [{ text: `"${name}" is for servers: import "${name}/kind" here` }] }
       if (/^conflux(?:\/|$)/.test(name)) {
         return {

@@ -262,10 +262,11 @@ impl Sources {
 
     /// Resolves an import in the file `base` to a file name.
     pub(crate) fn resolve(&self, base: &str, specifier: &str) -> Result<String, ResolveError> {
-        if specifier == "conflux/better-auth" {
+        if ["conflux/better-auth", "conflux/yjs"].contains(&specifier) {
             return Err(ResolveError::ForServers { base: base.into(), specifier: specifier.into() });
         }
-        let is_bundled = ["conflux/checked", "conflux/zones", "conflux/better-auth/kind"].contains(&specifier);
+        let is_bundled =
+            ["conflux/checked", "conflux/zones", "conflux/better-auth/kind", "conflux/yjs/kind"].contains(&specifier);
         if specifier == "conflux" || (specifier.starts_with("conflux/") && !is_bundled) {
             return Err(ResolveError::NeedsNode { base: base.into() });
         }

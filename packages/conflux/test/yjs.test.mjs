@@ -1,0 +1,326 @@
+// A Yjs document in a room: the guide's container on both hosts, and pages on a cluster with faults.
+import assert from 'node:assert/strict'
+import fs from 'node:fs'
+import path from 'node:path'
+import { test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { pathToFileURL } from 'node:url'
+import { start } from 'conflux/testing'
+import { loadDocument, provide, yjsEffects } from 'conflux/yjs'
+import { Awareness } from 'y-protocols/awareness'
+import * as Y from 'yjs'
+import { onBothHosts } from './hosts.mjs'
+import { BY_NODE, Programs, blockOf, manualPage } from './programs.mjs'
+import { startLink, startTrio, tokenFor } from './trio.mjs'
+import { seededRandom } from './users-model/clock.mjs'
+import { editAtRandom, withYjs } from './yjs-support.mjs'
+
+const GUIDE = manualPage('guide/texts.md')
+const APP = blockOf(GUIDE, 'js')
+const SERVER = blockOf(GUIDE, 'js', 1)
+const ROOM = 'doc/1'
+const FAST = ['--user-rate', '10000', '--address-rate', '100000']
+
+const base64 = (update) => Buffer.from(update).toString('base64')
+const codeOf = (doc) => doc.getText('code').toString()
+
+/** Returns the update that an edit makes. */
+function updateOf(doc, edit) {
+  const before = Y.encodeStateVector(doc)
+  edit(doc.getText('code'))
+  return base64(Y.encodeStateAsUpdate(doc, before))
+}
+
+function project(t, app = APP) {
+  const programs = new Programs(t, {
+    'app.js': app,
+    'server.js': SERVER,
+    'package.json': '{"type":"module"}',
+  })
+  programs.link('conflux', 'yjs')
+  return programs
+}
+
+onBothHosts((host) => {
+  async function open(t, { app = APP, effects = yjsEffects({ derive: codeOf }) } = {}) {
+    const file = pathToFileURL(path.join(project(t, app).directory, 'app.js'))
+    const site = await start(host === 'script' ? file : await import(file), { server: { effects } })
+    t.after(site.close)
+    const anna = site.as('anna').room(ROOM)
+    await anna.perform('share', ['anna', 'write'])
+    return { site, anna, room: site.room(ROOM) }
+  }
+
+  test('a compaction keeps the text, and leaves two pages of the log and one blob', async (t) => {
+    const logged = t.mock.method(console, 'error', () => {})
+    const { site, anna, room } = await open(t)
+    const doc = new Y.Doc()
+    for (let round = 0; round < 3; round++) {
+      for (let nth = 0; nth < 37; nth++)
+        await anna.perform('yjsPush', [updateOf(doc, (text) => text.insert(0, 'a'))])
+      await anna.perform('yjsPush', [updateOf(doc, (text) => text.insert(3, 'b'.repeat(30_000)))])
+      await anna.perform('yjsPush', ['AQID'])
+      await anna.perform('yjsUpload', [`unfinished${round}`, 0, 'AAAA', false])
+      await site.advance(600_000)
+      const { yjs, derived } = await room.state()
+      assert.ok(derived === codeOf(doc) && codeOf(await loadDocument(room)) === derived)
+      assert.deepEqual([Object.keys(yjs.log).length, Object.keys(yjs.blobs)], [2, [yjs.base.blob]])
+      assert.deepEqual(
+        [yjs.base.seq, yjs.size, yjs.isCompacting],
+        [yjs.seq, yjs.blobs[yjs.base.blob].size, false],
+      )
+    }
+    assert.equal(logged.mock.callCount(), 3)
+  })
+
+  test('a compaction removes only the entries that it has read', async (t) => {
+    const doc = new Y.Doc()
+    let isFirst = true
+    const { yjsCompact } = yjsEffects()
+    async function overtaken(args, context) {
+      const result = await yjsCompact(args, context)
+      for (let nth = 0; isFirst && nth < 40; nth++)
+        await context.asOperator
+          .as('anna')
+          .room(ROOM)
+          .perform('yjsPush', [updateOf(doc, (text) => text.insert(0, 'late'))])
+      isFirst = false
+      return result
+    }
+    const { site, anna, room } = await open(t, { effects: { yjsCompact: overtaken } })
+    await anna.perform('yjsPush', [updateOf(doc, (text) => text.insert(0, 'early'))])
+    for (const baseSeq of [1, 41]) {
+      await site.advance(2000)
+      assert.deepEqual(
+        [(await room.state()).yjs.base.seq, codeOf(await loadDocument(room))],
+        [baseSeq, codeOf(doc)],
+      )
+    }
+  })
+
+  test('a reader cannot write, a stranger gets nothing, and a full document takes a deletion', async (t) => {
+    const { site, anna } = await open(t, { app: APP.replace('yjsKind({', 'yjsKind({ sizeMax: 3000,') })
+    const doc = new Y.Doc()
+    await anna.perform('share', ['ben', 'read'])
+    await anna.perform('yjsPush', [updateOf(doc, (text) => text.insert(0, 'a'.repeat(2000)))])
+    const ben = site.as('ben').room(ROOM)
+    await assert.rejects(ben.perform('yjsPush', ['AAAA']), /only read/)
+    await assert.rejects(ben.perform('yjsUpload', ['12345678', 0, 'AAAA', true]), /only read/)
+    const carl = site.as('carl').room(ROOM)
+    for (const [view, ...args] of [['yjsTail'], ['yjsAfter', 0, 0], ['yjsBlob', 'a0', 0]])
+      await assert.rejects(carl.query(view, args), /may not open/)
+    assert.deepEqual([await ben.receives('yjsAwareness'), await carl.receives('yjsAwareness')], [true, false])
+    for (const text of [7, '', 'ä', null]) await assert.rejects(anna.perform('yjsPush', [text]), /base64/)
+    await assert.rejects(anna.perform('yjsUpload', ['12345678', 1, 'AAAA', true]), /has a gap/)
+    await assert.rejects(anna.perform('yjsPush', ['A'.repeat(1000)]), { data: { isFull: true } })
+    await anna.perform('yjsPush', [updateOf(doc, (text) => text.delete(0, 2000))])
+    await site.advance(2000)
+    await anna.perform('yjsPush', [updateOf(doc, (text) => text.insert(0, 'b'.repeat(1000)))])
+  })
+})
+
+/** Opens the document in a new page. */
+function openPage(t, client, { yjs = { Y, provide, Awareness }, doc = new yjs.Y.Doc() } = {}) {
+  const errors = []
+  const awareness = new yjs.Awareness(doc)
+  const provider = yjs.provide(client.room(ROOM), doc, { awareness, onError: (error) => errors.push(error) })
+  t.after(() => doc.destroy())
+  return { client, doc, provider, awareness, errors, Y: yjs.Y, text: doc.getText('code') }
+}
+
+test('pages follow their rights, their cursors and their user', async (t) => {
+  const programs = project(t)
+  const { users } = await programs.node(['--guests', '--server', 'server.js'], BY_NODE)
+  const [anna, ben] = [programs.connect(users), programs.connect(users)]
+  await Promise.all([anna.ready(), ben.ready()])
+  const share = (client, right) => anna.room(ROOM).perform('share', [client.caller, right])
+  await share(anna, 'write')
+  await share(ben, 'read')
+
+  const stored = new Y.Doc()
+  stored.getText('code').insert(0, 'stored ')
+  const writer = openPage(t, anna, { doc: stored })
+  const reader = openPage(t, ben)
+  assert.deepEqual([writer.provider.status(), writer.provider.isSaved()], ['loading', false])
+  writer.awareness.setLocalState({ name: 'Anna', caller: 'forged' })
+  await programs.until(
+    () => codeOf(reader.doc) === 'stored ' && reader.awareness.getStates().get(stored.clientID)?.name,
+  )
+  assert.deepEqual(reader.awareness.getStates().get(stored.clientID), { name: 'Anna', caller: anna.caller })
+
+  // A reader's edit waits until the reader may write.
+  reader.text.insert(7, 'waited ')
+  writer.text.insert(0, '1')
+  await programs.until(() => codeOf(reader.doc) === '1stored waited ')
+  assert.deepEqual(
+    [codeOf(writer.doc), reader.provider.canWrite(), reader.provider.isSaved()],
+    ['1stored ', false, false],
+  )
+  await share(ben, 'write')
+  await programs.until(() => codeOf(writer.doc) === '1stored waited ' && reader.provider.isSaved())
+
+  await share(ben, null)
+  await programs.until(
+    () => reader.provider.status() === 'refused' && reader.awareness.getStates().size === 1,
+  )
+  writer.text.insert(0, 'secret')
+  await programs.until(() => writer.provider.isSaved())
+  await assert.rejects(ben.room(ROOM).query('yjsTail'), /may not open/)
+  assert.deepEqual([codeOf(reader.doc), reader.provider.error().code], ['1stored waited ', 'rejected'])
+
+  await share(ben, 'read')
+  await programs.until(
+    () => codeOf(reader.doc).startsWith('secret') && reader.awareness.getStates().size === 2,
+  )
+  writer.provider.close()
+  await programs.until(() => reader.awareness.getStates().size === 1)
+  assert.deepEqual([...writer.errors, ...reader.errors], [])
+  assert.throws(() => provide(anna.room(ROOM), new Y.Doc({ gc: false })), /gc: false/)
+})
+
+const SEEDS = process.env.YJS_SEEDS?.split('..').map(Number) ?? [0, 1]
+
+for (let seed = SEEDS[0]; seed < SEEDS[1]; seed++) {
+  test(`generated edits converge through kills, pastes, damaged updates and a restore (seed ${seed})`, async (t) => {
+    const random = seededRandom(seed)
+    const programs = project(t)
+    const {
+      nodes,
+      urls,
+      start: startNode,
+      ready,
+      leader,
+    } = await startTrio(programs, { flags: ['--server', 'server.js', ...FAST] })
+    const link = await startLink(programs, nodes[0].usersPort)
+    const connect = (name, addresses = urls) => programs.connect(addresses, { token: tokenFor(name) })
+    const owner = connect('owner')
+    for (const name of ['owner', 'anna', 'ben', 'carl'])
+      await owner.room(ROOM).perform('share', [`login:${name}`, 'write'])
+    const pages = [
+      openPage(t, connect('anna', urls.toReversed())),
+      openPage(t, connect('ben'), { yjs: await withYjs('yjs-lowest') }),
+      openPage(t, connect('carl', link.url)),
+    ]
+
+    // Nothing deletes these marks, so each must be in the end result.
+    const marks = []
+    async function work(steps) {
+      for (let step = 0; step < steps; step++) {
+        const page = pages[Math.floor(random() * pages.length)]
+        editAtRandom(page.Y, page.doc, random)
+        marks.push(marks.length)
+        page.doc.getArray('marks').push([marks.at(-1)])
+        const choice = random()
+        if (choice < 0.015) page.doc.getText('pastes').insert(0, 'p'.repeat(random() < 0.5 ? 5000 : 200_000))
+        else if (choice < 0.04)
+          void owner
+            .room(ROOM)
+            .perform('yjsPush', [base64(Uint8Array.from({ length: 12 }, () => random() * 20))])
+            .catch(() => {})
+        else if (choice < 0.05) link.cut()
+        else if (choice < 0.08) link.isCut = false
+        await sleep(10)
+      }
+    }
+    async function converge() {
+      link.isCut = false
+      const late = openPage(t, connect('owner'))
+      const contentOf = ({ doc }) =>
+        JSON.stringify([
+          doc.getText('code').toDelta(),
+          doc.getXmlFragment('tree').toString(),
+          doc.getArray('marks').toArray(),
+          doc.getText('pastes').length,
+        ])
+      const all = [...pages, late]
+      await programs.until(() =>
+        all.every((page) => page.provider.isSaved() && contentOf(page) === contentOf(late)),
+      )
+      assert.deepEqual(
+        late.doc
+          .getArray('marks')
+          .toArray()
+          .toSorted((one, other) => one - other),
+        marks,
+      )
+      late.doc.destroy()
+      late.client.close()
+    }
+
+    await work(100)
+    programs.run('backup', 'early.backup', '--at', (await leader()).http)
+    for (let kills = 0; kills < 2; kills++) {
+      const working = work(150)
+      await sleep(random() * 1000)
+      const node = await leader()
+      await node.child.stop()
+      await working
+      startNode(node)
+      await ready()
+    }
+    await converge()
+    await programs.until(async () => (await owner.room(ROOM).query('yjsAfter', [0, 0])).base?.seq > 0)
+
+    // The pages send what the restored room lacks.
+    link.cut()
+    for (const node of nodes) await node.child.stop()
+    fs.rmSync(path.join(programs.directory, 'a'), { recursive: true })
+    const restored = programs.run('restore', 'early.backup', '--id', 'a', '--data', 'a')
+    startNode(nodes[0], /(--release-effects) (\d+)/.exec(restored).slice(1))
+    await ready([nodes[0]])
+    await work(150)
+    await converge()
+    await programs.until(
+      async () =>
+        (await (await fetch(`http://${nodes[0].http}/state?room=${ROOM}`)).json()).state.derived ===
+        codeOf(pages[0].doc),
+    )
+    const unexpected = pages
+      .flatMap(({ errors }) => errors)
+      .filter(({ message }) => !message.includes('was dropped'))
+    assert.deepEqual(unexpected, [])
+  })
+}
+
+test('a page notices a restore although the log has grown past its position', async (t) => {
+  const programs = project(t)
+  const { nodes, start: startNode, ready } = await startTrio(programs)
+  const [node] = nodes
+  const link = await startLink(programs, node.usersPort)
+  const room = programs.connect(node.users, { token: tokenFor('anna') }).room(ROOM)
+  await room.perform('share', ['login:anna', 'write'])
+  programs.run('backup', 'empty.backup', '--at', node.http)
+  const page = openPage(t, programs.connect(link.url, { token: tokenFor('anna') }))
+  page.text.insert(0, 'lost')
+  await programs.until(() => page.provider.isSaved())
+
+  link.cut()
+  for (const { child } of nodes) await child.stop()
+  fs.rmSync(path.join(programs.directory, 'a'), { recursive: true })
+  programs.run('restore', 'empty.backup', '--id', 'a', '--data', 'a')
+  startNode(node)
+  await ready([node])
+  const other = new Y.Doc()
+  for (const letter of 'xyz')
+    await room.perform('yjsPush', [updateOf(other, (text) => text.insert(text.length, letter))])
+  link.isCut = false
+  await programs.until(async () => (await room.query('yjsTail')).seq === 4)
+  assert.match(codeOf(page.doc), /^(?:lostxyz|xyzlost)$/)
+  assert.deepEqual(page.errors, [])
+})
+
+test("a page sends no edit as its client's next user", async (t) => {
+  const programs = project(t)
+  const { urls } = await startTrio(programs)
+  let user = 'anna'
+  const client = programs.connect(urls, { token: () => tokenFor(user) })
+  await client.room(ROOM).perform('share', ['login:anna', 'read'])
+  await client.room(ROOM).perform('share', ['login:ben', 'write'])
+  const page = openPage(t, client)
+  await programs.until(() => page.provider.status() === 'ready')
+  page.text.insert(0, "Anna's")
+  user = 'ben'
+  await client.reconnect()
+  await programs.until(() => page.provider.error()?.code === 'unauthorized')
+  assert.equal((await client.room(ROOM).query('yjsTail')).seq, 0)
+})
