@@ -34,6 +34,7 @@ Examples:
   npx conflux init my-app && cd my-app && npm install && npm run dev
   conflux init todo --script && conflux dev todo/app.js
 
+In a directory with a package.json, `npx conflux init` adds a backend to that project.
 Existing files are never overwritten.";
 
 /// The names and contents of files. A name that ends with `ignore` is written with a dot in front.
@@ -57,7 +58,10 @@ const RUNNER: TemplateFiles =
 const REACT: TemplateFiles = files!("react/": "src/app.ts" "src/store.ts" "src/Todos.tsx" "src/main.tsx" "src/style.css"
     "index.html" "dev.js" "package.json" "README.md");
 /// The files that all projects have.
-const PROJECT: TemplateFiles = files!("react/": "tsconfig.json" "gitignore");
+const PROJECT: TemplateFiles = files!("react/": "tsconfig.json" "gitignore" "pnpm-workspace.yaml");
+
+/// The files that an existing project gets. A folder named `conflux` could shadow the package.
+const BACKEND: TemplateFiles = files!("existing/": "backend/app.ts" "backend/server.ts" "conflux.toml");
 
 /// The configuration of a page without a service worker.
 const VITE: TemplateFiles = files!("react/": "vite.config.js");
@@ -84,6 +88,8 @@ pub(crate) fn run(InitOptions { directory, web, offline, script, react }: &InitO
         write_project(directory, &[REACT, VITE], include_str!("../../templates/agents/react.md"))
     } else if *offline {
         write_project(directory, &[OFFLINE, RUNNER], include_str!("../../templates/agents/offline.md"))
+    } else if has_package && !web && !script && directory.join("package.json").exists() {
+        write_backend(directory)
     } else if *web || (has_package && !script) {
         write_project(directory, &[WEB, RUNNER, VITE], include_str!("../../templates/agents/web.md"))
     } else {
@@ -91,8 +97,14 @@ pub(crate) fn run(InitOptions { directory, web, offline, script, react }: &InitO
     }
 }
 
+fn write_backend(directory: &Path) -> Result<Exit, Refusal> {
+    write(directory, BACKEND, None, str::to_owned)?;
+    say!("{}", include_str!("../../templates/existing/next-steps.txt").trim_end())?;
+    Ok(Exit::Good)
+}
+
 fn write_script(command: &str, directory: &Path) -> Result<Exit, Refusal> {
-    write(directory, SCRIPT, include_str!("../../templates/agents/script.md"), |content| {
+    write(directory, SCRIPT, Some(include_str!("../../templates/agents/script.md")), |content| {
         ["dev", "check", "sim"].iter().fold(content.to_owned(), |content, verb| {
             content.replace(&format!("conflux {verb}"), &format!("{command} {verb}"))
         })
@@ -105,7 +117,7 @@ fn write_project(directory: &Path, files: &[TemplateFiles], instructions: &str) 
     // The npm package sets this variable if it was installed from a file instead of a registry.
     let file = std::env::var("CONFLUX_TGZ").ok();
     let dependency = file.as_ref().map(|file| format!(r#""conflux": {}"#, serde_json::json!(format!("file:{file}"))));
-    write(directory, &[&files.concat(), PROJECT].concat(), instructions, |content| {
+    write(directory, &[&files.concat(), PROJECT].concat(), Some(instructions), |content| {
         content.replace(DEPENDENCY, dependency.as_deref().unwrap_or(DEPENDENCY))
     })?;
     say!("now: cd {} && npm install && npm run dev", quoted_path(directory))?;
@@ -118,14 +130,14 @@ fn write_project(directory: &Path, files: &[TemplateFiles], instructions: &str) 
 fn write(
     directory: &Path,
     files: &[(&str, &str)],
-    instructions: &str,
+    instructions: Option<&str>,
     adapted: impl Fn(&str) -> String,
 ) -> Result<(), Refusal> {
-    let instructions = format!("{instructions}\n{CONTAINER_RULES}");
-    let has_instructions = directory.join(AGENTS).symlink_metadata().is_ok();
+    let instructions = instructions.map(|instructions| format!("{instructions}\n{CONTAINER_RULES}"));
+    let has_instructions = instructions.is_some() && directory.join(AGENTS).symlink_metadata().is_ok();
     let mut files = files.to_vec();
     if !has_instructions {
-        files.push((AGENTS, instructions.as_str()));
+        files.extend(instructions.as_deref().map(|instructions| (AGENTS, instructions)));
     }
     let paths: Vec<PathBuf> = files
         .iter()
