@@ -1,6 +1,7 @@
 // Brings a machine to the point where it could run a release. None of this affects a running node, and all of it can be repeated.
 
 import { HOME, KEY, flagsOf, inRelease, written } from './layout.js'
+import { INSTALL_FILE } from './packages.js'
 import { indented, refuse, step } from './report.js'
 
 /** @typedef {import('./layout.js').Cluster} Cluster */
@@ -31,7 +32,7 @@ install -d -m 700 -o conflux -g conflux /var/lib/conflux /var/cache/conflux`
 /**
  * Returns the script that turns the directory `upload` into a release, unless the machine has that release.
  *
- * Each release gets its own `npm ci`, in its final place and with its variables, because a `postinstall` script may use any file of
+ * Each release gets its own installation, in its final place and with its variables, because a `postinstall` script may use any file of
  * the project, and may write down paths. The file `.node` marks a complete release.
  *
  * @param {string} id
@@ -41,7 +42,11 @@ if [ ! -e ${HOME}/releases/${id}/.node ]; then
   rm -rf ${HOME}/releases/${id}
   chown -R conflux: ${HOME}/upload
   mv ${HOME}/upload ${HOME}/releases/${id}
-  ${inRelease(id)} npm ci --omit=dev --no-audit --no-fund --prefer-offline --cache /var/cache/conflux
+  if [ -e ${HOME}/releases/${id}/${INSTALL_FILE} ]; then
+    ${inRelease(id)} sh ${HOME}/releases/${id}/${INSTALL_FILE} /var/cache/conflux
+  else
+    ${inRelease(id)} npm ci --omit=dev --no-audit --no-fund --prefer-offline --cache /var/cache/conflux
+  fi
   sync --file-system ${HOME}
   ${written(`${HOME}/releases/${id}/.node`, '')}
 fi`

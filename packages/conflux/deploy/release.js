@@ -6,7 +6,8 @@ import fs from 'node:fs'
 import path from 'node:path'
 import { LOCAL_URL } from './layout.js'
 import { quoted } from './machine.js'
-import { KEY_FILE, readText } from './project.js'
+import { INSTALL_FILE, installScript, packageFiles, readWorkspace } from './packages.js'
+import { KEY_FILE } from './project.js'
 import { refuse } from './report.js'
 
 /** @typedef {import('./project.js').Project} Project */
@@ -14,70 +15,46 @@ import { refuse } from './report.js'
 
 const LEFT_OUT = ['data', 'data-dev', 'deploy.json', KEY_FILE]
 
-/** @param {Project} project */
-function build({ build: command, variables }) {
+/** @param {Project} project @param {string} root of its workspace */
+function build({ build: command, variables }, root) {
   if (command === null) return
   // Windows spells the variable `Path`.
   const name = Object.keys(process.env).find((it) => it.toUpperCase() === 'PATH') ?? 'PATH'
   const env = {
     ...process.env,
     ...variables,
-    [name]: `${path.resolve('node_modules/.bin')}${path.delimiter}${process.env[name]}`,
+    [name]: [
+      path.resolve('node_modules/.bin'),
+      path.resolve(root, 'node_modules/.bin'),
+      process.env[name],
+    ].join(path.delimiter),
   }
   if (spawnSync(command, { shell: true, stdio: 'inherit', env }).status !== 0)
     refuse(`nothing was deployed, because this failed: ${command}`)
 }
 
-/** Lists the files to upload, with forward slashes. @param {string} folder @param {string[]} excluded @returns {string[]} */
-function filesIn(folder, excluded) {
+/** Lists the files to upload, from the root and with forward slashes. @param {string} root @param {string} folder @param {string[]} excluded @returns {string[]} */
+function filesIn(root, folder, excluded) {
   return fs
-    .readdirSync(folder)
+    .readdirSync(path.join(root, folder))
     .toSorted()
     .flatMap((name) => {
       const file = path.posix.join(folder, name)
       if (excluded.includes(file) || /^(?:node_modules|\.git|\.DS_Store|\.env(?:\..*)?)$/.test(name))
         return []
       // Links are followed, because their targets may lie outside the project.
-      const found = fs.statSync(file, { throwIfNoEntry: false })
-      return found?.isDirectory() ? filesIn(file, excluded) : found?.isFile() ? [file] : []
+      const found = fs.statSync(path.join(root, file), { throwIfNoEntry: false })
+      return found?.isDirectory() ? filesIn(root, file, excluded) : found?.isFile() ? [file] : []
     })
 }
 
-/**
- * Adds the packages that were installed from files, and points the manifests to those copies.
- *
- * @param {Map<string, Buffer>} files
- */
-function includePackageFiles(files) {
-  if (!files.has('package-lock.json'))
-    refuse('package-lock.json is missing, so the machines could install other versions: run `npm install`')
-  const [manifest, lock] = ['package.json', 'package-lock.json'].map((file) => JSON.parse(readText(file)))
-  for (const group of ['dependencies', 'optionalDependencies', 'devDependencies']) {
-    for (const [name, spec] of Object.entries(manifest[group] ?? {})) {
-      const file = /^file:(.+)$/.exec(spec)?.[1]
-      if (file === undefined || !(path.isAbsolute(file) || file.startsWith('..'))) continue
-      if (!fs.statSync(file, { throwIfNoEntry: false })?.isFile())
-        refuse(
-          `package.json takes ${name} from ${file}, which cannot be uploaded: install it from a .tgz file or a registry`,
-        )
-      const copy = `.packages/${path.basename(file)}`
-      files.set(copy, fs.readFileSync(file))
-      manifest[group][name] = `file:${copy}`
-      Object.assign(lock.packages?.['']?.[group] ?? {}, { [name]: `file:${copy}` })
-      Object.assign(lock.packages?.[`node_modules/${name}`] ?? {}, { resolved: `file:${copy}` })
-    }
-  }
-  files.set('package.json', Buffer.from(JSON.stringify(manifest, null, 2)))
-  files.set('package-lock.json', Buffer.from(JSON.stringify(lock, null, 2)))
-}
-
-/** Returns the script that runs a command in the release, with its variables. @param {Project} project */
-const launcher = ({ variables, start, app }) => `cd -P "$(dirname "$0")" || exit
+/** Returns the script that runs a command in the release, with its variables. @param {Project} project @param {string} place its folder in the release */
+const launcher = ({ variables, start, app }, place) => `cd -P "$(dirname "$0")" || exit
 ${Object.entries({ ...variables, LOCAL_URL })
   .map(([name, value]) => `export ${name}=${quoted(value)}`)
   .join('\n')}
 export PATH="$PWD/node_modules/.bin:$PATH"
-case $1 in
+${place === '.' ? '' : `cd ./${quoted(place)} || exit\nPATH="$PWD/node_modules/.bin:$PATH"\n`}case $1 in
   start) shift; exec ${start} "$@" ;;
   upgrade) shift; exec conflux upgrade ${quoted(app)} "$@" ;;
   *) exec "$@" ;;
@@ -86,18 +63,23 @@ esac
 
 /** Builds the page, and writes the release into `directory`. @param {Project} project @param {string} directory @returns {Release} */
 export function buildRelease(project, directory) {
-  build(project)
-  const excluded = [
-    ...LEFT_OUT,
-    ...project.exclude.map((name) => path.posix.normalize(name).replace(/\/$/, '')),
-  ]
+  const workspace = readWorkspace()
+  const { root, place } = workspace
+  build(project, root)
+  const excluded = [...LEFT_OUT, ...project.exclude].map((name) =>
+    path.posix.join(place, name).replace(/\/$/, ''),
+  )
+  const names = workspace.folders.flatMap((folder) => filesIn(root, folder, excluded))
   /** @type {Map<string, Buffer>} */
-  const files = new Map(filesIn('.', excluded).map((file) => [file, fs.readFileSync(file)]))
-  includePackageFiles(files)
-  files.set('.run', Buffer.from(launcher(project)))
+  const files = new Map(names.map((file) => [file, fs.readFileSync(path.join(root, file))]))
+  for (const [file, content] of packageFiles(workspace)) files.set(file, content)
+  const install = installScript(workspace)
+  if (install !== undefined) files.set(INSTALL_FILE, Buffer.from(install))
+  files.set('.run', Buffer.from(launcher(project, place)))
   const hash = createHash('sha256')
   for (const [file, content] of files) {
-    const mode = fs.existsSync(file) && fs.statSync(file).mode & 0o100 ? 0o700 : 0o600
+    const original = fs.statSync(path.join(root, file), { throwIfNoEntry: false })
+    const mode = original !== undefined && original.mode & 0o100 ? 0o700 : 0o600
     hash.update(`${file}\0${content.length}\0`).update(content)
     fs.mkdirSync(path.dirname(path.join(directory, file)), { recursive: true })
     fs.writeFileSync(path.join(directory, file), content, { mode })
