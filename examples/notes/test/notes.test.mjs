@@ -1,0 +1,189 @@
+// Runs a production build with three nodes, two writers and a visitor in Chromium.
+import assert from 'node:assert/strict'
+import { execSync } from 'node:child_process'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import path from 'node:path'
+import { after, before, test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { freePort, launch, until } from 'conflux/testing'
+import { launch as launchBrowser } from 'puppeteer-core'
+
+const directory = mkdtempSync(path.join(tmpdir(), 'notes-'))
+const first = await freePort(10)
+const site = `http://localhost:${first + 9}`
+const nodes = ['a', 'b', 'c'].map((id, nth) => {
+  const [peer, http, users] = [0, 3, 6].map((offset) => `127.0.0.1:${first + offset + nth}`)
+  return { id, peer, http, users }
+})
+const programs = []
+const errors = []
+let browser
+let anna
+let ben
+
+function startNode(node) {
+  const flags = {
+    config: 'conflux.toml',
+    id: node.id,
+    data: path.join(directory, node.id),
+    peers: nodes.map(({ id, peer }) => `${id}=${peer}`).join(),
+    http: node.http,
+    users: node.users,
+    origin: site,
+    // Chromium and Next.js share the machine's cores with the nodes.
+    'election-timeout-min': '1s',
+    'election-timeout-max': '2s',
+  }
+  node.program = launch(['node', ...Object.entries(flags).map(([name, value]) => `--${name}=${value}`)], {
+    group: true,
+  })
+  programs.push(node.program)
+  return node.program.ready(`http://${node.users}/readyz`)
+}
+
+const log = () => programs.map((program) => program.log).join('')
+const waitFor = (condition) => until(condition, { seen: () => `${errors.join('\n')}\n${log().slice(-3000)}` })
+const textOf = (page, selector) =>
+  page.evaluate((where) => document.querySelector(where)?.textContent ?? '', selector)
+const has = async (page, selector) => (await page.$(selector)) !== null
+
+/** Returns the editor's text without the labels of cursors. */
+const documentOf = (page) => page.evaluate(() => document.querySelector('.tiptap')?.editor.getText() ?? '')
+
+async function newPage() {
+  const page = await (await browser.createBrowserContext()).newPage()
+  page.on('pageerror', (error) => errors.push(String(error)))
+  page.on('console', (message) => /conflux|hydrat/i.test(message.text()) && errors.push(message.text()))
+  return page
+}
+
+async function submit(page, name, text) {
+  await page.locator(`input[name=${name}]`).fill(text)
+  await page.keyboard.press('Enter')
+}
+
+async function signIn(name) {
+  const page = await newPage()
+  await page.goto(site, { waitUntil: 'networkidle0' })
+  await submit(page, 'name', name)
+  await page.waitForSelector('input[name=title]')
+  return page
+}
+
+async function write(page, end, text) {
+  await page.evaluate((where) => document.querySelector('.tiptap').editor.commands.focus(where), end)
+  await waitFor(() => has(page, '.ProseMirror-focused'))
+  await page.keyboard.type(text)
+}
+
+before(async () => {
+  const env = {
+    NEXT_PUBLIC_CONFLUX_URLS: nodes.map(({ users }) => `http://${users}`).join(),
+    NEXT_TELEMETRY_DISABLED: '1',
+  }
+  execSync('npm run keys && npm run build', { env: { ...process.env, ...env }, stdio: 'inherit' })
+  await Promise.all(nodes.map(startNode))
+  const next = launch(['start', '--port', String(first + 9), '--hostname', 'localhost'], {
+    program: 'node_modules/.bin/next',
+    env,
+    group: true,
+  })
+  programs.push(next)
+  await next.ready(site)
+  browser = await launchBrowser({
+    executablePath: process.env.CONFLUX_CHROMIUM ?? '/usr/bin/chromium',
+    args: ['--disable-background-networking', ...(process.getuid?.() === 0 ? ['--no-sandbox'] : [])],
+  })
+})
+
+after(async () => {
+  await browser?.close()
+  await Promise.all(programs.map((program) => program.stop()))
+  rmSync(directory, { recursive: true })
+})
+
+test('two people write one note, with cursors, and one of them offline', async () => {
+  anna = await signIn('anna')
+  await submit(anna, 'title', 'Our trip')
+  await waitFor(async () => (await textOf(anna, '#saved')) === 'Saved')
+  ben = await signIn('ben')
+  await ben.goto(anna.url())
+  await waitFor(async () => (await textOf(ben, 'body')).includes('could not be found'))
+  await submit(anna, 'guest', 'ben')
+  await waitFor(async () => (await textOf(anna, '#members')).includes('ben'))
+  await ben.reload()
+
+  await write(anna, 'end', 'We take the train.')
+  await waitFor(async () => (await documentOf(ben)) === 'We take the train.')
+  await waitFor(async () => (await textOf(ben, '.collaboration-carets__label')) === 'anna')
+
+  await ben.setOfflineMode(true)
+  await write(ben, 'end', ' I book the hotel.')
+  await write(anna, 'start', 'Friday: ')
+  await waitFor(async () => (await textOf(anna, '#saved')) === 'Saved')
+  assert.equal(await documentOf(anna), 'Friday: We take the train.')
+  assert.match(await textOf(ben, '#saved'), /Not saved yet/)
+  await ben.setOfflineMode(false)
+  for (const page of [anna, ben])
+    await waitFor(async () => (await documentOf(page)) === 'Friday: We take the train. I book the hotel.')
+})
+
+test('the public page is rendered on the server, and becomes live without a flash', async () => {
+  const url = anna.url().replace('/notes/', '/public/')
+  const html = async () => (await fetch(url)).text()
+  assert.doesNotMatch(await html(), /We take the train/)
+  await anna.click('#publish')
+  await waitFor(async () => (await html()).includes('<p>Friday: We take the train. I book the hotel.</p>'))
+
+  const visitor = await newPage()
+  await visitor.evaluateOnNewDocument(() => {
+    // Once the text is there, every later state of the page must have it.
+    globalThis.seen = []
+    new MutationObserver(() => {
+      const isShown = document.querySelector('article')?.textContent.includes('the train') === true
+      if (isShown !== (globalThis.seen.at(-1) ?? false)) globalThis.seen.push(isShown)
+    }).observe(document, { subtree: true, childList: true, characterData: true })
+  })
+  await visitor.goto(url)
+  await waitFor(() => has(visitor, 'article[data-status=ready]'))
+  await write(anna, 'end', ' Thanks!')
+  await waitFor(async () => (await textOf(visitor, 'article')).endsWith('Thanks!'))
+  assert.deepEqual(await visitor.evaluate(() => globalThis.seen), [true])
+
+  await anna.click('#publish')
+  await waitFor(async () => !(await has(visitor, 'article')))
+})
+
+test('the assistant streams to both, survives a killed leader, and stops when it is cancelled', async () => {
+  await submit(anna, 'prompt', 'Count for me')
+  await waitFor(async () => (await textOf(ben, '#reply[data-status=writing]')).length > 20)
+  if (process.env.NOTES_SCREENSHOT) {
+    await write(ben, 'end', ' See you.')
+    await sleep(2000)
+    await anna.screenshot({ path: process.env.NOTES_SCREENSHOT })
+  }
+  const { leader } = await (await fetch(`http://${nodes[0].http}/status`)).json()
+  const killed = nodes.find(({ id }) => id === leader)
+  await killed.program.stop()
+  const whole = Array.from({ length: 200 }, (_, nth) => `${nth + 1} `).join('')
+  for (const page of [anna, ben]) {
+    await waitFor(() => has(page, '#reply[data-status=done]'))
+    assert.equal(await textOf(page, '#reply'), whole)
+  }
+
+  // The server and the editors continue with the other nodes.
+  await ben.reload()
+  await waitFor(() => has(ben, '.tiptap'))
+  await write(anna, 'start', 'Plan. ')
+  await waitFor(async () => (await documentOf(ben)).startsWith('Plan. Friday'))
+
+  const logged = log().split('the model has stopped').length
+  await submit(anna, 'prompt', 'Count again')
+  await waitFor(async () => (await textOf(ben, '#reply[data-status=writing]')).length > 0)
+  await ben.click('#stop')
+  await waitFor(() => has(anna, '#reply[data-status=stopped]'))
+  await waitFor(() => log().split('the model has stopped').length > logged)
+  assert.ok((await textOf(anna, '#reply')).length < whole.length)
+  assert.deepEqual(errors, [])
+})
