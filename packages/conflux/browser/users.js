@@ -335,6 +335,7 @@ class Client {
     checkedRoom(room)
     return {
       name: room,
+      client: this,
       view: (/** @type {string} */ name, /** @type {any[]} */ args = [], options = NO_OPTIONS) => {
         checkOptions("a room's view", options, ['presence', 'fresh'])
         return this.view(name, args, { ...options, room })

@@ -1,4 +1,4 @@
-// The kind of room that stores a Yjs document. It is bundled with the container, so it imports nothing, and it never reads an update.
+// The kind of room that stores a Yjs document. It is bundled with the container, so it imports nothing, and it decodes no update.
 //
 //     base          log
 //     [ blob ]      p3: [ entry, entry, ... ]   p4: [ entry, ... ]      an entry has a short update, or the key of a blob
@@ -20,8 +20,11 @@ export const PAGE_ENTRIES = 16
 /** A longer update becomes a blob, so that the view stays small. */
 const INLINE_LENGTH_MAX = 4000
 
-/** A full document still takes an update of this length, which may be a deletion. */
-const DELETION_LENGTH_MAX = 400
+/** A full document still takes an update of this length, up to twice its limit, so that a small edit can accompany a deletion. */
+const SHORT_LENGTH_MAX = 400
+
+/** Matches an update that only deletes: its first byte, which counts the writers of new items, is 0. */
+const ONLY_DELETES = /^A[A-P]/
 
 /** The length of a chunk of a base. The node would warn of a much longer patch. A page's chunks must fit into a message, and are shorter. */
 export const CHUNK_LENGTH_MAX = 200_000
@@ -50,6 +53,7 @@ const emptyDocument = () => ({
   log: {},
   blobs: {},
   size: 0,
+  unfinishedSize: 0,
   isCompacting: false,
 })
 
@@ -106,7 +110,11 @@ function addChunk(call, key, index, text, isLast) {
   blob.chunks.push(text)
   blob.size += text.length
   blob.isWhole = isLast
-  yjs.size += text.length
+  yjs.unfinishedSize += text.length
+  if (isLast) {
+    yjs.unfinishedSize -= blob.size
+    yjs.size += blob.size
+  }
   if (!isLast) call.schedule(`yjs ${key}`, call.time + UPLOAD_MS, 'yjsAbandoned', [key])
   else if (index > 0) call.cancel(`yjs ${key}`)
   return true
@@ -114,7 +122,10 @@ function addChunk(call, key, index, text, isLast) {
 
 /** @param {Stored} yjs @param {string} key */
 function removeBlob(yjs, key) {
-  yjs.size -= yjs.blobs[key]?.size ?? 0
+  const blob = yjs.blobs[key]
+  if (blob === undefined) return
+  if (blob.isWhole) yjs.size -= blob.size
+  else yjs.unfinishedSize -= blob.size
   delete yjs.blobs[key]
 }
 
@@ -122,6 +133,11 @@ function removeBlob(yjs, key) {
 function checkText(call, text) {
   // Other characters would take more bytes than the limits expect.
   if (typeof text !== 'string' || !BASE64.test(text)) call.reject('An update must be a text in base64.')
+}
+
+/** @param {Call} call @param {number} length @param {number} limit */
+function checkSpace(call, length, limit) {
+  if (storedIn(call.state).size + length > limit) call.reject('The document is full.', { isFull: true })
 }
 
 /** @type {typeof import('../types/yjs-kind.js').addUpdate} */
@@ -156,7 +172,7 @@ function replaceBase(call, { seq, time, blob, index, text, derived }) {
   const firstKept = Math.min(pageOf(seq + 1), pageOf(yjs.seq) - 1)
   for (let page = firstKept - 1; yjs.log[`p${page}`] !== undefined; page--) delete yjs.log[`p${page}`]
   yjs.base = { seq, time, blob }
-  if (derived !== undefined) call.state.derived = derived
+  if (derived !== undefined) call.state.derived = JSON.parse(derived)
 }
 
 /** @type {typeof import('../types/yjs-kind.js').yjsKind} */
@@ -177,11 +193,9 @@ export function yjsKind(options) {
   const admit = (context) => rightOf(context) ?? context.reject('You may not open this document.')
 
   /** @param {Call} call @param {string} text */
-  function admitUpdate(call, text) {
+  function admitText(call, text) {
     if (admit(call) !== 'write') call.reject('You may only read this document.')
     checkText(call, text)
-    if (text.length > DELETION_LENGTH_MAX && storedIn(call.state).size + text.length > sizeMax)
-      call.reject('The document is full.', { isFull: true })
   }
 
   /** @type {import('../types/yjs-kind.js').YjsKind} */
@@ -189,17 +203,26 @@ export function yjsKind(options) {
     initialState: {},
     mutations: {
       yjsPush(call, text) {
-        admitUpdate(call, text)
+        admitText(call, text)
+        if (!ONLY_DELETES.test(text))
+          checkSpace(call, text.length, text.length > SHORT_LENGTH_MAX ? sizeMax : 2 * sizeMax)
         addUpdate(call, text)
       },
-      yjsUpload(call, id, index, text, isLast) {
-        admitUpdate(call, text)
+      yjsUpload(call, id, index, text, remaining) {
+        admitText(call, text)
+        if (!(Number.isSafeInteger(remaining) && remaining >= 0))
+          call.reject('The remaining length must be a whole number.')
         if (typeof id !== 'string' || !/^\w{8,40}$/.test(id))
           call.reject('The id of an upload has 8 to 40 letters or digits.')
         const blob = `u${id}`
-        if (!addChunk(call, blob, index, text, isLast === true))
+        const { blobs, unfinishedSize } = storedIn(call.state)
+        checkSpace(call, (blobs[blob]?.size ?? 0) + text.length + remaining, sizeMax)
+        // The base that a compaction stages may take half of this.
+        if (unfinishedSize + text.length > 2 * sizeMax)
+          call.reject('The document has too many unfinished uploads.')
+        if (!addChunk(call, blob, index, text, remaining === 0))
           call.reject('The upload has a gap. Send the update again.')
-        if (isLast === true) append(call, { time: call.time, blob })
+        if (remaining === 0) append(call, { time: call.time, blob })
       },
     },
     internalMutations: {
@@ -207,14 +230,16 @@ export function yjsKind(options) {
         call.run('yjsCompact', null, { done: 'yjsCompacted' })
       },
       yjsStage(call, blob, index, text) {
+        checkText(call, text)
+        if (!/^b\w+$/.test(blob)) call.reject('The key of a base begins with b.')
         if (!addChunk(call, blob, index, text, false)) call.reject('The staged base has a gap.')
       },
       yjsAbandoned(call, blob) {
-        removeBlob(draftOf(call), blob)
+        if (storedIn(call.state).blobs[blob]?.isWhole === false) removeBlob(draftOf(call), blob)
       },
-      yjsCompacted(call, { result }) {
+      yjsCompacted(call, outcome) {
         const yjs = draftOf(call)
-        if (result) replaceBase(call, result)
+        if (outcome?.result) replaceBase(call, outcome.result)
         yjs.isCompacting = false
         if (yjs.seq > yjs.base.seq) planCompaction(call)
       },

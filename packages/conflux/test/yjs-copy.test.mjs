@@ -110,6 +110,19 @@ for (const name of VERSIONS) {
       assert.ok(drops > 300, `${drops} updates were dropped`)
     })
 
+    test('the difference has exactly the new deletions', () => {
+      const page = new Y.Doc()
+      const text = page.getText('code')
+      text.insert(0, 'ab'.repeat(500))
+      for (let at = 0; at < 400; at++) text.delete(at, 1)
+      const copy = new RoomCopy(Y.encodeStateAsUpdate(page))
+      // This extends a deleted range.
+      text.delete(399, 2)
+      const missing = copy.missingFrom(page)
+      copy.add(missing)
+      assert.deepEqual([missing.length < 30, contentOf(copy.doc)], [true, contentOf(page)])
+    })
+
     test('the difference leaves out the edits that wait for others', () => {
       const writer = new Y.Doc()
       const updates = []

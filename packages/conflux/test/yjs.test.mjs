@@ -60,10 +60,11 @@ onBothHosts((host) => {
         await anna.perform('yjsPush', [updateOf(doc, (text) => text.insert(0, 'a'))])
       await anna.perform('yjsPush', [updateOf(doc, (text) => text.insert(3, 'b'.repeat(30_000)))])
       await anna.perform('yjsPush', ['AQID'])
-      await anna.perform('yjsUpload', [`unfinished${round}`, 0, 'AAAA', false])
+      await anna.perform('yjsUpload', [`unfinished${round}`, 0, 'AAAA', 4])
       await site.advance(600_000)
       const { yjs, derived } = await room.state()
       assert.ok(derived === codeOf(doc) && codeOf(await loadDocument(room)) === derived)
+      assert.equal(yjs.unfinishedSize, 0)
       assert.deepEqual([Object.keys(yjs.log).length, Object.keys(yjs.blobs)], [2, [yjs.base.blob]])
       assert.deepEqual(
         [yjs.base.seq, yjs.size, yjs.isCompacting],
@@ -79,7 +80,7 @@ onBothHosts((host) => {
     const { yjsCompact } = yjsEffects()
     async function overtaken(args, context) {
       const result = await yjsCompact(args, context)
-      for (let nth = 0; isFirst && nth < 40; nth++)
+      for (let nth = isFirst ? 0 : 40; nth < 40; nth++)
         await context.asOperator
           .as('anna')
           .room(ROOM)
@@ -98,6 +99,29 @@ onBothHosts((host) => {
     }
   })
 
+  test('no result of derive stops a compaction', async (t) => {
+    t.mock.method(console, 'error', () => {})
+    const nested = (depth) => (depth === 0 ? 1 : [nested(depth - 1)])
+    const results = [
+      2 ** 60,
+      '😀'.slice(1),
+      JSON.parse('{"__proto__":1}'),
+      { ['😀'.slice(1)]: 1 },
+      1n,
+      '"'.repeat(199_000),
+    ]
+    results.push(...[100, 120, 124, 126, 128, 250, 254, 256].map(nested))
+    let result
+    const { site, anna, room } = await open(t, { effects: yjsEffects({ derive: () => result }) })
+    const doc = new Y.Doc()
+    for (result of results) {
+      await anna.perform('yjsPush', [updateOf(doc, (text) => text.insert(0, 'a'))])
+      await site.advance(2000)
+      const { yjs } = await room.state()
+      assert.equal(yjs.base.seq, yjs.seq)
+    }
+  })
+
   test('a reader cannot write, a stranger gets nothing, and a full document takes a deletion', async (t) => {
     const { site, anna } = await open(t, { app: APP.replace('yjsKind({', 'yjsKind({ sizeMax: 3000,') })
     const doc = new Y.Doc()
@@ -105,14 +129,21 @@ onBothHosts((host) => {
     await anna.perform('yjsPush', [updateOf(doc, (text) => text.insert(0, 'a'.repeat(2000)))])
     const ben = site.as('ben').room(ROOM)
     await assert.rejects(ben.perform('yjsPush', ['AAAA']), /only read/)
-    await assert.rejects(ben.perform('yjsUpload', ['12345678', 0, 'AAAA', true]), /only read/)
+    await assert.rejects(ben.perform('yjsUpload', ['12345678', 0, 'AAAA', 0]), /only read/)
     const carl = site.as('carl').room(ROOM)
     for (const [view, ...args] of [['yjsTail'], ['yjsAfter', 0, 0], ['yjsBlob', 'a0', 0]])
       await assert.rejects(carl.query(view, args), /may not open/)
     assert.deepEqual([await ben.receives('yjsAwareness'), await carl.receives('yjsAwareness')], [true, false])
     for (const text of [7, '', 'ä', null]) await assert.rejects(anna.perform('yjsPush', [text]), /base64/)
-    await assert.rejects(anna.perform('yjsUpload', ['12345678', 1, 'AAAA', true]), /has a gap/)
-    await assert.rejects(anna.perform('yjsPush', ['A'.repeat(1000)]), { data: { isFull: true } })
+    await assert.rejects(anna.perform('yjsUpload', ['12345678', 1, 'AAAA', 0]), /has a gap/)
+    await assert.rejects(anna.perform('yjsPush', ['B'.repeat(1000)]), { data: { isFull: true } })
+    await assert.rejects(anna.perform('yjsUpload', ['12345678', 0, 'BBBB', 1000]), /is full/)
+    // An unfinished upload takes none of the document's space.
+    for (const id of ['unfinished1', 'unfinished2'])
+      await anna.perform('yjsUpload', [id, 0, 'B'.repeat(200), 4])
+    for (let nth = 0; nth < 8; nth++) await anna.perform('yjsPush', ['B'.repeat(400)])
+    await assert.rejects(anna.perform('yjsPush', ['B'.repeat(400)]), /is full/)
+    t.mock.method(console, 'error', () => {})
     await anna.perform('yjsPush', [updateOf(doc, (text) => text.delete(0, 2000))])
     await site.advance(2000)
     await anna.perform('yjsPush', [updateOf(doc, (text) => text.insert(0, 'b'.repeat(1000)))])
@@ -172,11 +203,27 @@ test('pages follow their rights, their cursors and their user', async (t) => {
   await programs.until(
     () => codeOf(reader.doc).startsWith('secret') && reader.awareness.getStates().size === 2,
   )
-  writer.provider.close()
-  await programs.until(() => reader.awareness.getStates().size === 1)
+
+  // Two providers of one page have a cursor each, and the last edit before `close` is saved.
+  const second = openPage(t, anna)
+  await programs.until(() => reader.awareness.getStates().size === 3)
+  writer.text.insert(0, 'last words '.repeat(10_000))
+  writer.doc.destroy()
+  await programs.until(
+    () => codeOf(reader.doc).startsWith('last words') && reader.awareness.getStates().size === 2,
+  )
+  assert.ok(reader.awareness.getStates().has(second.doc.clientID))
   assert.deepEqual([...writer.errors, ...reader.errors], [])
   assert.throws(() => provide(anna.room(ROOM), new Y.Doc({ gc: false })), /gc: false/)
 })
+
+const contentOf = ({ doc }) =>
+  JSON.stringify([
+    doc.getText('code').toDelta(),
+    doc.getXmlFragment('tree').toString(),
+    doc.getArray('marks').toArray(),
+    doc.getText('pastes').length,
+  ])
 
 const SEEDS = process.env.YJS_SEEDS?.split('..').map(Number) ?? [0, 1]
 
@@ -225,13 +272,6 @@ for (let seed = SEEDS[0]; seed < SEEDS[1]; seed++) {
     async function converge() {
       link.isCut = false
       const late = openPage(t, connect('owner'))
-      const contentOf = ({ doc }) =>
-        JSON.stringify([
-          doc.getText('code').toDelta(),
-          doc.getXmlFragment('tree').toString(),
-          doc.getArray('marks').toArray(),
-          doc.getText('pastes').length,
-        ])
       const all = [...pages, late]
       await programs.until(() =>
         all.every((page) => page.provider.isSaved() && contentOf(page) === contentOf(late)),
@@ -312,15 +352,22 @@ test('a page notices a restore although the log has grown past its position', as
 test("a page sends no edit as its client's next user", async (t) => {
   const programs = project(t)
   const { urls } = await startTrio(programs)
-  let user = 'anna'
-  const client = programs.connect(urls, { token: () => tokenFor(user) })
-  await client.room(ROOM).perform('share', ['login:anna', 'read'])
-  await client.room(ROOM).perform('share', ['login:ben', 'write'])
-  const page = openPage(t, client)
-  await programs.until(() => page.provider.status() === 'ready')
-  page.text.insert(0, "Anna's")
-  user = 'ben'
-  await client.reconnect()
-  await programs.until(() => page.provider.error()?.code === 'unauthorized')
-  assert.equal((await client.room(ROOM).query('yjsTail')).seq, 0)
+  const owner = programs.connect(urls, { token: tokenFor('ben') }).room(ROOM)
+  await owner.perform('share', ['login:ben', 'write'])
+  for (const [right, status] of [
+    ['read', 'ready'],
+    [null, 'refused'],
+    [null, 'loading'],
+  ]) {
+    await owner.perform('share', ['login:anna', right])
+    let user = 'anna'
+    const client = programs.connect(urls, { token: () => tokenFor(user) })
+    const page = openPage(t, client)
+    await programs.until(() => page.provider.status() === status)
+    page.text.insert(0, "Anna's")
+    user = 'ben'
+    await client.reconnect()
+    await programs.until(() => page.provider.error()?.code === 'unauthorized')
+    assert.equal((await client.room(ROOM).query('yjsTail')).seq, 0)
+  }
 })

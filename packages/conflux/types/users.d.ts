@@ -552,6 +552,8 @@ export interface View<Value = any> {
 export interface Room<App extends Container = any, Whole = any, Waiting = string> {
   /** The name of the room. */
   readonly name: string
+  /** The client that has returned this handle. */
+  readonly client: Pick<Client, 'caller' | 'hasLostUser' | 'subscribe'>
   /** Opens a view of this room, like {@link Client.view}. */
   view: <Name extends ViewName<App>>(
     name: Name,

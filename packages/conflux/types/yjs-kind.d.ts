@@ -34,8 +34,10 @@ export interface YjsStored {
   log: Record<string, YjsEntry[]>
   /** The base and the long updates. */
   blobs: Record<string, { chunks: string[]; size: number; isWhole: boolean }>
-  /** The characters of all blobs, and of the entries after the base. */
+  /** The characters of all whole blobs, and of the entries after the base. */
   size: number
+  /** The characters of the other blobs. */
+  unfinishedSize: number
   /** Whether a compaction is planned or running. */
   isCompacting: boolean
 }
@@ -56,8 +58,16 @@ export interface YjsCompaction extends YjsBase {
   index: number
   /** The last chunk. */
   text: string
-  /** The result of `derive`, if the server has that function. */
-  derived?: unknown
+  /** The JSON of the result of `derive`, if the server has that function. */
+  derived?: string
+}
+
+/** The state of one `Awareness`. */
+export interface YjsCursor {
+  /** The Yjs id of its document. */
+  client: number
+  /** Its local state. */
+  state: any
 }
 
 /** The options of {@link yjsKind}. */
@@ -66,7 +76,7 @@ export interface YjsKindOptions<State> {
   access: (
     context: Pick<ViewContext<State>, 'state' | 'caller' | 'claims' | 'room' | 'read' | 'reject'>,
   ) => YjsRight | undefined
-  /** The size of the stored document, in characters of base64, above which only very short updates are accepted. Default: 16,000,000. */
+  /** The size of the stored document, in characters of base64, above which only deletions and very short updates are accepted. Default: 16,000,000. */
   sizeMax?: number
 }
 
@@ -80,7 +90,7 @@ export interface YjsKind {
   /** The mutations with which a page adds an update, whole or in chunks. */
   mutations: {
     yjsPush: (call: Call, text: string) => void
-    yjsUpload: (call: Call, id: string, index: number, text: string, isLast: boolean) => void
+    yjsUpload: (call: Call, id: string, index: number, text: string, remaining: number) => void
   }
   /** The steps of a compaction, and the removal of an unfinished blob. */
   internalMutations: {
@@ -97,10 +107,7 @@ export interface YjsKind {
   }
   /** The cursors. */
   signals: {
-    yjsAwareness: (
-      viewer: Viewer,
-      value: { client: number; state: any } | null,
-    ) => { client: number; state: any } | null
+    yjsAwareness: (viewer: Viewer, cursors: YjsCursor[] | null) => YjsCursor[] | null
   }
   /** Admits the readers and the writers to all signals of the room. */
   audience: (viewer: Viewer) => boolean

@@ -51,7 +51,7 @@ export interface Provider<Awareness extends YjsAwareness | undefined = YjsAwaren
   isSaved: () => boolean
   /** Calls `listener` whenever `status`, `canWrite` or `isSaved` has changed. Returns a function that unsubscribes. */
   subscribe: (listener: () => void) => () => void
-  /** Stops the provider at once. Edits that are not saved stay in the document. Destroying the document also does this. */
+  /** Stops the provider. If its status is `ready`, the client still sends the edits that are not saved. Destroying the document also does this. */
   close: () => void
 }
 

@@ -1,6 +1,7 @@
 // Reads a room's document in a server function, and folds its log into a new base.
 import * as Y from 'yjs'
 import { messageOf, randomHex } from '../connection.js'
+import { copied } from '../values.js'
 import { CHUNK_LENGTH_MAX, entryAt, storedIn } from '../yjs-kind.js'
 import { fromBase64, toBase64 } from './base64.js'
 import { RoomCopy, checkYjs } from './room-copy.js'
@@ -14,40 +15,76 @@ const ENTRIES_MAX = 10_000
 /** The effect's result has the last chunk and the derived value, and both must fit into one patch. */
 const DERIVED_LENGTH_MAX = 400_000
 
-/** Returns the document up to an entry. @param {Stored} yjs @param {number} last @param {(seq: number, error: unknown) => void} onDropped */
-function documentOf({ base, log, blobs }, last, onDropped) {
+/** A damaged update takes as long as loading the document. One compaction therefore stops after this time, and the next one continues. */
+const WORK_MS_MAX = 2000
+
+/** Other requests and effects of the process get a turn after this time. */
+const TURN_MS = 20
+
+/**
+ * Applies the log to the base. Resolves with the document, the number of its last entry, and why entries were dropped.
+ *
+ * @param {Stored} yjs @param {{ entriesMax: number, workMsMax: number }} limits
+ */
+async function folded({ seq: last, base, log, blobs }, { entriesMax, workMsMax }) {
   const textOf = (/** @type {string} */ blob) => blobs[blob].chunks.join('')
   const copy = new RoomCopy(base.blob === null ? undefined : fromBase64(textOf(base.blob)))
-  for (let seq = base.seq + 1; seq <= last; seq++) {
+  const dropped = []
+  const began = performance.now()
+  let turnBegan = began
+  let { seq } = base
+  while (
+    seq < Math.min(last, base.seq + entriesMax) &&
+    (seq === base.seq || performance.now() - began < workMsMax)
+  ) {
+    seq += 1
     const entry = /** @type {Entry} */ (entryAt(log, seq))
     try {
       copy.add(fromBase64(entry.text ?? textOf(entry.blob)))
     } catch (error) {
-      onDropped(seq, error)
+      dropped.push(`update ${seq}: ${messageOf(error)}`)
     }
+    if (performance.now() - turnBegan < TURN_MS) continue
+    await nextTurn()
+    turnBegan = performance.now()
   }
-  return copy.doc
+  return { doc: copy.doc, seq, dropped }
+}
+
+/** Unlike a timer, this also works while a test has replaced the timers. */
+function nextTurn() {
+  const { port1, port2 } = new MessageChannel()
+  return new Promise((resolve) => {
+    port1.addEventListener('message', resolve)
+    port1.start()
+    port2.postMessage(null)
+  }).finally(() => port1.close())
 }
 
 /** @type {typeof import('../../types/yjs.js').loadDocument} */
 export async function loadDocument(room) {
   checkYjs()
-  const yjs = storedIn(await room.state())
-  return documentOf(yjs, yjs.seq, () => {})
+  const { doc } = await folded(storedIn(await room.state()), { entriesMax: Infinity, workMsMax: Infinity })
+  return doc
 }
 
-/** Returns the result of `derive` as JSON. A failure must not stop the compaction, so it gives `null`. @param {() => unknown} derive @param {string} place */
+/** Returns the JSON of the result of `derive`. A failure must not stop the compaction, so it gives `null`. @param {() => unknown} derive @param {string} place */
 async function derivedBy(derive, place) {
   try {
-    const json = JSON.stringify((await derive()) ?? null)
+    // A preview may end in half of a character.
+    const json = JSON.stringify((await derive()) ?? null, (_, value) =>
+      typeof value === 'string' ? value.toWellFormed() : value,
+    )
     if (json.length > DERIVED_LENGTH_MAX)
       throw new RangeError(
         `its result has ${json.length} characters of JSON; at most ${DERIVED_LENGTH_MAX} are allowed`,
       )
-    return JSON.parse(json)
+    // This throws for a value that the state of a room cannot hold.
+    copied({ state: { derived: JSON.parse(json) } }, 'room')
+    return json
   } catch (error) {
     console.error('conflux: derive has failed for the document%s:', place, error)
-    return null
+    return 'null'
   }
 }
 
@@ -61,14 +98,9 @@ export function yjsEffects({ derive, ...unknown } = {}) {
       const room = name === null ? asOperator : asOperator.room(name)
       const place = name === null ? '' : ` of the room ${JSON.stringify(name)}`
       const yjs = storedIn(await room.state())
-      const seq = Math.min(yjs.seq, yjs.base.seq + ENTRIES_MAX)
-      if (seq === yjs.base.seq) return null
+      if (yjs.seq === yjs.base.seq) return null
 
-      /** @type {string[]} */
-      const dropped = []
-      const doc = documentOf(yjs, seq, (number, error) =>
-        dropped.push(`update ${number}: ${messageOf(error)}`),
-      )
+      const { doc, seq, dropped } = await folded(yjs, { entriesMax: ENTRIES_MAX, workMsMax: WORK_MS_MAX })
       if (dropped.length > 0)
         console.error(
           'conflux: %d damaged updates of the document%s were dropped; the first is %s',

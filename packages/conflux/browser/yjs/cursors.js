@@ -6,7 +6,12 @@
 /** An `Awareness` renews its state every 15 s. */
 const TTL_MS = 40_000
 
+/** The open instances of each client. A page has one signal in a room, so the providers of one room share it. @type {WeakMap<object, Set<Cursors>>} */
+const instances = new WeakMap()
+
 export class Cursors {
+  /** The open instances of this client, including this one. */
+  #siblings
   #room
   #awareness
   #report
@@ -20,6 +25,8 @@ export class Cursors {
     this.#room = room
     this.#awareness = awareness
     this.#report = report
+    this.#siblings = (instances.get(room.client) ?? new Set()).add(this)
+    instances.set(room.client, this.#siblings)
     this.#signals = room.signals('yjsAwareness')
     this.#signals.subscribe(this.#onSignals)
     awareness.on('update', this.#onUpdate)
@@ -29,13 +36,14 @@ export class Cursors {
   /** @param {boolean} isSameUser whether the client still has the user who has sent the cursor */
   close(isSameUser) {
     this.#awareness.off('update', this.#onUpdate)
-    if (isSameUser) this.#send(null)
+    this.#siblings.delete(this)
+    if (isSameUser) this.#send()
     this.#signals.close()
     this.#show([])
   }
 
   #onUpdate = (/** @type {unknown} */ _, /** @type {unknown} */ origin) => {
-    if (origin !== this) this.#send(this.#awareness.getLocalState())
+    if (origin !== this) this.#send()
   }
 
   #onSignals = () => {
@@ -43,16 +51,19 @@ export class Cursors {
     const isBack = isReady && !this.#wasReady
     this.#wasReady = isReady
     // The last signal has ended with its socket.
-    if (isBack) this.#send(this.#awareness.getLocalState())
+    if (isBack) this.#send()
     this.#show(this.#signals.get())
   }
 
-  /** @param {object | null} state */
-  #send(state) {
+  #send() {
     if (!this.#wasReady) return
+    const inRoom = [...this.#siblings].filter((other) => other.#room.name === this.#room.name)
+    const cursors = inRoom
+      .map((other) => ({ client: other.#awareness.clientID, state: other.#awareness.getLocalState() }))
+      .filter(({ state }) => state !== null)
     try {
       // Editors put instances of classes into their state.
-      const value = state && { client: this.#awareness.clientID, state: JSON.parse(JSON.stringify(state)) }
+      const value = cursors.length === 0 ? null : JSON.parse(JSON.stringify(cursors))
       this.#room.signal('yjsAwareness', [value], { ttl: TTL_MS })
     } catch (error) {
       this.#report(error)
@@ -65,10 +76,12 @@ export class Cursors {
     /** @type {Map<number, string>} */
     const now = new Map()
     for (const { caller, value } of signals) {
-      const isValid =
-        Number.isInteger(value?.client) && typeof value.state === 'object' && value.state !== null
-      if (isValid && value.client !== clientID)
-        now.set(value.client, JSON.stringify({ ...value.state, caller }))
+      for (const cursor of Array.isArray(value) ? value : []) {
+        const isValid =
+          Number.isInteger(cursor?.client) && typeof cursor.state === 'object' && cursor.state !== null
+        if (isValid && cursor.client !== clientID)
+          now.set(cursor.client, JSON.stringify({ ...cursor.state, caller }))
+      }
     }
 
     const removed = [...this.#shown.keys()].filter((client) => !now.has(client))

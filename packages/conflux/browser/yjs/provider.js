@@ -29,7 +29,17 @@ const PAUSE_MS_MIN = 250
 const PAUSE_MS_MAX = 30_000
 
 /** The errors that only mean that the connection was bad. */
-const OF_CONNECTION = ['unknown', 'never_proposed', 'timeout']
+const OF_CONNECTION = new Set(['unknown', 'never_proposed', 'timeout'])
+
+/** Returns the calls that add an update. @param {string} text @returns {{ name: string, args: unknown[] }[]} */
+function callsFor(text) {
+  if (text.length <= CHUNK_LENGTH) return [{ name: 'yjsPush', args: [text] }]
+  const id = randomHex(12)
+  return Array.from({ length: Math.ceil(text.length / CHUNK_LENGTH) }, (_, index) => {
+    const end = Math.min((index + 1) * CHUNK_LENGTH, text.length)
+    return { name: 'yjsUpload', args: [id, index, text.slice(index * CHUNK_LENGTH, end), text.length - end] }
+  })
+}
 
 /** Waits longer after each failure in a row. */
 class Backoff {
@@ -64,10 +74,13 @@ export class Provider {
   #onError
   #tail
   #cursors
+  #unsubscribe
+  /** Whether the client had lost a user before this provider was created. */
+  #hadLostUser
   #listeners = new Listeners()
   /** The values that were last reported to the listeners. */
   #announced = ''
-  /** The user who has first loaded the document. Edits are sent as no other. @type {string | null} */
+  /** The first user that the client has had since this provider was created. Edits are sent as no other. @type {string | null} */
   #user = null
   /** The reason that the provider has stopped for good. @type {ConfluxError | null} */
   #stopped = null
@@ -78,6 +91,8 @@ export class Provider {
   /** Whether queries are fetching what the view lacks. */
   #isFetching = false
   #isLoaded = false
+  /** Whether an update of the room is being applied to the document. */
+  #isShowing = false
   #fetchBackoff = new Backoff()
 
   /** The local edits since the last push. They do not matter while `#mustCompare` is set. @type {Uint8Array[]} */
@@ -95,7 +110,7 @@ export class Provider {
   constructor(room, doc, options) {
     checkOptions('provide', options, ['awareness', 'onError'])
     checkYjs()
-    if (typeof room?.view !== 'function' || typeof room.signals !== 'function')
+    if (typeof room?.view !== 'function' || room.client === undefined)
       throw invalid("provide takes a room of a page's client, as in provide(client.room('doc/7'), ydoc)")
     if (!(doc instanceof Y.Doc))
       throw invalid(
@@ -118,6 +133,9 @@ export class Provider {
     this.#tail = room.view('yjsTail', [])
     this.#cursors = awareness && new Cursors(room, awareness, this.#report)
     this.#tail.subscribe(this.#onTail)
+    this.#user = room.client.caller
+    this.#hadLostUser = room.client.hasLostUser()
+    this.#unsubscribe = room.client.subscribe(this.#onClient)
     doc.on('update', this.#onEdit)
     doc.on('destroy', this.close)
     // The view may be open already. The caller gets the provider before the document changes.
@@ -138,7 +156,14 @@ export class Provider {
 
   subscribe = (/** @type {() => void} */ listener) => this.#listeners.add(listener)
 
-  close = () => this.#stop(new ConfluxError('the provider is closed', 'closed'))
+  close = () => {
+    if (!this.#isSaved && this.#isLoaded && this.#liveTail()?.right === 'write' && this.#compare()) {
+      // The client keeps these calls in order, and repeats them after a reconnect.
+      const calls = this.#unsent.splice(0).flatMap((update) => callsFor(toBase64(update)))
+      Promise.all(calls.map(({ name, args }) => this.#room.perform(name, args))).catch(this.#report)
+    }
+    this.#stop(new ConfluxError('the provider is closed', 'closed'))
+  }
 
   /** @param {ConfluxError} reason */
   #stop(reason) {
@@ -146,8 +171,9 @@ export class Provider {
     this.#stopped = reason
     this.#doc.off('update', this.#onEdit)
     this.#doc.off('destroy', this.close)
-    this.#cursors?.close(reason.code === 'closed')
+    this.#cursors?.close(reason.code !== 'unauthorized')
     this.#tail.close()
+    this.#unsubscribe()
     this.#fetchBackoff.skip()
     this.#pushBackoff.skip()
     this.#announce()
@@ -159,18 +185,20 @@ export class Provider {
     return tail?.user === this.#user ? tail : undefined
   }
 
+  #onClient = () => {
+    const { caller, hasLostUser } = this.#room.client
+    // The document may have the stored edits of a user whom no node has named yet.
+    const hasLeftUnnamed = this.#user === null && hasLostUser() && !this.#hadLostUser
+    this.#user ??= caller
+    if (hasLeftUnnamed || (caller !== null && caller !== this.#user))
+      this.#stop(
+        new ConfluxError('the user has changed: create a new document and a new provider', 'unauthorized'),
+      )
+  }
+
   #onTail = () => {
     if (this.#stopped !== null) return
-    if (this.#tail.status() === 'ready') {
-      const { user } = this.#tail.get()
-      this.#user ??= user
-      if (user !== this.#user) {
-        this.#stop(
-          new ConfluxError('the user has changed: create a new document and a new provider', 'unauthorized'),
-        )
-        return
-      }
-    } else {
+    if (this.#tail.status() !== 'ready') {
       // The room may be restored before this page sees it again.
       this.#mustCompare = true
       this.#fetchBackoff.reset()
@@ -283,15 +311,19 @@ export class Provider {
 
   /** An editor's observers run inside this, and may throw. @param {Uint8Array} update */
   #show(update) {
+    this.#isShowing = true
     try {
       Y.applyUpdate(this.#doc, update, this)
     } catch (error) {
       this.#report(error)
     }
+    this.#isShowing = false
   }
 
   #onEdit = (/** @type {Uint8Array} */ update, /** @type {unknown} */ origin) => {
     if (origin === this) return
+    // Yjs tidies formats after a remote change. The writers send the same deletions, so a reader has nothing to save.
+    if (this.#isShowing && origin === null && !this.canWrite()) return
     if (!this.#mustCompare) this.#unsent.push(update)
     this.#isSaved = false
     // The edits of one task share a push.
@@ -311,11 +343,7 @@ export class Provider {
     if (this.#isSending) return
     this.#isSending = true
     while (!this.#isFetching && this.#isLoaded && this.#liveTail() !== undefined) {
-      if (this.#mustCompare) {
-        const missing = this.#copy.missingFrom(this.#doc)
-        this.#unsent = missing === null ? [] : [missing]
-        this.#mustCompare = false
-      }
+      if (this.#mustCompare && !this.#compare()) break
       this.#isSaved = this.#unsent.length === 0
       if (this.#isSaved || !this.canWrite()) break
       this.#announce()
@@ -335,24 +363,29 @@ export class Provider {
     this.#announce()
   }
 
+  /** Replaces the unsent edits by everything that the room lacks. Stops the provider if the room cannot take that. */
+  #compare() {
+    try {
+      const missing = this.#copy.missingFrom(this.#doc)
+      this.#unsent = missing === null ? [] : [missing]
+      this.#mustCompare = false
+      return true
+    } catch (cause) {
+      const message = `the document cannot be saved in ${this.#room.name}, because the room would drop its update: ${messageOf(cause)}`
+      const error = new ConfluxError(message, 'invalid', { cause })
+      this.#report(error)
+      this.#stop(error)
+      return false
+    }
+  }
+
   /** @param {string} text */
   async #push(text) {
     this.#lastPush = text
-    if (text.length <= CHUNK_LENGTH) {
-      await this.#room.perform('yjsPush', [text])
-      return
-    }
-    const id = randomHex(12)
-    for (let index = 0; index * CHUNK_LENGTH < text.length; index++) {
+    for (const { name, args } of callsFor(text)) {
       if (this.#liveTail() === undefined)
         throw new ConfluxError('the upload was interrupted', 'never_proposed')
-      const end = (index + 1) * CHUNK_LENGTH
-      await this.#room.perform('yjsUpload', [
-        id,
-        index,
-        text.slice(index * CHUNK_LENGTH, end),
-        end >= text.length,
-      ])
+      await this.#room.perform(name, args)
     }
   }
 
@@ -365,7 +398,7 @@ export class Provider {
 
   /** @param {any} error */
   #reportUnlessConnection(error) {
-    if (!OF_CONNECTION.includes(error?.code)) this.#report(error)
+    if (!OF_CONNECTION.has(error?.code)) this.#report(error)
   }
 
   /** Calls `onError` later, so that it finds the provider in a consistent state. @param {any} error */

@@ -11,7 +11,7 @@ const CHANGES_MAX = 1000
 /** Throws unless this version of Yjs has what the copy relies on. */
 export function checkYjs() {
   const { store } = new Y.Doc()
-  if (store.pendingStructs !== null || store.pendingDs !== null || !('snapshotContainsUpdate' in Y))
+  if (store.pendingStructs !== null || store.pendingDs !== null || typeof Y.decodeUpdate !== 'function')
     throw new Error('conflux/yjs needs a version of yjs from 13.6.8 on, and below 14')
 }
 
@@ -85,16 +85,17 @@ export class RoomCopy {
     return change
   }
 
-  /** Returns the update with everything that another document has and this copy lacks, or `null`. @param {Y.Doc} other */
+  /** Returns the update with everything that another document has and this copy lacks, or `null`. Throws if the room would drop it. @param {Y.Doc} other */
   missingFrom(other) {
+    if (Y.equalSnapshots(Y.snapshot(other), Y.snapshot(this.doc))) return null
     // Yjs would include the edits that wait for others, and the room would drop the whole update because of them.
     const { store } = other
     const { pendingStructs, pendingDs } = store
     Object.assign(store, { pendingStructs: null, pendingDs: null })
-    const missing = Y.encodeStateAsUpdate(other, Y.encodeStateVector(this.doc))
+    const update = Y.encodeStateAsUpdate(other, Y.encodeStateVector(this.doc))
     Object.assign(store, { pendingStructs, pendingDs })
-    // The update always has all deletions.
-    return Y.snapshotContainsUpdate(Y.snapshot(this.doc), missing) ? null : missing
+    // That update has all deletions that were ever made. Its change to a second copy has only the new ones.
+    return new RoomCopy(Y.encodeStateAsUpdate(this.doc)).add(update)
   }
 
   #checkNothingWaits() {
@@ -106,6 +107,6 @@ export class RoomCopy {
   #rebuild() {
     this.doc = new Y.Doc()
     applyWithoutTidying(this.doc, this.#changes)
-    this.#changes = [Y.encodeStateAsUpdate(this.doc)]
+    if (this.#changes.length > 1) this.#changes = [Y.encodeStateAsUpdate(this.doc)]
   }
 }
