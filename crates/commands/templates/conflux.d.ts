@@ -62,7 +62,11 @@ export interface MutationContext<State> extends Omit<MethodContext<State>, 'stat
   /** Removes a timer, or the effect for which `run` has returned this id. */
   cancel(id: string): void
   /** Starts an effect, and returns its id. The mutation `done` gets its `EffectOutcome` and `args`. `until` is a time of `elapsed`. */
-  run(kind: string, args?: unknown, options?: { done?: string; until?: number }): string
+  run(
+    kind: string,
+    args?: unknown,
+    options?: { done?: string; until?: number; attempts?: number; progress?: string },
+  ): string
 }
 
 /** Changes the state, and may return a result for its caller. Throwing an `Error` rejects, too. */

@@ -35,6 +35,7 @@ const ID_LENGTH_MAX = 256
 
 const ATTEMPTS_MAX = 1_000_000
 
+// oxlint-disable-next-line unicorn/prefer-set-has -- a script may replace `Set`
 const RUN_OPTIONS = ['done', 'until', 'attempts', 'progress']
 
 /**

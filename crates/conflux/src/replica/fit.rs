@@ -184,7 +184,7 @@ fn scheduled_mutations(state: &str) -> BTreeSet<String> {
         let entries = state[SCHEDULE][part].as_object().into_iter().flat_map(|entries| entries.values());
         entries.filter_map(move |entry| entry[field].as_str().map(str::to_owned))
     };
-    names("timers", "mutation").chain(names("effects", "done")).collect()
+    names("timers", "mutation").chain(names("effects", "done")).chain(names("effects", "progress")).collect()
 }
 
 /// The work that a state asks the leader to do.

@@ -347,3 +347,27 @@ fn distant_changes_of_a_long_list_equal_those_of_a_plain_one() {
         assert_eq!(value(&state)["list"], json!(model));
     }
 }
+
+#[test]
+fn only_the_last_attempt_can_add_parts() {
+    let text = "
+        export const initialState = { calls: [] }
+        export const mutations = { ask: (c) => c.run('reply', null, { progress: 'grew' }) }
+        export const internalMutations = { grew(c, { attempt, parts }) { c.state.calls.push([attempt, ...parts]) } }
+    ";
+    let app = app_with(text, patient());
+    let mut state = app.initial();
+    decide(&app, &mut state, "ask", &json!([]));
+    let id = value(&state)["$conflux"]["effects"].as_object().unwrap().keys().next().unwrap().clone();
+    let mut is_accepted = |id: &str, attempt: u32, parts: Value| {
+        let call = Call { method: Method::new("(attempt)", vec![id.into(), attempt.into(), parts]), origin: origin() };
+        matches!(app.decide_batch(&mut state, &batch(0), vec![call]).decisions[0], Decision::Action(_))
+    };
+    assert!(!is_accepted(&id, 1, json!(["before its beginning"])));
+    assert!(is_accepted(&id, 1, json!([])) && is_accepted(&id, 1, json!(["a"])));
+    assert!(!is_accepted(&id, 1, json!([])), "two leaders cannot begin the same attempt");
+    assert!(is_accepted(&id, 3, json!([])));
+    assert!(!is_accepted(&id, 1, json!(["late"])) && !is_accepted(&id, 2, json!([])));
+    assert!(!is_accepted("closed", 3, json!(["b"])));
+    assert_eq!(value(&state)["calls"], json!([[1], [1, "a"], [3]]));
+}

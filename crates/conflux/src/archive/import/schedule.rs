@@ -98,7 +98,7 @@ pub(super) fn merge(state: &str, present: Option<&str>, rule: Rule) -> Result<Me
         if !effect["run"].is_string() || !effect["method"].is_string() {
             return Err(format!("`{SCHEDULE}` is wrong: the effect {id:?} lacks `run` or `method`"));
         }
-        mutations.extend(effect["done"].as_str().map(str::to_owned));
+        mutations.extend(["done", "progress"].iter().filter_map(|option| effect[option].as_str()).map(str::to_owned));
     }
 
     let text = serde_json::to_string(&schedule).expect("it was read from JSON");
