@@ -24,6 +24,8 @@ export const effects: CheckedEffects<typeof app> = {
     for await (const part of fullStream) {
       if (part.type === 'text-delta') progress(part.text)
       if (part.type === 'error') throw part.error
+      if (part.type === 'finish' && ['error', 'other'].includes(part.finishReason))
+        throw new Error('The reply broke off.')
     }
   },
 }

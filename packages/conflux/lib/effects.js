@@ -146,12 +146,17 @@ class Attempts {
         this.abort(number)
       },
     )
+    /** The first half of a character, with which the last part has ended. */
+    let half = ''
     const progress = (/** @type {unknown} */ part) => {
       if (!takesParts)
         throw new TypeError(
           "progress needs a mutation that takes the parts: pass run the option { progress: 'NAME' }",
         )
-      parts.add(checkedPart(part))
+      if (typeof part !== 'string') return parts.add(checkedPart(part))
+      const text = half + part
+      half = /[\ud800-\udbff]/.test(text.slice(-1)) ? text.slice(-1) : ''
+      return parts.add(text.slice(0, text.length - half.length).toWellFormed())
     }
     progressQueues.set(progress, parts)
     this.#running.set(number, () => {

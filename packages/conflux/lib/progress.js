@@ -87,7 +87,7 @@ class Progress {
   #beginPause() {
     this.#pause?.skip()
     /** @type {() => void} */
-    let skip = () => {}
+    let skip
     /** @type {Promise<void>} */
     const over = new Promise((resolve) => {
       const timer = setTimeout(resolve, PAUSE_MS)
@@ -96,7 +96,7 @@ class Progress {
         resolve()
       }
     })
-    this.#pause = { over, skip }
+    this.#pause = { over, skip: () => skip() }
   }
 
   /** Removes the parts for one call from the queue. */

@@ -5,6 +5,7 @@ import { test } from 'node:test'
 import { setImmediate as settle } from 'node:timers/promises'
 import { pathToFileURL } from 'node:url'
 import { start } from 'conflux/testing'
+import { scheduledCall } from '../lib/mutations.js'
 import { Progress } from '../lib/progress.js'
 import { onBothHosts, startOn } from './hosts.mjs'
 import { Programs } from './programs.mjs'
@@ -91,6 +92,14 @@ onBothHosts((host) => {
     assert.deepEqual(outcomes, [{ result: null, seen: 3000 }])
   })
 
+  test('a character that is split between two parts stays whole', async (t) => {
+    const site = await withFunction(t, (_, { progress }) =>
+      'a😀b'.split('').forEach((half) => progress(half)),
+    )
+    await site.room('room').perform('ask', [{ progress: 'grew' }])
+    assert.equal((await site.room('room').state()).parts.join(''), 'a😀b')
+  })
+
   test('a mutation that stores nothing does not end the attempt', async (t) => {
     const site = await withFunction(
       t,
@@ -156,6 +165,14 @@ onBothHosts((host) => {
         code: 'unknown_method',
       })
   })
+})
+
+// `crates/script/tests/it/mutations.rs` has this test for scripts.
+test('inside Node, only the last attempt can add parts', () => {
+  const schedule = { effects: { id: { attempt: 2, progress: 'grew', args: null } } }
+  const accepted = (parts) =>
+    [1, 2, 3].filter((attempt) => scheduledCall(schedule, '(attempt)', ['id', attempt, parts], 0))
+  assert.deepEqual([accepted([]), accepted(['a'])], [[3], [2]])
 })
 
 test('the queue keeps the order, one call under way, and the pause', async () => {

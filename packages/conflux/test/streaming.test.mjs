@@ -19,7 +19,8 @@ export const model = new MockLanguageModelV3({
       yield { type: 'text-start', id: '1' }
       for (let nth = 0; nth < Number(count); nth++) {
         if (nth % 10 === 0) await sleep(10 * Number(pause))
-        if (abortSignal.aborted && mode !== 'stubborn') return
+        if (abortSignal.aborted) return
+        if (nth === 20 && mode === 'cut') return
         if (nth === 20 && mode === 'broken') yield { type: 'error', error: new Error('overloaded') }
         yield { type: 'text-delta', id: '1', delta: letter + String(nth % 100).padStart(2, '0') + ' ' }
       }
@@ -88,9 +89,9 @@ test('a reply costs a viewer bytes in proportion to its length, stops when it is
   assert.deepEqual([(await cancelled.ended()).status, cancelled.text()], ['stopped', text])
 
   const before = timesIn(programs.log, 'the model begins')
-  const broken = await ask(programs, client, '50 1 broken')
-  assert.equal((await broken.ended()).status, 'failed')
-  assert.ok(timesIn(programs.log, 'the model begins') - before <= 3)
+  const broken = [await ask(programs, client, '50 1 broken'), await ask(programs, client, '50 1 cut')]
+  for (const { ended } of broken) assert.equal((await ended()).status, 'failed')
+  assert.ok(timesIn(programs.log, 'the model begins') - before <= 6)
 })
 
 test('a reply is exact after a killed leader, and the limit holds under all leaders', async (t) => {

@@ -48,6 +48,10 @@ export async function startLink(programs, port, { delayMs = 0 } = {}) {
   return link
 }
 
+const reached = (node) => `127.0.0.1:${node.link?.port ?? node.port}`
+
+const get = (url) => fetch(url, { signal: AbortSignal.timeout(2000) }).catch(() => null)
+
 /** Starts the nodes with `app.js`. With `hasLinks`, the other nodes reach each node through its `link`. */
 export async function startTrio(programs, { flags = [], env, hasLinks = false } = {}) {
   programs.write({ 'issuer.key': LOGIN.secret })
@@ -60,7 +64,6 @@ export async function startTrio(programs, { flags = [], env, hasLinks = false } 
     users: `http://127.0.0.1:${first + 6 + nth}`,
   }))
   if (hasLinks) for (const node of nodes) node.link = await startLink(programs, node.port)
-  const reached = (node) => `127.0.0.1:${node.link?.port ?? node.port}`
 
   function start(node, more = []) {
     const own = {
@@ -81,7 +84,6 @@ export async function startTrio(programs, { flags = [], env, hasLinks = false } 
     })
   }
 
-  const get = (url) => fetch(url, { signal: AbortSignal.timeout(2000) }).catch(() => null)
   const ready = (among = nodes) =>
     programs.until(async () =>
       (await Promise.all(among.map(({ users }) => get(`${users}/readyz`)))).every((it) => it?.ok),
