@@ -50,10 +50,10 @@ const PAUSE_MS = 100
 const BUSY_MS = 1000
 
 /** The errors of a node after which another try may succeed. Only the first one leaves open whether a call has run. */
-const TEMPORARY = ['unknown', 'never_proposed', 'unavailable', 'busy', 'no_such_path', 'too_slow']
+const TEMPORARY = new Set(['unknown', 'never_proposed', 'unavailable', 'busy', 'no_such_path', 'too_slow'])
 
 /** The errors of a connection that has carried no request. */
-const NOT_CONNECTED = ['ECONNREFUSED', 'ENOTFOUND', 'EAI_AGAIN', 'UND_ERR_CONNECT_TIMEOUT']
+const NOT_CONNECTED = new Set(['ECONNREFUSED', 'ENOTFOUND', 'EAI_AGAIN', 'UND_ERR_CONNECT_TIMEOUT'])
 
 /** The node that has last answered, by the list of addresses. Later clients then do not wait for one that is down. @type {Map<string, number>} */
 const lastAnswering = new Map()
@@ -211,7 +211,7 @@ class HttpClient {
       const tried = await send(`${this.#origins[place]}/conflux/${verb}`, headers, body, time)
       mayHaveRun ||= tried.mayHaveRun
       const { answer, error, why } = tried
-      if (answer || (error && !TEMPORARY.includes(error.code))) {
+      if (answer || (error && !TEMPORARY.has(error.code))) {
         lastAnswering.set(list, place)
         return { ...tried, mayHaveRun }
       }
@@ -252,7 +252,7 @@ async function send(url, headers, body, timeMs) {
     const { cause } = /** @type {{ cause?: { code?: string } }} */ (error)
     return {
       why: `${url}: ${cause?.code ?? messageOf(error)}`,
-      mayHaveRun: !NOT_CONNECTED.includes(cause?.code ?? ''),
+      mayHaveRun: !NOT_CONNECTED.has(cause?.code ?? ''),
     }
   }
 

@@ -70,29 +70,30 @@ async function oneNode(t, flags = []) {
 const as = (name) => ({ authorization: `Bearer ${tokenFor(name)}` })
 const GENEROUS = ['--user-rate', '100000', '--address-rate', '100000']
 
+const outcomesOf = async (client) => {
+  const room = client.room('r')
+  const requests = [
+    () => room.query('me'),
+    () => room.query('closed'),
+    () => room.query('broken'),
+    () => room.query('missing'),
+    () => client.query('items'),
+    () => room.perform('add', ['bad']),
+    () => room.perform('add', ['bug']),
+    () => room.perform('clear'),
+    () => room.perform('missing'),
+    () => client.perform('add', [1]),
+    () => client.perform('clear'),
+    () => client.perform('missing'),
+  ]
+  const outcomes = []
+  for (const request of requests)
+    outcomes.push(await request().catch((error) => ({ ...error, message: error.message })))
+  return outcomes
+}
+
 test('a request gets what a page gets, and learns no more of a failure', async (t) => {
   const { programs, users } = await oneNode(t, GENEROUS)
-  const outcomesOf = async (client) => {
-    const room = client.room('r')
-    const requests = [
-      () => room.query('me'),
-      () => room.query('closed'),
-      () => room.query('broken'),
-      () => room.query('missing'),
-      () => client.query('items'),
-      () => room.perform('add', ['bad']),
-      () => room.perform('add', ['bug']),
-      () => room.perform('clear'),
-      () => room.perform('missing'),
-      () => client.perform('add', [1]),
-      () => client.perform('clear'),
-      () => client.perform('missing'),
-    ]
-    const outcomes = []
-    for (const request of requests)
-      outcomes.push(await request().catch((error) => ({ ...error, message: error.message })))
-    return outcomes
-  }
   const server = connect(users, { token: tokenFor('anna') })
   assert.deepEqual(
     await outcomesOf(server),
@@ -178,6 +179,10 @@ test("one visitor cannot use up the others' limits, and no stranger escapes a li
   const ask = async (headers, address) =>
     (await post('query', { view: 'me', room: 'r', address }, headers)).status
   const isLimited = (request) => programs.until(async () => (await request()) === 429)
+
+  for (let nth = 0; nth < 5; nth++)
+    assert.equal(await ask({ authorization: 'Bearer a.b.c', ...withKey }), 401)
+  assert.equal(await ask({ ...newGuest(), ...withKey }), 200)
 
   // Requests are not among the user's sockets.
   await programs.connect(users, { token: tokenFor('carl') }).ready()

@@ -105,9 +105,7 @@ pub(super) async fn respond(port: Arc<Port>, verb: Verb, request: Request) -> Re
         None => {}
     }
 
-    let guesser = payer.as_ref().map_or_else(|| port.quotas.of_address(sender), |(_, budget)| budget.clone());
-    let caller = signed_in(&port, credentials, &guesser).await?;
-    drop(guesser);
+    let caller = signed_in(&port, credentials, payer.as_ref().map(|(_, budget)| &**budget)).await?;
     charge(&port, &caller, payer.as_ref(), &asked).await?;
     if let Some(why) = port.node.users().and_then(|users| users.obstacle()) {
         refusals::record("user_unavailable", &why);
@@ -165,11 +163,15 @@ fn fields<T: DeserializeOwned>(bytes: &[u8], form: &str) -> Result<T, Refused> {
     })
 }
 
-async fn signed_in(port: &Port, credentials: Option<Credentials>, guesser: &Budget) -> Result<Caller, Response> {
+async fn signed_in(
+    port: &Port,
+    credentials: Option<Credentials>,
+    address: Option<&Budget>,
+) -> Result<Caller, Response> {
     let Some(credentials) = credentials else {
         return Err(unauthorized("send the header `Authorization: Bearer TOKEN`, or `Guest SECRET`").into_response());
     };
-    credentials.verify(port, guesser).await?.map_err(|why| {
+    credentials.verify(port, address).await?.map_err(|why| {
         refusals::record("user_sign_in", &why);
         let why = if port.options.reveals_errors { &why } else { "the node's log has the reason" };
         unauthorized(&format!("the user could not be signed in; {why}")).into_response()

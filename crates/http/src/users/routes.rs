@@ -104,7 +104,11 @@ impl Credentials {
 
     /// Returns the user, or why the node does not accept the credentials. `address` pays for a wrong token. The outer error
     /// is the response if the node cannot decide now.
-    pub(super) async fn verify(self, port: &Port, address: &Budget) -> Result<Result<Caller, String>, Response> {
+    pub(super) async fn verify(
+        self,
+        port: &Port,
+        address: Option<&Budget>,
+    ) -> Result<Result<Caller, String>, Response> {
         Ok(match self {
             Credentials::Guest(_) if !port.options.guests => Err("guests are not admitted (--guests)".into()),
             Credentials::Guest(secret) if GUEST_SECRET_BYTES.contains(&secret.len()) => Ok(guest_of(&secret)),
@@ -144,7 +148,7 @@ async fn admit(port: &Port, peer: IpAddr, headers: &mut HeaderMap) -> Result<(Vi
     let Some(credentials) = Credentials::of(headers) else { return Ok((Visit { caller: None, address }, budget)) };
     // Any other token is probably the route's own, such as a session or the secret of a webhook.
     let is_jwt = matches!(&credentials, Credentials::Token(token) if token.split('.').count() == 3);
-    let verified = credentials.verify(port, &budget).await?;
+    let verified = credentials.verify(port, Some(&budget)).await?;
     if let Err(why) = &verified
         && is_jwt
         && port.options.authenticate.is_some()

@@ -55,7 +55,7 @@ impl Port {
     pub(super) async fn verify(
         &self,
         token: String,
-        address: &Budget,
+        address: Option<&Budget>,
     ) -> Result<(Caller, Option<Duration>), SignInError> {
         let Some(authenticate) = &self.options.authenticate else {
             return Err(SignInError::Refused(
@@ -65,7 +65,7 @@ impl Port {
         let late = |_| SignInError::Unavailable(format!("verifying a token took longer than {SIGN_IN_TIME:?}"));
         let now = || SystemTime::UNIX_EPOCH + Duration::from_millis(self.node.agreed_time_ms());
         let result = timeout(SIGN_IN_TIME, authenticate.authenticate_at(token, now())).await.map_err(late).flatten();
-        if result.is_err() {
+        if let (Err(_), Some(address)) = (&result, address) {
             // Slows down guessing, also if the application's check throws on a bad token.
             address.charge(FAILURE_COST / 10);
         }
@@ -229,7 +229,7 @@ impl SocketUser {
 
     /// Verifies a token, and adopts its expiry time.
     async fn authenticate(&mut self, token: String) -> Result<Caller, SocketEnd> {
-        let verified = self.port.verify(token, &self.budgets.admitted.address).await;
+        let verified = self.port.verify(token, Some(&self.budgets.admitted.address)).await;
         let (caller, left) = verified.map_err(|error| match error {
             SignInError::Refused(why) => self.unauthorized(&why),
             SignInError::Unavailable(why) => {
