@@ -19,7 +19,7 @@ import {
   useSyncExternalStore,
 } from 'react'
 import { ConfluxError } from './users.js'
-import { FirstValue } from './users/first-value.js'
+import { FirstValue, mayBelongTo } from './users/first-value.js'
 import { NO_SIGNALS } from './users/view.js'
 import { copied } from './values.js'
 
@@ -58,16 +58,21 @@ export function useView(name, args = [], given = {}) {
   const client = useClient()
   const { initial, ...options } = given ?? {}
   const [json, problem] = textOf(name, args, options)
+  const key = name + json
   /** The `initial` of the last render, and the view to which it belongs. */
-  const last = useRef({ key: name + json, initial })
+  const last = useRef({ client, key, initial })
   const source = useMemo(() => {
-    const key = name + json
-    // A value that stays while the arguments change belongs to the earlier arguments.
-    const isOwn = initial !== undefined && (last.current.key === key || last.current.initial !== initial)
-    return sourceOf(client, name, json, problem, isOwn ? new FirstValue(client, key, initial) : null)
+    // A value that stays while the arguments or the client change belongs to the earlier ones.
+    const isSameView = last.current.client === client && last.current.key === key
+    const isOwn = (isSameView || last.current.initial !== initial) && mayBelongTo(initial, key)
+    const first = isOwn ? new FirstValue(client, key, initial) : null
+    return { ...sourceOf(client, name, json, problem, first), initial }
   }, [client, name, json, problem])
   useEffect(() => {
-    if (last.current.initial !== initial) last.current = { key: name + json, initial }
+    if (last.current.initial === initial) return
+    last.current = { client, key, initial }
+    // The view was open before this value came, so it will be old when the component is mounted again.
+    if (initial !== undefined && initial !== source.initial) new FirstValue(client, key, initial).end()
   })
   // Hydration must see what the server rendered, even if the value has arrived since.
   return useSyncExternalStore(source.subscribe, source.get, source.getRendered)

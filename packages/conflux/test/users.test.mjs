@@ -143,7 +143,9 @@ test('a call with a key replaces an unsent one, but passes no call without a key
     socket.take().map(({ args }) => args[0]),
     [1, 2, 4, 5, 6, 7],
   )
-  socket.update({ answers: [1, 2, 3, 4, 5, 6].map((number) => ({ ...answer(number), result: number })) })
+  socket.update({
+    answers: [1, 2, 3, 4, 5, 6].map((number) => ({ number, outcome: 'done', result: number })),
+  })
   assert.deepEqual(await Promise.all(calls), [1, 2, 6, 3, 4, 5, 6])
   await assert.rejects(perform('move', 1, {}), /latest must be a string or a number/)
 })

@@ -9,8 +9,18 @@ const ENDED_MAX = 1000
 /** The objects that have ended. A router may render one again, after a navigation back. @type {WeakSet<object>} */
 const endedObjects = new WeakSet()
 
+/** The key of the view for which each object was first passed. @type {WeakMap<object, string>} */
+const firstKeys = new WeakMap()
+
 /** The other values that have ended, each with the key of its view. @type {WeakMap<Client, Set<string>>} */
 const endedTexts = new WeakMap()
+
+/** Returns whether a value may belong to a view. An object belongs to the first view that gets it. @param {unknown} value @param {string} key */
+export function mayBelongTo(value, key) {
+  if (typeof value !== 'object' || value === null) return value !== undefined
+  if (!firstKeys.has(value)) firstKeys.set(value, key)
+  return firstKeys.get(value) === key
+}
 
 export class FirstValue {
   #client
@@ -53,7 +63,7 @@ export class FirstValue {
       hasOtherUser ||
       (!this.#isShown && this.#hasEnded())
     ) {
-      this.#end()
+      this.end()
       return own
     }
     this.#isShown = true
@@ -66,7 +76,8 @@ export class FirstValue {
     return endedTexts.get(this.#client)?.has(this.#text) === true
   }
 
-  #end() {
+  /** Keeps the value from being shown again, also by another component. */
+  end() {
     this.#isOver = true
     if (this.#text === null) {
       endedObjects.add(/** @type {object} */ (this.#value))

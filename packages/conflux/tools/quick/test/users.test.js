@@ -231,10 +231,14 @@ test(
     assert.deepEqual(props.seen, ['loading 1', 'ready 1', 'ready 1,2'])
     assert.ok(opened.mock.calls.every((call) => call.arguments[2].fresh))
 
-    const again = { ...props, seen: [], key: 'again' }
-    await act(async () => root.render(page(client, Rendered, again)))
-    await shows('ready 1,2')
-    assert.deepEqual(again.seen, ['loading undefined', 'ready 1,2'])
+    const refreshed = ['1', '2']
+    await act(async () => root.render(page(client, Rendered, { initial: refreshed })))
+    for (const [key, initial] of [props.initial, refreshed].entries()) {
+      const seen = []
+      await act(async () => root.render(page(client, Rendered, { key, initial, seen })))
+      await shows('ready 1,2')
+      assert.deepEqual(seen, ['loading undefined', 'ready 1,2'])
+    }
   }),
 )
 
