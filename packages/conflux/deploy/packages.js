@@ -62,8 +62,8 @@ function membersOf(manager, lock) {
 function neededFolders(place, manifests) {
   const folders = new Set([place])
   for (const folder of folders) {
-    const names = GROUPS.flatMap((group) => Object.keys(manifests.get(folder)[group] ?? {}))
-    for (const [other, { name }] of manifests) if (other !== '.' && names.includes(name)) folders.add(other)
+    const names = new Set(GROUPS.flatMap((group) => Object.keys(manifests.get(folder)[group] ?? {})))
+    for (const [other, { name }] of manifests) if (other !== '.' && names.has(name)) folders.add(other)
   }
   return [...folders]
 }
@@ -133,13 +133,15 @@ function pnpmLockWith(text, moved) {
  * Returns the files that the installation needs. Packages that were installed from files outside the workspace are among them, and the
  * manifests point to those copies.
  *
- * @param {Workspace} workspace @returns {Map<string, Buffer>}
+ * @param {Workspace} workspace @param {string[]} excluded @returns {Map<string, Buffer>}
  */
-export function packageFiles({ manager, root, lock, manifests, folders }) {
+export function packageFiles({ manager, root, lock, manifests, folders }, excluded) {
   const read = (/** @type {string} */ file) => fs.readFileSync(path.resolve(root, file))
   const isFile = (/** @type {string} */ file) =>
     fs.statSync(path.resolve(root, file), { throwIfNoEntry: false })?.isFile() === true
-  const settings = fs.readdirSync(root).filter((name) => SETTINGS.test(name) && isFile(name))
+  const settings = fs
+    .readdirSync(root)
+    .filter((name) => SETTINGS.test(name) && isFile(name) && !excluded.includes(name))
   const files = new Map(settings.toSorted().map((name) => [name, read(name)]))
 
   /** @type {Moved[]} */

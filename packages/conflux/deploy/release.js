@@ -72,7 +72,7 @@ export function buildRelease(project, directory) {
   const names = workspace.folders.flatMap((folder) => filesIn(root, folder, excluded))
   /** @type {Map<string, Buffer>} */
   const files = new Map(names.map((file) => [file, fs.readFileSync(path.join(root, file))]))
-  for (const [file, content] of packageFiles(workspace)) files.set(file, content)
+  for (const [file, content] of packageFiles(workspace, excluded)) files.set(file, content)
   const install = installScript(workspace)
   if (install !== undefined) files.set(INSTALL_FILE, Buffer.from(install))
   files.set('.run', Buffer.from(launcher(project, place)))
