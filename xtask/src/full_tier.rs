@@ -56,8 +56,8 @@ const PARTS: &[Part] = &[
     },
     Part {
         name: "tools",
-        about: "the package with bundlers, test runners, libraries, frameworks and sign-in providers",
-        work: |root, _| npm::test_tools(root, &["quick", "sign-in", "framework", "slow"]),
+        about: "the package with bundlers, test runners, libraries, frameworks, package managers and sign-in providers",
+        work: |root, _| npm::test_tools(root, &["quick", "sign-in", "framework", "slow", "existing"]),
     },
     Part {
         name: "npm",
