@@ -15,7 +15,7 @@
 /** @typedef {import('../index.js').ViewContext<State>} Viewer */
 
 /** The number of entries in a page of the log. It is part of the stored format. */
-export const PAGE_ENTRIES = 16
+const PAGE_ENTRIES = 8
 
 /** A longer update becomes a blob, so that the view stays small. */
 const INLINE_LENGTH_MAX = 4000
@@ -38,8 +38,11 @@ const ENTRY_LENGTH_MIN = 200
 /** A blob that gets no chunk for this long is removed. */
 const UPLOAD_MS = 600_000
 
-/** A compaction waits this long, or a millisecond for this many characters of the base. A room thus logs about 20 KB of bases a second. */
-const COMPACTION_MS_MIN = 2000
+/** A compaction waits until the document has been quiet for this long, or until its oldest new entry has the second age. */
+const QUIET_MS = 2000
+const BUSY_MS_MAX = 10_000
+
+/** It also waits a millisecond for this many characters of the base. A room thus logs about 20 KB of bases a second. */
 const BASE_LENGTH_PER_MS = 20
 
 const SIZE_MAX = 16_000_000
@@ -76,25 +79,25 @@ export const entryAt = (log, seq) => log[`p${pageOf(seq)}`]?.[(seq - 1) % PAGE_E
 const isOnLog = ({ base, log }, seq, time) =>
   seq >= base.seq && (seq === base.seq ? base : entryAt(log, seq))?.time === time
 
-/** @param {Call} call */
-function planCompaction(call) {
-  const yjs = draftOf(call)
+/** @param {Call} call @param {Stored} yjs */
+function planCompaction(call, yjs) {
   if (yjs.isCompacting) return
   yjs.isCompacting = true
   const baseLength = yjs.base.blob === null ? 0 : yjs.blobs[yjs.base.blob].size
-  const pause = Math.max(COMPACTION_MS_MIN, baseLength / BASE_LENGTH_PER_MS)
+  const pause = Math.max(QUIET_MS, baseLength / BASE_LENGTH_PER_MS)
   call.schedule('yjs', call.time + pause, 'yjsDue', [])
 }
 
 /** @param {Call} call @param {Entry} entry */
 function append(call, entry) {
   const yjs = draftOf(call)
-  yjs.seq += 1
-  const page = `p${pageOf(yjs.seq)}`
-  if (yjs.log[page] === undefined) yjs.log[page] = [entry]
+  const seq = yjs.seq + 1
+  yjs.seq = seq
+  const page = `p${pageOf(seq)}`
+  if ((seq - 1) % PAGE_ENTRIES === 0) yjs.log[page] = [entry]
   else yjs.log[page].push(entry)
   yjs.size += entry.text?.length ?? 0
-  planCompaction(call)
+  planCompaction(call, yjs)
 }
 
 /**
@@ -144,6 +147,11 @@ function checkSpace(call, length, limit) {
 export function addUpdate(given, text) {
   const call = /** @type {Call} */ (given)
   checkText(call, text)
+  addChecked(call, text)
+}
+
+/** @param {Call} call @param {string} text */
+function addChecked(call, text) {
   const { time } = call
   if (text.length <= INLINE_LENGTH_MAX) {
     append(call, { time, text })
@@ -206,7 +214,7 @@ export function yjsKind(options) {
         admitText(call, text)
         if (!ONLY_DELETES.test(text))
           checkSpace(call, text.length, text.length > SHORT_LENGTH_MAX ? sizeMax : 2 * sizeMax)
-        addUpdate(call, text)
+        addChecked(call, text)
       },
       yjsUpload(call, id, index, text, remaining) {
         admitText(call, text)
@@ -227,7 +235,12 @@ export function yjsKind(options) {
     },
     internalMutations: {
       yjsDue(call) {
-        call.run('yjsCompact', null, { done: 'yjsCompacted' })
+        const { seq, base, log } = storedIn(call.state)
+        const timeOf = (/** @type {number} */ number) => entryAt(log, number)?.time ?? 0
+        const due = Math.min(timeOf(seq) + QUIET_MS, timeOf(base.seq + 1) + BUSY_MS_MAX)
+        // After the cluster's time was set back, an entry may lie far in the future.
+        if (due > call.time && due <= call.time + QUIET_MS) call.schedule('yjs', due, 'yjsDue', [])
+        else call.run('yjsCompact', null, { done: 'yjsCompacted' })
       },
       yjsStage(call, blob, index, text) {
         checkText(call, text)
@@ -241,18 +254,21 @@ export function yjsKind(options) {
         const yjs = draftOf(call)
         if (outcome?.result) replaceBase(call, outcome.result)
         yjs.isCompacting = false
-        if (yjs.seq > yjs.base.seq) planCompaction(call)
+        if (yjs.seq > yjs.base.seq) planCompaction(call, yjs)
       },
     },
     views: {
       yjsTail(viewer) {
         const right = admit(viewer)
         const { seq, log } = storedIn(viewer.state)
-        /** @type {Stored['log']} */
-        const tail = {}
-        for (const page of [`p${pageOf(seq) - 1}`, `p${pageOf(seq)}`])
-          if (log[page] !== undefined) tail[page] = log[page]
-        return { user: viewer.caller, right, seq, log: tail }
+        const last = `p${pageOf(seq)}`
+        const previous = `p${pageOf(seq) - 1}`
+        return {
+          user: viewer.caller,
+          right,
+          seq,
+          log: { [previous]: log[previous] ?? [], [last]: log[last] ?? [] },
+        }
       },
       yjsAfter(viewer, seq, time) {
         admit(viewer)

@@ -9,7 +9,9 @@ const COUNT = 30_000
 /** A patch may have a million characters, so a change that rewrote one of these collections would fail. */
 const initialState = () => ({
   list: Array.from({ length: COUNT }, (_, id) => ({ id, text: 'an item of the long list' })),
-  byId: Object.fromEntries(Array.from({ length: COUNT }, (_, id) => [`key-${id}`, 'an entry of the large object'])),
+  byId: Object.fromEntries(
+    Array.from({ length: COUNT }, (_, id) => [`key-${id}`, 'an entry of the large object']),
+  ),
   grid: Array.from({ length: 150 }, () => Array(150).fill('a cell'.padEnd(50))),
 })
 

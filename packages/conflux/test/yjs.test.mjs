@@ -99,6 +99,19 @@ onBothHosts((host) => {
     }
   })
 
+  test('a compaction waits for a pause, but for at most ten seconds', async (t) => {
+    const { site, anna, room } = await open(t)
+    const doc = new Y.Doc()
+    const bases = []
+    for (let second = 0; second < 12; second++) {
+      await anna.perform('yjsPush', [updateOf(doc, (text) => text.insert(0, 'a'))])
+      await site.advance(1000)
+      bases.push((await room.state()).yjs.base.seq)
+    }
+    await site.advance(1000)
+    assert.deepEqual([...bases, (await room.state()).yjs.base.seq], [...Array(9).fill(0), 10, 10, 10, 12])
+  })
+
   test('no result of derive stops a compaction', async (t) => {
     t.mock.method(console, 'error', () => {})
     const nested = (depth) => (depth === 0 ? 1 : [nested(depth - 1)])
