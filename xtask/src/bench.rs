@@ -9,7 +9,7 @@ use crate::steps::{Failure, run};
 use crate::tools::{on_path, package};
 
 pub(crate) const HELP: &str = "\
-Benchmarks conflux on this machine. Without a command, it runs all benchmarks except `cards`, `neighbours`, `large`, `writes`, `sleep`, `scale`, `server`, `tables`, `keep`, `devtools` and `npm`.
+Benchmarks conflux on this machine. Without a command, it runs all benchmarks except `cards`, `neighbours`, `large`, `writes`, `sleep`, `scale`, `server`, `tables`, `texts`, `keep`, `devtools` and `npm`.
 
 Commands:
   compare   against plain openraft and etcd; writes bench/RESULTS.md and its plot
@@ -24,6 +24,7 @@ Commands:
   scale     3, 6 and 9 nodes with 0.15 cores each, with one log and with three; prints tables. It needs root
   server    signals against Colyseus, routes against Node alone, and effects by server functions; prints a table
   tables    selects among a million issues, against PostgreSQL, and the cost of tables, an import and a rebuild; prints tables
+  texts     a keystroke in a Yjs document, against Hocuspocus; prints a table
   keep      the cost of the continuous backup, what a lost machine loses, an outage of the bucket, and restores; prints a table
   devtools  the devtools page in Chromium under load, with a long history and with large states; prints a table
   npm       the npm package against conflux 1.1.8; writes bench/NPM.md
@@ -41,6 +42,7 @@ Usage: cargo xtask bench [OPTIONS]
        cargo xtask bench scale [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
        cargo xtask bench server [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
        cargo xtask bench tables [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
+       cargo xtask bench texts [--rounds N] [--scale FACTOR] [--conflux PATH]
        cargo xtask bench keep [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
        cargo xtask bench devtools [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
        cargo xtask bench npm [--rounds N] [--seconds S]
@@ -48,7 +50,7 @@ Usage: cargo xtask bench [OPTIONS]
 
 Options:
   --seconds S            the duration of each measurement (default: 2; alone: 1; users: 4; cards: 5)
-  --rounds N             the number of measurements per row; ratios are medians over rounds (default: 5; users, neighbours, large, writes, sleep, scale, server, tables, keep and devtools: 3)
+  --rounds N             the number of measurements per row; ratios are medians over rounds (default: 5; users, neighbours, large, writes, sleep, scale, server, tables, texts, keep and devtools: 3)
   --callers N,...        the numbers of concurrent callers, one row each (default: 1,16,64,256,1024,4096; transfer: 1,16,64,256)
   --accounts N           the number of accounts (default: 100000)
   --only SECTION         transfer: stores or rooms; users: sockets or transfers; cards: any of load, quiet, cost, size, failover, timers and webhooks;
@@ -61,8 +63,8 @@ Options:
   --sockets N            the number of sockets with a shared view (default: 10000)
   --connections N,...    the numbers of players; N:ACTIVE also sets the number of active rooms (default: 3000:100,10000:500)
   --rooms N              the number of rooms for cost, size and failover; timers and webhooks use a tenth (default: 100000)
-  --scale FACTOR         multiplies the rates, sizes and durations of neighbours, large, writes, sleep, scale, server, tables, keep and devtools (default: 1)
-  --conflux PATH         the program that transfer (between rooms), neighbours, large, writes, sleep, scale, server, tables, keep and devtools measure (default: target/dist/conflux, which is built first)
+  --scale FACTOR         multiplies the rates, sizes and durations of neighbours, large, writes, sleep, scale, server, tables, texts, keep and devtools (default: 1)
+  --conflux PATH         the program that transfer (between rooms), neighbours, large, writes, sleep, scale, server, tables, texts, keep and devtools measure (default: target/dist/conflux, which is built first)
   --kills N              the number of leader kills (default: 100)
   --state-max BYTES      the largest state; five copies must fit in memory (default: 1000000000)
   --history-max ACTIONS  the longest history (default: 10000000)
@@ -135,6 +137,12 @@ pub(crate) fn bench(root: &Path, words: &[&str]) -> Result<(), Failure> {
                 "it is the peer of an import: `sudo apt-get install sqlite3`",
             )?;
             run(root, "npm install --no-package-lock --prefix bench/tables", &[])
+        });
+    }
+    if let ["texts", rest @ ..] = words {
+        return of_scripts(root, "texts", rest, || {
+            build_javascript(root)?;
+            run(root, "npm install --no-package-lock --prefix bench/texts", &[])
         });
     }
     if let ["keep", rest @ ..] = words {

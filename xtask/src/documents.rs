@@ -15,7 +15,7 @@ use crate::steps::{Failure, feed};
 const PROGRAM: &str = "cargo run -- ";
 
 /// The folders whose pages are checked.
-const FOLDERS: [&str; 20] = [
+const FOLDERS: [&str; 21] = [
     "",
     "docs",
     "docs/guide",
@@ -35,6 +35,7 @@ const FOLDERS: [&str; 20] = [
     "bench/server",
     "bench/sleep",
     "bench/tables",
+    "bench/texts",
     "bench/writes",
 ];
 

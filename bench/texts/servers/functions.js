@@ -1,0 +1,3 @@
+import { yjsEffects } from '../../../packages/conflux/browser/yjs.js'
+
+export const effects = yjsEffects()
