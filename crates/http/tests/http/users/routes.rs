@@ -5,13 +5,13 @@ use std::net::SocketAddr;
 use axum::body::Body;
 use axum::routing::get;
 use axum::{Extension, Router};
-use conflux_http::users::{UserOptions, Visit};
+use conflux_http::users::{UserOptions, Visit, WebKey};
 use conflux_testkit::within_async;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::limited;
-use super::support::Cluster;
+use super::support::{Cluster, SECRET};
 
 async fn open(options: UserOptions) -> Cluster {
     async fn me(Extension(Visit { caller, address, .. }): Extension<Visit>) -> String {
@@ -74,4 +74,33 @@ async fn an_open_response_counts_like_a_socket_of_its_address() {
         if response.starts_with("HTTP/1.1 200") { Ok(()) } else { Err(response) }
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_web_server_asks_as_its_user_and_learns_no_secret() {
+    let key = "k".repeat(32);
+    let cluster =
+        Cluster::open(1, limited(|limits| limits.user_rate = 10_000).web_key(WebKey::new(&key).unwrap())).await;
+    let post = async |verb: &str, body: &str| {
+        let mut stream = TcpStream::connect(cluster.ports[0]).await.unwrap();
+        let request = format!(
+            "POST /conflux/{verb} HTTP/1.1\r\nhost: x\r\nauthorization: Bearer anna user 3600000\r\nconflux-web-key: {key}\r\n\
+             content-type: application/json\r\ncontent-length: {}\r\nconnection: close\r\n\r\n{body}",
+            body.len()
+        );
+        stream.write_all(request.as_bytes()).await.unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.unwrap();
+        assert!(!response.contains(SECRET), "{response}");
+        response.split_once("\r\n\r\n").unwrap().1.to_owned()
+    };
+    assert_eq!(post("perform", r#"{"method":"note","args":["hi"],"address":"192.0.2.1"}"#).await, "{}");
+    assert_eq!(post("query", r#"{"view":"mine"}"#).await, r#"{"value":["hi"]}"#);
+    let rejected = r#"{"error":{"code":"rejected","message":"empty","data":0}}"#;
+    assert_eq!(post("perform", r#"{"method":"note","args":[""]}"#).await, rejected);
+    for (verb, body) in [("perform", r#"{"method":"crash"}"#), ("query", r#"{"view":"broken"}"#)] {
+        assert_eq!(post(verb, body).await, r#"{"error":{"code":"failed"}}"#);
+    }
+    let internal = post("perform", r#"{"method":"note_for_hunter2","args":["ben","hi"]}"#).await;
+    assert_eq!(internal, post("perform", r#"{"method":"missing"}"#).await);
 }

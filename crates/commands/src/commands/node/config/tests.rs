@@ -155,7 +155,7 @@ fn options_for_users_are_equal_as_flags_and_keys() {
                     user-sockets = 3\naddress-sockets = 4\n";
     let file = format!("{alone}{keys}");
     let settings = merged(&line.split(' ').collect::<Vec<_>>(), alone).expect("it is complete");
-    assert_eq!(settings.private_files(), [PathBuf::from("k")]);
+    assert_eq!(settings.private_files(), ["k", "w"].map(PathBuf::from));
     assert_eq!(merged(&[], &file), Ok(settings));
     let replaced = merged(&["--issuer", "https://other"], &file).expect("flags win").users.expect("it has users");
     assert_eq!(replaced.to_string(), "as guests, or with tokens for \"shop\" from https://other");
