@@ -5,6 +5,7 @@
 
 use std::any::Any;
 use std::fmt;
+use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 
 use conflux_core::{AttemptCount, RoomName};
@@ -69,6 +70,9 @@ impl CountedAttempts {
 fn no_result(attempts: u32) -> String {
     format!("no result after {attempts} {}", if attempts == 1 { "attempt" } else { "attempts" })
 }
+
+// The released `EffectCall` is unwind safe. Nothing here changes after the performer is set, so no panic can leave half a change.
+impl RefUnwindSafe for CountedAttempts {}
 
 impl fmt::Debug for CountedAttempts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
