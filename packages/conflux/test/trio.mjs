@@ -77,6 +77,9 @@ export async function startTrio(programs, { flags = [], env, hasLinks = false } 
       issuer: `login=${LOGIN.url}`,
       audience: LOGIN.audience,
       'issuer-key': 'issuer.key',
+      // A busy machine must cause no election, because each one costs an effect an attempt.
+      'election-timeout-min': '1500ms',
+      'election-timeout-max': '2500ms',
     }
     const args = Object.entries(own).map(([name, value]) => `--${name}=${value}`)
     node.child = programs.start(['node', 'app.js', '--guests', ...args, ...flags, ...more], {

@@ -211,7 +211,6 @@ test('a retry at another node takes effect once, and a node that lags shows no o
   const programs = new Programs(t, FILES)
   const { nodes, urls, leader } = await startTrio(programs, {
     hasLinks: true,
-    flags: ['--election-timeout-min', '2s', '--election-timeout-max', '3s'],
   })
   const token = tokenFor('anna')
   // This proxy loses each answer.

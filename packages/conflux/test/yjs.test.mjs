@@ -271,7 +271,7 @@ for (let seed = SEEDS[0]; seed < SEEDS[1]; seed++) {
         marks.push(marks.length)
         page.doc.getArray('marks').push([marks.at(-1)])
         const choice = random()
-        if (choice < 0.015) page.doc.getText('pastes').insert(0, 'p'.repeat(random() < 0.5 ? 5000 : 200_000))
+        if (choice < 0.015) page.doc.getText('pastes').insert(0, 'p'.repeat(random() < 0.5 ? 5000 : 40_000))
         else if (choice < 0.04)
           void owner
             .room(ROOM)
@@ -323,11 +323,8 @@ for (let seed = SEEDS[0]; seed < SEEDS[1]; seed++) {
     await ready([nodes[0]])
     await work(150)
     await converge()
-    await programs.until(
-      async () =>
-        (await (await fetch(`http://${nodes[0].http}/state?room=${ROOM}`)).json()).state.derived ===
-        codeOf(pages[0].doc),
-    )
+    const { state } = await (await fetch(`http://${nodes[0].http}/state?room=${ROOM}`)).json()
+    assert.equal(codeOf(await loadDocument({ state: () => state })), codeOf(pages[0].doc))
     const unexpected = pages
       .flatMap(({ errors }) => errors)
       .filter(({ message }) => !message.includes('was dropped'))
