@@ -75,7 +75,13 @@ const pageOf = (seq) => Math.floor((seq - 1) / PAGE_ENTRIES)
 /** @param {Stored['log']} log @param {number} seq @returns {Entry | undefined} */
 export const entryAt = (log, seq) => log[`p${pageOf(seq)}`]?.[(seq - 1) % PAGE_ENTRIES]
 
-/** Returns whether a position is in the room's history. After a restore, an entry with the same number has another time. @param {Stored} yjs @param {number} seq @param {number} time */
+/**
+ * Returns whether a position is in the room's history. After a restore, an entry with the same number has another time.
+ *
+ * @param {Stored} yjs
+ * @param {number} seq
+ * @param {number} time
+ */
 const isOnLog = ({ base, log }, seq, time) =>
   seq >= base.seq && (seq === base.seq ? base : entryAt(log, seq))?.time === time
 
@@ -165,7 +171,12 @@ function addChecked(call, text) {
   append(call, { time, blob })
 }
 
-/** Makes a compaction's blob the base, unless the room's history has changed since it was read. @param {Call} call @param {Compaction} compaction */
+/**
+ * Makes a compaction's blob the base, unless the room's history has changed since it was read.
+ *
+ * @param {Call} call
+ * @param {Compaction} compaction
+ */
 function replaceBase(call, { seq, time, blob, index, text, derived }) {
   const yjs = draftOf(call)
   const isCurrent = seq > yjs.base.seq && isOnLog(yjs, seq, time)

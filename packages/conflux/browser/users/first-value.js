@@ -15,7 +15,12 @@ const firstKeys = new WeakMap()
 /** The other values that have ended, each with the key of its view. @type {WeakMap<Client, Set<string>>} */
 const endedTexts = new WeakMap()
 
-/** Returns whether a value may belong to a view. An object belongs to the first view that gets it. @param {unknown} value @param {string} key */
+/**
+ * Returns whether a value may belong to a view. An object belongs to the first view that gets it.
+ *
+ * @param {unknown} value
+ * @param {string} key
+ */
 export function mayBelongTo(value, key) {
   if (typeof value !== 'object' || value === null) return value !== undefined
   if (!firstKeys.has(value)) firstKeys.set(value, key)
@@ -52,7 +57,11 @@ export class FirstValue {
     return this.#snapshots.loading
   }
 
-  /** Returns the snapshot to show in place of the view's own. A value from the device's storage may be older, so it waits, too. @param {Snapshot} own */
+  /**
+   * Returns the snapshot to show in place of the view's own. A value from the device's storage may be older, so it waits, too.
+   *
+   * @param {Snapshot} own
+   */
   over(own) {
     if (this.#isOver) return own
     const { caller } = this.#client

@@ -68,7 +68,12 @@ export async function loadDocument(room) {
   return doc
 }
 
-/** Returns the JSON of the result of `derive`. A failure must not stop the compaction, so it gives `null`. @param {() => unknown} derive @param {string} place */
+/**
+ * Returns the JSON of the result of `derive`. A failure must not stop the compaction, so it gives `null`.
+ *
+ * @param {() => unknown} derive
+ * @param {string} place
+ */
 async function derivedBy(derive, place) {
   try {
     // A preview may end in half of a character.

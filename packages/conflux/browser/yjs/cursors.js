@@ -6,7 +6,11 @@
 /** An `Awareness` renews its state every 15 s. */
 const TTL_MS = 40_000
 
-/** The open instances of each client. A page has one signal in a room, so the providers of one room share it. @type {WeakMap<object, Set<Cursors>>} */
+/**
+ * The open instances of each client. A page has one signal in a room, so the providers of one room share it.
+ *
+ * @type {WeakMap<object, Set<Cursors>>}
+ */
 const instances = new WeakMap()
 
 export class Cursors {

@@ -15,7 +15,12 @@ export function checkYjs() {
     throw new Error('conflux/yjs needs a version of yjs from 13.6.8 on, and below 14')
 }
 
-/** Applies updates. Yjs would tidy formats after a remote change, by deletions that no other copy hears of. @param {Y.Doc} doc @param {Uint8Array[]} updates */
+/**
+ * Applies updates. Yjs would tidy formats after a remote change, by deletions that no other copy hears of.
+ *
+ * @param {Y.Doc} doc
+ * @param {Uint8Array[]} updates
+ */
 function applyWithoutTidying(doc, updates) {
   doc.transact((transaction) => {
     for (const update of updates) Y.applyUpdate(doc, update)
@@ -30,7 +35,12 @@ function leadsTo(from, side, target) {
   return false
 }
 
-/** Returns whether an item lies between its two origins. Otherwise its place would depend on the order of updates. @param {Y.Doc} doc @param {Y.Item} decoded */
+/**
+ * Returns whether an item lies between its two origins. Otherwise its place would depend on the order of updates.
+ *
+ * @param {Y.Doc} doc
+ * @param {Y.Item} decoded
+ */
 function isBetweenOrigins({ store }, { id, origin, rightOrigin }) {
   const item = Y.getItem(store, id)
   // The item's parent was deleted.
@@ -52,7 +62,11 @@ export class RoomCopy {
     this.#changes.push(base)
   }
 
-  /** Applies an update whole, and returns the change that it has made, if any. Otherwise it throws, and changes nothing. @param {Uint8Array} update */
+  /**
+   * Applies an update whole, and returns the change that it has made, if any. Otherwise it throws, and changes nothing.
+   *
+   * @param {Uint8Array} update
+   */
   add(update) {
     const { structs } = Y.decodeUpdate(update)
     if (structs.some(({ length }) => length === 0)) throw new Error('it has an empty item')
@@ -85,7 +99,11 @@ export class RoomCopy {
     return change
   }
 
-  /** Returns the update with everything that another document has and this copy lacks, or `null`. Throws if the room would drop it. @param {Y.Doc} other */
+  /**
+   * Returns the update with everything that another document has and this copy lacks, or `null`. Throws if the room would drop it.
+   *
+   * @param {Y.Doc} other
+   */
   missingFrom(other) {
     if (Y.equalSnapshots(Y.snapshot(other), Y.snapshot(this.doc))) return null
     // Yjs would include the edits that wait for others, and the room would drop the whole update because of them.
