@@ -9,6 +9,9 @@ import { count, fail, shown } from './report.mjs'
 /** No fault lasts nearly as long, so a wait without progress for this time is a violation. */
 const PATIENCE_MS = 120_000
 
+/** The errors of a read that meets a damaged file, or its repair. */
+const DAMAGE = /\/rooms (is damaged|was replaced during the read)/
+
 /**
  * @type {{ application: string, size: number, purges: boolean, damages: boolean, sleeps: boolean, someRoom: string,
  *   directories: string[], operators: string[], users: string[], receiver: number, issuer: { iss: string, aud: string, key: string } }}
@@ -92,7 +95,7 @@ export async function roomsAt(node, index, rooms) {
   for (const room of rooms) {
     const { status, body } = await request(node, `/state?index=${index}&room=${room}`)
     if ([0, 404, 503].includes(status)) return null
-    if (settings.damages && status === 500 && body.error.message.includes('/rooms is damaged')) return null
+    if (settings.damages && status === 500 && DAMAGE.test(body.error.message)) return null
     if (status !== 200) fail(`${node} answered ${status} for room ${room} at ${index}: ${shown(body)}`)
     state[room] = body.state
   }

@@ -362,9 +362,11 @@ impl ColdStore {
 
     /// Converts the fault of a read of `tables`. If their file is the current one, it records the fault.
     fn report_read(&self, tables: &ColdTables, fault: ColdFault) -> RoomError {
+        let fault = tables.file.with_cause(fault);
         let is_current = lock(&self.latest).as_ref().is_some_and(|latest| Arc::ptr_eq(&latest.file, &tables.file));
         if !is_current {
-            return RoomError(self.damage.get().unwrap_or_else(|| format!("the file was replaced: {fault}")));
+            let replaced = || format!("{} was replaced during the read: {fault}", self.path.display());
+            return RoomError(self.damage.get().unwrap_or_else(replaced));
         }
         self.has_failed.store(true, Ordering::Release);
         RoomError(self.report(fault).to_string())

@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::{fmt, io};
 
 use redb::{BackendError, StorageBackend};
@@ -35,6 +35,8 @@ struct PageFile {
     held: RwLock<HeldPages>,
     /// Locked by each operation that changes `held` or the file's pages. It counts the bytes since the last sync.
     unsynced: Mutex<usize>,
+    /// The first damage that an operation has met.
+    damage: OnceLock<String>,
 }
 
 /// The pages that redb has written, and that the file may not have yet.
@@ -145,7 +147,13 @@ impl Pages {
             length: AtomicU64::new((pages - pages.div_ceil(GROUP_PAGES + 1)) * PAGE),
             held: RwLock::default(),
             unsynced: Mutex::new(0),
+            damage: OnceLock::new(),
         })))
+    }
+
+    /// Returns the first damage that an operation has met. redb fails all later operations without naming that cause.
+    pub(super) fn damage(&self) -> Option<String> {
+        self.0.damage.get().cloned()
     }
 
     /// Lets up to `bytes_max` of written pages wait for their neighbours. A sync still writes all of them.
@@ -172,7 +180,14 @@ impl Pages {
 
     fn with(&self, operate: impl FnOnce(&dyn FileHandle) -> io::Result<()>) -> Result<(), BackendError> {
         let handle = self.0.handle.read().unwrap_or_else(PoisonError::into_inner);
-        Ok(operate(&**handle.as_ref().ok_or_else(|| io::Error::other("the file is closed"))?)?)
+        let file = handle.as_ref().ok_or_else(|| io::Error::other("the file is closed"))?;
+        let result = operate(&**file);
+        if let Err(error) = &result
+            && error.kind() == io::ErrorKind::InvalidData
+        {
+            self.0.damage.get_or_init(|| error.to_string());
+        }
+        Ok(result?)
     }
 
     /// Writes the pages that are held back, in the order of the file. After an error, all of them are still held.

@@ -218,6 +218,14 @@ impl RowFile {
         Ok(Arc::new(RowFile { pages, database, tuning }))
     }
 
+    /// Returns the damage that another operation has met, if `fault` is only the result of that damage.
+    pub(super) fn with_cause(&self, fault: ColdFault) -> ColdFault {
+        match (&fault, self.pages.damage()) {
+            (ColdFault::Other(_), Some(damage)) => ColdFault::Damage(damage),
+            _ => fault,
+        }
+    }
+
     /// Applies changes atomically and durably, if `check` accepts the new totals. `summary` has the new index. The changes
     /// are recorded for transfers if its horizon is before that.
     ///

@@ -263,6 +263,32 @@ fn a_damaged_page_is_reported_and_a_copy_repairs_it() {
 }
 
 #[test]
+fn a_read_that_fails_beside_a_damaged_one_names_the_damage() {
+    let mut subject = Subject::new(2);
+    let files = new_files(2);
+    let cold = open(&files);
+    subject.change(30);
+    subject.flush(&cold);
+    let whole = subject.rows(Index(0));
+    let cold = open(&files);
+    cold.open();
+    let view = cold.view().unwrap();
+    let tables = super::lock(&cold.latest).clone().unwrap();
+    let length = files.content(Path::new(FILE)).unwrap().len();
+    files.reopen(Path::new(FILE)).unwrap().write_at(0, &vec![1; length]).unwrap();
+
+    // Another thread has met the damage, and has not reported it yet.
+    assert!(subject.model.keys().any(|room| tables.get(room).is_err()));
+    let error = view.rows_from("", &mut |_, _| true).unwrap_err().to_string();
+    assert!(error.starts_with("/data/rooms is damaged: the checksum"), "{error}");
+
+    flush(&cold, &whole).unwrap();
+    let fault = subject.model.keys().find_map(|room| tables.get(room).err()).unwrap();
+    let error = cold.report_read(&tables, fault).to_string();
+    assert!(error.starts_with("/data/rooms was replaced during the read"), "{error}");
+}
+
+#[test]
 fn damaged_pages_lose_only_their_own_rooms_and_a_patch_restores_them() {
     let mut subject = Subject::new(6);
     let files = new_files(6);
