@@ -4,7 +4,7 @@
 /** @typedef {{ holdMs: number, taken: Record<string, Booking> }} State */
 /** @typedef {{ name?: unknown, roles?: unknown } | null} Claims the payload of the caller's token */
 /** @typedef {{ state: State, caller: string | null, claims: Claims, reject: (message: string) => never }} ViewContext */
-/** @typedef {ViewContext & { time: number }} Context */
+/** @typedef {ViewContext & Pick<import('conflux').MutationContext<State>, 'time' | 'schedule' | 'cancel'>} Context */
 
 const ROWS = ['A', 'B', 'C', 'D', 'E'].map((row) => [1, 2, 3, 4, 5, 6, 7, 8].map((number) => row + number))
 const SEATS = ROWS.flat()
@@ -13,49 +13,54 @@ const CUSTOMER_SEATS_MAX = 4
 /** @type {State} */
 export const initialState = { holdMs: 120_000, taken: {} }
 
-// Users may call these methods, with any arguments. Only `caller` and `claims` are verified.
-export const methods = {
+// Users may call these mutations, with any arguments. Only `caller` and `claims` are verified.
+export const mutations = {
   /** @param {Context} context @param {string} seat */
-  hold({ state, caller, claims, time, reject }, seat) {
+  hold({ state, caller, claims, time, schedule, reject }, seat) {
     if (!isSignedIn(caller)) return reject('Sign in to choose a seat.')
     if (!SEATS.includes(seat)) return reject('There is no such seat.')
     if (state.taken[seat]) return reject(`${seat} is taken.`)
     if (seatsOf(state, caller).length >= CUSTOMER_SEATS_MAX)
       return reject(`You can have at most ${CUSTOMER_SEATS_MAX} seats.`)
-    return { type: 'HELD', seat, holder: caller, name: nameOf(caller, claims), until: time + state.holdMs }
+    const until = time + state.holdMs
+    state.taken[seat] = { holder: caller, name: nameOf(caller, claims), until }
+    schedule(seat, until, 'expire', [seat])
   },
 
   /** Confirms all of the seats, or none. @param {Context} context @param {string[]} seats */
-  confirm({ state, caller, reject }, seats) {
+  confirm({ state, caller, cancel, reject }, seats) {
     if (!Array.isArray(seats) || seats.length === 0) return reject('Choose a seat first.')
     const own = seatsOf(state, caller)
     if (!seats.every((seat) => own.includes(seat)))
       return reject('You do not hold all of these seats. A hold may have ended.')
-    return { type: 'CONFIRMED', seats: own.filter((seat) => seats.includes(seat)) }
+    for (const seat of seats) {
+      state.taken[seat].until = null
+      cancel(seat)
+    }
   },
 
   /** Frees one of the caller's seats. An administrator can free any seat. @param {Context} context @param {string} seat */
-  release({ state, caller, claims, reject }, seat) {
+  release({ state, caller, claims, cancel, reject }, seat) {
     if (!SEATS.includes(seat)) return reject('There is no such seat.')
-    if (!state.taken[seat]) return null
+    if (!state.taken[seat]) return
     if (state.taken[seat].holder !== caller && !isAdmin(claims)) return reject(`${seat} is not yours.`)
-    return { type: 'FREED', seats: [seat] }
+    delete state.taken[seat]
+    cancel(seat)
   },
 }
 
-// Only the timer and operators may call these methods.
-export const internal = {
-  /** @param {Context} context */
-  expire({ state, time }) {
-    const seats = SEATS.filter((seat) => (state.taken[seat]?.until ?? Infinity) <= time)
-    return seats.length > 0 ? { type: 'FREED', seats } : null
+// Only timers and operators may call these mutations.
+export const internalMutations = {
+  /** Ends a hold. The id of its timer is the seat. @param {Context} context @param {string} seat */
+  expire({ state }, seat) {
+    delete state.taken[seat]
   },
 
   /** Sets how long new holds last. @param {Context} context @param {number} seconds */
-  setHoldTime({ reject }, seconds) {
+  setHoldTime({ state, reject }, seconds) {
     if (!Number.isInteger(seconds) || seconds < 1 || seconds > 3600)
       return reject(`a hold lasts 1 to 3600 seconds, got ${JSON.stringify(seconds)}`)
-    return { type: 'HOLD_TIME_SET', holdMs: seconds * 1000 }
+    state.holdMs = seconds * 1000
   },
 }
 
@@ -79,20 +84,6 @@ export const views = {
       return { seat, holder, name, until }
     })
   },
-}
-
-/** @param {State} state @param {any} action */
-export function reduce(state, { type, seat, seats, holder, name, until, holdMs }) {
-  if (type === 'HELD') state.taken[seat] = { holder, name, until }
-  if (type === 'CONFIRMED') for (const one of seats) state.taken[one].until = null
-  if (type === 'FREED') for (const one of seats) delete state.taken[one]
-  if (type === 'HOLD_TIME_SET') state.holdMs = holdMs
-}
-
-/** Schedules `expire` for the earliest end of a hold. It uses the wall clock, because the page shows that time. @param {State} state */
-export function wake({ taken }) {
-  const time = Math.min(...Object.values(taken).map(({ until }) => until ?? Infinity))
-  return time < Infinity ? { time, method: 'expire' } : null
 }
 
 /** @param {string | null} caller @returns {caller is string} */

@@ -1,4 +1,4 @@
-// Shows three views, and performs a method for each click. The page enforces no rule: the cluster does, and the page shows its rejections.
+// Shows three views, and performs a mutation for each click. The page enforces no rule: the cluster does, and the page shows its rejections.
 
 // @ts-ignore: the users' port serves this module.
 import { connect } from '/users.js'

@@ -1,4 +1,4 @@
-// Tests the container without a real cluster: as plain functions, and in the simulation.
+// Tests the container without a real cluster: with a clock that the test moves, and in the simulation.
 
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
@@ -6,48 +6,36 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { test } from 'node:test'
-import * as booking from '../booking.js'
+import { start } from 'conflux/testing'
 import { CONFLUX, CONTAINER } from '../dev/nodes.js'
 
-/** @param {string} message @returns {never} */
-function reject(message) {
-  throw new Error(message)
+/** @param {import('node:test').TestContext} t */
+async function openHall(t) {
+  const hall = await start(CONTAINER)
+  t.after(hall.close)
+  return { hall, anna: hall.as('login:anna') }
 }
 
-function hall() {
-  return {
-    state: structuredClone(booking.initialState),
-    time: 0,
-    /** @param {string | null} caller @param {string} name @param {unknown[]} args */
-    perform(caller, name, ...args) {
-      const method = /** @type {any} */ ({ ...booking.methods, ...booking.internal })[name]
-      const action = method({ state: this.state, time: this.time, caller, claims: {}, reject }, ...args)
-      if (action) booking.reduce(this.state, action)
-    },
+test('a customer holds at most four existing seats', async (t) => {
+  const { anna } = await openHall(t)
+  for (const args of [['A9'], ['__proto__'], [['A1']], [1], []]) {
+    await assert.rejects(anna.perform('hold', args), { message: 'There is no such seat.' })
   }
-}
-
-test('a customer holds at most four existing seats', () => {
-  const one = hall()
-  for (const seat of ['A9', '__proto__', ['A1'], 1, undefined]) {
-    assert.throws(() => one.perform('anna', 'hold', seat), { message: 'There is no such seat.' })
-  }
-  for (const seat of ['A1', 'A2', 'A3', 'A4']) one.perform('anna', 'hold', seat)
-  assert.throws(() => one.perform('anna', 'hold', 'A5'), { message: 'You can have at most 4 seats.' })
+  for (const seat of ['A1', 'A2', 'A3', 'A4']) await anna.perform('hold', [seat])
+  await assert.rejects(anna.perform('hold', ['A5']), { message: 'You can have at most 4 seats.' })
 })
 
-test('a confirmation fails whole after one hold has ended', () => {
-  const one = hall()
-  one.perform('anna', 'hold', 'A1')
-  one.time = 1000
-  one.perform('anna', 'hold', 'A2')
-  assert.deepEqual(booking.wake(one.state), { time: 120_000, method: 'expire' })
-  one.time = 120_000
-  one.perform(null, 'expire')
-  assert.throws(() => one.perform('anna', 'confirm', ['A1', 'A2']), /A hold may have ended/)
-  assert.deepEqual(booking.wake(one.state), { time: 121_000, method: 'expire' })
-  one.perform('anna', 'confirm', ['A2'])
-  assert.equal(booking.wake(one.state), null)
+test('a confirmation fails whole after one hold has ended', async (t) => {
+  const { hall, anna } = await openHall(t)
+  await anna.perform('hold', ['A1'])
+  await hall.advance(1000)
+  await anna.perform('hold', ['A2'])
+  await hall.advance(119_000)
+  await assert.rejects(anna.perform('confirm', [['A1', 'A2']]), /A hold may have ended/)
+  assert.deepEqual((await anna.query('mine')).seats, [{ seat: 'A2', until: hall.now() + 1000 }])
+  await anna.perform('confirm', [['A2']])
+  await hall.advance(120_000)
+  assert.deepEqual((await anna.query('mine')).seats, [{ seat: 'A2', until: null }])
 })
 
 /** @param {string} file */
@@ -73,8 +61,8 @@ test('the simulation finds no leak in the container', () => {
   const { status, output } = simulate(CONTAINER)
   assert.equal(status, 0, output)
   assert.match(output, /leak check compared [1-9]/)
-  // One seed is too short for every method to succeed.
-  assert.doesNotMatch(output, /WARNING: (?!these methods accepted no call)/)
+  // One seed is too short for every mutation to succeed.
+  assert.doesNotMatch(output, /WARNING: (?!these [\w ]+ accepted no call)/)
 })
 
 for (const [where, correct, leaking] of [
