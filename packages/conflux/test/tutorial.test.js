@@ -4,7 +4,7 @@
 // - A block after "Save this as `NAME`:" or "Append this to `NAME`:" goes into that file.
 // - A `diff` block replaces one line of app.js.
 // - A `console` block has commands after `$ `. Each must exit with 0.
-// - An `sh` block starts a server for each line: `mailer`, `dev`, or a node, which is named by its id.
+// - An `sh` block starts a server for each line: `dev`, or a node, which is named by its id.
 // - A `text` block is typed at the prompt of `dev`.
 // - `<!-- stop a b -->` stands for Ctrl-C in the terminals of those servers.
 // - `<!-- browser: NAME -->` stands for the clicks that the text before it describes. `browserSteps` has them.
@@ -16,14 +16,14 @@ const fs = require('node:fs')
 const os = require('node:os')
 const path = require('node:path')
 const { test } = require('node:test')
-const { eventually, freePort, launch } = require('conflux/testing')
+const { eventually, freePort, launch, until } = require('conflux/testing')
 const { version } = require('../package.json')
 
 const PACKAGE = path.join(__dirname, '..')
 const PAGE = path.join(PACKAGE, '../../docs/tutorial.md')
 const STEP =
   /(?:(?<verb>Save this as|Append this to) `(?<file>[^`]+)`:\n\n)?^```(?<language>\w*)\n(?<text>.*?)^```$|^<!-- (?:stop (?<stop>[\w ]+)|browser: (?<clicks>\w+)) -->$/gms
-const PORT = /(?<=127\.0\.0\.1:|listen\()\d+/g
+const PORT = /(?<=127\.0\.0\.1:)\d+/g
 
 /** Commands that are safe to repeat. They are retried, because a cluster that has just started may still be settling. */
 const REPEATABLE = /^npx conflux (?:status|leader transfer|perform open|upgrade .*--dry-run)\b/
@@ -62,7 +62,6 @@ class Terminals {
   /** @param {string} line */
   #spawn(line) {
     const command = line
-      .replace(/^node /, '"$NODE" ')
       .replace(/^npx conflux /, '"$NODE" node_modules/.bin/conflux ')
       .replace(`/path/to/conflux-${version}.tgz`, '--install-links=false "$PACKAGE"')
     // A process group of its own lets `close` kill the program together with its launcher.
@@ -105,11 +104,9 @@ class Terminals {
 
   /** Starts a server and waits until it is ready. @param {string} line */
   async start(line) {
-    const [name] =
-      /(?<=--id )\w+|\bdev\b|\bmailer\b/.exec(line) ?? assert.fail(`not the command of a server: ${line}`)
+    const [name] = /(?<=--id )\w+|\bdev\b/.exec(line) ?? assert.fail(`not the command of a server: ${line}`)
     const job = this.#spawn(line)
     this.servers.set(name, job)
-    if (name === 'mailer') await job.prints(/ready/, WAIT)
     for (const [, address] of line.matchAll(/--(?:users|http) (\S+)/g))
       await job.ready(`http://${address}/readyz`, WAIT)
   }
@@ -117,6 +114,11 @@ class Terminals {
   /** Waits for a server's output, and returns the match. @param {string} name @param {RegExp} pattern */
   prints(name, pattern) {
     return this.servers.get(name).prints(pattern, WAIT)
+  }
+
+  /** Waits until any running server has printed a text. @param {string} text */
+  anyPrints(text) {
+    return until(text, () => [...this.servers.values()].some(({ log }) => log.includes(text)), WAIT)
   }
 
   /** Types at the prompt of `dev`, and waits for an action. @param {string} text */
@@ -131,11 +133,7 @@ class Terminals {
     this.servers.delete(name)
     // The launcher passes the signal on, so the program would get a signal to the group twice.
     process.kill(job.pid, 'SIGINT')
-    assert.equal(
-      await job.ended,
-      { dev: 130, mailer: 'SIGINT' }[name] ?? 0,
-      `${name} did not exit cleanly:\n${job.log}`,
-    )
+    assert.equal(await job.ended, name === 'dev' ? 130 : 0, `${name} did not exit cleanly:\n${job.log}`)
   }
 
   /** Kills every process that is left, and removes the directory. */
@@ -197,7 +195,7 @@ async function browserSteps(t, terminals, url) {
   async function confirm(page, seat, email) {
     await type(page, 'Email', email)
     await choose(page, seat, 'held')
-    await terminals.prints('mailer', new RegExp(`Hamlet.*seat: .*${seat}.*${email}`))
+    await terminals.anyPrints(`Ticket for Hamlet, seat ${seat}: ${email}`)
     await Promise.all(windows.map((one) => sees(one, seat, one === page ? 'mailed' : 'taken')))
     await shows(page, 'pre', `Seat ${seat}: ${email}`)
   }
