@@ -1,4 +1,4 @@
-//! Runs the recipes in `docs/operating/production.md` as written, with three loopback addresses as the machines.
+//! Runs the recipes in `docs/operating/by-hand.md` as written, with three loopback addresses as the machines.
 
 use std::fs;
 use std::path::Path;
@@ -10,7 +10,7 @@ use crate::examples::{built, read, target};
 use crate::steps::{Failure, feed};
 use crate::tools::{on_path, package};
 
-const PAGE: &str = "docs/operating/production.md";
+const PAGE: &str = "docs/operating/by-hand.md";
 
 /// Each recipe's file name, and text that identifies it uniquely.
 const RECIPES: [(&str, &str); 17] = [
@@ -46,7 +46,7 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
         root,
         "nginx",
         on_path("nginx"),
-        "the recipes of docs/operating/production.md need it: `sudo apt-get install nginx`",
+        "the recipes of docs/operating/by-hand.md need it: `sudo apt-get install nginx`",
     )?;
     let page = read(&root.join(PAGE))?;
     let place = target(root).join("production");

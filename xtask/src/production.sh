@@ -1,4 +1,4 @@
-# Runs the recipes of docs/operating/production.md as they are written; production.rs cuts them out of the page. Three loopback addresses
+# Runs the recipes of docs/operating/by-hand.md as they are written; production.rs cuts them out of the page. Three loopback addresses
 # stand for three machines, and the functions below for what only a whole machine has.
 # usage: bash production.sh PROGRAM PORT-OF-NODES PORT-OF-HTTP PORT-OF-NGINX PORT-OF-USERS PORT-OF-RECEIVER, in the directory of the recipes
 set -euo pipefail

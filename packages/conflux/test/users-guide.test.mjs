@@ -16,7 +16,7 @@ const IDS = ['a', 'b', 'c']
 const PROXIES = {
   nginx: (programs, front, placed) => programs.nginx(front, placed),
   caddy(programs, front, placed) {
-    const site = placed(blockOf(manualPage('operating/production.md'), 'caddyfile')).replace(
+    const site = placed(blockOf(manualPage('operating/by-hand.md'), 'caddyfile')).replace(
       'shop.example {',
       `https://:${front} {\nbind 127.0.0.1\ntls shop.example.pem shop.example-key.pem`,
     )
