@@ -11,7 +11,7 @@ import { Programs, blockOf, manualPage } from './programs.mjs'
 import { LOGIN, claimsOf, tokenOf } from './token.js'
 
 const GUIDE = manualPage('guide/between-rooms.md')
-const TRACKER = blockOf(GUIDE, 'js')
+const TRACKER = blockOf(manualPage('guide/rooms.md').split('## Kinds of room\n')[1], 'js')
 const PROJECTS = ['web', 'app', 'a', 'b', 'c'].map((name) => `project/acme/${name}`)
 
 const nodeOf = async (t, programs, options) => {
@@ -74,7 +74,7 @@ for (const [host, serve] of Object.entries(HOSTS)) {
       view.subscribe(() => seen.add(views.map((other) => other.get()?.length ?? other.status()).join()))
 
     const AsyncFunction = (async () => {}).constructor
-    const moved = new AsyncFunction('client', 'issue', blockOf(GUIDE, 'js', 1))(anna, issue)
+    const moved = new AsyncFunction('client', 'issue', blockOf(GUIDE, 'js'))(anna, issue)
     assert.deepEqual(
       own.map((view) => view.get().length),
       [0, 2, 1, 1, 1],

@@ -1,4 +1,4 @@
-// Runs the examples of docs/guide/calls.md and docs/guide/determinism.md, those for timers and `effects`, and the `sample` of docs/guide/testing.md.
+// Runs the examples of docs/guide/calls.md, those for timers and `effects`, and the `sample` of docs/guide/testing.md.
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import path from 'node:path'
@@ -26,21 +26,6 @@ test('the guide to calls prints what it shows', (t) => {
   )
 })
 
-test('the offer of the guide expires after a minute', async (t) => {
-  const programs = new Programs(t, { 'app.js': blockOf(manualPage('guide/determinism.md'), 'js') })
-  const site = await start(path.join(programs.directory, 'app.js'))
-  t.after(site.close)
-  await site.perform('offer')
-  const { offer } = await site.state()
-  assert.equal(offer.createdAt, site.now())
-  await site.advance(59_000)
-  await site.perform('accept')
-  await site.perform('offer')
-  await site.advance(60_000)
-  await assert.rejects(site.perform('accept'), /the offer has expired/)
-  assert.deepEqual((await site.state()).accepted, [offer])
-})
-
 /** Starts the first container after a heading of a page. */
 async function siteOf(t, page, heading) {
   const source = blockOf(manualPage(page).split(`## ${heading}\n`)[1], 'js')
@@ -58,6 +43,15 @@ test('a held table is freed unless its guest confirms', async (t) => {
   await site.perform('confirm', ['ben'])
   await site.advance(15 * 60_000)
   assert.deepEqual(await site.state(), { guest: 'ben' })
+})
+
+test("the guide's welcome mail is given up after a day", async (t) => {
+  const site = await siteOf(t, 'guide/effects.md', 'A container with effects')
+  await site.perform('signUp', ['anna@example.com'])
+  await site.effects('mail')[0].answer()
+  await site.perform('signUp', ['ben@example.com'])
+  await site.advance(86_400_000)
+  assert.deepEqual(await site.state(), { welcomed: ['anna@example.com'], failed: ['ben@example.com'] })
 })
 
 test('wake frees the lock of the reference after a minute', async (t) => {

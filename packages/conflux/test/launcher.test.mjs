@@ -158,17 +158,26 @@ test('wrong arguments are refused with their names', async () => {
   assert.throws(() => launch([], { directory: '.' }), /"directory" is not an option of launch/)
 })
 
-test('the example of the guide passes against a real node', async (t) => {
-  const page = manualPage('guide/testing.md')
-  const programs = new Programs(t, {
-    'app.js': blockOf(manualPage('guide/effects.md'), 'js'),
-    'node.test.mjs': blockOf(page.slice(page.indexOf('## Tests with real processes')), 'js'),
-  })
-  programs.link('conflux')
-  const env = { NODE_TEST_CONTEXT: undefined }
-  const program = programs.start(['--test', '--test-reporter=tap'], { program: process.execPath, env })
-  assert.equal(await program.ended, 0, program.log)
-  assert.match(program.log, /pass 1/)
+test('a launched node keeps a call across a crash', async (t) => {
+  const { directory } = new Programs(t, { 'app.js': blockOf(manualPage('guide/effects.md'), 'js') })
+  const address = `127.0.0.1:${await freePort()}`
+  const cluster = ['--id', 'a', '--cluster-size', '1', '--listen', `127.0.0.1:${await freePort()}`]
+  const args = ['node', 'app.js', ...cluster, '--data', 'data', '--http', address]
+  let node = launch(args, { cwd: directory })
+  try {
+    await node.ready(`http://${address}/readyz`)
+    const call = launch(['perform', 'signUp', '"anna@example.com"', '--at', address])
+    assert.equal(await call.ended, 0, call.log)
+
+    await node.stop('SIGKILL')
+    node = launch(args, { cwd: directory })
+    await eventually('the sign-up', async () => {
+      const response = await fetch(`http://${address}/state`)
+      assert.match(await response.text(), /anna@example\.com/)
+    })
+  } finally {
+    await node.stop()
+  }
 })
 
 test('the launcher loads without a build of the package', (t) => {

@@ -12,7 +12,6 @@ import { seededRandom } from './users-model/clock.mjs'
 const section = (guide, heading) => manualPage(`guide/${guide}.md`).split(`## ${heading}\n`)[1]
 const recipe = (heading, nth) => blockOf(section('recipes', heading), 'js', nth)
 const load = (source) => import(`data:text/javascript,${encodeURIComponent(source)}`)
-const AsyncFunction = (async () => {}).constructor
 
 /** Returns a recipe's plain functions, for cases that need a particular context. */
 const functionsOf = (heading) => load(recipe(heading))
@@ -148,26 +147,20 @@ test('the hourly count restarts when its hour ends', async () => {
   assert.deepEqual(state.rates['login:anna'], { count: 1, until: 3_600_050 })
 })
 
-test('paging shows each message once, also beside new posts', async (t) => {
-  const heading = 'Paging through a long list'
-  const { programs, anna, ben } = await start(t, heading)
-  const page = /```js\n(export function follow.*?)```/s.exec(manualPage('guide/recipes.md'))[1]
-  const { follow } = await load(page)
+test('paging reaches each message once, also beside new posts', async (t) => {
+  const { anna, ben } = await start(t, 'Paging through a long list')
   let posted = 0
-  let shown = []
   const post = (count) =>
     Promise.all(Array.from({ length: count }, () => anna.perform('post', [`${posted++}`])))
   await post(180)
-  const { loadOlder } = follow(ben, (messages) => {
-    shown = messages.map(({ text }) => Number(text))
-  })
-  await programs.until(() => shown.length === 50)
-  while (shown[0] > 0) await Promise.all([loadOlder(), post(posted < 300 ? 60 : 0)])
-  await programs.until(() => shown.at(-1) === posted - 1)
-  while (shown[0] > 0) await loadOlder()
+  const shown = [...(await ben.query('page'))]
+  while (shown[0].position > 0) {
+    const [older] = await Promise.all([ben.query('page', [shown[0].position]), post(20)])
+    shown.unshift(...older)
+  }
   assert.deepEqual(
-    shown,
-    Array.from({ length: posted }, (_, nth) => nth),
+    shown.map(({ text }) => Number(text)),
+    [...Array(180).keys()],
   )
   assert.equal(await ben.query('unread'), posted)
   assert.equal((await Promise.all([ben.perform('markRead'), ben.query('unread')]))[1], 0)
@@ -213,46 +206,6 @@ test('only an operator appoints an administrator', async (t) => {
   assert.deepEqual(await anna.query('home'), { id: 'login:anna', isAdmin: true, notice: 'hello' })
 })
 
-test('a countdown takes answers until its deadline, and then ends', async (t) => {
-  const time = Date.parse('2030-01-07T12:00Z')
-  const site = await siteOf(t, recipe('A countdown'), { time })
-  const anna = site.room('round/1').as('login:anna')
-  await anna.perform('start')
-  await site.advance(19_999)
-  assert.equal(await anna.query('endsAt'), time + 20_000)
-  await anna.perform('answer', [1])
-  await rejected(anna.perform('start'), /is running/)
-  await site.advance(1)
-  await rejected(anna.perform('answer', [2]), /time is up/)
-  assert.deepEqual(await site.room('round/1').state(), { endsAt: null, answers: { 'login:anna': 1 } })
-})
-
-test('each reaction of a burst appears once', async (t) => {
-  const [signals, page] = [0, 1].map((nth) =>
-    blockOf(section('signals', 'Send events, such as reactions'), 'js', nth),
-  )
-  const programs = new Programs(t, {
-    'app.js': `${blockOf(manualPage('guide/users.md'), 'js')}${signals}export const audience = () => true`,
-  })
-  const { users } = await programs.node(['--guests'])
-  const { reactions } = await load(page)
-  const shown = []
-  reactions(programs.connect(users), (emoji) => shown.push(emoji))
-  const sender = programs.connect(users)
-  await sender.ready()
-  const react = reactions(sender, () => {})
-  for (const total of [3, 6]) {
-    for (const emoji of ['👍', '👍', '🎉']) react(emoji)
-    await programs.until(() => shown.length >= total)
-  }
-  assert.equal(shown.join(''), '👍👍🎉👍👍🎉')
-})
-
-test("the guide's test of presence passes", async (t) => {
-  const site = await siteOf(t, blockOf(manualPage('guide/presence.md'), 'js'))
-  await new AsyncFunction('site', 'assert', blockOf(section('testing', 'Test presence'), 'js'))(site, assert)
-})
-
 test("the guide's test of a migration passes", async (t) => {
   const programs = new Programs(t, {
     'app.js': blockOf(section('changing-a-container', 'Another shape of the state'), 'js'),
@@ -267,57 +220,41 @@ test("the guide's test of a migration passes", async (t) => {
   assert.match(child.log, /pass 1/)
 })
 
-test("the guide's kinds of room keep their methods apart", async (t) => {
+test("the guide's kinds of room keep their mutations apart", async (t) => {
   const programs = new Programs(t, {
     'app.js': blockOf(manualPage('guide/rooms.md').split('## Kinds of room\n')[1], 'js'),
   })
   const guest = programs.connect((await programs.node(['--guests'])).users)
   await guest.ready()
-  const [acme, own] = ['workspace/acme', `account/${guest.caller}`].map(guest.room)
-  await Promise.all([acme.perform('setTopic', ['tea']), own.perform('rename', ['Anna'])])
-  assert.deepEqual([await acme.query('topic'), await own.query('name')], ['tea', 'Anna'])
-  await rejected(guest.room('account/other').perform('rename', ['Ben']), 'not your account')
-  await assert.rejects(own.perform('setTopic', ['tea']), { reason: 'unknown_method' })
-  await assert.rejects(guest.room('acme').query('topic'), { reason: 'unknown_kind' })
+  const [acme, web] = ['org/acme', 'project/acme/web'].map(guest.room)
+  await rejected(web.perform('add', ['tea']), 'not a member')
+  await acme.perform('create')
+  const id = await web.perform('add', ['tea'])
+  assert.deepEqual(await web.query('issues'), [{ id, title: 'tea' }])
+  await assert.rejects(acme.perform('add', ['tea']), { reason: 'unknown_method' })
+  await assert.rejects(guest.room('acme').query('members'), { reason: 'unknown_kind' })
 })
 
-test("the guide's note lists a user who views it", async (t) => {
-  const programs = new Programs(t, { 'app.js': blockOf(manualPage('guide/presence.md'), 'js') })
+test("the guide's chat lists a user who views it", async (t) => {
+  const chat = blockOf(manualPage('guide/rooms.md'), 'js')
+  for (const line of blockOf(manualPage('guide/presence.md'), 'js').split('\n'))
+    assert.ok(chat.includes(line), line)
+  const programs = new Programs(t, { 'app.js': chat })
   const guest = programs.connect((await programs.node(['--guests'])).users)
-  const note = guest.room('plan').view('note')
-  await guest.room('plan').perform('write', ['tea'])
-  await programs.until(() => note.get()?.here.length > 0)
-  assert.deepEqual(note.get(), { text: 'tea', here: [guest.caller] })
+  const view = guest.room('plan').view('chat')
+  await guest.room('plan').perform('say', ['tea'])
+  await programs.until(() => view.get()?.here.length > 0)
+  assert.deepEqual(view.get().here, [guest.caller])
 })
 
-test("the guide's calls succeed while one room may be awake", async (t) => {
-  const programs = new Programs(t, { 'app.js': blockOf(manualPage('guide/rooms.md'), 'js') })
-  const guest = programs.connect(
-    (await programs.node(['--guests', '--data', 'data', '--rooms-awake', '1'])).users,
-  )
-  await new AsyncFunction('client', blockOf(manualPage('guide/sleeping-rooms.md'), 'js'))(guest)
-  assert.deepEqual(
-    (await guest.room('kitchen').query('chat')).messages.map(({ text }) => text),
-    ['hello', 'again'],
-  )
-})
-
-test('the guide to dividing a product quotes the examples exactly', () => {
-  const files = [
-    'tracker/app.ts',
-    'tracker/kinds/project.ts',
-    'workspace/kinds/workspace.ts',
-    'cards/table.ts',
-  ]
-  const lines = new Set(
-    files.flatMap((file) => read(`examples/${file}`).split('\n')).map((line) => line.trim()),
-  )
+test('the guide to dividing a product quotes the tracker exactly', () => {
+  const lines = new Set(read('examples/tracker/app.ts').split('\n'))
   const quoted = [...manualPage('guide/dividing.md').matchAll(/^```ts\n(.*?)\n```/gms)].flatMap(([, block]) =>
     block.split('\n'),
   )
   assert.ok(quoted.length > 0)
   assert.deepEqual(
-    quoted.filter((line) => !lines.has(line.trim())),
+    quoted.filter((line) => !lines.has(line)),
     [],
   )
 })

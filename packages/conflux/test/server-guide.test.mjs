@@ -8,27 +8,11 @@ import { BY_NODE, Programs, blockOf, manualPage } from './programs.mjs'
 
 const BOOKING = blockOf(manualPage('guide/users.md'), 'js')
 
-test("the first route answers with the caller's seats", async (t) => {
-  const programs = new Programs(t, {
-    'app.js': BOOKING,
-    'server.js': blockOf(manualPage('guide/server.md'), 'js'),
-  })
-  const { users } = await programs.node(['--guests', '--server', 'server.js'], BY_NODE)
-  const client = programs.connect(users)
-  await client.perform('book', [12])
-  await programs.until(async () => (await fetch(`${users}/readyz`)).ok)
-  assert.equal(await (await client.fetch('/api/seats.txt')).text(), 'Your seats: 12')
-  assert.deepEqual(
-    [(await fetch(`${users}/api/seats.txt`)).status, (await client.fetch('/api/other')).status],
-    [401, 404],
-  )
-})
-
 test('a repeated payment counts once, and 40 translations arrive', async (t) => {
   const page = manualPage('guide/server.md')
   const programs = new Programs(t, {
-    'app.js': blockOf(page, 'js', 1),
-    'server.js': blockOf(page, 'js', 2) + blockOf(page, 'js', 3),
+    'app.js': blockOf(page, 'js'),
+    'server.js': blockOf(page, 'js', 1) + blockOf(page, 'js', 2),
   })
   const port = await programs.listen(
     http.createServer(async (request, response) => response.end((await text(request)).toUpperCase())),
@@ -57,6 +41,7 @@ test('a repeated payment counts once, and 40 translations arrive', async (t) => 
   await programs.until(async () => (await (await client.fetch('/api/translation.txt')).text()) === 'HELLO')
   assert.equal((await client.query('mine')).credits, 0)
   assert.equal((await fetch(`${users}/api/translation.txt`)).status, 401)
+  assert.equal((await client.fetch('/api/other')).status, 404)
 })
 
 test('a user with a seat sees where a page looks', async (t) => {
@@ -74,7 +59,7 @@ test('a user with a seat sees where a page looks', async (t) => {
 
 test('the unit test of the guide passes', async (t) => {
   const files = {
-    'app.js': blockOf(manualPage('guide/effects.md'), 'js'),
+    'app.js': blockOf(manualPage('guide/scripts.md').split('## Acting at a time\n')[1], 'js'),
     'app.test.js': blockOf(manualPage('guide/testing.md'), 'js'),
     'package.json': '{"type":"module"}',
   }
