@@ -115,7 +115,7 @@ pub mod sleep {
     pub use crate::base::digest::Digester;
     pub use crate::base::pieces::{LargeRoom, PIECE_BYTES, Piece, PutState};
     pub use crate::base::transition::{Alarms, Clock, Due, Row, Transition};
-    pub use crate::leader::trial::{Ran, Resize, TrialState, Tried};
+    pub use crate::leader::trial::{BatchAttempt, Ran, Resize, TrialState, Tried};
     pub use crate::state::all_rooms::{
         AllRooms, COUNTED_MAX, NEEDS_VERSION, Part, STEP, Saved, Sweep, converted, converts, has_mutations,
         has_same_versions, json_length, save_room, state_of, unreadable,

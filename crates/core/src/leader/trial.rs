@@ -17,6 +17,9 @@ use crate::log::batch::{Batch, Record, Verdict};
 use crate::state::all_rooms::json_length;
 use crate::state::store::Halt;
 
+/// The room of each call whose size is measured.
+type MeasuredRooms = BTreeMap<(SessionKey, CallNumber), RoomName>;
+
 /// A copy of the leader's state that also has some of the sleeping rooms. See [`Fork::try_batch`].
 #[doc(hidden)]
 pub struct TrialState<C: Container> {
@@ -33,6 +36,27 @@ pub enum Tried<C: Container> {
     Needs(BTreeSet<RoomName>),
     /// The run was not accepted, and nothing was decided. A batch only expires sessions and request ids, and must be proposed.
     Discarded(Option<Batch<C>>),
+}
+
+/// The inputs of [`Fork::try_batch`].
+#[doc(hidden)]
+pub struct BatchAttempt<'a, C: Container> {
+    /// The batch's number among those of this leader.
+    pub counter: u64,
+    /// The batch's clocks.
+    pub stamps: Stamps,
+    /// The seed of its random numbers.
+    pub seed: u64,
+    /// Whether the batch makes the replicas compare their states.
+    pub compare: bool,
+    /// The requests to decide, in order.
+    pub requests: Vec<Request<C>>,
+    /// See [`Fork::batch_of_tries`].
+    pub first_tries: &'a FirstTries,
+    /// See [`Fork::batch_of_users`].
+    pub user_calls: &'a UserCalls,
+    /// The state on which the calls run instead of the working copy's.
+    pub trial: Option<TrialState<C>>,
 }
 
 impl<C: Container> Fork<C> {
@@ -53,11 +77,7 @@ impl<C: Container> Fork<C> {
     }
 
     /// Returns the room of each call that is measured.
-    fn measured_rooms(
-        &self,
-        requests: &[Request<C>],
-        user_calls: &UserCalls,
-    ) -> BTreeMap<(SessionKey, CallNumber), RoomName> {
+    fn measured_rooms(&self, requests: &[Request<C>], user_calls: &UserCalls) -> MeasuredRooms {
         let mut measured = BTreeMap::new();
         if user_calls.values().all(|user| !user.is_measured) {
             return measured;
@@ -83,7 +103,7 @@ impl<C: Container> Fork<C> {
     ///
     /// If a call has reached another room or is measured, `accepts` gets the working copy as it was before, and all calls that have run.
     ///
-    /// With `trial`, the calls also see its sleeping rooms. Those need not be loaded unless a call has an action, so a rejected
+    /// With a trial state, the calls also see its sleeping rooms. Those need not be loaded unless a call has an action, so a rejected
     /// call does not write a room to the log. No session or request id expires then. After [`Tried::Needs`], load the rooms and
     /// decide the same requests with the same seed and key. Otherwise a method whose outcome is random would have to succeed
     /// twice.
@@ -93,39 +113,64 @@ impl<C: Container> Fork<C> {
     #[doc(hidden)]
     pub fn try_batch(
         &mut self,
-        (counter, stamps, seed): (u64, Stamps, u64),
-        requests: Vec<Request<C>>,
-        (first_tries, user_calls): (&FirstTries, &UserCalls),
-        (compare, trial): (bool, Option<TrialState<C>>),
+        attempt: BatchAttempt<'_, C>,
         accepts: impl FnOnce(&Self, &[Ran]) -> bool,
     ) -> Result<Tried<C>, Halt> {
+        let BatchAttempt { counter, stamps, seed, compare, requests, first_tries, user_calls, trial } = attempt;
         let stamps = self.stamps_for_tries(stamps, first_tries);
         let sweep = if trial.is_none() { self.sweep(stamps) } else { None };
+
+        // Only a container with rooms can have its run discarded, so only its state is kept from before.
         let before = self.store.container.rooms().map(|_| self.store.state.clone());
-        let sleeping = trial.map(|TrialState { state, sleeping }| {
-            self.store.state = state;
-            sleeping
-        });
-        let measured = self.measured_rooms(&requests, user_calls);
-        let unchanged = (!measured.is_empty()).then(|| self.store.state.clone());
-        let (records, mut ran) = self.records(stamps, seed, requests, first_tries, user_calls, sweep.clone());
-        if let Some(unchanged) = unchanged {
-            for call in &mut ran {
-                let room = measured.get(&call.call).filter(|room| call.changed.contains(room));
-                call.resize = room.map(|room| self.resize_of(room, &unchanged));
-            }
+        if let Some(trial) = &trial {
+            self.store.state = trial.state.clone();
         }
+        let sleeping = trial.map(|trial| trial.sleeping);
+        let measured = self.measured_rooms(&requests, user_calls);
+        let start = (!measured.is_empty()).then(|| self.store.state.clone());
+        let (records, mut ran) = self.records(stamps, seed, requests, first_tries, user_calls, sweep.clone());
+        if let Some(start) = start {
+            self.add_resizes(&mut ran, &measured, &start);
+        }
+
+        // From here on, the working copy has its earlier state, and `after` has the result of the calls.
         let after = before.map(|before| std::mem::replace(&mut self.store.state, before));
         if !ran.is_empty() && !accepts(self, &ran) {
             self.damaged = false;
             return self.finish(counter, stamps, seed, Vec::from_iter(sweep), false).map(Tried::Discarded);
         }
-        let Some(sleeping) = sleeping else {
-            if let Some(after) = after {
-                self.store.state = after;
+        match sleeping {
+            None => {
+                if let Some(after) = after {
+                    self.store.state = after;
+                }
             }
-            return self.finish(counter, stamps, seed, records, compare).map(Tried::Batch);
-        };
+            // `after` has sleeping rooms, so it must not become the working copy.
+            Some(sleeping) => {
+                let needed = self.needed_rooms(&records, &ran, &sleeping);
+                if !needed.is_empty() && !bugs::is(Bug::TrialKeepsAction) {
+                    return Ok(Tried::Needs(needed));
+                }
+                if !self.damaged && !records.is_empty() {
+                    let batch = self.complete(self.header(counter, stamps, seed, compare), records);
+                    self.store.apply_for(&batch, None, &mut Vec::new())?;
+                    return Ok(Tried::Batch(Some(batch)));
+                }
+            }
+        }
+        self.finish(counter, stamps, seed, records, compare).map(Tried::Batch)
+    }
+
+    /// Records by how much each measured call has resized its room, compared with the state `before` the batch.
+    fn add_resizes(&self, ran: &mut [Ran], measured: &MeasuredRooms, before: &C::State) {
+        for call in ran {
+            let room = measured.get(&call.call).filter(|room| call.changed.contains(room));
+            call.resize = room.map(|room| self.resize_of(room, before));
+        }
+    }
+
+    /// Returns those of the `sleeping` rooms that an action changes, or that a call with an action has read.
+    fn needed_rooms(&self, records: &[Record<C>], ran: &[Ran], sleeping: &BTreeSet<RoomName>) -> BTreeSet<RoomName> {
         let called = records.iter().filter_map(|record| match record {
             Record::Call { verdict: Verdict::Action(action), .. } => {
                 self.store.container.rooms()?.room_of_action(action)
@@ -133,16 +178,6 @@ impl<C: Container> Fork<C> {
             _ => None,
         });
         let reached = ran.iter().filter(|call| !call.changed.is_empty()).flat_map(|call| &call.reached);
-        let needed = BTreeSet::from_iter(called.chain(reached).filter(|room| sleeping.contains(*room)).cloned());
-        if !needed.is_empty() && !bugs::is(Bug::TrialKeepsAction) {
-            return Ok(Tried::Needs(needed));
-        }
-        if self.damaged || records.is_empty() {
-            return self.finish(counter, stamps, seed, records, compare).map(Tried::Batch);
-        }
-        // The actions in the rooms that are awake have changed only the copy.
-        let batch = self.complete(self.header(counter, stamps, seed, compare), records);
-        self.store.apply_for(&batch, None, &mut Vec::new())?;
-        Ok(Tried::Batch(Some(batch)))
+        called.chain(reached).filter(|room| sleeping.contains(*room)).cloned().collect()
     }
 }

@@ -13,7 +13,7 @@ use conflux_core::bugs::{self, Bug};
 use conflux_core::fork::UserCalls;
 use conflux_core::laps;
 use conflux_core::level::USERS_LEVEL;
-use conflux_core::sleep::{Ran, Transition, TrialState, Tried};
+use conflux_core::sleep::{BatchAttempt, Ran, Transition, TrialState, Tried};
 use conflux_core::{
     Addendum, Batch, CallNumber, Container, FirstTries, Fork, Halt, Index, RandomKey, Record, Request, Requester,
     RoomName, SessionId, SessionKey, Stamps, Store, audit,
@@ -294,10 +294,10 @@ impl<'a, C: Container> Leadership<'a, C> {
                 add_audit(&*container, &mut requests, user_calls);
             }
             let decide = || {
-                let users = (first_tries, user_calls);
+                let trial = trial_state;
+                let attempt = BatchAttempt { counter, stamps, seed, compare, requests, first_tries, user_calls, trial };
                 let accepts = |fork: &Fork<C>, ran: &[Ran]| accepts(fork.store(), ran);
-                let tried =
-                    self.fork.try_batch((counter, stamps, seed), requests, users, (compare, trial_state), accepts);
+                let tried = self.fork.try_batch(attempt, accepts);
                 (tried, laps::take_lines())
             };
             if is_timed { timing::timed(time_max, decide) } else { (decide(), Vec::new()) }
