@@ -213,32 +213,82 @@ async fn patch_file(node: &Handle, cold: &ColdStore, gaps: &mut Option<Vec<Gap>>
     Ok(())
 }
 
+/// What the other voters can offer to a node whose file is damaged.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Supply {
+    /// The leader's file is whole, so it can send its state.
+    Leader,
+    /// A voter whose file is whole may become the leader.
+    Candidate,
+    /// No voter can send a whole state, so only single rows can be asked for.
+    RowsOnly,
+}
+
+/// Asks the other voters whether their files are whole. With `needs_caught_up`, a voter that is behind is no candidate.
+async fn find_supply(node: &Handle, needs_caught_up: bool) -> Supply {
+    let View { voters, leader, .. } = node.engine.view();
+    let others = voters.iter().filter(|voter| *voter != node.me());
+    let asked = others.map(|voter| async move { node.engine.has_whole_rooms(voter).await.then_some(voter) });
+    let whole = Vec::from_iter(join_all(asked).await.into_iter().flatten());
+    let can_lead = |voter: &&Member| !needs_caught_up || node.engine.progress(voter).is_some_and(|it| it.caught_up);
+    if leader.as_ref().is_some_and(|leader| whole.contains(&leader)) {
+        Supply::Leader
+    } else if whole.iter().any(can_lead) {
+        Supply::Candidate
+    } else {
+        Supply::RowsOnly
+    }
+}
+
+/// The stage of a repair.
+#[derive(Clone, Copy)]
+enum RepairStage {
+    /// The repair leaves the node's state in use.
+    Serving,
+    /// The repair has marked the state as diverged, so that a leader sends its own. `checks` counts the checks in a row that
+    /// have found no such leader.
+    AwaitingState { checks: u32 },
+}
+
+impl RepairStage {
+    /// Returns the stage after a check has found `supply`.
+    fn after_check(self, supply: Supply, is_diverged: bool) -> RepairStage {
+        match self {
+            RepairStage::AwaitingState { checks } if is_diverged => {
+                RepairStage::AwaitingState { checks: if supply == Supply::Leader { 0 } else { checks + 1 } }
+            }
+            _ => RepairStage::Serving,
+        }
+    }
+
+    /// Returns whether the node has waited so long for a state that it should serve again without one.
+    fn is_overdue(self, supply: Supply) -> bool {
+        let checks_max = if supply == Supply::RowsOnly { CHECKS_MAX } else { UNLED_CHECKS_MAX };
+        matches!(self, RepairStage::AwaitingState { checks } if checks >= checks_max)
+    }
+}
+
 /// Runs until the cold store is no longer damaged.
 async fn repair(node: &Handle, cold: &ColdStore) {
+    let is_damaged = || cold.damage.get().is_some();
     let interval = node.options.timing.election_timeout_max;
-    // The number of checks without a leader whose file is whole, if this task has made the node wait for a state.
-    let mut waiting = None;
+    let mut stage = RepairStage::Serving;
+    // Whether a candidate has failed to become the leader, probably because it is too far behind.
+    let mut has_waited_in_vain = false;
     let mut gaps = None;
     let mut pause = interval;
-    let mut has_waited_in_vain = false;
-    while cold.damage.get().is_some() {
-        let View { voters, leader, .. } = node.engine.view();
-        let others = voters.iter().filter(|voter| *voter != node.me());
-        let asked = others.map(|voter| async move { node.engine.has_whole_rooms(voter).await.then_some(voter) });
-        let whole = Vec::from_iter(join_all(asked).await.into_iter().flatten());
-        let is_led = leader.as_ref().is_some_and(|leader| whole.contains(&leader));
-        let can_lead =
-            |voter: &&Member| !has_waited_in_vain || node.engine.progress(voter).is_some_and(|it| it.caught_up);
-        let has_whole = is_led || whole.iter().any(can_lead);
-        waiting = waiting.filter(|_| node.engine.is_diverged()).map(|checks| if is_led { 0 } else { checks + 1 });
+    while is_damaged() {
+        let supply = find_supply(node, has_waited_in_vain).await;
+        stage = stage.after_check(supply, node.engine.is_diverged());
         let mut result = Ok(());
-        if waiting >= Some(if has_whole { UNLED_CHECKS_MAX } else { CHECKS_MAX }) {
-            has_waited_in_vain |= has_whole;
+        if stage.is_overdue(supply) {
+            has_waited_in_vain |= supply != Supply::RowsOnly;
             result = node.engine.resume().await;
-        } else if has_whole && !node.engine.is_diverged() {
-            waiting = node.engine.diverge(|| cold.damage.get().is_some()).then_some(0);
+        } else if supply != Supply::RowsOnly && !node.engine.is_diverged() {
+            let has_diverged = node.engine.diverge(is_damaged);
+            stage = if has_diverged { RepairStage::AwaitingState { checks: 0 } } else { RepairStage::Serving };
         }
-        if !has_whole && !node.engine.is_diverged() && cold.damage.get().is_some() {
+        if supply == Supply::RowsOnly && !node.engine.is_diverged() && is_damaged() {
             result = patch_file(node, cold, &mut gaps).await;
             pause = (2 * pause).min(REPAIR_PAUSE_MAX);
         } else {
@@ -248,7 +298,7 @@ async fn repair(node: &Handle, cold: &ColdStore) {
             gaps = None;
             tracing::warn!("the file of sleeping rooms could not be repaired yet: {why}");
         }
-        if cold.damage.get().is_some() {
+        if is_damaged() {
             sleep(pause).await;
         }
     }
