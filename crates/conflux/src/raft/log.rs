@@ -373,6 +373,8 @@ impl RaftLogStorage<Types> for Log {
                 written.push(to_disk(&entry));
                 // A new leader's entries overwrite those of the old leader.
                 shelf.truncate(entry.log_id.index);
+                let previous = shelf.entries.keys().next_back();
+                debug_assert!(previous.is_none_or(|index| index + 1 == entry.log_id.index), "the log has no gaps");
                 shelf.bytes += bytes_of(&entry);
                 shelf.entries.insert(entry.log_id.index, entry);
             }
@@ -392,6 +394,7 @@ impl RaftLogStorage<Types> for Log {
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
         let from = last.next_index();
+        debug_assert!(self.lock().committed.next_index() <= from, "a committed entry is never removed");
         self.lock().truncate(from);
         self.write(Change::Truncate(from.saturating_sub(u64::from(bugs::is(Bug::HoleAfterTruncate)))));
         Ok(())
@@ -399,9 +402,11 @@ impl RaftLogStorage<Types> for Log {
 
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
         let mut shelf = self.lock();
+        debug_assert!(shelf.purged.is_none_or(|purged| purged.index <= upto.index), "a purge is never undone");
         let kept = shelf.entries.split_off(&(upto.index + 1));
         let gone = std::mem::replace(&mut shelf.entries, kept);
         shelf.bytes -= gone.values().map(bytes_of).sum::<usize>();
+        debug_assert!(!shelf.entries.is_empty() || shelf.bytes == 0, "`bytes` counts only the entries");
         shelf.purged = Some(upto);
         drop(shelf);
         // The engine purges only entries that a stored snapshot covers.

@@ -128,6 +128,7 @@ impl Position {
     /// Updates the last applied entry and the membership after `entries` were applied.
     fn follow<'a>(&mut self, entries: impl Iterator<Item = &'a Entry>) {
         for entry in entries {
+            debug_assert!(self.applied < Some(entry.log_id), "entries are applied in order, and only once");
             self.applied = Some(entry.log_id);
             if let Payload::Membership(membership) = &entry.payload {
                 self.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
@@ -302,7 +303,9 @@ impl RaftStateMachine<Types> for Machine {
                     position.passed = run.last().map(|(entry, _)| entry.log_id);
                     (Some(u64::MAX), Vec::new())
                 } else {
-                    let verdicts = self.replica.apply(&batches(fresh())).map_err(io::Error::other)?;
+                    let batches = batches(fresh());
+                    let verdicts = self.replica.apply(&batches).map_err(io::Error::other)?;
+                    debug_assert_eq!(verdicts.len(), batches.len(), "each batch is applied or skipped");
                     position.follow(fresh());
                     (before, verdicts)
                 }

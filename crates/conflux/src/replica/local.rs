@@ -15,8 +15,8 @@ use conflux_core::payload::digest_foreign;
 use conflux_core::room_access::changed_rooms;
 use conflux_core::sleep::{ColdRows, LargeRoom, Sleeping};
 use conflux_core::snapshot::carries_code;
-use conflux_core::{Applied, Batch, BatchId, Code, Committed, Container, Halt, History, Index, Owed, Store};
-use conflux_core::{Digest, Payload, PayloadError, Upgrade, panics};
+use conflux_core::{Applied, Batch, BatchId, Changes, Code, Committed, Container, Halt, History, Index, Owed, Store};
+use conflux_core::{CallNumber, Digest, Outcome, Payload, PayloadError, Upgrade, panics};
 use tokio::time::Instant;
 
 use crate::base::offload::Offload;
@@ -34,6 +34,16 @@ use crate::replica::recent_calls::RecentCalls;
 use crate::replica::recorder::{Recorder, place_of};
 use crate::replica::unsent::Unsent;
 use crate::stop::Stop;
+
+/// The results of batches that were applied under one lock of the store, and that are published together.
+struct AppliedRun<C: Container> {
+    changes: Vec<Changes<C>>,
+    /// The memory that the batches hold.
+    bytes: usize,
+    /// The outcomes of this node's calls.
+    resolved: Vec<(CallNumber, Outcome<C>)>,
+    is_upgraded: bool,
+}
 
 /// A past state, the container that reduces the actions after it, and the action that produced it.
 pub(crate) struct Past<C: Container> {
@@ -409,106 +419,23 @@ impl<C: Container> Local<C> {
     /// Applies a prefix of `batches`, at least one, and publishes the result once.
     fn apply_some(&self, batches: &[(Arc<Batch<C>>, &[u8])], verdicts: &mut Vec<EntryResult>) -> Result<(), Stop> {
         let begun = Instant::now();
-        let mut resolved = Vec::new();
         let mut store = self.store.write().unwrap_or_else(PoisonError::into_inner);
         #[cfg(feature = "bugs")]
         if bugs::is(Bug::SessionsExpireByLocalClock) {
             store.forget_sessions(self.opened.elapsed().saturating_sub(Duration::from_secs(2)));
         }
-        let mut changes = Vec::new();
-        let mut bytes = 0;
-        let mut is_upgraded = false;
+        let mut run = AppliedRun { changes: Vec::new(), bytes: 0, resolved: Vec::new(), is_upgraded: false };
         for (batch, encoded) in batches {
-            let mine = self.calls.key(&store);
-            if batch.header.compare && batch.header.prev == store.head() {
-                let place = Checkpoint { batch: batch.header.id, index: store.index() };
-                let asleep = store.sleeping().totals().sum;
-                let sample = Sample { place, state: store.state().clone(), asleep, resets: self.resets() };
-                *self.sample.lock().unwrap_or_else(PoisonError::into_inner) = Some(sample);
-                self.published.sampled.notify_one();
-            }
-            let is_next = batch.header.prev == store.head();
-            let recorder = self.recorder.as_ref().filter(|recorder| is_next && recorder.prepare(&store, &batch.header));
-            let precomputed = self.take_precomputed(batch.header.id);
-            // If the state is shared, even with the sample above, the first action would copy it. Copy it here to
-            // measure the time.
-            let is_held = precomputed.is_none() && Arc::strong_count(store.state()) > 1;
-            if is_held && is_next && batch.actions() > 0 {
-                let copying = Instant::now();
-                store.unshare();
-                self.log_slow_copy(copying.elapsed());
-            }
-            let converts = store.sweep().is_some_and(|sweep| sweep.earlier.is_some());
-            let applied = match precomputed {
-                Some(state) => store.apply_made(batch, state, mine, &mut resolved),
-                None => store.apply_for(batch, mine, &mut resolved),
-            };
-            let applied = applied.inspect_err(|_| {
-                self.put_back(&mut store);
-            })?;
-            // A call without an action takes few encoded bytes, but a whole record in memory.
-            let held = batch.held_bytes().max(encoded.len());
-            bytes += held;
-            verdicts.push(match applied {
-                Applied::Skipped => EntryResult::Skipped,
-                Applied::Changes(new) => {
-                    trace::applied(self.calls.node(), batch, &store);
-                    is_upgraded = new.is_upgrade();
-                    if let Some(upgrade) = batch.upgrade() {
-                        upgrade.release();
-                    }
-                    if converts && store.sweep().is_none() {
-                        self.published.has_swept.store(true, Ordering::Relaxed);
-                    }
-                    let is_purge = batch.addendum().is_some_and(|addendum| addendum.purge.is_some());
-                    // Outcomes age by `elapsed`, which pauses while the cluster is down, so they may need further purges.
-                    if !is_purge || store.sessions().has_contents() {
-                        self.published.content_ms.store(store.stamps().time_ms, Ordering::Relaxed);
-                    }
-                    if let Some(recorder) = recorder {
-                        recorder.record(&new, encoded.len());
-                        // No action leads to the converted state, and a purge removes only whole segments.
-                        if is_upgraded {
-                            recorder.start(&store, store.stamps().time_ms);
-                        } else if is_purge {
-                            recorder.restart();
-                        }
-                    }
-                    if let Some(unsent) = &self.unsent {
-                        unsent.push(place_of(&store), encoded);
-                    }
-                    self.recent_calls().push(&new, held);
-                    changes.push(new);
-                    if self.calls.key(&store) != mine {
-                        // Resolve the old session's calls first. The same run may decide its last calls and expire it,
-                        // which restarts the numbering.
-                        self.calls.resolve(
-                            std::mem::take(&mut resolved),
-                            store.sessions().chosen_forgotten(),
-                            &held_rooms(&store),
-                        );
-                        self.calls.reconcile(&store, false);
-                    }
-                    EntryResult::Applied
-                }
-            });
-            if is_upgraded || begun.elapsed() > HOLD_MAX {
+            verdicts.push(self.apply_one(&mut store, batch, encoded, &mut run)?);
+            if run.is_upgraded || begun.elapsed() > HOLD_MAX {
                 break;
             }
         }
+        let AppliedRun { changes, bytes, resolved, is_upgraded } = run;
         let left = {
             let mut history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
             if is_upgraded {
-                let node = &**self.calls.node();
-                let running = store.container().version();
-                tracing::info!(
-                    target: "conflux::upgrades",
-                    "{node}: upgraded to version {running}, code {:.12}, at index {}",
-                    store.code().to_string(),
-                    store.index()
-                );
-                // Each node converted the state for itself.
-                self.published.set_reshaped(true);
+                self.note_upgrade(&store);
                 // No action leads from the old state to the converted one.
                 history.reset(store.index(), store.state().clone());
             } else {
@@ -532,6 +459,108 @@ impl<C: Container> Local<C> {
             process::spawn(process::off_task(move || drop(state)));
         }
         Ok(())
+    }
+
+    /// Applies one batch to `store`, and adds what is still to be published to `run`.
+    fn apply_one(
+        &self,
+        store: &mut Store<C>,
+        batch: &Arc<Batch<C>>,
+        encoded: &[u8],
+        run: &mut AppliedRun<C>,
+    ) -> Result<EntryResult, Stop> {
+        debug_assert!(!run.is_upgraded, "an upgrade ends its run");
+        let session = self.calls.key(store);
+        let is_next = batch.header.prev == store.head();
+        let index_before = store.index();
+        let level_before = store.level();
+        if batch.header.compare && is_next {
+            self.take_sample(store, batch.header.id);
+        }
+        let recorder = self.recorder.as_ref().filter(|recorder| is_next && recorder.prepare(store, &batch.header));
+        let precomputed = self.take_precomputed(batch.header.id);
+        // If the state is shared, even with the sample above, the first action would copy it. Copy it here to
+        // measure the time.
+        let is_held = precomputed.is_none() && Arc::strong_count(store.state()) > 1;
+        if is_held && is_next && batch.actions() > 0 {
+            let copying = Instant::now();
+            store.unshare();
+            self.log_slow_copy(copying.elapsed());
+        }
+        let was_converting = store.sweep().is_some_and(|sweep| sweep.earlier.is_some());
+        let applied = match precomputed {
+            Some(state) => store.apply_made(batch, state, session, &mut run.resolved),
+            None => store.apply_for(batch, session, &mut run.resolved),
+        };
+        let applied = applied.inspect_err(|_| self.put_back(store))?;
+        debug_assert!(store.level() >= level_before, "the format level never falls");
+        // A call without an action takes few encoded bytes, but a whole record in memory.
+        let held_bytes = batch.held_bytes().max(encoded.len());
+        run.bytes += held_bytes;
+        let Applied::Changes(changes) = applied else {
+            debug_assert_eq!(store.index(), index_before, "a skipped batch uses no index");
+            return Ok(EntryResult::Skipped);
+        };
+        debug_assert_eq!(store.head(), batch.header.id, "an applied batch is the head of the chain");
+        debug_assert!(store.index() >= index_before, "indexes only grow");
+
+        trace::applied(self.calls.node(), batch, store);
+        run.is_upgraded = changes.is_upgrade();
+        if let Some(upgrade) = batch.upgrade() {
+            upgrade.release();
+        }
+        if was_converting && store.sweep().is_none() {
+            self.published.has_swept.store(true, Ordering::Relaxed);
+        }
+        let is_purge = batch.addendum().is_some_and(|addendum| addendum.purge.is_some());
+        // Outcomes age by `elapsed`, which pauses while the cluster is down, so they may need further purges.
+        if !is_purge || store.sessions().has_contents() {
+            self.published.content_ms.store(store.stamps().time_ms, Ordering::Relaxed);
+        }
+        if let Some(recorder) = recorder {
+            recorder.record(&changes, encoded.len());
+            // No action leads to the converted state, and a purge removes only whole segments.
+            if run.is_upgraded {
+                recorder.start(store, store.stamps().time_ms);
+            } else if is_purge {
+                recorder.restart();
+            }
+        }
+        if let Some(unsent) = &self.unsent {
+            unsent.push(place_of(store), encoded);
+        }
+        self.recent_calls().push(&changes, held_bytes);
+        run.changes.push(changes);
+        if self.calls.key(store) != session {
+            // Resolve the old session's calls first. The same run may decide its last calls and expire it, which
+            // restarts the numbering.
+            let resolved = std::mem::take(&mut run.resolved);
+            self.calls.resolve(resolved, store.sessions().chosen_forgotten(), &held_rooms(store));
+            self.calls.reconcile(store, false);
+        }
+        Ok(EntryResult::Applied)
+    }
+
+    /// Keeps the state from before the batch `id`, whose digest the replicas will compare.
+    fn take_sample(&self, store: &Store<C>, id: BatchId) {
+        let place = Checkpoint { batch: id, index: store.index() };
+        let asleep = store.sleeping().totals().sum;
+        let sample = Sample { place, state: store.state().clone(), asleep, resets: self.resets() };
+        *self.sample.lock().unwrap_or_else(PoisonError::into_inner) = Some(sample);
+        self.published.sampled.notify_one();
+    }
+
+    fn note_upgrade(&self, store: &Store<C>) {
+        let node = &**self.calls.node();
+        let running = store.container().version();
+        tracing::info!(
+            target: "conflux::upgrades",
+            "{node}: upgraded to version {running}, code {:.12}, at index {}",
+            store.code().to_string(),
+            store.index()
+        );
+        // Each node converted the state for itself.
+        self.published.set_reshaped(true);
     }
 
     fn log_slow_copy(&self, took: Duration) {

@@ -276,6 +276,7 @@ impl Published {
     pub(super) fn publish(&self, present: StateInfo, another: bool) {
         self.clock().set(present.elapsed, present.at);
         self.news.modify(|news| {
+            debug_assert!(another || present.index >= news.index, "only a new state can have an earlier index");
             let moved = news.index != present.index;
             if news.purged_before != present.purged_before {
                 self.purged.notify_one();
