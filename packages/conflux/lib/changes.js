@@ -346,48 +346,77 @@ class Patch {
 
   /**
    * Walks through both arrays, at `i` and at `j`. Where they differ, it looks for a few removed or inserted items, behind which two items
-   * match again. Without those, the item has changed in place.
+   * match again. Without those, the item has changed in place. Paths use `j`, because the earlier operations have moved the items.
    *
    * @param {any[]} before
    * @param {any[]} after
    * @param {string} path
    */
   #items(before, after, path) {
-    const [start, stop] = changedRange(before, after)
-    let i = start
-    let j = start
-    let oldEnd = Math.min(before.length, stop)
-    let end = Math.min(after.length, stop)
-    for (; i < oldEnd && j < end && isSame(before[i], after[j]); j++) i++
-    for (; i < oldEnd && j < end && isSame(before[oldEnd - 1], after[end - 1]); end--) oldEnd--
-    const matches = (/** @type {number} */ old, /** @type {number} */ now) =>
-      old + 1 < oldEnd &&
-      now + 1 < end &&
-      isSame(before[old], after[now]) &&
-      isSame(before[old + 1], after[now + 1])
-    let changedInPlace = 0
-    while ((i < oldEnd || j < end) && !this.isTooLarge) {
-      let removed = j === end ? 1 : 0
-      let added = i === oldEnd ? 1 : 0
-      if (removed + added === 0 && !isSame(before[i], after[j])) {
-        // A search compares many items in depth, so the distance between searches doubles while they fail.
-        const isPowerOfTwo = (changedInPlace & (changedInPlace - 1)) === 0
-        const searches = (changedInPlace < MISSES_MAX || isPowerOfTwo) && !matches(i + 1, j + 1)
-        for (let run = 1, last = searches ? RUN_MAX : 0; run <= last && removed + added === 0; run++) {
-          if (matches(i + run, j)) removed = run
-          else if (matches(i, j + run)) added = run
-        }
-        changedInPlace = removed + added === 0 ? changedInPlace + 1 : 0
+    const range = differingRange(before, after)
+    let i = range.start
+    let j = range.start
+    let failedSearches = 0
+    while ((i < range.beforeEnd || j < range.afterEnd) && !this.isTooLarge) {
+      /** The number of inserted items, which is negative for removed ones. */
+      let shift = 0
+      if (j === range.afterEnd) shift = -1
+      else if (i === range.beforeEnd) shift = 1
+      else if (!isSame(before[i], after[j])) {
+        if (isSearchDue(failedSearches)) shift = shiftAt(before, after, i, j, range)
+        failedSearches = shift === 0 ? failedSearches + 1 : 0
       }
-      if (removed + added === 0) {
+      if (shift === 0) {
         if (before[i] !== after[j]) this.compare(before[i], after[j], `${path}/${j}`)
         i += 1
         j += 1
       }
-      for (; removed > 0; removed--, i++) this.#add({ op: 'remove', path: `${path}/${j}` })
-      for (; added > 0; added--, j++) this.#add({ op: 'add', path: `${path}/${j}`, value: after[j] })
+      for (; shift < 0; shift++, i++) this.#add({ op: 'remove', path: `${path}/${j}` })
+      for (; shift > 0; shift--, j++) this.#add({ op: 'add', path: `${path}/${j}`, value: after[j] })
     }
   }
+}
+
+/** @typedef {{ start: number, beforeEnd: number, afterEnd: number }} DifferingRange */
+
+/** Returns the part of two arrays between their equal beginnings and their equal ends. @param {any[]} before @param {any[]} after @returns {DifferingRange} */
+function differingRange(before, after) {
+  const [first, stop] = changedRange(before, after)
+  let start = first
+  let beforeEnd = Math.min(before.length, stop)
+  let afterEnd = Math.min(after.length, stop)
+  const hasItems = () => start < beforeEnd && start < afterEnd
+  while (hasItems() && isSame(before[start], after[start])) start += 1
+  while (hasItems() && isSame(before[beforeEnd - 1], after[afterEnd - 1])) {
+    beforeEnd -= 1
+    afterEnd -= 1
+  }
+  return { start, beforeEnd, afterEnd }
+}
+
+/** A search compares many items in depth, so the distance between searches doubles while they fail. @param {number} failures */
+function isSearchDue(failures) {
+  const isPowerOfTwo = (failures & (failures - 1)) === 0
+  return failures < MISSES_MAX || isPowerOfTwo
+}
+
+/**
+ * Returns how many items were inserted at `after[j]`, or the negative number of those removed at `before[i]`. Returns 0 if it finds neither.
+ *
+ * @param {any[]} before @param {any[]} after @param {number} i @param {number} j @param {DifferingRange} range
+ */
+function shiftAt(before, after, i, j, { beforeEnd, afterEnd }) {
+  const matchAt = (/** @type {number} */ old, /** @type {number} */ now) =>
+    old + 1 < beforeEnd &&
+    now + 1 < afterEnd &&
+    isSame(before[old], after[now]) &&
+    isSame(before[old + 1], after[now + 1])
+  if (matchAt(i + 1, j + 1)) return 0
+  for (let run = 1; run <= RUN_MAX; run++) {
+    if (matchAt(i + run, j)) return -run
+    if (matchAt(i, j + run)) return run
+  }
+  return 0
 }
 
 /** Returns the patch as JSON, or `null` if sending the whole state is cheaper. @param {any} before @param {any} after */

@@ -379,7 +379,8 @@ class Replica {
     const { index, batch, nth, whole } = turn
     const { origin, room, reach } = call
     try {
-      const own = this.#withoutMethod(turn, call, requester) ?? this.#decided(turn, call, turn.position)
+      const effectId = typeof requester === 'string' ? requester : undefined
+      const own = this.#withoutMethod(turn, call, effectId) ?? this.#decided(turn, call, turn.position)
       const { decision, parts } =
         reach.queue.length > 0 ? this.#withQueued(turn, call, own) : { decision: own }
       reach.end()
@@ -468,7 +469,7 @@ class Replica {
     // The methods can extend the queue.
     for (const [at, queued] of call.reach.queue.entries()) {
       const decision =
-        this.#withoutMethod(turn, queued, null) ??
+        this.#withoutMethod(turn, queued) ??
         this.#decided(turn, { ...call, ...queued, dropsResult: true }, positionOf(turn.position, at + 1))
       if (decision.kind === 'failed')
         return {
@@ -494,16 +495,18 @@ class Replica {
    *
    * @param {Turn} turn
    * @param {{ room: Room, name: string | null }} call a call without a name removes its room
-   * @param {User | string | null} requester a string is the id of the effect that the call completes
+   * @param {string} [effectId] the effect that the call completes, if any
    * @returns {Decision | undefined}
    */
-  #withoutMethod({ edition, whole }, { room, name }, requester) {
+  #withoutMethod({ edition, whole }, { room, name }, effectId) {
     const { container } = edition
     const { own } = this.editions
-    const why = roomMismatch(container, room)
-    if (why !== undefined) return failed(why)
-    if (name === null) return stateIn(whole, room) === undefined ? NOTHING : REMOVAL
+    const mismatch = roomMismatch(container, room)
+    if (mismatch !== undefined) return failed(mismatch)
+    const isRemoval = name === null
+    if (isRemoval) return stateIn(whole, room) === undefined ? NOTHING : REMOVAL
     const part = edition.in(room)
+    // This node's code has the method, but the room's kind lacks it, or the cluster still runs earlier code.
     if (!part.container.has(name) && own.has(name)) {
       if (container === own) return failed(MESSAGES.noMethod(name, part.container.names.join(', ')))
       return failed(
@@ -511,8 +514,8 @@ class Replica {
       )
     }
     // A scheduled call looks for its effect by itself.
-    if (typeof requester !== 'string' || name === OUTCOME) return undefined
-    return unlessOpen(part.container, part.completed(stateIn(whole, room)), requester)
+    if (effectId === undefined || name === OUTCOME) return undefined
+    return unlessOpen(part.container, part.completed(stateIn(whole, room)), effectId)
   }
 
   /**
