@@ -20,6 +20,7 @@ use serde_json::Value;
 
 use crate::base::call::{Action, Method};
 use crate::base::error::ScriptError;
+use crate::base::failure_log;
 use crate::base::finding::Report;
 use crate::base::options::Options;
 use crate::check::DevelopmentCheck;
@@ -609,6 +610,11 @@ impl Container for ScriptContainer {
                 self.engine.decide(state, batch, start, &calls, CallTimeLimits::of(&self.options)).decisions
             }
         });
+        for decision in &decisions {
+            if let Decision::Failed(failure) = decision {
+                failure_log::report(failure);
+            }
+        }
         Decided { decisions, damaged: false }
     }
 

@@ -11,6 +11,7 @@ use serde_json::Value;
 use crate::base::argument;
 use crate::base::call::Method;
 use crate::base::error::ScriptError;
+use crate::base::failure_log;
 use crate::base::options::Options;
 use crate::runtime::exports::{Script, ScriptKind, failure, placed};
 use crate::runtime::host::{HeapPurpose, Streams};
@@ -170,7 +171,9 @@ impl ViewHeap {
         }
         let failed = |reason, failure| {
             viewer.record_reason(reason);
-            ViewError::Failed(placed(failure, place))
+            let failure = placed(failure, place);
+            failure_log::report(&failure);
+            ViewError::Failed(failure)
         };
         let viewed = result.map_err(|cut| {
             failed(cut.reason(), cut.into_failure(format!("the {reader} {name}").trim_end(), &self.options))

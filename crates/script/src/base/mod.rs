@@ -7,6 +7,7 @@ pub(crate) mod call;
 pub(crate) mod contract_line;
 pub(crate) mod error;
 pub(crate) mod error_hints;
+pub(crate) mod failure_log;
 pub(crate) mod finding;
 pub(crate) mod json;
 pub(crate) mod line_table;

@@ -8,6 +8,15 @@ pub(crate) fn of_stack(stack: &str) -> Option<String> {
     stack.lines().filter_map(of_frame).min_by_key(|place| place.starts_with("node_modules/"))
 }
 
+/// Returns the frames in the user's files, innermost first, each as `append (words.js:3)`.
+pub(crate) fn frames(stack: &str) -> impl Iterator<Item = String> {
+    stack.lines().filter_map(|frame| {
+        let place = of_frame(frame)?;
+        let function = frame.trim().strip_prefix("at ")?.rsplit_once(" (").map_or("<anonymous>", |(name, _)| name);
+        Some(format!("{function} ({place})"))
+    })
+}
+
 /// Returns the `file:line` of a stack frame such as `at append (words.js:3:20)` or `at words.js:3:20`, or `None` if it
 /// is not in the user's files.
 fn of_frame(frame: &str) -> Option<String> {

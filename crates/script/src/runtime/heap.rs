@@ -11,8 +11,8 @@ use crate::base::barrier::{self, Callback, Panic};
 use crate::base::call::{Action, Method};
 use crate::base::error::ScriptError;
 use crate::base::error_hints::explain;
+use crate::base::failure_log;
 use crate::base::options::{MIGRATION_TIME, Options};
-use crate::base::source_location;
 use crate::draft::types::Drafts;
 use crate::runtime::batch::{BatchPosition, BatchRunner, Outcomes};
 use crate::runtime::exports::{Cut, Hook, Script, ScriptKind, function, message, name};
@@ -449,8 +449,5 @@ fn cut(error: &CaughtError<'_>) -> Cut {
         return Cut::Other(Failure { message: error.to_string(), at: None });
     };
     let message = format!("{}: {}", name(exception), exception.message().as_deref().unwrap_or("no message"));
-    Cut::Other(Failure {
-        message: explain(&message),
-        at: exception.stack().as_deref().and_then(source_location::of_stack),
-    })
+    Cut::Other(Failure { message: explain(&message), at: exception.stack().as_deref().and_then(failure_log::place_of) })
 }

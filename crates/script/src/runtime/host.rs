@@ -1,6 +1,5 @@
 //! The functions that Rust provides to the prelude, this crate's own JavaScript: randomness, files, math and logging.
 
-use std::cell::Cell;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use conflux_core::{BatchContext, CallNumber, Incarnation, Index, Origin, Random, SessionId};
@@ -10,11 +9,12 @@ use rquickjs::{Array, Ctx, Exception, Object, Result, Value};
 
 use crate::base::barrier;
 use crate::base::error_hints::{self};
+use crate::base::failure_log;
 use crate::base::json;
 use crate::base::rules::text_bytes_max;
-use crate::base::source_location;
 use crate::draft::ValueRefusal;
 use crate::draft::types::Drafts;
+use crate::runtime::console::Console;
 use crate::runtime::exports::message;
 use crate::runtime::reach::Reaching;
 use crate::source::Sources;
@@ -146,7 +146,7 @@ pub(crate) fn object<'js>(
     let known = drafts.clone();
     let text = move |value: Value<'js>, what: Opt<String>| text_of(&known, &value, what.0, length_max);
     host.set("text", barrier::function(ctx, text)?)?;
-    host.set("placeOf", barrier::function(ctx, |stack: String| source_location::of_stack(&stack))?)?;
+    host.set("placeOf", barrier::function(ctx, |stack: String| failure_log::place_of(&stack))?)?;
     let known = drafts.clone();
     host.set("lookClosely", barrier::function(ctx, move || known.enable_property_checks())?)?;
     let known = drafts.clone();
@@ -190,13 +190,7 @@ pub(crate) fn object<'js>(
         }
     };
     host.set("prepareStack", barrier::function(ctx, prepare)?)?;
-    let silent = purpose == HeapPurpose::Comparison;
-    let log = move |level, text, stack| {
-        if !silent {
-            log(level, text, stack)
-        }
-    };
-    host.set("log", barrier::function(ctx, log)?)?;
+    add_console(ctx, &host, purpose)?;
 
     let resolving = sources.clone();
     let resolve = move |ctx: Ctx<'js>, base: String, specifier: String| {
@@ -228,6 +222,24 @@ pub(crate) fn object<'js>(
     host.set("spread", spread::GLOBAL)?;
     host.set("compile", barrier::function(ctx, compile)?)?;
     Ok(host)
+}
+
+/// Adds the functions behind the script's `console` to `host`.
+fn add_console<'js>(ctx: &Ctx<'js>, host: &Object<'js>, purpose: HeapPurpose) -> Result<()> {
+    let console = (purpose == HeapPurpose::Node).then(|| Arc::new(Mutex::new(Console::default())));
+    let output = console.clone();
+    let log = move |level: u8, text: String, stack: String| {
+        if let Some(console) = &output {
+            console.lock().unwrap_or_else(PoisonError::into_inner).log(level, &text, &stack);
+        }
+    };
+    host.set("log", barrier::function(ctx, log)?)?;
+    let call = move |name: String, label: String, text: String, stack: String| {
+        if let Some(console) = &console {
+            console.lock().unwrap_or_else(PoisonError::into_inner).call(&name, &label, &text, &stack);
+        }
+    };
+    host.set("console", barrier::function(ctx, call)?)
 }
 
 /// Serializes `value`, or returns `None` if JSON cannot represent it. If the value is named by `what`, it must not be far longer
@@ -327,43 +339,6 @@ pub(crate) fn compile<'js>(ctx: &Ctx<'js>, name: &str, text: &str) -> Result<Val
     // The wrapper starts on the first line to preserve line numbers. The final newline ends a trailing comment.
     let body = text.strip_prefix("#!").map_or_else(|| text.to_owned(), |rest| format!("//{rest}"));
     ctx.eval_with_options(format!("(function (exports, require, module, __filename, __dirname) {{{body}\n}})"), options)
-}
-
-thread_local! {
-    static IS_MUTED: Cell<bool> = const { Cell::new(false) };
-}
-
-/// Runs `work` without the output of the script's `console`.
-pub(crate) fn muted<T>(work: impl FnOnce() -> T) -> T {
-    struct Unmute;
-    impl Drop for Unmute {
-        fn drop(&mut self) {
-            IS_MUTED.set(false);
-        }
-    }
-    let _unmute = Unmute;
-    IS_MUTED.set(true);
-    work()
-}
-
-#[expect(clippy::needless_pass_by_value, reason = "what the engine hands over is owned")]
-fn log(level: u8, text: String, stack: String) {
-    // A message from Conflux itself rather than the script. It is the same for every instance.
-    if stack.is_empty() {
-        return tracing::warn!("{text}");
-    }
-    // Rebuilding a past state would repeat the output of thousands of actions.
-    if conflux_core::on_copy::is_active() || IS_MUTED.get() {
-        return;
-    }
-    conflux_core::laps::log(None, &text);
-    let at = source_location::of_stack(&stack).unwrap_or_default();
-    match level {
-        0 => tracing::error!(target: "conflux_script::console", at, "{text}"),
-        1 => tracing::warn!(target: "conflux_script::console", at, "{text}"),
-        2 => tracing::info!(target: "conflux_script::console", at, "{text}"),
-        _ => tracing::debug!(target: "conflux_script::console", at, "{text}"),
-    }
 }
 
 /// The use of a heap, which decides whether it logs and when limits apply.

@@ -1,6 +1,7 @@
 //! Loads a script into JavaScript heaps and calls it.
 
 pub(crate) mod batch;
+pub(crate) mod console;
 mod effects;
 pub(crate) mod exports;
 pub(crate) mod heap;
