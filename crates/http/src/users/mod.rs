@@ -19,6 +19,7 @@ mod cors;
 mod jwt;
 mod limits;
 mod options;
+mod overlay;
 mod release;
 mod requests;
 mod routes;
@@ -28,7 +29,7 @@ mod web_key;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, LazyLock};
 
-use axum::extract::{ConnectInfo, Request, State, WebSocketUpgrade};
+use axum::extract::{ConnectInfo, RawQuery, Request, State, WebSocketUpgrade};
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
@@ -49,6 +50,7 @@ use crate::server::{Ending, Public, ServeError};
 use crate::socket::handshake::{foreign_origin, limited};
 use crate::socket::session;
 use crate::users::limits::Quotas;
+use crate::users::overlay::OVERLAY_JS;
 use crate::users::release::Release;
 use crate::users::socket::{Port, SocketUser, busy};
 use crate::www::NoSuchPath;
@@ -68,6 +70,8 @@ pub use jwt::fuzz_jwt;
 #[cfg(feature = "jwt")]
 pub use jwt::{Issuer, Jwt, JwtError};
 pub use options::{Authenticate, SignInError, SignedIn, UserLimits, UserOptions};
+#[doc(hidden)]
+pub use overlay::{Overlay, OverlayEvent, ShownError};
 #[doc(hidden)]
 pub use requests::fuzz_request;
 pub use routes::Visit;
@@ -89,17 +93,21 @@ pub fn router(node: Arc<dyn JsonNode>, mut options: UserOptions) -> Router {
     if let Some(functions) = &port.options.functions {
         functions.operations.set_payers(&port);
     }
-    let router = Router::new()
+    let mut router = Router::new()
         .route("/socket", get(upgrade))
         .route("/users.js", get(async |headers: HeaderMap| module(&CLIENT, &headers)))
         .route("/users-offline.js", get(async |headers: HeaderMap| module(&OFFLINE, &headers)))
         .fallback(other);
+    if port.options.overlay.is_some() {
+        router = router.route("/socket/overlay", get(async |headers: HeaderMap| module(&OVERLAY, &headers)));
+    }
     let own = own.map(|own| own.layer(from_fn_with_state(port.clone(), routes::identify)));
     own.into_iter().fold(router.with_state(port), Router::merge)
 }
 
 static CLIENT: LazyLock<Asset> = LazyLock::new(|| Asset::of_bytes("users.js", USERS_JS.into()));
 static OFFLINE: LazyLock<Asset> = LazyLock::new(|| Asset::of_bytes("users-offline.js", USERS_OFFLINE_JS.into()));
+static OVERLAY: LazyLock<Asset> = LazyLock::new(|| Asset::of_bytes("overlay.js", OVERLAY_JS.into()));
 
 fn module(asset: &Asset, headers: &HeaderMap) -> Response {
     // Pages of the listed origins import it, and it holds no secret.
@@ -207,6 +215,7 @@ async fn upgrade(
     State(port): State<Arc<Port>>,
     peer: Option<Extension<ConnectInfo<SocketAddr>>>,
     ending: Option<Extension<Ending>>,
+    RawQuery(query): RawQuery,
     headers: HeaderMap,
     upgrade: WebSocketUpgrade,
 ) -> Response {
@@ -220,7 +229,17 @@ async fn upgrade(
     let ending = ending.map(|it| it.0).unwrap_or_default();
     let bytes_max = port.options.limits.message_bytes_max;
     // Count the socket now: the connection's own permit ends with this response.
-    let user = port.quotas.admit_address(address).map(|admitted| SocketUser::new(port.clone(), admitted));
+    let admitted = port.quotas.admit_address(address);
+    if let Some(overlay) = port.options.overlay.clone()
+        && query.as_deref() == Some("overlay")
+        && admitted.is_ok()
+    {
+        return limited(upgrade, bytes_max).on_upgrade(async move |socket| {
+            overlay.serve(socket, ending).await;
+            drop(admitted);
+        });
+    }
+    let user = admitted.map(|admitted| SocketUser::new(port.clone(), admitted));
     let user =
         user.map_err(|limit| busy(limit, &format!(" (at {address}; if that is a proxy, add it to --trusted-proxy)")));
     limited(upgrade, bytes_max).on_upgrade(move |socket| session::serve(socket, user, ending))

@@ -11,6 +11,7 @@ use futures_core::future::BoxFuture;
 
 use crate::config::proxies::{AddressRange, Proxies};
 use crate::functions::Functions;
+use crate::users::overlay::Overlay;
 use crate::users::web_key::WebKey;
 
 /// Verifies the tokens with which end users' browsers sign in.
@@ -132,6 +133,7 @@ pub struct UserOptions {
     pub(super) web_key: Option<WebKey>,
     pub(super) www: Option<(PathBuf, Vec<PathBuf>)>,
     pub(super) reveals_errors: bool,
+    pub(super) overlay: Option<Arc<Overlay>>,
     pub(super) limits: UserLimits,
     pub(super) routes: Option<Router>,
     pub(super) functions: Option<Arc<Functions>>,
@@ -215,6 +217,13 @@ impl UserOptions {
     #[must_use]
     pub fn reveal_errors(self, reveals_errors: bool) -> Self {
         UserOptions { reveals_errors, ..self }
+    }
+
+    /// Makes pages show the events of `overlay`, and no longer report other code of the container as a new release.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn overlay(self, overlay: Arc<Overlay>) -> Self {
+        UserOptions { overlay: Some(overlay), ..self }
     }
 
     /// Sets the limits.

@@ -286,6 +286,9 @@ impl Visitor for SocketUser {
         if let Some(last) = self.outbox_last {
             welcome["outbox"] = last.into();
         }
+        if self.port.options.overlay.is_some() {
+            welcome["overlay"] = true.into();
+        }
     }
 
     async fn renew(&mut self, page: &mut Page, token: String) -> Result<(), SocketEnd> {
@@ -298,7 +301,9 @@ impl Visitor for SocketUser {
     }
 
     fn release(&self) -> Option<u64> {
-        self.port.release.get()
+        // An edit during development needs no new page, so only the lower half counts.
+        let mask = if self.port.options.overlay.is_some() { u64::from(u32::MAX) } else { u64::MAX };
+        self.port.release.get().map(|release| release & mask)
     }
 
     fn expires(&self) -> Option<Instant> {

@@ -3,6 +3,7 @@ import { Connection } from '../connection.js'
 import { Calls } from './calls.js'
 import { ConfluxError } from './conflux-error.js'
 import { compare, mayOwn } from './identity.js'
+import { loadOverlay } from './overlay.js'
 import { Listeners } from './listeners.js'
 import { Release } from './release.js'
 import { Signals } from './signals.js'
@@ -266,10 +267,11 @@ export class Session {
     this.#show()
   }
 
-  /** @param {{ caller: string, expires: number | null, now?: number, features?: string[] }} welcome @param {boolean} isRenewal */
+  /** @param {{ caller: string, expires: number | null, now?: number, features?: string[], overlay?: boolean }} welcome @param {boolean} isRenewal */
   #onWelcome(welcome, isRenewal) {
     const { caller, expires, now, features = [] } = welcome
     if (now !== undefined) this.clockOffset = now - Date.now()
+    if (welcome.overlay) loadOverlay(this.#connection.url)
     const identity = this.#identity
     const isNewUser = identity.confirmed !== null && identity.confirmed.caller !== caller
     this.#endCalls(({ user }) => user.caller !== null && user.caller !== caller)

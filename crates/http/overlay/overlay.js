@@ -1,0 +1,70 @@
+// Shows the errors of the container over the page, and its output in the browser's console. `conflux dev --watch` serves this script.
+
+/** @typedef {{ message: string, at: string, excerpt: string, frames: string[] }} ShownError */
+
+const TAG = 'conflux-error-overlay'
+const RECONNECT_MS = 1000
+
+const STYLE = `
+  dialog { box-sizing: border-box; width: min(900px, 100vw - 24px); margin: 30px auto auto; padding: 20px 28px; border: 0;
+    border-top: 8px solid #ff5555; border-radius: 8px; background: #181818; color: #d8d8d8; text-align: left;
+    font: 14px/1.5 ui-monospace, Menlo, Consolas, monospace; outline: none }
+  dialog::backdrop { background: rgb(0 0 0 / 66%) }
+  pre { margin: 0 0 1em; font: inherit; overflow-x: auto }
+  pre:empty { display: none }
+  .message { color: #ff7777; font-weight: 600; white-space: pre-wrap }
+  .at { color: #2dd9da }
+  .excerpt { color: #e2aa53 }
+  .tip { margin: 0; padding-top: 1em; border-top: 1px dotted #999; color: #aaa; white-space: pre-wrap }`
+
+/** @param {string} className @param {string} textContent */
+const block = (className, textContent) =>
+  Object.assign(document.createElement('pre'), { className, textContent })
+
+const hide = () => document.querySelector(TAG)?.remove()
+
+/** @param {ShownError} error @param {string} tip */
+function show({ message, at, excerpt, frames }, tip) {
+  const dialog = document.createElement('dialog')
+  dialog.ariaLabel = 'An error of the container'
+  dialog.append(
+    block('message', `[conflux] ${message}`),
+    block('at', at),
+    block('excerpt', excerpt),
+    block('frames', frames.map((frame) => `    at ${frame}`).join('\n')),
+    block('tip', `${tip} Click outside this box, or press Esc, to close it.`),
+  )
+  const host = document.createElement(TAG)
+  dialog.addEventListener('close', () => host.remove())
+  dialog.addEventListener('click', ({ clientX, clientY }) => {
+    const { left, right, top, bottom } = dialog.getBoundingClientRect()
+    if (clientX < left || clientX > right || clientY < top || clientY > bottom) host.remove()
+  })
+  const style = Object.assign(document.createElement('style'), { textContent: STYLE })
+  host.attachShadow({ mode: 'open' }).append(style, dialog)
+  hide()
+  document.body.append(host)
+  dialog.showModal()
+}
+
+/** @param {any} event */
+function handle(event) {
+  if (event.type === 'loaded') hide()
+  else if (event.type === 'refused') show(event, 'The nodes keep running the code from before the edit.')
+  else if (event.type === 'failed') show(event, 'The failure has changed nothing in the state.')
+  else if (event.type === 'output') console[/** @type {'log'} */ (event.level)]('[conflux] %s', event.text)
+}
+
+function connect() {
+  const socket = new WebSocket(import.meta.url.replace(/^http/, 'ws').replace(/\/overlay$/, '?overlay'))
+  // The node repeats an error that still stands.
+  socket.addEventListener('open', hide)
+  socket.addEventListener('message', ({ data }) => handle(JSON.parse(data)))
+  socket.addEventListener('close', () => setTimeout(connect, RECONNECT_MS))
+}
+
+// A client loads this script from each node that it reaches, and all nodes send the same events.
+if (customElements.get(TAG) === undefined) {
+  customElements.define(TAG, class extends HTMLElement {})
+  connect()
+}
