@@ -17,8 +17,10 @@ import {
   muted,
   notice,
   render,
+  table,
 } from './dom.js'
 import { advances, callerOf, outcomeBadge } from './log-entry.js'
+import { emptiesSchedule, isMutation, isOfState, scheduleChanges, scheduled } from './mutation.js'
 import { createTree } from './tree.js'
 import {
   claimsText,
@@ -86,11 +88,35 @@ function argumentsOf(call) {
   if (call.outcome === 'upgrade') return null
   const reason =
     call.method === null
-      ? ['Methods and arguments are recorded only with ', code('--audit'), '.']
+      ? ['Arguments are recorded only with ', code('--audit'), '.']
       : may('admin')
         ? 'The arguments were too large to record.'
         : ['Only the role ', code('admin'), ' sees arguments and claims.']
   return part('Arguments', muted(reason))
+}
+
+/** Lists the timers and effects that a patch sets or ends. @param {import('./mutation.js').Operation[]} patch @param {string} title */
+function scheduleOf(patch, title) {
+  const changes = scheduleChanges(patch)
+  const isEmptied = emptiesSchedule(patch)
+  if (changes.length === 0 && !isEmptied) return null
+  const rows = changes.slice(0, 100).map((change) => [change.kind, code(change.id), scheduled(change)])
+  return part(
+    title,
+    rows.length > 0 && table(title, ['Kind', 'Id', 'Call and time'], rows),
+    changes.length > rows.length && muted(`These are the first ${rows.length}.`),
+    isEmptied && muted('The room’s last timer or its last effect has ended.'),
+  )
+}
+
+/** @param {unknown} action @param {string} place is appended to the titles */
+function actionParts(action, place) {
+  if (!isMutation(action)) return part(`Action${place}`, jsonBlock(action))
+  return [
+    action.result !== undefined && part(`Result${place}`, jsonBlock(action.result)),
+    scheduleOf(action.patch, `Timers and effects${place}`),
+    h('details', null, h('summary', null, `The action as JSON${place}`), jsonBlock(action)),
+  ]
 }
 
 /** Returns the buttons and the editor of the what-if, and a function that updates them. @param {Call} call */
@@ -237,14 +263,13 @@ export function mountDetails(root, close) {
             clip(call.reason, 20_000),
           )
         : null,
-      call.outcome === 'nothing' &&
-        muted('The method accepted the call, and returned no action. The state did not change.'),
+      call.outcome === 'nothing' && muted('The call was accepted, and did not change the state.'),
     )
     fill(
       rest,
       call.parts
-        ? call.parts.map(({ room, action }) => part(`Action in room ${room}`, jsonBlock(action)))
-        : call.outcome === 'action' && part('Action', jsonBlock(call.action)),
+        ? call.parts.map(({ room, action }) => actionParts(action, ` in room ${room}`))
+        : call.outcome === 'action' && actionParts(call.action, ''),
       typeof call.rejection === 'object' &&
         call.rejection !== null &&
         part('Rejection', jsonBlock(call.rejection)),
@@ -289,7 +314,7 @@ export function mountDetails(root, close) {
           answers.map((answer, nth) =>
             part(
               rooms[nth] === null ? 'Difference' : `Difference in the state of room ${rooms[nth]}`,
-              differences(answer.differences, answer.more),
+              differences(answer.differences.filter(isOfState), answer.more),
             ),
           ),
         )

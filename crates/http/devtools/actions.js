@@ -4,7 +4,8 @@ import { mountDetails } from './action-details.js'
 import { poll } from './api.js'
 import { app, hasRooms, subscribe, update } from './app.js'
 import { arrange, button, code, debounce, empty, fill, h, icon, input, movedTo, render } from './dom.js'
-import { advances, callerOf, result, signature } from './log-entry.js'
+import { advances, callerOf, ownAction, result, signature } from './log-entry.js'
+import { needsDifferences } from './mutation.js'
 import { clock, count, dateTime, plural, shortIds } from './values.js'
 
 /** @typedef {import('./app.js').Call} Call */
@@ -13,6 +14,12 @@ const PAGE = 100
 
 /** In the past, the list also has this many later actions, dimmed. */
 const LOOKAHEAD = 8
+
+/** One refresh loads the old values of at most this many rows. */
+const COMPARED_MAX = 10
+
+/** The unit `ch` would differ between the header and the rows. */
+const ROOM_CHARACTER_PX = 8
 
 const COLUMNS = ['Index', 'Time', 'Room', 'Call', 'Result', 'Caller', 'Node']
 
@@ -28,7 +35,7 @@ const rowOf = (call) =>
     cells('gridcell', [
       advances(call) ? call.index : h('span', { title: `Ran on the state at index ${call.index}` }, '–'),
       h('span', { title: dateTime(call.time_ms) }, clock(call.time_ms)),
-      call.room,
+      h('span', { title: call.room }, shortIds(call.room ?? '')),
       signature(call),
       result(call),
       h(
@@ -84,8 +91,8 @@ export function mount(root) {
   })
   const method = input({
     type: 'search',
-    placeholder: 'Method',
-    'aria-label': 'Only this method',
+    placeholder: 'Name',
+    'aria-label': 'Only this mutation or method',
     oninput: typed,
   })
   const caller = input({
@@ -305,6 +312,8 @@ export function mount(root) {
     if (!body.querySelector('[tabindex="0"]')) setTabStop(first)
     if (hadFocus && !body.contains(document.activeElement)) first?.focus({ preventScroll: true })
     grid.hidden = calls.length === 0
+    const longestRoom = Math.max(4, ...calls.map(({ room }) => shortIds(room ?? '').length))
+    grid.style.setProperty('--room-width', `${longestRoom * ROOM_CHARACTER_PX}px`)
     for (const [position, control] of pager.entries())
       control.ariaDisabled = String(position < 2 ? turned.length === 0 : older === null)
     render(
@@ -347,7 +356,7 @@ export function mount(root) {
         ? `The filter skipped ${plural(unrecorded, 'call')} recorded without `
         : app.reach?.audit === false ||
             calls.some((call) => call.method === null && call.outcome !== 'upgrade')
-          ? 'Methods, arguments and callers are recorded only with '
+          ? 'Names, arguments and callers are recorded only with '
           : null
     const lost = lostCalls()
     render(status, [summary, speed, lost, audit], () => [
@@ -355,6 +364,30 @@ export function mount(root) {
       lost && h('span', { class: missed ? 'warn toned' : null }, ` · ${lost}`),
       audit && h('span', { class: unrecorded > 0 ? 'warn toned' : null }, ' · ', audit, code('--audit')),
     ])
+  }
+
+  /** The rows whose old values were asked for. @type {WeakSet<HTMLElement>} */
+  const compared = new WeakSet()
+
+  /** A patch has only the new values, so this adds the old ones to the rows on the screen. @param {import('./api.js').Api} api */
+  async function addOldValues(api) {
+    // Under load, a row is gone before anyone reads it.
+    if (isSampling()) return
+    const { top, bottom } = scroller.getBoundingClientRect()
+    const waiting = calls.flatMap((call) => {
+      const row = rows.get(call.id)
+      if (row === undefined || compared.has(row) || !needsDifferences(ownAction(call))) return []
+      const box = row.getBoundingClientRect()
+      return box.bottom > top && box.top < bottom ? [{ call, row }] : []
+    })
+    // The node rebuilds a later state fastest from an earlier one.
+    for (const { call, row } of waiting.slice(0, COMPARED_MAX).toReversed()) {
+      compared.add(row)
+      const [from, to] = [call.index - 1, call.index].map((index) => ({ index, room: call.room }))
+      if (from.index < (app.reach?.first ?? 0)) continue
+      const { differences } = await api.post('/inspect/diff', { from, to })
+      fill(/** @type {HTMLElement} */ (row.querySelector('.c-result')), result(call, differences))
+    }
   }
 
   function clear() {
@@ -373,6 +406,7 @@ export function mount(root) {
       }),
     { every: 400, errors },
   )
+  poll(root, addOldValues, { every: 200 })
   setPaused(false)
   subscribe(['node', 'epoch', 'room', 'role'], () => {
     counted = { index: 0, ms: 0 }

@@ -69,7 +69,7 @@ export function busiest(peers) {
       hasRooms() && chart('rooms', 'No room was used.'),
       chart(
         'methods',
-        reporting.some((peer) => peer.name === leader()) ? 'No method ran.' : 'Only the leader runs methods.',
+        reporting.some((peer) => peer.name === leader()) ? 'No call ran.' : 'Only the leader runs calls.',
       ),
       chart('views', 'No view ran on this node.'),
     ),

@@ -85,7 +85,11 @@ export function mount(root) {
     if (root.closest('[hidden]')) return
     if (!answer) return patch(content)
     const hint = app.cluster
-      ? ['A reload by ', code('--watch'), ' is not an upgrade: it starts this list again.']
+      ? [
+          'Under ',
+          code('--watch'),
+          ', each edit is an upgrade. One that restarts the nodes starts this list again.',
+        ]
       : answer.can_upgrade
         ? [code('conflux upgrade'), ' switches the cluster to other code.']
         : ['An upgrade to another version of the program appears here.']

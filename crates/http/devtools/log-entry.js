@@ -1,6 +1,7 @@
 // Shows the parts of a logged call.
 
-import { badge, h } from './dom.js'
+import { badge, code, h } from './dom.js'
+import { isMutation, mutationLine } from './mutation.js'
 import { callCode, clip, json, shortIds } from './values.js'
 
 /** @typedef {import('./app.js').Call} Call */
@@ -11,11 +12,27 @@ export const advances = (call) => call.outcome === 'action' || call.outcome === 
 /** @param {Call} call */
 export const callerOf = (call) => call.caller ?? call.source ?? ''
 
+/** The leader's calls for timers and effects, with the text that stands before the mutation that they run. */
+const SCHEDULED_CALLS = new Map([
+  ['(timer)', 'timer'],
+  ['(outcome)', 'effect done'],
+  ['(attempt)', 'effect progress'],
+])
+
 /** @param {Call} call */
-const request = (call) =>
-  call.method === null
-    ? h('span', { class: 'muted' }, call.outcome === 'upgrade' ? 'new code' : 'not recorded')
-    : callCode(call, 120)
+function request(call) {
+  // An action names its mutation even if the call was not recorded.
+  const mutation = isMutation(call.action) ? call.action.type : null
+  const cause = SCHEDULED_CALLS.get(call.method ?? '')
+  if (mutation !== null && cause !== undefined)
+    return [
+      h('span', { class: 'muted' }, `${cause} `),
+      mutation !== call.method && code(h('strong', null, mutation)),
+    ]
+  if (call.method !== null) return callCode(call, 120)
+  if (mutation !== null) return callCode({ method: mutation, args: null })
+  return h('span', { class: 'muted' }, call.outcome === 'upgrade' ? 'new code' : 'not recorded')
+}
 
 /** @param {Call} call */
 export const signature = (call) => [
@@ -35,21 +52,31 @@ const OUTCOMES = {
 /** @param {Call} call */
 export const outcomeBadge = (call) => badge(...(OUTCOMES[call.outcome] ?? [call.outcome]))
 
-/** Shows the action with its type first, or the reason that there is none. @param {Call} call */
-export function result(call) {
+/**
+ * Shows what the action has done, or the reason that there is none.
+ *
+ * @param {Call} call @param {import('./values.js').PathChange[]} [differences] those in the room of the call, if they are known
+ */
+export function result(call, differences) {
   if (call.outcome !== 'action') return [outcomeBadge(call), ' ', clip(shortIds(call.reason ?? ''), 200)]
-  if (call.parts === undefined) return actionLine(call.action)
   // The log of one room has that room's part in `action`.
-  if (call.from !== undefined) return actionLine(call.action)
+  if (call.parts === undefined || call.from !== undefined) return actionLine(call.action, differences)
   return call.parts.flatMap(({ room, action }, nth) => [
     nth > 0 && ' · ',
     room !== call.room && h('span', { class: 'muted' }, `${shortIds(room)} `),
-    h('span', {}, actionLine(action)),
+    h('span', {}, actionLine(action, room === call.room ? differences : undefined)),
   ])
 }
 
-/** @param {any} action */
-function actionLine(action) {
+/** Returns the action in the room of the call. @param {Call} call @returns {unknown} */
+export const ownAction = (call) =>
+  call.parts === undefined || call.from !== undefined
+    ? call.action
+    : call.parts.find(({ room }) => room === call.room)?.action
+
+/** @param {any} action @param {import('./values.js').PathChange[]} [differences] */
+function actionLine(action, differences) {
+  if (isMutation(action)) return mutationLine(action, differences)
   const { type, ...rest } = action ?? {}
   if (typeof type !== 'string') return json(action, 120)
   return [h('code', { class: 'type' }, clip(type, 60)), ' ', Object.keys(rest).length > 0 && json(rest, 120)]

@@ -1,6 +1,7 @@
 // The Perform drawer: a form for dry runs and real calls, and the recent calls of this page.
 // main.js shows it only if the role may perform.
 
+import { ACCOUNT_KIND } from './accounts.js'
 import { poll, post } from './api.js'
 import { MOMENT, app, hasRooms, isLive, kindOfRoom, moment, subscribe } from './app.js'
 import {
@@ -18,6 +19,7 @@ import {
   offer,
   patch,
 } from './dom.js'
+import { isMutation, isOfState, mutationLine } from './mutation.js'
 import {
   TONES,
   askAgain,
@@ -65,8 +67,8 @@ function dryResult(
     tone !== 'ok' && notice(tone, reason),
     typeof rejection === 'object' && rejection !== null && jsonBlock(rejection),
     outcome === 'action' && [
-      !rooms && jsonBlock(action),
-      differences(changes, changes.length >= 100),
+      !rooms && (isMutation(action) ? h('p', null, mutationLine(action, changes)) : jsonBlock(action)),
+      differences(changes.filter(isOfState), changes.length >= 100),
       rooms && jsonBlock(action),
     ],
     muted(
@@ -104,7 +106,7 @@ export function mount(root) {
   /** @returns {Draft} @throws an error whose `cause` is the field at fault */
   function read() {
     if (method.value === '')
-      throw new Error('Method: the container has no methods to choose from.', { cause: method })
+      throw new Error('Call: the container has no mutation or method to choose from.', { cause: method })
     return {
       method: method.value,
       args: checked(args, () => parseArguments(args.value)),
@@ -124,7 +126,7 @@ export function mount(root) {
         h(
           'span',
           { class: 'muted' },
-          method.value === '' ? 'No method' : /** @type {Error} */ (error).message,
+          method.value === '' ? 'Nothing to call' : /** @type {Error} */ (error).message,
         ),
       )
     }
@@ -261,7 +263,7 @@ export function mount(root) {
       },
     },
     () => submit(false),
-    h('div', { class: 'pair' }, field('Method', method), nodeField),
+    h('div', { class: 'pair' }, field('Mutation or method', method), nodeField),
     field('Arguments', args, 'Between commas. Quotes are optional.'),
     roomField,
     h('div', { class: 'pair' }, field('Caller', caller), claimsField),
@@ -307,11 +309,14 @@ export function mount(root) {
       const present = (await api.get('/methods')).methods
       // A dry run in the past can call a method that an upgrade has since removed. It reports its own errors.
       const past =
-        app.index === null && app.room === null
+        app.index === null && !hasRooms()
           ? null
           : await api.post('/inspect/agendas', { at: { index: app.index }, limit: 0 }).catch(() => null)
+      /** @type {import('./app.js').RoomKind[]} */
+      const kinds = past?.kinds ?? []
+      const own = kinds.filter(({ name }) => name !== ACCOUNT_KIND).flatMap(({ methods }) => methods)
       const before = method.value
-      offer(method, kindOfRoom(past)?.methods ?? Array.from(new Set([...present, ...(past?.methods ?? [])])))
+      offer(method, kindOfRoom(past)?.methods ?? [...new Set([...own, ...present, ...(past?.methods ?? [])])])
       if (method.value !== before) showPreview()
     },
     { every: 3000, on: ['index', 'room'], errors },

@@ -86,7 +86,7 @@ function decided({ error, index, action, code: status }) {
       text: `The call took effect at index ${count(index)}. This node is still behind.`,
     }
   if (!error && action === null)
-    return { kind: 'committed', text: 'The method accepted the call, and returned no action.' }
+    return { kind: 'committed', text: 'The call was accepted, and changed nothing.' }
   if (!error) return { kind: 'committed', text: 'A majority has stored it.', value: action, index }
   if (error.code === 'rejected' || error.code === 'failed' || error.code === 'forgotten')
     return { kind: error.code, text: error.message }

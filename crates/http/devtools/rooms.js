@@ -1,10 +1,12 @@
 // The Rooms tab: the present users, timers and open effects at the page's moment.
 
+import { ACCOUNT_KIND, AFTER_ACCOUNTS, isOfAccounts, withAccountsLast } from './accounts.js'
 import { poll } from './api.js'
 import { MOMENT, app, isLive, moment, subscribe, update } from './app.js'
 import { leader, watchCluster } from './cluster.js'
 import { badge, button, card, code, empty, h, icon, input, link, muted, notice, patch, table } from './dom.js'
-import { callCode, clip, count, duration, json, plural, shortIds } from './values.js'
+import { SCHEDULE } from './mutation.js'
+import { callCode, clip, count, dateTime, duration, json, parseJson, plural, shortIds } from './values.js'
 
 /**
  * @typedef {{id: string, kind: string, args: unknown, attempts: number | null, problem: string | null}} Effect
@@ -22,6 +24,57 @@ const none = () => h('span', { class: 'muted' }, '–')
 function due(exact) {
   const ms = Number(JSON.stringify(exact))
   return ms >= 0 ? badge(`in ${duration(ms)}`, 'info') : badge(`overdue by ${duration(-ms)}`, 'warn')
+}
+
+/** The timers of a mutation have the leader's call `(timer)`, whose arguments are the first id and the number of the others. @param {NonNullable<Agenda['timer']>} timer */
+function nextTimer(timer, length = 200) {
+  const [id, others] = timer.args
+  if (timer.method !== '(timer)') return [callCode(timer, length), ' ', due(timer.due_in_ms)]
+  const more = Number(others) > 0 && h('span', { class: 'muted' }, ` and ${count(Number(others))} more`)
+  return [code(clip(shortIds(String(id)), length)), ' ', due(timer.due_in_ms), more]
+}
+
+/** Reads a timer of a room's schedule. Long arguments cut its text. @param {import('./tree.js').Outline} outline */
+function timerOf({ key, text, whole }) {
+  const field = (/** @type {RegExp} */ pattern) => JSON.parse(pattern.exec(text)?.[1] ?? 'null')
+  const { mutation, args, time } = whole
+    ? parseJson(text)
+    : { mutation: field(/"mutation":("[^"\\]*")/), args: null, time: field(/"time":(\d+)/) }
+  return { id: key, call: { method: mutation, args }, time }
+}
+
+/** @param {{children: import('./tree.js').Outline[], count: number}} timers */
+function timerList({ children, count: total }) {
+  const timers = children.map(timerOf).toSorted((a, b) => a.time - b.time)
+  return card(
+    ['Timers', badge(count(total))],
+    table(
+      'Timers',
+      ['Id', 'Mutation', 'Time'],
+      timers.map(({ id, call, time }) => [
+        code(shortIds(id)),
+        callCode(call),
+        time === null ? none() : dateTime(time),
+      ]),
+    ),
+    total > timers.length && muted(`These are the ${count(timers.length)} that were set first.`),
+  )
+}
+
+/**
+ * Loads a page of rooms. Without a prefix, it leaves out those of the accounts.
+ *
+ * @param {(query: object) => Promise<Agendas>} ask @param {{at: {room: string | null}, prefix?: string}} query
+ * @returns {Promise<Agendas & {hidesAccounts?: boolean}>}
+ */
+async function loadRooms(ask, query) {
+  const page = await ask(query)
+  const own = page.agendas.filter(({ room }) => !isOfAccounts(room))
+  if (query.at.room !== null || query.prefix || own.length === page.agendas.length) return page
+  if (!page.more || !isOfAccounts(page.agendas.at(-1)?.room ?? null))
+    return { ...page, agendas: own, hidesAccounts: true }
+  const rest = await ask({ ...query, after: AFTER_ACCOUNTS })
+  return { ...rest, agendas: [...own, ...rest.agendas], hidesAccounts: true }
 }
 
 /** @param {string[]} names @param {number} all */
@@ -55,7 +108,7 @@ function row({
       failure !== null && h('p', { class: 'bad toned' }, clip(failure, 160)),
     ],
     present?.length ? users(present.slice(0, 3), here) : none(),
-    timer ? [callCode(timer, 40), ' ', due(timer.due_in_ms)] : none(),
+    timer ? nextTimer(timer, 40) : none(),
     open === 0
       ? none()
       : [
@@ -90,7 +143,7 @@ const details = ({
     card(
       'Next timer',
       timer
-        ? h('p', null, callCode(timer), ' ', due(timer.due_in_ms))
+        ? h('p', null, nextTimer(timer))
         : muted('No timer is set. A mutation sets one with ', code('schedule'), '.'),
     ),
     card(
@@ -187,19 +240,23 @@ export function mount(root) {
       const asked = query()
       const live = isLive()
       const node = (live && app.cluster && leader()) || app.node
-      /** @type {[Agendas, import('./app.js').Status | null]} */
+      /** @type {[Agendas & {hidesAccounts?: boolean}, import('./app.js').Status | null]} */
       const [answer, status] = await Promise.all([
-        post('/inspect/agendas', asked, { node }).catch((error) => {
+        loadRooms((one) => post('/inspect/agendas', one, { node }), asked).catch((error) => {
           patch(content)
           patch(title)
           throw error
         }),
         live ? get('/status', { node }) : null,
       ])
-      if (JSON.stringify(asked) !== JSON.stringify(query())) return
-      const { index, room_count: rooms, agendas, more, kinds = [] } = answer
+      const { index, room_count: rooms, agendas, more, kinds = [], hidesAccounts } = answer
       const { room } = asked.at
       const lists = rooms !== null && room === null
+      const hasSchedule = !lists && agendas[0]?.timer?.method === '(timer)'
+      const timers =
+        hasSchedule &&
+        (await post('/inspect/tree', { at: asked.at, path: [SCHEDULE, 'timers'], limit: 100 }, { node }))
+      if (JSON.stringify(asked) !== JSON.stringify(query())) return
       const leads = status?.role === 'leader'
       next = more ? (agendas.at(-1)?.room ?? null) : null
       tools.hidden = !lists
@@ -234,8 +291,8 @@ export function mount(root) {
             'Kinds of room',
             table(
               'Kinds of room',
-              ['Kind', 'Version', 'Methods', 'Views'],
-              kinds.map((kind) => [
+              ['Kind', 'Version', 'Calls', 'Views'],
+              withAccountsLast(kinds).map((kind) => [
                 link(kind.name, () => showKind(kind.name), `kind ${kind.name}`),
                 String(kind.version),
                 kind.methods.join(', '),
@@ -250,7 +307,7 @@ export function mount(root) {
               (/** @type {Kind} */ kind) => kind.open + kind.succeeded + kind.given_up > 0,
             ),
           ),
-        agendas.length === 0
+        agendas.length === 0 && !hidesAccounts
           ? room !== null
             ? empty('This room does not exist at this index', 'Its first action creates it.')
             : empty(
@@ -266,6 +323,13 @@ export function mount(root) {
                 table('Rooms', ['Room', 'Present', 'Next timer', 'Effects'], agendas.map(row)),
               )
             : details(agendas[0]),
+        timers && timerList(timers),
+        hidesAccounts &&
+          muted(
+            'The list leaves out ',
+            link('the rooms of the accounts', () => showKind(`${ACCOUNT_KIND}/`), 'accounts'),
+            '.',
+          ),
         !leads &&
           agendas.some((agenda) => agenda.effect_count > 0) &&
           muted(

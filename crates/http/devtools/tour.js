@@ -210,18 +210,18 @@ function evidence(own) {
     return [
       draftLine(own.draft, 60),
       muted(
-        'The tour found this call by dry runs of your methods. The button really performs it. You can also use the Perform form.',
+        'The tour found this call by dry runs of your code. The button really performs it. You can also use the Perform form.',
       ),
     ]
   if (own.busy) return muted('Looking for a suitable call, by dry runs…')
   return wants.includes('action')
     ? notice(
         'warn',
-        'The tour cannot guess arguments that your methods accept. Perform a call in the form: the tour notices it, and uses it in later steps.',
+        'The tour cannot guess arguments that your code accepts. Perform a call in the form: the tour notices it, and uses it in later steps.',
       )
     : notice(
         'warn',
-        'Your methods rejected none of the calls that the tour tried. Perform one that they reject, or skip this step. A method rejects like this: ',
+        'Your code rejected none of the calls that the tour tried. Perform one that it rejects, or skip this step. A mutation rejects like this: ',
         code("if (!text) reject('a text is required')"),
       )
 }

@@ -305,7 +305,7 @@ test('rooms show a timer and a stuck effect, in pages and in the past', async (t
 test('the nodes show the busiest room and method, and the room is a link', async (t) => {
   const { page, errors, perform } = await open(t, SHOPS)
   await click(page, 'Nodes', TAB)
-  await shows(page, '.busiest', /No room was used[^]*No method ran[^]*No view ran/)
+  await shows(page, '.busiest', /No room was used[^]*No call ran[^]*No view ran/)
   // The figures cover only the last seconds, so the calls continue.
   const done = new AbortController()
   const calls = until('the end of the calls', () =>

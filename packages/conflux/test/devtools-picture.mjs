@@ -14,21 +14,23 @@ const BYTES_MAX = 150_000
 const THEATRE = `
 export const initialState = { seats: {}, sold: 0, revenue: 0 }
 const own = ({ state, caller, reject }, seat) => (state.seats[seat]?.user === caller ? state.seats[seat] : reject(seat + ' is not yours'))
-export const methods = {
-  hold: ({ state, caller, reject }, seat) => (seat in state.seats ? reject(seat + ' is taken') : { type: 'HELD', seat, user: caller }),
-  pay: (context, seat, price) => (own(context, seat).status === 'paid' ? null : { type: 'PAID', seat, price }),
-  release: (context, seat) => (own(context, seat).status === 'paid' ? context.reject(seat + ' is already paid') : { type: 'RELEASED', seat }),
+export const mutations = {
+  hold({ state, caller, reject }, seat) {
+    if (seat in state.seats) reject(seat + ' is taken')
+    state.seats[seat] = { user: caller, status: 'held' }
+  },
+  pay(call, seat, price) {
+    own(call, seat).status = 'paid'
+    call.state.sold += 1
+    call.state.revenue += price
+    call.run('receipt', { seat })
+  },
+  release(call, seat) {
+    if (own(call, seat).status === 'paid') call.reject(seat + ' is already paid')
+    delete call.state.seats[seat]
+  },
 }
-export const views = { taken: ({ state }) => Object.keys(state.seats) }
-export function reduce(state, { type, seat, user, price }) {
-  if (type === 'HELD') state.seats[seat] = { user, status: 'held' }
-  if (type === 'RELEASED') delete state.seats[seat]
-  if (type === 'PAID') {
-    state.seats[seat].status = 'paid'
-    state.sold += 1
-    state.revenue += price
-  }
-}`
+export const views = { taken: ({ state }) => Object.keys(state.seats) }`
 
 /** Each call is a node, a caller, a method and its arguments. */
 const SESSION = [
@@ -63,6 +65,7 @@ test('the picture shows the difference of an action', async (t) => {
   await page.setViewport({ width: 1280, height: 611 })
   await click(page, 'pay("B4", 36)', '.call')
   await shows(page, '#details', /state\.revenue[^]*State after/)
+  await shows(page, '.call', 'seats.A1.status: held → paid')
   await page.mouse.move(0, 0)
   const picture = await page.screenshot()
   assert.deepEqual(errors, [])

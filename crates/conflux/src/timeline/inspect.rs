@@ -22,6 +22,9 @@ use crate::timeline::states::Resolved;
 /// The number of states whose JSON is cached: those before and after an action.
 const CACHED_MAX: usize = 2;
 
+/// The start of the names of the rooms in which `conflux/better-auth` keeps the accounts.
+const ACCOUNT_ROOMS: &str = "auth/";
+
 const NEEDS_ROOM: &str = "some rooms sleep, so this state is incomplete: name a room";
 
 /// The JSON of a state.
@@ -160,9 +163,13 @@ impl Timeline {
         let StateDocument { index, document, failed, .. } = self.written(&query.at)?;
         let found = document.find(&query.path);
         let all = found.clone().map(|value| document.children(value)).unwrap_or_default();
-        let children = all.values.iter().enumerate().skip(query.offset).take(limit);
-        let children =
-            children.map(|(nth, value)| document.outline(all.key(nth), value.clone(), CHILD_CHARS)).collect();
+        // The accounts can have hundreds of rooms, which would hide those of the application.
+        let is_all_rooms = query.path.is_empty() && query.at.room.is_none();
+        let is_late = |nth: &usize| is_all_rooms && all.key(*nth).starts_with(ACCOUNT_ROOMS);
+        let positions = 0..all.values.len();
+        let ordered = positions.clone().filter(|nth| !is_late(nth)).chain(positions.filter(is_late));
+        let outline = |nth| document.outline(all.key(nth), all.values[nth].clone(), CHILD_CHARS);
+        let children = ordered.skip(query.offset).take(limit).map(outline).collect();
         let value = found.map(|it| document.outline(query.path.last().cloned().unwrap_or_default(), it, VALUE_CHARS));
         Ok(Tree {
             index: *index,

@@ -1,0 +1,153 @@
+// Shows what a mutation has done: its changes to the state, and the timers and effects that it has set or ended.
+
+import { code, h } from './dom.js'
+import { callCode, clip, dateTime, json, oneLine, shortIds, spaced } from './values.js'
+
+/**
+ * @typedef {{op: string, path: string, value?: any}} Operation
+ * @typedef {{type: string, result?: unknown, patch: Operation[]}} MutationAction
+ * @typedef {import('./values.js').PathChange} PathChange
+ */
+
+/**
+ * A change to one timer or effect.
+ *
+ * @typedef {object} ScheduleChange
+ * @property {'timer' | 'effect'} kind
+ * @property {string} id
+ * @property {any} fields those that were set, or `null` if it has ended
+ */
+
+/** The key under which a room's state holds its timers and effects. */
+export const SCHEDULE = '$conflux'
+
+/** A row of the list has space for only a few changes, and for short values. */
+const SHOWN_MAX = 3
+const VALUE_CHARS_MAX = 40
+
+/** @param {any} action @returns {action is MutationAction} */
+export const isMutation = (action) =>
+  typeof action?.type === 'string' &&
+  Array.isArray(action.patch) &&
+  action.patch.every(
+    (/** @type {any} */ step) => typeof step?.op === 'string' && typeof step.path === 'string',
+  )
+
+/** Returns the keys of a JSON pointer. @param {string} pointer */
+const keysOf = (pointer) =>
+  pointer
+    .split('/')
+    .slice(1)
+    .map((key) => key.replaceAll('~1', '/').replaceAll('~0', '~'))
+
+/** Returns the keys of a path in JavaScript notation, such as `.issues["a b"][0]`. @param {string} path */
+const keysOfPath = (path) =>
+  Array.from(path.matchAll(/\.([^.[]+)|\[("(?:[^"\\]|\\.)*")\]|\[([^\]]*)\]/g), ([, name, quoted, other]) =>
+    quoted === undefined ? (name ?? other) : quoted.slice(1, -1),
+  )
+
+/** Whether a difference concerns the state that the application sees. @param {PathChange} change */
+export const isOfState = ({ path }) => keysOfPath(path)[0] !== SCHEDULE
+
+/** Writes a value briefly. A word needs no quotes, unless it looks like another type. @param {string} text its JSON */
+function brief(text) {
+  const word = /^"([A-Za-z][\w-]*)"$/.exec(text)?.[1]
+  const isPlain = word !== undefined && !['true', 'false', 'null', 'removed', 'reordered'].includes(word)
+  return clip(shortIds(isPlain ? word : text), VALUE_CHARS_MAX)
+}
+
+/** @param {string[]} keys @param {string} text */
+const changeOf = (keys, text) =>
+  h(
+    'code',
+    { class: 'change' },
+    h('span', { class: 'muted' }, `${shortIds(keys.join('.')) || 'state'}:`),
+    ` ${text}`,
+  )
+
+/** @param {PathChange} change */
+function differenceOf({ path, before, after }) {
+  const now = after === null ? 'removed' : brief(spaced(after))
+  const isReplaced = before !== null && after !== null
+  return changeOf(keysOfPath(path), isReplaced ? `${brief(spaced(before))} → ${now}` : now)
+}
+
+/** A patch lacks the old values. @param {Operation} operation */
+function operationOf({ op, path, value }) {
+  if (op === 'remove') return changeOf(keysOf(path), 'removed')
+  if (op === 'keep') return changeOf(keysOf(path), 'reordered or filtered')
+  return changeOf(keysOf(path), `${op === 'replace' ? '→ ' : ''}${brief(oneLine(value))}`)
+}
+
+/** Returns the timers and effects that a patch sets, changes or ends. @param {Operation[]} patch */
+export function scheduleChanges(patch) {
+  /** @type {Map<string, ScheduleChange>} */
+  const changes = new Map()
+  /** @param {string[]} keys below the schedule @param {any} value `undefined` for a removal */
+  function note([list, id, field], value) {
+    if (list === undefined) return ['timers', 'effects'].forEach((name) => note([name], value?.[name] ?? {}))
+    if (list !== 'timers' && list !== 'effects') return
+    if (id === undefined) return Object.entries(value ?? {}).forEach(([key, one]) => note([list, key], one))
+    const kind = list === 'timers' ? 'timer' : 'effect'
+    const known = changes.get(`${kind} ${id}`)?.fields
+    const fields = field === undefined ? (value ?? null) : { ...known, [field]: value }
+    changes.set(`${kind} ${id}`, { kind, id, fields })
+  }
+  for (const { path, value } of patch) {
+    const [first, ...keys] = keysOf(path)
+    // A part of the arguments says too little to show.
+    if (first === SCHEDULE) note(keys.slice(0, 3), keys.length > 3 ? undefined : value)
+  }
+  return [...changes.values()]
+}
+
+/** Whether a patch leaves a room without timers, without effects, or without both. It does not name them. @param {Operation[]} patch */
+export const emptiesSchedule = (patch) =>
+  patch.some(({ op, path, value }) => {
+    const [first, list, id] = keysOf(path)
+    if (first !== SCHEDULE || id !== undefined) return false
+    return list === undefined ? op === 'remove' : /^(timers|effects)$/.test(list) && oneLine(value) === '{}'
+  })
+
+/** Describes a timer or an effect by its call and its time. @param {ScheduleChange} change */
+export function scheduled({ kind, fields }) {
+  if (fields === null) return 'ended'
+  const { mutation, run, args, time, until, done } = fields
+  const name = mutation ?? run
+  const parts = [
+    name !== undefined && callCode({ method: name, args: kind === 'timer' ? (args ?? null) : [args] }, 60),
+    typeof time === 'number' && `at ${dateTime(time)}`,
+    typeof until === 'number' && `until ${dateTime(until)}`,
+    done !== undefined && ['and then ', code(done)],
+  ].filter(Boolean)
+  return parts.length === 0 ? 'changed' : parts.flatMap((part, nth) => [nth > 0 && ' ', part])
+}
+
+/** Whether the line of an action gains from the old values. @param {unknown} action */
+export const needsDifferences = (action) =>
+  isMutation(action) && action.patch.some(({ op, path }) => op !== 'add' && keysOf(path)[0] !== SCHEDULE)
+
+/**
+ * Shows a mutation's action on one line, as in `issues.1.status: todo → done`.
+ *
+ * @param {MutationAction} action @param {PathChange[]} [differences] those of the states before and after it, if they are known
+ */
+export function mutationLine({ patch, result }, differences) {
+  const ofState = differences?.filter(isOfState) ?? []
+  const operations = patch.filter(({ path }) => keysOf(path)[0] !== SCHEDULE)
+  const all = ofState.length > 0 ? ofState : operations
+  const shown = all.slice(0, SHOWN_MAX).map((one) => ('op' in one ? operationOf(one) : differenceOf(one)))
+  const parts = [
+    ...shown,
+    all.length > SHOWN_MAX && h('span', { class: 'muted' }, 'and more'),
+    ...scheduleChanges(patch)
+      .slice(0, SHOWN_MAX)
+      .map(
+        ({ kind, id, fields }) =>
+          `${fields === null ? 'ends' : 'sets'} the ${kind} ${clip(shortIds(id), 40)}`,
+      ),
+    result !== undefined && ['returns ', json(result, VALUE_CHARS_MAX)],
+  ].filter(Boolean)
+  if (parts.length === 0) return h('span', { class: 'muted' }, 'no change to the state')
+  return parts.flatMap((part, nth) => [nth > 0 && ' · ', part])
+}
