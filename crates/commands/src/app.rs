@@ -26,7 +26,7 @@ use crate::incident::args::ReplayOptions;
 #[command(
     name = "conflux",
     version,
-    about = "Redux for distributed systems: one state on several nodes, replicated by Raft",
+    about = "Redux for multiplayer: users, rooms and live private views, replicated by Raft",
     after_help = "Examples:\n  conflux init my-app                an application to start from\n  conflux dev app.js  \
                        three nodes in this process, and a prompt\n  echo 'append \"foo\"' | conflux dev app.js\n  \
         conflux node app.js --id a --listen 127.0.0.1:7001 --cluster-size 1 --data a --http 127.0.0.1:8001\n  conflux \
@@ -53,7 +53,8 @@ pub(crate) enum ProgramCommand {
         /// [...words, word] does, gets slower as the state grows
         #[arg(long)]
         no_check: bool,
-        /// Reload the file and its imports when they are edited, keeping the state
+        /// Reload the file and its imports when they are edited, keeping the state. The pages of --users then show the
+        /// container's errors and output
         #[arg(long)]
         watch: bool,
         #[command(flatten)]

@@ -37,13 +37,14 @@ use crate::app::{OwnCommand, OwnProgram, ProgramArguments, ProgramCommand, TlsCo
 use crate::commands::bench::Counter;
 #[cfg(feature = "bench")]
 use crate::commands::bench::args::BenchOptions;
-use crate::commands::dev::hot_reload::Edits;
+#[cfg(feature = "scripts")]
+use crate::commands::dev::{error_display::ErrorDisplay, hot_reload::Edits, outline::Outline, watcher};
 use crate::commands::node::NodeSettings;
 use crate::commands::recover::{kept, verify};
 use crate::container::factory::{Factory, SharedFactory};
 use crate::container::invariant::Guarding;
 #[cfg(feature = "scripts")]
-use crate::container::script::ScriptFactory;
+use crate::container::script::{DevLoader, ScriptFactory};
 use crate::incident::args::ReplayOptions;
 use crate::incident::replay::IncidentFile;
 use crate::ui::exit::{Exit, Refusal};
@@ -69,8 +70,13 @@ pub fn program() -> ExitCode {
     let name = "conflux".to_owned();
     run(&name, |program: ProgramArguments| match program.command {
         ProgramCommand::Dev { app, no_check, watch, options } => {
-            let factory = ScriptFactory::for_dev(&app, !no_check)?;
-            let edits = watch.then(|| Edits::watch(&app, !no_check, &factory));
+            let script_options = conflux_script::Options { check: !no_check, ..Default::default() };
+            let mut loader = DevLoader::new(app.clone(), script_options, watch);
+            let factory = loader.load()?;
+            let display = ErrorDisplay::start(&app, &factory.files());
+            let outline = Outline::of(factory.container());
+            let edits = watch.then(|| watcher::watch(loader, &factory));
+            let edits = edits.map(|incoming| Edits::new(incoming, display, factory.code(), outline));
             block_on(None, commands::dev::run(factory, options, edits))
         }
         ProgramCommand::Node { app, arguments } => {

@@ -1,12 +1,17 @@
 'use strict'
 // Makes one script of a container and its imports. The program runs this for TypeScript and packages, and reads JSON from its output.
 //
+//     bundle.js FILE             prints the bundle, with the container's contract if that is current
+//     bundle.js FILE --resident  prints one line for each line of input: the bundle without a contract, or `{ error }`
+//
 // The script depends on the contents of the files only, and not on the directory or on where npm has put the packages.
 
 const fs = require('node:fs')
 const { SourceMap, isBuiltin } = require('node:module')
 const path = require('node:path')
+const { createInterface } = require('node:readline')
 const esbuild = require('esbuild')
+const { name: OWN_NAME } = require('../package.json')
 const { additionsTo } = require('./additions')
 const { currentContract } = require('./contract-file')
 const { namesOf, parsed, withInsertions } = require('./names')
@@ -18,6 +23,10 @@ const PARTS = new Map([
   ['conflux/better-auth/kind', 'auth-kind.js'],
   ['conflux/yjs/kind', 'yjs-kind.js'],
 ])
+
+/** Returns an import of this package with the name `conflux`, even if it was installed under a scope. @param {string} specifier */
+const unscoped = (specifier) =>
+  `${specifier}/`.startsWith(`${OWN_NAME}/`) ? `conflux${specifier.slice(OWN_NAME.length)}` : specifier
 
 /** Returns a path without the directories in front of its last `node_modules`. @param {string} file */
 const portable = (file) => file.replace(/^.*[/:]node_modules\//, 'node_modules/')
@@ -49,7 +58,8 @@ function isOptional(directory, name) {
 const unsupported = (isForBrowsers) => ({
   name: 'conflux',
   setup(build) {
-    build.onResolve({ filter: /^[^.]/ }, async ({ path: name, resolveDir, kind, pluginData }) => {
+    build.onResolve({ filter: /^[^.]/ }, async ({ path: specifier, resolveDir, kind, pluginData }) => {
+      const name = unscoped(specifier)
       if (PARTS.has(name))
         return { path: `node_modules/${name}.js`, namespace: 'conflux', pluginData: PARTS.get(name) }
       if (name === 'conflux/better-auth' || name === 'conflux/yjs')
@@ -207,10 +217,26 @@ function described({ location, text }) {
   return `${place}${text}${/^Could not resolve "[^.]/.test(text) ? ': install it with npm' : ''}`
 }
 
-bundle(process.argv[2], process.argv[3] !== '--without-contract').then(
-  (result) => process.stdout.write(JSON.stringify(result)),
-  (error) => {
-    console.error(error.errors?.map(described).join('\n') ?? error.message)
+/** @param {any} error */
+const messageOf = (error) => error.errors?.map(described).join('\n') ?? error.message
+
+/** Starting Node and esbuild takes longer than bundling, so `conflux dev` keeps this process for all edits. @param {string} file */
+async function bundleOnRequest(file) {
+  for await (const _request of createInterface({ input: process.stdin })) {
+    const result = await bundle(file, false).catch((error) => ({ error: messageOf(error) }))
+    process.stdout.write(`${JSON.stringify(result)}\n`)
+  }
+}
+
+/** @param {string} file */
+async function bundleOnce(file) {
+  try {
+    process.stdout.write(JSON.stringify(await bundle(file, true)))
+  } catch (error) {
+    console.error(messageOf(error))
     process.exitCode = 1
-  },
-)
+  }
+}
+
+const [entryFile, mode] = process.argv.slice(2)
+void (mode === '--resident' ? bundleOnRequest(entryFile) : bundleOnce(entryFile))

@@ -35,6 +35,9 @@ function start(app, options = {}) {
   return new Test().open(app, options)
 }
 
+/** The deadline of a call under a debugger, where it may wait at a breakpoint. A node allows no longer one. */
+const BREAKPOINT_MS = 15 * 60_000
+
 /** Opens a node in this process, for a container that runs inside Node. @param {any} app @param {Settings} settings @returns {Promise<TestNode>} */
 async function openInNode(app, settings) {
   const { ConfluxNode } = require('./node')
@@ -49,8 +52,10 @@ async function openInNode(app, settings) {
     name: 'memory',
     channelName: `conflux/testing ${process.pid} ${started++} ${Math.random()}`,
   }
+  const isDebugged = process.features.inspector && require('node:inspector').url() !== undefined
+  const timing = isDebugged ? { ...TIMING, timeout: BREAKPOINT_MS } : TIMING
   const node = new ConfluxNode(
-    { ...container, id: 'test', clusterSize: 1, channel, check: true, ...TIMING },
+    { ...container, id: 'test', clusterSize: 1, channel, check: true, ...timing },
     settings,
   )
   await node.ready()

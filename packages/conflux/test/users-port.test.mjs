@@ -197,7 +197,7 @@ describe("the users' port", { concurrency: 2 }, () => {
     })
   }
 
-  test('in dev a page gets the real error, and learns of each deploy', async (t) => {
+  test('in dev a page gets the real error, and is outdated only by a new page', async (t) => {
     const programs = new Programs(t, { 'app.js': APP, 'public/index.html': 'one' })
     const { users } = await programs.serving([
       'dev',
@@ -221,7 +221,7 @@ describe("the users' port", { concurrency: 2 }, () => {
       count.subscribe(() => count.get() === 1 && resolve(client.isOutdated())),
     )
     programs.write({ 'app.js': APP.replace('=> state.count', '=> state.count + 1') })
-    assert.equal(await changed, true, 'the page knows before it gets the new value')
+    assert.equal(await changed, false)
 
     const second = programs.connect(users)
     await second.ready()

@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::process::ChildStdin;
 
-use crate::common::{Running, TestDir, program};
+use crate::common::{Running, TestDir, conflux, program};
 use conflux_testkit::Lines;
 use serde_json::{Value, json};
 
@@ -39,7 +39,12 @@ impl Dev {
 
     fn of(script: &str, name: &str, flags: &[&str]) -> Dev {
         let place = TestDir::new(name);
-        let app = place.write("app.js", script);
+        place.write("app.js", script);
+        Dev::in_place(place, flags)
+    }
+
+    fn in_place(place: TestDir, flags: &[&str]) -> Dev {
+        let app = place.path("app.js");
         let data = place.path("data");
         let flags: Vec<&str> = flags.iter().map(|flag| if *flag == "DATA" { &*data } else { flag }).collect();
         let mut running = Running::start(&mut program(&[&["dev", &app, "--watch"], &*flags].concat()));
@@ -89,29 +94,17 @@ fn edits_sort_rooms_and_migrate_each_kind_by_its_version() {
         };
         assert_eq!(edit(2, "was edited and reloaded"), json!(["foo", 1]));
         assert_eq!(edit(3, "was edited and reloaded"), json!(["foo", 1, 2]));
-        assert_eq!(edit(2, "the kind list has version 2, and its data have version 3"), json!(["foo", 1, 2]));
+        assert_eq!(
+            edit(2, "the kind list has version 2, but the state has the shape of version 3"),
+            json!(["foo", 1, 2])
+        );
         assert_eq!(edit(4, "was edited and reloaded"), json!(["foo", 1, 2, 3]));
         dev.end();
     }
 }
 
 #[test]
-fn an_edit_that_sleeping_rooms_would_miss_is_refused() {
-    let script = format!("{BEFORE}export const rooms = true");
-    let mut dev = Dev::of(&script, "watched-sleep", &["--nodes", "1", "--rooms-awake", "1"]);
-    for room in 1..4 {
-        dev.ask(&format!(":room {room}"));
-        dev.ask("append \"foo\"");
-    }
-    dev.place.write("app.js", script.replace("initialState = {", "initialState = { tags: [],"));
-    assert!(dev.wait_for("keep running the code from before").contains("rooms sleep"));
-    dev.place.write("app.js", format!("{script}\n// A comment."));
-    dev.wait_for("was edited and reloaded");
-    dev.end();
-}
-
-#[test]
-fn an_edit_is_refused_for_a_kind_whose_rooms_all_sleep() {
+fn an_edit_adds_its_keys_to_sleeping_rooms() {
     let script = |initial: &str| {
         let kinds = "export const rooms = { awake: { initialState, methods, reduce }, asleep: { initialState: other, methods, reduce } }";
         format!("{}const other = {initial}\n{kinds}", BEFORE.replace("export ", ""))
@@ -121,9 +114,13 @@ fn an_edit_is_refused_for_a_kind_whose_rooms_all_sleep() {
         dev.ask(&format!(":room {room}"));
         dev.ask("append \"foo\"");
     }
-    dev.place.write("app.js", script("{ words: [] } // A comment."));
-    dev.wait_for("was edited and reloaded");
     dev.place.write("app.js", script("{ words: [], tags: [] }"));
+    dev.wait_for("was edited and reloaded");
+    dev.ask(":room asleep/1");
+    assert_eq!(dev.ask(":state")["state"], json!({"words": ["foo"], "tags": []}));
+
+    // Without a method in common, the nodes restart, and that cannot convert a sleeping room.
+    dev.place.write("app.js", script("{ words: [], more: [] }").replace("append:", "add:").replace("clear:", "wipe:"));
     assert!(dev.wait_for("the code from before").contains("rooms sleep"));
     dev.end();
 }
@@ -142,23 +139,22 @@ fn the_state_survives_a_code_edit() {
     dev.place.write("tag.js", TAG);
     let stderr = dev.wait_for("state.tags: nothing | []");
     for part in [
-        "app.js was edited and reloaded; continuing with the state at index 3\n",
+        "app.js was edited and reloaded; continuing with the state at index 4\n",
         "new methods: tag\n",
         "removed methods: clear\n",
     ] {
         assert!(stderr.contains(part), "{part:?} is not in\n{stderr}");
     }
-    assert_eq!(dev.ask("tag \"t\""), json!({"method": "tag", "index": 4, "action": {"type": "TAG", "word": "t"}}));
-    // Each node has joined, and holds the same.
+    assert_eq!(dev.ask("tag \"t\""), json!({"method": "tag", "index": 5, "action": {"type": "TAG", "word": "t"}}));
     for node in ["b", "c"] {
         assert_eq!(dev.ask(&format!("@{node} append \"{node}\""))["method"], "append");
     }
     let state = json!({"words": ["foo", "bar", "baz", "b", "c"], "tags": ["t"]});
-    assert_eq!(dev.ask("@c :state"), json!({"state": state, "index": 6}));
+    assert_eq!(dev.ask("@c :state"), json!({"state": state, "index": 7}));
 
     // An imported file counts, too.
     dev.place.write("tag.js", TAG.replace("word })", "word: word + '!' })"));
-    dev.wait_for("continuing with the state at index 6");
+    dev.wait_for("continuing with the state at index 8");
     assert_eq!(dev.ask("tag \"u\"")["action"]["word"], "u!");
     dev.end();
 }
@@ -210,21 +206,97 @@ fn an_edit_waits_for_nodes_that_are_down_or_cut_off() {
     // One that is down holds what was answered: its disk stays.
     assert_eq!(dev.ask("append \"bar\"")["index"], 2);
     dev.ask(":restart b");
-    dev.wait_for("continuing with the state at index 2");
-    assert_eq!(dev.ask("@b tag \"t\"")["index"], 3);
-    assert_eq!(dev.ask("@b :state"), json!({"state": {"words": ["foo", "bar"], "tags": ["t"]}, "index": 3}));
+    dev.wait_for("continuing with the state at index 3");
+    assert_eq!(dev.ask("@b tag \"t\"")["index"], 4);
+    assert_eq!(dev.ask("@b :state"), json!({"state": {"words": ["foo", "bar"], "tags": ["t"]}, "index": 4}));
     dev.end();
 }
 
 #[test]
-fn an_edit_keeps_disk_data_and_a_copy() {
-    let mut dev = Dev::start("watched-data", &["--nodes", "1", "--data", "DATA"]);
+fn data_on_disk_follows_edits_and_is_copied_before_a_migration() {
+    let mut dev = Dev::start("watched-data", &["--data", "DATA"]);
     assert_eq!(dev.ask("append \"foo\"")["index"], 1);
     dev.place.write("tag.js", TAG);
     dev.place.write("app.js", AFTER);
+    dev.wait_for("was edited and reloaded");
+    assert_eq!(dev.place.names("data"), ["a", "b", "c"]);
+    dev.ask("tag \"t\"");
+
+    // The edited file is now the code that has written the data.
+    let mut dev = Dev::in_place(dev.end(), &["--data", "DATA"]);
+    assert_eq!(dev.ask(":state")["state"], json!({"words": ["foo"], "tags": ["t"]}));
+    dev.place
+        .write("app.js", format!("{AFTER}export const version = 2, migrate = (state) => ({{ ...state, words: [] }})"));
     dev.wait_for("a.aside-1");
-    assert_eq!(dev.ask("tag \"t\"")["index"], 2);
-    assert_eq!(dev.end().names("data"), ["a", "a.aside-1"]);
+    assert_eq!(dev.ask(":state")["state"], json!({"words": [], "tags": ["t"]}));
+    let place = dev.end();
+
+    let [app, data] = ["app.js", "data"].map(|name| place.path(name));
+    conflux(&["dev", &app, "--data", &data], ":state\n").ended_with(0).prints(&[r#""tags":["t"]"#]);
+}
+
+#[test]
+fn a_wiped_node_joins_with_the_edited_code() {
+    let mut dev = Dev::start("watched-wiped", &[]);
+    dev.ask("append \"foo\"");
+    dev.place.write("tag.js", TAG);
+    dev.place.write("app.js", AFTER);
+    dev.wait_for("was edited and reloaded");
+    dev.ask(":restart b --wiped");
+    assert_eq!(dev.ask("@b tag \"t\"")["action"]["type"], "TAG");
+    assert_eq!(dev.ask("@b :state")["state"], json!({"words": ["foo"], "tags": ["t"]}));
+    dev.end();
+}
+
+#[test]
+fn an_edit_that_needs_migrate_says_so() {
+    let mut dev = Dev::start("watched-shape", &["--nodes", "1"]);
+    dev.ask("append \"foo\"");
+    dev.place.write("app.js", BEFORE.replace("words", "items"));
+    dev.wait_for("this edit needs `migrate`: state.words is gone and state.items is new");
+    dev.place.write("app.js", format!("{}export const version = 2", BEFORE.replace("words", "items")));
+    dev.wait_for("without it, `version` 2 has no effect");
+    dev.end();
+}
+
+#[test]
+fn an_undone_edit_gives_new_rooms_their_earlier_keys() {
+    let with_tags = format!("{}export const rooms = true", BEFORE.replace("words: []", "words: [], tags: []"));
+    let mut dev = Dev::of(&with_tags, "watched-undo-key", &["--nodes", "1"]);
+    dev.ask(":room 1");
+    dev.ask("append \"foo\"");
+    dev.place.write("app.js", with_tags.replace(", tags: []", ""));
+    dev.wait_for("was edited and reloaded");
+    dev.ask(":room 2");
+    dev.ask("append \"bar\"");
+    dev.place.write("app.js", &with_tags);
+    dev.wait_for("was edited and reloaded");
+    assert_eq!(dev.ask(":state")["state"], json!({"words": ["bar"], "tags": []}));
+    dev.end();
+}
+
+#[test]
+fn an_edit_may_rename_the_only_mutation() {
+    let script = "export const initialState = { count: 0 }, mutations = { add({ state }) { state.count += 1 } }";
+    let mut dev = Dev::of(script, "watched-rename", &["--nodes", "1"]);
+    dev.ask("add");
+    dev.place.write("app.js", script.replace("add", "increase"));
+    dev.wait_for("new mutations: increase");
+    dev.ask("increase");
+    assert_eq!(dev.ask(":state")["state"], json!({"count": 2}));
+    dev.end();
+}
+
+#[test]
+fn the_check_reports_on_edited_code() {
+    let mut dev = Dev::start("watched-check", &[]);
+    dev.ask("append \"foo\"");
+    dev.place.write("app.js", format!("{BEFORE}export const invariant = (state) => state.words.length < 2"));
+    dev.wait_for("was edited and reloaded");
+    dev.ask("append \"bar\"");
+    drop(dev.input);
+    let stderr = Vec::from_iter(dev.stderr).join("\n");
+    assert!(stderr.contains("invariant"), "{stderr}");
 }
 
 mod full {
@@ -241,7 +313,7 @@ mod full {
         assert_eq!(dev.ask("append \"bar\"")["index"], 2);
         dev.place.write("tag.js", TAG);
         dev.place.write("app.js", AFTER);
-        dev.wait_for("continuing with the state at index 2");
+        dev.wait_for("continuing with the state at index 3");
         dev.end();
     }
 }

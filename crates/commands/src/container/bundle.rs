@@ -1,8 +1,9 @@
 //! Supports TypeScript and package imports through the bundler of the npm package.
 
 use std::env;
+use std::io::{self, BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Child, ChildStdout, Command, Stdio};
 
 use serde::Deserialize;
 
@@ -22,28 +23,107 @@ pub(crate) struct Bundle {
     pub(crate) files: Vec<PathBuf>,
 }
 
-/// Whether a bundle gets the container's contract, if that is current.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ContractUse {
-    Included,
-    /// A contract comes and goes while a developer edits, and each time the same code would get another digest.
-    LeftOut,
+/// The way in which the bundler runs.
+pub(crate) enum Bundler {
+    /// A process for each bundle, which includes the container's contract if that is current.
+    OneShot,
+    /// One process for all versions of one file, started on first use. It leaves out the contract, which comes and goes while a
+    /// developer edits, and would give the same code another digest each time.
+    Resident(Option<ResidentBundler>),
 }
 
-impl Bundle {
+/// The reason why no bundle was made.
+#[derive(Debug, thiserror::Error)]
+enum BundleError {
+    #[error("{program} failed to start: {source}")]
+    Start { program: String, source: io::Error },
+    /// The bundler's own message.
+    #[error("{0}")]
+    Reported(String),
+    #[error("the bundler's output is invalid: {0}")]
+    Output(#[from] serde_json::Error),
+}
+
+impl Bundler {
     /// Bundles a file. Returns `None` if the npm package did not start this program.
-    pub(crate) fn of(path: &Path, contract: ContractUse) -> Option<Result<Bundle, Refusal>> {
-        let node = env::var_os("CONFLUX_NODE")?;
-        let bundler = env::var_os("CONFLUX_BUNDLER")?;
-        let failed = |why: String| Refusal::new(format!("{} cannot be bundled: {why}", path.display()));
-        let flag = (contract == ContractUse::LeftOut).then_some("--without-contract");
-        let output = Command::new(&node).arg(bundler).arg(path).args(flag).stdin(Stdio::null()).output();
-        Some(match output {
-            Err(error) => Err(failed(format!("{} failed to start: {error}", node.display()))),
-            Ok(output) if !output.status.success() => {
-                Err(failed(String::from_utf8_lossy(&output.stderr).trim().into()))
-            }
-            Ok(output) => conflux::plain_json::from_slice(&output.stdout).map_err(|error| failed(error.to_string())),
-        })
+    pub(crate) fn bundle(&mut self, path: &Path) -> Option<Result<Bundle, Refusal>> {
+        let mut command = Command::new(env::var_os("CONFLUX_NODE")?);
+        command.arg(env::var_os("CONFLUX_BUNDLER")?).arg(path);
+        let bundle = match self {
+            Bundler::OneShot => bundle_once(command),
+            Bundler::Resident(process) => bundle_again(process, command),
+        };
+        Some(bundle.map_err(|error| Refusal::new(format!("{} cannot be bundled: {error}", path.display()))))
+    }
+}
+
+fn not_started(command: &Command, source: io::Error) -> BundleError {
+    BundleError::Start { program: command.get_program().display().to_string(), source }
+}
+
+fn reported(stderr: &[u8]) -> BundleError {
+    BundleError::Reported(String::from_utf8_lossy(stderr).trim().into())
+}
+
+fn bundle_once(mut command: Command) -> Result<Bundle, BundleError> {
+    let output = command.stdin(Stdio::null()).output().map_err(|error| not_started(&command, error))?;
+    if !output.status.success() {
+        return Err(reported(&output.stderr));
+    }
+    Ok(conflux::plain_json::from_slice(&output.stdout)?)
+}
+
+/// Asks `process` for a bundle, and starts it with `command` if it does not run.
+fn bundle_again(process: &mut Option<ResidentBundler>, command: Command) -> Result<Bundle, BundleError> {
+    #[derive(Deserialize)]
+    struct Answer {
+        error: Option<String>,
+    }
+    let mut running = match process.take() {
+        Some(running) => running,
+        None => ResidentBundler::start(command)?,
+    };
+    let Some(line) = running.ask() else { return Err(running.last_words()) };
+    *process = Some(running);
+    match conflux::plain_json::from_str::<Answer>(&line)?.error {
+        Some(message) => Err(BundleError::Reported(message)),
+        None => Ok(conflux::plain_json::from_str(&line)?),
+    }
+}
+
+/// The bundler's process. It also ends with this program, because its input then closes.
+pub(crate) struct ResidentBundler {
+    child: Child,
+    answers: BufReader<ChildStdout>,
+}
+
+impl ResidentBundler {
+    fn start(mut command: Command) -> Result<ResidentBundler, BundleError> {
+        command.arg("--resident").stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut child = command.spawn().map_err(|error| not_started(&command, error))?;
+        let answers = BufReader::new(child.stdout.take().expect("the output is piped"));
+        Ok(ResidentBundler { child, answers })
+    }
+
+    /// Returns the next answer, or `None` if the process has ended.
+    fn ask(&mut self) -> Option<String> {
+        self.child.stdin.as_mut()?.write_all(b"\n").ok()?;
+        let mut line = String::new();
+        self.answers.read_line(&mut line).ok()?;
+        (!line.is_empty()).then_some(line)
+    }
+
+    /// Returns the reason why the process has ended.
+    fn last_words(mut self) -> BundleError {
+        let text = self.child.stderr.take().and_then(|stderr| io::read_to_string(stderr).ok()).unwrap_or_default();
+        reported(format!("the bundler has ended. {text}").as_bytes())
+    }
+}
+
+impl Drop for ResidentBundler {
+    fn drop(&mut self) {
+        // Both fail only if the process has ended already.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
     }
 }

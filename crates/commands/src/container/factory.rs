@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
+use conflux::Node;
 use conflux_core::Container;
 
 use crate::ui::exit::Refusal;
@@ -14,6 +15,9 @@ pub(crate) trait Factory: Send + Sync + 'static {
     /// Creates a container for one node. It shares no state with earlier ones that could hide a divergence between
     /// nodes.
     fn make(&self) -> Result<Self::Container, Refusal>;
+
+    /// Makes [`findings`](Self::findings) and [`advice`](Self::advice) also cover the code that `node` runs after an upgrade.
+    fn follow(&self, _node: Weak<Node<Self::Container>>) {}
 
     /// Returns the container's name for messages.
     fn name(&self) -> String;
@@ -26,6 +30,11 @@ pub(crate) trait Factory: Send + Sync + 'static {
     /// Whether the container has rooms. A factory overrides this if `make` is expensive or can fail.
     fn has_rooms(&self) -> bool {
         self.make().is_ok_and(|container| container.rooms().is_some())
+    }
+
+    /// Returns the container's [`call_noun`]. A factory overrides this if `make` is expensive or can fail.
+    fn call_noun(&self) -> &'static str {
+        self.make().map_or("method", |container| call_noun(&container))
     }
 
     /// Returns the container's source files. A Rust container has none.
@@ -63,34 +72,65 @@ pub(crate) trait Factory: Send + Sync + 'static {
     }
 }
 
+/// Fails if `version`, which `subject` has, is below that of the code that has saved the state.
+pub(crate) fn check_version(subject: &str, version: u32, saved_by: u32) -> Result<(), Refusal> {
+    if version >= saved_by {
+        return Ok(());
+    }
+    Err(Refusal::new(format!(
+        "{subject} has version {version}, but the state has the shape of version {saved_by}: keep the newer \
+         `version` and its `migrate` in the script. To return to the old shape, give the script a `version` above \
+         {saved_by} and a `migrate` that converts the state back"
+    )))
+}
+
+/// Returns what messages call the functions that a container offers to callers.
+pub(crate) fn call_noun(container: &impl Container) -> &'static str {
+    if conflux_core::sleep::has_mutations(container) { "mutation" } else { "method" }
+}
+
 pub(crate) fn view_names(container: &impl Container) -> Vec<String> {
     container.users().views_and_selects().map(str::to_owned).collect()
 }
 
 /// Tracks the containers of running nodes, and the messages already reported.
 pub(crate) struct Instances<C> {
-    alive: Mutex<Vec<Weak<C>>>,
+    alive: Mutex<Vec<Instance<C>>>,
     reported: Mutex<BTreeSet<String>>,
 }
 
-impl<C> Instances<C> {
+/// Returns a container for as long as it, or its node, exists.
+type Instance<C> = Box<dyn Fn() -> Option<Arc<C>> + Send>;
+
+impl<C: Container> Instances<C> {
     pub(crate) fn new() -> Self {
         Instances { alive: Mutex::default(), reported: Mutex::default() }
     }
 
     pub(crate) fn add(&self, container: C) -> Arc<C> {
         let container = Arc::new(container);
-        let mut alive = self.alive.lock().unwrap_or_else(PoisonError::into_inner);
-        alive.retain(|container| container.strong_count() > 0);
-        alive.push(Arc::downgrade(&container));
+        let weak = Arc::downgrade(&container);
+        self.track(Box::new(move || weak.upgrade()));
         container
+    }
+
+    /// Tracks whichever container `node` runs.
+    #[cfg(feature = "scripts")]
+    pub(crate) fn follow(&self, node: Weak<Node<Arc<C>>>) {
+        self.track(Box::new(move || Some(Arc::clone(&*node.upgrade()?.container()))));
+    }
+
+    fn track(&self, instance: Instance<C>) {
+        let mut alive = self.alive.lock().unwrap_or_else(PoisonError::into_inner);
+        alive.retain(|instance| instance().is_some());
+        alive.push(instance);
     }
 
     /// Collects messages from each live container with `messages_of`, and returns those not returned before. Every node
     /// finds the same problems, so duplicates are dropped.
     pub(crate) fn news(&self, messages_of: impl Fn(&C) -> Vec<String>) -> Vec<String> {
         let alive = self.alive.lock().unwrap_or_else(PoisonError::into_inner);
-        let message = alive.iter().filter_map(Weak::upgrade).flat_map(|container| messages_of(&container));
+        let message = alive.iter().filter_map(|instance| instance()).flat_map(|container| messages_of(&container));
         let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
         message.filter(|message| reported.insert(message.clone())).collect()
     }

@@ -1,14 +1,15 @@
 //! The factory for containers in JavaScript.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
+use conflux::Node;
 use conflux_core::level::needed_level;
 use conflux_core::{Container, Digest};
 use conflux_script::{Options, ScriptContainer};
 
-use crate::container::bundle::{Bundle, ContractUse};
-use crate::container::factory::{Factory, Instances, view_names};
+use crate::container::bundle::{Bundle, Bundler};
+use crate::container::factory::{Factory, Instances, call_noun, check_version, view_names};
 use crate::ui::exit::Refusal;
 
 /// A script that does nothing. It stands in until the real one is read from a backup or an incident file.
@@ -24,7 +25,7 @@ pub(crate) struct ScriptFactory {
     files: Vec<PathBuf>,
     /// Whether to detect code that copies large parts of the state.
     watches_copies: bool,
-    instances: Instances<ScriptContainer>,
+    instances: Arc<Instances<ScriptContainer>>,
 }
 
 impl ScriptFactory {
@@ -40,10 +41,10 @@ impl ScriptFactory {
     }
 
     pub(crate) fn load_with(path: &Path, options: Options) -> Result<Self, Refusal> {
-        Self::read(path, options, ContractUse::Included)
+        Self::read(path, options, &mut Bundler::OneShot)
     }
 
-    fn read(path: &Path, options: Options, contract: ContractUse) -> Result<Self, Refusal> {
+    fn read(path: &Path, options: Options, bundler: &mut Bundler) -> Result<Self, Refusal> {
         // A pipe can be read only once and has no directory for imports. Without a writer, reading it blocks.
         if std::fs::metadata(path).is_ok_and(|found| !found.is_file() && !found.is_dir()) {
             let message = "it is a pipe or a device; a container must be a regular file, and its imports are resolved \
@@ -61,10 +62,10 @@ impl ScriptFactory {
             Ok((script, files))
         };
         // Bundle only as a fallback, so that a script that runs unmodified keeps its digest. Only a bundle has a contract.
-        let has_contract_file = contract == ContractUse::Included && path.with_extension("contract.json").is_file();
+        let has_contract_file = matches!(bundler, Bundler::OneShot) && path.with_extension("contract.json").is_file();
         let (first, files) = match ScriptContainer::load_quietly(path, options.clone()) {
             Ok(plain) => {
-                let bundle = if has_contract_file || plain.needs_bundle() { Bundle::of(path, contract) } else { None };
+                let bundle = if has_contract_file || plain.needs_bundle() { bundler.bundle(path) } else { None };
                 match bundle.and_then(|bundle| of_bundle(bundle.ok()?, Some(&plain)).ok()) {
                     Some(bundled) => bundled,
                     None => {
@@ -75,7 +76,7 @@ impl ScriptFactory {
                 }
             }
             Err(error) if error.is_solved_by_bundle() => {
-                of_bundle(Bundle::of(path, contract).unwrap_or_else(|| Err(Refusal::new(error)))?, None)?
+                of_bundle(bundler.bundle(path).unwrap_or_else(|| Err(Refusal::new(error)))?, None)?
             }
             Err(error) => return Err(Refusal::new(error)),
         };
@@ -86,7 +87,7 @@ impl ScriptFactory {
             name: path.display().to_string(),
             files,
             watches_copies: false,
-            instances: Instances::new(),
+            instances: Arc::new(Instances::new()),
         })
     }
 
@@ -99,7 +100,7 @@ impl ScriptFactory {
                 name: OF_THE_DATA_NAME.into(),
                 files: Vec::new(),
                 watches_copies: false,
-                instances: Instances::new(),
+                instances: Arc::new(Instances::new()),
             };
             return factory.with_editions();
         };
@@ -126,13 +127,9 @@ impl ScriptFactory {
         }
     }
 
-    /// Loads a script for `dev`. With kinds of room, its nodes store it, because an edit needs the earlier version of each kind.
-    pub(crate) fn for_dev(path: &Path, check: bool) -> Result<Self, Refusal> {
-        let factory = Self::read(path, Options { check, ..Options::default() }, ContractUse::LeftOut)?;
-        for warning in conflux::tables::check(&factory.first).unwrap_or_default() {
-            tracing::warn!("{}: {warning}", path.display());
-        }
-        if conflux_core::addressing::kinds(&factory.first).is_empty() { Ok(factory) } else { factory.for_nodes() }
+    /// Returns the container from which the others are copied.
+    pub(crate) fn container(&self) -> &ScriptContainer {
+        &self.first
     }
 
     /// Returns the script's files as the JSON that nodes store, if `with_editions` has enabled that.
@@ -151,6 +148,35 @@ impl ScriptFactory {
     }
 }
 
+/// Loads the versions of one script for `dev`.
+pub(crate) struct DevLoader {
+    path: PathBuf,
+    options: Options,
+    is_watched: bool,
+    bundler: Bundler,
+    /// All versions share this, because a node outlives the factory that has opened it.
+    instances: Arc<Instances<ScriptContainer>>,
+}
+
+impl DevLoader {
+    pub(crate) fn new(path: PathBuf, options: Options, is_watched: bool) -> DevLoader {
+        let instances = Arc::new(Instances::new());
+        DevLoader { path, options, is_watched, bundler: Bundler::Resident(None), instances }
+    }
+
+    /// Loads the script as its files are now.
+    pub(crate) fn load(&mut self) -> Result<ScriptFactory, Refusal> {
+        let factory = ScriptFactory::read(&self.path, self.options.clone(), &mut self.bundler)?;
+        let factory = ScriptFactory { instances: self.instances.clone(), ..factory };
+        for warning in conflux::tables::check(&factory.first).unwrap_or_default() {
+            tracing::warn!("{}: {warning}", self.path.display());
+        }
+        // An upgrade needs the stored script. So does `--changed` with kinds of room, for the earlier version of each kind.
+        let is_stored = self.is_watched || !conflux_core::addressing::kinds(&factory.first).is_empty();
+        if is_stored { factory.for_nodes() } else { Ok(factory) }
+    }
+}
+
 impl Factory for ScriptFactory {
     type Container = Arc<ScriptContainer>;
 
@@ -162,19 +188,14 @@ impl Factory for ScriptFactory {
         Ok(self.instances.add(container))
     }
 
+    fn follow(&self, node: Weak<Node<Arc<ScriptContainer>>>) {
+        self.instances.follow(node);
+    }
+
     /// Fails if the script's `version` is below that of the saved state. Otherwise the newer state would be labeled
     /// with the lower version, and a later script would migrate it twice.
     fn check_version(&self, saved_by: u32) -> Result<(), Refusal> {
-        let name = self.name();
-        let version = self.first.version();
-        if version >= saved_by {
-            return Ok(());
-        }
-        Err(Refusal::new(format!(
-            "{name} has version {version}, but the state has the shape of version {saved_by}: keep the newer \
-             `version` and its `migrate` in the script. To return to the old shape, give the script a `version` above \
-             {saved_by} and a `migrate` that converts the state back"
-        )))
+        check_version(&self.name, self.first.version(), saved_by)
     }
 
     fn name(&self) -> String {
@@ -187,6 +208,10 @@ impl Factory for ScriptFactory {
 
     fn has_rooms(&self) -> bool {
         self.first.rooms().is_some()
+    }
+
+    fn call_noun(&self) -> &'static str {
+        call_noun(&self.first)
     }
 
     fn files(&self) -> Vec<PathBuf> {

@@ -12,9 +12,10 @@ use std::time::Duration;
 use clap::Args;
 use conflux::JsonNode;
 use conflux_core::NodeName;
-use conflux_http::users::{Certificate, UserOptions};
+use conflux_http::users::{Certificate, Overlay, UserOptions};
 use conflux_http::{Limits, Options};
 use tokio::net::{TcpListener, lookup_host};
+use tokio::time::{Instant, sleep};
 
 use crate::args::users::{UserArguments, UserSettings};
 use crate::container::factory::Factory;
@@ -29,6 +30,10 @@ use crate::ui::output::tell;
 
 /// How long the server of a closed node may take to finish pending requests.
 const GRACE: Duration = Duration::from_millis(200);
+
+/// How long a restarted node tries to get its port back, and the pause between its attempts.
+const REBIND_TIME: Duration = Duration::from_secs(3);
+const REBIND_PAUSE: Duration = Duration::from_millis(20);
 
 /// The ports that the devtools try by default, before they let the system choose. The system might choose the port of a
 /// killed node of another `dev`, which could then not listen again.
@@ -143,6 +148,11 @@ impl DevHttp {
             server,
             server_processes: BTreeMap::new(),
         })
+    }
+
+    /// Makes the users' pages show the events of `overlay`. Call it before a node is served.
+    pub(crate) fn show_in_pages(&mut self, overlay: Arc<Overlay>) {
+        self.user_options = std::mem::take(&mut self.user_options).overlay(overlay);
     }
 
     /// Returns the address of each node. Empty without `--http`.
@@ -282,9 +292,20 @@ async fn listen(address: SocketAddr) -> io::Result<(TcpListener, SocketAddr)> {
     Ok((listener, address))
 }
 
+/// Binds the port of a node that has restarted. A child process that is being started holds a copy of the old listener for a moment.
 async fn bind_again(name: &str, address: SocketAddr) -> Result<TcpListener, Refusal> {
-    let failed = |error| Refusal::new(format!("node {name:?} is up, but cannot listen at {address}: {error}"));
-    TcpListener::bind(address).await.map_err(failed)
+    let deadline = Instant::now() + REBIND_TIME;
+    loop {
+        match TcpListener::bind(address).await {
+            Ok(listener) => return Ok(listener),
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse && Instant::now() < deadline => {
+                sleep(REBIND_PAUSE).await;
+            }
+            Err(error) => {
+                return Err(Refusal::new(format!("node {name:?} is up, but cannot listen at {address}: {error}")));
+            }
+        }
+    }
 }
 
 /// Returns the origins under which a browser on this machine loads pages from these addresses.

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use conflux::NewEdition;
 use conflux::json::JsonNode;
 use conflux::status::{Role, Status};
 use conflux_core::{Index, NodeName};
@@ -167,6 +168,11 @@ impl Cluster {
         self.living().next().map(|node| node.methods()).unwrap_or_default()
     }
 
+    /// Returns what messages call those methods.
+    pub(crate) fn call_noun(&self) -> &'static str {
+        self.factory.call_noun()
+    }
+
     /// Returns the names of the container's views.
     pub(crate) fn views(&self) -> Vec<String> {
         self.factory.views()
@@ -229,6 +235,24 @@ impl Cluster {
         self.publish(&self.seats[position]);
         self.http.serve(&opened?).await?;
         Ok(was_up)
+    }
+
+    /// Whether the nodes' data outlives the process.
+    pub(crate) fn keeps_data(&self) -> bool {
+        self.ground.keeps_data()
+    }
+
+    /// Upgrades the running nodes to `edition`, which is the code of `factory`. Their ports and server functions keep running.
+    pub(crate) async fn upgrade(&mut self, factory: Box<dyn AnyFactory>, edition: Arc<[u8]>) -> Result<(), Refusal> {
+        let edition = NewEdition::new(edition).note("conflux dev", "an edit");
+        self.choose(None)?.upgrade(edition).await.map_err(Refusal::in_flags)?;
+        self.factory = factory;
+        self.settle().await;
+        if self.keeps_data() {
+            // The next start accepts the data only if its snapshot and its log are those of the present code.
+            future::join_all(self.living().map(|node| node.compact())).await;
+        }
+        Ok(())
     }
 
     /// Restarts all nodes, which must be up, with other code and the committed state.

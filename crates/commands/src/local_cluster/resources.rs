@@ -165,6 +165,8 @@ pub(crate) trait AnyFactory: Send + Sync {
 
     fn has_mutations(&self) -> bool;
 
+    fn call_noun(&self) -> &'static str;
+
     fn findings(&self) -> Vec<String>;
 
     fn advice(&self) -> Vec<String>;
@@ -173,8 +175,9 @@ pub(crate) trait AnyFactory: Send + Sync {
 impl<F: Factory> AnyFactory for F {
     fn open<'a>(&'a self, name: &'a NodeName, ground: &'a Ground) -> BoxFuture<'a, Result<Arc<dyn JsonNode>, Refusal>> {
         Box::pin(async move {
-            let node = open(name, ground.describe(name, self.make()?)).await?;
-            Ok(Arc::new(node) as Arc<dyn JsonNode>)
+            let node = Arc::new(open(name, ground.describe(name, self.make()?)).await?);
+            self.follow(Arc::downgrade(&node));
+            Ok(node as Arc<dyn JsonNode>)
         })
     }
 
@@ -192,6 +195,10 @@ impl<F: Factory> AnyFactory for F {
 
     fn has_mutations(&self) -> bool {
         self.make().is_ok_and(|container| conflux_core::sleep::has_mutations(&container))
+    }
+
+    fn call_noun(&self) -> &'static str {
+        Factory::call_noun(self)
     }
 
     fn findings(&self) -> Vec<String> {

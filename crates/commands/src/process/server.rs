@@ -52,6 +52,8 @@ pub(crate) struct ServerProgram {
     runner: PathBuf,
     memory_mb: u32,
     pub(crate) watches: bool,
+    /// The port at which each node's process accepts a debugger, by the name of the node.
+    pub(crate) debug_ports: BTreeMap<String, u16>,
     /// The kinds that `--effect` names, and those that only `--effect-timeout` does.
     pub(crate) webhooks: Vec<String>,
     pub(crate) timed: Vec<String>,
@@ -86,6 +88,7 @@ impl ServerProgram {
             runner,
             memory_mb,
             watches: false,
+            debug_ports: BTreeMap::new(),
             webhooks: Default::default(),
             timed: Default::default(),
             functions: Default::default(),
@@ -134,6 +137,8 @@ impl ServerProgram {
         let mut command = Command::new(&self.node);
         // Otherwise V8 lets garbage grow by the size of the machine. The rest is for Node itself, and for buffers.
         command.arg(format!("--max-old-space-size={}", self.memory_mb - self.memory_mb / 4));
+        let debug_port = self.debug_ports.get(node.id());
+        command.args(debug_port.map(|port| format!("--inspect=127.0.0.1:{port}")));
         command.arg("--enable-source-maps").arg(&self.runner).arg(if self.watches { "watch" } else { "run" });
         command.arg(&self.file).arg(self.memory_mb.to_string()).env("CONFLUX_SERVER", socket.invitation());
         let mut child =
@@ -150,7 +155,9 @@ impl ServerProgram {
         let serve = async {
             match timeout(CONNECT_TIME, socket.accept()).await {
                 Ok(Ok(connection)) => {
-                    self.functions_of(node.id()).serve(node.clone(), connection, true, on_ready).await
+                    // A process that waits at a breakpoint answers no ping.
+                    let is_supervised = debug_port.is_none();
+                    self.functions_of(node.id()).serve(node.clone(), connection, is_supervised, on_ready).await
                 }
                 Ok(Err(error)) => format!("it could not connect: {error}"),
                 Err(_) => format!("it did not connect within {CONNECT_TIME:?}"),

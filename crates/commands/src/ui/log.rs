@@ -14,6 +14,9 @@ use crate::ui::output::{is_log, tell};
 
 const CONSOLE: &str = "conflux_script::console";
 
+/// The log target of the failed calls and views of scripts. Only an observer gets them.
+const FAILURE: &str = "conflux_script::failure";
+
 /// The log target of the scripts' nondeterminism check. It is not logged: its findings are printed separately, once
 /// instead of once per node.
 const CHECK: &str = "conflux_script::check";
@@ -60,7 +63,7 @@ const REPEATS: Duration = Duration::from_secs(10);
 const KNOWN_MAX: usize = 256;
 
 #[derive(Default)]
-struct Repeats(Mutex<BTreeMap<String, Shown>>);
+pub(crate) struct Repeats(Mutex<BTreeMap<String, Shown>>);
 
 struct Shown {
     last: Instant,
@@ -69,7 +72,7 @@ struct Shown {
 
 impl Repeats {
     /// Returns the line to show, or `None` if the same line was shown recently.
-    fn sum_up(&self, line: String, now: Instant) -> Option<String> {
+    pub(crate) fn sum_up(&self, line: String, now: Instant) -> Option<String> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if known.len() >= KNOWN_MAX && !known.contains_key(&line) {
             known.retain(|_, shown| now - shown.last < REPEATS);
@@ -101,6 +104,23 @@ pub(crate) fn divert(write: fn(&str)) {
     DIVERTED.get_or_init(|| write);
 }
 
+/// Something that a script has done.
+pub(crate) enum ScriptEvent<'a> {
+    /// It has printed `text`, at the place `at`.
+    Output { level: Level, at: &'a str, text: &'a str },
+    /// A call or a view has failed. `frames` has one running function on each line.
+    Failure { at: &'a str, message: &'a str, frames: &'a str },
+}
+
+type Observer = Box<dyn Fn(ScriptEvent<'_>) + Send + Sync>;
+
+static OBSERVER: OnceLock<Observer> = OnceLock::new();
+
+/// Passes all later events of scripts to `observer`, on the thread that has run the script.
+pub(crate) fn observe_scripts(observer: Observer) {
+    OBSERVER.get_or_init(|| observer);
+}
+
 /// A minimal `tracing` subscriber: no spans, one line per event.
 #[derive(Default)]
 struct Stderr {
@@ -111,7 +131,7 @@ impl Subscriber for Stderr {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         match metadata.target() {
             _ if metadata.is_span() => false,
-            CONSOLE => true,
+            CONSOLE | FAILURE => true,
             CHECK | EFFECTS => false,
             UPGRADES | SLEEP | LIMITS => true,
             target => target.starts_with("conflux") && *metadata.level() <= Level::WARN,
@@ -128,6 +148,14 @@ impl Subscriber for Stderr {
         }
         let mut line = LogLine::default();
         event.record(&mut line);
+        if let Some(observe) = OBSERVER.get()
+            && let Some(event) = line.as_script_event(event.metadata())
+        {
+            observe(event);
+        }
+        if event.metadata().target() == FAILURE {
+            return;
+        }
         let line = line.to_string();
         if let Some(write) = DIVERTED.get() {
             return write(&line);
@@ -157,13 +185,26 @@ impl Subscriber for Stderr {
 struct LogLine {
     at: Option<String>,
     message: String,
+    frames: String,
     fields: String,
+}
+
+impl LogLine {
+    fn as_script_event(&self, metadata: &Metadata<'_>) -> Option<ScriptEvent<'_>> {
+        let at = self.at.as_deref().unwrap_or_default();
+        match metadata.target() {
+            CONSOLE => Some(ScriptEvent::Output { level: *metadata.level(), at, text: &self.message }),
+            FAILURE => Some(ScriptEvent::Failure { at, message: &self.message, frames: &self.frames }),
+            _ => None,
+        }
+    }
 }
 
 impl Visit for LogLine {
     fn record_str(&mut self, field: &Field, value: &str) {
         match field.name() {
             "at" => self.at = Some(value.to_owned()),
+            "frames" => value.clone_into(&mut self.frames),
             _ => self.record_debug(field, &value),
         }
     }

@@ -3,7 +3,7 @@
 use conflux_core::addressing::{kinds, method_in};
 use conflux_core::{Container, Payload, Random, RoomKind, RoomName};
 
-use crate::container::factory::view_names;
+use crate::container::factory::{call_noun, view_names};
 
 /// How many random calls are generated, at most, to find one that calls a given Rust method.
 const SAMPLES: u64 = 2_000;
@@ -27,8 +27,9 @@ fn lines<C: Container>(container: &C, room: Option<&RoomName>, methods: Vec<Stri
         [] => format!("{what}: none"),
         names => format!("{what}: {}", names.join(", ")),
     };
+    let nouns = format!("{}s", call_noun(container));
     if views.is_empty() {
-        return vec![line("methods", &methods)];
+        return vec![line(&nouns, &methods)];
     }
     let users = container.users();
     let mut public = Vec::new();
@@ -41,7 +42,7 @@ fn lines<C: Container>(container: &C, room: Option<&RoomName>, methods: Vec<Stri
             None => unknown.push(name),
         }
     }
-    let mut lines = vec![line("methods", &public), line("internal methods", &internal)];
+    let mut lines = vec![line(&nouns, &public), line(&format!("internal {nouns}"), &internal)];
     if !unknown.is_empty() {
         lines.push(line("methods that may be public or internal (no arguments could be generated)", &unknown));
     }

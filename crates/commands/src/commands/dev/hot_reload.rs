@@ -1,65 +1,58 @@
-//! Hot reload: detects edits to a script, loads it, and restarts the nodes with their current state.
+//! Hot reload: switches the nodes to an edited script, and keeps their state.
 //!
-//! The files are polled, because the operating system reports no changes in shared folders and editors save in many
-//! different ways.
+//! An edit is an upgrade of the running cluster, so pages stay connected. The few edits that an upgrade would not carry out restart the
+//! nodes instead.
 
 use std::future::pending;
-use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant, SystemTime};
+use std::path::PathBuf;
+use std::sync::Arc;
 
 use conflux_core::difference::{Difference, LISTED_MAX, paths_that_differ};
 use conflux_core::{Digest, Index};
 use tokio::sync::mpsc;
 
+use crate::commands::dev::error_display::ErrorDisplay;
+use crate::commands::dev::outline::Outline;
 use crate::commands::dev::repl::Session;
-use crate::container::factory::Factory;
-#[cfg(feature = "scripts")]
-use crate::container::script::ScriptFactory;
 use crate::local_cluster::Cluster;
 use crate::local_cluster::resources::AnyFactory;
 use crate::ui::exit::Refusal;
-
-/// The polling interval.
-const PAUSE: Duration = Duration::from_millis(200);
-
-/// How long files must stay unchanged before they are loaded, because a write may be in progress.
-const QUIET: Duration = Duration::from_millis(100);
-
-/// The minimum delay before retrying a script that failed to load. The fix may be in a file that is not watched yet.
-const PAUSE_REFUSED: Duration = Duration::from_secs(1);
-
-/// A failed load is also retried no sooner than this multiple of the time that it took, to limit CPU use.
-const PAUSE_OF_TRIAL: u32 = 10;
 
 /// The maximum number of state differences shown.
 const SHOWN_MAX: usize = 5;
 
 /// An edited script that loaded without errors, and that the nodes do not run yet.
 pub(crate) struct Edited {
-    name: String,
-    code: Digest,
-    factory: Box<dyn AnyFactory>,
+    pub(super) name: String,
+    pub(super) code: Digest,
+    pub(super) files: Vec<PathBuf>,
+    /// The script as a cluster stores it, unless it is too large.
+    pub(super) edition: Option<Arc<[u8]>>,
+    pub(super) outline: Outline,
+    pub(super) factory: Box<dyn AnyFactory>,
 }
 
 /// The result of loading an edited script.
-type LoadedEdit = Result<Edited, Refusal>;
+pub(crate) type LoadedEdit = Result<Edited, Refusal>;
 
 pub(crate) struct Edits {
     incoming: mpsc::Receiver<LoadedEdit>,
-    running: Digest,
+    pub(super) display: Arc<ErrorDisplay>,
+    /// The digest and the outline of the code that the nodes run.
+    code: Digest,
+    outline: Outline,
     /// An edit that is deferred until all nodes are up and connected.
     waiting: Option<Edited>,
 }
 
 impl Edits {
-    /// Starts watching an already loaded script for edits.
-    #[cfg(feature = "scripts")]
-    pub(crate) fn watch(path: &Path, check: bool, loaded: &ScriptFactory) -> Edits {
-        let (sender, incoming) = mpsc::channel(1);
-        let running = loaded.code();
-        let watcher = Watcher { path: path.to_owned(), check, files: loaded.files(), seen: None, code: running };
-        std::thread::spawn(move || watcher.run(&sender));
-        Edits { incoming, running, waiting: None }
+    pub(crate) fn new(
+        incoming: mpsc::Receiver<LoadedEdit>,
+        display: Arc<ErrorDisplay>,
+        code: Digest,
+        outline: Outline,
+    ) -> Edits {
+        Edits { incoming, display, code, outline, waiting: None }
     }
 
     /// Waits for the next edit to handle. Never completes if `edits` is `None`.
@@ -80,7 +73,10 @@ impl Edits {
     pub(crate) async fn reload(&mut self, edit: LoadedEdit, session: &mut Session) {
         let text = match self.try_reload(edit, session).await {
             Ok(text) => text,
-            Err(refusal) => format!("{refusal}\nThe nodes keep running the code from before the edit."),
+            Err(refusal) => {
+                self.display.show_refusal(&refusal);
+                format!("{refusal}\nThe nodes keep running the code from before the edit.")
+            }
         };
         session.print_message(&text);
     }
@@ -89,11 +85,13 @@ impl Edits {
         self.waiting = None;
         let edited = edit?;
         let name = edited.name.clone();
-        let code = edited.code;
-        if code == self.running {
+        edited.outline.check_versions(&self.outline, &name)?;
+        // A view of the new code may fail before the switch returns, so the old errors are removed first.
+        self.display.show_loaded(&edited.files);
+        if edited.code == self.code {
             return Ok(format!("{name} matches the running code again"));
         }
-        // The cluster restarts from the most up-to-date disk, which may belong to a node that is down.
+        // An upgrade asks all nodes, and a restart begins from the most up-to-date disk.
         if !session.cluster.is_whole() {
             self.waiting = Some(edited);
             return Ok(format!(
@@ -101,15 +99,51 @@ impl Edits {
             ));
         }
         session.pause().await;
-        let methods = session.cluster.methods();
-        let (index, state) = session.cluster.latest().map(|node| node.state()).unwrap_or_default();
-        let taken = session.cluster.change(edited.factory).await?;
-        self.running = code;
-        session.cluster.founded().await;
-        session.cluster.print_findings();
-        let now = session.cluster.latest().map(|node| node.state().1).unwrap_or_default();
-        let (index, notes) = taken.map_or((index, Vec::new()), |taken| (taken.index, taken.notes));
-        Ok(describe(&name, index, &methods, &session.cluster.methods(), &paths_that_differ(&state, &now), &notes))
+        let cluster = &mut session.cluster;
+        cluster.print_findings();
+        let methods = cluster.methods();
+        let (mut index, state) = cluster.latest().map(|node| node.state()).unwrap_or_default();
+        let mut notes = Vec::new();
+        match self.edition_for_upgrade(&edited, cluster) {
+            Some(edition) => {
+                cluster.upgrade(edited.factory, edition).await?;
+                index = index.next();
+            }
+            None => {
+                if let Some(migrated) = cluster.change(edited.factory).await? {
+                    index = migrated.index;
+                    notes = migrated.notes;
+                }
+                cluster.founded().await;
+            }
+        }
+        cluster.print_findings();
+        for warning in edited.outline.missing_migrations(&self.outline) {
+            self.display.show_warning(&warning);
+            notes.push(warning);
+        }
+        self.code = edited.code;
+        self.outline = edited.outline;
+        let (latest_index, latest_state) = cluster.latest().map(|node| node.state()).unwrap_or_default();
+        // Otherwise the differences would include those of calls that have run meanwhile.
+        let differences = if latest_index == index { paths_that_differ(&state, &latest_state) } else { Vec::new() };
+        Ok(describe(&name, index, &methods, cluster, &differences, &notes))
+    }
+
+    /// Returns the code to upgrade to, or `None` if the nodes must restart.
+    fn edition_for_upgrade(&self, edited: &Edited, cluster: &Cluster) -> Option<Arc<[u8]>> {
+        let node = cluster.latest()?;
+        let editions = node.editions();
+        // A cluster takes earlier code for a rollback, which adds no keys to the state, and is refused after a conversion.
+        let is_earlier_code = editions.iter().any(|edition| edition.code == edited.code);
+        let can_go_back = !edited.outline.adds_keys_to(&self.outline) && !editions.iter().any(|it| it.has_converted);
+        // A restart keeps a copy of the data from before a migration.
+        let needs_copy = cluster.keeps_data() && !edited.outline.has_versions_of(&self.outline);
+        let is_upgrade = node.edition().is_some()
+            && edited.outline.is_related_to(&self.outline)
+            && (can_go_back || !is_earlier_code)
+            && !needs_copy;
+        if is_upgrade { edited.edition.clone() } else { None }
     }
 }
 
@@ -118,16 +152,16 @@ fn describe(
     name: &str,
     index: Index,
     old_methods: &[String],
-    new_methods: &[String],
+    cluster: &Cluster,
     differences: &[Difference],
     notes: &[String],
 ) -> String {
     let mut text = format!("{name} was edited and reloaded; continuing with the state at index {index}");
-    for (what, of, others) in [("new methods", new_methods, old_methods), ("removed methods", old_methods, new_methods)]
-    {
+    let new_methods = &cluster.methods()[..];
+    for (what, of, others) in [("new", new_methods, old_methods), ("removed", old_methods, new_methods)] {
         let names: Vec<&str> = of.iter().filter(|name| !others.contains(name)).map(String::as_str).collect();
         if !names.is_empty() {
-            text += &format!("\n  {what}: {}", names.join(", "));
+            text += &format!("\n  {what} {}s: {}", cluster.call_noun(), names.join(", "));
         }
     }
     for difference in differences.iter().take(SHOWN_MAX) {
@@ -141,65 +175,4 @@ fn describe(
         text += &format!("\n  {note}");
     }
     text
-}
-
-/// A file's modification time and length; `None` if they cannot be read.
-type Stamp = Option<(SystemTime, u64)>;
-
-struct Watcher {
-    path: PathBuf,
-    check: bool,
-    files: Vec<PathBuf>,
-    /// The modification times and lengths of `files` at the last load, if known.
-    seen: Option<Vec<Stamp>>,
-    code: Digest,
-}
-
-#[cfg(feature = "scripts")]
-impl Watcher {
-    fn run(mut self, edits: &mpsc::Sender<LoadedEdit>) {
-        let mut refused = None;
-        let mut again = Instant::now();
-        while !edits.is_closed() {
-            std::thread::sleep(PAUSE);
-            let found = stamps(&self.files);
-            if self.seen.as_ref() == Some(&found) && (refused.is_none() || Instant::now() < again) {
-                continue;
-            }
-            std::thread::sleep(QUIET);
-            if stamps(&self.files) != found {
-                continue;
-            }
-            let began = Instant::now();
-            let edit = ScriptFactory::for_dev(&self.path, self.check);
-            let is_news = match &edit {
-                Ok(factory) => {
-                    let files = factory.files();
-                    // A newly imported file has no stamp, so it may have changed since it was read.
-                    self.seen = (files == self.files).then_some(found);
-                    self.files = files;
-                    let earlier = std::mem::replace(&mut self.code, factory.code());
-                    refused.take().is_some() || earlier != self.code
-                }
-                Err(refusal) => {
-                    self.seen = Some(found);
-                    again = Instant::now() + PAUSE_REFUSED.max(began.elapsed() * PAUSE_OF_TRIAL);
-                    let earlier = refused.replace(refusal.to_string());
-                    earlier != refused
-                }
-            };
-            let edit = edit.map(|it| Edited { name: it.name(), code: it.code(), factory: Box::new(it) });
-            if is_news && edits.blocking_send(edit).is_err() {
-                return;
-            }
-        }
-    }
-}
-
-fn stamps(files: &[PathBuf]) -> Vec<Stamp> {
-    let stamp = |file: &PathBuf| {
-        let found = std::fs::metadata(file).ok()?;
-        Some((found.modified().ok()?, found.len()))
-    };
-    files.iter().map(stamp).collect()
 }

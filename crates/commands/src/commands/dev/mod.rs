@@ -2,15 +2,20 @@
 
 pub(crate) mod backpressure;
 pub(crate) mod controls;
+pub(crate) mod error_display;
 pub(crate) mod hot_reload;
 pub(crate) mod meta_output;
+pub(crate) mod outline;
 pub(crate) mod printer;
 pub(crate) mod prompt;
 pub(crate) mod repl;
 pub(crate) mod reply;
 pub(crate) mod status_table;
 pub(crate) mod stuck_effects;
+#[cfg(feature = "scripts")]
+pub(crate) mod watcher;
 
+use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::ops::ControlFlow;
 use std::path::PathBuf;
@@ -35,6 +40,7 @@ use crate::input::reader::{self, InputLine};
 use crate::local_cluster::Cluster;
 use crate::local_cluster::data_migration::{self, Allowed};
 use crate::local_cluster::http::{DevHttp, DevHttpOptions};
+use crate::local_cluster::names::name_of;
 use crate::local_cluster::resources::{Ground, NodeOptions};
 use crate::process::interrupt::Interrupt;
 use crate::ui::exit::{Exit, Refusal};
@@ -63,6 +69,10 @@ pub(crate) struct DevOptions {
     /// With --changed: continue even if the new reducer ignores some actions that are already in the log
     #[arg(long, requires = "changed")]
     pub(crate) ignore_actions: bool,
+    /// Let a debugger attach to the server functions: those of node a at this port of 127.0.0.1, b at the next, and so on.
+    /// A process that waits at a breakpoint is not restarted
+    #[arg(long, value_name = "PORT", num_args = 0..=1, require_equals = true, default_missing_value = "9229", requires = "server")]
+    pub(crate) inspect: Option<u16>,
     #[command(flatten)]
     pub(crate) http: DevHttpOptions,
     #[command(flatten)]
@@ -86,8 +96,19 @@ const INTERRUPTED_CLOSE: Duration = Duration::from_millis(500);
 
 /// Runs a cluster until the input ends.
 pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Option<Edits>) -> Result<Exit, Refusal> {
-    let DevOptions { nodes: size, seed, data, changed, ignore_actions, http, limits, effects, history, timing } =
-        options;
+    let DevOptions {
+        nodes: size,
+        seed,
+        data,
+        changed,
+        ignore_actions,
+        inspect,
+        http,
+        limits,
+        effects,
+        history,
+        timing,
+    } = options;
     let name = factory.name();
     limits.check(&name, factory.has_rooms())?;
     history.check(data.as_deref())?;
@@ -95,6 +116,7 @@ pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Opti
     let mut effects = effects.load(MissingSecret::Generate)?;
     if let Some(server) = &mut effects.server {
         server.watches = edits.is_some();
+        server.debug_ports = inspect.map(|first| debug_ports(first, size)).transpose()?.unwrap_or_default();
     }
     private.extend(effects.server_files());
     let interrupt = Interrupt::listen();
@@ -111,7 +133,10 @@ pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Opti
         }
         data_migration::enough(data, size)?;
     }
-    let http = DevHttp::bind(http, size, &factory, private, effects.server.clone()).await?;
+    let mut http = DevHttp::bind(http, size, &factory, private, effects.server.clone()).await?;
+    if let Some(edits) = &edits {
+        http.show_in_pages(edits.display.overlay.clone());
+    }
     let deadline = timing.deadline.unwrap_or(DEADLINE);
     let ground = Ground::new(size, NodeOptions { timing, limits, effects, history: history.for_dev(), seed, data });
     let opening = async {
@@ -156,6 +181,16 @@ pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Opti
         (reader::read_stdin(), Some(ProgressDisplay::new(reader::stdin_bytes(), "lines", true)))
     };
     Ok(serve(session, lines, progress, edits, &interrupt).await)
+}
+
+/// Gives each of `size` nodes a port for a debugger, from `first` on. With 0, the system chooses each port.
+fn debug_ports(first: u16, size: usize) -> Result<BTreeMap<String, u16>, Refusal> {
+    let port_of = |nth: usize| {
+        let port = if first == 0 { 0 } else { usize::from(first) + nth };
+        let too_high = |_| Refusal::new(format!("--inspect={first}: {size} nodes need ports beyond 65535"));
+        Ok((name_of(nth).to_string(), u16::try_from(port).map_err(too_high)?))
+    };
+    (0..size).map(port_of).collect()
 }
 
 /// Processes all input lines, waits for their answers, and checks that the nodes ended with the same state.

@@ -29,6 +29,7 @@ const AGAIN: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 pub(crate) struct Vocabulary {
     methods: Vec<String>,
+    call_noun: &'static str,
     views: Vec<String>,
     kinds: Vec<RoomKind>,
     /// The kind of the selected room. Only its methods and views are offered.
@@ -44,6 +45,7 @@ impl Vocabulary {
         let kinds = cluster.kinds();
         Vocabulary {
             methods: cluster.methods(),
+            call_noun: cluster.call_noun(),
             views: cluster.views(),
             kinds,
             kind: None,
@@ -119,10 +121,11 @@ impl Vocabulary {
         let method = self.methods.first().map_or("METHOD", String::as_str);
         let at = self.nodes.last().map_or("a", String::as_str);
         let kinds = Vec::from_iter(self.kinds.iter().map(|kind| format!("`:room {}/NAME`", kind.name)));
+        let noun = self.call_noun;
         let first = match self.rooms {
-            Some(_) if !kinds.is_empty() => format!("Select a room with {}, then perform a method", kinds.join(" or ")),
-            Some(_) => "Select a room with `:room NAME`, then perform a method".into(),
-            None => "Perform a method".into(),
+            Some(_) if !kinds.is_empty() => format!("Select a room with {}, then perform a {noun}", kinds.join(" or ")),
+            Some(_) => format!("Select a room with `:room NAME`, then perform a {noun}"),
+            None => format!("Perform a {noun}"),
         };
         format!(
             "{container} runs on {nodes}: every node goes through the same states.\n{first}, here or at \
@@ -298,6 +301,7 @@ mod tests {
     fn completions(before: &str) -> (usize, String) {
         let vocabulary = Vocabulary {
             methods: vec!["append".into(), "apply".into(), "clear".into()],
+            call_noun: "method",
             views: vec!["mine".into()],
             nodes: vec!["a".into(), "b".into()],
             rooms: None,
@@ -329,6 +333,7 @@ mod tests {
     fn the_banner_has_three_lines() {
         let vocabulary = Vocabulary {
             methods: vec!["append".into()],
+            call_noun: "mutation",
             views: Vec::new(),
             nodes: vec!["a".into(), "b".into()],
             rooms: None,
@@ -337,6 +342,7 @@ mod tests {
         };
         let banner = vocabulary.banner("words.js");
         assert_eq!(banner.lines().count(), 3);
+        assert!(banner.contains("Perform a mutation"), "{banner}");
         assert!(banner.contains("append \"foo\"   @b append \"bar\""), "{banner}");
     }
 }
