@@ -140,7 +140,7 @@ class HttpClient {
     // Only the leader knows of earlier tries. A node refuses a token or an unknown method without asking it.
     const isFromLeader =
       error?.code === 'rejected' || (error?.code === 'failed' && error.reason !== 'unknown_method')
-    if (error && (isFromLeader || !mayHaveRun)) throw errorOf(`the method ${method}`, error, checked)
+    if (error && (isFromLeader || !mayHaveRun)) throw errorOf(`the call of ${method}`, error, checked)
     if (mayHaveRun)
       throw new ConfluxError(`${method} got no answer, and may still take effect (${why})`, 'unknown')
     throw new ConfluxError(

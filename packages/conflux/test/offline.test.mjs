@@ -113,6 +113,7 @@ test('receipts answer calls after their request ids have expired and the node ha
   await first.enqueue('add', ['three', 'three'])
   await first.enqueue('gone')
   first.close()
+  // Request ids expire after a second, and nothing reports when they have.
   await sleep(3000)
   await node.stop('SIGTERM')
   await start()
@@ -389,7 +390,7 @@ test('a number that may have been rounded is named as the cause', async (t) => {
   const { open } = await startNotes(t)
   const client = open(asyncStore())
   const args = ['a', { amount: 2 ** 54 }]
-  const cause = /the method add cannot take the number 18014398509481984.*pass it as a string/
+  const cause = /the call of add cannot take the number 18014398509481984.*pass it as a string/
   await assert.rejects(client.perform('add', args), { code: 'invalid', message: cause })
   await client.enqueue('add', args)
   await until(() => client.outbox.failed.length === 1)
@@ -474,6 +475,7 @@ test('a guest waits for a slow secret, and gets a new outbox after a lost one', 
   await first.enqueue('add', ['b', 'b'])
   first.close()
 
+  // This storage is slower than the time for which the client waits for stored values.
   const getItem = (key) => (key === 'conflux:guest' ? sleep(1500) : sleep(0)).then(() => store.getItem(key))
   const slow = open({ ...asyncStore(new Map([['conflux:guest', '']])), getItem })
   await slow.ready()

@@ -203,7 +203,7 @@ export class Account {
       const its = before.get(call.tag) ?? this.#parse(call)
       if (call.answer && hasFailed(call) && its.listed.error === undefined) {
         const error = refusalOf(
-          `the method ${its.listed.method}`,
+          `the call of ${its.listed.method}`,
           call.answer.outcome,
           call.answer,
           its.listed.args,

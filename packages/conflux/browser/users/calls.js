@@ -131,7 +131,7 @@ export class Calls {
       if (answer.outcome === 'done') call?.settle(undefined, answer.result)
       else
         call?.settle(
-          refusalOf(`the method ${call.method}`, answer.outcome, answer, JSON.parse(call.body).args),
+          refusalOf(`the call of ${call.method}`, answer.outcome, answer, JSON.parse(call.body).args),
         )
     }
   }

@@ -12,7 +12,7 @@ export const overLimit = (message) => new ConfluxError(message, 'invalid', { rea
 
 /** The message for each `reason` of a failure. @type {Record<string, string | undefined>} */
 const REASONS = {
-  unknown_method: 'does not exist for users, or takes other arguments; the page may be outdated',
+  unknown_method: 'names no mutation for users, or has wrong arguments; the page may be outdated',
   unknown_view: 'does not exist; the page may be outdated',
   unknown_signal: 'does not exist in this room; the page may be outdated',
   unknown_kind: "was given a room of no known kind; a room's name starts with its kind, as in KIND/ID",

@@ -88,7 +88,7 @@ impl Database {
                 Ok(Compiled { statement, functions })
             }
             Err(error) if !is_refusal(&error) => Err(with_line(error, sql)),
-            _ => Err("the SQL must be a `select`. To change the rooms, perform a method".to_owned().into()),
+            _ => Err("the SQL must be a `select`. To change the rooms, perform a mutation".to_owned().into()),
         }
     }
 
