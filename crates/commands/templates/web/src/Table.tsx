@@ -101,10 +101,25 @@ export function Table({ room }: { room: `poker/${string}` }) {
         </form>
       )}
       <p role="alert">{status === 'offline' ? 'Reconnecting…' : problem}</p>
+      <Invitation />
+    </main>
+  )
+}
+
+function Invitation() {
+  const [isCopied, setIsCopied] = useState(false)
+  async function copy() {
+    await navigator.clipboard.writeText(location.href)
+    setIsCopied(true)
+  }
+  return (
+    <p>
       <label>
         Invite with this link{' '}
         <input readOnly value={location.href} onFocus={(event) => event.target.select()} />
-      </label>
-    </main>
+      </label>{' '}
+      {/* Browsers offer the clipboard only to HTTPS and localhost. */}
+      {isSecureContext && <button onClick={copy}>{isCopied ? 'Copied' : 'Copy'}</button>}
+    </p>
   )
 }

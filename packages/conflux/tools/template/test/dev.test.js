@@ -1,0 +1,73 @@
+// A newcomer's first minutes with the project of `conflux init`. The first tier runs this file.
+import assert from 'node:assert/strict'
+import { after, before, test } from 'node:test'
+import { POLLING, launch, openWindow } from './browser.js'
+import { create, dev, edit, killDev, printed, startDev } from './project.js'
+
+let browser, page
+const pageErrors = []
+
+const shows = (text) =>
+  page.waitForFunction((wanted) => document.body.innerText.includes(wanted), POLLING, text)
+
+const overlay = () =>
+  page.evaluate(() => document.querySelector('conflux-error-overlay')?.shadowRoot.lastChild.innerText ?? '')
+
+const click = (text) => page.locator(`button::-p-text(${text})`).click()
+
+before(async () => {
+  create('first-app')
+  const url = await startDev()
+  browser = await launch()
+  page = await openWindow(browser, url)
+  page.setDefaultTimeout(90_000)
+  page.on('pageerror', (error) => pageErrors.push(error.message))
+  await page.locator('[name=name]').fill('Anna')
+  await click('Join')
+  await shows('0 of 1 voted')
+})
+
+after(async () => {
+  await browser?.close()
+  killDev()
+})
+
+test('edits of the container reach the page without any other change to it', async () => {
+  await page.evaluate(() => {
+    window.texts = new Set()
+    const observer = new MutationObserver(() => window.texts.add(document.body.innerText))
+    observer.observe(document.body, { subtree: true, childList: true, characterData: true })
+  })
+  let last = '21'
+  for (const card of ['34', '55', '89']) {
+    edit('src/poker.ts', { [`'${last}', '?'`]: `'${card}', '?'` })
+    await shows(card)
+    last = card
+  }
+  const texts = await page.evaluate(() => [...window.texts].join('\n'))
+  assert.doesNotMatch(texts, /Reconnecting|Connecting|new version|unreachable/)
+  assert.equal(await overlay(), '')
+})
+
+test('a syntax error covers the page until it is corrected', async () => {
+  edit('src/poker.ts', { 'const PLAYERS_MAX = 24': 'const PLAYERS_MAX = = 24' })
+  assert.match(await dev.until(overlay), /src\/poker\.ts:\d+[^]*> \d+ \| const PLAYERS_MAX = = 24/)
+  edit('src/poker.ts', { '= = 24': '= 24' })
+  await dev.until(async () => (await overlay()) === '')
+})
+
+test('a bug shows its type error in the terminal, and its line and callers in the page', async () => {
+  edit('src/poker.ts', { 'return state.players.find(': 'return state.gamers.find(' })
+  await printed(/src\/poker\.ts.*error TS\d+: Property 'gamers' does not exist/)
+  await dev.until(async () => (await overlay()) !== '' || (await click('89')))
+  assert.match(
+    await overlay(),
+    /vote: TypeError[^]*> \d+ \| +return state\.gamers[^]*at requirePlayer \(poker\.ts:\d+\)\n +at .*poker\.ts:\d+/,
+  )
+  edit('src/poker.ts', { gamers: 'players' })
+  await printed(/The types have no errors now/)
+  await dev.until(async () => (await overlay()) === '')
+  await click('89')
+  await shows('1 of 1 voted')
+  assert.deepEqual(pageErrors, [])
+})
