@@ -31,7 +31,7 @@ export interface HttpOptions {
   /** The user's token, or a function that returns it. Without a token, the client is a guest. */
   token?: Token | (() => Token | PromiseLike<Token>)
   /** The secret that identifies a guest, of 32 to 256 ASCII characters. Default: a random one for this client. */
-  guest?: string
+  guest?: string | undefined
   /** A secret of the nodes' `--web-key-file`. With it, the requests do not count against the limits of the web server's address. */
   key?: string | undefined
   /** The visitor's IP address, whose limits the requests count against. It needs `key`. */

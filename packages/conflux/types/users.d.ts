@@ -443,14 +443,14 @@ export interface Options {
    * The client calls the function at each connect and before the token expires, and again until it returns a usable token. After a refusal,
    * the function gets a {@link Refusal}, and should bypass its cache. See `docs/guide/sign-in.md`.
    */
-  token?: string | ((refusal?: Refusal) => Token | PromiseLike<Token>)
+  token?: string | ((refusal?: Refusal) => Token | PromiseLike<Token>) | undefined
   /** The class of sockets. Default: the global one. Node 20 has none: pass that of the package `ws`. */
   WebSocket?: new (url: string) => unknown
   /**
    * The secret that identifies a guest, of 32 to 256 bytes. Default: a random one, kept in `localStorage` if possible. Beside a token, the
    * secret proves the id that the user had as a guest.
    */
-  guest?: string
+  guest?: string | undefined
   /** The timeout of performs and queries, in milliseconds. Default: 30,000. */
   timeout?: number
   /** Receives connection errors, and errors thrown by `token`, `predict` and listeners. Default: `console.error`. */
