@@ -60,6 +60,11 @@ const PARTS: &[Part] = &[
         work: |root, _| npm::test_tools(root, &["quick", "sign-in", "framework", "slow", "existing"]),
     },
     Part {
+        name: "publish",
+        about: "the packages under a scope in a registry on loopback, and `npm create` with npm and pnpm",
+        work: |root, _| release::try_publishing(root),
+    },
+    Part {
         name: "npm",
         about: "generated programs and requests for the npm package",
         work: |root, options| npm::test_generated(root, options.first_seed),
@@ -82,7 +87,7 @@ const PARTS: &[Part] = &[
     },
     Part {
         name: "variants",
-        about: "the lints of reduced feature sets, macOS, Windows, the release workflow and fuzz/",
+        about: "the lints of reduced feature sets, macOS, Windows, the workflows and fuzz/",
         work: variants,
     },
     Part { name: "bench", about: "the lints and the tests of bench/", work: |root, _| builds::bench(root) },
@@ -142,7 +147,7 @@ fn variants(root: &Path, _: &Options) -> Result<(), Failure> {
     builds::feature_sets(root)?;
     builds::tests_without_features(root)?;
     release::check_types(root)?;
-    release::check_workflow(root)?;
+    release::check_workflows(root)?;
     builds::fuzz(root)
 }
 

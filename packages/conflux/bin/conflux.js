@@ -7,24 +7,36 @@ const fs = require('node:fs')
 const path = require('node:path')
 const { isatty } = require('node:tty')
 const { built, oldLibc, programEnvironment } = require('../lib/native')
+const { name, version } = require('../package.json')
 
-/** Returns the .tgz from which the nearest project installed this package, if it did. `init` refers to the same file. */
-function installedFile() {
-  const project = path.join(__dirname, '..', '..', '..')
+/** Returns the .tgz from which the project in `folder` has installed this package, if it has. @param {string} folder */
+function fileIn(folder) {
   try {
-    const { dependencies, devDependencies } = JSON.parse(
-      fs.readFileSync(path.join(project, 'package.json'), 'utf8'),
-    )
-    const file = /^file:(.+)$/.exec({ ...devDependencies, ...dependencies }.conflux)?.[1]
-    return file && path.resolve(project, file)
+    const manifest = JSON.parse(fs.readFileSync(path.join(folder, 'package.json'), 'utf8'))
+    const dependencies = { ...manifest.devDependencies, ...manifest.dependencies }
+    const file = /^(?:file:)?(.+\.tgz)$/.exec(dependencies.conflux ?? dependencies[name])?.[1]
+    return file === undefined || file.includes('://') ? undefined : path.resolve(folder, file)
   } catch {
     return undefined
   }
 }
 
+/** Returns the .tgz from which this package was installed, if it was. `init` refers to the same file. */
+function installedFile() {
+  // pnpm keeps the package itself elsewhere, and starts it through a link in the project.
+  for (const script of [__filename, process.argv[1]]) {
+    for (const { index } of [...script.matchAll(/[/\\]node_modules[/\\]/g)].toReversed()) {
+      const file = fileIn(script.slice(0, index))
+      if (file !== undefined) return file
+    }
+  }
+  // Yarn's Plug'n'Play has no such folder.
+  return process.env.PROJECT_CWD && fileIn(process.env.PROJECT_CWD)
+}
+
 /** @param {string} file @param {string[]} args */
 function run(file, args) {
-  const env = { ...programEnvironment(), CONFLUX_TGZ: installedFile() }
+  const env = { ...programEnvironment(), CONFLUX_PACKAGE: name, CONFLUX_TGZ: installedFile() || undefined }
   const program = spawn(file, args, { stdio: 'inherit', env })
   if (process.platform === 'win32') {
     // The console sends its events to both processes, and `kill` would end the program at once.
@@ -60,7 +72,7 @@ const OWN_COMMANDS = new Map(
 
 const given = process.argv.slice(2)
 if (given.length === 1 && ['--version', '-V'].includes(given[0]))
-  process.stdout.write(`npm package ${require('../package.json').version}, program `)
+  process.stdout.write(`npm package ${version}, program `)
 try {
   const ownCommand = OWN_COMMANDS.get(given[0])
   if (ownCommand !== undefined)

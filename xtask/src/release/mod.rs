@@ -4,6 +4,7 @@ mod compile;
 mod emulators;
 mod packages;
 mod platforms;
+mod registry;
 pub(crate) mod toolchain;
 mod training;
 
@@ -11,6 +12,9 @@ use std::path::Path;
 
 pub(crate) use self::compile::check_types;
 use self::platforms::{PLATFORMS, Platform};
+use self::registry::Registry;
+use crate::npm;
+use crate::packing::{copy_binaries, machine, strip};
 use crate::steps::{Failure, execute, typed};
 
 pub(crate) const HELP: &str = "\
@@ -25,7 +29,8 @@ the first program runs benchmarks for a few minutes, and their profile guides th
 
   conflux-VERSION-PLATFORM.tgz       the whole npm package for one platform, for `npm install FILE`
   conflux-VERSION-PLATFORM.tar.gz    the program alone; a .zip for Windows
-  registry/                          one npm package for each platform, and the main one, to be published last
+  registry/                          one npm package for each platform, the main one, and the one for `npm create`.
+                                     Their scope is CONFLUX_NPM_SCOPE in .cargo/config.toml
   SHA256SUMS
 
 Options:
@@ -47,11 +52,13 @@ pub(crate) fn release(root: &Path, words: &[&str]) -> Result<(), Failure> {
     if platforms.is_empty() {
         platforms.extend(PLATFORMS.into_iter().filter(is_possible));
     }
-    let main = if is_test { None } else { Some(packages::pack_main(root)?) };
+    let scope = std::env::var("CONFLUX_NPM_SCOPE").unwrap_or_default();
+    let registry = Registry::new(&scope, packages::directory(root).join("registry"))?;
+    let main = if is_test { None } else { Some(packages::pack_main(root, &registry)?) };
     for (nth, &platform) in platforms.iter().enumerate() {
         println!("\n==== {}/{} {}", nth + 1, platforms.len(), platform.name);
         match &main {
-            Some(main) => packages::pack(root, platform, &compile::build(root, platform)?, main)?,
+            Some(main) => packages::pack(root, platform, &compile::build(root, platform)?, main, &registry)?,
             None => emulators::test(root, platform)?,
         }
     }
@@ -64,8 +71,22 @@ pub(crate) fn soak(root: &Path) -> Result<(), Failure> {
     release(root, &[]).and_then(|()| release(root, &["--test"]))
 }
 
-/// Lints the workflow for GitHub.
-pub(crate) fn check_workflow(root: &Path) -> Result<(), Failure> {
+/// Publishes the unoptimized build under a scope to a registry on loopback, and creates applications from it with npm and pnpm.
+pub(crate) fn try_publishing(root: &Path) -> Result<(), Failure> {
+    let files = packages::scratch(root, "published")?;
+    let registry = Registry::new("@acme", files.clone())?;
+    packages::pack_main(root, &registry)?;
+    let platform = Platform::named(&machine()?)?;
+    let binaries = packages::scratch(root, "platform")?;
+    copy_binaries(platform.name, &crate::examples::target(root).join("debug"), &binaries)?;
+    strip(&binaries)?;
+    registry.pack_platform(platform, &binaries)?;
+    npm::test_tool(root, "publish", &[("PACKAGES", &files.to_string_lossy())])
+}
+
+/// Lints the workflows for GitHub.
+pub(crate) fn check_workflows(root: &Path) -> Result<(), Failure> {
     let tools = toolchain::conda(root, "actionlint", "actionlint=1.7.12")?;
-    execute(typed(root, "actionlint .github/workflows/release.yml").env("PATH", toolchain::path_with(&[&tools])?))
+    let line = "actionlint .github/workflows/check.yml .github/workflows/release.yml";
+    execute(typed(root, line).env("PATH", toolchain::path_with(&[&tools])?))
 }

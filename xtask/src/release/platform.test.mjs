@@ -272,13 +272,18 @@ test('three nodes with disks lose nothing when they are killed', async () => {
 })
 
 test("the main package installs this platform's part, whose addon runs nodes with disks", async () => {
-  const file = (name) => `file:${path.join(PACKAGES, 'registry', `${name}-${version}.tgz`)}`
-  const parts = fs
-    .readdirSync(path.join(PACKAGES, 'registry'))
-    .flatMap((name) => name.match(/^conflux-[a-z]\w+-\w+(-[a-z]+)?/)?.[0] ?? [])
+  // npm names the file of `@acme/conflux` as if the package were `acme-conflux`.
+  const file = (name) =>
+    `file:${path.join(PACKAGES, 'registry', `${name.replace(/^@(.*)\//, '$1-')}-${version}.tgz`)}`
+  const files = fs.readdirSync(path.join(PACKAGES, 'registry'))
+  const [, scope] = files.map((name) => name.match(/^(?:(.+)-)?create-conflux-/)).find(Boolean)
+  const main = scope ? `@${scope}/conflux` : 'conflux'
+  const parts = files
+    .flatMap((name) => name.match(/conflux(-[a-z]\w+-\w+(-[a-z]+)?)/)?.[1] ?? [])
+    .map((platform) => main + platform)
   write({
     'project/package.json': JSON.stringify({
-      dependencies: { conflux: file('conflux') },
+      dependencies: { conflux: file(main) },
       overrides: Object.fromEntries(parts.map((name) => [name, file(name)])),
     }),
     'project/words.mjs': source('examples/words/app.js'),
@@ -294,7 +299,9 @@ test("the main package installs this platform's part, whose addon runs nodes wit
     'project',
   )
   assert.deepEqual(
-    fs.readdirSync('project/node_modules').filter((name) => name.startsWith('conflux-')),
+    fs
+      .readdirSync(path.join('project/node_modules', path.dirname(main)))
+      .filter((name) => name.startsWith('conflux-')),
     [`conflux-${PLATFORM}`],
   )
   await run([...NODE, 'project/main.mjs', 'x'])

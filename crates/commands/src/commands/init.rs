@@ -31,10 +31,10 @@ pub(crate) struct InitOptions {
 
 pub(crate) const INIT_HELP: &str = "\
 Examples:
-  npx conflux init my-app && cd my-app && npm install && npm run dev
+  conflux init my-app && cd my-app && npm install && npm run dev
   conflux init todo --script && conflux dev todo/app.js
 
-In a directory with a package.json, `npx conflux init` adds a backend to that project.
+In a project that has the npm package, `npx conflux init` adds a backend to that project.
 Existing files are never overwritten.";
 
 /// The names and contents of files. A name that ends with `ignore` is written with a dot in front.
@@ -54,7 +54,7 @@ const OFFLINE: TemplateFiles = files!("offline/": "src/app.ts" "src/list.ts" "sr
 
 /// The files that run a project with users.
 const RUNNER: TemplateFiles =
-    files!("web/": "run.js" "forward.js" "staged-page.js" "conflux.toml" "Dockerfile" "dockerignore");
+    files!("web/": "run.js" "check-types.js" "forward.js" "staged-page.js" "conflux.toml" "Dockerfile" "dockerignore");
 const REACT: TemplateFiles = files!("react/": "src/app.ts" "src/store.ts" "src/Todos.tsx" "src/main.tsx" "src/style.css"
     "index.html" "dev.js" "package.json" "README.md");
 /// The files that all projects have.
@@ -72,8 +72,24 @@ const AGENTS: &str = "AGENTS.md";
 /// The end of every template's instructions.
 const CONTAINER_RULES: &str = include_str!("../../templates/agents/container.md");
 
-/// The version of the npm package in the template's `package.json`.
-const DEPENDENCY: &str = r#""conflux": "^2.4.0""#;
+/// The versions of the npm package in the template's `package.json`.
+const VERSIONS: &str = "^2.4.0";
+
+/// Returns the package manager that has started this program.
+fn package_manager() -> &'static str {
+    let agent = std::env::var("npm_config_user_agent").unwrap_or_default();
+    ["pnpm", "yarn", "bun"].into_iter().find(|name| agent.starts_with(name)).unwrap_or("npm")
+}
+
+/// Returns where a project gets the package from: a file, or a registry that has it under another name. Imports then still say `conflux`.
+fn package_source() -> Option<String> {
+    // The npm package sets these variables.
+    if let Ok(file) = std::env::var("CONFLUX_TGZ") {
+        return Some(format!("file:{file}"));
+    }
+    let name = std::env::var("CONFLUX_PACKAGE").ok().filter(|name| name != "conflux")?;
+    Some(format!("npm:{name}@{VERSIONS}"))
+}
 
 /// Returns the command that runs this program. If npm installed it, only `npx` finds it.
 fn command() -> &'static str {
@@ -114,15 +130,15 @@ fn write_script(command: &str, directory: &Path) -> Result<Exit, Refusal> {
 }
 
 fn write_project(directory: &Path, files: &[TemplateFiles], instructions: &str) -> Result<Exit, Refusal> {
-    // The npm package sets this variable if it was installed from a file instead of a registry.
-    let file = std::env::var("CONFLUX_TGZ").ok();
-    let dependency = file.as_ref().map(|file| format!(r#""conflux": {}"#, serde_json::json!(format!("file:{file}"))));
+    let source = package_source();
+    let dependency = |source: &str| format!(r#""conflux": {}"#, serde_json::json!(source));
     write(directory, &[&files.concat(), PROJECT].concat(), Some(instructions), |content| {
-        content.replace(DEPENDENCY, dependency.as_deref().unwrap_or(DEPENDENCY))
+        content.replace(&dependency(VERSIONS), &dependency(source.as_deref().unwrap_or(VERSIONS)))
     })?;
-    say!("now: cd {} && npm install && npm run dev", quoted_path(directory))?;
-    if file.is_none() {
-        say!("if you have the package conflux as a file, install with: npm install FILE.tgz")?;
+    let manager = package_manager();
+    say!("now: cd {} && {manager} install && {manager} run dev", quoted_path(directory))?;
+    if source.is_none() {
+        say!("if you have the package conflux as a file, install with: {manager} install FILE.tgz")?;
     }
     Ok(Exit::Good)
 }
