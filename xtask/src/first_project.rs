@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::examples::{built, target};
-use crate::packing::{self, PACKAGE, UNOPTIMIZED, VERSION};
+use crate::examples::built;
+use crate::packing::{self, UNOPTIMIZED, VERSION};
 use crate::steps::{Failure, execute, run, typed};
 
 /// Writes the application of `conflux init` into `directory`.
@@ -15,7 +15,9 @@ pub(crate) fn write(root: &Path, directory: &Path) -> Result<(), Failure> {
     let file = pack(root)?;
     execute(Command::new(built(root, "conflux")).args(["init", "--web"]).arg(directory).env("CONFLUX_TGZ", &file))?;
     println!("\nthe project uses {}, which is not optimized", file.display());
-    println!("before you deploy, build the optimized package with `cargo xtask npm`, and install it in the project");
+    println!(
+        "before you deploy, build the optimized package with `cargo xtask npm --scripts`, and install it in the project"
+    );
     Ok(())
 }
 
@@ -23,13 +25,10 @@ pub(crate) fn write(root: &Path, directory: &Path) -> Result<(), Failure> {
 fn pack(root: &Path) -> Result<PathBuf, Failure> {
     let binaries = packing::place_built(root, "debug")?;
     packing::strip(&binaries)?;
-    let mark = root.join(PACKAGE).join(UNOPTIMIZED);
-    packing::write(&mark, "This package was built without optimization, for a first try.\n")?;
-    let packed = packing::pack_placed(root, &target(root));
-    fs::remove_file(&mark).map_err(|error| format!("cannot remove {}: {error}", mark.display()))?;
-
+    let mark = "This package was built without optimization, for a first try.\n";
+    let packed = packing::pack_marked(root, UNOPTIMIZED, mark)?;
     let file = root.join(format!("conflux-{VERSION}-unoptimized.tgz"));
-    packing::copy(&packed?, &file)?;
+    packing::copy(&packed, &file)?;
     Ok(file)
 }
 

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use crate::examples::read;
 use crate::packing::{
-    PACKAGE, VERSION, create_directory, machine, pack_at, pack_placed, place_built, strip, write, write_licenses,
+    PACKAGE, SCRIPTS_ONLY, VERSION, copy, create_directory, machine, pack_at, pack_marked, pack_placed, place_built,
+    place_program, strip, write, write_licenses,
 };
 use crate::steps::{Failure, feed, run};
 
@@ -23,15 +24,30 @@ pub(crate) fn file() -> String {
 pub(crate) fn pack(root: &Path) -> Result<(), Failure> {
     run(root, "cargo build --profile dist -p conflux-napi -p conflux-cli", &[])?;
     place_built(root, "dist")?;
-    let file = pack_placed(root, root)?;
-    let file = file.display();
-    println!("\nbuilt {file}\nto start an application: npx --package {file} conflux init my-app");
-    println!("to install it in a project: npm install {file}");
+    print_next_steps(&pack_placed(root, root)?);
     Ok(())
 }
 
+/// Like [`pack`], in about half the time: the package lacks the addon for nodes inside Node, and is optimized less.
+pub(crate) fn pack_for_scripts(root: &Path) -> Result<(), Failure> {
+    run(root, "cargo build --profile scripts -p conflux-cli", &[])?;
+    place_program(root, "scripts")?;
+    let mark = "This package lacks the addon, so it cannot run nodes inside Node.\n";
+    let packed = pack_marked(root, SCRIPTS_ONLY, mark)?;
+    let file = root.join(format!("conflux-{VERSION}-scripts.tgz"));
+    copy(&packed, &file)?;
+    print_next_steps(&file);
+    Ok(())
+}
+
+fn print_next_steps(file: &Path) {
+    let file = file.display();
+    println!("\nbuilt {file}\nto start an application: npx --package {file} conflux init my-app");
+    println!("to install it in a project: npm install {file}");
+}
+
 /// Runs the type checker, linter and tests. Then installs the package in a temporary directory and runs the
-/// documentation's examples and the team chat.
+/// documentation's examples, the project of `conflux init` and the team chat.
 pub(crate) fn check(root: &Path) -> Result<(), Failure> {
     let package = root.join(PACKAGE);
     place_built(root, "debug")?;
@@ -39,6 +55,8 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
     run(&package, "npm run --silent test", &[])?;
     with_placed_package(root, |elsewhere, file| {
         installed(root, &elsewhere.join("whole"))?;
+        let templates = install_project(&package.join("tools/template"), elsewhere, file)?;
+        run(&templates, "npm run --silent test:dev", &[])?;
         test_project(&root.join(TEAM_CHAT), elsewhere, file)
     })
 }
@@ -65,6 +83,14 @@ pub(crate) fn test_examples(root: &Path) -> Result<(), Failure> {
 pub(crate) fn test_tools(root: &Path, names: &[&str]) -> Result<(), Failure> {
     let tools = root.join(PACKAGE).join("tools");
     test_projects(root, &Vec::from_iter(names.iter().map(|name| tools.join(name))))
+}
+
+/// Tests one project of that folder, with these variables in its environment.
+pub(crate) fn test_tool(root: &Path, name: &str, variables: &[(&str, &str)]) -> Result<(), Failure> {
+    with_package(root, |elsewhere, file| {
+        let project = install_project(&root.join(PACKAGE).join("tools").join(name), elsewhere, file)?;
+        run(&project, "npm test --silent", variables)
+    })
 }
 
 /// Tests every project, even if one fails.

@@ -42,8 +42,11 @@ const target = `${process.platform}-${process.arch}${libc()}`
 /** Returns whether `cargo xtask init` has built this package, for a first try. */
 const isUnoptimized = () => fs.existsSync(path.join(__dirname, '..', 'native', 'UNOPTIMIZED'))
 
-const OPTIMIZE =
-  'Run `cargo xtask npm` in the repository of conflux, and then `npm install FILE.tgz` in this project, with the file that it names.'
+/** @param {string} command */
+const adviceToBuild = (command) =>
+  `Run \`${command}\` in the repository of conflux, and then \`npm install FILE.tgz\` in this project, with the file that it names.`
+
+const OPTIMIZE = adviceToBuild('cargo xtask npm --scripts')
 
 let hasWarned = false
 
@@ -55,13 +58,16 @@ function warnIfUnoptimized() {
   )
 }
 
+/** Returns this package's manifest. A registry may have the package under a scope. */
+const manifest = () => JSON.parse(fs.readFileSync(path.join(__dirname, '..', 'package.json'), 'utf8'))
+
 /** A file that was built for this machine: a part of this package, or one of the package for this platform. @param {string} name */
 function built(name) {
   warnIfUnoptimized()
   const file = path.join(__dirname, '..', 'native', target, name)
   if (fs.existsSync(file)) return file
   try {
-    return require.resolve(`conflux-${target}/${name}`)
+    return require.resolve(`${manifest().name}-${target}/${name}`)
   } catch {
     // npm has none for this platform.
   }
@@ -76,16 +82,16 @@ function built(name) {
 
 /** Explains why this machine has no native part, and how to get one. @param {string} file */
 function whyMissing(file) {
-  const { version, optionalDependencies = {} } = JSON.parse(
-    fs.readFileSync(path.join(__dirname, '..', 'package.json'), 'utf8'),
-  )
-  const offered = Object.keys(optionalDependencies).map((name) => name.replace('conflux-', ''))
+  const { name, version, optionalDependencies = {} } = manifest()
+  const offered = Object.keys(optionalDependencies).map((part) => part.replace(`${name}-`, ''))
   const folder = path.join(__dirname, '..', 'native')
+  if (file === 'conflux.node' && fs.existsSync(path.join(folder, 'SCRIPTS_ONLY')))
+    return `this package was built by \`cargo xtask npm --scripts\`, so it cannot run nodes inside Node. ${adviceToBuild('cargo xtask npm')}`
   if (fs.existsSync(path.join(folder, target)))
     return `the file ${path.join(folder, target, file)} is missing. Install the package again, and copy all of its files.`
   if (offered.includes(target)) {
     return (
-      `the package conflux-${target}@${version} is missing. It is an optional dependency: run \`npm install --include=optional\` on this ` +
+      `the package ${name}-${target}@${version} is missing. It is an optional dependency: run \`npm install --include=optional\` on this ` +
       'machine. If that does not help, remove node_modules and package-lock.json first.'
     )
   }
