@@ -117,9 +117,9 @@ function prefixOf(object) {
 
 /** Returns the keys to show besides the items. @param {object} object */
 function keysOf(object) {
-  const hasItems = isList(object) || object instanceof String
+  const hasItems = isList(object) || getPrototypeOf(object) === String.prototype
   // Listing the keys of a long list would take as long as printing all of it.
-  if (hasItems && object.length > ITEMS_MAX) return []
+  if (hasItems && Reflect.get(object, 'length') > ITEMS_MAX) return []
   const isItem = (/** @type {PropertyKey} */ key) => hasItems && typeof key === 'string' && /^\d+$/.test(key)
   const isShown = (/** @type {PropertyKey} */ key) =>
     getOwnPropertyDescriptor(object, key)?.enumerable || (object instanceof Error && key === 'cause')
@@ -294,17 +294,25 @@ const PLACEHOLDERS = {
   c: () => '',
 }
 
+/** @param {unknown} value */
+const ofArgument = (value) => (typeof value === 'string' ? value : inspect(value))
+
 /** Formats the arguments of `console.log`, as `util.format` does. @param {unknown[]} values */
 function format(values) {
   const [first, ...rest] = values
-  const text = (/** @type {unknown} */ value) => (typeof value === 'string' ? value : inspect(value))
-  if (typeof first !== 'string' || rest.length === 0) return values.map(text).join(' ')
+  if (typeof first !== 'string' || rest.length === 0) return values.map(ofArgument).join(' ')
   const filled = first.replace(/%([sdifjoOc%])/g, (placeholder, letter) => {
     if (letter === '%') return '%'
     return rest.length > 0 ? PLACEHOLDERS[letter](rest.shift()) : placeholder
   })
-  return [filled, ...rest.map(text)].join(' ')
+  return [filled, ...rest.map(ofArgument)].join(' ')
 }
+
+/** @param {unknown} row @returns {row is object} */
+const isRecord = (row) => typeof row === 'object' && row !== null
+
+/** @param {unknown} value */
+const cell = (value) => inspect(value, 0).replace(/\n\s*/g, ' ')
 
 /**
  * Formats the arguments of `console.table`.
@@ -315,10 +323,8 @@ function table(data, columns) {
   if (typeof data !== 'object' || data === null) return format([data])
   const entries = data instanceof Map || data instanceof Set ? [...data.entries()] : Object.entries(data)
   const shown = entries.slice(0, ITEMS_MAX)
-  const isRecord = (/** @type {unknown} */ row) => typeof row === 'object' && row !== null
   const keys = columns ?? [...new Set(shown.flatMap(([, row]) => (isRecord(row) ? Object.keys(row) : [])))]
   const hasValues = shown.some(([, row]) => !isRecord(row))
-  const cell = (/** @type {unknown} */ value) => inspect(value, 0).replace(/\n\s*/g, ' ')
   const rows = shown.map(([index, row], nth) => [
     data instanceof Set ? String(nth) : format([index]),
     ...keys.map((key) => (isRecord(row) && Object.hasOwn(row, key) ? cell(Reflect.get(row, key)) : '')),
