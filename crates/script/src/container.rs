@@ -603,6 +603,7 @@ impl Container for ScriptContainer {
         if calls.is_empty() {
             return Decided::with_capacity(0);
         }
+        failure_log::begin();
         let decisions = state.change(|state| match self.live_check() {
             Some(check) => check.decide(&self.engine, state, batch, &calls),
             None => {

@@ -1,6 +1,6 @@
 // Formats the arguments of `console.log` as Node does.
 //
-// Scripts evaluate this file in their prelude. It calls no getter and no `toJSON`, so printing a value changes nothing.
+// Scripts evaluate this file in their prelude. Like Node, it shows a getter without calling it.
 'use strict'
 
 const { getOwnPropertyDescriptor, getPrototypeOf, ownKeys } = Reflect
@@ -14,6 +14,12 @@ const WIDTH = 80
 
 /** One call prints at most this many values, because printing counts against the time of the script's call. */
 const VALUES_MAX = 5000
+
+/** A string counts as one more value for this many characters. */
+const CHARACTERS_OF_VALUE = 100
+
+/** A sparse list is searched only up to this position. */
+const POSITION_MAX = 100_000
 
 /**
  * @typedef {object} Printing
@@ -99,7 +105,7 @@ function headOf(object, indentation) {
   if (object instanceof Error) return ofError(object, indentation)
   if (object instanceof RegExp) return String(object)
   if (object instanceof Date) return Number.isNaN(object.getTime()) ? 'Invalid Date' : object.toISOString()
-  const Box = [Number, String, Boolean].find((type) => object instanceof type)
+  const Box = [Number, String, Boolean, BigInt].find((type) => object instanceof type)
   return Box === undefined ? '' : `[${Box.name}: ${ofPrimitive(object.valueOf(), indentation)}]`
 }
 
@@ -147,9 +153,10 @@ function ofProperty(object, key, printing) {
 function itemsOfList(list, printing) {
   const texts = []
   let next = 0
-  while (next < list.length && texts.length < ITEMS_MAX) {
+  const end = Math.min(list.length, POSITION_MAX)
+  while (next < end && texts.length < ITEMS_MAX && printing.valuesLeft > 0) {
     const first = next
-    while (next < list.length && !(next in list)) next += 1
+    while (next < end && !(next in list)) next += 1
     texts.push(next > first ? `<${counted(next - first, 'empty item')}>` : ofPart(list[next++], printing))
   }
   return next < list.length ? [...texts, `... ${counted(list.length - next, 'more item')}`] : texts
@@ -162,7 +169,8 @@ function itemsOf(object, printing) {
   if (!(object instanceof Map || object instanceof Set)) return []
   const texts = []
   for (const [key, value] of object.entries()) {
-    if (texts.length === ITEMS_MAX) return [...texts, `... ${counted(object.size - ITEMS_MAX, 'more item')}`]
+    if (texts.length === ITEMS_MAX || printing.valuesLeft <= 0)
+      return [...texts, `... ${counted(object.size - texts.length, 'more item')}`]
     const label = object instanceof Map ? `${ofPart(key, printing)} => ` : ''
     texts.push(label + ofPart(value, printing))
   }
@@ -175,7 +183,7 @@ function itemsOf(object, printing) {
  * @param {string[]} texts @param {unknown[]} list @param {number} indentation
  */
 function inColumns(texts, list, indentation) {
-  const items = texts.slice(0, ITEMS_MAX)
+  const items = texts.at(-1)?.startsWith('... ') ? texts.slice(0, -1) : texts
   // Each item is followed by a comma and a space.
   const widths = items.map((text) => text.length + 2)
   const widest = Math.max(...widths)
@@ -199,7 +207,7 @@ function inColumns(texts, list, indentation) {
     })
     rows.push(cells.join('').trimEnd().slice(0, -1))
   }
-  return [...rows, ...texts.slice(ITEMS_MAX)]
+  return [...rows, ...texts.slice(items.length)]
 }
 
 /** Formats the items and properties of an object, and returns them with its brackets. @param {object} object @param {string} head @param {Printing} printing */
@@ -243,6 +251,8 @@ function isEmpty(object) {
 /** @param {unknown} value @param {Printing} printing @returns {string} */
 function ofValue(value, printing) {
   printing.valuesLeft -= 1
+  if (typeof value === 'string')
+    printing.valuesLeft -= Math.min(value.length, CHARACTERS_MAX) / CHARACTERS_OF_VALUE
   if (value === null || (typeof value !== 'object' && typeof value !== 'function'))
     return ofPrimitive(value, printing.indentation)
   if (printing.above.includes(value)) {

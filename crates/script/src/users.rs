@@ -164,6 +164,7 @@ impl ViewHeap {
         argument::check(name, arguments).map_err(|error| ViewError::failed(error.to_string()))?;
         let text =
             (!arguments.is_empty()).then(|| serde_json::to_string(arguments).expect("JSON can be written to memory"));
+        failure_log::begin();
         let result = engine.enter().view(kind, nth, state.tree(), viewer, text.as_deref());
         // A view that was stopped may have read the user, too.
         if !matches!(result, Ok(Viewed { was_user_read: false, .. })) {

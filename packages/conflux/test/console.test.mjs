@@ -53,7 +53,7 @@ test('console.log prints values as Node does', async (t) => {
 })
 
 test('the other functions of console print, and fail no call', async (t) => {
-  const [counted, timed, grouped, table, error, traced, unprintable, huge] = await printed(t, [
+  const [counted, timed, grouped, table, error, traced, unprintable, ...huge] = await printed(t, [
     'console.count(); console.count(); console.countReset(); console.count("x"); console.count()',
     'console.time("t"); console.timeLog("t", 1); console.timeEnd("t"); console.timeEnd("t"); console.clear()',
     'console.group("g"); console.assert(false, "a\\nb"); console.groupEnd(); console.dir(state.deep, { depth: 0 })',
@@ -62,6 +62,8 @@ test('the other functions of console print, and fail no call', async (t) => {
     'console.trace("here")',
     'console.log(new Proxy({}, { ownKeys() { throw 1 } }))',
     'console.log(Array.from({ length: 100 }, () => Array.from({ length: 100 }, () => Array(100).fill(1))))',
+    'console.log(Array(100).fill(Array(50).fill("x".repeat(10_000))))',
+    'console.log(new Array(2e8))',
   ])
   assert.equal(counted, 'default: 1\ndefault: 2\nx: 1\ndefault: 1')
   assert.match(timed, /^t: [\d.]+ms 1\nt: [\d.]+ms\nno timer has the label "t"/)
@@ -75,5 +77,19 @@ test('the other functions of console print, and fail no call', async (t) => {
   assert.match(error, /^RangeError: far\n {4}at m4 \(app\.js:7:\d+\) \{\n {2}\[cause\]: 1\n\}$/)
   assert.equal(traced, 'Trace: here\n    at m5 (app.js:8)')
   assert.equal(unprintable, '[this value cannot be printed]')
-  assert.ok(huge.length < 100_000, `${huge.length} characters`)
+  for (const { length } of huge) assert.ok(length < 600_000, `${length} characters`)
+})
+
+test('code that every node runs sees only the functions of earlier releases', async (t) => {
+  const programs = new Programs(t, {
+    'app.js': `const atLoad = typeof console.time
+      console.count = () => 'replaced'
+      export const initialState = []
+      export const methods = { look: () => [atLoad, typeof console.time, console.count()] }
+      export const reduce = (state, action) => [...action, typeof console.time, Object.keys(console).length]`,
+  })
+  const dev = programs.start(['dev', 'app.js', '--nodes', '1', '--devtools', 'off'])
+  dev.stdin.end('look\n:state\n')
+  const [state] = await dev.prints(/(?<="state":)\[.*\]/)
+  assert.deepEqual(JSON.parse(state), ['undefined', 'function', 'replaced', 'undefined', 12])
 })

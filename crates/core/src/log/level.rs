@@ -78,19 +78,12 @@ const SETTLED_MAX: usize = 256;
 /// Below level 5, a purge is encoded as a settled digest with this upper half. Its lower half is the purge's time.
 const PURGE: u128 = u64::from_be_bytes(*b"\0purged\0") as u128;
 
-/// The name of the feature of scripts that call `console.time` or a related function. A reducer with such a call would stop an
-/// earlier release.
-#[doc(hidden)]
-pub const CONSOLE_FUNCTIONS: &str = "`console.time`, `console.count` or a related function";
-
 /// Returns the format level that only the releases with all of `features` support. Features that need no more than
 /// [`USERS_LEVEL`] are checked elsewhere, and do not count.
 #[doc(hidden)]
 #[must_use]
 pub fn needed_level(features: &[&str]) -> u8 {
-    if features.contains(&CONSOLE_FUNCTIONS) {
-        REPAIR_LEVEL
-    } else if features.contains(&MUTATIONS) {
+    if features.contains(&MUTATIONS) {
         PATCH_LEVEL
     } else if features.contains(&ALSO) || features.contains(&TABLES) {
         PARTS_LEVEL

@@ -12,6 +12,7 @@ use serde_json::Value;
 use crate::base::argument;
 use crate::base::call::{Action, Method};
 use crate::base::error::ScriptError;
+use crate::base::failure_log;
 use crate::base::options::{MIGRATION_TIME, Options};
 use crate::runtime::batch::{BatchPosition, ScriptDecision};
 use crate::runtime::exports::{Cut, Script, ScriptKind, failure, over, placed};
@@ -196,7 +197,12 @@ impl SharedHeap {
             return at.base;
         };
         match outcomes.decisions.pop() {
-            Some(action @ Decision::Action(_)) => *last = action,
+            Some(action @ Decision::Action(_)) => {
+                // The failure of a timer appears in no decision.
+                if let Decision::Failed(failure) = std::mem::replace(last, action) {
+                    failure_log::report(&failure);
+                }
+            }
             _ => return at.base,
         }
         at.base.next()

@@ -1,19 +1,14 @@
 //! Finds uses of features that earlier releases lack.
 //!
 //! Those releases load such a script without complaint. A reducer that calls `uuid()` then stops those of format level 2, and
-//! their leader runs no timer that has `time`. Each call of `also` fails below level 5, and each of `console.time` below level 7. The search goes by syntax, so it can
+//! their leader runs no timer that has `time`. Each call of `also` fails below level 5. The search goes by syntax, so it can
 //! mistake an application's own names for these.
 
-use conflux_core::level::CONSOLE_FUNCTIONS;
 use conflux_core::reach::ALSO;
 use tree_sitter::{Node, Parser};
 
 const UUID: &str = "`uuid()`";
 const WALL_CLOCK: &str = "a timer with `time`";
-
-/// The functions of `console` that earlier releases lack.
-const NEWER_IN_CONSOLE: [&str; 8] =
-    ["clear", "count", "countReset", "dirxml", "groupCollapsed", "time", "timeEnd", "timeLog"];
 
 /// Returns a name for each use in a file.
 pub(super) fn used_by(text: &str) -> Vec<&'static str> {
@@ -32,12 +27,7 @@ pub(super) fn used_by(text: &str) -> Vec<&'static str> {
             let has_two = node.child_by_field_name("arguments").is_some_and(|it| it.named_child_count() >= 2);
             has_two && called().or_else(|| node.child_by_field_name("function")).is_some_and(|it| name(it) == "also")
         };
-        let is_newer_in_console = || {
-            let function = node.child_by_field_name("function").and_then(|it| name(it).strip_prefix("console."));
-            function.is_some_and(|function| NEWER_IN_CONSOLE.contains(&function))
-        };
         match node.kind() {
-            "call_expression" if is_newer_in_console() => found.push(CONSOLE_FUNCTIONS),
             "call_expression" if is_also() => found.push(ALSO),
             "object_pattern" if has_key("uuid") => found.push(UUID),
             "call_expression" if called().is_some_and(|property| name(property) == "uuid") => found.push(UUID),
@@ -68,9 +58,7 @@ mod tests {
         for text in ["({ also }) => also('a', 'add')", "(context) => context.also(room, 'add', [1])"] {
             assert_eq!(used_by(text), [ALSO], "{text}");
         }
-        assert_eq!(used_by("console.time('sort')"), [CONSOLE_FUNCTIONS]);
         for text in [
-            "console.log(time)",
             "list.also(print)",
             "// uuid()",
             "item.uuid",

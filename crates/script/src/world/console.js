@@ -11,24 +11,39 @@ function printed(print) {
 }
 const labelText = (label) => (label === undefined ? 'default' : printed(() => printing.format([label])));
 const console = {};
+
+// Release 0.1.13 lacks these functions. Code that every node runs, such as a reducer, must not see them, or old and new nodes
+// would apply one log differently.
+const NEWER_IN_CONSOLE = ['clear', 'count', 'countReset', 'dirxml', 'groupCollapsed', 'time', 'timeEnd', 'timeLog'];
+function addToConsole(name, run) {
+  if (!NEWER_IN_CONSOLE.includes(name)) return void (console[name] = run);
+  freeze(run);
+  defineProperty(console, name, {
+    get: () => (isViewing || host.turn() === METHOD ? run : undefined),
+    set(value) {
+      if (!defineProperty(this, name, { value, writable: true, enumerable: true })) throw new TypeError('object is not extensible');
+    },
+    configurable: true,
+  });
+}
 for (const [name, level, print] of [
   ['error', 0], ['warn', 1], ['log', 2], ['info', 2], ['dirxml', 2], ['debug', 3],
   ['dir', 2, (values) => printing.inspect(values[0], values[1]?.depth === null ? Infinity : values[1]?.depth)],
   ['table', 2, (values) => printing.table(values[0], values[1])],
 ]) {
-  console[name] = { [name](...values) {
+  addToConsole(name, { [name](...values) {
     host.log(level, printed(() => (print ?? printing.format)(values)), String(new Error().stack));
-  } }[name];
+  } }[name]);
 }
 for (const name of ['count', 'countReset', 'time', 'timeLog', 'timeEnd']) {
-  console[name] = { [name](label, ...values) {
+  addToConsole(name, { [name](label, ...values) {
     host.console(name, labelText(label), printed(() => printing.format(values)), String(new Error().stack));
-  } }[name];
+  } }[name]);
 }
 for (const name of ['trace', 'group', 'groupCollapsed', 'groupEnd', 'clear']) {
-  console[name] = { [name](...values) {
+  addToConsole(name, { [name](...values) {
     host.console(name, '', printed(() => printing.format(values)), String(new Error().stack));
-  } }[name];
+  } }[name]);
 }
 console.assert = function assert(condition, ...values) {
   if (condition) return;
