@@ -40,8 +40,12 @@ function show({ message, at, excerpt, frames }, tip) {
     const { left, right, top, bottom } = dialog.getBoundingClientRect()
     if (clientX < left || clientX > right || clientY < top || clientY > bottom) host.remove()
   })
-  const style = Object.assign(document.createElement('style'), { textContent: STYLE })
-  host.attachShadow({ mode: 'open' }).append(style, dialog)
+  // Unlike a `style` element, this is allowed under a content security policy.
+  const sheet = new CSSStyleSheet()
+  sheet.replaceSync(STYLE)
+  const shadow = host.attachShadow({ mode: 'open' })
+  shadow.adoptedStyleSheets = [sheet]
+  shadow.append(dialog)
   hide()
   document.body.append(host)
   dialog.showModal()

@@ -1,6 +1,9 @@
 //! Checks and configures the request that opens a WebSocket.
 
+use std::net::IpAddr;
+
 use axum::extract::WebSocketUpgrade;
+use axum::http::uri::Authority;
 use axum::http::{HeaderMap, header};
 
 use crate::config::origin::is_same;
@@ -26,6 +29,21 @@ pub(crate) fn foreign_origin(headers: &HeaderMap, listed: &[String]) -> Option<S
         host.is_some_and(|host| ["http", "https"].iter().any(|it| is_same(&format!("{it}://{host}"), &origin)));
     let is_listed = listed.iter().any(|known| known == "*" || is_same(known, &origin));
     (!is_own && !is_listed).then(|| origin.chars().take(200).collect())
+}
+
+/// Like [`foreign_origin`], but the port's own origin counts only if it has an IP address or `localhost`. The owner of any other name
+/// can make it resolve to this machine, and a socket without a sign-in has no other protection.
+pub(crate) fn origin_beyond_this_machine(headers: &HeaderMap, listed: &[String]) -> Option<String> {
+    let authority = headers.get(header::HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
+    let is_fixed = authority.is_some_and(|authority| {
+        let name = authority.host().trim_matches(['[', ']']);
+        name.parse::<IpAddr>().is_ok() || name.rsplit('.').next() == Some("localhost")
+    });
+    let mut headers = headers.clone();
+    if !is_fixed {
+        headers.remove(header::HOST);
+    }
+    foreign_origin(&headers, listed)
 }
 
 #[cfg(test)]

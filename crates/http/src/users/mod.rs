@@ -47,7 +47,7 @@ use crate::protocol::assets::{USERS_JS, USERS_OFFLINE_JS};
 use crate::protocol::refusals;
 use crate::protocol::response::{self, Refused};
 use crate::server::{Ending, Public, ServeError};
-use crate::socket::handshake::{foreign_origin, limited};
+use crate::socket::handshake::{foreign_origin, limited, origin_beyond_this_machine};
 use crate::socket::session;
 use crate::users::limits::Quotas;
 use crate::users::overlay::OVERLAY_JS;
@@ -219,7 +219,12 @@ async fn upgrade(
     headers: HeaderMap,
     upgrade: WebSocketUpgrade,
 ) -> Response {
-    if let Some(origin) = foreign_origin(&headers, &port.options.origins) {
+    let overlay = port.options.overlay.clone().filter(|_| query.as_deref() == Some("overlay"));
+    let foreign = match overlay {
+        Some(_) => origin_beyond_this_machine(&headers, &port.options.origins),
+        None => foreign_origin(&headers, &port.options.origins),
+    };
+    if let Some(origin) = foreign {
         let message = format!("pages from {origin:?} may not connect; if they should, list that origin (--origin)");
         refusals::record("user_origin", &message);
         return Refused::new(StatusCode::FORBIDDEN, "origin", message).into_response();
@@ -230,8 +235,7 @@ async fn upgrade(
     let bytes_max = port.options.limits.message_bytes_max;
     // Count the socket now: the connection's own permit ends with this response.
     let admitted = port.quotas.admit_address(address);
-    if let Some(overlay) = port.options.overlay.clone()
-        && query.as_deref() == Some("overlay")
+    if let Some(overlay) = overlay
         && admitted.is_ok()
     {
         return limited(upgrade, bytes_max).on_upgrade(async move |socket| {

@@ -19,8 +19,8 @@ pub(super) const OVERLAY_JS: &str = include_str!("../../overlay/overlay.js");
 /// A new socket first gets the events of this time, because a page's first views run before the script has loaded.
 const RECENT_TIME: Duration = Duration::from_secs(2);
 
-/// The number of events that wait for a socket, and that are kept for a new one. A slow page misses older ones.
-const EVENTS_MAX: usize = 200;
+/// The number of lines and failures that are sent within `RECENT_TIME`. Further ones appear only in the terminal.
+const EVENTS_MAX: usize = 400;
 
 /// A socket is closed if one write takes this long.
 const WRITE_TIME: Duration = Duration::from_secs(20);
@@ -68,11 +68,13 @@ pub struct Overlay {
 struct KeptEvents {
     refusal: Option<Utf8Bytes>,
     recent: VecDeque<(Instant, Utf8Bytes)>,
+    /// Whether the last line or failure was omitted.
+    is_flooded: bool,
 }
 
 impl Default for Overlay {
     fn default() -> Overlay {
-        Overlay { sender: broadcast::Sender::new(EVENTS_MAX), kept: Mutex::default() }
+        Overlay { sender: broadcast::Sender::new(2 * EVENTS_MAX), kept: Mutex::default() }
     }
 }
 
@@ -83,16 +85,24 @@ impl Overlay {
 
     /// Sends an event to all open pages.
     pub fn show(&self, event: &OverlayEvent) {
-        let text = Utf8Bytes::from(serde_json::json!(event).to_string());
+        let json = |event: &OverlayEvent| Utf8Bytes::from(serde_json::json!(event).to_string());
+        let mut text = json(event);
         let mut kept = self.kept();
         match event {
             OverlayEvent::Loaded => *kept = KeptEvents::default(),
             OverlayEvent::Refused(_) => kept.refusal = Some(text.clone()),
             OverlayEvent::Output { .. } | OverlayEvent::Failed(_) => {
-                if kept.recent.len() == EVENTS_MAX {
-                    kept.recent.pop_front();
+                while kept.recent.pop_front_if(|(at, _)| at.elapsed() >= RECENT_TIME).is_some() {}
+                let is_full = kept.recent.len() == EVENTS_MAX;
+                let was_flooded = std::mem::replace(&mut kept.is_flooded, is_full);
+                if !is_full {
+                    kept.recent.push_back((Instant::now(), text.clone()));
+                } else if was_flooded {
+                    return;
+                } else {
+                    let notice = "there is too much output, so some appears only in the terminal";
+                    text = json(&OverlayEvent::Output { level: "warn", text: notice.into() });
                 }
-                kept.recent.push_back((Instant::now(), text.clone()));
             }
         }
         // Sending fails only if no page is open.
@@ -120,7 +130,8 @@ impl Overlay {
                     _ = socket.recv() => return,
                     event = later.recv() => match event {
                         Ok(text) => text,
-                        Err(_) => continue,
+                        // The page has missed events. When it connects again, it gets those that still hold.
+                        Err(_) => return,
                     },
                 },
             };
@@ -140,11 +151,13 @@ mod tests {
         let overlay = Overlay::default();
         let first_events = || Vec::from_iter(overlay.subscribe().0.iter().map(|text| text.to_string()));
         overlay.show(&OverlayEvent::Refused(ShownError::default()));
-        for nth in 0..=EVENTS_MAX {
+        let (_, open_page) = overlay.subscribe();
+        for nth in 0..10 * EVENTS_MAX {
             overlay.show(&OverlayEvent::Output { level: "log", text: nth.to_string() });
         }
         assert_eq!(first_events().len(), EVENTS_MAX + 1);
-        assert_eq!(first_events()[0], r#"{"type":"output","level":"log","text":"1"}"#);
+        assert_eq!(first_events()[0], r#"{"type":"output","level":"log","text":"0"}"#);
+        assert_eq!(open_page.len(), EVENTS_MAX + 1, "one notice stands for the omitted lines");
 
         tokio::time::advance(RECENT_TIME).await;
         assert!(matches!(&first_events()[..], [refusal] if refusal.contains("refused")));

@@ -4,6 +4,10 @@
  * @param {string} socketUrl
  */
 export function loadOverlay(socketUrl) {
-  const src = `${socketUrl.replace(/^ws/, 'http')}/overlay`
-  globalThis.document?.head?.append(Object.assign(document.createElement('script'), { type: 'module', src }))
+  const src = socketUrl.replace(/^ws/, 'http').replace(/\?.*|$/, '/overlay')
+  try {
+    document.head.append(Object.assign(document.createElement('script'), { type: 'module', src }))
+  } catch {
+    // There is no page, or its policy forbids the script.
+  }
 }
