@@ -76,7 +76,7 @@ pub fn program() -> ExitCode {
             let display = ErrorDisplay::start(&app, &factory.files());
             let outline = Outline::of(factory.container());
             let edits = watch.then(|| watcher::watch(loader, &factory));
-            let edits = edits.map(|incoming| Edits::new(incoming, display, factory.code(), outline));
+            let edits = edits.map(|incoming| Edits::new(incoming, display, outline));
             block_on(None, commands::dev::run(factory, options, edits))
         }
         ProgramCommand::Node { app, arguments } => {

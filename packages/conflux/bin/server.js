@@ -39,6 +39,12 @@ function guard(megabytes) {
   ).unref()
 }
 
+/** Ends this process. Node would otherwise wait until an attached debugger has left. @param {number} code */
+function exit(code) {
+  if (process.features.inspector) require('node:inspector').close()
+  process.exit(code)
+}
+
 /** @param {string} file */
 const stampOf = (file) => fs.statSync(file, { throwIfNoEntry: false })?.mtimeMs ?? 0
 
@@ -47,10 +53,7 @@ function watchEdits() {
   const begun = Date.now()
   /** @type {Map<string, number>} */
   const stamps = new Map()
-  setInterval(
-    () => [...stamps].some(([file, stamp]) => stampOf(file) !== stamp) && process.exit(EDITED),
-    POLL_MS,
-  )
+  setInterval(() => [...stamps].some(([file, stamp]) => stampOf(file) !== stamp) && exit(EDITED), POLL_MS)
   return (/** @type {string} */ file) => {
     const stamp = stampOf(file)
     // An edit since the start may have come after the file was read.
@@ -68,7 +71,30 @@ const isLateClose = (error) =>
 function onUncaught(error) {
   if (isLateClose(error) || process.listenerCount('uncaughtException') > 1) return
   console.error(error)
-  process.exit(1)
+  exit(1)
+}
+
+/**
+ * Makes effects print each new error with its stack. The node keeps only the message, and reports only the first effect that is stuck.
+ *
+ * @param {Record<string, (...args: any[]) => unknown>} effects
+ */
+function withPrintedErrors(effects) {
+  let lastStack = ''
+  const wrapped = Object.entries(effects).map(([kind, effect]) => {
+    async function attempt(/** @type {any[]} */ ...args) {
+      try {
+        return await effect(...args)
+      } catch (/** @type {any} */ error) {
+        const stack = String(error?.stack ?? '')
+        if (stack !== '' && stack !== lastStack) console.error('the effect %s failed: %s', kind, stack)
+        lastStack = stack
+        throw error
+      }
+    }
+    return [kind, attempt]
+  })
+  return Object.fromEntries(wrapped)
 }
 
 /** @param {string} entry @param {number} megabytes @param {boolean} watches */
@@ -79,13 +105,14 @@ async function run(entry, megabytes, watches) {
   for (const signal of ['SIGINT', 'SIGHUP', 'SIGTERM']) process.on(signal, () => {})
   guard(megabytes)
   process.on('uncaughtException', onUncaught)
-  const { serve } = connectToNode(invitation, () => process.exit(0), correctDate)
+  const { serve } = connectToNode(invitation, () => exit(0), correctDate)
   const watch = watches ? watchEdits() : () => {}
   try {
     const files = await built(prepared(entry))
     for (const file of files.keys()) watch(file)
     register(files, watch)
-    serve(checkedServer(await import(pathToFileURL(entry).href)))
+    const server = checkedServer(await import(pathToFileURL(entry).href))
+    serve(watches ? { ...server, effects: withPrintedErrors(server.effects) } : server)
   } catch (/** @type {any} */ error) {
     // A missing file may be created beside any of the others.
     for (const file of error?.files === undefined ? [] : [entry, ...error.files])

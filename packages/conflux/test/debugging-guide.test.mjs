@@ -66,8 +66,14 @@ test('the page shows errors and output, and stays connected through edits', asyn
   const order = (item) =>
     page.evaluate((its) => client.perform('order', [its]).catch(({ code }) => code), item)
   const hasTitle = (title) => programs.until(async () => (await page.title()) === title)
+  const network = await page.createCDPSession()
+  await network.send('Network.enable')
+  let sockets = 0
+  network.on('Network.webSocketHandshakeResponseReceived', () => sockets++)
   await page.goto(dev.users)
   await hasTitle('0')
+  // The second socket is that of the overlay.
+  await programs.until(() => sockets >= 2)
   await page.evaluate(() => {
     window.changes = []
     client.subscribe(() => changes.push([client.status(), client.isOutdated()]))
@@ -100,6 +106,27 @@ test('the page shows errors and output, and stays connected through edits', asyn
   assert.match(await programs.until(overlay), /total.*TypeError[^]*> 14 \|/)
 })
 
+test('the errors of timers and effects appear with their lines', async (t) => {
+  const programs = new Programs(t, {
+    'app.js': `export const initialState = {}, views = { none: () => null }
+      export const mutations = {
+        begin({ time, schedule, run }) { schedule('soon', time, 'ring'); run('mail') },
+        ring({ state }) { state.bell.rings += 1 },
+      }`,
+    'server.js': 'export const effects = {\n  mail: (args) => args.to.name,\n}',
+  })
+  const flags = ['--watch', '--server', 'server.js', '--users', '127.0.0.1:0', '--devtools', 'off']
+  const dev = await programs.serving(['dev', 'app.js', ...flags], BY_NODE)
+  const socket = new WebSocket(`${dev.users.replace('http', 'ws')}/socket?overlay`)
+  t.after(() => socket.terminate())
+  await once(socket, 'open')
+  const message = once(socket, 'message')
+  dev.stdin.write('begin\n')
+  const { type, at } = JSON.parse(String((await message)[0]))
+  assert.deepEqual([type, at], ['failed', 'app.js:4'])
+  await dev.prints(/the effect mail failed: TypeError.*\n.*server\.js:2/)
+})
+
 test('without --watch, a port serves no errors of other users', async (t) => {
   const programs = new Programs(t, { 'app.js': APP })
   const { users } = await programs.node(['--guests'])
@@ -112,8 +139,14 @@ test('a page of a foreign origin gets no errors', async (t) => {
   const socket = new WebSocket(`${users.replace('http', 'ws')}/socket?overlay`, {
     origin: 'https://other.example',
   })
-  const [error] = await once(socket, 'error')
-  assert.match(error.message, /403/)
+  assert.match((await once(socket, 'error'))[0].message, /403/)
+
+  // A foreign name may resolve to this machine.
+  const rebound = new WebSocket(socket.url, {
+    origin: 'http://other.example',
+    headers: { host: 'other.example' },
+  })
+  assert.match((await once(rebound, 'error'))[0].message, /403/)
 })
 
 test('a mutation inside Node stops at a breakpoint', async (t) => {
@@ -139,7 +172,10 @@ test('a server function waits at a breakpoint', async (t) => {
     'app.js': APP,
     'server.js': 'export function fetch(request) {\n  debugger\n  return new Response("done")\n}',
   })
-  const dev = await programs.serving([...commandOf(2, 'npx conflux'), '--devtools', 'off'], BY_NODE)
+  const dev = await programs.serving(
+    [...commandOf(2, 'npx conflux'), '--devtools', 'off', '--watch'],
+    BY_NODE,
+  )
   const debug = await attach(t, dev)
   await dev.prints(/serves \/api\//)
   const response = fetch(`${dev.users}/api/hello`)
@@ -148,6 +184,10 @@ test('a server function waits at a breakpoint', async (t) => {
   await debug.ask('Debugger.resume')
   assert.equal(await (await response).text(), 'done')
   assert.doesNotMatch(dev.log, /is down/)
+
+  programs.write({ 'server.js': 'export const fetch = () => new Response("edited")' })
+  await dev.prints(/serves \/api\/[^]*serves \/api\//)
+  assert.equal(await (await fetch(`${dev.users}/api/hello`)).text(), 'edited')
 })
 
 /** A call's deadline is 10 s, and so is the silence after which a node restarts its server functions. */

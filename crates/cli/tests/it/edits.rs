@@ -69,6 +69,7 @@ impl Dev {
         drop(self.input);
         let stderr: Vec<String> = self.stderr.collect();
         assert_eq!(self.running.end(), Some(0), "{stderr:#?}");
+        assert!(!stderr.iter().any(|line| line.contains("copy them here")), "{stderr:#?}");
         self.place
     }
 }

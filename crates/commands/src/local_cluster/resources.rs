@@ -32,6 +32,8 @@ pub(crate) struct NodeOptions {
     pub(crate) seed: Option<u64>,
     /// The parent of the nodes' data directories; `None` for in-memory disks.
     pub(crate) data: Option<PathBuf>,
+    /// Whether edits of the script upgrade the cluster.
+    pub(crate) is_watched: bool,
 }
 
 pub(crate) struct Ground {
@@ -90,6 +92,7 @@ impl Ground {
             Some(directory) => builder.disk(FileDisk::new(directory)),
             None => builder.disk(disk),
         };
+        let builder = if self.options.is_watched { builder.upgrades_itself() } else { builder };
         let builder = self.options.history.give(builder, self.directory(name).as_deref());
         let builder =
             self.options.effects.give(self.options.timing.give(builder.settings(self.options.limits.0.clone())), name);

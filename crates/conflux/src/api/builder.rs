@@ -94,6 +94,7 @@ impl<C: Container> Node<C> {
             timer_near: Duration::from_secs(60),
             is_seeded: false,
             first_level: None,
+            upgrades_itself: false,
             effects: Vec::new(),
             other_effects: None,
             effect_timeouts: BTreeMap::new(),
@@ -327,6 +328,14 @@ impl<C: Container> NodeBuilder<C> {
     #[doc(hidden)]
     pub fn lowest_format_level(self) -> Self {
         self.first_format_level(conflux_core::level::FORMAT_LEVEL_MIN)
+    }
+
+    /// Declares that the program upgrades its cluster whenever its files change, as `conflux dev --watch` does. The node then neither
+    /// deploys the code that it was started with, nor warns that the cluster runs other code.
+    #[doc(hidden)]
+    pub fn upgrades_itself(mut self) -> Self {
+        self.options.upgrades_itself = true;
+        self
     }
 
     /// Makes a newly founded cluster start at a format level. For tests.

@@ -71,6 +71,8 @@ pub(crate) struct Options {
     pub(crate) is_seeded: bool,
     /// The format level at which a new cluster starts, if a test has fixed that.
     pub(crate) first_level: Option<u8>,
+    /// See [`NodeBuilder::upgrades_itself`](crate::NodeBuilder::upgrades_itself).
+    pub(crate) upgrades_itself: bool,
     /// The functions that run effects, by kind.
     pub(crate) effects: Vec<(String, Runner)>,
     /// The function for all other kinds.

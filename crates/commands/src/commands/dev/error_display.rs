@@ -56,8 +56,7 @@ impl ErrorDisplay {
     /// Shows in the pages why an edit was not loaded.
     pub(crate) fn show_refusal(&self, refusal: &Refusal) {
         let message = refusal.to_string();
-        let located = message.split_whitespace().find_map(|word| {
-            let at = word.trim_end_matches(':');
+        let located = message.lines().flat_map(|line| line.split(": ")).find_map(|at| {
             let (file, line) = split_place(at)?;
             let is_source = SOURCE_EXTENSIONS.contains(&file.extension()?.to_str()?);
             is_source.then(|| Some((at.to_owned(), excerpt_of(file, line)?)))?

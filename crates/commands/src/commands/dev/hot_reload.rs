@@ -38,21 +38,17 @@ pub(crate) type LoadedEdit = Result<Edited, Refusal>;
 pub(crate) struct Edits {
     incoming: mpsc::Receiver<LoadedEdit>,
     pub(super) display: Arc<ErrorDisplay>,
-    /// The digest and the outline of the code that the nodes run.
-    code: Digest,
+    /// The outline of the code that the nodes run.
     outline: Outline,
+    /// Whether the last edit was refused or deferred.
+    is_behind: bool,
     /// An edit that is deferred until all nodes are up and connected.
     waiting: Option<Edited>,
 }
 
 impl Edits {
-    pub(crate) fn new(
-        incoming: mpsc::Receiver<LoadedEdit>,
-        display: Arc<ErrorDisplay>,
-        code: Digest,
-        outline: Outline,
-    ) -> Edits {
-        Edits { incoming, display, code, outline, waiting: None }
+    pub(crate) fn new(incoming: mpsc::Receiver<LoadedEdit>, display: Arc<ErrorDisplay>, outline: Outline) -> Edits {
+        Edits { incoming, display, outline, is_behind: false, waiting: None }
     }
 
     /// Waits for the next edit to handle. Never completes if `edits` is `None`.
@@ -72,7 +68,8 @@ impl Edits {
     /// Switches the nodes to the edited code if possible, and reports the result.
     pub(crate) async fn reload(&mut self, edit: LoadedEdit, session: &mut Session) {
         let text = match self.try_reload(edit, session).await {
-            Ok(text) => text,
+            Ok(None) => return,
+            Ok(Some(text)) => text,
             Err(refusal) => {
                 self.display.show_refusal(&refusal);
                 format!("{refusal}\nThe nodes keep running the code from before the edit.")
@@ -81,22 +78,26 @@ impl Edits {
         session.print_message(&text);
     }
 
-    async fn try_reload(&mut self, edit: LoadedEdit, session: &mut Session) -> Result<String, Refusal> {
+    /// Returns the report, or `None` if a file was saved without a change.
+    async fn try_reload(&mut self, edit: LoadedEdit, session: &mut Session) -> Result<Option<String>, Refusal> {
+        let was_behind = std::mem::replace(&mut self.is_behind, true);
         self.waiting = None;
         let edited = edit?;
         let name = edited.name.clone();
         edited.outline.check_versions(&self.outline, &name)?;
         // A view of the new code may fail before the switch returns, so the old errors are removed first.
         self.display.show_loaded(&edited.files);
-        if edited.code == self.code {
-            return Ok(format!("{name} matches the running code again"));
+        let running = session.cluster.latest().and_then(|node| node.editions().pop());
+        if running.is_some_and(|edition| edition.code == edited.code) {
+            self.is_behind = false;
+            return Ok(was_behind.then(|| format!("{name} matches the running code again")));
         }
         // An upgrade asks all nodes, and a restart begins from the most up-to-date disk.
         if !session.cluster.is_whole() {
             self.waiting = Some(edited);
-            return Ok(format!(
+            return Ok(Some(format!(
                 "{name} was edited. It will be loaded once all nodes are up and connected: see `:restart` and `:heal`"
-            ));
+            )));
         }
         session.pause().await;
         let cluster = &mut session.cluster;
@@ -122,12 +123,12 @@ impl Edits {
             self.display.show_warning(&warning);
             notes.push(warning);
         }
-        self.code = edited.code;
+        self.is_behind = false;
         self.outline = edited.outline;
         let (latest_index, latest_state) = cluster.latest().map(|node| node.state()).unwrap_or_default();
         // Otherwise the differences would include those of calls that have run meanwhile.
         let differences = if latest_index == index { paths_that_differ(&state, &latest_state) } else { Vec::new() };
-        Ok(describe(&name, index, &methods, cluster, &differences, &notes))
+        Ok(Some(describe(&name, index, &methods, cluster, &differences, &notes)))
     }
 
     /// Returns the code to upgrade to, or `None` if the nodes must restart.

@@ -138,7 +138,9 @@ pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Opti
         http.show_in_pages(edits.display.overlay.clone());
     }
     let deadline = timing.deadline.unwrap_or(DEADLINE);
-    let ground = Ground::new(size, NodeOptions { timing, limits, effects, history: history.for_dev(), seed, data });
+    let history = history.for_dev();
+    let is_watched = edits.is_some();
+    let ground = Ground::new(size, NodeOptions { timing, limits, effects, history, seed, data, is_watched });
     let opening = async {
         let mut cluster = Cluster::open(Box::new(factory), ground, size).await?;
         cluster.serve(http).await?;

@@ -61,6 +61,8 @@ impl Watcher {
             if !self.stays(&found) {
                 continue;
             }
+            // A new save repeats an edit that the nodes have refused.
+            let is_saved = self.seen.as_ref().is_some_and(|seen| *seen != found);
             let began = Instant::now();
             let edit = self.loader.load();
             // The loader may have read a file that was half written.
@@ -75,7 +77,7 @@ impl Watcher {
                     self.seen = (files == self.files).then_some(found);
                     self.files = files;
                     let earlier = std::mem::replace(&mut self.code, factory.code());
-                    refused.take().is_some() || earlier != self.code
+                    refused.take().is_some() || earlier != self.code || is_saved
                 }
                 Err(refusal) => {
                     self.seen = Some(found);

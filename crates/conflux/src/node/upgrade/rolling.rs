@@ -151,7 +151,7 @@ impl Upgrades {
         if self.node.program.follows && running.carried.is_none() {
             return self.check_release(running.source, &mut seen.way_back).await;
         }
-        if running.source == self.node.program.own_source() {
+        if running.source == self.node.program.own_source() || self.node.options.upgrades_itself {
             return None;
         }
         // These are the same files under an earlier release's rules. Only a deploy or a command changes their
