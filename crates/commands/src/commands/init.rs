@@ -87,8 +87,10 @@ fn package_source() -> Option<String> {
     if let Ok(file) = std::env::var("CONFLUX_TGZ") {
         return Some(format!("file:{file}"));
     }
-    let name = std::env::var("CONFLUX_PACKAGE").ok().filter(|name| name != "conflux")?;
-    Some(format!("npm:{name}@{VERSIONS}"))
+    // Without the package, the program knows the scope of the release that has built it.
+    let released = option_env!("CONFLUX_NPM_SCOPE").filter(|scope| !scope.is_empty());
+    let name = std::env::var("CONFLUX_PACKAGE").ok().or_else(|| Some(format!("{}/conflux", released?)))?;
+    (name != "conflux").then(|| format!("npm:{name}@{VERSIONS}"))
 }
 
 /// Returns the command that runs this program. If npm installed it, only `npx` finds it.
