@@ -123,6 +123,13 @@ export function scheduled({ kind, fields }) {
   return parts.length === 0 ? 'changed' : parts.flatMap((part, nth) => [nth > 0 && ' ', part])
 }
 
+/** @param {ScheduleChange} change */
+function scheduleText({ kind, id, fields }) {
+  const isNew = fields?.time !== undefined || fields?.run !== undefined
+  const verb = fields === null ? 'ends' : isNew ? 'sets' : 'updates'
+  return `${verb} the ${kind} ${clip(shortIds(fields?.run ?? id), VALUE_CHARS_MAX)}`
+}
+
 /** Whether the line of an action gains from the old values. @param {unknown} action */
 export const needsDifferences = (action) =>
   isMutation(action) && action.patch.some(({ op, path }) => op !== 'add' && keysOf(path)[0] !== SCHEDULE)
@@ -140,12 +147,8 @@ export function mutationLine({ patch, result }, differences) {
   const parts = [
     ...shown,
     all.length > SHOWN_MAX && h('span', { class: 'muted' }, 'and more'),
-    ...scheduleChanges(patch)
-      .slice(0, SHOWN_MAX)
-      .map(
-        ({ kind, id, fields }) =>
-          `${fields === null ? 'ends' : 'sets'} the ${kind} ${clip(shortIds(id), 40)}`,
-      ),
+    ...scheduleChanges(patch).slice(0, SHOWN_MAX).map(scheduleText),
+    emptiesSchedule(patch) && 'ends the last timer or effect',
     result !== undefined && ['returns ', json(result, VALUE_CHARS_MAX)],
   ].filter(Boolean)
   if (parts.length === 0) return h('span', { class: 'muted' }, 'no change to the state')

@@ -15,6 +15,8 @@ const project = {
       schedule('soon', Date.UTC(2098, 5, 15, 12), 'move', [1, 'soon'])
       run('mail', { to: 'anna' })
     },
+    finish({ schedule }) { schedule('once', Date.UTC(2099, 0), 'remove', [1]) },
+    unfinish({ cancel }) { cancel('once') },
     unplan({ cancel }) { cancel('late') },
   },
 }
@@ -35,7 +37,7 @@ test('the page shows what mutations did, and the rooms of the application first'
   await shows(page, '.call', 'issues.1.status: todo → done')
   await shows(page, '.call', 'issues.1.title: One → "<b>a title" · returns 10')
   await shows(page, '.call', 'issues.1: removed')
-  await shows(page, '.call', 'sets the timer late · sets the timer soon · sets the effect')
+  await shows(page, '.call', 'sets the timer late · sets the timer soon · sets the effect mail')
   assert.doesNotMatch(await textOf(page, '.call'), /"op"|\$conflux/)
   const isCut = await page.$eval('.call .c-room', (cell) => cell.scrollWidth > cell.clientWidth)
   assert.equal(isCut, false)
@@ -70,5 +72,10 @@ test('the page shows what mutations did, and the rooms of the application first'
   await dev.perform({ room: ROOM, method: 'unplan', args: [] })
   await click(page, 'Actions', '[role=tab]')
   await shows(page, '.call', 'ends the timer late')
+  await click(page, 'Rooms', '[role=tab]')
+  await click(page, 'All rooms')
+  await click(page, 'Actions', '[role=tab]')
+  for (const method of ['finish', 'unfinish']) await dev.perform({ room: 'project/other', method, args: [] })
+  await shows(page, '.call', /unfinish\(\)\s+ends the last timer or effect/)
   assert.deepEqual(errors, [])
 })
