@@ -15,7 +15,8 @@ const programs = path.join(import.meta.dirname, '../node_modules/.bin')
 const work = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-publish-'))
 
 // A user's shell has none of the variables that `npm test` and the test runner add.
-const ADDED = /^(npm_(command|package_|lifecycle_|config_(local_prefix|user_agent))|NODE_TEST_CONTEXT)/
+const ADDED =
+  /^(npm_(command|package_|lifecycle_|config_(local_prefix|loglevel|user_agent))|NODE_TEST_CONTEXT)/
 const hasRust = (folder) => ['cargo', 'rustc'].some((name) => fs.existsSync(path.join(folder, name)))
 const isOfProject = (folder) => folder.includes('node_modules')
 const env = {
@@ -82,7 +83,9 @@ for (const manager of ['npm', 'pnpm']) {
     const project = path.join(folder, 'my-app')
     fs.mkdirSync(folder)
     const start = performance.now()
-    const printed = run(folder, manager, 'create', `${SCOPE}/conflux`, 'my-app')
+    // npm asks before it installs the package.
+    const consent = manager === 'npm' ? ['--yes'] : []
+    const printed = run(folder, manager, 'create', ...consent, `${SCOPE}/conflux`, 'my-app')
     assert.ok(printed.includes(`cd my-app && ${manager} install && ${manager} run dev`), printed)
     run(project, manager, 'install')
     const dev = launch(['run', 'dev'], {
