@@ -374,7 +374,8 @@ impl RaftLogStorage<Types> for Log {
                 // A new leader's entries overwrite those of the old leader.
                 shelf.truncate(entry.log_id.index);
                 let previous = shelf.entries.keys().next_back();
-                debug_assert!(previous.is_none_or(|index| index + 1 == entry.log_id.index), "the log has no gaps");
+                let follows = previous.is_none_or(|index| index + 1 == entry.log_id.index);
+                debug_assert!(follows || bugs::is(Bug::StaleAppendTruncates), "the log has no gaps");
                 shelf.bytes += bytes_of(&entry);
                 shelf.entries.insert(entry.log_id.index, entry);
             }
@@ -394,7 +395,11 @@ impl RaftLogStorage<Types> for Log {
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
         let from = last.next_index();
-        debug_assert!(self.lock().committed.next_index() <= from, "a committed entry is never removed");
+        // The planted bug must get as far as the checker that it tests.
+        debug_assert!(
+            self.lock().committed.next_index() <= from || bugs::is(Bug::StaleAppendTruncates),
+            "a committed entry is never removed"
+        );
         self.lock().truncate(from);
         self.write(Change::Truncate(from.saturating_sub(u64::from(bugs::is(Bug::HoleAfterTruncate)))));
         Ok(())
