@@ -266,7 +266,7 @@ test('the tour learns a call that it cannot guess, and heals when closed early',
   await click(page, 'Perform', '#drawer form button')
   await shows(page, GO, 'Next step')
   await click(page, 'Next step')
-  await shows(page, '#tour', 'Your methods rejected none')
+  await shows(page, '#tour', 'Your code rejected none')
   await click(page, 'Step 6')
   assert.equal(await ready(page), 'Kill a follower')
   await page.keyboard.press('Enter')
@@ -353,7 +353,7 @@ test('the page shows a call’s console, signals, and the server’s requests, e
     await page.waitForSelector(`#controls select option[value="${node}"]`)
     await page.select('#controls select', node)
     await click(page, 'note', '.call')
-    await shows(page, '#panel-actions', /It took [^]*noting .*guest:/)
+    await shows(page, '#panel-actions', /It took [^]*noting \{\s+by: 'guest:/)
   }
   await click(page, 'Activity', TAB)
   for (const text of [MARKUP, 'GET /api/me', 'no credit', 'the secret plan'])

@@ -8,6 +8,7 @@ import { built } from '../lib/native.js'
 import { Programs } from './programs.mjs'
 
 const OFFERED = JSON.stringify({
+  name: 'conflux',
   version: '9.0.0',
   optionalDependencies: { 'conflux-darwin-arm64': '9.0.0' },
 })

@@ -242,7 +242,7 @@ async function browserSteps(t, terminals, url) {
       // A slow page may skip the short hold, so the devtools prove that it began and ended.
       const devtools = await browser.newPage({ type: 'window' })
       await devtools.goto((await terminals.prints('dev', /devtools: (http:\S+\/devtools\/)/))[1])
-      await shows(devtools, 'body', /\(timer\)\("hold 5", \d+\)\s+expire/)
+      await shows(devtools, 'body', /timer expire\s+tickets/)
       await devtools.close()
       await Promise.all(windows.map((page) => sees(page, 5, 'free')))
     },

@@ -51,6 +51,7 @@ function* containersOf(page) {
 const ARGUMENTS = [
   ['foo'],
   ['A1'],
+  ['tea'],
   [2],
   [1],
   ['anna', 'ben', 5],
