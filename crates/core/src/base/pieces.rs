@@ -68,6 +68,10 @@ pub struct LargeRoom {
     parsed: OnceLock<Box<dyn Any + Send + Sync>>,
 }
 
+// The value never changes, so a panic cannot leave it half changed. `Store` and the actions of rooms must stay unwind safe.
+impl std::panic::UnwindSafe for LargeRoom {}
+impl std::panic::RefUnwindSafe for LargeRoom {}
+
 impl LargeRoom {
     /// Adds a piece to a `buffer`. The first piece of another room empties it. A piece that is repeated or out of order is ignored.
     pub(crate) fn gather(buffer: &mut Option<Arc<LargeRoom>>, piece: &Piece) {
