@@ -379,7 +379,13 @@ class Patch {
 
 /** @typedef {{ start: number, beforeEnd: number, afterEnd: number }} DifferingRange */
 
-/** Returns the part of two arrays between their equal beginnings and their equal ends. @param {any[]} before @param {any[]} after @returns {DifferingRange} */
+/**
+ * Returns the part of two arrays between their equal beginnings and their equal ends.
+ *
+ * @param {any[]} before
+ * @param {any[]} after
+ * @returns {DifferingRange}
+ */
 function differingRange(before, after) {
   const [first, stop] = changedRange(before, after)
   let start = first
