@@ -7,6 +7,7 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 
 use serde::Deserialize;
 
+use crate::process::js;
 use crate::ui::exit::Refusal;
 
 /// A single script that contains a container and all its imports.
@@ -47,7 +48,7 @@ enum BundleError {
 impl Bundler {
     /// Bundles a file. Returns `None` if the npm package did not start this program.
     pub(crate) fn bundle(&mut self, path: &Path) -> Option<Result<Bundle, Refusal>> {
-        let mut command = Command::new(env::var_os("CONFLUX_NODE")?);
+        let mut command = js::command(&env::var_os("CONFLUX_NODE")?);
         command.arg(env::var_os("CONFLUX_BUNDLER")?).arg(path);
         let bundle = match self {
             Bundler::OneShot => bundle_once(command),

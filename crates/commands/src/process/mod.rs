@@ -1,6 +1,7 @@
-//! Signals, the terminal, panics and new files.
+//! Signals, the terminal, panics, new files and child processes.
 
 pub(crate) mod interrupt;
+pub(crate) mod js;
 pub(crate) mod new_file;
 pub(crate) mod panic_hook;
 pub(crate) mod server;

@@ -17,6 +17,7 @@ use tokio::process::Command;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::process::js;
 use crate::ui::exit::Refusal;
 use crate::ui::output::tell;
 
@@ -75,7 +76,7 @@ impl ServerProgram {
             ));
         };
         let runner = Path::new(&bundler).with_file_name("server.js");
-        let output = std::process::Command::new(&node).arg(&runner).arg("list").arg(file).stdin(Stdio::null()).output();
+        let output = js::command(&node).arg(&runner).arg("list").arg(file).stdin(Stdio::null()).output();
         let output = output.map_err(|error| refused(&format!("{} failed to start: {error}", node.display())))?;
         if !output.status.success() {
             return Err(refused(String::from_utf8_lossy(&output.stderr).trim()));
@@ -134,12 +135,18 @@ impl ServerProgram {
         has_port: bool,
     ) -> std::io::Result<Option<String>> {
         let socket = PrivateSocket::bind()?;
-        let mut command = Command::new(&self.node);
+        let mut command = Command::from(js::command(&self.node));
         // Otherwise V8 lets garbage grow by the size of the machine. The rest is for Node itself, and for buffers.
-        command.arg(format!("--max-old-space-size={}", self.memory_mb - self.memory_mb / 4));
+        let heap_limit = format!("--max-old-space-size={}", self.memory_mb - self.memory_mb / 4);
+        if js::is_deno(&self.node) {
+            // Deno applies source maps without an option.
+            command.arg(format!("--v8-flags={heap_limit}"));
+        } else {
+            command.arg(heap_limit).arg("--enable-source-maps");
+        }
         let debug_port = self.debug_ports.get(node.id());
         command.args(debug_port.map(|port| format!("--inspect=127.0.0.1:{port}")));
-        command.arg("--enable-source-maps").arg(&self.runner).arg(if self.watches { "watch" } else { "run" });
+        command.arg(&self.runner).arg(if self.watches { "watch" } else { "run" });
         command.arg(&self.file).arg(self.memory_mb.to_string()).env("CONFLUX_SERVER", socket.invitation());
         let mut child =
             command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn()?;
