@@ -58,7 +58,7 @@ const RUNNER: TemplateFiles =
 const REACT: TemplateFiles = files!("react/": "src/app.ts" "src/store.ts" "src/Todos.tsx" "src/main.tsx" "src/style.css"
     "index.html" "dev.js" "package.json" "README.md");
 /// The files that all projects have.
-const PROJECT: TemplateFiles = files!("react/": "tsconfig.json" "gitignore" "pnpm-workspace.yaml");
+const PROJECT: TemplateFiles = files!("react/": "tsconfig.json" "gitignore" "pnpm-workspace.yaml" ".yarnrc.yml");
 
 /// The files that an existing project gets. A folder named `conflux` could shadow the package.
 const BACKEND: TemplateFiles = files!("existing/": "backend/app.ts" "backend/server.ts" "conflux.toml");
