@@ -100,7 +100,11 @@ impl Edits {
             )));
         }
         session.pause().await;
-        let cluster = &mut session.cluster;
+        self.switch_to(edited, &mut session.cluster).await.map(Some)
+    }
+
+    /// Gives the edited code to the nodes, and returns the report.
+    async fn switch_to(&mut self, edited: Edited, cluster: &mut Cluster) -> Result<String, Refusal> {
         cluster.print_findings();
         let methods = cluster.methods();
         let (mut index, state) = cluster.latest().map(|node| node.state()).unwrap_or_default();
@@ -128,7 +132,7 @@ impl Edits {
         let (latest_index, latest_state) = cluster.latest().map(|node| node.state()).unwrap_or_default();
         // Otherwise the differences would include those of calls that have run meanwhile.
         let differences = if latest_index == index { paths_that_differ(&state, &latest_state) } else { Vec::new() };
-        Ok(Some(describe(&name, index, &methods, cluster, &differences, &notes)))
+        Ok(describe(&edited.name, index, &methods, cluster, &differences, &notes))
     }
 
     /// Returns the code to upgrade to, or `None` if the nodes must restart.
