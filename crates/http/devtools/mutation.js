@@ -79,24 +79,37 @@ function operationOf({ op, path, value }) {
   return changeOf(keysOf(path), `${op === 'replace' ? '→ ' : ''}${brief(oneLine(value))}`)
 }
 
+/** The two lists of a schedule. */
+const LISTS = /** @type {const} */ ([
+  { list: 'timers', kind: 'timer' },
+  { list: 'effects', kind: 'effect' },
+])
+
 /** Returns the timers and effects that a patch sets, changes or ends. @param {Operation[]} patch */
 export function scheduleChanges(patch) {
   /** @type {Map<string, ScheduleChange>} */
   const changes = new Map()
-  /** @param {string[]} keys below the schedule @param {any} value `undefined` for a removal */
-  function note([list, id, field], value) {
-    if (list === undefined) return ['timers', 'effects'].forEach((name) => note([name], value?.[name] ?? {}))
-    if (list !== 'timers' && list !== 'effects') return
-    if (id === undefined) return Object.entries(value ?? {}).forEach(([key, one]) => note([list, key], one))
-    const kind = list === 'timers' ? 'timer' : 'effect'
-    const known = changes.get(`${kind} ${id}`)?.fields
-    const fields = field === undefined ? (value ?? null) : { ...known, [field]: value }
-    changes.set(`${kind} ${id}`, { kind, id, fields })
-  }
+
+  /** @param {ScheduleChange['kind']} kind @param {string} id @param {ScheduleChange['fields']} fields */
+  const note = (kind, id, fields) => changes.set(`${kind} ${id}`, { kind, id, fields })
+
   for (const { path, value } of patch) {
-    const [first, ...keys] = keysOf(path)
-    // A part of the arguments says too little to show.
-    if (first === SCHEDULE) note(keys.slice(0, 3), keys.length > 3 ? undefined : value)
+    const [first, changedList, id, field, ...deeper] = keysOf(path)
+    if (first !== SCHEDULE) continue
+    for (const { list, kind } of LISTS) {
+      if (changedList !== undefined && changedList !== list) continue
+      if (id === undefined) {
+        // The operation sets a whole list, or the whole schedule.
+        const entries = changedList === undefined ? /** @type {any} */ (value)?.[list] : value
+        for (const [key, fields] of Object.entries(entries ?? {})) note(kind, key, fields)
+      } else if (field === undefined) {
+        note(kind, id, value ?? null)
+      } else {
+        const known = changes.get(`${kind} ${id}`)?.fields
+        // A part of the arguments says too little to show.
+        note(kind, id, { ...known, [field]: deeper.length > 0 ? undefined : value })
+      }
+    }
   }
   return [...changes.values()]
 }

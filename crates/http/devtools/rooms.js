@@ -26,7 +26,11 @@ function due(exact) {
   return ms >= 0 ? badge(`in ${duration(ms)}`, 'info') : badge(`overdue by ${duration(-ms)}`, 'warn')
 }
 
-/** The timers of a mutation have the leader's call `(timer)`, whose arguments are the first id and the number of the others. @param {NonNullable<Agenda['timer']>} timer */
+/**
+ * The timers of a mutation have the leader's call `(timer)`, whose arguments are the first id and the number of the others.
+ *
+ * @param {NonNullable<Agenda['timer']>} timer
+ */
 function nextTimer(timer, length = 200) {
   const [id, others] = timer.args
   if (timer.method !== '(timer)') return [callCode(timer, length), ' ', due(timer.due_in_ms)]

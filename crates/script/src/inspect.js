@@ -210,7 +210,13 @@ function inColumns(texts, list, indentation) {
   return [...rows, ...texts.slice(items.length)]
 }
 
-/** Formats the items and properties of an object, and returns them with its brackets. @param {object} object @param {string} head @param {Printing} printing */
+/**
+ * Formats the items and properties of an object, and returns them with its brackets.
+ *
+ * @param {object} object
+ * @param {string} head
+ * @param {Printing} printing
+ */
 function ofContents(object, head, printing) {
   const level = printing.above.length
   printing.above.push(object)
