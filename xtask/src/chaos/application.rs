@@ -77,7 +77,7 @@ impl Application {
 
     /// Returns a valid name of a room.
     pub(super) fn some_room(self) -> &'static str {
-        if self == Application::Chat { "auth" } else { "lobby" }
+        if self == Application::Chat { "account/nobody" } else { "lobby" }
     }
 
     /// Returns the kind of its webhook, if it has one.
@@ -107,7 +107,7 @@ impl Application {
             Application::Chat => bundled(root, "examples/workspace/app.ts")
                 .map(|script| script.replace("POSTS_A_MINUTE = 30;", "POSTS_A_MINUTE = 1e6;") + CHAT_TABLES),
             Application::Bank => Ok(include_str!("bank.js").into()),
-            Application::Jobs => read(&root.join("examples/jobs/queue.js")),
+            Application::Jobs => Ok(include_str!("jobs.js").into()),
             Application::Users | Application::Rooms | Application::Effects => {
                 let page = format!("docs/guide/{}.md", self.word());
                 // Today's guides use mutations.

@@ -16,7 +16,7 @@ for one application after another:
   ledger    a container whose state is its log, so that every response is checked. Its clients are callers, readers, two
             browser stores, and three users' pages that move between nodes, sleep and renew their tokens
   effects   the container of docs/guide/effects.md: its open effects grow
-  jobs      examples/jobs: its pending jobs and dead letters grow, up to its limit of 1,000
+  jobs      a queue of mails: its pending jobs and dead letters grow, up to its limit of 1,000
   users     the container of docs/guide/users.md: its 100 seats are booked
   rooms     the container of docs/guide/rooms.md: the number of rooms grows
   cards     examples/cards: the number of tables grows, while people and bots play games

@@ -1,4 +1,5 @@
 // A queue of mails. Each pending job is an effect, which the leader retries until it succeeds, fails for good, or runs out of time.
+// It is `examples/jobs` with a reducer and the export `effects`, so it also runs on releases that have no mutations.
 
 /** @typedef {{ to: string, subject: string, text: string }} Mail */
 /** @typedef {{ pending: Record<string, { mail: Mail, until: number }>, dead: Record<string, { mail: Mail, error: string }>, sent: number }} State */
