@@ -45,9 +45,9 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const SHOWN: [(&str, &str); 5] = [
     ("README.md", "examples/poker/app.js"),
     ("README.md", "examples/poker/public/page.js"),
-    ("docs/how-it-works.md", "examples/words/app.js"),
-    ("docs/how-it-works.md", "examples/words/input.lines"),
-    ("docs/how-it-works.md", "examples/words/output.expected"),
+    ("docs/how-it-works.md", "examples/list/app.js"),
+    ("docs/how-it-works.md", "examples/list/input.lines"),
+    ("docs/how-it-works.md", "examples/list/output.expected"),
 ];
 
 /// The file that includes the pages as doctests.

@@ -222,7 +222,7 @@ for (const [fault, [edits, complaint]] of Object.entries(PLANTED)) {
     }
     await assert.rejects(
       conform(
-        documents.findLast(({ title }) => title.endsWith(' docs/how-it-works.md')),
+        documents.find(({ title }) => title === 'examples/words/app.js'),
         productAt(copy),
       ),
       complaint,

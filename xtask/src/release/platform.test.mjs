@@ -94,10 +94,11 @@ after(async () => {
 })
 
 test("the manual's session gives the manual's output and digest", async () => {
-  const [output, log] = await run([...PROGRAM, 'dev', 'words.js'], {
-    input: source('examples/words/input.lines'),
+  write({ 'list.js': source('examples/list/app.js') })
+  const [output, log] = await run([...PROGRAM, 'dev', 'list.js'], {
+    input: source('examples/list/input.lines'),
   })
-  assert.equal(output, source('examples/words/output.expected'))
+  assert.equal(output, source('examples/list/output.expected'))
   assert.deepEqual(log.match(/\b[\da-f]{32}$/gm), source('docs/how-it-works.md').match(/\b[\da-f]{32}$/gm))
 })
 

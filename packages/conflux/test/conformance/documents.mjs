@@ -1,4 +1,4 @@
-// Finds the containers that users copy: those in the documents, and those that `conflux init` writes.
+// Finds the containers that users copy: those in the documents, those that `conflux init` writes, and `examples/words`.
 import fs from 'node:fs'
 import path from 'node:path'
 import { UNPREDICTABLE, outcomeOf } from './conform.mjs'
@@ -89,7 +89,11 @@ const stepsOf = (container) =>
   })
 
 export const documents = [
-  ...TEMPLATES.map((file) => ({ title: file, name: path.basename(file), source: singleRoom(read(file)) })),
+  ...[...TEMPLATES, 'examples/words/app.js'].map((file) => ({
+    title: file,
+    name: path.basename(file),
+    source: singleRoom(read(file)),
+  })),
   ...PAGES.flatMap((page) => Array.from(containersOf(page))),
 ].map((container) => Object.assign(container, { calls, stepsOf, describe }))
 
