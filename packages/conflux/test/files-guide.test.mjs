@@ -1,4 +1,4 @@
-// Runs the server file and the page of docs/guide/files.md in a browser.
+// Runs the uploads of docs/guide/server.md and the page of docs/guide/files.md in a browser.
 import assert from 'node:assert/strict'
 import fs from 'node:fs'
 import path from 'node:path'
@@ -9,18 +9,13 @@ import { ENGINES, startBrowser } from './browsers/engines.mjs'
 import { networkTo } from './browsers/network.mjs'
 import { BY_NODE, Programs, blockOf, manualPage } from './programs.mjs'
 
-const guide = manualPage('guide/files.md')
-
-const CONTAINER = `
-export const initialState = {}
-export const internalMutations = { addFile({ state }, id, file) { state[id] = file } }
-export const views = { file: ({ state, caller, reject }, id) => (state[id]?.owner === caller ? state[id] : reject('not yours')) }`
+const uploads = manualPage('guide/server.md').split('## Uploads\n')[1]
 
 const PAGE = `
 import { connect } from 'conflux/users'
 import { UsersProvider, useLink } from 'conflux/users/react'
 import { createRoot } from 'react-dom/client'
-${blockOf(guide, 'jsx')}
+${blockOf(uploads, 'jsx')}
 function Problem({ path }) {
   const { error, value } = useLink(path)
   return error ? <p>{error.code}: {error.message}</p> : value
@@ -32,7 +27,7 @@ Object.assign(globalThis, {
   upload: async (body) => (await (await client.fetch('/api/upload/', { method: 'POST', body })).json()).id,
   showPhoto: (id) => root.render(<UsersProvider client={client}><Photo id={id} /></UsersProvider>),
   showProblem: (path) => root.render(<UsersProvider client={client}><Problem key={path} path={path} /></UsersProvider>),
-  async load(image, id) { ${blockOf(guide, 'js', 1)} },
+  async load(image, id) { ${blockOf(manualPage('guide/files.md'), 'js')} },
 })`
 
 const SVG = `<svg xmlns="http://www.w3.org/2000/svg" width="7" height="7"><script>parent.postMessage('ran', '*')</script></svg>`
@@ -57,8 +52,8 @@ async function serveGuide(t) {
     write: false,
   })
   const programs = new Programs(t, {
-    'app.js': CONTAINER,
-    'server.js': blockOf(guide, 'js'),
+    'app.js': blockOf(uploads, 'js'),
+    'server.js': blockOf(uploads, 'js', 1),
     'www/index.html': '<!doctype html><main></main><script type="module" src="page.js"></script>',
     'www/page.js': outputFiles[0].text,
     'www/sound.wav': silence(1200),

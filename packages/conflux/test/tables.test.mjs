@@ -1,4 +1,4 @@
-// Tests tables and selects in scripts and inside Node, with the container of docs/guide/tables.md and against a plain model.
+// Tests tables and selects in scripts and inside Node, with the examples of docs/guide/rooms.md and tables.md, and against a plain model.
 import assert from 'node:assert/strict'
 import fs from 'node:fs'
 import path from 'node:path'
@@ -9,11 +9,14 @@ import { load } from './chat.mjs'
 import { Programs, blockOf, manualPage } from './programs.mjs'
 
 const page = manualPage('guide/tables.md')
-const CONTAINER = blockOf(page, 'js') + blockOf(page, 'js', 1)
+const introduction = manualPage('guide/rooms.md').split('## Lists and search over all rooms\n')[1]
+const CONTAINER = `${blockOf(introduction, 'js')}${blockOf(introduction, 'js', 1)}
+Object.assign(selects, { ${blockOf(page, 'js')} })
+`
 
 /** The guide's container, with its other statements as further selects. */
 const GUIDE = `${CONTAINER}
-Object.assign(selects, { ${blockOf(page, 'js', 4)} everywhere: { sql: \`${blockOf(page, 'sql', 2)}\`, rooms: 'all', params: (_, text) => ({ text }) } })`
+Object.assign(selects, { ${blockOf(page, 'js', 2)} everywhere: { sql: \`${blockOf(page, 'sql', 2)}\`, rooms: 'all', params: (_, text) => ({ text }) } })`
 
 /** A container without rooms whose state a call can set at any path. */
 const ANY = `
@@ -567,4 +570,16 @@ test('the view of a node inside Node runs a select without a room', async (t) =>
     code: 'invalid',
     message: /pass \{ room \}/,
   })
+})
+
+test("the guide's page lists and searches a user's issues", async (t) => {
+  const programs = new Programs(t, { 'app.js': CONTAINER })
+  const client = programs.connect((await programs.node(['--guests'])).users)
+  await client.room('web').perform('join')
+  await client.room('web').perform('add', ['Login page'])
+  const { show } = await load(
+    `export async function show(client) { ${blockOf(introduction, 'js', 2)} return [await mine.ready(), found] }`,
+  )
+  const issue = { id: 1, title: 'Login page' }
+  assert.deepEqual(await show(client), [[{ room: 'web', ...issue }], [issue]])
 })

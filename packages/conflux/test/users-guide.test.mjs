@@ -6,10 +6,16 @@ import https from 'node:https'
 import path from 'node:path'
 import { test } from 'node:test'
 import { freePort } from 'conflux/testing'
+import { keyValue, offline } from 'conflux/users/offline'
 import { WebSocket } from 'ws'
 import { Programs, blockOf, manualPage } from './programs.mjs'
 
 const PAGE = manualPage('guide/users.md')
+
+/** Takes the place of `WebSocket` on a device without a network. */
+function Unreachable() {
+  throw new Error('there is no network')
+}
 const IDS = ['a', 'b', 'c']
 
 /** Each starts a proxy at the port `front`. `placed` puts the nodes' addresses into a recipe. */
@@ -79,6 +85,44 @@ test('the page books three seats, gets a result, and a query finds them', async 
     { seatsLeft: 98, taken: [12, 13, 14] },
   )
   assert.deepEqual(printed.at(-1), ['ready', [12, 13, 14]])
+})
+
+test("the offline page's call waits in the storage, and runs after a reload", async (t) => {
+  const script = blockOf(manualPage('guide/pages.md').split('## Work offline\n')[1], 'js')
+  const programs = new Programs(t, { 'app.js': blockOf(PAGE, 'js') })
+  const { users } = await programs.node(['--guests'])
+  const texts = new Map()
+  const storage = {
+    getItem: (key) => texts.get(key) ?? null,
+    setItem: (key, text) => void texts.set(key, text),
+    removeItem: (key) => void texts.delete(key),
+  }
+  // oxlint-disable-next-line no-new-func
+  const run = new Function(
+    'connect',
+    'offline',
+    'location',
+    `return (async () => { ${script.replace(/^import .*/, '')}; return client })()`,
+  )
+  const openPage = (link) =>
+    run(
+      (origin, options) => programs.connect(origin, { ...options, ...link }),
+      (options) => offline({ ...options, storage: keyValue(storage) }),
+      { origin: users },
+    )
+
+  const first = await openPage({ WebSocket: Unreachable, onError() {} })
+  assert.equal(first.outbox.waiting.length, 1)
+  first.close()
+
+  // The second page books the same seat, which the stored call has taken by then.
+  const second = await openPage()
+  await programs.until(() => second.outbox.waiting.length === 0)
+  assert.deepEqual(await second.view('mine', []).ready(), [15])
+  assert.deepEqual(
+    second.outbox.failed.map(({ error }) => error.message),
+    ['that seat is taken'],
+  )
 })
 
 for (const [name, startProxy] of Object.entries(PROXIES)) {

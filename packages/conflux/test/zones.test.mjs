@@ -1,4 +1,4 @@
-// Compares the time zones of scripts with their source and with Node, and runs the recipe. `libraries.test.mjs` tests more libraries.
+// Compares the time zones of scripts with their source and with Node, and runs the guide's example. `libraries.test.mjs` tests more libraries.
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import fs from 'node:fs'
@@ -11,7 +11,7 @@ import { zoneNamed } from '../additions/zones/offsets.js'
 import { built } from '../lib/native.js'
 import { BY_NODE, Programs, blockOf, manualPage } from './programs.mjs'
 
-const RECIPE = blockOf(manualPage('guide/recipes.md').split('## Every day at nine\n')[1], 'js')
+const GUIDE = blockOf(manualPage('guide/scripts.md').split('## Time zones\n')[1], 'js')
 
 const addition = fs.readFileSync(new URL('../cjs/additions/zones.js', import.meta.url), 'utf8')
 const [{ DateTimeFormat, NumberFormat }, ScriptDate] = vm.runInNewContext(`${addition}; [Intl, Date]`)
@@ -163,29 +163,27 @@ test('Luxon needs no clock if a reducer or a view is the first to use a zone', a
   assert.equal(await site.as('anna').query('local', ['Europe/Berlin']), '1970-01-01T09:00:00.000+01:00')
 })
 
-test("the recipe's day starts at nine, across both changes of the clocks", async (t) => {
-  const site = await siteOf(t, RECIPE, { time: Date.parse('2030-03-29T12:00Z') })
-  const firm = site.room('firm/a')
+test("the guide's day starts at nine, across both changes of the clocks", async (t) => {
+  const site = await siteOf(t, GUIDE, { time: Date.parse('2030-03-29T12:00Z') })
   for (const zone of ['Mars/Olympus', 'local', 7])
-    await assert.rejects(firm.as('anna').perform('setZone', [zone]), /no such time zone/)
-  await firm.as('anna').perform('setZone', ['Asia/Tokyo'])
-  await firm.as('anna').perform('setZone', ['Europe/Berlin'])
-  await assert.rejects(firm.as('ben').perform('setZone', ['UTC']), /only the owner/)
+    await assert.rejects(site.perform('setZone', [zone]), /no such time zone/)
+  await site.perform('setZone', ['Asia/Tokyo'])
+  await site.perform('setZone', ['Europe/Berlin'])
 
   let now = Date.parse('2030-03-29T12:00Z')
   for (const nine of ['2030-03-30T08:00Z', '2030-03-31T07:00Z', '2030-10-26T07:00Z', '2030-10-27T08:00Z']) {
     await site.advance(Date.parse(nine) - 60_000 - now)
-    assert.notEqual(await firm.as('anna').query('workingDay'), nine.slice(0, 10))
+    assert.notEqual((await site.state()).workingDay, nine.slice(0, 10))
     await site.advance(120_000)
-    assert.equal(await firm.as('anna').query('workingDay'), nine.slice(0, 10))
+    assert.equal((await site.state()).workingDay, nine.slice(0, 10))
     now = Date.parse(nine) + 60_000
   }
 })
 
 test('check names the import that Luxon needs', (t) => {
   const programs = new Programs(t, {
-    'app.js': RECIPE,
-    'forgot.js': RECIPE.replace("import 'conflux/zones'", ''),
+    'app.js': GUIDE,
+    'forgot.js': GUIDE.replace("import 'conflux/zones'", ''),
   })
   programs.link('luxon')
   const options = { cwd: programs.directory, encoding: 'utf8', env: { ...process.env, ...BY_NODE } }
