@@ -1,5 +1,6 @@
 // Runs the examples of docs/guide/importing.md.
 import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
 import { test } from 'node:test'
 import { freePort, start } from 'conflux/testing'
 import { Programs, blockOf, manualPage } from './programs.mjs'
@@ -12,6 +13,10 @@ test('the files of the guide are imported', async (t) => {
     'app.js': blockOf(page, 'js'),
     'issues.csv': blockOf(page, 'csv'),
     'calls.jsonl': blockOf(page, 'json', 1),
+    'group.mjs': blockOf(page, 'js', 1),
+    'issues.json': JSON.stringify(
+      Array.from({ length: 450 }, (_, points) => ({ key: 'many', title: 'Old', points })),
+    ),
   })
   const operator = `127.0.0.1:${await freePort()}`
   programs.start([
@@ -53,6 +58,14 @@ test('the files of the guide are imported', async (t) => {
     },
     'project/app': { issues: [{ title: 'Dark mode', points: 5 }], reminded: '2030-01-07' },
   })
+
+  programs.write({ 'many.jsonl': execFileSync(process.execPath, ['group.mjs'], { cwd: programs.directory }) })
+  assert.deepEqual(await run(['import', 'many.jsonl']), [0, null])
+  const [, { state: many }] = await run(['state', '--room', 'project/many'])
+  assert.deepEqual(
+    many.issues.map(({ points }) => points),
+    [...Array(450).keys()],
+  )
 })
 
 test("the guide's job reaches each room, beyond one page of names", async (t) => {
@@ -75,7 +88,7 @@ test("the guide's job reaches each room, beyond one page of names", async (t) =>
   assert.deepEqual(await operator.rooms('none').next(), { done: true, value: undefined })
   assert.throws(() => operator.rooms(7), /takes the start of their names/)
 
-  const { effects } = await moduleOf(1)
+  const { effects } = await moduleOf(2)
   const asOperator = { room: operator.room, rooms: (prefix) => operator.rooms(`${prefix}99`) }
   await effects.remindAll({ day: 'monday' }, { asOperator, signal: new AbortController().signal })
   assert.deepEqual(

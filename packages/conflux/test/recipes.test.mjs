@@ -147,20 +147,26 @@ test('the hourly count restarts when its hour ends', async () => {
   assert.deepEqual(state.rates['login:anna'], { count: 1, until: 3_600_050 })
 })
 
-test('paging reaches each message once, also beside new posts', async (t) => {
-  const { anna, ben } = await start(t, 'Paging through a long list')
+test('paging shows each message once, also beside new posts', async (t) => {
+  const heading = 'Paging through a long list'
+  const { programs, anna, ben } = await start(t, heading)
+  const page = /```js\n(export function follow.*?)```/s.exec(manualPage('guide/recipes.md'))[1]
+  const { follow } = await load(page)
   let posted = 0
+  let shown = []
   const post = (count) =>
     Promise.all(Array.from({ length: count }, () => anna.perform('post', [`${posted++}`])))
   await post(180)
-  const shown = [...(await ben.query('page'))]
-  while (shown[0].position > 0) {
-    const [older] = await Promise.all([ben.query('page', [shown[0].position]), post(20)])
-    shown.unshift(...older)
-  }
+  const { loadOlder } = follow(ben, (messages) => {
+    shown = messages.map(({ text }) => Number(text))
+  })
+  await programs.until(() => shown.length === 50)
+  while (shown[0] > 0) await Promise.all([loadOlder(), post(posted < 300 ? 60 : 0)])
+  await programs.until(() => shown.at(-1) === posted - 1)
+  while (shown[0] > 0) await loadOlder()
   assert.deepEqual(
-    shown.map(({ text }) => Number(text)),
-    [...Array(180).keys()],
+    shown,
+    Array.from({ length: posted }, (_, nth) => nth),
   )
   assert.equal(await ben.query('unread'), posted)
   assert.equal((await Promise.all([ben.perform('markRead'), ben.query('unread')]))[1], 0)
@@ -204,6 +210,27 @@ test('only an operator appoints an administrator', async (t) => {
   await anna.perform('announce', ['hello'])
   await rejected(ben.perform('announce', ['spam']), /administrators/)
   assert.deepEqual(await anna.query('home'), { id: 'login:anna', isAdmin: true, notice: 'hello' })
+})
+
+test('each reaction of a burst appears once', async (t) => {
+  const [signals, page] = [0, 1].map((nth) =>
+    blockOf(section('signals', 'Send events, such as reactions'), 'js', nth),
+  )
+  const programs = new Programs(t, {
+    'app.js': `${blockOf(manualPage('guide/users.md'), 'js')}${signals}export const audience = () => true`,
+  })
+  const { users } = await programs.node(['--guests'])
+  const { reactions } = await load(page)
+  const shown = []
+  reactions(programs.connect(users), (emoji) => shown.push(emoji))
+  const sender = programs.connect(users)
+  await sender.ready()
+  const react = reactions(sender, () => {})
+  for (const total of [3, 6]) {
+    for (const emoji of ['👍', '👍', '🎉']) react(emoji)
+    await programs.until(() => shown.length >= total)
+  }
+  assert.equal(shown.join(''), '👍👍🎉👍👍🎉')
 })
 
 test("the guide's test of a migration passes", async (t) => {
