@@ -1,7 +1,7 @@
 // The impure part of the application. Each node runs it in Node, with `--server server.ts`.
 
 import { directoryStore, s3Store } from 'conflux/files'
-import type { Context, EffectContext, Effects, Routes } from 'conflux/server'
+import type { CheckedEffects, Context, Routes } from 'conflux/server'
 import { Hono } from 'hono'
 import { HTTPException } from 'hono/http-exception'
 import OpenAI from 'openai'
@@ -41,8 +41,8 @@ const stripeSecret = env('STRIPE_WEBHOOK_SECRET')
 
 export const effectTimeouts = { reply: 120_000 }
 
-export const effects: Effects<typeof app> = {
-  async reply({ id, question }: { id: number; question: string }, { signal, publish }) {
+export const effects: CheckedEffects<typeof app> = {
+  async reply({ id, question }, { signal, publish }) {
     const stream = await openai.chat.completions.create(
       {
         model: env('OPENAI_MODEL', 'gpt-4.1-mini'),
@@ -63,15 +63,7 @@ export const effects: Effects<typeof app> = {
     throw new Error('the reply of the model broke off')
   },
 
-  digest(
-    {
-      to,
-      workspace,
-      slug,
-      channels,
-    }: { to: string; workspace: string; slug: string; channels: { channel: string; unread: number }[] },
-    { key, signal },
-  ) {
+  digest({ to, workspace, slug, channels }, { key, signal }) {
     const text = [
       ...channels.map(({ channel, unread }) => `${channel}: ${unread} unread`),
       '',
@@ -81,12 +73,9 @@ export const effects: Effects<typeof app> = {
   },
 
   /** Unlike the effect `room`, this also reaches a room that is full, and is retried until it succeeds. */
-  operate: (
-    { room, method, args }: { room: string; method: string; args: unknown[] },
-    { asOperator }: EffectContext,
-  ) => asOperator.room(room).perform(method, args),
+  operate: ({ room, method, args }, { asOperator }) => asOperator.room(room).perform(method, args),
 
-  removeFile: ({ id }: { id: string }) => store.remove(id),
+  removeFile: ({ id }) => store.remove(id),
 }
 
 export const routes: Routes = {
@@ -108,19 +97,7 @@ api.onError((error) => {
   throw error
 })
 
-let isMoved = false
-
-api.all('/api/auth/*', async (c) => {
-  // A stranger could otherwise take an address whose user is still in the room of an earlier version. That version lacks the view.
-  isMoved ||= await c.env.asOperator
-    .room('auth')
-    .as(SERVER)
-    .query('isMoved')
-    .catch(() => false)
-  return isMoved
-    ? auth.fetch(c.req.raw, c.env)
-    : c.json({ message: 'The accounts are not available. Try again in a minute.' }, 503)
-})
+api.all('/api/auth/*', (c) => auth.fetch(c.req.raw, c.env))
 
 api.post('/api/files/:slug', async (c) => {
   const { caller, asUser, asOperator } = c.env

@@ -1,6 +1,6 @@
 // The room `account/CALLER` lists a user's workspaces, counts their free questions to the bot, and erases the user from all of them when the account is deleted.
 
-import type { Effect, MutationContext, ViewContext } from 'conflux'
+import type { MutationContext, ViewContext } from 'conflux'
 import { DAY, QUESTIONS_A_DAY, WORKSPACES_MAX, accountRoom, workspaceRoom } from '../rules.ts'
 
 export type State = {
@@ -9,23 +9,27 @@ export type State = {
   /** A token stays valid after its account is deleted. Until this time, the room refuses the workspaces that such a token joins. */
   closedUntil: number | null
   questions: { day: number; count: number }
-  outbox: Record<string, Effect>
 }
-type Call = MutationContext<State>
+/** The mutations that timers run. */
+type Scheduled = { forget(call: Call): void }
+/** The arguments of each kind of effect. server.ts has their functions. */
+type EffectArguments = { operate: { room: string; method: 'erase'; args: [user: string] } }
+type Call = MutationContext<State, Scheduled, EffectArguments>
+
+export const version = 2
 
 export const initialState: State = {
   workspaces: [],
   closedUntil: null,
   questions: { day: 0, count: 0 },
-  outbox: {},
 }
 
 /** Returns why a user cannot be a member of a workspace, or `null` if they can. */
-export function obstacle({ workspaces, closedUntil }: Readonly<State>, slug: string): string | null {
+function obstacle({ workspaces, closedUntil }: Readonly<State>, slug: string): string | null {
   if (closedUntil !== null) return 'Your account is deleted.'
-  return workspaces.length < WORKSPACES_MAX || workspaces.some((known) => known.slug === slug)
-    ? null
-    : `An account can join ${WORKSPACES_MAX} workspaces in all.`
+  if (workspaces.some((known) => known.slug === slug)) return null
+  if (workspaces.length >= WORKSPACES_MAX) return `An account can join ${WORKSPACES_MAX} workspaces in all.`
+  return null
 }
 
 export const internalMutations = {
@@ -47,20 +51,16 @@ export const internalMutations = {
       reject(`On the free plan, I answer ${QUESTIONS_A_DAY.free} of your questions a day.`)
     state.questions = { day, count }
   },
-  close({ state, room, time, uuid }: Call) {
-    const user = room!.slice(accountRoom('').length)
-    for (const { slug } of state.workspaces) {
-      const args = { room: workspaceRoom(slug), method: 'erase', args: [user] }
-      state.outbox[uuid()] = { run: 'operate', args, method: 'sent' }
-    }
+  close({ state, room, time, run, schedule }: Call) {
+    const user = room.slice(accountRoom('').length)
+    for (const { slug } of state.workspaces)
+      run('operate', { room: workspaceRoom(slug), method: 'erase', args: [user] })
     state.workspaces = []
     state.closedUntil = time + DAY
+    schedule('forget', state.closedUntil, 'forget')
   },
   forget({ state }: Call) {
     state.closedUntil = null
-  },
-  sent({ state }: Call, effect: string) {
-    delete state.outbox[effect]
   },
 }
 
@@ -74,7 +74,4 @@ export const views = {
   },
 }
 
-export const effects = (state: State) => state.outbox
-export const wake = ({ closedUntil }: State) =>
-  closedUntil === null ? null : { time: closedUntil, method: 'forget' }
 export const ended = (state: State) => state.workspaces.length === 0 && state.closedUntil === null

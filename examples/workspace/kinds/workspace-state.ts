@@ -1,6 +1,6 @@
-// The state of a workspace, its reducer, and the changes that the reducer and the mutations are made of.
+// The state of a workspace, and the changes that its mutations share.
 
-import type { Context, Effect } from 'conflux'
+import type { EffectOutcome, MutationContext } from 'conflux'
 import { DAY, PUBLIC_CHANNEL } from '../rules.ts'
 
 export type Role = 'owner' | 'admin' | 'member'
@@ -12,6 +12,8 @@ export type Member = {
   joinedAt: number
   /** By channel: how many of its messages the member has read. */
   read: Record<string, number>
+  /** The id of the effect that mails the member's latest digest. */
+  digestEffect?: string
 }
 export type Message = {
   id: number
@@ -22,7 +24,7 @@ export type Message = {
   text: string
   image: string | null
 }
-/** The bytes are in the store of server/files.ts. */
+/** The bytes are in the store of server.ts. */
 export type File = { user: string; type: string; bytes: number }
 export type Invitation = { code: string; role: Role; until: number }
 
@@ -41,44 +43,41 @@ export type State = {
   channels: Record<string, number[]>
   /** The ids of each user's messages, and of the bot's replies to them. */
   posts: Record<string, number[]>
+  /** By the id of a pending message: the id of the effect that writes its text. */
+  replyEffects: Record<number, string>
   files: Record<string, File>
   fileBytes: number
-  /** The files that no message shows yet, oldest first. */
-  uploads: { id: string; until: number }[]
+  /** The ids of the files that no message shows yet. Each has a timer with the same id. */
+  uploads: string[]
   /** The users whose messages are being erased. */
   erasing: string[]
   questions: { day: number; count: number }
   payments: string[]
   proUntil: number
+  /** The time of the timer `digest`, if that is set. */
   digestAt: number | null
-  /** `user` names the user whose erasure cancels the effect. */
-  outbox: Record<string, Effect & { user?: string }>
 }
 
-export type Action =
-  | {
-      type: 'JOINED'
-      user: string
-      name: string
-      email: string
-      role: Role
-      code?: string
-      workspace?: { id: string; slug: string; name: string }
-    }
-  | { type: 'LEFT'; user: string }
-  | { type: 'ROLE_SET'; user: string; role: Role }
-  | { type: 'PAID'; payment: string }
-  | { type: 'DIGESTED' }
-  | { type: 'ERASING'; user: string }
-  | { type: 'ERASED_SOME' }
-  | { type: 'SENT'; effect: string }
-
-type World = Pick<Context<State>, 'time' | 'elapsed' | 'index' | 'uuid'>
+export type Question = { id: number; question: string }
+export type Digest = {
+  to: string
+  workspace: string
+  slug: string
+  channels: { channel: string; unread: number }[]
+}
+/** The mutations that timers and effects run. */
+type Scheduled = {
+  digest(call: Call): void
+  eraseSome(call: Call): void
+  expireUpload(call: Call, id: string): void
+  replied(call: Call, outcome: EffectOutcome<string>, question: Question): void
+}
+/** The arguments of each kind of effect. server.ts has their functions. */
+type EffectArguments = { reply: Question; digest: Digest; removeFile: { id: string } }
+export type Call = MutationContext<State, Scheduled, EffectArguments>
 
 /** The digest is sent at 08:00 UTC. */
 const DIGEST_TIME = 8 * 3_600_000
-/** One action erases this many messages, so that other calls do not wait for long. */
-const ERASED_AT_ONCE = 200
 
 export const initialState: State = {
   id: '',
@@ -91,6 +90,7 @@ export const initialState: State = {
   messages: [],
   channels: { '#general': [], [PUBLIC_CHANNEL]: [] },
   posts: {},
+  replyEffects: {},
   files: {},
   fileBytes: 0,
   uploads: [],
@@ -99,7 +99,6 @@ export const initialState: State = {
   payments: [],
   proUntil: 0,
   digestAt: null,
-  outbox: {},
 }
 
 export function unreadOf({ channels }: Readonly<State>, { read }: Member) {
@@ -111,126 +110,98 @@ export function unreadOf({ channels }: Readonly<State>, { read }: Member) {
 }
 
 export function append(state: State, user: string, message: Omit<Message, 'id'>): number {
-  const id = state.messages.push({ id: state.messages.length, ...message }) - 1
+  const id = state.messages.length
+  state.messages.push({ id, ...message })
   state.channels[message.channel].push(id)
   state.posts[user] ??= []
   state.posts[user].push(id)
   return id
 }
 
-export function removeFile(state: State, id: string, { uuid }: World) {
+export function askBot({ state, elapsed, run }: Call, question: Question) {
+  state.replyEffects[question.id] = run('reply', question, { done: 'replied', until: elapsed + 300_000 })
+}
+
+export function scheduleDigest({ state, time, schedule }: Call) {
+  if (state.digestAt !== null) return
+  const day = Math.floor((time - DIGEST_TIME) / DAY) + 1
+  state.digestAt = day * DAY + DIGEST_TIME
+  schedule('digest', state.digestAt, 'digest')
+}
+
+/** A member has at most one open digest, so that `removeMember` can cancel it. */
+export function sendDigest({ elapsed, run, cancel }: Call, member: Member, digest: Digest) {
+  if (member.digestEffect) cancel(member.digestEffect)
+  member.digestEffect = run('digest', digest, { until: elapsed + DAY / 2 })
+}
+
+export const uploadsOf = ({ uploads, files }: State, user: string) =>
+  uploads.filter((id) => files[id].user === user)
+
+/** Takes a file off the list of unsent images, and cancels its expiry. */
+export function endUpload({ state, cancel }: Call, id: string) {
+  state.uploads = state.uploads.filter((upload) => upload !== id)
+  cancel(id)
+}
+
+export function removeFile(call: Call, id: string) {
+  const { state, run } = call
+  if (state.uploads.includes(id)) endUpload(call, id)
   state.fileBytes -= state.files[id].bytes
   delete state.files[id]
-  state.uploads = state.uploads.filter((upload) => upload.id !== id)
-  state.outbox[uuid()] = { run: 'removeFile', args: { id }, method: 'sent' }
+  run('removeFile', { id })
 }
 
 /** An admin or owner has seen the open invitations, so they end when one loses that rank. */
-function setRole(state: State, user: string, role: Role) {
+export function changeRole(state: State, user: string, role: Role) {
   if (RANKS[role] < RANKS[state.members[user].role]) state.invitations = []
   state.members[user].role = role
 }
 
-/** The longest-standing admin, or else member, succeeds the last owner. A workspace without members is erased. */
-function removeMember(state: State, user: string) {
-  setRole(state, user, 'member')
+export function removeMember(call: Call, user: string) {
+  const { state, cancel } = call
+  const { digestEffect } = state.members[user]
+  if (digestEffect) cancel(digestEffect)
+  for (const id of uploadsOf(state, user)) removeFile(call, id)
+  changeRole(state, user, 'member')
   delete state.members[user]
-  const others = Object.values(state.members).toSorted((a, b) => a.joinedAt - b.joinedAt)
-  if (others.length === 0)
-    Object.assign(state, {
-      erasing: Object.keys(state.posts),
-      invitations: [],
-      isPublic: false,
-      digestAt: null,
-    })
-  else if (!others.some(({ role }) => role === 'owner'))
-    (others.find(({ role }) => role === 'admin') ?? others[0]).role = 'owner'
+
+  const others = Object.values(state.members)
+  if (others.length === 0) closeWorkspace(call)
+  else ensureOwner(others)
 }
 
-/** Adds the bot's empty reply to a channel, and opens the effect that writes its text. */
-export function askBot(
-  state: State,
-  user: string,
-  channel: string,
-  question: string,
-  { time, elapsed, uuid }: World,
-) {
-  const id = append(state, user, { channel, time, kind: 'pending', name: 'bot', text: '', image: null })
-  state.outbox[uuid()] = {
-    run: 'reply',
-    args: { id, question },
-    method: 'replied',
-    until: elapsed + 300_000,
-    user,
-  }
+/** The longest-standing admin, or else member, succeeds the last owner. */
+function ensureOwner(members: Member[]) {
+  if (members.some(({ role }) => role === 'owner')) return
+  const oldestFirst = members.toSorted((a, b) => a.joinedAt - b.joinedAt)
+  const successor = oldestFirst.find(({ role }) => role === 'admin') ?? oldestFirst[0]
+  successor.role = 'owner'
 }
 
-export const nextDigestTime = (time: number) =>
-  (Math.floor((time - DIGEST_TIME) / DAY) + 1) * DAY + DIGEST_TIME
-
-/** A digest has only counts, so no mailbox keeps the text of a deleted account. */
-function sendDigests(state: State, { elapsed, uuid }: World) {
+/** A workspace without members erases all its messages, and then ends. */
+function closeWorkspace(call: Call) {
+  const { state, cancel } = call
+  state.invitations = []
+  state.isPublic = false
   state.digestAt = null
-  for (const [user, member] of Object.entries(state.members)) {
-    const channels = unreadOf(state, member).filter(({ unread }) => unread > 0)
-    const args = { to: member.email, workspace: state.name, slug: state.slug, channels }
-    if (channels.length > 0)
-      state.outbox[uuid()] = { run: 'digest', args, method: 'sent', until: elapsed + DAY / 2, user }
+  cancel('digest')
+  state.erasing = Object.keys(state.posts)
+  scheduleErasure(call)
+}
+
+/** The timer is due at once. Other calls can run between two steps of an erasure. */
+export function scheduleErasure({ state, time, schedule }: Call) {
+  if (state.erasing.length > 0) schedule('erasure', time, 'eraseSome')
+}
+
+export function eraseMessage(call: Call, id: number) {
+  const { state, cancel } = call
+  const { channel, time, image } = state.messages[id]
+  if (image) removeFile(call, image)
+  if (id in state.replyEffects) {
+    cancel(state.replyEffects[id])
+    delete state.replyEffects[id]
   }
-}
-
-function dropUploads(state: State, user: string, world: World) {
-  for (const { id } of state.uploads.filter((upload) => state.files[upload.id].user === user))
-    removeFile(state, id, world)
-}
-
-function beginErasure(state: State, user: string, world: World) {
-  for (const [id, effect] of Object.entries(state.outbox)) if (effect.user === user) delete state.outbox[id]
-  dropUploads(state, user, world)
-  if (user in state.members) removeMember(state, user)
-  if (user in state.posts && !state.erasing.includes(user)) state.erasing.push(user)
-}
-
-function eraseSome(state: State, world: World) {
-  const [user] = state.erasing
-  for (const id of state.posts[user].splice(-ERASED_AT_ONCE)) {
-    const { channel, time, image } = state.messages[id]
-    if (image) removeFile(state, image, world)
-    state.messages[id] = { id, channel, time, kind: 'erased', name: '', text: '', image: null }
-  }
-  if (state.posts[user].length > 0) return
-  delete state.posts[user]
-  state.erasing.shift()
-}
-
-export function reduce(state: State, action: Action, world: World): void {
-  switch (action.type) {
-    case 'JOINED': {
-      const { user, name, email, role, code, workspace } = action
-      Object.assign(state, workspace)
-      const read = Object.fromEntries(
-        Object.keys(state.channels).map((channel) => [channel, state.channels[channel].length]),
-      )
-      state.members[user] = { name, email, role, joinedAt: world.index, read }
-      state.invitations = state.invitations.filter((open) => open.code !== code)
-      return
-    }
-    case 'LEFT':
-      removeMember(state, action.user)
-      return dropUploads(state, action.user, world)
-    case 'ROLE_SET':
-      return setRole(state, action.user, action.role)
-    case 'PAID':
-      state.payments.push(action.payment)
-      state.proUntil = Math.max(state.proUntil, world.time) + 30 * DAY
-      return
-    case 'DIGESTED':
-      return sendDigests(state, world)
-    case 'ERASING':
-      return beginErasure(state, action.user, world)
-    case 'ERASED_SOME':
-      return eraseSome(state, world)
-    case 'SENT':
-      delete state.outbox[action.effect]
-  }
+  state.messages[id] = { id, channel, time, kind: 'erased', name: '', text: '', image: null }
 }

@@ -1,6 +1,6 @@
 // The room `workspace/SLUG`: who may do and see what.
 
-import type { Context, EffectOutcome, MutationContext, ViewContext } from 'conflux'
+import type { EffectOutcome, ViewContext } from 'conflux'
 import { checked } from 'conflux/checked'
 import * as v from 'valibot'
 import {
@@ -16,27 +16,32 @@ import {
   printable,
   workspaceRoom,
 } from '../rules.ts'
-import { obstacle } from './account.ts'
 import {
-  type Action,
+  type Call,
   type File,
   type Member,
   type Message,
+  type Question,
   RANKS,
   type Role,
   type State,
   append,
   askBot,
-  nextDigestTime,
+  changeRole,
+  endUpload,
+  eraseMessage,
   removeFile,
+  removeMember,
+  scheduleDigest,
+  scheduleErasure,
+  sendDigest,
   unreadOf,
+  uploadsOf,
 } from './workspace-state.ts'
 
-export { initialState, reduce } from './workspace-state.ts'
+export { initialState } from './workspace-state.ts'
+export const version = 2
 
-type Call = Context<State>
-/** The context of a mutation, whose `state` is a draft. */
-type Change = MutationContext<State>
 type Viewer = ViewContext<State>
 
 const MEMBERS_MAX = 200
@@ -46,6 +51,8 @@ const UNSENT_IMAGES_MAX = 20
 const FILE_BYTES_MAX = { free: 500_000_000, pro: 50_000_000_000 }
 /** One query searches this many messages. The page continues from `next`. */
 const SEARCHED_AT_ONCE = 2000
+/** One call erases this many messages, so that its patch stays small and other calls do not wait for long. */
+const ERASED_AT_ONCE = 200
 
 // A schema then stops at its first finding, so a huge wrong argument costs little time.
 v.setGlobalConfig({ abortEarly: true })
@@ -75,40 +82,32 @@ const planOf = ({ state, time }: Call) => (time < state.proUntil ? 'pro' : 'free
 
 /** Returns the caller's membership, and rejects a caller below `role`. */
 function allow(
-  { state, caller, reject }: Pick<Call, 'state' | 'caller' | 'reject'>,
+  { state, caller, reject }: Pick<Call | Viewer, 'state' | 'caller' | 'reject'>,
   role: Role = 'member',
 ): Member & { user: string } {
-  const member = caller === null ? undefined : state.members[caller]
-  if (!member) return reject('You are not a member of this workspace.')
-  return RANKS[member.role] >= RANKS[role]
-    ? { ...member, user: caller! }
-    : reject(`Only an ${role} may do that.`)
+  if (caller === null || !state.members[caller]) return reject('You are not a member of this workspace.')
+  const member = state.members[caller]
+  if (RANKS[member.role] < RANKS[role]) return reject(`Only an ${role} may do that.`)
+  return { ...member, user: caller }
 }
 
 function checkedChannel({ state, reject }: Call | Viewer, channel: string): number[] {
-  return Object.hasOwn(state.channels, channel)
-    ? state.channels[channel]
-    : reject('There is no such channel.')
+  if (!Object.hasOwn(state.channels, channel)) return reject('There is no such channel.')
+  return state.channels[channel]
 }
 
 /** The name and the address come from the token, which better-auth has signed. */
-function joining(
-  { caller, claims, reject, also }: Call,
-  slug: string,
-  role: Role,
-): Action & { type: 'JOINED' } {
+function addCaller({ state, caller, claims, index, reject, also }: Call, role: Role): void {
   if (!caller || typeof claims?.name !== 'string' || typeof claims.email !== 'string')
     return reject('Sign in first.')
-  also(accountRoom(caller), 'setMember', [slug, true])
-  return { type: 'JOINED', user: caller, name: claims.name, email: claims.email, role }
+  const read: Member['read'] = {}
+  for (const [channel, ids] of Object.entries(state.channels)) read[channel] = ids.length
+  state.members[caller] = { name: claims.name, email: claims.email, role, joinedAt: index, read }
+  also(accountRoom(caller), 'setMember', [state.slug, true])
 }
 
-/** Returns the ids of the images that a user has uploaded, and not yet sent. */
-const unsentImages = ({ uploads, files }: State, user: string) =>
-  uploads.map(({ id }) => id).filter((id) => files[id].user === user)
-
 /** The bot's replies count for the user who asked. */
-function limitPosts({ state, time, reject }: Change, user: string) {
+function limitPosts({ state, time, reject }: Call, user: string) {
   const earlier = state.posts[user]?.at(-POSTS_A_MINUTE)
   if (earlier === undefined) return
   if (state.messages[earlier].time > time - 60_000)
@@ -116,7 +115,7 @@ function limitPosts({ state, time, reject }: Change, user: string) {
 }
 
 /** Counts a question to the bot, and rejects one that exceeds the plan's limit. */
-function countQuestion(call: Change, user: string) {
+function countQuestion(call: Call, user: string) {
   const { state, time } = call
   const plan = planOf(call)
   const limit = QUESTIONS_A_DAY[plan]
@@ -128,8 +127,43 @@ function countQuestion(call: Change, user: string) {
 }
 
 export const mutations = {
+  create: checked([Name], (call: Call, name) => {
+    const { state, room, uuid, reject } = call
+    const slug = room.slice(workspaceRoom('').length)
+    if (!isSlug(slug)) reject(WRONG_NAME)
+    if (state.slug) reject('A workspace with that name exists.')
+    state.id = uuid()
+    state.slug = slug
+    state.name = name
+    addCaller(call, 'owner')
+  }),
+  join: checked([v.string()], (call: Call, code) => {
+    const { state, caller, time, reject } = call
+    if (caller && caller in state.members) return
+    const invitation = state.invitations.find((open) => open.code === code && time < open.until)
+    if (!invitation) return reject('This invitation has expired or has been used. Ask for a new one.')
+    if (Object.keys(state.members).length >= MEMBERS_MAX) reject('This workspace is full.')
+    addCaller(call, invitation.role)
+    state.invitations = state.invitations.filter((open) => open.code !== code)
+  }),
+  setRole: checked([v.string(), v.picklist(['member', 'admin', 'owner'])], (call: Call, user, role) => {
+    const { state, caller, reject } = call
+    allow(call, 'owner')
+    if (user === caller || !Object.hasOwn(state.members, user)) reject('Choose another member.')
+    changeRole(state, user, role)
+  }),
+  /** Members can remove themselves, and those of a lower rank. */
+  remove: checked([v.string()], (call: Call, user) => {
+    const { state, caller, reject, also } = call
+    const { role } = allow(call)
+    if (!Object.hasOwn(state.members, user)) reject('There is no such member.')
+    const outranks = RANKS[role] > RANKS[state.members[user].role]
+    if (user !== caller && !outranks) reject('You may not remove that member.')
+    removeMember(call, user)
+    also(accountRoom(user), 'setMember', [state.slug, false])
+  }),
   /** Returns the invitation's code. */
-  invite: checked([v.picklist(['member', 'admin'])], (call: Change, role) => {
+  invite: checked([v.picklist(['member', 'admin'])], (call: Call, role) => {
     allow(call, role === 'member' ? 'admin' : 'owner')
     const { invitations } = call.state
     const code = call.uuid()
@@ -137,15 +171,15 @@ export const mutations = {
     if (invitations.length > INVITATIONS_MAX) invitations.shift()
     return code
   }),
-  revoke: checked([v.string()], (call: Change, code) => {
+  revoke: checked([v.string()], (call: Call, code) => {
     allow(call, 'admin')
     call.state.invitations = call.state.invitations.filter((open) => open.code !== code)
   }),
-  setPublic: checked([v.boolean()], (call: Change, isPublic) => {
+  setPublic: checked([v.boolean()], (call: Call, isPublic) => {
     allow(call, 'owner')
     call.state.isPublic = isPublic
   }),
-  addChannel: checked([Slug], (call: Change, slug) => {
+  addChannel: checked([Slug], (call: Call, slug) => {
     allow(call, 'admin')
     const { channels } = call.state
     if (`#${slug}` in channels) call.reject('That channel exists.')
@@ -153,26 +187,27 @@ export const mutations = {
       call.reject(`A workspace has up to ${CHANNELS_MAX} channels.`)
     channels[`#${slug}`] = []
   }),
-  post: checked([v.string(), Text, v.nullish(v.string(), null)], (call: Change, channel, text, image) => {
+  post: checked([v.string(), Text, v.nullish(v.string(), null)], (call: Call, channel, text, image) => {
     const { state, time } = call
     const { user, name } = allow(call, channel === PUBLIC_CHANNEL ? 'admin' : 'member')
     checkedChannel(call, channel)
     if (!text && !image) call.reject('Write a message first.')
     if (image !== null) {
-      if (!unsentImages(state, user).includes(image)) call.reject('Upload the image again.')
-      state.uploads = state.uploads.filter(({ id }) => id !== image)
+      if (!uploadsOf(state, user).includes(image)) call.reject('Upload the image again.')
+      endUpload(call, image)
     }
     limitPosts(call, user)
 
     append(state, user, { channel, time, kind: 'user', name, text, image })
     if (/(^|\s)@bot\b/i.test(text)) {
       countQuestion(call, user)
-      askBot(state, user, channel, text, call)
+      const id = append(state, user, { channel, time, kind: 'pending', name: 'bot', text: '', image: null })
+      askBot(call, { id, question: text })
     }
     state.members[user].read[channel] = state.channels[channel].length
-    state.digestAt ??= nextDigestTime(time)
+    scheduleDigest(call)
   }),
-  markRead: checked([v.string(), Count], (call: Change, channel, count) => {
+  markRead: checked([v.string(), Count], (call: Call, channel, count) => {
     const { user } = allow(call)
     if (count > checkedChannel(call, channel).length) return
     const { read } = call.state.members[user]
@@ -182,90 +217,69 @@ export const mutations = {
 
 export const internalMutations = {
   /** The server records a file before it stores the bytes, so that every stored file can be erased. */
-  upload(call: Change, id: string, file: File) {
-    const { state, time, reject } = call
+  upload(call: Call, id: string, file: File) {
+    const { state, time, schedule, reject } = call
     allow({ state, reject, caller: file.user })
-    if (unsentImages(state, file.user).length >= UNSENT_IMAGES_MAX)
+    if (uploadsOf(state, file.user).length >= UNSENT_IMAGES_MAX)
       reject(`You have ${UNSENT_IMAGES_MAX} unsent images. Try again tomorrow.`)
     if (state.fileBytes + file.bytes > FILE_BYTES_MAX[planOf(call)])
       reject('The storage of this plan is full.')
     state.files[id] = file
     state.fileBytes += file.bytes
-    state.uploads.push({ id, until: time + DAY })
+    state.uploads.push(id)
+    schedule(id, time + DAY, 'expireUpload', [id])
   },
-  expireUpload(call: Change, id: string) {
-    if (call.state.uploads.some((upload) => upload.id === id)) removeFile(call.state, id, call)
+  expireUpload(call: Call, id: string) {
+    if (call.state.uploads.includes(id)) removeFile(call, id)
   },
-  replied({ state }: Change, effect: string, { result }: EffectOutcome<string>) {
-    const { id } = state.outbox[effect].args as { id: number }
-    delete state.outbox[effect]
+  replied({ state }: Call, { result }: EffectOutcome<string>, { id }: Question) {
+    delete state.replyEffects[id]
     const message = state.messages[id]
-    if (message.kind !== 'pending') return
     const text = printable(result ?? '').slice(0, TEXT_MAX)
     message.kind = 'bot'
     message.text = text.toWellFormed() || 'I could not answer that. Please ask again.'
   },
-  presence({ state }: Change, arrived: string[], left: string[]) {
+  presence({ state }: Call, arrived: string[], left: string[]) {
     state.here = state.here.filter((user) => !left.includes(user))
     state.here.push(...arrived)
   },
-}
-
-// The remaining calls are methods, whose actions the reducer applies. The log should say who has joined, left, got a role or paid, and a
-// mutation would log only the changed fields. An erasure or a digest changes hundreds of items, which a mutation would log one by one.
-export const methods = {
-  create: checked([Name], (call: Call, name): Action => {
-    const slug = call.room!.slice(workspaceRoom('').length)
-    if (!isSlug(slug)) return call.reject(WRONG_NAME)
-    if (call.state.slug) return call.reject('A workspace with that name exists.')
-    return { ...joining(call, slug, 'owner'), workspace: { id: call.uuid(), slug, name } }
-  }),
-  join: checked([v.string()], (call: Call, code): Action | null => {
-    const { state, caller, time, reject } = call
-    if (caller && caller in state.members) return null
-    const invitation = state.invitations.find((open) => open.code === code && time < open.until)
-    if (!invitation) return reject('This invitation has expired or has been used. Ask for a new one.')
-    if (Object.keys(state.members).length >= MEMBERS_MAX) return reject('This workspace is full.')
-    return { ...joining(call, state.slug, invitation.role), code }
-  }),
-  setRole: checked(
-    [v.string(), v.picklist(['member', 'admin', 'owner'])],
-    (call: Call, user, role): Action => {
-      if (allow(call, 'owner').user === user || !Object.hasOwn(call.state.members, user))
-        return call.reject('Choose another member.')
-      return { type: 'ROLE_SET', user, role }
-    },
-  ),
-  /** Members can remove themselves, and those of a lower rank. */
-  remove: checked([v.string()], (call: Call, user): Action => {
-    const own = allow(call)
-    if (!Object.hasOwn(call.state.members, user)) return call.reject('There is no such member.')
-    if (user !== own.user && RANKS[own.role] <= RANKS[call.state.members[user].role])
-      return call.reject('You may not remove that member.')
-    call.also(accountRoom(user), 'setMember', [call.state.slug, false])
-    return { type: 'LEFT', user }
-  }),
-}
-
-export const internal = {
   /** Stripe repeats an event for days, which is longer than the cluster remembers a request id. */
-  paid({ state, reject }: Call, payment: string, workspace: string): Action | null {
+  paid({ state, time, reject }: Call, payment: string, workspace: string) {
     // A stranger may have taken the slug since the payment began.
-    if (state.id !== workspace || Object.keys(state.members).length === 0)
-      return reject('The workspace is closed.')
-    return state.payments.includes(payment) ? null : { type: 'PAID', payment }
+    if (state.id !== workspace || Object.keys(state.members).length === 0) reject('The workspace is closed.')
+    if (state.payments.includes(payment)) return
+    state.payments.push(payment)
+    state.proUntil = Math.max(state.proUntil, time) + 30 * DAY
   },
-  /** Version 0.1.11 of this application changed accounts by effects. One that is open during the upgrade fails, and ends here. */
-  listed({ state, read, also }: Call, effect: string): Action {
-    const user = state.outbox[effect].user!
-    if (obstacle(read(accountRoom(user)), state.slug) !== null) return { type: 'ERASING', user }
-    also(accountRoom(user), 'setMember', [state.slug, user in state.members])
-    return { type: 'SENT', effect }
+  /** A digest has only counts, so no mailbox keeps the text of a deleted account. */
+  digest(call: Call) {
+    const { state } = call
+    state.digestAt = null
+    for (const member of Object.values(state.members)) {
+      const channels = unreadOf(state, member)
+        .filter(({ unread }) => unread > 0)
+        .map(({ channel, unread }) => ({ channel, unread }))
+      if (channels.length === 0) continue
+      sendDigest(call, member, { to: member.email, workspace: state.name, slug: state.slug, channels })
+    }
   },
-  sent: (_: Call, effect: string): Action => ({ type: 'SENT', effect }),
-  erase: (_: Call, user: string): Action => ({ type: 'ERASING', user }),
-  eraseSome: (): Action => ({ type: 'ERASED_SOME' }),
-  digest: (): Action => ({ type: 'DIGESTED' }),
+  erase(call: Call, user: string) {
+    const { state } = call
+    if (user in state.members) removeMember(call, user)
+    if (user in state.posts && !state.erasing.includes(user)) state.erasing.push(user)
+    scheduleErasure(call)
+  },
+  eraseSome(call: Call) {
+    const { posts, erasing } = call.state
+    const [user] = erasing
+    const ids = posts[user].splice(-ERASED_AT_ONCE)
+    for (const id of ids) eraseMessage(call, id)
+    if (posts[user].length === 0) {
+      delete posts[user]
+      erasing.shift()
+    }
+    scheduleErasure(call)
+  },
 }
 
 export const views = {
@@ -336,15 +350,6 @@ export const signals = {
 }
 
 export const audience = ({ state, caller }: Viewer) => caller in state.members
-export const effects = (state: State) => state.outbox
 export const present = (state: State) => state.here
 export const ended = ({ members, erasing, uploads }: State) =>
   Object.keys(members).length === 0 && erasing.length === 0 && uploads.length === 0
-
-/** A timer must differ from the one before, which the arguments ensure. */
-export function wake({ erasing: [user], posts, uploads: [upload], digestAt }: State) {
-  if (user) return { at: 0, method: 'eraseSome', args: [user, posts[user].length] }
-  if (upload && upload.until < (digestAt ?? Infinity))
-    return { time: upload.until, method: 'expireUpload', args: [upload.id] }
-  return digestAt === null ? null : { time: digestAt, method: 'digest' }
-}

@@ -1,6 +1,5 @@
 // Tests the kinds and server.ts on one real node, whose clock and effects the tests control.
 
-import { hashPassword } from 'better-auth/crypto'
 import assert from 'node:assert/strict'
 import { mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -103,9 +102,8 @@ test('a stranger sees nothing and can do nothing', async (t) => {
   const refused = { code: 'rejected', message: /not a member|no public page|exists|expired/ }
   for (const view of Object.keys(app.rooms.workspace.views))
     await assert.rejects(eve.query(view, args[view]), refused, view)
-  const { mutations, methods } = app.rooms.workspace
-  for (const method of Object.keys({ ...mutations, ...methods }))
-    await assert.rejects(eve.perform(method, args[method]), refused, method)
+  for (const mutation of Object.keys(app.rooms.workspace.mutations))
+    await assert.rejects(eve.perform(mutation, args[mutation]), refused, mutation)
   await assert.rejects(eve.signal('typing', ['#general']), { code: 'rejected' })
   await assert.rejects(anna.signal('reply'), { code: 'rejected' })
   await assert.rejects(eve.room('login').perform('write', [[]]), /admits no users/)
@@ -176,6 +174,35 @@ test('the digest reaches members with unread messages at 08:00, once', async (t)
     mails.map(({ to, text }) => [to, text]),
     [['ben@example.com', '#general: 1 unread\n\nhttp://localhost/#/acme']],
   )
+})
+
+test('erasing a user cancels their open reply and digest', async (t) => {
+  const { cluster, room, anna, ben } = await acme(t)
+  await ben.perform('post', ['#general', '@bot why?'])
+  await anna.perform('post', ['#general', 'hello'])
+  await room.perform('digest')
+  assert.deepEqual([cluster.effects('reply').length, cluster.effects('digest').length], [1, 1])
+  await room.perform('erase', [callerOf('ben')])
+  await cluster.advance(1000)
+  assert.deepEqual(cluster.effects(), [])
+  assert.doesNotMatch(JSON.stringify(await room.state()), /why|ben/)
+})
+
+test('the digest of the largest workspace fits into one call', async (t) => {
+  const state = structuredClone(app.rooms.workspace.initialState)
+  state.channels = {}
+  for (let n = 0; n < 50; n++) state.channels[`#${String(n).padEnd(30, '-')}`] = Array(1000).fill(0)
+  for (let n = 0; n < 200; n++) {
+    const email = `${n}@example.com`.padStart(254, 'a')
+    state.members[callerOf(crypto.randomUUID())] = { name: 'a', email, role: 'member', joinedAt: n, read: {} }
+  }
+  const cluster = await start({
+    rooms: { ...app.rooms, workspace: { ...app.rooms.workspace, initialState: state } },
+  })
+  t.after(cluster.close)
+  await cluster.room('workspace/acme').perform('digest')
+  const { members } = await cluster.room('workspace/acme').state()
+  assert.equal(Object.values(members).filter(({ digestEffect }) => digestEffect).length, 200)
 })
 
 test('the bot has a daily limit, which a payment raises for 30 days', async (t) => {
@@ -294,37 +321,6 @@ test('an account changes in the same call as its workspace', async (t) => {
   )
 })
 
-test('an open effect of version 0.1.11 still changes the account', async (t) => {
-  const workspace = {
-    ...app.rooms.workspace,
-    internal: { ...app.rooms.workspace.internal, old: (_, user) => ({ type: 'OLD', user }) },
-  }
-  workspace.reduce = (state, action, world) => {
-    if (action.type !== 'OLD') return app.rooms.workspace.reduce(state, action, world)
-    const { user } = action
-    app.rooms.workspace.reduce(
-      state,
-      { type: 'JOINED', user, name: user, email: '', role: 'member', workspace: { slug: 'acme' } },
-      world,
-    )
-    state.outbox[world.uuid()] = {
-      run: 'room',
-      args: { room: accountRoom(user), method: 'list', args: [{ slug: 'acme', isMember: true, index: 1 }] },
-      method: 'listed',
-      user,
-    }
-  }
-  const cluster = await start({ rooms: { ...app.rooms, workspace } })
-  t.after(cluster.close)
-  await cluster.room(accountRoom('app:eve')).perform('close')
-  for (const user of ['app:anna', 'app:eve']) await cluster.room('workspace/acme').perform('old', [user])
-  const { members, outbox } = await cluster.room('workspace/acme').state()
-  assert.deepEqual([Object.keys(members), outbox], [['app:anna'], {}])
-  assert.deepEqual((await cluster.room(accountRoom('app:anna')).state()).workspaces, [
-    { slug: 'acme', isMember: true },
-  ])
-})
-
 test('an image is removed if it is not sent, or with its account', async (t) => {
   const { cluster, anna, ben, eve, close } = await acme(t, { server })
   const [sent] = await Promise.all([ben, ben].map(async (user) => (await (await upload(user)).json()).id))
@@ -355,8 +351,8 @@ test('an image is removed if it is not sent, or with its account', async (t) => 
 })
 
 /** Starts the application with the real time, which better-auth reads. */
-async function withAccounts(t, container = APP) {
-  const cluster = await start(container, { server, time: Date.now() })
+async function withAccounts(t) {
+  const cluster = await start(APP, { server, time: Date.now() })
   t.after(cluster.close)
   const post = (route, body, cookie = '') =>
     cluster.fetch(`/api/auth/${route}`, {
@@ -367,62 +363,6 @@ async function withAccounts(t, container = APP) {
   const { adapter } = await auth.of(cluster).$context
   return { cluster, post, adapter, rows: (model) => adapter.findMany({ model }) }
 }
-
-test('the accounts of version 0.1.11 move to their new rooms, and keep their passwords and sessions', async (t) => {
-  const then = new Date(Date.now() - 30 * DAY).toISOString()
-  const times = { createdAt: then, updatedAt: then }
-  const password = await hashPassword('correct horse')
-  const rows = Object.fromEntries(
-    ['Jose', 'Ben', 'Cleo'].flatMap((name, id) => [
-      [`user ${id}`, { id: `${id}`, name, email: `${id}@example.com`, emailVerified: false, ...times }],
-      [
-        `account ${id}`,
-        { id: `${id}`, accountId: `${id}`, providerId: 'credential', userId: `${id}`, password, ...times },
-      ],
-      [
-        `session ${id}`,
-        {
-          id: `${id}`,
-          token: `token${id}`,
-          userId: `${id}`,
-          expiresAt: new Date(Date.now() + DAY).toISOString(),
-          ...times,
-        },
-      ],
-    ]),
-  )
-  const { migrate, internal, reduce } = app.rooms.auth
-  const former = {
-    ...app.rooms.auth,
-    internal: { ...internal, upgrade: () => ({ type: 'UPGRADED' }) },
-    reduce: (state, action) =>
-      action.type === 'UPGRADED'
-        ? migrate({ rows, index: {}, checks: {}, outbox: {} })
-        : reduce(state, action),
-  }
-  const { cluster, post, adapter } = await withAccounts(t, { rooms: { ...app.rooms, auth: former } })
-  await cluster.room('auth').perform('upgrade')
-  await cluster.advance(5000)
-  assert.ok(!cluster.rooms().includes('auth'))
-  assert.equal(
-    (await adapter.findOne({ model: 'session', where: [{ field: 'token', value: 'token2' }] })).userId,
-    '2',
-  )
-  assert.equal((await post('sign-up/email', { name: 'Eve', email: 'eve@example.com' })).status, 200)
-  assert.equal(await adapter.count({ model: 'user' }), 4)
-  // That version confirmed no address, so the right password gets 403.
-  const signIn = async (tried) =>
-    (await post('sign-in/email', { email: '0@example.com', password: tried })).status
-  assert.deepEqual([await signIn('correct horse'), await signIn('wrong horse')], [403, 401])
-  await assert.rejects(
-    adapter.create({ model: 'user', data: { name: 'jose', nameKey: 'jose', email: 'new@example.com' } }),
-    /has that nameKey/,
-  )
-  await assert.rejects(
-    adapter.create({ model: 'user', data: { name: 'Dan', email: '1@example.com' } }),
-    /has that email/,
-  )
-})
 
 test('better-auth keeps names unique, ends sessions, and deletes all of an account', async (t) => {
   const { cluster, post, adapter, rows } = await withAccounts(t)
