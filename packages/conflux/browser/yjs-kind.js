@@ -129,6 +129,25 @@ function addChunk(call, key, index, text, isLast) {
   return true
 }
 
+/**
+ * Returns the key of an upload's blob. The key has the log's length at the first chunk, so that a later upload with the same id gets
+ * another key. Otherwise a page that is behind could fetch the later content for the earlier entry.
+ *
+ * @param {Stored} yjs
+ * @param {string} upload `u` and the id
+ */
+function blobOfUpload({ blobs, uploads, seq }, upload) {
+  // An earlier version of the kind may have begun the upload under its bare name.
+  if (blobs[upload]?.isWhole === false) return upload
+  return uploads?.[upload] ?? `${upload}-${seq}`
+}
+
+/** @param {Stored} yjs @param {string} blob the key of any blob that is finished or abandoned */
+function forgetUpload({ uploads }, blob) {
+  const [upload] = blob.split('-')
+  if (uploads?.[upload] === blob) delete uploads[upload]
+}
+
 /** @param {Stored} yjs @param {string} key */
 function removeBlob(yjs, key) {
   const blob = yjs.blobs[key]
@@ -233,15 +252,23 @@ export function yjsKind(options) {
           call.reject('The remaining length must be a whole number.')
         if (typeof id !== 'string' || !/^\w{8,40}$/.test(id))
           call.reject('The id of an upload has 8 to 40 letters or digits.')
-        const blob = `u${id}`
-        const { blobs, unfinishedSize } = storedIn(call.state)
+        const yjs = draftOf(call)
+        const upload = `u${id}`
+        const blob = blobOfUpload(yjs, upload)
+        const { blobs, unfinishedSize } = yjs
         checkSpace(call, (blobs[blob]?.size ?? 0) + text.length + remaining, sizeMax)
         // The base that a compaction stages may take half of this.
         if (unfinishedSize + text.length > 2 * sizeMax)
           call.reject('The document has too many unfinished uploads.')
         if (!addChunk(call, blob, index, text, remaining === 0))
           call.reject('The upload has a gap. Send the update again.')
-        if (remaining === 0) append(call, { time: call.time, blob })
+        if (remaining === 0) {
+          forgetUpload(yjs, blob)
+          append(call, { time: call.time, blob })
+        } else {
+          yjs.uploads ??= {}
+          yjs.uploads[upload] = blob
+        }
       },
     },
     internalMutations: {
@@ -259,7 +286,10 @@ export function yjsKind(options) {
         if (!addChunk(call, blob, index, text, false)) call.reject('The staged base has a gap.')
       },
       yjsAbandoned(call, blob) {
-        if (storedIn(call.state).blobs[blob]?.isWhole === false) removeBlob(draftOf(call), blob)
+        if (storedIn(call.state).blobs[blob]?.isWhole !== false) return
+        const yjs = draftOf(call)
+        removeBlob(yjs, blob)
+        forgetUpload(yjs, blob)
       },
       yjsCompacted(call, outcome) {
         const yjs = draftOf(call)

@@ -64,7 +64,7 @@ onBothHosts((host) => {
       await site.advance(600_000)
       const { yjs, derived } = await room.state()
       assert.ok(derived === codeOf(doc) && codeOf(await loadDocument(room)) === derived)
-      assert.equal(yjs.unfinishedSize, 0)
+      assert.deepEqual([yjs.unfinishedSize, yjs.uploads], [0, {}])
       assert.deepEqual([Object.keys(yjs.log).length, Object.keys(yjs.blobs)], [2, [yjs.base.blob]])
       assert.deepEqual(
         [yjs.base.seq, yjs.size, yjs.isCompacting],
@@ -97,6 +97,44 @@ onBothHosts((host) => {
         [baseSeq, codeOf(doc)],
       )
     }
+  })
+
+  test('a reused id of an upload gives an old entry no other content', async (t) => {
+    const { site, anna, room } = await open(t)
+    const doc = new Y.Doc()
+    async function upload(word) {
+      const update = updateOf(doc, (text) => text.insert(0, word))
+      await anna.perform('yjsUpload', ['12345678', 0, update.slice(0, 4), update.length - 4])
+      // Another entry and a compaction come between the chunks.
+      await anna.perform('yjsPush', [base64(Y.encodeStateAsUpdate(new Y.Doc()))])
+      await site.advance(2000)
+      await anna.perform('yjsUpload', ['12345678', 1, update.slice(4), 0])
+    }
+    await upload('old')
+    const { base } = (await room.state()).yjs
+    const { entries } = await anna.query('yjsAfter', [base.seq, base.time])
+    await site.advance(2000)
+    await upload('new')
+    assert.equal(await anna.query('yjsBlob', [entries[0].blob, 0]), null)
+    assert.equal(codeOf(await loadDocument(room)), 'newold')
+  })
+
+  test('an upload that was stored under its bare id can be finished', async (t) => {
+    const update = updateOf(new Y.Doc(), (text) => text.insert(0, 'begun'))
+    const yjs = {
+      seq: 0,
+      base: { seq: 0, time: 0, blob: null },
+      log: {},
+      blobs: { u12345678: { chunks: [update.slice(0, 4)], size: 4, isWhole: false } },
+      size: 0,
+      unfinishedSize: 4,
+      isCompacting: false,
+    }
+    const app = APP.replace('initialState: {', `initialState: { yjs: ${JSON.stringify(yjs)},`)
+    const { site, anna, room } = await open(t, { app })
+    await anna.perform('yjsUpload', ['12345678', 1, update.slice(4), 0])
+    await site.advance(2000)
+    assert.equal((await room.state()).derived, 'begun')
   })
 
   test('a compaction waits for a pause, but for at most ten seconds', async (t) => {

@@ -34,6 +34,8 @@ export interface YjsStored {
   log: Record<string, YjsEntry[]>
   /** The base and the long updates. */
   blobs: Record<string, { chunks: string[]; size: number; isWhole: boolean }>
+  /** The key of the blob of each unfinished upload, by `u` and the upload's id. */
+  uploads?: Record<string, string>
   /** The characters of all whole blobs, and of the entries after the base. */
   size: number
   /** The characters of the other blobs. */
