@@ -124,7 +124,8 @@ class Client {
 
   constructor(addresses, options = {}) {
     // Not `new URL('.', import.meta.url)`: bundlers take that for an import of a file.
-    const given = [addresses ?? String(import.meta.url).replace(/[?#].*/, '').replace(/[^/]*$/, '')].flat()
+    // webpack would replace `import.meta.url` by the path of this file on the build machine.
+    const given = [addresses ?? String(import.meta.webpack ? '' : import.meta.url).replace(/[?#].*/, '').replace(/[^/]*$/, '')].flat()
     if (typeof fetch !== 'function') throw new TypeError('conflux: there is no global fetch. Under jest with jsdom, provide that of Node')
     if (given.length === 0) throw new TypeError('conflux: there is no address')
     this.#bases = given.map(base)

@@ -19,7 +19,7 @@ for (const found of fs
   const name = found.replaceAll(path.sep, '/')
   const { code } = transformSync(fs.readFileSync(`browser/${name}`, 'utf8'), {
     format: 'cjs',
-    define: { 'import.meta.url': '""' },
+    define: { 'import.meta.url': '""', 'import.meta.webpack': 'undefined' },
   })
   const folder = path.dirname(`cjs/${name}`)
   fs.mkdirSync(folder, { recursive: true })

@@ -34,6 +34,7 @@ for (const entry of ['page.js', 'page.cjs']) {
   test(`webpack bundles ${entry} for browsers, and its store performs`, async (t) => {
     const { file, warnings } = await bundleWithWebpack(entry, `${entry}.cjs`, { target: 'web' })
     assert.deepEqual(warnings, [])
+    assert.ok(!fs.readFileSync(file, 'utf8').includes('file:///'), 'the bundle has a path of this machine')
     const { connect, useConflux } = createRequire(import.meta.url)(file)
     assert.equal(typeof useConflux, 'function')
     const store = connect((await serve(t, words)).url, words)
@@ -45,6 +46,20 @@ for (const entry of ['page.js', 'page.cjs']) {
     }
   })
 }
+
+test('a bundler drops an unused client, and keeps the import of the zones', async () => {
+  const { outputFiles, warnings } = await esbuild.build({
+    stdin: {
+      contents: "import { connect } from 'conflux/client'\nimport 'conflux/zones'",
+      resolveDir: root,
+    },
+    bundle: true,
+    format: 'esm',
+    write: false,
+  })
+  // esbuild warns of an import that it ignores.
+  assert.deepEqual([outputFiles[0].text.length, warnings], [0, []])
+})
 
 const SERVER_BUNDLERS = {
   async webpack(filename, external) {
