@@ -18,3 +18,7 @@ for (const [resolution, module] of Object.entries(MODULES)) {
     })
   }
 }
+
+test('the clients accept an undefined token under exactOptionalPropertyTypes', () => {
+  assert.deepEqual(runTool('tsc', ['--project', 'types/tsconfig.optional.json']), { status: 0, output: '' })
+})
