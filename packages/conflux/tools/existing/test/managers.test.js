@@ -114,3 +114,17 @@ test('a new project installs and passes its tests with pnpm', (t) => {
   folder.run('conflux init my-app')
   folder.run('pnpm install && pnpm test', 'my-app')
 })
+
+test('a new project installs and builds with Yarn', (t) => {
+  const folder = newFolder(t)
+  folder.run('conflux init my-app')
+  // Yarn does not read npm's settings, and under CI it would refuse to write a lockfile.
+  const registry = new URL(folder.run('npm config get registry'))
+  folder.run('yarn install && yarn build', 'my-app', {
+    YARN_NPM_REGISTRY_SERVER: registry.href,
+    YARN_UNSAFE_HTTP_WHITELIST: registry.hostname,
+    YARN_ENABLE_IMMUTABLE_INSTALLS: 'false',
+    YARN_ENABLE_TELEMETRY: 'false',
+    YARN_GLOBAL_FOLDER: folder.at('yarn'),
+  })
+})
