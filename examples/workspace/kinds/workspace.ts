@@ -40,7 +40,8 @@ import {
 } from './workspace-state.ts'
 
 export { initialState } from './workspace-state.ts'
-export const version = 2
+// The highest version among the kinds must never fall, and a kind of the previous example had version 3.
+export const version = 4
 
 type Viewer = ViewContext<State>
 

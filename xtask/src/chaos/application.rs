@@ -120,13 +120,13 @@ impl Application {
     /// Returns the script for upgrade number `upgrades`, given the original.
     pub(super) fn upgraded(self, source: &str, upgrades: u64) -> String {
         let version = format!("export const version = {upgrades} + 1");
-        // The chat's workspaces start at version 2.
+        // The chat's workspaces start at version 4.
         if self == Application::Chat {
             return format!(
                 "{source}
 const withEdition = (state) => ({{ ...state, edition: {upgrades} }})
 rooms.workspace = {{
-  ...rooms.workspace, version: {upgrades} + 2, migrate: withEdition, initialState: withEdition(rooms.workspace.initialState),
+  ...rooms.workspace, version: {upgrades} + 4, migrate: withEdition, initialState: withEdition(rooms.workspace.initialState),
 }}
 "
             );
