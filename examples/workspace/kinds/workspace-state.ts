@@ -122,6 +122,11 @@ export function askBot({ state, elapsed, run }: Call, question: Question) {
   state.replyEffects[question.id] = run('reply', question, { done: 'replied', until: elapsed + 300_000 })
 }
 
+export function cancelReply({ state, cancel }: Call, id: number) {
+  cancel(state.replyEffects[id])
+  delete state.replyEffects[id]
+}
+
 export function scheduleDigest({ state, time, schedule }: Call) {
   if (state.digestAt !== null) return
   const day = Math.floor((time - DIGEST_TIME) / DAY) + 1
@@ -196,12 +201,9 @@ export function scheduleErasure({ state, time, schedule }: Call) {
 }
 
 export function eraseMessage(call: Call, id: number) {
-  const { state, cancel } = call
+  const { state } = call
   const { channel, time, image } = state.messages[id]
   if (image) removeFile(call, image)
-  if (id in state.replyEffects) {
-    cancel(state.replyEffects[id])
-    delete state.replyEffects[id]
-  }
+  if (id in state.replyEffects) cancelReply(call, id)
   state.messages[id] = { id, channel, time, kind: 'erased', name: '', text: '', image: null }
 }

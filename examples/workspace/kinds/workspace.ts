@@ -27,6 +27,7 @@ import {
   type State,
   append,
   askBot,
+  cancelReply,
   changeRole,
   endUpload,
   eraseMessage,
@@ -268,6 +269,10 @@ export const internalMutations = {
     const { state } = call
     if (user in state.members) removeMember(call, user)
     if (user in state.posts && !state.erasing.includes(user)) state.erasing.push(user)
+    // The user's questions must not reach the model while the messages wait for their erasure.
+    for (const id of Object.keys(state.replyEffects).map(Number)) {
+      if (state.posts[user]?.includes(id)) cancelReply(call, id)
+    }
     scheduleErasure(call)
   },
   eraseSome(call: Call) {

@@ -183,8 +183,8 @@ test('erasing a user cancels their open reply and digest', async (t) => {
   await room.perform('digest')
   assert.deepEqual([cluster.effects('reply').length, cluster.effects('digest').length], [1, 1])
   await room.perform('erase', [callerOf('ben')])
-  await cluster.advance(1000)
   assert.deepEqual(cluster.effects(), [])
+  await cluster.advance(1000)
   assert.doesNotMatch(JSON.stringify(await room.state()), /why|ben/)
 })
 
