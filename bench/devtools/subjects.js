@@ -20,12 +20,7 @@ export async function startNode(conflux, items, flags = ['--audit', '--history',
     nodes: [{ pid, http }],
     ask,
     signIn,
-  } = await startCluster(
-    job,
-    new URL('containers/items.js', import.meta.url),
-    ['--cluster-size', '1', ...flags],
-    [`d${started++}`],
-  )
+  } = await startCluster(job, new URL('containers/items.js', import.meta.url), flags, [`d${started++}`])
   const clients = await Promise.all(Array.from({ length: SOCKETS }, () => signIn()))
   for (let left = Math.ceil(items); left > 0; left -= ITEMS_PER_FILL)
     await ask('/perform', { method: 'fill', args: [Math.min(left, ITEMS_PER_FILL)] })

@@ -63,7 +63,7 @@ export async function routes({ conflux, rounds, scale }) {
   } = await startCluster(
     { subject: 'script', conflux, server: '' },
     new URL('containers/functions.js', import.meta.url),
-    [...SERVER, '--cluster-size', '1'],
+    SERVER,
     ['r0'],
   )
   const addresses = [users, new URL((await startNode('fetch.js')).url).host]
