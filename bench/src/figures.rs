@@ -139,7 +139,7 @@ pub(crate) fn median(of: impl IntoIterator<Item = f64>) -> f64 {
     }
 }
 
-/// `bench/RESULTS.md`.
+/// Returns the text of `RESULTS.md`.
 pub(crate) fn report(figures: &Figures<Subject>, options: &CompareOptions) -> String {
     let mut report = String::from("# Conflux beside its peers\n\n");
     let rounds = options.rounds;

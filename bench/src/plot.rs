@@ -1,4 +1,4 @@
-//! The plots of `bench/RESULTS.md` and `bench/TRANSFER.md`.
+//! The plots of `RESULTS.md` and `TRANSFER.md`.
 
 use std::fmt::Display;
 

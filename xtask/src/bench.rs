@@ -4,15 +4,15 @@
 use std::path::Path;
 
 use crate::npm;
-use crate::packing::build_javascript;
+use crate::packing::{build_javascript, create_directory};
 use crate::steps::{Failure, run};
 use crate::tools::{on_path, package};
 
 pub(crate) const HELP: &str = "\
-Benchmarks conflux on this machine. Without a command, it runs all benchmarks except `cards`, `neighbours`, `large`, `writes`, `sleep`, `scale`, `server`, `tables`, `texts`, `keep`, `devtools` and `npm`.
+Benchmarks conflux on this machine. Without a command, it runs `compare`, `transfer`, `users` and `alone`.
 
 Commands:
-  compare   against plain openraft and etcd; writes bench/RESULTS.md and its plot
+  compare   against plain openraft and etcd; writes target/bench/RESULTS.md and its plot
   transfer  money transfers, against PostgreSQL, and between rooms; writes bench/TRANSFER.md, its plot, and bench/ACROSS.md
   users     10,000 users' sockets, and transfers over sockets against PostgreSQL; writes bench/USERS.md
   cards     a card game in many rooms, against Colyseus, Durable Objects and plain ws, and the limits of rooms; writes bench/CARDS.md
@@ -27,8 +27,7 @@ Commands:
   texts     a keystroke in a Yjs document, against Hocuspocus; prints a table
   keep      the cost of the continuous backup, what a lost machine loses, an outage of the bucket, and restores; prints a table
   devtools  the devtools page in Chromium under load, with a long history and with large states; prints a table
-  npm       the npm package against conflux 1.1.8; writes bench/NPM.md
-  alone     histories, states, clusters, actions, reads, subscribers, failover, catch-up, scripts and memory; writes bench/ALONE.md
+  alone     histories, states, clusters, actions, reads, subscribers, failover, catch-up, scripts and memory; writes target/bench/ALONE.md
 
 Usage: cargo xtask bench [OPTIONS]
        cargo xtask bench compare [--rounds N] [--seconds S] [--callers N,...]
@@ -45,7 +44,6 @@ Usage: cargo xtask bench [OPTIONS]
        cargo xtask bench texts [--rounds N] [--scale FACTOR] [--conflux PATH]
        cargo xtask bench keep [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
        cargo xtask bench devtools [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
-       cargo xtask bench npm [--rounds N] [--seconds S]
        cargo xtask bench alone [--seconds S] [--kills N] [--state-max BYTES] [--history-max ACTIONS]
 
 Options:
@@ -59,7 +57,7 @@ Options:
                          tables: any of boards, page, search, live, rate, selects, rooms, calls, import and rebuild;
                          keep: any of calls, loss, outage and restore;
                          sleep: any of calls, restart, away, repair, backup, purge and upgrade; scatter ages the file first, and small has ten million small rooms
-  --subjects NAME,...    users: rust, script, postgres; cards: ws, colyseus, objects, rust, script, mutations, one, single. A partial run writes no page
+  --subjects NAME,...    users: rust, script, postgres; cards: ws, colyseus, objects, rust, script, reducer, one, single. A partial run writes no page
   --sockets N            the number of sockets with a shared view (default: 10000)
   --connections N,...    the numbers of players; N:ACTIVE also sets the number of active rooms (default: 3000:100,10000:500)
   --rooms N              the number of rooms for cost, size and failover; timers and webhooks use a tenth (default: 100000)
@@ -83,6 +81,8 @@ Examples:
 /// A `conflux-bench` command, which writes one results page.
 struct Part {
     name: &'static str,
+    /// The directory of the page. The repository keeps only the pages from which the manual quotes.
+    out: &'static str,
     options: &'static [&'static str],
     /// The required Debian packages, each with a file that shows it is installed.
     packages: &'static [(&'static str, &'static str)],
@@ -94,6 +94,7 @@ const BUILD_SERVERS: &str = "cargo build --profile dist -p conflux-cli --bin con
 const PARTS: [Part; 4] = [
     Part {
         name: "compare",
+        out: "target/bench",
         options: &["--rounds", "--seconds", "--callers"],
         packages: &[
             ("etcd-server", "/usr/bin/etcd"),
@@ -104,22 +105,26 @@ const PARTS: [Part; 4] = [
     },
     Part {
         name: "transfer",
+        out: "bench",
         options: &["--rounds", "--seconds", "--callers", "--accounts", "--only", "--conflux"],
         packages: &[("postgresql", "/usr/bin/pg_ctlcluster")],
     },
     Part {
         name: "users",
+        out: "bench",
         options: &["--rounds", "--seconds", "--only", "--subjects", "--sockets"],
         packages: &[("postgresql", "/usr/bin/pg_ctlcluster")],
     },
-    Part { name: "alone", options: &["--seconds", "--kills", "--state-max", "--history-max"], packages: &[] },
+    Part {
+        name: "alone",
+        out: "target/bench",
+        options: &["--seconds", "--kills", "--state-max", "--history-max"],
+        packages: &[],
+    },
 ];
 
 /// Builds and runs the benchmarks. `words` are the command-line arguments.
 pub(crate) fn bench(root: &Path, words: &[&str]) -> Result<(), Failure> {
-    if let ["npm", rest @ ..] = words {
-        return npm(root, rest);
-    }
     if let ["cards", rest @ ..] = words {
         return cards(root, rest);
     }
@@ -195,7 +200,8 @@ pub(crate) fn bench(root: &Path, words: &[&str]) -> Result<(), Failure> {
         let words = words.chunks(2).filter(|pair| part.options.contains(&pair[0])).flatten();
         let words = words.copied().collect::<Vec<_>>().join(" ");
         let program = if words.contains("--conflux ") { "" } else { " --conflux target/dist/conflux" };
-        let line = format!("bench/target/release/conflux-bench {}{program} --out bench {words}", part.name);
+        create_directory(&root.join(part.out))?;
+        let line = format!("bench/target/release/conflux-bench {}{program} --out {} {words}", part.name, part.out);
         run(root, line.trim_end(), &[])?;
     }
     Ok(())
@@ -236,18 +242,4 @@ fn install_browser(root: &Path) -> Result<(), Failure> {
     let chromium = std::env::var_os("CONFLUX_CHROMIUM").is_some() || on_path("chromium");
     package(root, "chromium", chromium, "the page runs in it: `sudo apt-get install chromium`")?;
     build_javascript(root)
-}
-
-/// Benchmarks the npm package against conflux 1.
-fn npm(root: &Path, words: &[&str]) -> Result<(), Failure> {
-    package(
-        root,
-        "redis-server",
-        on_path("redis-server"),
-        "the Redis benchmark needs it: `sudo apt-get install redis-server`",
-    )?;
-    npm::pack(root)?;
-    run(root, "npm install --no-package-lock --prefix bench/npm", &[])?;
-    let line = format!("node bench/npm/compare.js --package {} {}", npm::file(), words.join(" "));
-    run(root, line.trim_end(), &[])
 }

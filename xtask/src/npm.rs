@@ -15,11 +15,6 @@ use crate::steps::{Failure, feed, run};
 /// How long an example may take.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Returns the name of the file that [`pack`] creates.
-pub(crate) fn file() -> String {
-    format!("conflux-{VERSION}.tgz")
-}
-
 /// Builds the package for this machine: a `.tgz` in the directory of the workspace.
 pub(crate) fn pack(root: &Path) -> Result<(), Failure> {
     run(root, "cargo build --profile dist -p conflux-napi -p conflux-cli", &[])?;
