@@ -36,7 +36,7 @@ const { jobs, skipped, isFull, isCheck, isHelp } = checkedOptions()
 if (isHelp) console.log(HELP)
 if (isHelp || isCheck) process.exit()
 for (const { subject, conflux, server } of jobs) {
-  const program = { rust: server, script: conflux, mutations: conflux, one: conflux, single: server }[subject]
+  const program = { rust: server, script: conflux, reducer: conflux, one: conflux, single: server }[subject]
   if (program && !existsSync(program))
     refuse(`${program} does not exist; \`cargo xtask bench cards\` builds it`)
 }

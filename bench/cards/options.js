@@ -18,7 +18,7 @@ import { built, integer, names } from '../launcher/options.js'
  */
 
 const SECTIONS = ['load', 'quiet', 'cost', 'size', 'failover', 'timers', 'webhooks']
-const SUBJECTS = ['ws', 'colyseus', 'objects', 'rust', 'script', 'mutations', 'one', 'single']
+const SUBJECTS = ['ws', 'colyseus', 'objects', 'rust', 'script', 'reducer', 'one', 'single']
 export const ONE_NODE = ['one', 'single']
 
 /** One node admits only 3/8 of its open file limit as sockets, and `workerd` has several open files for each table. */

@@ -13,15 +13,15 @@ const TITLES = {
   objects: 'Durable Objects',
   rust: 'conflux in Rust',
   script: 'conflux as a script',
-  mutations: 'conflux with mutations',
+  reducer: 'conflux with a reducer',
   one: 'one synced node',
   single: 'one node in memory',
 }
 
 /** The subjects whose ratios are reported, by peer. */
 const COMPARED = {
-  objects: ['rust', 'script', 'mutations', 'one'],
-  colyseus: ['rust', 'script', 'mutations', 'one', 'single'],
+  objects: ['rust', 'script', 'reducer', 'one'],
+  colyseus: ['rust', 'script', 'reducer', 'one', 'single'],
   ws: ['rust', 'script'],
 }
 
@@ -80,9 +80,9 @@ second: compare the server CPU, too.
 - **Durable Objects**: [one object for each table](cards/servers/objects.js), which syncs each move before a player sees it. They run in \`workerd\` from npm,
   which is one local process with one thread, and not Cloudflare's service.
 - **conflux**: three processes; a quorum syncs each move before a player sees it. The container is [in Rust](../crates/cli/examples/bench_server.rs) or
-  [a script](cards/containers/table.js). Players are guests who use \`users.js\`, spread evenly over the nodes. Each has a loopback address of its own, and
+  [a script with mutations](cards/containers/table-mutations.js). Players are guests who use \`users.js\`, spread evenly over the nodes. Each has a loopback address of its own, and
   the limits on messages a second are raised. CPU and memory are the sums of the three nodes. Both programs use mimalloc.
-- **conflux with mutations**: the same three processes, with [mutations](writes/containers/cards-mutations.js) in place of the methods and the reducer.
+- **conflux with a reducer**: the same three processes, with [methods and a reducer](cards/containers/table.js) in place of the mutations.
 - **one synced node**: the script and the same players, without replication.
 - **one node in memory**: the Rust container and the same players, without replication or a disk. It shows what those two cost.
 

@@ -86,8 +86,7 @@ async function colyseus() {
 
 /** @param {import('./options.js').Job} job @returns {Promise<Join>} */
 async function conflux(job) {
-  const script =
-    job.subject === 'mutations' ? '../writes/containers/cards-mutations.js' : 'containers/table.js'
+  const script = job.subject === 'reducer' ? 'containers/table.js' : 'containers/table-mutations.js'
   const cluster = await startCluster(
     job,
     new URL(script, import.meta.url),
@@ -127,7 +126,7 @@ export const subjects = {
   objects,
   rust: conflux,
   script: conflux,
-  mutations: conflux,
+  reducer: conflux,
   one: conflux,
   single: conflux,
 }

@@ -8,7 +8,7 @@ import { fail, freePorts, start, succeeds, until } from './processes.js'
 
 /**
  * @typedef {object} Programs
- * @property {string} subject `script`, `mutations` and `one` run a script; `rust` and `single` run the Rust container, `single` without a disk
+ * @property {string} subject `script`, `reducer` and `one` run a script; `rust` and `single` run the Rust container, `single` without a disk
  * @property {string} conflux the program that runs scripts
  * @property {string} server the program with the Rust container
  */
@@ -55,7 +55,7 @@ export async function startCluster(
     .slice(0, 3)
     .map((id, nth) => `${id}=${addresses[3 * nth]}`)
     .join()
-  const isScript = ['script', 'mutations', 'one'].includes(subject)
+  const isScript = ['script', 'reducer', 'one'].includes(subject)
   const container = isScript ? [fileURLToPath(script)] : []
   const variables = {
     BENCH_CONTAINER: 'table',

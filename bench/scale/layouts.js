@@ -81,7 +81,7 @@ async function startForwarder(id, targets) {
 /** @param {import('../launcher/options.js').Run} run @param {Layout} layout @param {'cards' | 'calls'} workload */
 export async function measure({ conflux, scale }, { logs, nodes: size, entry }, workload) {
   const idsOf = () => Array.from({ length: size }, () => `n${started++}`)
-  const script = workload === 'cards' ? 'table.js' : 'limits.js'
+  const script = workload === 'cards' ? 'table-mutations.js' : 'limits.js'
   /** @type {Awaited<ReturnType<typeof startCluster>>[]} */
   const clusters = []
   while (clusters.length < logs)

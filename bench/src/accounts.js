@@ -1,16 +1,13 @@
-// The balances by account. The reducer changes them in place.
+// The balances by account.
 import { accounts, balance } from './size.js'
 
-export const initialState = Array.from({ length: accounts }, () => balance)
+export const initialState = { balances: Array.from({ length: accounts }, () => balance) }
 
-export const methods = {
+export const mutations = {
   transfer({ state, reject }, from, to, amount) {
-    if (state[from] < amount) reject('the balance is short')
-    return { from, to, amount }
+    const { balances } = state
+    if (balances[from] < amount) reject('the balance is short')
+    balances[from] -= amount
+    balances[to] += amount
   },
-}
-
-export function reduce(state, { from, to, amount }) {
-  state[from] -= amount
-  state[to] += amount
 }

@@ -2,27 +2,31 @@
 export const rooms = true
 export const initialState = { balances: [] }
 
-export const methods = {
-  open: (context, count, balance) => ({ count, balance }),
+export const mutations = {
+  open({ state }, count, balance) {
+    for (let nth = 0; nth < count; nth++) state.balances.push(balance)
+  },
   transfer({ state, reject }, from, to, amount) {
-    if (state.balances[from] < amount) reject('the balance is short')
-    return { from, to, amount }
+    const { balances } = state
+    if (balances[from] < amount) reject('the balance is short')
+    balances[from] -= amount
+    balances[to] += amount
   },
   pay({ state, also, reject }, room, amount) {
-    if (state.balances[0] < amount) reject('the balance is short')
+    const { balances } = state
+    if (balances[0] < amount) reject('the balance is short')
+    balances[0] -= amount
     also(room, 'receive', [amount])
-    return { from: 0, amount }
   },
-  holds: ({ state, reject }, account, balance) =>
-    state.balances[account] === balance ? null : reject('it has another balance'),
+  holds({ state, reject }, account, balance) {
+    if (state.balances[account] !== balance) reject('it has another balance')
+  },
 }
 
-export const internal = { receive: (context, amount) => ({ to: 0, amount }) }
+export const internalMutations = {
+  receive({ state }, amount) {
+    state.balances[0] += amount
+  },
+}
 
 export const views = { balances: ({ state }) => state.balances }
-
-export function reduce(state, { count, balance, from, to, amount }) {
-  if (count !== undefined) state.balances = Array.from({ length: count }, () => balance)
-  if (from !== undefined) state.balances[from] -= amount
-  if (to !== undefined) state.balances[to] += amount
-}

@@ -114,9 +114,12 @@ async fn measure(subject: Subject, options: &Options) -> Result<Value, String> {
     for user in 0..SOCKETS {
         sockets.push(Socket::connect(cluster.port_of(user), user).await?.into_caller());
     }
-    // The hot rooms come last, so they are awake.
     let balance = work.expected()[0];
-    perform_all(&sockets, "open", (0..accounts / size).rev().map(|room| (room, format!("[{size},{balance}]")))).await?;
+    // All accounts at once could exceed the size of a patch.
+    let step = size.min(10);
+    let open = |nth: u32| (nth * step / size, format!("[{step},{balance}]"));
+    // The hot rooms come last, so they are awake.
+    perform_all(&sockets, "open", (0..accounts / step).rev().map(open)).await?;
     if subject == Subject::Asleep {
         while cluster.json("/status").await?["rooms_asleep"].as_u64() < Some((accounts - 2 * hot).into()) {
             tokio::time::sleep(seconds / 10).await;

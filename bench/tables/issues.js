@@ -2,7 +2,6 @@
 
 /** @typedef {{ title: string, status: string, priority: string, assignee: string | null, position: number, opened: number }} Issue */
 /** @typedef {{ lastId: number, issues: Record<number, Issue> }} State */
-/** @typedef {{ id?: number, patch?: Partial<Issue>, count?: number, room?: string }} Action */
 
 export const STATUSES = ['backlog', 'todo', 'doing', 'done']
 export const PROJECTS_PER_ORG = 10
@@ -38,17 +37,20 @@ export const rooms = true
 /** @type {State} */
 export const initialState = { lastId: 0, issues: {} }
 export const views = { size: (/** @type {{ state: State }} */ { state }) => state.lastId }
-/** @type {Record<string, (context: { state: State, room: string }, ...args: any[]) => Action>} */
-export const methods = {
-  fill: ({ room }, count) => ({ room, count }),
-  edit: (_, id, patch) => ({ id, patch }),
-  open: ({ state }, id) => ({ id, patch: { opened: state.issues[id].opened + 1 } }),
-}
-
-/** @param {State} state @param {Action} action */
-export function reduce(state, { id, patch, count = 0, room = '' }) {
-  if (id) Object.assign(state.issues[id], patch)
-  for (let nth = 0; nth < count; nth++) state.issues[++state.lastId] = issueOf(room, state.lastId)
+/** @type {Record<string, (context: { state: State, room: string }, ...args: any[]) => void>} */
+export const mutations = {
+  fill({ state, room }, count) {
+    for (let nth = 0; nth < count; nth++) {
+      const id = ++state.lastId
+      state.issues[id] = issueOf(room, id)
+    }
+  },
+  edit({ state }, id, fields) {
+    Object.assign(state.issues[id], fields)
+  },
+  open({ state }, id) {
+    state.issues[id].opened += 1
+  },
 }
 
 export const INDEXES = [

@@ -51,7 +51,7 @@ const WORKLOADS = {
   list: transfers((number) => number),
   cards: {
     reducer: '../cards/containers/table.js',
-    mutations: 'containers/cards-mutations.js',
+    mutations: '../cards/containers/table-mutations.js',
     statePath: '/state?linearizable=true&room=table-0',
     async connect(signIn, number) {
       // One user has all seats of a table.

@@ -1,16 +1,31 @@
-// The container of bench/neighbours: a counter, a slow method, a chat with a slow view, and the outbox of the effects guide.
+// The container of bench/neighbours: a counter, a slow mutation, a chat with a slow view, and an outbox of mails.
 export const rooms = true
 
 export const initialState = { counter: 0, messages: [], outbox: {}, welcomed: [], due: null }
 
-export const methods = {
-  count: () => ({ type: 'COUNTED' }),
-  work(context, steps) {
-    let sum = 0
-    for (let step = 0; step < steps; step++) sum = (sum + step) % 1009
-    return { type: 'COUNTED', sum }
+function spin(steps) {
+  let sum = 0
+  for (let step = 0; step < steps; step++) sum = (sum + step) % 1009
+  return sum
+}
+
+export const mutations = {
+  count({ state }) {
+    state.counter += 1
   },
-  say: ({ caller }, count) => ({ type: 'SAID', from: caller, count }),
+  work({ state }, steps) {
+    state.counter += 1
+    return spin(steps)
+  },
+  say({ state, caller }, count) {
+    for (let nth = 0; nth < count; nth++)
+      state.messages.push({ from: caller, text: 'See you at the table at eight.' })
+  },
+  refuse: ({ reject }, steps) => reject(String(spin(steps))),
+}
+
+// The outbox has the older form, which can cancel all effects at once. `scheduled.js` uses `schedule` and `run`.
+export const methods = {
   signUp: ({ elapsed }, address, count) => ({
     type: 'SIGNED_UP',
     address,
@@ -19,7 +34,6 @@ export const methods = {
   }),
   cancel: () => ({ type: 'CANCELLED' }),
   remind: (context, due) => ({ type: 'REMINDED', due }),
-  refuse: (context, steps) => context.reject(String(methods.work(context, steps).sum)),
 }
 
 export const internal = {
@@ -39,12 +53,8 @@ export const audience = () => true
 export const wake = ({ due }) => (due === null ? null : { time: due, method: 'nightly' })
 export const effects = ({ outbox }) => outbox
 
-export function reduce(state, { type, from, count, address, until, id, due }, { uuid }) {
+export function reduce(state, { type, count, address, until, id, due }, { uuid }) {
   if (due !== undefined) state.due = due
-  if (type === 'COUNTED') state.counter += 1
-  if (type === 'SAID')
-    for (let nth = 0; nth < count; nth++)
-      state.messages.push({ from, text: 'See you at the table at eight.' })
   if (type === 'SIGNED_UP')
     for (let nth = 0; nth < count; nth++)
       state.outbox[uuid()] = { run: 'mail', args: { to: address }, method: 'sent', until }

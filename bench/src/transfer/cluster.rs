@@ -22,8 +22,15 @@ pub(super) async fn rust(work: &Arc<Workload>, callers: usize, length: Length) -
 pub(super) async fn script(work: &Arc<Workload>, callers: usize, length: Length) -> Result<(Row, Vec<i64>), String> {
     let container = accounts::script(work.accounts)?;
     let (row, state) = measure(Kind::Script, container, accounts::script_method, work, callers, length).await?;
-    let balances = state.json().map_err(|error| error.to_string())?;
-    Ok((row, serde_json::from_str(&balances).map_err(|error| error.to_string())?))
+    let json = state.json().map_err(|error| error.to_string())?;
+    let ScriptState { balances } = serde_json::from_str(&json).map_err(|error| error.to_string())?;
+    Ok((row, balances))
+}
+
+/// The state of `accounts.js`.
+#[derive(serde::Deserialize)]
+struct ScriptState {
+    balances: Vec<i64>,
 }
 
 async fn measure<C: Container>(

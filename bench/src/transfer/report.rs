@@ -23,7 +23,7 @@ impl Store {
             Store::ConfluxRust => "three processes that talk by TCP on loopback, each with its own data directory. A quorum \
                  syncs each batch before it is answered. The balances are in an `imbl::Vector`. Callers are in the leader's process"
                 .to_owned(),
-            Store::ConfluxScript => "the same cluster with a container in JavaScript, \
+            Store::ConfluxScript => "the same cluster with a mutation in JavaScript, \
                  [accounts.js](src/accounts.js)"
                 .to_owned(),
             Store::Postgres => {

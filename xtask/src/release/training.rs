@@ -10,7 +10,7 @@ use crate::steps::{Failure, execute, run, typed};
 
 /// The commands that run the instrumented program, `PROGRAM`. Code that none of them runs is optimized for size.
 const WORKLOADS: [&str; 7] = [
-    "node bench/cards/main.js --conflux PROGRAM --subjects script,mutations --only load --connections 1000:100 --rounds 2",
+    "node bench/cards/main.js --conflux PROGRAM --subjects script,reducer --only load --connections 1000:100 --rounds 2",
     "node bench/cards/main.js --conflux PROGRAM --subjects script --only cost,webhooks --rooms 10000",
     "node bench/large/main.js --conflux PROGRAM --rounds 1 --scale 0.1",
     "PROGRAM bench --channel tcp --callers 1,256 --seconds 1",
