@@ -450,6 +450,23 @@ const TABLE_AND_BANK = `
   }
   export const rooms = { table, bank }`
 
+/** Derives its timer and its effects from the state, as the benchmark's table in Rust does. */
+const DERIVED_WORK = `
+  export const rooms = true
+  export const initialState = { counter: 0, due: null, outbox: {} }
+  export const methods = { arm: (_, due) => ({ due }), send: ({ uuid }) => ({ queued: uuid() }) }
+  export const internal = { ring: () => ({ rang: true }), sent: (_, id) => ({ sent: id }) }
+  export const views = { counter: ({ state }) => state.counter }
+  export const wake = ({ due }) => due && { time: due, method: 'ring' }
+  export const effects = ({ outbox }) => outbox
+  export function reduce(state, { due, queued, rang, sent }) {
+    if (due) state.due = due
+    if (queued) state.outbox[queued] = { run: 'hook', args: { winner: 0 }, method: 'sent' }
+    if (rang) state.due = null
+    if (sent) delete state.outbox[sent]
+    if (rang || sent) state.counter += 1
+  }`
+
 /** The benchmark's table in Rust, and a counterpart in JavaScript. Their actions differ, and their states have only `keys` in common. */
 const benchmark = (contents, keys, steps, container = 'table') => ({
   titles: IN.rust,
@@ -621,7 +638,7 @@ export const SCENARIOS = {
   'Rust: timers and effects': {
     kinds: ['hook'],
     ...benchmark(
-      "export * from './limits.js'",
+      DERIVED_WORK,
       ['counter', 'due'],
       [
         { room: 'later', method: 'arm', args: [Date.now() + 86_400_000] },
