@@ -136,9 +136,7 @@ function addChunk(call, key, index, text, isLast) {
  * @param {Stored} yjs
  * @param {string} upload `u` and the id
  */
-function blobOfUpload({ blobs, uploads, seq }, upload) {
-  // An earlier version of the kind may have begun the upload under its bare name.
-  if (blobs[upload]?.isWhole === false) return upload
+function blobOfUpload({ uploads, seq }, upload) {
   return uploads?.[upload] ?? `${upload}-${seq}`
 }
 

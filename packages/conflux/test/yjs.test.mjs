@@ -119,24 +119,6 @@ onBothHosts((host) => {
     assert.equal(codeOf(await loadDocument(room)), 'newold')
   })
 
-  test('an upload that was stored under its bare id can be finished', async (t) => {
-    const update = updateOf(new Y.Doc(), (text) => text.insert(0, 'begun'))
-    const yjs = {
-      seq: 0,
-      base: { seq: 0, time: 0, blob: null },
-      log: {},
-      blobs: { u12345678: { chunks: [update.slice(0, 4)], size: 4, isWhole: false } },
-      size: 0,
-      unfinishedSize: 4,
-      isCompacting: false,
-    }
-    const app = APP.replace('initialState: {', `initialState: { yjs: ${JSON.stringify(yjs)},`)
-    const { site, anna, room } = await open(t, { app })
-    await anna.perform('yjsUpload', ['12345678', 1, update.slice(4), 0])
-    await site.advance(2000)
-    assert.equal((await room.state()).derived, 'begun')
-  })
-
   test('a compaction waits for a pause, but for at most ten seconds', async (t) => {
     const { site, anna, room } = await open(t)
     const doc = new Y.Doc()
