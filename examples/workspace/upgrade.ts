@@ -73,7 +73,9 @@ function carryEffect(call: Call, effect: OldEffect) {
   const { state, run } = call
   if (effect.run === 'reply') {
     const question = effect.args as Question
-    if (state.messages[question.id].kind === 'pending') askBot(call, question)
+    const isPending = state.messages[question.id].kind === 'pending'
+    const awaitsErasure = state.erasing.some((user) => state.posts[user].includes(question.id))
+    if (isPending && !awaitsErasure) askBot(call, question)
   } else if (effect.run === 'digest') {
     const member = state.members[effect.user!]
     if (member) sendDigest(call, member, effect.args as Digest)

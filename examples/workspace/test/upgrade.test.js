@@ -83,6 +83,25 @@ test('carryOver continues an erasure that has begun', async (t) => {
   assert.doesNotMatch(JSON.stringify(await acme.state()), /secret/)
 })
 
+// A test cluster would finish the erasure before anyone could see the effect, so this test calls the mutation directly.
+test('carryOver drops a question that still waits for its erasure', () => {
+  const { migrate, internalMutations } = app.rooms.workspace
+  function effectsWith(erasing) {
+    const state = migrate({ ...structuredClone(recorded.rooms[ACME]), erasing }, 1)
+    const started = []
+    internalMutations.carryOver({
+      state,
+      time: 0,
+      elapsed: 0,
+      run: (name) => started.push(name),
+      schedule() {},
+    })
+    return started
+  }
+  assert.ok(effectsWith([callerOf('eve')]).includes('reply'))
+  assert.ok(!effectsWith([callerOf('eve'), callerOf('anna')]).includes('reply'))
+})
+
 test('carryOver drops the effects of users who were erased meanwhile', async (t) => {
   const { cluster, acme, carryOver } = await migrated(t)
   for (const name of ['anna', 'ben']) await acme.perform('erase', [callerOf(name)])
