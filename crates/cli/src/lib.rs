@@ -37,14 +37,12 @@ use std::process::ExitCode;
 use conflux_core::Container;
 
 /// Runs the `conflux` program, for containers written in JavaScript.
-#[must_use]
 pub fn program() -> ExitCode {
     conflux_commands::program()
 }
 
 /// Runs the program for one Rust container. It has the commands of `conflux` except `init`, `tls` and `relay`, and they
 /// take no script file.
-#[must_use]
 pub fn main<C: Container>(container: C) -> ExitCode {
     conflux_commands::main(container)
 }

@@ -65,7 +65,6 @@ pub fn read_import(bytes: &[u8], method: Option<String>) -> Result<Vec<u64>, Str
 
 /// Runs the `conflux` program, for containers written in JavaScript.
 #[cfg(feature = "scripts")]
-#[must_use]
 pub fn program() -> ExitCode {
     let name = "conflux".to_owned();
     run(&name, |program: ProgramArguments| match program.command {
@@ -150,7 +149,6 @@ pub fn program() -> ExitCode {
 
 /// Runs a command-line program for a Rust container (an application's initial state, methods and reducer). It has the
 /// commands of `conflux` except `init`, `deploy`, `tls` and `relay`, and they take no script file.
-#[must_use]
 pub fn main<C: Container>(container: C) -> ExitCode {
     let name = own_name(std::env::args_os().next().as_deref());
     let factory = SharedFactory::new(container, name.clone());

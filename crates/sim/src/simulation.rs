@@ -351,7 +351,7 @@ impl<C: Container> Simulation<C> {
             while !stop.load(Ordering::Relaxed) && !self.subject.is_stopped() {
                 // The counter must not wrap around.
                 let after = |seed: u64| (seed < self.seeds.end).then(|| seed + 1);
-                let Ok(seed) = next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, after) else { return };
+                let Ok(seed) = next.try_update(Ordering::Relaxed, Ordering::Relaxed, after) else { return };
                 let outcome = self.check_and_run(&self.schedule(seed), Looked::default());
                 let wrong = match outcome {
                     Ok(Run { wrong: None, .. }) if self.subject.is_stopped() => return,

@@ -129,7 +129,7 @@ impl<C: Container> RowSource for AllRooms<C> {
             let initial = room.and_then(|room| rooms.save_room(&container.initial(), &room).ok()).unwrap_or_default();
             // JavaScript converts only the kinds whose own version has risen. `Kinds::after_with` may convert any.
             let is_script = container.edition().is_some_and(|it| !conflux_core::edition::is_compiled_in(&it));
-            let version = Some(container.version()).filter(|_| kind.is_none() || !is_script);
+            let version = (kind.is_none() || !is_script).then(|| container.version());
             *stamp = format!("{version:?} {:?} {}", kind.map(|it| it.version), Digest::of_bytes(&initial));
         }
         declarations

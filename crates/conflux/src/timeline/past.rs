@@ -189,7 +189,7 @@ impl<C: Container> Past<C> {
 
     /// Caches a state that the caller has advanced, so that the next question can continue from it.
     pub(super) fn keep(&mut self, point: Point<C>) {
-        self.rebuilt = Some(point).filter(|_| self.cached_in == self.epoch());
+        self.rebuilt = (self.cached_in == self.epoch()).then_some(point);
     }
 
     pub(super) fn forget(&mut self) {

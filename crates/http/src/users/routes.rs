@@ -133,7 +133,6 @@ pub(super) fn too_many(limit: &str, hint: &str) -> Response {
 }
 
 /// Applies the limits of an address. The request counts against them for as long as the budget is held.
-#[expect(clippy::result_large_err, reason = "every caller returns the response")]
 pub(super) fn admit_address(port: &Port, address: IpAddr) -> Result<Arc<Budget>, Response> {
     let hint = || format!(" (at {address}; if that is a proxy, add it to --trusted-proxy)");
     port.quotas.admit_request(address).map_err(|limit| too_many(limit, &hint()))

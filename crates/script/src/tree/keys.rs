@@ -101,7 +101,8 @@ impl PackedNames {
 
     pub(super) fn position(&self, name: Name<'_>) -> Option<usize> {
         let hash = name.hash.to_le_bytes();
-        let pairs = self.0.slice[..self.len() * PAIR].chunks_exact(PAIR).enumerate();
+        let (pairs, _) = self.0.slice[..self.len() * PAIR].as_chunks::<PAIR>();
+        let pairs = pairs.iter().enumerate();
         pairs.filter(|(_, pair)| pair[..WORD] == hash).map(|(nth, _)| nth).find(|nth| self.text(*nth) == name.text)
     }
 

@@ -40,8 +40,8 @@ enum MapNode<V> {
 #[derive(Clone)]
 struct Branch<V> {
     /// The lowest possible hash in each child except the first.
-    least: SmallVec<[u32; BRANCH_ROOM]>,
-    nodes: SmallVec<[MapNode<V>; BRANCH_ROOM]>,
+    least: SmallVec<u32, BRANCH_ROOM>,
+    nodes: SmallVec<MapNode<V>, BRANCH_ROOM>,
 }
 
 /// A property with its sort key for iteration.
@@ -315,7 +315,7 @@ impl<V: Clone + Default> Branch<V> {
             {
                 let left = Arc::make_mut(left);
                 left.least.push(self.least[first]);
-                left.least.extend_from_slice(&right.least);
+                left.least.extend(&right.least);
                 left.nodes.extend(right.nodes.iter().cloned());
             }
             _ => return,
@@ -378,7 +378,7 @@ impl<V: Clone + Default> MapNode<V> {
                     return None;
                 }
                 let nodes = branch.nodes.drain(BRANCH_MAX / 2..).collect();
-                let mut above: SmallVec<_> = branch.least.drain(BRANCH_MAX / 2 - 1..).collect();
+                let mut above: SmallVec<_, _> = branch.least.drain(BRANCH_MAX / 2 - 1..).collect();
                 let least = above.remove(0);
                 Some((least, MapNode::Branch(Arc::new(Branch { least: above, nodes }))))
             }

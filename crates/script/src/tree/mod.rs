@@ -315,7 +315,7 @@ impl ObjectBuilder {
         if properties.iter().any(|(name, _)| name.index().is_some()) {
             properties.sort_by_key(|(name, _)| name.index().map_or(1 << 32, u64::from));
         }
-        let names: SmallVec<[_; RECORD_MAX]> = properties.iter().map(|(name, _)| (*name, 0)).collect();
+        let names: SmallVec<_, RECORD_MAX> = properties.iter().map(|(name, _)| (*name, 0)).collect();
         Tree::Record(Slots::new(keys::shape(&names), properties.into_iter().map(|(_, value)| value)), weight)
     }
 }

@@ -385,7 +385,7 @@ fn add_run(runs: &mut Vec<SharedRun>, starts: [usize; 2], length: usize) {
 /// An iterator over the items of a rope.
 pub(crate) struct RopeItems<'a> {
     /// The nodes that follow the current leaf on each level, the root's children first.
-    above: SmallVec<[std::slice::Iter<'a, Rope>; 4]>,
+    above: SmallVec<std::slice::Iter<'a, Rope>, 4>,
     leaf: std::slice::Iter<'a, Tree>,
 }
 

@@ -87,7 +87,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
             return Ok((Decision::Failed(failed(message(&self.ctx, "noMutation", (called.name(),))?)), 0));
         };
         self.fill_context(call, room, place)?;
-        let request = Some(&*request).filter(|_| !bugs::is(Bug::TimerOutlivesItsCall));
+        let request = (!bugs::is(Bug::TimerOutlivesItsCall)).then_some(&*request);
         self.run_mutation(&MutationRun { called: &called, method, position, keeps_result: false, request, length_max })
     }
 

@@ -164,7 +164,7 @@ mod tests {
             let mut spool = Spool::new(4)?;
             for (line, room) in (0..).zip(&rooms) {
                 let call = Call { line, room: Some(room.to_string()), method: "m".into(), args: Vec::new() };
-                spool.push(Some(&call).filter(|_| *room > 0))?;
+                spool.push((*room > 0).then_some(&call))?;
             }
             let mut plan = spool.into_plan()?;
             let mut places = BTreeMap::new();
