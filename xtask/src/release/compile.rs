@@ -40,9 +40,10 @@ fn natively(root: &Path, Platform { target, .. }: Platform) -> Result<Command, F
 
 fn with_zig(root: &Path, platform: Platform) -> Result<Command, Failure> {
     let mut cargo = typed(root, &format!("cargo zigbuild {CRATES}"));
-    cargo.env("PATH", path_with(&[&toolchain::rust(root)?, &toolchain::zig(root)?])?);
+    cargo.env("PATH", path_with(&[&toolchain::zig(root)?])?);
     // A stable compiler then builds the standard library from its source, for any target. That source lacks the profiler.
     if !training::applies(platform) {
+        run(root, "rustup component add rust-src", &[])?;
         cargo.arg("-Zbuild-std").env("RUSTC_BOOTSTRAP", "1");
     }
     let mut target = platform.target.to_owned();
@@ -66,10 +67,9 @@ fn with_zig(root: &Path, platform: Platform) -> Result<Command, Failure> {
 
 /// Lints the program, the addon and this crate for macOS and Windows.
 pub(crate) fn check_types(root: &Path) -> Result<(), Failure> {
-    let mut cargo = typed(root, &format!("cargo-clippy clippy {CRATES} -p xtask"));
-    let rust = toolchain::rust(root)?;
-    let directory = toolchain::directory(root);
-    cargo.env("PATH", path_with(&[&rust])?).env("CARGO", rust.join("bin/cargo")).env("CARGO_TARGET_DIR", directory);
+    run(root, &format!("rustup target add {}", CHECKED.join(" ")), &[])?;
+    let mut cargo = typed(root, &format!("cargo clippy {CRATES} -p xtask"));
+    cargo.env("CARGO_TARGET_DIR", toolchain::directory(root));
     // Nothing is linked, so the C code need not be compiled.
     let nothing = root.join("xtask/src/release/no-compiler.sh");
     for target in CHECKED {

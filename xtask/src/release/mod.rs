@@ -23,8 +23,8 @@ Builds the program and the addon for Node, and packs them in target/packages. Pu
 Usage: cargo xtask release [PLATFORM,...] [--test]
 
 Platforms: linux-x64-gnu, linux-x64-musl, linux-arm64-gnu, linux-arm64-musl, darwin-arm64, darwin-x64, win32-x64
-The default is all that this machine can build. Linux builds all, and needs micromamba and Python to install its
-compilers in target/cross. macOS and Windows build for their own system. On x86-64 Linux, linux-x64-gnu is built twice:
+The default is all that this machine can build. Linux builds all, and needs rustup and Python to install its
+compilers. macOS and Windows build for their own system. On x86-64 Linux, linux-x64-gnu is built twice:
 the first program runs benchmarks for a few minutes, and their profile guides the optimization of the second.
 
   conflux-VERSION-PLATFORM.tgz       the whole npm package for one platform, for `npm install FILE`

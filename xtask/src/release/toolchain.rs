@@ -1,4 +1,4 @@
-//! Installs compilers and other tools for a release in `target/cross`.
+//! Installs the tools for a release, most of them in `target/cross`.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -6,15 +6,12 @@ use std::{env, fs};
 
 use crate::examples::target;
 use crate::packing::write;
-use crate::steps::{Failure, execute, typed};
+use crate::steps::{Failure, execute, run, typed};
 use crate::tools::on_path;
 
-const RUST: &str = "1.96.0";
-/// The version that `rustc -vV` reports for [`RUST`]. Another may not read its profiles.
-const LLVM: &str = "22.1.2";
-const ZIG: &str = "cargo-zigbuild==0.24.1 ziglang==0.15.2";
+const ZIG: &str = "cargo-zigbuild==0.25.1 ziglang==0.17.1";
 
-/// The targets whose types the full tier checks. [`rust`] has their standard libraries.
+/// The targets whose types the full tier checks.
 pub(super) const CHECKED: [&str; 2] = ["aarch64-apple-darwin", "x86_64-pc-windows-msvc"];
 
 pub(super) fn directory(root: &Path) -> PathBuf {
@@ -48,17 +45,14 @@ pub(crate) fn conda(root: &Path, name: &str, packages: &str) -> Result<PathBuf, 
     })
 }
 
-/// Installs Rust with the source of its standard library.
-pub(super) fn rust(root: &Path) -> Result<PathBuf, Failure> {
-    let host = format!("{}-unknown-linux-gnu", env::consts::ARCH);
-    let libraries = [&host, CHECKED[0], CHECKED[1]].map(|target| format!("rust-std-{target}={RUST}")).join(" ");
-    // The dependencies are a C compiler, which this machine has.
-    conda(root, "rust", &format!("--no-deps rust={RUST} rust-src={RUST} {libraries}"))
-}
-
-/// Installs LLVM's tools.
+/// Installs the LLVM tools of the compiler in use, and returns the directory that has their `bin`. Other versions may not read
+/// that compiler's profiles.
 pub(super) fn llvm(root: &Path) -> Result<PathBuf, Failure> {
-    conda(root, "llvm", &format!("llvm-tools={LLVM}"))
+    run(root, "rustup component add llvm-tools", &[])?;
+    let output = typed(root, "rustc --print target-libdir").output();
+    let output = output.map_err(|error| format!("cannot run rustc: {error}"))?;
+    let libraries = PathBuf::from(String::from_utf8_lossy(&output.stdout).trim());
+    libraries.parent().map(Path::to_owned).ok_or_else(|| "`rustc --print target-libdir` printed no directory".into())
 }
 
 /// Installs Zig, which compiles C and links for all platforms, in a Python environment.
