@@ -127,8 +127,29 @@ const PLACE = [
   ],
 ]
 
-/** @template R @param {Replacement[]} replacements @param {() => R} work @returns {R} */
-function replacing(replacements, work) {
+const instant = () => Temporal.Instant.fromEpochMilliseconds(Date.now())
+
+/** Returns a `Temporal.Now` that reads the global `Date`, whatever replaces it. @returns {typeof Temporal.Now} */
+function nowOfDate() {
+  const { timeZoneId } = Temporal.Now
+  /** @param {Temporal.TimeZoneLike} timeZone */
+  const zonedDateTimeISO = (timeZone = timeZoneId()) => instant().toZonedDateTimeISO(timeZone)
+  return {
+    timeZoneId,
+    instant,
+    zonedDateTimeISO,
+    plainDateTimeISO: (timeZone) => zonedDateTimeISO(timeZone).toPlainDateTime(),
+    plainDateISO: (timeZone) => zonedDateTimeISO(timeZone).toPlainDate(),
+    plainTimeISO: (timeZone) => zonedDateTimeISO(timeZone).toPlainTime(),
+  }
+}
+
+/** Node can be built without Temporal. @type {Replacement[]} */
+const TEMPORAL = globalThis.Temporal ? [[Temporal, 'Now', nowOfDate()]] : []
+
+/** @template R @param {Replacement[]} own which include one for `Date` @param {() => R} work @returns {R} */
+function replacing(own, work) {
+  const replacements = [...own, ...TEMPORAL]
   const originals = replacements.map(([owner, name]) => owner[name])
   for (const [owner, name, replacement] of replacements) owner[name] = replacement
   try {

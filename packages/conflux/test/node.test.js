@@ -289,6 +289,7 @@ test('the development check finds an impure reducer', async () => {
   /** @type {Record<string, (state: any) => any>} */
   const reducers = {
     clock: (state) => ({ ...state, at: Date.now() }),
+    temporal: (state) => ({ ...state, at: Temporal.Now.plainDateISO().year }),
     chance: (state) => ({ ...state, at: Math.random() }),
     variable: (state) => ({ ...state, at: (count += 1) }),
   }

@@ -130,7 +130,12 @@ test('a view rejects or fails with the reason', async () => {
 
 test('the check repeats a method with its caller, and denies views a clock', async () => {
   const callers = []
-  const views = { now: () => Date.now(), today: () => new Date().getDay(), dice: () => Math.random() }
+  const views = {
+    now: () => Date.now(),
+    today: () => new Date().getDay(),
+    instant: () => String(Temporal.Now.instant()),
+    dice: () => Math.random(),
+  }
   const node = single({
     ...seats,
     check: true,
