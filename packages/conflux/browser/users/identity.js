@@ -104,7 +104,7 @@ export class Identity {
   credentials(token) {
     return token === null
       ? { guest: this.guestSecret() }
-      : { token, formerGuest: this.guest ?? storedSecret() }
+      : { token, formerGuest: this.guest ?? (wouldStorageWarn() ? undefined : storedSecret()) }
   }
 
   /** Returns the guest's secret, which is created at first use. */
@@ -186,6 +186,12 @@ export function checkedToken(token) {
 /** @param {unknown} value @returns {value is string} */
 export const isSecret = (value) =>
   typeof value === 'string' && isWellFormed(value) && bytesOf(value) >= 32 && bytesOf(value) <= 256
+
+/** Without a file for `localStorage`, Node makes it a hidden getter that prints a warning. */
+function wouldStorageWarn() {
+  const property = Object.getOwnPropertyDescriptor(globalThis, 'localStorage')
+  return !globalThis.document && property?.get !== undefined && !property.enumerable
+}
 
 export function storedSecret() {
   try {
