@@ -145,7 +145,8 @@ function ofProperty(object, key, printing) {
   const { get, set, value, enumerable } = getOwnPropertyDescriptor(object, key) ?? {}
   const accessors = [get && 'Getter', set && 'Setter'].filter(Boolean).join('/')
   const text = accessors === '' ? ofPart(value, printing) : `[${accessors}]`
-  if (typeof key === 'symbol' || !enumerable) return `[${String(key)}]: ${text}`
+  if (!enumerable) return `[${String(key)}]: ${text}`
+  if (typeof key === 'symbol') return `${String(key)}: ${text}`
   return `${/^[A-Za-z_]\w*$/.test(key) ? key : quoted(key)}: ${text}`
 }
 
