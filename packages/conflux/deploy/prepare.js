@@ -14,17 +14,19 @@ const CERTIFICATE_DAYS = 7300
 
 const INSTALL = `
 [ -d /run/systemd/system ] && command -v apt-get >/dev/null || { echo 'the machine must run Debian with systemd'; exit 1; }
+version=$(node --version 2>/dev/null) || version=
+case $version in v2[6-9].* | v[3-9][0-9].*) ;; *)
+  echo "it needs Node 26 or later, and has \${version:-none}: install it in /usr or /usr/local, from https://nodejs.org/en/download"; exit 1
+esac
+command -v npm >/dev/null || { echo 'it has Node without npm: install npm in /usr or /usr/local'; exit 1; }
 missing=
-for pair in caddy:caddy curl:curl node:nodejs npm:npm; do command -v "\${pair%:*}" >/dev/null || missing="$missing \${pair#*:}"; done
+for program in caddy curl; do command -v $program >/dev/null || missing="$missing $program"; done
 if [ -n "$missing" ]; then
   export DEBIAN_FRONTEND=noninteractive
   # A new machine may still be installing its updates.
   for attempt in 1 2 3 4 5 6; do apt-get -q update && break; sleep 10; done
   apt-get -q -y -o DPkg::Lock::Timeout=600 --no-install-recommends install ca-certificates $missing
 fi
-node -e 'const [major, minor] = process.versions.node.split(".").map(Number); process.exit(major * 1000 + minor >= 20019 ? 0 : 1)' || {
-  echo "it has Node $(node --version), and needs 20.19 or later: use Debian 13, or install a later Node in /usr or /usr/local"; exit 1
-}
 id conflux >/dev/null 2>&1 || useradd --system --home-dir /var/lib/conflux --shell /usr/sbin/nologin conflux
 install -d -m 755 ${HOME} ${HOME}/releases /etc/conflux
 install -d -m 700 -o conflux -g conflux /var/lib/conflux /var/cache/conflux`

@@ -1,4 +1,4 @@
-// Reads the .env files. Node's own parser silently cuts some values, and in Node 20 it misreads some comments and empty lines.
+// Reads the .env files. Node's own parser silently cuts some values.
 
 import { refuse } from './report.js'
 
