@@ -19,12 +19,12 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     # The checks install Debian's packages, and create namespaces.
-    container: { image: 'node:22-bookworm', options: --privileged --init }
+    container: { image: 'node:26-bookworm', options: --privileged --init }
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
-      - uses: dtolnay/rust-toolchain@1.96.0
+      - uses: dtolnay/rust-toolchain@1.100.1
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run

@@ -21,7 +21,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 300
     # The checks install Debian's packages, and boot machines in namespaces.
-    container: { image: 'node:22-bookworm', options: --privileged --init }
+    container: { image: 'node:26-bookworm', options: --privileged --init }
     steps:
       - uses: actions/checkout@v5
         with:
@@ -29,7 +29,7 @@ jobs:
           # Chaos builds the last release from the history.
           fetch-depth: 0
       - uses: mamba-org/setup-micromamba@v2
-      - uses: dtolnay/rust-toolchain@1.96.0
+      - uses: dtolnay/rust-toolchain@1.100.1
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: ${{ matrix.command }}
 
@@ -55,10 +55,10 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 22
+          node-version: 26
       - if: runner.os == 'Linux'
         uses: mamba-org/setup-micromamba@v2
-      - run: rustup default 1.96.0
+      - run: rustup default 1.100.1
       - run: cargo xtask release ${{ matrix.platform }}
       - if: ${{ !endsWith(matrix.platform, '-musl') }}
         run: cargo xtask release ${{ matrix.platform }} --test
@@ -66,7 +66,7 @@ jobs:
         run: >-
           docker run --rm --volume "$PWD:/conflux:ro" --workdir /conflux
           --env PLATFORM=${{ matrix.platform }} --env PACKAGES=/conflux/target/packages
-          node:22-alpine node --test xtask/src/release/platform.test.mjs
+          node:26-alpine node --test xtask/src/release/platform.test.mjs
       - uses: actions/upload-artifact@v5
         with:
           name: ${{ matrix.platform }}

@@ -1,5 +1,5 @@
 /**
- * Runs nodes inside your own process, in Node 20 or later. The module itself is the function `conflux(options)`, which opens a node. All
+ * Runs nodes inside your own process, in Node 26 or later. The module itself is the function `conflux(options)`, which opens a node. All
  * times are in milliseconds.
  *
  * {@link Container} lists what a container exports, and {@link Context} lists what its methods get. {@link NodeOptions} has the options of

@@ -16,16 +16,16 @@ const OTHER_ENGINES: [(&str, &str, Option<&str>); 4] = [
     ("xauth", "xauth", None),
 ];
 
-/// The oldest Node that `client.js` is written for.
-const NODE_MIN: u32 = 20;
+/// The oldest Node that the npm package supports.
+const NODE_MIN: u32 = 26;
 
 /// Installs missing tools where possible, or fails with instructions.
 pub(crate) fn set_up(root: &Path) -> Result<(), Failure> {
     install_nextest(root)?;
     match node() {
         Some(version) if version >= NODE_MIN => println!("     found node"),
-        Some(version) => return Err(format!("node is version {version}: install {NODE_MIN} or newer, for client.js")),
-        None => return Err(format!("node is missing: install version {NODE_MIN} or newer, for client.js")),
+        Some(version) => return Err(format!("node is version {version}: install {NODE_MIN} or newer")),
+        None => return Err(format!("node is missing: install version {NODE_MIN} or newer")),
     }
     let chromium = std::env::var_os("CONFLUX_CHROMIUM").is_some() || BROWSERS.iter().any(|name| on_path(name));
     let hint = "the browser tests need it: `sudo apt-get install chromium`, or set CONFLUX_CHROMIUM to its path";

@@ -1,13 +1,10 @@
 'use strict'
 // The hooks through which Node loads a server's own files. Node resolves, orders and runs them as usual.
-//
-// Before Node 22.15, the hooks for `import` run on a thread of their own, which loads this file again and calls `initialize`.
 
 const fs = require('node:fs')
 const Module = require('node:module')
 const path = require('node:path')
 const { fileURLToPath, pathToFileURL } = require('node:url')
-const { MessageChannel } = require('node:worker_threads')
 const { builtAtOnce, prepared, translated } = require('./server-files')
 
 /** @typedef {import('./server-files').ServerFiles} ServerFiles */
@@ -53,7 +50,7 @@ function resolved(specifier, parent) {
 /** `require` has its own hooks. @param {{ conditions?: Iterable<string> }} context */
 const isRequired = ({ conditions = [] }) => [...conditions].includes('require')
 
-/** @param {string} specifier @param {{ parentURL?: string, conditions: string[] }} context @param {Function} next */
+/** @type {import('node:module').ResolveHookSync} */
 function resolve(specifier, context, next) {
   const file =
     context.parentURL?.startsWith('file:') && !isRequired(context)
@@ -62,7 +59,7 @@ function resolve(specifier, context, next) {
   return file === undefined ? next(specifier, context) : { url: pathToFileURL(file).href, shortCircuit: true }
 }
 
-/** @param {string} url @param {{ conditions?: string[] }} context @param {Function} next */
+/** @type {import('node:module').LoadHookSync} */
 function load(url, context, next) {
   const file = url.startsWith('file:') && !isRequired(context) ? fileAt(fileURLToPath(url)) : undefined
   if (file === undefined) return next(url, context)
@@ -89,13 +86,7 @@ function load(url, context, next) {
   return { format: 'module', source: lines.join('\n'), shortCircuit: true }
 }
 
-/** @param {{ known: ServerFiles, port: import('node:worker_threads').MessagePort }} data */
-function initialize({ known, port }) {
-  files = known
-  report = (file) => port.postMessage(file)
-}
-
-/** Extends `require`, which has no documented hooks in Node 20. */
+/** Extends `require`, which `resolve` and `load` leave alone. */
 function hookRequire() {
   const loader = /** @type {any} */ (Module)
   const { _resolveFilename: resolveFilename, _extensions: extensions } = loader
@@ -131,11 +122,7 @@ function register(known, onFile) {
   files = known
   report = onFile
   hookRequire()
-  const { registerHooks } = /** @type {any} */ (Module)
-  if (registerHooks) return void registerHooks({ resolve, load })
-  const { port1, port2 } = new MessageChannel()
-  port1.on('message', onFile).unref()
-  Module.register(pathToFileURL(__filename).href, { data: { known, port: port2 }, transferList: [port2] })
+  Module.registerHooks({ resolve, load })
 }
 
-module.exports = { initialize, load, register, resolve }
+module.exports = { register }

@@ -135,8 +135,8 @@ async function run(entry, megabytes, watches) {
 /** @param {string} entry */
 async function list(entry) {
   try {
-    if (Module.register === undefined && !('registerHooks' in Module))
-      throw new Error(`server functions need Node 20.6 or later, and this is ${process.version}`)
+    if (Module.registerHooks === undefined)
+      throw new Error(`server functions need Node 26 or later, and this is ${process.version}`)
     if (!fs.statSync(entry, { throwIfNoEntry: false })?.isFile()) throw new Error('there is no such file')
     process.stdout.write(JSON.stringify([...(await built(found(entry))).keys()]))
   } catch (error) {

@@ -277,7 +277,8 @@ test('the client and the store need one request id for each concurrent call', as
   const node = onDisks('numbered')({ ...adding(1), requestIdsMax: 5 })
   const url = `http://127.0.0.1:${(await node.listen()).port}`
   const client = (await import('../browser/client.js')).default(url)
-  const store = connect(url)
+  // Over a socket, the store would take the 16 ids of a page.
+  const store = connect(url, { WebSocket: null })
   t.after(() => Promise.all([client.close(), store.close()]))
   await node.perform('add')
   assert.deepEqual([(await node.status()).formatLevel, await node.raiseFormatLevel()], [7, 7])

@@ -76,7 +76,7 @@ export interface Options<State = any, Methods extends Functions = Functions> {
   room?: string
   /** A bearer token for the node's HTTP API. See `docs/reference/http.md`. */
   token?: string | undefined
-  /** The class of sockets. Default: the global one. Without one, as in Node 20, or with `null`, the store uses only HTTP. */
+  /** The class of sockets. Default: the global one. Without one, or with `null`, the store uses only HTTP. */
   WebSocket?: (new (url: string) => unknown) | null
   /** The timeout of performs and reads, in milliseconds. Default: 10,000. */
   timeout?: number

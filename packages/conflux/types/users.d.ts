@@ -444,7 +444,7 @@ export interface Options {
    * the function gets a {@link Refusal}, and should bypass its cache. See `docs/guide/sign-in.md`.
    */
   token?: string | ((refusal?: Refusal) => Token | PromiseLike<Token>) | undefined
-  /** The class of sockets. Default: the global one. Node 20 has none: pass that of the package `ws`. */
+  /** The class of sockets. Default: the global one. */
   WebSocket?: new (url: string) => unknown
   /**
    * The secret that identifies a guest, of 32 to 256 bytes. Default: a random one, kept in `localStorage` if possible. Beside a token, the

@@ -48,8 +48,7 @@ impl Script {
     /// Starts the installed file `NAME.mjs`.
     pub(super) fn start(directory: &Path, name: &'static str, arguments: &[String]) -> Result<Script, String> {
         let mut command = Command::new("node");
-        // Node 20 has no `WebSocket` without this flag.
-        command.current_dir(directory).arg("--experimental-websocket").arg(format!("{name}.mjs")).args(arguments);
+        command.current_dir(directory).arg(format!("{name}.mjs")).args(arguments);
         let output = directory.join(format!("{name}.log"));
         Ok(Script { name, process: Process::start(command, &output)?, output })
     }

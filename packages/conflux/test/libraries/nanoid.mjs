@@ -16,7 +16,7 @@ export const cases = {
   'non-secure': needsMutation('`nanoid/non-secure`', (state) => {
     state.isCode = /^[A-F]{6}$/.test(code())
   }),
-  nanoid: failsInScripts({ subject: '`nanoid()`', message: /crypto is not defined/ }, (state) => {
+  nanoid: failsInScripts({ subject: '`nanoid()`', message: /Buffer is not defined/ }, (state) => {
     state.length = nanoid().length
   }),
 }

@@ -23,7 +23,7 @@ use crate::world::{PERFORM, READ, Server, Words, World, with_tokens};
 async fn run(command: &mut Command) {
     let child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn();
     let child = child.unwrap_or_else(|error| {
-        panic!("{:?} cannot be run: {error}; this test needs Node 20 or newer", command.as_std().get_program())
+        panic!("{:?} cannot be run: {error}; this test needs Node 26 or newer", command.as_std().get_program())
     });
     let output = timeout(PATIENCE, child.wait_with_output()).await.expect("it ends").expect("it can be waited for");
     let out = String::from_utf8_lossy(&output.stdout);
