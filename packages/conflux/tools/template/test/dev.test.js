@@ -57,14 +57,18 @@ test('a syntax error covers the page until it is corrected', async () => {
 })
 
 test('a bug shows its type error in the terminal, and its line and callers in the page', async () => {
-  edit('src/poker.ts', { 'return state.players.find(': 'return state.gamers.find(' })
+  // Each edit also renames a card, so that a click on that card waits until the nodes run the edit.
+  edit('src/poker.ts', {
+    'return state.players.find(': 'return state.gamers.find(',
+    "'89', '?'": "'144', '?'",
+  })
   await printed(/src\/poker\.ts.*error TS\d+: Property 'gamers' does not exist/)
-  await dev.until(async () => (await overlay()) !== '' || (await click('89')))
+  await click('144')
   assert.match(
-    await overlay(),
+    await dev.until(overlay),
     /vote: TypeError[^]*> \d+ \| +return state\.gamers[^]*at requirePlayer \(poker\.ts:\d+\)\n +at .*poker\.ts:\d+/,
   )
-  edit('src/poker.ts', { gamers: 'players' })
+  edit('src/poker.ts', { gamers: 'players', "'144', '?'": "'89', '?'" })
   await printed(/The types have no errors now/)
   await dev.until(async () => (await overlay()) === '')
   await click('89')
