@@ -4,6 +4,7 @@ import { createPrivateKey, generateKeyPairSync, randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import Provider from 'oidc-provider'
+import { createMemoryAdapter } from 'oidc-provider/lib/adapters/memory_adapter.js'
 
 /** The `aud` claim of the access tokens, which the nodes require. */
 export const AUDIENCE = 'booking'
@@ -22,7 +23,8 @@ const ACCOUNTS = {
  * @param {{ port: number, clientId: string, pages: string[] }} options
  */
 export async function startProvider({ port, clientId, pages }) {
-  const cookieKey = randomUUID()
+  // The cookies and the stored sessions outlast a rotation of the key.
+  const options = { clientId, pages, cookieKey: randomUUID(), adapter: createMemoryAdapter() }
   const server = createServer((request, response) => handle(request, response))
   const start = () => once(server.listen(port, '127.0.0.1'), 'listening')
   const provider = {
@@ -32,12 +34,12 @@ export async function startProvider({ port, clientId, pages }) {
     /** Signs with a new key, and withdraws the old one. */
     rotateKey() {
       provider.key = newKey()
-      handle = handlerOf(provider, { clientId, pages, cookieKey })
+      handle = handlerOf(provider, options)
     },
     start,
     stop: () => new Promise((resolve) => server.close(resolve).closeAllConnections()),
   }
-  let handle = handlerOf(provider, { clientId, pages, cookieKey })
+  let handle = handlerOf(provider, options)
   await start()
   return provider
 }
@@ -59,10 +61,10 @@ function newKey() {
 
 /**
  * @param {{ issuer: string, key: object }} provider
- * @param {{ clientId: string, pages: string[], cookieKey: string }} options
+ * @param {{ clientId: string, pages: string[], cookieKey: string, adapter: Function }} options
  * @returns {import('node:http').RequestListener}
  */
-function handlerOf(provider, { clientId, pages, cookieKey }) {
+function handlerOf(provider, { clientId, pages, cookieKey, adapter }) {
   const addresses = pages.map((page) => `${page}/`)
   const oidc = new Provider(provider.issuer, {
     // A page cannot keep a secret, so the client has none. The provider then requires PKCE.
@@ -75,6 +77,7 @@ function handlerOf(provider, { clientId, pages, cookieKey }) {
         post_logout_redirect_uris: addresses,
       },
     ],
+    adapter,
     clientBasedCORS: (_, origin) => pages.includes(origin),
     jwks: { keys: [provider.key] },
     cookies: { keys: [cookieKey], long: { sameSite: 'lax' } },
