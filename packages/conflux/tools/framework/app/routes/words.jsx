@@ -1,10 +1,10 @@
 import { Suspense, useEffect, useState } from 'react'
 import { Await, Form, redirect } from 'react-router'
 
-/** The context is that of the server function. */
+/** `context.conflux` is the context of the server function. */
 export async function loader({ context }) {
   return {
-    words: await context.asOperator.state(),
+    words: await context.conflux.asOperator.state(),
     late: new Promise((resolve) => {
       setTimeout(resolve, 100, 'streamed')
     }),
@@ -12,7 +12,7 @@ export async function loader({ context }) {
 }
 
 export async function action({ request, context }) {
-  await context.asOperator.perform('append', [(await request.formData()).get('word')])
+  await context.conflux.asOperator.perform('append', [(await request.formData()).get('word')])
   return redirect('/', { headers: { 'set-cookie': 'posted=1' } })
 }
 
