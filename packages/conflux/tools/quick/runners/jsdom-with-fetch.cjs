@@ -4,6 +4,7 @@ const { TestEnvironment } = require('jest-environment-jsdom')
 module.exports = class extends TestEnvironment {
   async setup() {
     await super.setup()
-    this.global.fetch = fetch
+    // Node's `fetch` refuses the signals of jsdom.
+    Object.assign(this.global, { fetch, AbortController, AbortSignal })
   }
 }
