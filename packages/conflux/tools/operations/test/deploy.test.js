@@ -146,6 +146,16 @@ step('pages wait during a deploy to one machine, and lose no call', async () => 
   assert.deepEqual(await Promise.all(posts), ['200 paid', '200 paid'])
 })
 
+step('a machine with an old Node is refused, and keeps serving', async () => {
+  const ids = await processIds()
+  writeVersion(3)
+  await machines[0].run("cd /usr/local/bin; mv node later; echo 'echo v20.19.2' > node; chmod +x node")
+  assert.match(await deploy(1), /needs Node 26 or later, and has v20\.19\.2/)
+  await machines[0].run('cd /usr/local/bin; mv later node')
+  assert.deepEqual(await processIds(), ids)
+  await assertVersion(2)
+})
+
 step('a container that fails the dry run changes nothing', async () => {
   const ids = await processIds()
   writeVersion(3, { methods: 'renamed: (_: unknown, number: number) => ({ number })' })
