@@ -27,8 +27,9 @@ export async function startStandIns({ webhook, onMail, beforeWord = () => setTim
   let isClosed = false
 
   api.post('/v1/chat/completions', async (c) => {
-    const question: string = (await c.req.json()).messages
-      .at(-1)
+    const { messages } = await c.req.json<{ messages: { content: string }[] }>()
+    const question = messages
+      .at(-1)!
       .content.replace(/@bot\b/i, '')
       .trim()
     const words =
