@@ -25,6 +25,16 @@ const CHANGES = [
 ]
 
 /**
+ * Calls `add` with the position and the length of each part.
+ *
+ * @param {number} total
+ * @param {(first: number, count: number) => Promise<unknown>} add
+ */
+async function inParts(total, add, step = VALUES_PER_CALL) {
+  for (let first = 0; first < total; first += step) await add(first, Math.min(step, total - first))
+}
+
+/**
  * Returns two tables: the cost of small changes, and that of emptying a collection.
  *
  * @param {import('../launcher/options.js').Run} run
@@ -44,16 +54,6 @@ export async function measureSizes({ conflux, rounds, scale }) {
 
   /** @param {Room} room @param {string} method @param {unknown[]} args */
   const perform = (room, method, ...args) => cluster.ask('/perform', { room, method, args }, entry)
-
-  /**
-   * Calls `add` with the position and the length of each part.
-   *
-   * @param {number} total
-   * @param {(first: number, count: number) => Promise<unknown>} add
-   */
-  async function inParts(total, add, step = VALUES_PER_CALL) {
-    for (let first = 0; first < total; first += step) await add(first, Math.min(step, total - first))
-  }
 
   /** @param {Room} room */
   const fillList = (room) => inParts(items[room], (_, count) => perform(room, 'addItems', count))
