@@ -147,9 +147,16 @@ function nowOfDate() {
 /** Node can be built without Temporal. @type {Replacement[]} */
 const TEMPORAL = globalThis.Temporal ? [[Temporal, 'Now', nowOfDate()]] : []
 
-/** @template R @param {Replacement[]} own which include one for `Date` @param {() => R} work @returns {R} */
-function replacing(own, work) {
-  const replacements = [...own, ...TEMPORAL]
+/**
+ * Runs `work` with some globals replaced. Every caller replaces `Date`, so this also makes `Temporal.Now` follow it.
+ *
+ * @template R
+ * @param {Replacement[]} requested
+ * @param {() => R} work
+ * @returns {R}
+ */
+function replacing(requested, work) {
+  const replacements = [...requested, ...TEMPORAL]
   const originals = replacements.map(([owner, name]) => owner[name])
   for (const [owner, name, replacement] of replacements) owner[name] = replacement
   try {
