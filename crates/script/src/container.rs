@@ -45,7 +45,6 @@ pub struct ScriptContainer {
     sources: Arc<Sources>,
     options: Options,
     initial: ScriptState,
-    code: Digest,
     earlier_codes: Vec<Digest>,
     /// The script that an earlier release made of the same source files, if that is another one.
     former: Option<Arc<Sources>>,
@@ -216,7 +215,6 @@ impl ScriptContainer {
             engine.script.kinds[0].initial.clone()
         };
         let initial = ScriptState::new(initial);
-        let code = sources.digest();
         let earlier_codes = sources.earlier_digests();
         let users = AssertUnwindSafe(users::of_script(&engine.script, &sources, &options));
         Ok(ScriptContainer {
@@ -224,7 +222,6 @@ impl ScriptContainer {
             sources,
             options,
             initial,
-            code,
             earlier_codes,
             former: None,
             shown,
@@ -473,7 +470,7 @@ impl Container for ScriptContainer {
     }
 
     fn code(&self) -> Digest {
-        self.code
+        self.engine.code
     }
 
     fn earlier_codes(&self) -> Vec<Digest> {
@@ -613,7 +610,7 @@ impl Container for ScriptContainer {
         });
         for decision in &decisions {
             if let Decision::Failed(failure) = decision {
-                failure_log::report(failure);
+                failure_log::report(failure, self.engine.code);
             }
         }
         Decided { decisions, damaged: false }

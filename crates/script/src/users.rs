@@ -173,7 +173,7 @@ impl ViewHeap {
         let failed = |reason, failure| {
             viewer.record_reason(reason);
             let failure = placed(failure, place);
-            failure_log::report(&failure);
+            failure_log::report(&failure, engine.code);
             ViewError::Failed(failure)
         };
         let viewed = result.map_err(|cut| {

@@ -106,6 +106,30 @@ test('the page shows errors and output, and stays connected through edits', asyn
   assert.match(await programs.until(overlay), /total.*TypeError[^]*> 14 \|/)
 })
 
+test('an error of the replaced code does not outlast the edit that corrects it', async (t) => {
+  const programs = new Programs(t, { 'app.js': APP, 'public/index.html': PAGE })
+  const dev = await programs.serving([...commandOf(0, 'npx conflux'), '--devtools', 'off'], BY_NODE)
+  const socket = new WebSocket(`${dev.users.replace('http', 'ws')}/socket?overlay`)
+  t.after(() => socket.terminate())
+  const events = []
+  socket.on('message', (data) => events.push(JSON.parse(String(data))))
+  await once(socket, 'open')
+  const client = programs.connect(dev.users)
+  const isAccepted = () =>
+    client.perform('order', ['cake']).then(
+      () => true,
+      ({ code }) => assert.equal(code, 'failed'),
+    )
+  await isAccepted()
+
+  // The calls continue while the edit loads, so some reach the old code after the overlay was removed.
+  programs.write({ 'app.js': APP.replace('[item].cents', '[item]?.cents ?? 0').replace('ordered', 'sold') })
+  while (!(await isAccepted())) continue
+  await programs.until(() => events.some(({ text }) => text?.includes('sold')))
+  const types = events.map(({ type }) => type).filter((type) => type !== 'output')
+  assert.deepEqual([types[0], types.at(-1)], ['failed', 'loaded'])
+})
+
 test('the errors of timers and effects appear with their lines', async (t) => {
   const programs = new Programs(t, {
     'app.js': `export const initialState = {}, views = { none: () => null }

@@ -108,8 +108,8 @@ pub(crate) fn divert(write: fn(&str)) {
 pub(crate) enum ScriptEvent<'a> {
     /// It has printed `text`, at the place `at`.
     Output { level: Level, at: &'a str, text: &'a str },
-    /// A call or a view has failed. `frames` has one running function on each line.
-    Failure { at: &'a str, message: &'a str, frames: &'a str },
+    /// A call or a view has failed. `frames` has one running function on each line, and `code` is the script's digest.
+    Failure { at: &'a str, message: &'a str, frames: &'a str, code: &'a str },
 }
 
 type Observer = Box<dyn Fn(ScriptEvent<'_>) + Send + Sync>;
@@ -186,6 +186,7 @@ struct LogLine {
     at: Option<String>,
     message: String,
     frames: String,
+    code: String,
     fields: String,
 }
 
@@ -194,7 +195,9 @@ impl LogLine {
         let at = self.at.as_deref().unwrap_or_default();
         match metadata.target() {
             CONSOLE => Some(ScriptEvent::Output { level: *metadata.level(), at, text: &self.message }),
-            FAILURE => Some(ScriptEvent::Failure { at, message: &self.message, frames: &self.frames }),
+            FAILURE => {
+                Some(ScriptEvent::Failure { at, message: &self.message, frames: &self.frames, code: &self.code })
+            }
             _ => None,
         }
     }
@@ -216,6 +219,7 @@ impl Visit for LogLine {
                 self.at = Some(format!("{value:?}"));
                 Ok(())
             }
+            "script_code" => write!(self.code, "{value:?}"),
             name => write!(self.fields, ", {name}={value:?}"),
         };
         written.expect("writing to memory cannot fail");

@@ -4,7 +4,7 @@
 
 use std::cell::RefCell;
 
-use conflux_core::Failure;
+use conflux_core::{Digest, Failure};
 
 use crate::base::source_location;
 
@@ -33,8 +33,9 @@ pub(crate) fn place_of(stack: &str) -> Option<String> {
     Some(place)
 }
 
-/// Logs the failure of a call or a view that this thread has just run, in the order of their runs. The field `frames` has one frame on each line.
-pub(crate) fn report(failure: &Failure) {
+/// Logs the failure of a call or a view that this thread has just run, in the order of their runs. `code` identifies the script.
+/// The field `frames` has one frame on each line.
+pub(crate) fn report(failure: &Failure, code: Digest) {
     if conflux_core::on_copy::is_active() {
         return;
     }
@@ -44,5 +45,5 @@ pub(crate) fn report(failure: &Failure) {
         position.map(|position| stacks.remove(position).1).unwrap_or_default()
     });
     let frames = Vec::from_iter(source_location::frames(&stack)).join("\n");
-    tracing::debug!(target: "conflux_script::failure", at, frames, "{}", failure.message);
+    tracing::debug!(target: "conflux_script::failure", at, frames, script_code = %code, "{}", failure.message);
 }

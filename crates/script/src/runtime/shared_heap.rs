@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::{Duration, Instant};
 
 use conflux_core::container::ACTION_BYTES_MAX;
-use conflux_core::{BatchContext, Call, Decision, Failure, Index, Payload, Random, Reduction, laps, long};
+use conflux_core::{BatchContext, Call, Decision, Digest, Failure, Index, Payload, Random, Reduction, laps, long};
 use serde_json::Value;
 
 use crate::base::argument;
@@ -54,6 +54,8 @@ pub(crate) struct SharedHeap {
     sources: Arc<Sources>,
     pub(super) options: Options,
     pub(crate) script: Script,
+    /// The digest of `sources`.
+    pub(crate) code: Digest,
     purpose: HeapPurpose,
 }
 
@@ -66,7 +68,14 @@ impl SharedHeap {
     ) -> Result<SharedHeap, ScriptError> {
         let heap = Heap::load(sources, options, shown, purpose)?;
         let script = heap.script.clone();
-        Ok(SharedHeap { heap: Mutex::new(heap), sources: sources.clone(), options: options.clone(), script, purpose })
+        Ok(SharedHeap {
+            heap: Mutex::new(heap),
+            sources: sources.clone(),
+            options: options.clone(),
+            script,
+            code: sources.digest(),
+            purpose,
+        })
     }
 
     /// Runs the methods of at least one call, in order, and applies their actions. Stops early when the time is used up
@@ -200,7 +209,7 @@ impl SharedHeap {
             Some(action @ Decision::Action(_)) => {
                 // The failure of a timer appears in no decision.
                 if let Decision::Failed(failure) = std::mem::replace(last, action) {
-                    failure_log::report(&failure);
+                    failure_log::report(&failure, self.code);
                 }
             }
             _ => return at.base,

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
+use conflux_core::Digest;
 use conflux_http::users::{Overlay, OverlayEvent, ShownError};
 use tracing::Level;
 
@@ -28,6 +29,8 @@ pub(crate) struct ErrorDisplay {
     directory: PathBuf,
     /// The canonical paths of the running script's files. A script can forge a stack, so a failure shows no other file.
     files: Mutex<Vec<PathBuf>>,
+    /// The code to which the nodes are switching. The failures of the code that it replaces no longer concern the pages.
+    incoming: Mutex<Option<Digest>>,
     repeats: Repeats,
 }
 
@@ -38,6 +41,7 @@ impl ErrorDisplay {
             overlay: Arc::default(),
             directory: entry.parent().unwrap_or(Path::new("")).into(),
             files: Mutex::default(),
+            incoming: Mutex::default(),
             repeats: Repeats::default(),
         });
         display.show_loaded(files);
@@ -51,6 +55,11 @@ impl ErrorDisplay {
         let files = files.iter().filter_map(|file| file.canonicalize().ok()).collect();
         *self.files.lock().unwrap_or_else(PoisonError::into_inner) = files;
         self.overlay.show(&OverlayEvent::Loaded);
+    }
+
+    /// Keeps the failures of all code but `incoming` from the pages. `None` shows all failures again.
+    pub(crate) fn set_incoming(&self, incoming: Option<Digest>) {
+        *self.incoming.lock().unwrap_or_else(PoisonError::into_inner) = incoming;
     }
 
     /// Shows in the pages why an edit was not loaded.
@@ -82,11 +91,11 @@ impl ErrorDisplay {
                 let text = format!("{at}: {}", shortened(text, OUTPUT_CHARS_MAX));
                 self.overlay.show(&OverlayEvent::Output { level, text });
             }
-            ScriptEvent::Failure { at, message, frames } => self.show_failure(at, message, frames),
+            ScriptEvent::Failure { at, message, frames, code } => self.show_failure(at, message, frames, code),
         }
     }
 
-    fn show_failure(&self, at: &str, message: &str, frames: &str) {
+    fn show_failure(&self, at: &str, message: &str, frames: &str, code: &str) {
         let frames = Vec::from_iter(frames.lines().map(str::to_owned));
         // The caller of the failed call learns the innermost location anyway.
         if frames.len() > 1 {
@@ -97,7 +106,11 @@ impl ErrorDisplay {
         }
         let excerpt = self.excerpt_at(at).unwrap_or_default();
         let at = if at.is_empty() { String::new() } else { self.directory.join(at).display().to_string() };
-        self.overlay.show(&OverlayEvent::Failed(ShownError { message: message.into(), at, excerpt, frames }));
+        // The lock is held while the failure is sent, so that the failure cannot follow the `Loaded` of an edit.
+        let incoming = self.incoming.lock().unwrap_or_else(PoisonError::into_inner);
+        if incoming.is_none_or(|incoming| incoming.to_string() == code) {
+            self.overlay.show(&OverlayEvent::Failed(ShownError { message: message.into(), at, excerpt, frames }));
+        }
     }
 
     fn excerpt_at(&self, at: &str) -> Option<String> {

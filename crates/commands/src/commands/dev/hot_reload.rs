@@ -67,7 +67,10 @@ impl Edits {
 
     /// Switches the nodes to the edited code if possible, and reports the result.
     pub(crate) async fn reload(&mut self, edit: LoadedEdit, session: &mut Session) {
-        let text = match self.try_reload(edit, session).await {
+        self.display.set_incoming(edit.as_ref().ok().map(|edited| edited.code));
+        let reloaded = self.try_reload(edit, session).await;
+        self.display.set_incoming(None);
+        let text = match reloaded {
             Ok(None) => return,
             Ok(Some(text)) => text,
             Err(refusal) => {
