@@ -13,7 +13,7 @@ const ZONES = [
   { name: 'Etc/GMT+12', ms: -12 * 3_600_000 },
 ]
 let [zone] = ZONES
-let hasMadeDate = false
+let hasUsedZone = false
 
 /** Returns a locale that sorts and writes numbers unlike this machine's. */
 const otherLocale = () => (Intl.Collator().resolvedOptions().locale.startsWith('da') ? 'en' : 'da')
@@ -35,7 +35,7 @@ class DistantDate extends LaterDate {
   /** @param {any[]} parts */
   constructor(...parts) {
     super(...(parts.length < 2 ? parts : [NativeDate.UTC(.../** @type {[number]} */ (parts)) - zone.ms]))
-    hasMadeDate = true
+    hasUsedZone = true
   }
 
   getTimezoneOffset() {
@@ -129,9 +129,14 @@ const PLACE = [
 
 const instant = () => Temporal.Instant.fromEpochMilliseconds(Date.now())
 
-/** Returns a `Temporal.Now` that reads the global `Date`, whatever replaces it. @returns {typeof Temporal.Now} */
+/** Returns a `Temporal.Now` with the clock and the zone of the global `Date`, whatever replaces it. @returns {typeof Temporal.Now} */
 function nowOfDate() {
-  const { timeZoneId } = Temporal.Now
+  const machineZone = Temporal.Now.timeZoneId
+  function timeZoneId() {
+    if (Date !== DistantDate) return machineZone()
+    hasUsedZone = true
+    return zone.name
+  }
   /** @param {Temporal.TimeZoneLike} timeZone */
   const zonedDateTimeISO = (timeZone = timeZoneId()) => instant().toZonedDateTimeISO(timeZone)
   return {
@@ -199,9 +204,9 @@ const withoutClock = (work) => replacing(NO_CLOCK, work)
  */
 function inOtherPlaces(work) {
   for (zone of ZONES) {
-    hasMadeDate = false
+    hasUsedZone = false
     const result = replacing(PLACE, work)
-    if (result !== null || !hasMadeDate) return result
+    if (result !== null || !hasUsedZone) return result
   }
   return null
 }

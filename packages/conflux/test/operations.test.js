@@ -354,16 +354,19 @@ test('a node reopens its log in the heap in which it wrote it', () => {
 })
 
 test('the development check names a reducer that depends on the time zone', () => {
-  const program = `
-    const node = require('conflux')({
-      id: 'a', clusterSize: 1, channel: { name: 'memory' }, check: true,
-      initialState: 0, methods: { set: () => ({ at: 0 }) }, reduce: (_, { at }) => new Date(at).getHours(),
-    })
-    node.perform('set').finally(() => node.close())`
-  assert.match(
-    spawnSync(process.execPath, ['-e', program], { cwd: __dirname, encoding: 'utf8' }).stderr,
-    /time zone/,
-  )
+  for (const hour of [
+    'new Date(at).getHours()',
+    'Temporal.Instant.fromEpochMilliseconds(at).toZonedDateTimeISO(Temporal.Now.timeZoneId()).hour',
+  ]) {
+    const program = `
+      const node = require('conflux')({
+        id: 'a', clusterSize: 1, channel: { name: 'memory' }, check: true,
+        initialState: 0, methods: { set: () => ({ at: 0 }) }, reduce: (_, { at }) => ${hour},
+      })
+      node.perform('set').finally(() => node.close())`
+    const { stderr } = spawnSync(process.execPath, ['-e', program], { cwd: __dirname, encoding: 'utf8' })
+    assert.match(stderr, /time zone/, hour)
+  }
 })
 
 /** Unpacks data that the release b5819b3 wrote, and returns a function that runs its program on it. */
