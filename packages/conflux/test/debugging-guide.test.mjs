@@ -108,11 +108,13 @@ test('the page shows errors and output, and stays connected through edits', asyn
 
 test('an error of the replaced code does not outlast the edit that corrects it', async (t) => {
   const programs = new Programs(t, { 'app.js': APP, 'public/index.html': PAGE })
-  const dev = await programs.serving([...commandOf(0, 'npx conflux'), '--devtools', 'off'], BY_NODE)
+  // With the default rates, the node would pause the socket after a few failures.
+  const flags = ['--devtools', 'off', '--user-rate', '1000000', '--address-rate', '1000000']
+  const dev = await programs.serving([...commandOf(0, 'npx conflux'), ...flags], BY_NODE)
   const socket = new WebSocket(`${dev.users.replace('http', 'ws')}/socket?overlay`)
   t.after(() => socket.terminate())
   const events = []
-  socket.on('message', (data) => events.push(JSON.parse(String(data))))
+  socket.on('message', (data) => events.push(JSON.parse(String(data)).type))
   await once(socket, 'open')
   const client = programs.connect(dev.users)
   const isAccepted = () =>
@@ -123,11 +125,14 @@ test('an error of the replaced code does not outlast the edit that corrects it',
   await isAccepted()
 
   // The calls continue while the edit loads, so some reach the old code after the overlay was removed.
-  programs.write({ 'app.js': APP.replace('[item].cents', '[item]?.cents ?? 0').replace('ordered', 'sold') })
+  programs.write({ 'app.js': APP.replace('[item].cents', '[item]?.cents ?? 0') })
   while (!(await isAccepted())) continue
-  await programs.until(() => events.some(({ text }) => text?.includes('sold')))
-  const types = events.map(({ type }) => type).filter((type) => type !== 'output')
-  assert.deepEqual([types[0], types.at(-1)], ['failed', 'loaded'])
+  // The refusal of this edit follows all events of the first one.
+  programs.write({ 'app.js': `${APP} = =` })
+  await programs.until(() => events.includes('refused'))
+  const shown = events.filter((type) => type !== 'output')
+  assert.equal(shown[0], 'failed')
+  assert.deepEqual(shown.slice(shown.indexOf('loaded')), ['loaded', 'refused'])
 })
 
 test('the errors of timers and effects appear with their lines', async (t) => {
