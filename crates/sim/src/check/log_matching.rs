@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use conflux::Digest;
 use conflux::disk::EntryId;
+use conflux::observe::MemberId;
 
 use super::step::DiskStep;
 use crate::base::violation::{Checked, hold};
@@ -19,6 +20,9 @@ impl LogMatching {
     pub(super) fn step(&mut self, step: &DiskStep<'_>) -> Checked {
         let Noted::Append(lines) = step.noted else { return Ok(()) };
         let member = &step.member.0;
+        if is_first_log_of_cluster(step) {
+            self.entries.clear();
+        }
         let mut before: Option<EntryId> = None;
         for line in lines {
             let index = line.id.index;
@@ -47,4 +51,13 @@ impl LogMatching {
         }
         Ok(())
     }
+}
+
+/// Returns whether nothing is committed, and only earlier incarnations of the step's node have entries.
+///
+/// A founder can lose its disk before another node has its first entry. It then founds a new cluster, with another first entry.
+fn is_first_log_of_cluster(step: &DiskStep<'_>) -> bool {
+    let is_earlier_incarnation = |owner: &MemberId| owner.0 == step.member.0 && owner != step.member;
+    let mut with_entries = step.logs.shelves.iter().filter(|disk| disk.present.last().is_some());
+    step.logs.committed.is_empty() && with_entries.all(|disk| disk.member.as_ref().is_some_and(is_earlier_incarnation))
 }

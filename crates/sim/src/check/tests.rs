@@ -147,6 +147,30 @@ fn conflicting_entries_and_log_gaps_are_found() {
 }
 
 #[test]
+fn a_wiped_founder_may_found_again_unless_its_entry_has_spread() {
+    let first = Noted::Append(three());
+    let second = Noted::Append(vec![Line { digest: Digest(99), ..line(0, 0) }]);
+    // The third disk is the founder's new one.
+    let check_appends = |appends: &[(usize, &Noted)]| {
+        let mut all = logs([("a", Vec::new()), ("b", Vec::new()), ("a", Vec::new())], Vec::new());
+        all.shelves[2].member = Some(("a".into(), Incarnation(2)));
+        let mut checks = RaftChecks::default();
+        for &(number, noted) in appends {
+            let disk = &all.shelves[number];
+            let member = disk.member.as_ref().expect("each disk has a member");
+            checks.step(&DiskStep { logs: &all, member, log: &disk.present, noted })?;
+            all.shelves[number].present.take(noted);
+        }
+        Ok(())
+    };
+    assert_eq!(check_appends(&[(0, &first), (2, &second), (1, &second)]), Ok(()));
+    assert_breaks(Promise::LogMatching, check_appends(&[(0, &first), (1, &first), (2, &second)]));
+    assert_breaks(Promise::LogMatching, check_appends(&[(0, &first), (2, &second), (1, &first)]));
+    assert_breaks(Promise::LogMatching, check_appends(&[(0, &first), (1, &second)]));
+    assert_breaks(Promise::LogMatching, check_appends(&[(0, &first), (0, &second)]));
+}
+
+#[test]
 fn a_leader_missing_committed_entries_is_found() {
     let committed = [three(), vec![line(1, 1)]].concat();
     let mut all = logs([("a", three()), ("b", committed.clone())], committed);

@@ -271,6 +271,13 @@ mod full {
         }
     }
 
+    /// In this run, the founder is wiped before another node has its first entry.
+    #[test]
+    fn a_wiped_founder_founds_the_cluster_again() {
+        let run = bank(2).with_upgrades().run_one(2_027_010_800_610, &Kept::default(), Looked::default());
+        assert_eq!(run.unwrap().wrong, None);
+    }
+
     /// In these runs the leader refuses a call in a full room. Its outcome is then erased, or is not visible at the caller's node.
     #[test]
     fn the_checkers_know_the_outcomes_of_refused_calls() {
