@@ -78,6 +78,7 @@ fn act(world: &Arc<World>, ask: &Timed<Ask>, node: usize) {
                 chosen,
                 first: Instant::now(),
                 first_try: None,
+                follows_stall: false,
                 random,
             };
             try_.begin();
@@ -120,6 +121,8 @@ struct CallAttempt {
     /// The cluster's time before the first attempt, if the caller sends it with the call. Such a call may be retried
     /// later than `RETRY_MAX`.
     first_try: Option<ClusterTime>,
+    /// Whether the node may have replaced a missing `first_try` by its time before a stall, which can be very early.
+    follows_stall: bool,
     random: Random,
 }
 
@@ -136,6 +139,8 @@ impl CallAttempt {
             if self.first_try.is_some() || self.method.tag.is_multiple_of(SENDS_FIRST_TRY) {
                 request = request.first_tried(*self.first_try.get_or_insert_with(|| node.time()));
             }
+            let may_suspect_stall = Instant::now() < world.known().slots[self.node].suspects_stall_until;
+            self.follows_stall = self.first_try.is_none() && may_suspect_stall;
         }
         drop(node);
         let number = world.began(&self.method, self.node, opening, self.chosen.clone());
@@ -203,7 +208,9 @@ impl CallAttempt {
                 _ => true,
             };
         let by_snapshots = store.sessions().chosen_forgotten_by_snapshots(store.stamps().elapsed);
-        let is_before = |forgotten| self.first_try.is_some_and(|time| time.elapsed() < forgotten);
+        let first_try =
+            if self.follows_stall { Some(Duration::ZERO) } else { self.first_try.map(|time| time.elapsed()) };
+        let is_before = |forgotten| first_try.is_some_and(|time| time < forgotten);
         let of_opening = slot.node.as_ref().filter(|_| slot.opening == one.opening);
         let dead = slot.life.as_ref().is_none_or(|life| life.process.is_dead());
         Given {
@@ -255,6 +262,9 @@ impl CallAttempt {
         }
         if given.may_meet_damage && matches!(claim, Claim::NeverProposed { .. }) && given.after < given.patience {
             self.world.count("refused during damage");
+        }
+        if self.follows_stall && matches!(claim, Claim::Unknown { .. }) && given.after < given.patience {
+            self.world.count("unknown after a stall");
         }
         if self.method.padding > HUGE && matches!(claim, Claim::Decided { .. }) {
             self.world.count("huge-call");

@@ -232,6 +232,7 @@ impl World {
                 unseated: false,
                 index: 0,
                 last_contact: Instant::now(),
+                suspects_stall_until: Instant::now(),
             });
         }
         let world = Arc::new(world);

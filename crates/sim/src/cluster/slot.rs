@@ -26,6 +26,8 @@ pub(crate) struct NodeSlot {
     pub(crate) busy: bool,
     /// Whether the node is paused or has only just resumed.
     pub(crate) stands_still: bool,
+    /// The time until which the node may suspect a stall, after a pause or a jump of its clock.
+    pub(crate) suspects_stall_until: Instant,
     /// The reasons for which the node may stop or fail to open.
     pub(crate) excuses: BTreeSet<Excuse>,
     /// The offset of the node's wall clock from simulated time, in milliseconds.

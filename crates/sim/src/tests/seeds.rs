@@ -159,6 +159,14 @@ mod full {
         }
     }
 
+    /// In this run, a node's clock jumps before the node has caught up, so it takes new requests for very old ones.
+    #[test]
+    fn a_request_after_a_stall_may_be_unknown_at_once() {
+        let run = ledger(0..0).run_one(2_027_010_800_006, &Kept::default(), Looked::default()).expect("it can be run");
+        assert_eq!(run.wrong, None);
+        assert!(run.tally.get("unknown after a stall") > 0, "{}", run.tally);
+    }
+
     /// Uses enough seeds for every fault to happen, and fails if one does not.
     #[test]
     fn seeds_cover_every_event() {

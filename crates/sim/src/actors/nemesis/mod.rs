@@ -30,6 +30,9 @@ use self::node_lock::{announce, dies, excuse, guest, kill, seize, take_guest};
 /// Extends some isolations of the leader, so that it must end its pages. No fault of a schedule lasts that long.
 const LONG_ISOLATION: Duration = Duration::from_secs(8);
 
+/// A node notices a stall within a second, and then suspects its requests for three more. The rest is a margin.
+const STALL_SUSPICION: Duration = Duration::from_secs(5);
+
 /// The task that starts each fault at its scheduled time.
 pub(crate) async fn break_all(world: Arc<World>) {
     let begun = Instant::now();
@@ -307,6 +310,7 @@ async fn pause(world: &Arc<World>, fault: &Fault) -> bool {
     let Some(life) = seize(world, fault.node) else { return false };
     announce(world, fault);
     world.known().slots[fault.node].stands_still = true;
+    world.known().slots[fault.node].suspects_stall_until = Instant::now() + fault.lasts + STALL_SUSPICION;
     life.process.pause();
     sleep(fault.lasts).await;
     world.log_line(TraceLane::Node(fault.node), format_args!("goes on"));
@@ -385,6 +389,7 @@ fn jump(world: &Arc<World>, fault: &Fault) -> bool {
     let nodes = if fault.seed.is_multiple_of(4) { 0..known.slots.len() } else { fault.node..fault.node + 1 };
     for node in nodes {
         known.slots[node].clock_ms.store(by, std::sync::atomic::Ordering::Relaxed);
+        known.slots[node].suspects_stall_until = Instant::now() + STALL_SUSPICION;
         known.clocks.note_wrong(node);
     }
     known.slots[fault.node].node.is_some()
