@@ -140,9 +140,15 @@ fn count_move(root: &Path, container: &str) -> Result<[(String, u64); 4], Failur
     }
 }
 
-/// Returns how often a profile has calls of the functions whose names end with one of `names`.
+/// Returns how often a profile has calls of the functions whose names end with one of `names`, apart from their generic arguments.
 fn calls(profile: &str, names: &[&str]) -> u64 {
-    let is_wanted = |line: &str| line.starts_with("cfn=") && names.iter().any(|name| line.ends_with(name));
+    let is_wanted = |line: &str| {
+        let function = match line.split_once("::<") {
+            Some((function, arguments)) if arguments.ends_with('>') => function,
+            _ => line,
+        };
+        function.starts_with("cfn=") && names.iter().any(|name| function.ends_with(name))
+    };
     let after = profile.lines().zip(profile.lines().skip(1)).filter(|(line, _)| is_wanted(line));
     after.filter_map(|(_, next)| next.strip_prefix("calls=")?.split(' ').next()?.parse::<u64>().ok()).sum()
 }
@@ -150,6 +156,14 @@ fn calls(profile: &str, names: &[&str]) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn calls_count_every_instance_of_a_generic_function() {
+        let profile = "cfn=raw::poll::<a::B<C>>\ncalls=3 0\ncfn=raw::poll::<D>\ncalls=4 0\n\
+                       cfn=raw::poll::<D>::{closure#0}\ncalls=50 0\ncfn=malloc\ncalls=600 0\n";
+        assert_eq!(calls(profile, &["raw::poll"]), 7);
+        assert_eq!(calls(profile, &["=malloc"]), 600);
+    }
 
     #[test]
     fn the_baseline_follows_only_downward() {
