@@ -6,6 +6,7 @@ use libfuzzer_sys::fuzz_target;
 fuzz_target!(|text: &str| {
     conflux_http::users::fuzz_headers(text);
     if conflux_http::users::fuzz_message(text) | conflux_http::users::fuzz_request(text.as_bytes()) {
-        assert!(serde_json::from_str::<serde_json::Value>(text).is_ok(), "a valid message is JSON");
+        // `Value` would be stricter than JSON: it refuses half a surrogate pair, even in a field that the parsers ignore.
+        assert!(serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok(), "a valid message is JSON");
     }
 });
