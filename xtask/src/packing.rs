@@ -11,7 +11,7 @@ use crate::steps::{Failure, run, typed};
 pub(crate) const PACKAGE: &str = "packages/conflux";
 
 /// The version in `package.json`.
-pub(crate) const VERSION: &str = "2.4.0";
+pub(crate) const VERSION: &str = "3.0.0";
 
 /// The file whose presence marks a package as unoptimized. `lib/native.js` looks for it.
 pub(crate) const UNOPTIMIZED: &str = "native/UNOPTIMIZED";

@@ -73,7 +73,7 @@ const AGENTS: &str = "AGENTS.md";
 const CONTAINER_RULES: &str = include_str!("../../templates/agents/container.md");
 
 /// The versions of the npm package in the template's `package.json`.
-const VERSIONS: &str = "^2.4.0";
+const VERSIONS: &str = "^3.0.0";
 
 /// Returns the package manager that has started this program.
 fn package_manager() -> &'static str {
