@@ -1,12 +1,12 @@
 // `npm run dev` builds the page, and starts three nodes and the stand-ins. Further arguments go to `conflux dev`.
 
+import { loadEnv } from 'conflux/env'
 import { context } from 'esbuild'
 import { spawn } from 'node:child_process'
-import { existsSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { startStandIns } from './stand-ins.ts'
 
-if (existsSync('.env')) process.loadEnvFile()
+loadEnv('development')
 const port = Number(process.env.PORT ?? 3000)
 const address = `127.0.0.1:${port}`
 const site = `http://${address}`

@@ -6,8 +6,8 @@ import { spawnSync } from 'node:child_process'
 import fs from 'node:fs'
 import path from 'node:path'
 import { quoted } from './machine.js'
-import { readText } from './project.js'
 import { refuse } from './report.js'
+import { readText } from './text.js'
 
 /** The script that installs a release's packages. A single project of npm has none. */
 export const INSTALL_FILE = '.install'

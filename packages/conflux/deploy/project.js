@@ -5,12 +5,10 @@ import { randomBytes } from 'node:crypto'
 import fs from 'node:fs'
 import path from 'node:path'
 import { refuse, say } from './report.js'
-import { parseVariables } from './variables.js'
+import { readText } from './text.js'
+import { readVariables } from './variables.js'
 
 export const KEY_FILE = 'keep.key'
-
-/** The files with variables, as Vite reads them for production. Earlier ones take precedence. */
-const VARIABLE_FILES = ['.env.production.local', '.env.production', '.env.local', '.env']
 
 const EXAMPLE =
   '{ "site": "https://shop.example", "machines": { "a": "root@203.0.113.1" }, "keep": "s3://my-bucket/shop" }'
@@ -31,14 +29,6 @@ const EXAMPLE =
  * @property {string} app the container's file
  * @property {Record<string, string>} variables
  */
-
-/** Reads text, also as Windows saves it. @param {string} file */
-export function readText(file) {
-  const bytes = fs.readFileSync(file)
-  return new TextDecoder(bytes[0] === 0xff && bytes[1] === 0xfe ? 'utf-16le' : 'utf-8')
-    .decode(bytes)
-    .replaceAll('\r\n', '\n')
-}
 
 /** @param {string} name @param {unknown} value @param {string} expected @returns {never} */
 function wrong(name, value, expected) {
@@ -94,10 +84,8 @@ function destinationsOf(machines) {
 
 /** @param {URL} site */
 function variablesOf(site) {
-  const files = VARIABLE_FILES.filter((file) => fs.existsSync(file))
-  const fromFiles = files.toReversed().map((file) => parseVariables(readText(file), file))
   /** @type {Record<string, string>} */
-  const variables = Object.assign({}, ...fromFiles, { NODE_ENV: 'production', SITE_URL: site.origin })
+  const variables = { ...readVariables('production'), NODE_ENV: 'production', SITE_URL: site.origin }
   // The deploy chooses the port.
   delete variables.PORT
   return variables
@@ -105,8 +93,9 @@ function variablesOf(site) {
 
 function readSettings() {
   if (!fs.existsSync('deploy.json')) refuse(`this directory has no deploy.json: create one with ${EXAMPLE}`)
+  const text = readText('deploy.json')
   try {
-    return { ...JSON.parse(readText('deploy.json')) }
+    return { ...JSON.parse(text) }
   } catch (error) {
     return refuse(`deploy.json is not JSON: ${/** @type {Error} */ (error).message}`)
   }

@@ -1,6 +1,8 @@
-// Reads the .env files. Node's own parser silently cuts some values.
+// Reads the .env files, for the deploy and for `conflux/env`. Node's own parser silently cuts some values.
 
+import fs from 'node:fs'
 import { refuse } from './report.js'
+import { readText } from './text.js'
 
 const EMPTY_LINE = /[ \t]*(?:#.*)?(?:\n|$)/y
 const NAME = /[ \t]*(?:export[ \t]+)?([^\s=#]+)[ \t]*=/y
@@ -10,6 +12,20 @@ const QUOTED_VALUE = /[ \t]*(?:"([^"]*)"|'([^']*)'|`([^`]*)`)/y
 
 /** Any other value ends at a comment, which must follow a space. */
 const PLAIN_VALUE = /(?![ \t]*["'`])([^#\n]*)(?=\n|$|(?<=[ \t])#)/y
+
+/**
+ * Returns the variables of the project in the current directory, from the files that Vite reads in this mode.
+ *
+ * @param {string} mode
+ * @returns {Record<string, string>}
+ */
+export function readVariables(mode) {
+  // Later files take precedence.
+  const files = ['.env', '.env.local', `.env.${mode}`, `.env.${mode}.local`].filter((file) =>
+    fs.existsSync(file),
+  )
+  return Object.assign({}, ...files.map((file) => parseVariables(readText(file), file)))
+}
 
 /**
  * Returns the variables in the text of a file, with the values that Node would give them. Fails if Node would cut a value short.
