@@ -330,12 +330,13 @@ impl Realm {
 
     /// Starts a WebSocket relay for messages between nodes, on a loopback port to which a server in this process
     /// forwards connections. The job `told` delivers the port. `rooms` maps each group to its token; if it is empty,
-    /// all groups are open.
+    /// the relay admits the nodes of this user, or with `insecure` all nodes.
     #[napi(catch_unwind)]
-    pub fn relay(&self, ticket: u32, rooms: HashMap<String, String>) {
+    pub fn relay(&self, ticket: u32, rooms: HashMap<String, String>, insecure: Option<bool>) {
         let queue = self.queue.clone();
         let relays = self.relays.clone();
-        let new = RelayOptions::new("127.0.0.1:0");
+        crate::log::start();
+        let new = RelayOptions::new("127.0.0.1:0").insecure(insecure == Some(true));
         let options = rooms.into_iter().fold(new, |options, (group, token)| options.room(group, token));
         RUNTIME.spawn(async move {
             let bind = async {

@@ -1,5 +1,5 @@
-//! Prints the warnings of the HTTP servers, and the limits that delay calls. End users are not told why they were refused
-//! or delayed, so only this log has the reason.
+//! Prints the warnings of the HTTP servers, the limits that delay calls, and the refusals between nodes. End users are not
+//! told why they were refused or delayed, so only this log has the reason.
 
 use std::fmt;
 use std::io::Write as _;
@@ -19,7 +19,7 @@ struct Stderr;
 impl Subscriber for Stderr {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         let is_warning = metadata.target().starts_with("conflux_http") && *metadata.level() <= Level::WARN;
-        metadata.is_event() && (is_warning || metadata.target() == "conflux::limits")
+        metadata.is_event() && (is_warning || matches!(metadata.target(), "conflux::limits" | "conflux::refusals"))
     }
 
     fn event(&self, event: &Event<'_>) {

@@ -21,6 +21,7 @@ use tokio::time::{Instant, sleep};
 use crate::container::JsContainer;
 use crate::effects;
 use crate::job_queue::JobQueue;
+use crate::log;
 use crate::program::{Failed, JsProgram, ProgramOptions};
 
 /// The longest time that a single-node cluster waits for an upgrade while opening.
@@ -131,6 +132,7 @@ enum ChannelOptions {
         peers: BTreeMap<String, String>,
         advertise: Option<String>,
         tls: Option<Tls>,
+        cluster_key: Option<String>,
         #[serde(default)]
         insecure: bool,
     },
@@ -181,6 +183,9 @@ type JsNodeBuilder = NodeBuilder<JsContainer>;
 impl ChannelOptions {
     /// Adds the channel to `builder`. One that listens is also stored in `tcp`.
     async fn open(self, builder: JsNodeBuilder, tcp: &mut Option<TcpChannel>) -> Result<JsNodeBuilder, String> {
+        if !matches!(self, ChannelOptions::Memory { .. }) {
+            log::start();
+        }
         match self {
             ChannelOptions::Memory { channel_name } => Ok(builder.channel(memory_channel(channel_name))),
             ChannelOptions::Redis { url, cluster_key: key, ca, identity, insecure } => {
@@ -209,8 +214,11 @@ impl ChannelOptions {
                 }
                 Ok(builder.channel(WebsocketChannel::new(options).map_err(|error| error.to_string())?))
             }
-            ChannelOptions::Tcp { listen, peers, advertise, tls, insecure } => {
+            ChannelOptions::Tcp { listen, peers, advertise, tls, cluster_key: key, insecure } => {
                 let mut options = TcpOptions::new(listen).insecure(insecure);
+                if let Some(key) = cluster_key(key)? {
+                    options = options.key(key);
+                }
                 for (name, address) in peers {
                     options = options.peer(name, address);
                 }

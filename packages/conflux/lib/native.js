@@ -18,7 +18,7 @@ const path = require('node:path')
  * @property {(node: number) => void} close
  * @property {(node: number, ticket: number, question: string) => void} ask
  * @property {(node: number, ticket: number, request: string) => void} recover
- * @property {(ticket: number, rooms: Record<string, string>) => void} relay
+ * @property {(ticket: number, rooms: Record<string, string>, insecure?: boolean) => void} relay
  * @property {(port: number) => void} endRelay
  */
 

@@ -3,22 +3,36 @@
 
 const http = require('node:http')
 const net = require('node:net')
+const { checkNames, shown, wrong } = require('./error')
 const { realm } = require('./realm')
 
 /** The header that only nodes send. */
 const NODE_HEADER = 'conflux-node'
+
+const LOOPBACK = new net.BlockList()
+LOOPBACK.addSubnet('127.0.0.0', 8)
+LOOPBACK.addAddress('::1', 'ipv6')
 
 /**
  * Lets nodes meet at an `http.Server`: they get the channel `{ name: 'relay', url: 'ws://HOST:PORT/ROOM' }`. The server's other
  * upgrades, those of a Socket.IO application say, are left alone.
  *
  * @param {import('node:http').Server} server
- * @param {{ rooms?: Record<string, string> }} [options] a token for each room; without any, all rooms are open
+ * @param {{ rooms?: Record<string, string>, insecure?: boolean }} [options] `rooms` has a token for each room. Without any, the relay
+ *   admits the nodes of this user on this machine, or with `insecure` all nodes
  */
-function attachRelay(server, { rooms = {} } = {}) {
+function attachRelay(server, options = {}) {
+  checkNames('attachRelay', options, ['rooms', 'insecure'])
+  const { rooms = {}, insecure = false } = options
+  if (typeof insecure !== 'boolean')
+    wrong('insecure', `must be true or false, not ${shown('insecure', insecure)}`)
+  for (const [room, token] of Object.entries(rooms)) {
+    if (typeof token !== 'string')
+      wrong(`rooms.${room}`, 'must be the token of that room: a string of at least 16 bytes')
+  }
   /** @type {Promise<number>} */
   const relay = realm.asked(
-    (ticket) => realm.native.relay(ticket, rooms),
+    (ticket) => realm.native.relay(ticket, rooms, insecure),
     (port) => port,
   )
   relay.catch((error) => server.emit('error', error))
@@ -40,6 +54,8 @@ function attachRelay(server, { rooms = {} } = {}) {
         let text = `${request.method} ${request.url} HTTP/1.1\r\n`
         for (let i = 0; i < request.rawHeaders.length; i += 2)
           text += `${request.rawHeaders[i]}: ${request.rawHeaders[i + 1]}\r\n`
+        // The relay sees only this process. It takes the user's own credential only from a direct, local connection.
+        if (!isLocal(request.socket)) text += 'Forwarded: for=unknown\r\n'
         onward.write(`${text}\r\n`)
         onward.write(head)
         socket.pipe(onward).pipe(socket)
@@ -54,6 +70,13 @@ function attachRelay(server, { rooms = {} } = {}) {
     ),
   )
   return server
+}
+
+/** @param {net.Socket} socket */
+function isLocal({ remoteAddress }) {
+  return (
+    remoteAddress !== undefined && LOOPBACK.check(remoteAddress, net.isIPv6(remoteAddress) ? 'ipv6' : 'ipv4')
+  )
 }
 
 /** @param {import('node:http').Server} server @param {http.IncomingMessage} request @param {net.Socket} socket */

@@ -18,7 +18,7 @@ use crate::base::settings::{SETTINGS, Setting, Settings};
 use crate::base::test_clock::TestClock;
 use crate::channel::{Channel, ChannelError};
 use crate::disk::history::limit::HistoryLimit;
-use crate::disk::{Disk, DiskError, MemoryDisk};
+use crate::disk::{Contents, Disk, DiskError, MemoryDisk};
 use crate::identity::Identity;
 use crate::message::FOUNDERS_MAX;
 use crate::node::discovery::peers::Founders;
@@ -58,6 +58,12 @@ impl From<Stop> for OpenError {
             stop => OpenError::Stop(stop),
         }
     }
+}
+
+/// Whether the disk is that of a cluster's member. A damaged identity counts as one, so that its own error is reported.
+fn has_cluster(contents: &Contents) -> bool {
+    let identity = contents.identity.as_deref().map(Identity::decode);
+    identity.is_some_and(|identity| !identity.is_ok_and(|identity| identity.cluster == 0))
 }
 
 /// Configures a node. Only [`channel`](Self::channel) and one of [`cluster_size`](Self::cluster_size),
@@ -372,6 +378,7 @@ impl<C: Container> NodeBuilder<C> {
     /// invalid option gives its name, its value and the allowed values.
     pub async fn open(self) -> Result<Node<C>, OpenError> {
         let founders = self.founded_by()?;
+        let majority = self.check_majority(&founders);
         let channel = self.channel.expect("the channel option was validated");
         let name: NodeName = self.id.into();
         let disk = self.disk.unwrap_or_else(|| Arc::new(MemoryDisk::new()));
@@ -384,6 +391,9 @@ impl<C: Container> NodeBuilder<C> {
             disk.open(&name)?
         };
         let journal = opened.1.clone();
+        if !has_cluster(&opened.0) {
+            majority.inspect_err(|_| journal.close())?;
+        }
         let attached = match channel.attach(name.clone()).await {
             Ok(attached) => attached,
             Err(error) => {
@@ -408,9 +418,12 @@ impl<C: Container> NodeBuilder<C> {
     /// # Errors
     /// Returns the error that `open` would return for these checks.
     pub fn check(self) -> Result<(), OpenError> {
-        self.founded_by()?;
-        let Some(disk) = self.disk else { return Ok(()) };
+        let majority = self.check_majority(&self.founded_by()?);
+        let Some(disk) = self.disk else { return Ok(majority?) };
         let (contents, journal) = disk.open(&self.id)?;
+        if !has_cluster(&contents) {
+            majority.inspect_err(|_| journal.close())?;
+        }
         let identity = contents.identity.as_deref().map(Identity::decode).transpose();
         let container = Arc::new(self.container);
         let has_snapshot = contents.snapshot.is_some();
@@ -425,6 +438,22 @@ impl<C: Container> NodeBuilder<C> {
             Err(Unfit::Stop(stop)) => Err(stop.into()),
             Err(Unfit::Code { index, what }) => Err(Stop::Contents(format!("the state at {index}"), what).into()),
         }
+    }
+
+    /// Fails if the node and its peers are enough to found two clusters. This matters only while the node has none.
+    fn check_majority(&self, founders: &Founders) -> Result<(), BadOption> {
+        let Founders::Size(size) = *founders else { return Ok(()) };
+        let peers = self.channel.iter().flat_map(|channel| channel.configured_peers());
+        let nodes = 1 + peers.filter(|peer| **peer != *self.id).count();
+        if size > nodes / 2 {
+            return Ok(());
+        }
+        let allowed = format!(
+            "this node is in no cluster yet, and with its peers there are {nodes} nodes, which could found separate \
+             clusters while they cannot reach each other. Set it to {nodes}; a node that finds a running cluster joins \
+             that one"
+        );
+        Err(BadOption::new("cluster_size", size, allowed))
     }
 
     fn founded_by(&self) -> Result<Founders, BadOption> {

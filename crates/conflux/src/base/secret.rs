@@ -76,7 +76,10 @@ pub(crate) enum Comments {
     /// The file's parser skips or rejects `#` comments, so they are never part of the secret.
     AreNone,
     /// The whole file is the secret, including anything that looks like a `#` comment.
-    #[cfg_attr(not(any(test, feature = "websocket", feature = "redis")), expect(dead_code, reason = "a cluster's key"))]
+    #[cfg_attr(
+        not(any(test, feature = "tcp", feature = "websocket", feature = "redis")),
+        expect(dead_code, reason = "a cluster's key")
+    )]
     AreSecret,
 }
 

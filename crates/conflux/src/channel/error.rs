@@ -52,6 +52,7 @@ mod of_tcp {
 
     use super::ChannelError;
     use crate::base::address::{advertised, shown};
+    use crate::channel::key::KeyError;
     use crate::channel::tcp::certificates::TlsError;
     use crate::channel::tcp::layout::{ADDRESS_BYTES_MAX, SCHEME};
     use crate::channel::tcp::queue_limits::QueueLimits;
@@ -131,6 +132,9 @@ mod of_tcp {
         /// A certificate or key cannot be used.
         #[error(transparent)]
         Tls(#[from] TlsError),
+        /// There is no cluster key, and the user's own key is not available.
+        #[error(transparent)]
+        Key(#[from] KeyError),
     }
 
     fn listen_hint(error: &io::Error) -> &'static str {

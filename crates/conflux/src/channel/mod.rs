@@ -20,6 +20,8 @@ pub mod contract;
 mod error;
 mod faults;
 mod inbox;
+#[cfg(any(feature = "tcp", feature = "websocket", feature = "redis"))]
+mod key;
 pub(crate) mod lock;
 mod memory;
 mod name;
@@ -76,6 +78,11 @@ pub trait Channel: Send + Sync + 'static {
     /// reused as soon as its previous holder has detached. If the remote side needs time to notice the detachment, this
     /// method waits for it.
     fn attach(&self, name: Name) -> BoxFuture<'_, Result<Attachment, ChannelError>>;
+
+    /// The nodes that the channel's options name. There are none by default, for channels that discover all nodes.
+    fn configured_peers(&self) -> Vec<Name> {
+        Vec::new()
+    }
 }
 
 /// A node's connection to a channel.

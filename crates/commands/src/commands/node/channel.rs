@@ -19,7 +19,8 @@ use crate::ui::exit::Refusal;
 /// returns a description of the channel.
 pub(super) async fn open(settings: &NodeSettings, ports: Ports) -> Result<(NodeChannel, String), Refusal> {
     let (channel, key_file) = match &settings.medium {
-        ChannelSettings::Tcp { listen, advertise, peers, tls } => {
+        ChannelSettings::Tcp { listen, advertise, peers, tls, key_file } => {
+            let key = key(key_file)?;
             let bind = async |listen: String| {
                 let mut options = TcpOptions::new(listen).insecure(settings.insecure);
                 for (name, address) in peers {
@@ -30,6 +31,9 @@ pub(super) async fn open(settings: &NodeSettings, ports: Ports) -> Result<(NodeC
                 }
                 if let Some(tls) = tls {
                     options = options.tls(TlsFiles::new(&tls.cert, &tls.key, &tls.ca));
+                }
+                if let Some(key) = &key {
+                    options = options.key(key.clone());
                 }
                 TcpChannel::bind(options).await
             };
@@ -75,7 +79,11 @@ pub(super) async fn open(settings: &NodeSettings, ports: Ports) -> Result<(NodeC
             (NodeChannel::Relay(WebsocketChannel::new(options).map_err(Refusal::new)?), key_file)
         }
     };
-    let signed = if key_file.is_some() { ", signed with the cluster's key" } else { ", without a cluster key" };
+    let signed = match key_file {
+        Some(_) => ", signed with the cluster's key",
+        None if settings.insecure => ", without a cluster key",
+        None => ", signed with this user's key",
+    };
     let message = format!("connects through {}{signed}", channel.address());
     Ok((channel, message))
 }

@@ -83,7 +83,8 @@ impl RedisOptions {
         RedisOptions { address: address.into(), key: None, ca: None, identity: None, insecure: false }
     }
 
-    /// Sets the key with which the nodes sign their messages.
+    /// Sets the key with which the nodes sign their messages. If the server is on this machine, the default is a key
+    /// that only this user can read.
     pub fn key(mut self, key: ClusterKey) -> Self {
         self.key = Some(key);
         self
@@ -103,7 +104,7 @@ impl RedisOptions {
         self
     }
 
-    /// Allows a server on another machine without a key. Anyone who can publish there can then impersonate any node.
+    /// Needs no key, even for a server on another machine. Anyone who can publish there can then impersonate any node.
     pub fn insecure(mut self, insecure: bool) -> Self {
         self.insecure = insecure;
         self

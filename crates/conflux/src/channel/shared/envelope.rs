@@ -93,7 +93,7 @@ pub enum EnvelopeError {
     /// The envelope was signed with another key, or modified in transit.
     #[error(
         "a message that claims to be from {from:?} is not signed with this cluster's key: give all nodes the same key \
-         and the same channel name or room"
+         and the same channel name or room. Nodes without a key must run as one user, and none as release 0.1"
     )]
     Signature {
         /// The claimed sender, which is not verified.

@@ -17,10 +17,9 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout, timeout_at};
 
 pub mod envelope;
-mod key;
 mod trust;
 
-pub use key::{ClusterKey, KeyError};
+pub use super::key::{ClusterKey, KeyError};
 
 use super::{Attachment, ChannelError, Deliver, Inbox, InboxLimits, Message, Name, Port, Trouble, check_name};
 use crate::channel::ChannelMetrics;
@@ -352,7 +351,7 @@ impl Station {
         let unreported = lock(&self.state).refuse(&error, Instant::now());
         if let Some(unreported) = unreported {
             let unreported = Some(unreported).filter(|unreported| *unreported > 0);
-            tracing::warn!(node = &*self.name, untold = unreported, "{error}");
+            tracing::warn!(target: "conflux::refusals", node = &*self.name, untold = unreported, "{error}");
         }
     }
 
@@ -559,6 +558,9 @@ pub enum SharedError {
         /// The host of the relay or Redis server.
         host: String,
     },
+    /// There is no cluster key, and the user's own key is not available.
+    #[error(transparent)]
+    Key(#[from] KeyError),
     /// A file cannot be used.
     #[error("{file}: {reason}")]
     File {
@@ -578,13 +580,15 @@ pub(super) fn is_loopback(host: &str) -> bool {
     bare == "localhost" || bare.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback())
 }
 
-/// Creates the signer for `place`, the name of a relay group or a Redis channel. A key is required unless the host is
-/// loopback or `insecure` is set.
+/// Creates the signer for `place`, the name of a relay group or a Redis channel. Without a key, the host must be this
+/// machine, where the user's own key signs, or `insecure` must be set.
 pub(super) fn signer(key: Option<&ClusterKey>, host: &str, place: &str, insecure: bool) -> Result<Signer, SharedError> {
     match key {
-        None if !insecure && !is_loopback(host) => Err(SharedError::NoKey { host: host.into() }),
+        Some(key) => Ok(Signer::new(key.bytes(), place)),
         // Without a key, the signature is only a checksum.
-        key => Ok(Signer::new(key.map(ClusterKey::bytes).unwrap_or_default(), place)),
+        None if insecure => Ok(Signer::new(&[], place)),
+        None if is_loopback(host) => Ok(Signer::new(ClusterKey::of_user()?.bytes(), place)),
+        None => Err(SharedError::NoKey { host: host.into() }),
     }
 }
 

@@ -14,9 +14,10 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
 
 use super::endpoint::{Alive, Endpoint, whole_address};
-use super::handshake::{HANDSHAKE_TIME, OpeningError, read_opening, refuse, write_opening};
+use super::handshake::{HANDSHAKE_TIME, OpeningError, refuse, write_opening};
 use super::layout::{LayoutError, Opening, Record, Records, Refusal, RefusalKind, Welcome};
 use super::peer::{Claim, Claimant, Peer};
+use super::proof::{ProofError, receive_hello};
 use super::tls::explain;
 use crate::channel::stream::Stream;
 
@@ -103,7 +104,7 @@ impl Unwanted {
             }
             Unwanted::Refused { about, why, .. } => {
                 if endpoint.is_news(&about, &why) {
-                    tracing::error!(node, "a connection from {from} was not accepted: {why}");
+                    tracing::error!(target: "conflux::refusals", node, "a connection from {from} was not accepted: {why}");
                 }
             }
         }
@@ -123,10 +124,10 @@ async fn open(endpoint: &Arc<Endpoint>, stream: TcpStream, from: SocketAddr) -> 
             (stream, Some(shown))
         }
     };
-    let opening = match read_opening(&mut *stream).await {
-        Ok(opening) => opening,
-        Err(OpeningError::Io(error)) => return Err(Unwanted::Stranger(explain(&error))),
-        Err(OpeningError::Layout(error)) => {
+    let hello = match receive_hello(&mut *stream, endpoint.options.key.as_ref()).await {
+        Ok(hello) => hello,
+        Err(ProofError::Opening(OpeningError::Io(error))) => return Err(Unwanted::Stranger(explain(&error))),
+        Err(ProofError::Opening(OpeningError::Layout(error))) => {
             let kind = match &error {
                 LayoutError::Version { .. } => RefusalKind::Version,
                 _ => RefusalKind::Malformed,
@@ -136,15 +137,15 @@ async fn open(endpoint: &Arc<Endpoint>, stream: TcpStream, from: SocketAddr) -> 
             refuse(&mut *stream, Refusal { kind, reason }).await;
             return Err(Unwanted::Stranger(error.to_string()));
         }
-    };
-    let hello = match opening {
-        Opening::Hello(hello) => hello,
-        Opening::Refusal(refusal) => {
+        Err(ProofError::Refused(refusal)) => {
             let about = format!("refused by {}", from.ip());
             return Err(Unwanted::Refused { about, why: format!("it refuses this node: {refusal}"), stale: false });
         }
-        Opening::Welcome(_) => {
-            return Err(Unwanted::Stranger("it began with a welcome message instead of a hello".into()));
+        Err(ProofError::Refusing(refusal)) => {
+            refuse(&mut *stream, refusal.clone()).await;
+            // The dialer's name is not proved, and all local nodes have the same IP address.
+            let about = format!("unproved {} {}", from.ip(), refusal.reason);
+            return Err(Unwanted::Refused { about, why: refusal.reason, stale: false });
         }
     };
 

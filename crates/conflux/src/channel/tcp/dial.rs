@@ -10,9 +10,10 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, sleep_until, timeout, timeout_at};
 
 use super::endpoint::{Alive, Endpoint};
-use super::handshake::{HANDSHAKE_TIME, OpeningError, read_opening, refuse, write_opening};
+use super::handshake::{HANDSHAKE_TIME, OpeningError, read_opening, refuse};
 use super::layout::{Hello, LayoutError, Opening, Record, Records, Refusal, RefusalKind};
 use super::peer::Peer;
+use super::proof::{ProofError, send_hello};
 use super::tls::explain;
 use crate::channel::outbox::OutboxItem;
 use crate::channel::stream::Stream;
@@ -99,7 +100,7 @@ impl DialFailure {
         let node = &*endpoint.name;
         let peer = &*peer.name;
         if refused {
-            tracing::error!(node, peer, "no connection: {why}");
+            tracing::error!(target: "conflux::refusals", node, peer, "no connection: {why}");
         } else {
             tracing::info!(node, peer, "no connection yet, retrying: {why}");
         }
@@ -208,35 +209,52 @@ async fn greet(
         to: peer.name.clone(),
         address: endpoint.advertised.clone(),
     };
-    let written = write_opening(&mut *stream, &Opening::Hello(hello)).await;
-    // Read even if the write failed: the other side may have sent its reason for closing.
-    let answer = match read_opening(&mut *stream).await {
-        Ok(answer) => answer,
-        Err(OpeningError::Io(error)) => return Err(classify_error(&error, address)),
-        Err(OpeningError::Layout(error)) => {
-            if !matches!(error, LayoutError::Magic { .. } | LayoutError::Tls) {
-                let refusal = Refusal { kind: RefusalKind::Malformed, reason: error.to_string() };
-                refuse(&mut *stream, refusal).await;
-            }
+    let refusal = match introduce(&mut *stream, endpoint, hello).await {
+        Ok(Opening::Welcome(welcome)) if welcome.name == peer.name => return Ok(stream),
+        Ok(Opening::Welcome(welcome)) => {
+            let reason = format!("{:?} was dialled at {address}, but {:?} answered", peer.name, welcome.name);
+            refuse(&mut *stream, Refusal { kind: RefusalKind::WrongName, reason: reason.clone() }).await;
+            return Err(DialFailure::refused(reason));
+        }
+        Ok(Opening::Refusal(refusal)) | Err(ProofError::Refused(refusal)) => {
+            return Err(DialFailure::refused(format!("{address} refuses this node: {refusal}")));
+        }
+        Ok(Opening::Hello(_) | Opening::Challenge(_) | Opening::Proof(_)) => {
+            return Err(DialFailure::refused(format!(
+                "{address} did not answer with a welcome: it is not a conflux node"
+            )));
+        }
+        Err(ProofError::Opening(OpeningError::Io(error))) => return Err(classify_error(&error, address)),
+        Err(ProofError::Opening(OpeningError::Layout(error @ (LayoutError::Magic { .. } | LayoutError::Tls)))) => {
             return Err(DialFailure::refused(format!("{address}: {error}")));
         }
-    };
-    match answer {
-        Opening::Welcome(welcome) if welcome.name == peer.name => match written {
-            Ok(()) => Ok(stream),
-            Err(error) => Err(classify_error(&error, address)),
-        },
-        Opening::Welcome(welcome) => {
-            let reason = format!("{:?} was dialled at {address}, but {:?} answered", peer.name, welcome.name);
-            let refusal = Refusal { kind: RefusalKind::WrongName, reason };
-            refuse(&mut *stream, refusal.clone()).await;
-            Err(DialFailure::refused(refusal.reason))
+        Err(ProofError::Opening(OpeningError::Layout(error))) => {
+            Refusal { kind: RefusalKind::Malformed, reason: error.to_string() }
         }
-        Opening::Refusal(refusal) => Err(DialFailure::refused(format!("{address} refuses this node: {refusal}"))),
-        Opening::Hello(_) => Err(DialFailure::refused(format!(
-            "{address} answered with a hello instead of a welcome: it is not a conflux node"
-        ))),
+        Err(ProofError::Refusing(refusal)) => refusal,
+    };
+    refuse(&mut *stream, refusal.clone()).await;
+    Err(DialFailure::refused(format!("{address}: {refusal}")))
+}
+
+/// Sends the hello, and returns the listener's answer. A welcome is returned only if the listener has proved the key.
+async fn introduce(stream: &mut dyn Stream, endpoint: &Endpoint, hello: Hello) -> Result<Opening, ProofError> {
+    match send_hello(stream, endpoint.options.key.as_ref(), hello).await {
+        Ok(()) => Ok(read_opening(stream).await?),
+        // Read even if a write has failed: the other side may have sent its reason for closing.
+        Err(ProofError::Opening(OpeningError::Io(error))) if is_closed_early(&error) => {
+            match read_opening(stream).await? {
+                Opening::Refusal(refusal) => Err(ProofError::Refused(refusal)),
+                _ => Err(error.into()),
+            }
+        }
+        Err(error) => Err(error),
     }
+}
+
+fn is_closed_early(error: &io::Error) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset};
+    matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionReset)
 }
 
 /// Classifies an I/O error during the handshake.

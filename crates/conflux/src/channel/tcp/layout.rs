@@ -1,14 +1,15 @@
 //! The byte layout of a TCP connection: the handshake and the records that follow it. This module does no I/O.
 //!
 //! Numbers are little-endian. The dialer begins with a *hello*. The other side answers with a *welcome*, or sends a
-//! *refusal* and closes. A dialer that rejects the answering node also sends a refusal. Each of these *openings* has an
-//! 8-byte header and a body of at most [`OPENING_BODY_BYTES_MAX`] bytes:
+//! *refusal* and closes. A dialer that rejects the answering node also sends a refusal. Nodes with a cluster key first
+//! exchange *challenges*, and then send a *proof* after the hello and before the welcome. Each of these *openings* has
+//! an 8-byte header and a body of at most [`OPENING_BODY_BYTES_MAX`] bytes:
 //!
 //! | offset | bytes | field |
 //! |---:|---:|---|
 //! | 0 | 4 | [`MAGIC`] |
 //! | 4 | 1 | [`VERSION`] |
-//! | 5 | 1 | 1 hello, 2 welcome, 3 refusal |
+//! | 5 | 1 | 1 hello, 2 welcome, 3 refusal, 4 challenge, 5 proof |
 //! | 6 | 2 | length of the body |
 //!
 //! The header and the body of a refusal are the same in all versions, so a refusal for a version mismatch is readable.
@@ -69,6 +70,10 @@ pub enum Opening {
     Welcome(Welcome),
     /// Rejects the connection.
     Refusal(Refusal),
+    /// Random bytes that the other side's proof must cover, so that the proof is valid only on this connection.
+    Challenge([u8; 32]),
+    /// Shows that the sender has the cluster key: an HMAC-SHA256 of the sender's side, both challenges and the hello.
+    Proof([u8; 32]),
 }
 
 /// The dialer's first message.
@@ -113,6 +118,8 @@ pub enum RefusalKind {
     Malformed,
     /// The certificate is for another name.
     Certificate,
+    /// The two sides do not have the same cluster key.
+    Key,
     /// A kind defined by a later version.
     Other(u8),
 }
@@ -202,6 +209,14 @@ impl Opening {
                 put_text(&mut body, &refusal.reason[..end], REASON_BYTES_MAX);
                 3
             }
+            Opening::Challenge(bytes) => {
+                body.put_slice(bytes);
+                4
+            }
+            Opening::Proof(bytes) => {
+                body.put_slice(bytes);
+                5
+            }
         };
         let mut bytes = BytesMut::with_capacity(OPENING_HEADER_BYTES + body.len());
         bytes.put_slice(&MAGIC);
@@ -256,6 +271,8 @@ impl Opening {
                 let kind = RefusalKind::of(body.try_get_u8().map_err(|_| too_short(what))?);
                 Opening::Refusal(Refusal { kind, reason: take_text(body, REASON_BYTES_MAX, what)? })
             }
+            4 => Opening::Challenge(take_array(body, "a challenge")?),
+            5 => Opening::Proof(take_array(body, "a proof")?),
             got => return Err(LayoutError::Kind { what: "an opening", came: got }),
         };
         // A later version may append fields to a refusal.
@@ -276,6 +293,7 @@ impl RefusalKind {
             RefusalKind::TooMany => 5,
             RefusalKind::Malformed => 6,
             RefusalKind::Certificate => 7,
+            RefusalKind::Key => 8,
             RefusalKind::Other(code) => code,
         }
     }
@@ -289,6 +307,7 @@ impl RefusalKind {
             5 => RefusalKind::TooMany,
             6 => RefusalKind::Malformed,
             7 => RefusalKind::Certificate,
+            8 => RefusalKind::Key,
             code => RefusalKind::Other(code),
         }
     }
@@ -462,6 +481,12 @@ fn take_u64(bytes: &mut &[u8], what: &'static str) -> Result<u64, LayoutError> {
     bytes.try_get_u64_le().map_err(|_| too_short(what))
 }
 
+fn take_array<const N: usize>(bytes: &mut &[u8], what: &'static str) -> Result<[u8; N], LayoutError> {
+    let (array, rest) = bytes.split_first_chunk().ok_or(too_short(what))?;
+    *bytes = rest;
+    Ok(*array)
+}
+
 fn take_text(bytes: &mut &[u8], limit: usize, what: &'static str) -> Result<String, LayoutError> {
     let len = usize::from(bytes.try_get_u16_le().map_err(|_| too_short(what))?);
     if len > limit {
@@ -499,6 +524,8 @@ mod tests {
                 Opening::Hello(Hello { life, number, from, to, address })
             }),
             (any::<u64>(), name()).prop_map(|(life, name)| Opening::Welcome(Welcome { life, name })),
+            any::<[u8; 32]>().prop_map(Opening::Challenge),
+            any::<[u8; 32]>().prop_map(Opening::Proof),
             (any::<u8>(), ".{0,200}")
                 .prop_map(|(code, reason)| { Opening::Refusal(Refusal { kind: RefusalKind::of(code), reason }) }),
         ]
@@ -557,7 +584,7 @@ mod tests {
             if magic {
                 bytes[..4].copy_from_slice(&MAGIC);
                 bytes[4] = VERSION;
-                bytes[5] %= 4;
+                bytes[5] %= 6;
                 bytes[7] = 0;
             }
             let _ = read(&bytes);

@@ -6,11 +6,12 @@
 //! joins later therefore needs the address of only one other node.
 //!
 //! A connection begins with a handshake (see [`layout`]) in which both sides identify themselves. It is refused if the
-//! versions differ, another node answers at the address, a second process uses the same name, or a certificate is for
-//! another name. Both sides log the reason once.
+//! versions or the keys differ, another node answers at the address, a second process uses the same name, or a
+//! certificate is for another name. Both sides log the reason once.
 //!
 //! With [certificates](TcpOptions::tls), both sides are authenticated and the traffic is encrypted. Without them, the
-//! channel listens only on loopback addresses, unless the network is declared [safe](TcpOptions::insecure).
+//! channel listens only on loopback addresses, and both sides prove a [key](TcpOptions::key), by default one that only
+//! their user can read. Neither applies if the network is declared [safe](TcpOptions::insecure).
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -52,12 +53,14 @@ mod handshake;
 pub mod layout;
 mod options;
 mod peer;
+mod proof;
 pub(super) mod queue_limits;
 #[cfg_attr(not(feature = "tls"), path = "tls_missing.rs")]
 mod tls;
 mod tls_slot;
 
 pub use super::error::TcpError;
+pub use super::key::{ClusterKey, KeyError};
 pub use certificates::{CertificateName, TlsError, TlsFiles, certificate_name};
 pub use options::TcpOptions;
 pub use peer::PeerStatus;
@@ -101,16 +104,22 @@ impl TcpChannel {
     ///
     /// # Errors
     /// Fails if an option is invalid, the certificates cannot be used, or the address is not local or is in use. Also
-    /// fails if other machines could reach the address and neither `tls` nor `insecure` is set.
+    /// fails if other machines could reach the address and neither `tls` nor `insecure` is set, or if the user's key is
+    /// needed and can be neither read nor created.
     pub async fn bind(options: TcpOptions) -> Result<TcpChannel, TcpError> {
-        let options = options.checked()?;
+        let mut options = options.checked()?;
         let tls = TlsSlot::load(options.tls.clone())?;
         let listen = &options.listen;
         let resolve = |error| TcpError::Resolve { address: listen.clone(), error };
         let addresses: Vec<SocketAddr> = lookup_host(listen).await.map_err(resolve)?.collect();
         let open = addresses.iter().find(|address| !address.ip().to_canonical().is_loopback());
-        if let (Some(&address), None, false) = (open, &options.tls, options.insecure) {
-            return Err(TcpError::Insecure { address });
+        if options.tls.is_none() && !options.insecure {
+            if let Some(&address) = open {
+                return Err(TcpError::Insecure { address });
+            }
+            if options.key.is_none() {
+                options.key = Some(ClusterKey::of_user()?);
+            }
         }
         let bad = |error| TcpError::Listen { address: listen.clone(), error };
         let listener = TcpListener::bind(&*addresses).await.map_err(bad)?;
@@ -269,6 +278,10 @@ impl TcpChannelInner {
 impl Channel for TcpChannel {
     fn attach(&self, name: Name) -> BoxFuture<'_, Result<Attachment, ChannelError>> {
         Box::pin(self.attach_one(name))
+    }
+
+    fn configured_peers(&self) -> Vec<Name> {
+        lock(&self.shared.state).peers.keys().cloned().collect()
     }
 }
 

@@ -10,6 +10,7 @@ use super::queue_limits::QueueLimits;
 use crate::base::address::{Address, advertised};
 use crate::channel::Name;
 use crate::channel::error::{TcpError, check_name};
+use crate::channel::key::ClusterKey;
 
 /// Options for a [`TcpChannel`](super::TcpChannel).
 #[derive(Clone, Debug)]
@@ -18,6 +19,8 @@ pub struct TcpOptions {
     pub(super) advertise: Option<String>,
     pub(super) peers: LiteMap<Name, String>,
     pub(super) tls: Option<TlsFiles>,
+    /// The key that both sides of a connection prove. `bind` fills in the default.
+    pub(super) key: Option<ClusterKey>,
     pub(super) insecure: bool,
     pub(super) queue: QueueLimits,
     pub(super) learned_max: usize,
@@ -33,6 +36,7 @@ impl TcpOptions {
             advertise: None,
             peers: LiteMap::new(),
             tls: None,
+            key: None,
             insecure: false,
             queue: QueueLimits::default(),
             learned_max: 256,
@@ -60,8 +64,15 @@ impl TcpOptions {
         self
     }
 
-    /// Allows listening on a non-loopback address without TLS. Anyone who can reach the port can then impersonate any
-    /// node, and read and change everything.
+    /// Sets the key that both sides of each connection must prove, as local nodes of different users need. Without
+    /// [`tls`](Self::tls) and [`insecure`](Self::insecure), the default is a key that only this user can read.
+    pub fn key(mut self, key: ClusterKey) -> Self {
+        self.key = Some(key);
+        self
+    }
+
+    /// Allows listening on a non-loopback address without TLS. Unless there is a [`key`](Self::key), anyone who can
+    /// reach the port can then impersonate any node, and read and change everything.
     pub fn insecure(mut self, insecure: bool) -> Self {
         self.insecure = insecure;
         self

@@ -37,6 +37,7 @@ use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder, Message};
 use tokio_tungstenite::{WebSocketStream, client_async_with_config};
 
+mod admission;
 mod error;
 mod groups;
 mod relay;
@@ -53,6 +54,7 @@ use super::shared::{self, LinkError, LinkSender, Medium, MediumLink, SILENCE_MAX
 use super::stream::{Stream, connect};
 use super::{Attachment, Channel, ChannelError, Name};
 use crate::base::address::shown;
+use admission::token_of_user;
 use error::RelayLinkError;
 
 /// The header with the node's hex-encoded name. It lets the relay skip messages addressed to other nodes.
@@ -77,13 +79,15 @@ impl WebsocketOptions {
         WebsocketOptions { address: address.into(), key: None, token: None, ca: None, insecure: false }
     }
 
-    /// Sets the key with which the nodes sign their messages.
+    /// Sets the key with which the nodes sign their messages. If the relay is on this machine, the default is a key that
+    /// only this user can read.
     pub fn key(mut self, key: ClusterKey) -> Self {
         self.key = Some(key);
         self
     }
 
-    /// Sets the token that the relay requires for the room. Without `wss`, others can read it in transit.
+    /// Sets the token that the relay requires for the room. Without `wss`, others can read it in transit. A
+    /// relay without tokens that this user runs on this machine needs none.
     pub fn token(mut self, token: impl Into<String>) -> Self {
         self.token = Some(token.into());
         self
@@ -95,7 +99,7 @@ impl WebsocketOptions {
         self
     }
 
-    /// Allows a relay on another machine without a key. Anyone who can enter the room can then impersonate any node.
+    /// Needs no key, even for a relay on another machine. Anyone who can enter the room can then impersonate any node.
     pub fn insecure(mut self, insecure: bool) -> Self {
         self.insecure = insecure;
         self
@@ -151,7 +155,12 @@ impl WebsocketChannel {
         } else {
             None
         };
-        let group = RelayMedium { address: format!("{host}:{port}"), token: options.token, tls, uri };
+        let token = match options.token {
+            // A node with a key of its own may lack the user's. If the relay needs that one, its refusal says so.
+            None if shared::is_loopback(&host) => ClusterKey::of_user().ok().map(|key| token_of_user(&key, place)),
+            token => token,
+        };
+        let group = RelayMedium { address: format!("{host}:{port}"), token, tls, uri };
         Ok(WebsocketChannel { group: Arc::new(group), signer, stations: Arc::default() })
     }
 

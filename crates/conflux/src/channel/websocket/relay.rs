@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::{SinkExt, StreamExt};
-use subtle::ConstantTimeEq;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, lookup_host};
 use tokio::sync::Semaphore;
@@ -21,10 +20,13 @@ use tokio_tungstenite::tungstenite::protocol::CloseFrame;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::{self, Message};
 
+use super::admission::Admission;
 use super::error::GuestError;
 use super::groups::{Groups, Seat};
 use super::{GROUP_BYTES_MAX, NODE_HEADER, Socket, limits};
 use crate::base::secret;
+use crate::channel::key::{ClusterKey, KeyError};
+use crate::channel::lock::lock;
 use crate::channel::shared::{BEAT, SILENCE_MAX};
 use crate::channel::stream::Stream;
 use crate::channel::{Inbox, NAME_BYTES_MAX, Name};
@@ -45,6 +47,9 @@ const TOKEN_FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The pause after a failed `accept`, such as when the system has run out of sockets.
 const EXHAUSTED_PAUSE: Duration = Duration::from_millis(100);
+
+/// The minimum interval between warnings about refused nodes, which retry.
+const WARNING_PAUSE: Duration = Duration::from_secs(10);
 
 const HEAD_BYTES_MAX: usize = 16 * 1024;
 
@@ -76,7 +81,7 @@ impl RelayOptions {
     }
 
     /// Adds a room and the token, of at least 16 bytes, that admits nodes to it. Once any room has a token, nodes can
-    /// enter only rooms that have one.
+    /// enter only rooms that have one. A relay without tokens admits only the nodes of this user on this machine.
     pub fn room(mut self, room: impl Into<String>, token: impl Into<String>) -> Self {
         self.tokens.get_or_insert_default().insert(room.into().trim_matches('/').into(), token.into());
         self
@@ -120,8 +125,7 @@ impl RelayOptions {
         Ok(self)
     }
 
-    /// Allows listening on a non-loopback address without tokens. Anyone who can reach the port can then enter any
-    /// room.
+    /// Lets a relay without tokens listen on any address, and admit anyone who can reach the port to any room.
     pub fn insecure(mut self, insecure: bool) -> Self {
         self.insecure = insecure;
         self
@@ -186,6 +190,9 @@ pub enum RelayError {
         /// The listen address.
         address: SocketAddr,
     },
+    /// There are no tokens, and the key by which the relay recognizes its user's nodes is not available.
+    #[error("a relay without tokens (--token-file) needs its user's key: {0}")]
+    Key(#[from] KeyError),
     /// Resolving or binding the listen address failed.
     #[error("cannot listen at {address}: {error}; choose another address or port")]
     Listen {
@@ -208,8 +215,10 @@ pub struct Relay {
 
 /// The part of a relay that the tasks of its connections share.
 struct RelayServer {
-    options: RelayOptions,
+    admission: Admission,
     groups: Arc<Groups>,
+    /// When a refusal was last logged as a warning.
+    warned: Mutex<Option<Instant>>,
 }
 
 impl Relay {
@@ -226,14 +235,17 @@ impl Relay {
         let bad = |error| RelayError::Listen { address: options.listen.clone(), error };
         let addresses: Vec<SocketAddr> = lookup_host(&options.listen).await.map_err(bad)?.collect();
         let open = addresses.iter().find(|address| !address.ip().to_canonical().is_loopback());
-        if let (Some(&address), None, false) = (open, &options.tokens, options.insecure) {
-            return Err(RelayError::Insecure { address });
-        }
+        let admission = match (options.tokens, open) {
+            (Some(tokens), _) => Admission::Tokens(tokens),
+            (None, _) if options.insecure => Admission::Anyone,
+            (None, Some(&address)) => return Err(RelayError::Insecure { address }),
+            (None, None) => Admission::User(ClusterKey::of_user()?),
+        };
         let listener = TcpListener::bind(&*addresses).await.map_err(bad)?;
         let local = listener.local_addr().map_err(bad)?;
         let groups = Arc::new(Groups::new(options.connections_max, options.guests_max, options.waiting_bytes_max));
         #[expect(clippy::disallowed_methods, reason = "a relay is a process of its own")]
-        let task = tokio::spawn(serve(listener, Arc::new(RelayServer { options, groups })));
+        let task = tokio::spawn(serve(listener, Arc::new(RelayServer { admission, groups, warned: Mutex::default() })));
         Ok(Relay { local, task })
     }
 
@@ -329,7 +341,7 @@ impl Callback for UpgradeCheck<'_> {
 
 impl RelayServer {
     fn admit(&self, path: &str, headers: &HeaderMap) -> Result<AdmittedNode, (StatusCode, &'static str)> {
-        // Browsers send `Origin`, and nodes do not. A web page could otherwise reach a local relay that has no tokens.
+        // Browsers send `Origin`, and nodes do not. A web page could otherwise reach a local relay that admits anyone.
         if headers.contains_key("Origin") {
             return Err((StatusCode::FORBIDDEN, "connections from browser pages are not allowed"));
         }
@@ -337,14 +349,9 @@ impl RelayServer {
         if group.is_empty() || path.len() > GROUP_BYTES_MAX {
             return Err((StatusCode::NOT_FOUND, "the path must name a room, as in /words"));
         }
-        if let Some(tokens) = &self.options.tokens {
-            let shown = headers.get("Authorization").and_then(|value| value.to_str().ok());
-            let shown = shown.and_then(|value| value.strip_prefix("Bearer ")).unwrap_or_default();
-            let good = tokens.get(group).is_some_and(|token| token.as_bytes().ct_eq(shown.as_bytes()).into());
-            if !good {
-                // An unknown group gets the same answer.
-                return Err((StatusCode::UNAUTHORIZED, "the token is not valid for this room"));
-            }
+        if let Err(reason) = self.admission.check(group, headers) {
+            self.warn(group, reason);
+            return Err((StatusCode::UNAUTHORIZED, reason));
         }
         let name = headers.get(NODE_HEADER).map(|value| value.as_bytes()).unwrap_or_default();
         let name = from_hex(name).ok_or((StatusCode::BAD_REQUEST, "the node's name is not in hexadecimal digits"))?;
@@ -355,6 +362,15 @@ impl RelayServer {
         let entered = self.groups.enter(group, name.clone());
         let (seat, inbox) = entered.map_err(|full| (StatusCode::SERVICE_UNAVAILABLE, full))?;
         Ok(AdmittedNode { group: group.into(), name, seat, inbox })
+    }
+
+    /// Logs why a node was refused, unless another refusal was logged recently.
+    fn warn(&self, group: &str, reason: &str) {
+        let mut warned = lock(&self.warned);
+        if warned.is_none_or(|at| at.elapsed() >= WARNING_PAUSE) {
+            *warned = Some(Instant::now());
+            tracing::warn!(target: "conflux::refusals", room = group, "the relay has refused a node: {reason}");
+        }
     }
 
     /// Admits a node, or answers a plain HTTP request from a load balancer or a browser.

@@ -111,7 +111,7 @@ async fn replayed_frames_are_dropped() {
     // An eavesdropper without the key, which replays everything it receives.
     let group = WebsocketChannel::new(options(relay.local_address())).expect("the options are good").group;
     // It uses the recipient's name: a client that only listens can choose any name.
-    let (mut sink, mut stream) = group.dial(&"b".into()).await.expect("anybody is let in").split();
+    let (mut sink, mut stream) = group.dial(&"b".into()).await.expect("this user is admitted").split();
     let a = attach(&ours, "a").await;
     let mut b = attach(&ours, "b").await;
     reach(&a, &mut b).await;
@@ -182,12 +182,12 @@ async fn the_relay_survives_garbage_requests_and_bytes() {
     }
     let group = channel(options(relay.local_address())).group;
     for message in [Message::Binary(Bytes::new()), Message::Binary(vec![7; 100].into())] {
-        let mut socket = group.dial(&"z".into()).await.expect("anybody is let in");
+        let mut socket = group.dial(&"z".into()).await.expect("this user is admitted");
         socket.send(message).await.expect("the relay is there");
         let ended = async { while let Some(Ok(_)) = socket.next().await {} };
         timeout(PATIENCE, ended).await.expect("it is ended");
     }
-    let mut socket = group.dial(&"z".into()).await.expect("anybody is let in");
+    let mut socket = group.dial(&"z".into()).await.expect("this user is admitted");
     // Larger than the relay's limit.
     let _ = socket.send(Message::Binary(vec![1; ENVELOPE_BYTES_MAX + 1].into())).await;
     let ended = async { while let Some(Ok(_)) = socket.next().await {} };
@@ -292,8 +292,37 @@ async fn plain_http_is_answered() {
 }
 
 #[tokio::test]
-async fn browsers_and_unnamed_clients_are_refused() {
+async fn a_relay_without_tokens_admits_only_its_users_direct_nodes() {
     let relay = relay().await;
+    let with = |key: &ClusterKey, group| {
+        format!("{NODE_HEADER}: 61\r\nAuthorization: Bearer {}\r\n", token_of_user(key, group))
+    };
+    let own = ClusterKey::of_user().expect("the user has a key");
+    assert_eq!(ask(&relay, &with(&own, "words")).await, "HTTP/1.1 101");
+    let proxied = with(&own, "words") + "X-Forwarded-For: 192.0.2.1\r\n";
+    for headers in [format!("{NODE_HEADER}: 61\r\n"), with(&key(), "words"), with(&own, "games"), proxied] {
+        assert_eq!(ask(&relay, &headers).await, "HTTP/1.1 401", "{headers}");
+    }
+    let far = channel(WebsocketOptions::new("wss://relay.example/words").key(key()));
+    assert_eq!(far.group.token, None, "the user's token stays on this machine");
+}
+
+#[tokio::test]
+async fn nodes_without_a_key_sign_with_that_of_their_user() {
+    let relay = relay().await;
+    let ours = channel(options(relay.local_address()));
+    let a = attach(&ours, "a").await;
+    let mut b = attach(&ours, "b").await;
+    reach(&a, &mut b).await;
+    let keyless = attach(&channel(options(relay.local_address()).insecure(true)), "c").await;
+    keyless.port.send(&"b".into(), "take this".into());
+    until(&ours, |status| &*status.name == "b" && status.refused > 0).await;
+    assert!(reach(&a, &mut b).await.is_empty());
+}
+
+#[tokio::test]
+async fn browsers_and_unnamed_clients_are_refused() {
+    let relay = Relay::bind(RelayOptions::new("127.0.0.1:0").insecure(true)).await.expect("a port is free");
     // "a" in hexadecimal digits.
     let named = format!("{NODE_HEADER}: 61\r\n");
     assert_eq!(ask(&relay, &named).await, "HTTP/1.1 101");

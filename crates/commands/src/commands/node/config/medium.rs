@@ -17,6 +17,7 @@ pub(crate) enum ChannelSettings {
         /// The other nodes' addresses, by name.
         peers: BTreeMap<String, String>,
         tls: Option<TlsPaths>,
+        key_file: Option<PathBuf>,
     },
     Redis {
         url: String,
@@ -112,14 +113,11 @@ fn shared(url: &str, arguments: &NodeArguments, file: &File) -> Result<ChannelSe
 }
 
 fn tcp(id: &str, arguments: &NodeArguments, file: &File) -> Result<(ChannelSettings, Vec<String>), Refusal> {
-    let of_channel = [
-        ("cluster-key-file", arguments.cluster_key_file.as_ref().or(file.cluster_key_file.as_ref())),
-        ("room-token-file", arguments.room_token_file.as_ref().or(file.room_token_file.as_ref())),
-    ];
-    if let Some((name, _)) = of_channel.iter().find(|(_, given)| given.is_some()) {
-        let message =
-            "requires --channel; nodes that dial each other authenticate with --tls-cert, --tls-key and --tls-ca";
-        return Err(Refusal::new(format!("--{name} {message}")));
+    if arguments.room_token_file.is_some() || file.room_token_file.is_some() {
+        return Err(Refusal::new(
+            "--room-token-file requires --channel; nodes that dial each other authenticate with certificates or \
+             --cluster-key-file",
+        ));
     }
     let mut peers: BTreeMap<String, String> = BTreeMap::new();
     // Peers on the command line replace those in the file.
@@ -182,5 +180,6 @@ fn tcp(id: &str, arguments: &NodeArguments, file: &File) -> Result<(ChannelSetti
     let named = peers.keys().map(String::as_str).chain([id]).map(str::to_owned).collect();
     let advertise = arguments.advertise.as_ref().or(file.advertise.as_ref());
     let advertise = advertise.map(|address| advertised("--advertise", address)).transpose()?;
-    Ok((ChannelSettings::Tcp { listen, advertise, peers, tls }, named))
+    let key_file = or(&arguments.cluster_key_file, &file.cluster_key_file);
+    Ok((ChannelSettings::Tcp { listen, advertise, peers, tls, key_file }, named))
 }

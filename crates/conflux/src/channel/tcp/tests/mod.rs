@@ -12,6 +12,7 @@ use crate::channel::testing::{attach, reach};
 
 mod contract;
 mod hostile;
+mod keys;
 mod reconnects;
 mod refusals;
 mod secured;
@@ -79,9 +80,17 @@ impl Raw {
     async fn greet(channel: &TcpChannel, from: &str, to: &str, life: u64, number: u64) -> (Raw, Opening) {
         let mut raw = Raw::connect(channel).await;
         let address = "127.0.0.1:1".into();
-        raw.write(&Opening::Hello(Hello { life, number, from: from.into(), to: to.into(), address }).encode()).await;
+        let hello = Hello { life, number, from: from.into(), to: to.into(), address };
+        let key = channel.shared.options.key.as_ref();
+        proof::send_hello(&mut raw.stream, key, hello).await.expect("the keys are the same");
         let opening = raw.opening().await;
         (raw, opening)
+    }
+
+    /// Receives the hello of a node that has the user's key.
+    async fn hello(&mut self) -> Hello {
+        let key = ClusterKey::of_user().expect("the user has a key");
+        proof::receive_hello(&mut self.stream, Some(&key)).await.expect("the keys are the same")
     }
 
     async fn write(&mut self, bytes: &[u8]) {
@@ -222,7 +231,7 @@ async fn listening_beyond_loopback_requires_certificates() {
     }
     let channel = bind(TcpOptions::new("0.0.0.0:0").insecure(true)).await;
     // The node advertises `:PORT`, and is dialled back at the IP address that it connected from.
-    let other = bind(loopback()).await;
+    let other = bind(loopback().insecure(true)).await;
     channel.set_peer("b", other.local_address().to_string()).expect("it is good");
     let _a = attach(&channel, "a").await;
     let mut b = attach(&other, "b").await;

@@ -104,7 +104,7 @@ async fn both_sides_drop_a_silent_connection() {
 /// Accepts a connection from `a`, acting as `b`.
 async fn answer_as_b(listener: &TcpListener) -> Raw {
     let mut raw = Raw::of(listener.accept().await.expect("it listens").0);
-    let Opening::Hello(hello) = raw.opening().await else { panic!("no hello") };
+    let hello = raw.hello().await;
     assert_eq!((&*hello.from, &*hello.to), ("a", "b"));
     raw.write(&Opening::Welcome(layout::Welcome { life: 1, name: "b".into() }).encode()).await;
     raw

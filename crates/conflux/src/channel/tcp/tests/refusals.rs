@@ -8,14 +8,14 @@ use super::layout::{RefusalKind, VERSION, Welcome};
 use super::*;
 
 /// Writes this thread's log output to a file.
-fn begin_log() -> (NamedTempFile, DefaultGuard) {
+pub(super) fn begin_log() -> (NamedTempFile, DefaultGuard) {
     let log = NamedTempFile::new().expect("it can be made");
     let writer = log.reopen().expect("it is there");
     let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(writer).with_target(false).finish();
     (log, tracing::subscriber::set_default(subscriber))
 }
 
-fn lines_with(log: &NamedTempFile, part: &str) -> Vec<String> {
+pub(super) fn lines_with(log: &NamedTempFile, part: &str) -> Vec<String> {
     let text = std::fs::read_to_string(log).expect("logs are text");
     text.lines().filter(|line| line.contains(part)).map(String::from).collect()
 }
@@ -48,7 +48,7 @@ async fn a_peer_answering_under_another_name_is_refused() {
     let channel = bind(loopback().peer("b", &address)).await;
     let _a = attach(&channel, "a").await;
     let mut raw = Raw::of(listener.accept().await.expect("it listens").0);
-    raw.opening().await;
+    raw.hello().await;
     raw.write(&Opening::Welcome(Welcome { life: 1, name: "c".into() }).encode()).await;
     let refused = refusal(raw.opening().await);
     assert_eq!(refused.kind, RefusalKind::WrongName);

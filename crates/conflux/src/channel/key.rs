@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use conflux_core::text;
 
+use crate::base::private_files::{LastingSecret, NoPrivateDirectory};
 use crate::base::secret::{self, Comments};
 
 /// The minimum length of a cluster key, so that it cannot be guessed.
@@ -15,8 +16,13 @@ const KEY_BYTES_MIN: usize = 16;
 /// The maximum size of a key file.
 const FILE_BYTES_MAX: u64 = 64 * 1024;
 
-/// The secret with which the nodes of a cluster sign their messages on a relay or Redis, where others may also be able
-/// to send. Anyone who has the key can impersonate any node.
+/// The name of the user's own key among the private files.
+const USER_KEY_FILE: &str = "peers.key";
+
+/// The secret by which the nodes of a cluster recognize each other. They prove it when they connect by TCP, and sign
+/// their messages with it on a relay or Redis. Anyone who has the key can impersonate any node.
+///
+/// Nodes on one machine need none: they use a key that conflux creates, and that only their user can read.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ClusterKey(Vec<u8>);
 
@@ -50,6 +56,11 @@ impl ClusterKey {
             secret::warn_of_marks(path, text, Comments::AreSecret);
         }
         ClusterKey::new(key.trim_ascii()).map_err(in_file)
+    }
+
+    /// Returns the key that all nodes of this user on this machine share. The first call creates it.
+    pub(super) fn of_user() -> Result<ClusterKey, KeyError> {
+        ClusterKey::new(LastingSecret::open(USER_KEY_FILE).map_err(KeyError::OfUser)?.text)
     }
 
     pub(super) fn bytes(&self) -> &[u8] {
@@ -92,6 +103,12 @@ pub enum KeyError {
     /// The file cannot be read.
     #[error(transparent)]
     Read(io::Error),
+    /// The key that conflux keeps for the user cannot be read or created.
+    #[error(
+        "this user's key for nodes on one machine is not available: {0}. You can also give all nodes a key \
+         (--cluster-key-file; clusterKey inside Node)"
+    )]
+    OfUser(NoPrivateDirectory),
     /// A key file cannot be used.
     #[error("{}: {error}", secret::shown(.file))]
     File {
