@@ -3,6 +3,8 @@
 use std::fs;
 use std::net::TcpListener;
 
+use serde_json::json;
+
 use crate::common::{Node, Ran, TestDir, conflux, container, free, within};
 
 const ALONE: [&str; 2] = ["--listen", "127.0.0.1:0"];
@@ -129,6 +131,24 @@ fn a_check_accepts_existing_data_with_a_deployable_script() {
         place.write("app.js", format!("{words}\nexport const other = true\n"));
         conflux(&[&flags[..], &["--check"]].concat(), "").ended_with(0);
     }
+}
+
+#[test]
+fn an_unclear_file_is_imported_only_with_its_option() {
+    let place = TestDir::new("input-unclear");
+    let script = "export const initialState = { rows: [] }
+export const internalMutations = { add({ state }, row) { state.rows.push(row) } }";
+    let node = Node::start(&place.write("app.js", script), &[]);
+    let rows = || node.ask(&["state"]).ended_with(0).answers()[0]["state"]["rows"].clone();
+    let file = place.write("cities.csv", b"city;area, km\rBrno;230,2\rPlze\xf2;137,7\r");
+    let import = |options: &[&str]| node.ask(&[&["import", &file, "--method", "add"], options].concat());
+
+    import(&["--encoding", "windows-1250"]).refused_with(&["nothing was imported", "line 1", "--delimiter ';'"]);
+    import(&["--delimiter", ";"]).refused_with(&["nothing was imported", "line 3", "Plze\u{fffd};137,7", "--encoding"]);
+    assert_eq!(rows(), json!([]));
+
+    import(&["--delimiter", ";", "--encoding", "windows-1250"]).ended_with(0);
+    assert_eq!(rows(), json!([{"city": "Brno", "area, km": "230,2"}, {"city": "Plzeň", "area, km": "137,7"}]));
 }
 
 #[test]

@@ -4,4 +4,3 @@ pub(crate) mod meta_command;
 pub(crate) mod parser;
 pub(crate) mod reader;
 mod user;
-mod windows_1252;

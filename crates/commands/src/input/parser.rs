@@ -4,7 +4,6 @@ use std::fmt;
 
 use conflux::digits::too_long;
 use conflux::plain_json::Literal;
-use conflux::text::NotText;
 use conflux_core::room_access::NEEDS_ROOM;
 use conflux_core::{CallError, Caller};
 use conflux_http::json::{self, TooDeep};
@@ -77,10 +76,10 @@ pub(crate) enum LineError {
     Invisible { character: char, column: usize },
     #[error("calls cannot name a user here: leave out `as USER`, or run the line with `dev` or `check`")]
     NoUsers,
-    #[error("the line is {0}")]
-    Encoding(String),
-    #[error("the input is neither UTF-8 nor Windows-1252 throughout; save it as \"CSV UTF-8\"")]
-    UnknownEncoding,
+    #[error("the line is not {encoding} text at column {column}, as in {sample:?}; save the file as UTF-8")]
+    NotText { encoding: &'static str, column: usize, sample: String },
+    #[error("the line has a NUL character at column {column}, as in {sample:?}; remove it, or save the file as UTF-8")]
+    Nul { column: usize, sample: String },
     #[error("the line is longer than {LINE_BYTES_MAX} bytes and was skipped")]
     TooLong,
     #[error("the line is far longer than {LINE_BYTES_MAX} bytes: the input is not a list of lines, so reading stopped")]
@@ -90,11 +89,6 @@ pub(crate) enum LineError {
 }
 
 impl LineError {
-    /// The error for a line that is not valid text. The caller adds the line number.
-    pub(crate) fn of_encoding(error: &NotText) -> LineError {
-        LineError::Encoding(error.to_string().replacen("line 1, ", "", 1))
-    }
-
     /// Returns the method named in the line, if parsing got that far.
     pub(crate) fn method(&self) -> Option<&str> {
         match self {

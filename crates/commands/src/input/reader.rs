@@ -1,17 +1,22 @@
 //! Reads text input, as whole files or line by line.
 
+use std::borrow::Cow;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
-use conflux::{text, text_file};
+use conflux::text_file;
+use encoding_rs::{Encoding, UTF_8};
+use encoding_rs_io::{DecodeReaderBytes, DecodeReaderBytesBuilder};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::input::parser::{LINE_BYTES_MAX, LineError};
-use crate::input::windows_1252::Detector;
 use crate::ui::exit::Refusal;
 
 /// The maximum number of bytes skipped to find the end of an overlong line.
-const SKIPPED_BYTES_MAX: u64 = 16 * LINE_BYTES_MAX as u64;
+const SKIPPED_BYTES_MAX: usize = 16 * LINE_BYTES_MAX;
+
+/// An error shows this many characters on each side of an invalid byte.
+const SAMPLE_MARGIN: usize = 20;
 
 const READ_AHEAD: usize = 256;
 
@@ -20,7 +25,7 @@ pub(crate) struct InputLine {
     /// The line number, starting at 1.
     pub(crate) number: u64,
     pub(crate) text: Result<String, LineError>,
-    /// The number of input bytes consumed.
+    /// The line's length in UTF-8, which measures progress.
     pub(crate) bytes: u64,
     /// Set for lines from the interactive prompt, which waits on this channel until the line is answered. The value is
     /// the node name to show in the next prompt.
@@ -35,7 +40,7 @@ pub(crate) fn text_of(path: &Path, bytes_max: u64) -> Result<String, Refusal> {
 pub(crate) fn read_stdin() -> mpsc::Receiver<InputLine> {
     let (lines, receiver) = mpsc::channel(READ_AHEAD);
     std::thread::spawn(move || {
-        for line in Lines::new(BufReader::with_capacity(64 << 10, std::io::stdin().lock())) {
+        for line in Lines::new(io::stdin().lock()) {
             if lines.blocking_send(line).is_err() {
                 return;
             }
@@ -56,113 +61,94 @@ pub(crate) fn stdin_bytes() -> Option<u64> {
     None
 }
 
-/// An iterator over lines of bounded length. A line that is not valid text yields an error.
+/// An iterator over lines of bounded length, which end with LF, CRLF or CR. A line that is not valid text yields an error.
 pub(crate) struct Lines<R> {
-    source: R,
+    source: BufReader<DecodeReaderBytes<R, Vec<u8>>>,
+    encoding: &'static Encoding,
     number: u64,
     ended: bool,
-    encoding: Encoding,
-    /// Set if the input may be in Windows-1252.
-    detector: Option<Detector>,
 }
 
-#[derive(Clone, Copy)]
-enum Encoding {
-    Utf8,
-    /// UTF-16 with this byte-order mark, as PowerShell writes it.
-    Utf16([u8; 2]),
-}
-
-impl Encoding {
-    const LITTLE_ENDIAN: [u8; 2] = [0xff, 0xfe];
-    const BIG_ENDIAN: [u8; 2] = [0xfe, 0xff];
-
-    fn of(first_line: &[u8]) -> Encoding {
-        match first_line.first_chunk() {
-            Some(&mark @ (Encoding::LITTLE_ENDIAN | Encoding::BIG_ENDIAN)) => Encoding::Utf16(mark),
-            _ => Encoding::Utf8,
-        }
-    }
-}
-
-impl<R: BufRead> Lines<R> {
+impl<R: Read> Lines<R> {
+    /// Reads UTF-8, or UTF-16 with a byte-order mark.
     pub(crate) fn new(source: R) -> Self {
-        Lines { source, number: 0, ended: false, encoding: Encoding::Utf8, detector: None }
+        Lines::with_encoding(source, UTF_8)
     }
 
-    /// Also accepts input in Windows-1252.
-    pub(crate) fn or_windows_1252(self) -> Self {
-        Lines { detector: Some(Detector::default()), ..self }
+    /// Reads text in `encoding`, unless it begins with a byte-order mark.
+    pub(crate) fn with_encoding(source: R, encoding: &'static Encoding) -> Self {
+        // The decoder replaces invalid bytes with U+FFFD. UTF-8 may contain that character, so it passes through unchanged.
+        let is_utf8 = encoding == UTF_8;
+        let decoded = DecodeReaderBytesBuilder::new()
+            .encoding((!is_utf8).then_some(encoding))
+            .utf8_passthru(is_utf8)
+            .bom_override(true)
+            .build(source);
+        Lines { source: BufReader::with_capacity(64 << 10, decoded), encoding, number: 0, ended: false }
     }
 
-    /// Returns whether the lines so far have shown that the input is in Windows-1252.
-    pub(crate) fn is_windows_1252(&self) -> bool {
-        self.detector.as_ref().is_some_and(Detector::is_windows_1252)
-    }
-
-    /// Reads to the end of a line, or one byte past the length limit.
-    fn read_bytes(&mut self) -> io::Result<Vec<u8>> {
-        let limit = LINE_BYTES_MAX as u64 + 1;
+    /// Reads a line with its line end, and returns it with its length. The bytes of an overlong line are incomplete.
+    fn read_bytes(&mut self) -> io::Result<(Vec<u8>, usize)> {
         let mut bytes = Vec::new();
-        loop {
-            let left = limit.saturating_sub(bytes.len() as u64);
-            if left == 0 || self.source.by_ref().take(left).read_until(b'\n', &mut bytes)? == 0 {
-                return Ok(bytes);
-            }
-            if self.number == 1 {
-                self.encoding = Encoding::of(&bytes);
-            }
-            let is_end = match self.encoding {
-                Encoding::Utf8 => true,
-                _ if bytes.last() != Some(&b'\n') => true,
-                Encoding::Utf16(Encoding::BIG_ENDIAN) => bytes.len() % 2 == 0 && bytes[bytes.len() - 2] == 0,
-                // In little-endian, the newline byte comes first in its code unit.
-                Encoding::Utf16(_) if bytes.len() % 2 == 0 => false,
-                Encoding::Utf16(_) => {
-                    let begun = bytes.len();
-                    self.source.by_ref().take(1).read_to_end(&mut bytes)?;
-                    bytes.len() == begun || bytes.last() == Some(&0)
-                }
+        let mut length = 0;
+        let mut last = None;
+        while last != Some(b'\n') && length <= SKIPPED_BYTES_MAX {
+            let buffer = match self.source.fill_buf() {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                buffer => buffer?,
             };
-            if is_end {
-                return Ok(bytes);
+            let Some(part) = buffer.split_inclusive(|byte| matches!(byte, b'\r' | b'\n')).next() else { break };
+            if last == Some(b'\r') && part != b"\n" {
+                break;
             }
+            last = part.last().copied();
+            length += part.len();
+            if length <= LINE_BYTES_MAX {
+                bytes.extend_from_slice(part);
+            }
+            let consumed = part.len();
+            self.source.consume(consumed);
         }
+        Ok((bytes, length))
     }
 
     fn read(&mut self) -> io::Result<Option<(Result<String, LineError>, u64)>> {
-        let mut bytes = self.read_bytes()?;
-        let mut taken = bytes.len() as u64;
-        if taken == 0 {
-            return Ok(None);
-        }
-        if taken > LINE_BYTES_MAX as u64 && !bytes.ends_with(b"\n") && !bytes.ends_with(b"\n\0") {
-            let mut skipped = self.source.by_ref().take(SKIPPED_BYTES_MAX).skip_until(b'\n')? as u64;
-            if let Encoding::Utf16(Encoding::LITTLE_ENDIAN) = self.encoding {
-                skipped += io::copy(&mut self.source.by_ref().take(1), &mut io::sink())?;
-            }
-            taken += skipped;
-            if skipped >= SKIPPED_BYTES_MAX {
+        let (bytes, length) = self.read_bytes()?;
+        let text = match length {
+            0 => return Ok(None),
+            1..=LINE_BYTES_MAX => self.checked(&bytes),
+            _ if length <= SKIPPED_BYTES_MAX => Err(LineError::TooLong),
+            _ => {
                 // The input is not line-based, so stop reading.
                 self.ended = true;
-                return Ok(Some((Err(LineError::Endless), taken)));
+                Err(LineError::Endless)
             }
-            return Ok(Some((Err(LineError::TooLong), taken)));
-        }
-        if let (Encoding::Utf16(mark), 2..) = (self.encoding, self.number) {
-            bytes.splice(..0, mark);
-        }
-        if let (Encoding::Utf8, Some(detector)) = (self.encoding, &mut self.detector)
-            && let Some(text) = detector.decode(&bytes)
-        {
-            return Ok(Some((text, taken)));
-        }
-        let text = text::decode(&bytes).map(Into::into).map_err(|error| LineError::of_encoding(&error));
-        Ok(Some((text, taken)))
+        };
+        Ok(Some((text, length as u64)))
+    }
+
+    /// Refuses a line with invalid bytes, or with a NUL, which text files do not contain.
+    fn checked(&self, bytes: &[u8]) -> Result<String, LineError> {
+        let text = String::from_utf8_lossy(bytes);
+        let has_replacements = self.encoding != UTF_8 || matches!(text, Cow::Owned(_));
+        // Files that were concatenated have a byte-order mark at the start of each part.
+        let text = text.trim_start_matches('\u{feff}');
+        let is_invalid =
+            |character| character == '\0' || (has_replacements && character == char::REPLACEMENT_CHARACTER);
+        let Some((at, invalid)) = text.chars().enumerate().find(|(_, character)| is_invalid(*character)) else {
+            return Ok(text.to_owned());
+        };
+        let column = at + 1;
+        let sample =
+            text.trim_end().chars().take(column + SAMPLE_MARGIN).skip(at.saturating_sub(SAMPLE_MARGIN)).collect();
+        Err(match invalid {
+            '\0' => LineError::Nul { column, sample },
+            _ => LineError::NotText { encoding: self.encoding.name(), column, sample },
+        })
     }
 }
 
-impl<R: BufRead> Iterator for Lines<R> {
+impl<R: Read> Iterator for Lines<R> {
     type Item = InputLine;
 
     fn next(&mut self) -> Option<InputLine> {
@@ -186,46 +172,61 @@ impl<R: BufRead> Iterator for Lines<R> {
 mod tests {
     use super::*;
 
-    fn texts(bytes: &[u8]) -> Vec<Result<String, LineError>> {
-        let lines: Vec<InputLine> = Lines::new(bytes).collect();
-        assert_eq!(lines.iter().map(|line| line.bytes).sum::<u64>(), bytes.len() as u64);
+    fn texts(source: impl Read, encoding: &'static Encoding) -> Vec<Result<String, String>> {
+        let lines: Vec<InputLine> = Lines::with_encoding(source, encoding).collect();
         assert!(lines.iter().map(|line| line.number).eq(1..=lines.len() as u64));
-        lines.into_iter().map(|line| line.text).collect()
-    }
-
-    fn error_of(bytes: &[u8]) -> LineError {
-        LineError::of_encoding(&text::decode(bytes).expect_err("it is no text"))
+        lines.into_iter().map(|line| line.text.map_err(|error| error.to_string())).collect()
     }
 
     #[test]
-    fn utf_16_input_gives_the_same_lines() {
-        let lines = ["\u{feff}a \"é\"\r\n", "ਊ \u{a0b}\u{b0a}\n", "\n", "b"];
-        let ends = [u16::to_le_bytes, u16::to_be_bytes];
-        for bytes in ends {
-            let written: Vec<u8> = lines.concat().encode_utf16().flat_map(bytes).collect();
-            let expected: Vec<_> =
-                lines.iter().map(|line| Ok(line.trim_start_matches('\u{feff}').to_owned())).collect();
-            assert_eq!(texts(&written), expected);
+    fn a_byte_order_mark_decides_the_encoding() {
+        let lines = ["a \"é\"\r\n", "ਊ \u{a0b}\u{b0a}\n", "\n", "b"];
+        let marked = format!("\u{feff}{}", lines.concat());
+        let utf_16 = |bytes: fn(u16) -> [u8; 2]| Vec::from_iter(marked.encode_utf16().flat_map(bytes));
+        for saved in [marked.clone().into_bytes(), utf_16(u16::to_le_bytes), utf_16(u16::to_be_bytes)] {
+            for encoding in [UTF_8, encoding_rs::WINDOWS_1250] {
+                assert_eq!(texts(&saved[..], encoding), lines.map(|line| Ok(line.to_owned())));
+            }
         }
-        let mut long: Vec<u8> = "\u{feff}a\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-        long.extend([b'x', 0].repeat(LINE_BYTES_MAX / 2 + 10));
-        long.extend(b"\n\0b\0\n\0");
-        assert_eq!(texts(&long), [Ok("a\n".into()), Err(LineError::TooLong), Ok("b\n".into())]);
+    }
+
+    #[test]
+    fn every_line_end_is_found_across_reads() {
+        let lines = ["one\r", "two\r\n", "\r", "\r\n", "\n", "three\r"];
+        let text = lines.concat();
+        for at in 0..text.len() {
+            let (first, second) = text.as_bytes().split_at(at);
+            assert_eq!(texts(first.chain(second), UTF_8), lines.map(|line| Ok(line.to_owned())), "{at}");
+        }
+    }
+
+    #[test]
+    fn invalid_bytes_are_refused_with_a_sample() {
+        let line = [&[b'a'; 30][..], b"\xf8", &[b'b'; 30]].concat();
+        let sample = format!("{}\u{fffd}{}", "a".repeat(SAMPLE_MARGIN), "b".repeat(SAMPLE_MARGIN));
+        let error = format!("the line is not UTF-8 text at column 31, as in \"{sample}\"; save the file as UTF-8");
+        assert_eq!(texts(&line[..], UTF_8), [Err(error)]);
+        for (bytes, encoding, start) in [
+            (&b"a\0b\0"[..], UTF_8, "the line has a NUL character at column 2"),
+            (b"a\x83", encoding_rs::SHIFT_JIS, "the line is not Shift_JIS text at column 2"),
+        ] {
+            assert!(matches!(&texts(bytes, encoding)[..], [Err(error)] if error.starts_with(start)), "{start}");
+        }
+        assert_eq!(texts("a\u{fffd}".as_bytes(), UTF_8), [Ok("a\u{fffd}".into())]);
     }
 
     #[test]
     fn bad_lines_do_not_end_the_input() {
-        assert_eq!(texts(b"\xef\xbb\xbfa\nx\xff\nb"), [Ok("a\n".into()), Err(error_of(b"x\xff\n")), Ok("b".into())]);
-        assert!(error_of(b"x\xff\n").to_string().starts_with("the line is not UTF-8 text at column 2 (byte 2): "));
-        let mut long = vec![b'x'; LINE_BYTES_MAX + 10];
-        long.extend_from_slice(b"\nb\n");
-        assert_eq!(texts(&long), [Err(LineError::TooLong), Ok("b\n".into())]);
-        assert_eq!(texts(b""), []);
+        let input = [&b"a\nx\xff\n"[..], &vec![b'x'; LINE_BYTES_MAX + 10], b"\r\nb"].concat();
+        let lines = Vec::from_iter(Lines::new(&input[..]));
+        assert_eq!(lines.iter().map(|line| line.bytes).sum::<u64>(), input.len() as u64);
+        let texts = Vec::from_iter(lines.into_iter().map(|line| line.text));
+        assert!(matches!(texts[..], [Ok(_), Err(LineError::NotText { .. }), Err(LineError::TooLong), Ok(_)]));
     }
 
     #[test]
     fn an_unbounded_line_ends_the_input() {
-        let lines: Vec<InputLine> = Lines::new(BufReader::new(std::io::repeat(0))).collect();
+        let lines: Vec<InputLine> = Lines::new(std::io::repeat(0)).collect();
         assert!(matches!(lines.as_slice(), [InputLine { text: Err(LineError::Endless), .. }]));
     }
 
@@ -237,7 +238,7 @@ mod tests {
                 Err(std::io::Error::other("gone"))
             }
         }
-        let lines: Vec<InputLine> = Lines::new(BufReader::new(Broken)).collect();
+        let lines: Vec<InputLine> = Lines::new(Broken).collect();
         assert!(matches!(lines.as_slice(), [InputLine { text: Err(LineError::Unreadable { .. }), .. }]));
     }
 }

@@ -3,12 +3,11 @@
 //!
 //! PEM libraries require the original line structure, and their errors quote the lines that they cannot parse. Here a
 //! section is the text between its two markers, regardless of line breaks, and errors give a line number but never key
-//! material.
+//! material. Text outside the sections may be in any encoding, because tools write names there.
 
-use std::borrow::Cow;
 use std::fmt;
 
-use conflux_core::text::{self, NotText};
+use conflux_core::text;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
@@ -42,9 +41,6 @@ const KINDS: [(&str, &str); 13] = [
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PemError {
-    /// The file is not text.
-    #[error(transparent)]
-    NotText(#[from] NotText),
     /// There is no section of the required kind.
     #[error("there is no -----BEGIN {wanted}----- in it{}", Instead(.found))]
     Missing {
@@ -92,7 +88,10 @@ struct Instead<'a>(&'a [&'static str]);
 
 impl fmt::Display for Instead<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.0.is_empty() { Ok(()) } else { write!(f, "; it contains {}", self.0.join(" and ")) }
+        match self.0 {
+            [] => f.write_str("; if it is in another format, such as DER, convert it to PEM"),
+            found => write!(f, "; it contains {}", found.join(" and ")),
+        }
     }
 }
 
@@ -101,14 +100,6 @@ struct Section<'a> {
     line: usize,
     label: &'a str,
     content: &'a str,
-}
-
-/// Decodes a file as text. Text outside the sections may be in any encoding, because tools write names there.
-fn text_of(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
-    text::decode(bytes).or_else(|error| match String::from_utf8_lossy(bytes) {
-        text if text.contains(BEGIN) => Ok(text),
-        _ => Err(error),
-    })
 }
 
 fn sections(text: &str) -> Result<Vec<Section<'_>>, PemError> {
@@ -164,7 +155,7 @@ fn missing(wanted: &'static str, text: &str, sections: &[Section<'_>]) -> PemErr
 /// # Errors
 /// Fails if there is no certificate, or if one is damaged.
 pub fn certificates(bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemError> {
-    let text = text_of(bytes)?;
+    let text = text::decode_lossy(bytes);
     let sections = sections(&text)?;
     let (certificates, others): (Vec<_>, Vec<_>) =
         sections.iter().partition(|section| matches!(section.label, "CERTIFICATE" | "X509 CERTIFICATE"));
@@ -187,7 +178,7 @@ pub fn certificates(bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemErr
 /// # Errors
 /// Fails if there is no key, or if the key is damaged, has a passphrase, or is of an unsupported kind.
 pub fn private_key(bytes: &[u8]) -> Result<PrivateKeyDer<'static>, PemError> {
-    let text = text_of(bytes)?;
+    let text = text::decode_lossy(bytes);
     let sections = sections(&text)?;
     let labels = ["PRIVATE KEY", "EC PRIVATE KEY", "RSA PRIVATE KEY", "ENCRYPTED PRIVATE KEY"];
     let Some(section) = sections.iter().find(|section| labels.contains(&section.label)) else {

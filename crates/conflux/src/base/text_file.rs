@@ -16,8 +16,7 @@ pub(crate) const CERTIFICATES_BYTES_MAX: u64 = 1024 * 1024;
 ///
 /// # Errors
 /// Fails if the file cannot be read, with [`FileTooLarge`](io::ErrorKind::FileTooLarge) if it is too long, or with
-/// [`InvalidData`](io::ErrorKind::InvalidData) if it is not text. The last error gives the position and the likely
-/// format.
+/// [`InvalidData`](io::ErrorKind::InvalidData) if it is not text. The last error gives the position.
 pub fn read(path: impl AsRef<Path>, bytes_max: u64) -> io::Result<String> {
     text_of(&read_bytes(path, bytes_max)?)
 }

@@ -17,16 +17,16 @@ use crate::protocol::response::Refused;
 /// Parses the body as `T`. `form` describes the expected fields in error messages.
 pub(crate) async fn read<T: DeserializeOwned>(request: Request, limits: &Limits, form: &str) -> Result<T, Refused> {
     let bytes = read_bytes(request, limits).await?;
-    let text = text::decode(&bytes)
-        .map_err(|error| Refused::bad("bad_json", format!("the body is not JSON: it is {error}")))?;
-    if let Some(number) = too_long(&text) {
+    let text = text::utf8(&bytes)
+        .map_err(|error| Refused::bad("bad_json", format!("the body is not UTF-8, which JSON must be: {error}")))?;
+    if let Some(number) = too_long(text) {
         let number = &number[..number.len().min(60)];
         let message =
             format!("the body has the number {number}: JSON readers lose its last digits, so write it in quotes");
         return Err(Refused::bad("bad_body", message));
     }
     // Two levels surround each argument: the call's object and its array of arguments.
-    let reader = json::arguments(&text, 2)
+    let reader = json::arguments(text, 2)
         .map_err(|error| Refused::bad("bad_json", format!("the body has a value that {error}")))?;
     json::whole(reader).map_err(|error| {
         let message = format!("the body is invalid: {error}; expected a JSON object with {form}");

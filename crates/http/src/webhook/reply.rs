@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use axum::body::Body;
 use axum::http::response::Parts;
 use axum::http::{Response, header};
-use conflux::text::decode;
+use conflux::text::utf8;
 use flate2::bufread::{MultiGzDecoder, ZlibDecoder};
 use futures_util::StreamExt;
 use serde_json::Value;
@@ -95,21 +95,21 @@ impl WebhookReply {
         let (bytes, flaw) = self.decompressed();
         flaw.map_or(Ok(()), Err)?;
         let text =
-            decode(&bytes).map_err(|_| if self.encoding().is_some() { Flaw::Compressed } else { Flaw::NotText })?;
+            utf8(&bytes).map_err(|_| if self.encoding().is_some() { Flaw::Compressed } else { Flaw::NotText })?;
         if text.trim().is_empty() {
             return Ok(Value::Null);
         }
         if nesting(text.as_bytes()) > RESULT_NESTING_MAX {
             return Err(Flaw::TooDeep);
         }
-        conflux::plain_json::from_str(&text).map_err(|_| Flaw::NotJson)
+        conflux::plain_json::from_str(text).map_err(|_| Flaw::NotJson)
     }
 
     /// Returns the readable start of the body, and whether that is the whole body.
     pub(super) fn text(&self) -> (String, bool) {
         let (bytes, flaw) = self.decompressed();
-        let text = decode(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes));
-        (text.into_owned(), flaw.is_none())
+        let text = String::from_utf8_lossy(&bytes);
+        (text.trim_start_matches('\u{feff}').to_owned(), flaw.is_none())
     }
 
     fn encoding(&self) -> Option<&[u8]> {
@@ -166,7 +166,6 @@ mod tests {
             ("gzip", b"[1]".to_vec()),
             ("deflate", all(ZlibEncoder::new(&b"[1]"[..], Compression::fast()))),
             ("identity", "\u{feff}[1]".into()),
-            ("identity", b"\xff\xfe[\x001\0]\0".to_vec()),
         ] {
             let reply = reply(encoding, body).await;
             assert_eq!((reply.result(), reply.text()), (Ok(json!([1])), ("[1]".into(), true)), "{:?}", reply.body);
@@ -184,6 +183,7 @@ mod tests {
             ("gzip", gzip("[1]")[..14].to_vec(), Flaw::Compressed),
             ("br", b"\x0b\x01\x80[1]\x03".to_vec(), Flaw::Compressed),
             ("identity", b"\"na\xefve\"".to_vec(), Flaw::NotText),
+            ("identity", b"\xff\xfe[\x001\0]\0".to_vec(), Flaw::NotText),
             ("identity", ("[".repeat(33) + &"]".repeat(33)).into(), Flaw::TooDeep),
             ("identity", b"OK".to_vec(), Flaw::NotJson),
         ] {

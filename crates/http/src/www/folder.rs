@@ -1,10 +1,11 @@
 //! The files of a directory that strangers may read.
 
-use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io::Read;
 use std::path::{Component, Path, PathBuf};
+
+use conflux::text::decode_lossy;
 
 use crate::config::tokens::Tokens;
 
@@ -72,7 +73,7 @@ impl Folder {
     /// Contents are checked because a secret may be a copy, or belong to another node.
     fn is_secret(&self, file: &Path, is_well_known: bool) -> Option<bool> {
         let head = head_of(file)?;
-        let text = text_of(&head);
+        let text = decode_lossy(&head);
         let is_key = |line: &str| line.starts_with("-----BEGIN ") && line.contains("PRIVATE KEY");
         let is_data = [&b"CNFLX"[..], b"conflux\0", b"conflux\x01"].iter().any(|magic| head.starts_with(magic));
         // A certificate challenge is also a single word.
@@ -84,7 +85,7 @@ impl Folder {
 
     fn is_private_word(&self, word: &str) -> bool {
         let mut heads = self.private.iter().filter(|path| path.is_file()).filter_map(|path| head_of(path));
-        heads.any(|head| text_of(&head).split_whitespace().any(|private| private == word))
+        heads.any(|head| decode_lossy(&head).split_whitespace().any(|private| private == word))
     }
 }
 
@@ -108,8 +109,4 @@ fn head_of(file: &Path) -> Option<Vec<u8>> {
     let mut head = Vec::new();
     File::open(file).ok()?.take(HEAD_BYTES).read_to_end(&mut head).ok()?;
     Some(head)
-}
-
-fn text_of(head: &[u8]) -> Cow<'_, str> {
-    conflux::text::decode(head).unwrap_or_else(|_| String::from_utf8_lossy(head))
 }

@@ -295,6 +295,6 @@ fn a_file_saved_by_another_editor_is_the_same_script() {
     }
     fs::write(directory.join("latin1.js"), b"// caf\xe9\nexport const x = 1").unwrap();
     let error = ScriptContainer::load(directory.join("latin1.js")).err().unwrap().to_string();
-    assert!(error.ends_with("latin1.js: not UTF-8 text at line 1, column 7 (byte 7): it seems to be Windows-1252 or Latin-1; save it as UTF-8"), "{error}");
+    assert!(error.ends_with("latin1.js: not UTF-8 text at line 1, column 7; save it as UTF-8"), "{error}");
     fs::remove_dir_all(&directory).unwrap();
 }

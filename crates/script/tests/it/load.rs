@@ -125,7 +125,7 @@ fn scripts_load_from_disk_regardless_of_location() {
     assert_eq!(message(&missing), format!("{}: there is no such file", shown(&missing)));
     assert!(message(&directory).contains("it is a directory"));
     assert!(message(&write("bytes.js", b"\xff\xfd")).contains("not UTF-8"));
-    assert!(message(&write("zero.js", b"a\0b")).contains("byte 0"));
+    assert!(message(&write("zero.js", b"a\0b")).contains("not UTF-8 text at line 1, column 2"));
     let typed = write("app.ts", b"const a: number = 1");
     assert!(message(&typed).ends_with(
         "npm package, or compile it to JavaScript with: npx esbuild app.ts --bundle --format=esm --outfile=app.bundle.js"

@@ -7,7 +7,6 @@ use std::io::{self, Read};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use conflux::text::NotText;
 use serde_json::Value;
 use tokio::sync::{Notify, watch};
 use tokio::task::{JoinError, JoinHandle, spawn_blocking};
@@ -108,8 +107,8 @@ enum DocumentProblem {
     Read(io::Error),
     #[error("the response is larger than {DOCUMENT_BYTES_MAX} bytes")]
     TooLarge,
-    #[error(transparent)]
-    NotText(NotText),
+    #[error("the response is not UTF-8: {0}")]
+    NotText(#[source] std::str::Utf8Error),
     #[error("the response is not JSON: {0}")]
     NotJson(#[source] serde_json::Error),
 }
@@ -289,8 +288,8 @@ impl KeyFetcher {
         if reader.limit() == 0 {
             return Err(failed(DocumentProblem::TooLarge));
         }
-        let json = conflux::text::decode(&body).map_err(|error| failed(DocumentProblem::NotText(error)))?;
-        conflux::plain_json::from_str(&json).map_err(|error| failed(DocumentProblem::NotJson(error)))
+        let json = conflux::text::utf8(&body).map_err(|error| failed(DocumentProblem::NotText(error)))?;
+        conflux::plain_json::from_str(json).map_err(|error| failed(DocumentProblem::NotJson(error)))
     }
 
     /// Checks that a URL may be requested. A remote issuer must not direct plain requests to this machine's ports.

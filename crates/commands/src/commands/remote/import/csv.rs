@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 use crate::input::parser::LINE_BYTES_MAX;
 use crate::ui::text::shortened;
 
-/// The first of these that the header contains is the delimiter. A name may well have a comma in a file with tabs.
+/// The delimiters that need no option. The header must contain only one of them.
 const DELIMITERS: [char; 4] = ['\t', ';', ',', '|'];
 
 const HEADER_HINT: &str = "the first row must name the columns: remove titles, notes and totals";
@@ -19,20 +19,16 @@ const HEADER_HINT: &str = "the first row must name the columns: remove titles, n
 pub(super) enum CsvError {
     #[error("the row is longer than {LINE_BYTES_MAX} bytes; look for a quote that is not closed")]
     RowTooLong,
-    #[error("its lines end with a carriage return alone; save the file as CSV UTF-8")]
-    LoneCarriageReturn,
-    #[error("the row has several values, but the first row has one; {HEADER_HINT}")]
-    SingleColumnHeader,
     #[error(
-        "all rows after the first have the same number of `|`; {HEADER_HINT}. If the file has one column, begin it \
-         with the line sep=,"
+        "the row has {found:?}, but the first row has one value; {HEADER_HINT}. If the file has one column, quote the \
+         value, or pass --delimiter with a character that no value contains"
     )]
-    BarsInEveryRow,
+    SingleColumnHeader { found: char },
     #[error(
-        "the rows can be split into columns at {chosen:?} as well as at {other:?}; begin the file with the line \
-         sep={chosen} or sep={other}"
+        "the first row has both {one:?} and {other:?}; name the character between the columns, with --delimiter {one:?} \
+         or --delimiter {other:?}"
     )]
-    TwoDelimiters { chosen: char, other: char },
+    TwoDelimiters { one: char, other: char },
     #[error("text follows the closing quote in column {column}; write a quote within quotes as \"\"")]
     TextAfterQuote { column: usize },
     #[error("two columns have the name {:?}; rename one", shortened(name, 60))]
@@ -43,6 +39,20 @@ pub(super) enum CsvError {
     UnnamedColumn { column: usize },
     #[error("the row ends before the column {:?}; {HEADER_HINT}", shortened(name, 60))]
     MissingColumn { name: String },
+}
+
+/// The reason why a text does not name a delimiter.
+#[derive(Debug, thiserror::Error)]
+#[error("write one character other than a quote, such as ';', or the word tab")]
+pub(super) struct NotADelimiter;
+
+/// Parses the value of `--delimiter`.
+pub(super) fn delimiter(text: &str) -> Result<char, NotADelimiter> {
+    match text {
+        "tab" | "\\t" => Ok('\t'),
+        "\"" | "\r" | "\n" => Err(NotADelimiter),
+        _ => text.parse().map_err(|_| NotADelimiter),
+    }
 }
 
 /// The parser's position within a cell.
@@ -84,54 +94,11 @@ impl Cell {
     }
 }
 
-/// A header has two characters that could be the delimiter.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct UnclearDelimiter {
-    pub(super) chosen: char,
-    pub(super) other: char,
-}
-
-/// The numbers of vertical bars in the values of a table with one column. A value may contain bars, but the same
-/// number in every row shows a table whose first row is a title.
-#[derive(Clone, Copy, Default, PartialEq)]
-enum Bars {
-    #[default]
-    NoRows,
-    InOneRow(usize),
-    InEveryRow(usize),
-    Irregular,
-}
-
-impl Bars {
-    fn with_row(self, cell: &Cell) -> Bars {
-        let count = cell.text.matches('|').count();
-        match self {
-            _ if count == 0 || cell.is_quoted => Bars::Irregular,
-            Bars::NoRows => Bars::InOneRow(count),
-            Bars::InOneRow(before) | Bars::InEveryRow(before) if before == count => Bars::InEveryRow(count),
-            _ => Bars::Irregular,
-        }
-    }
-}
-
-/// Returns whether each comma of a line stands between two digits, as in `2,50`.
-fn has_only_decimal_commas(line: &str) -> bool {
-    let is_digit = |character: char| character.is_ascii_digit();
-    line.match_indices(',').all(|(at, _)| line[..at].ends_with(is_digit) && line[at + 1..].starts_with(is_digit))
-}
-
 /// The state of a table that is read line by line.
 #[derive(Default)]
 pub(super) struct Csv {
-    /// `None` until a line names it, or the header contains one.
+    /// `None` until the option or a line names it, or the header contains one.
     delimiter: Option<char>,
-    /// A character of the header that could have been the delimiter, too.
-    other_delimiter: Option<char>,
-    /// Reads the same lines with `other_delimiter`, until one of them does not fit it.
-    other_reading: Option<Box<Csv>>,
-    /// Whether a row has a character that only `other_delimiter` explains, unlike a decimal comma.
-    has_other_columns: bool,
-    bars: Bars,
     header: Option<Vec<Cell>>,
     position: CellPosition,
     cells: Vec<Cell>,
@@ -140,29 +107,21 @@ pub(super) struct Csv {
 }
 
 impl Csv {
+    pub(super) fn new(delimiter: Option<char>) -> Csv {
+        Csv { delimiter, ..Csv::default() }
+    }
+
     /// Returns whether the last line has ended within quotes.
     pub(super) fn is_within_row(&self) -> bool {
         self.position == CellPosition::Quoted
-    }
-
-    /// Checks what only the whole table shows. Returns the guess about its delimiter, if one was needed.
-    pub(super) fn finish(self) -> Result<Option<UnclearDelimiter>, CsvError> {
-        if let Bars::InEveryRow(_) = self.bars {
-            return Err(CsvError::BarsInEveryRow);
-        }
-        let (Some(chosen), Some(other)) = (self.delimiter, self.other_delimiter) else { return Ok(None) };
-        if self.other_reading.is_some() && self.has_other_columns {
-            return Err(CsvError::TwoDelimiters { chosen, other });
-        }
-        Ok(Some(UnclearDelimiter { chosen, other }))
     }
 
     /// Reads a line with its line ending. Returns the row that it completes, unless that is empty.
     pub(super) fn read(&mut self, line: &str) -> Result<Option<ImportRow>, CsvError> {
         let text = line.trim_end_matches(['\r', '\n']);
         let is_first = self.header.is_none() && !self.is_within_row();
-        if let Some(named) = text.strip_prefix("sep=").and_then(|rest| rest.parse().ok()).filter(|_| is_first) {
-            self.delimiter = Some(named);
+        if is_first && let Some(named) = text.strip_prefix("sep=").and_then(|rest| rest.parse().ok()) {
+            self.delimiter.get_or_insert(named);
             return Ok(None);
         }
         self.row_bytes += line.len();
@@ -174,15 +133,9 @@ impl Csv {
             let unquoted = String::from_iter(text.split('"').skip(self.is_within_row().into()).step_by(2));
             let mut candidates = DELIMITERS.into_iter().filter(|delimiter| unquoted.contains(*delimiter));
             self.delimiter = candidates.next();
-            self.other_delimiter = candidates.next();
-            // Nobody types a tab into a name, so a tab leaves no doubt.
-            if self.other_delimiter.is_some() && self.delimiter != Some('\t') {
-                self.other_reading = Some(Box::new(Csv { delimiter: self.other_delimiter, ..Csv::default() }));
+            if let (Some(one), Some(other)) = (self.delimiter, candidates.next()) {
+                return Err(CsvError::TwoDelimiters { one, other });
             }
-        }
-        self.other_reading.take_if(|other| other.read(line).is_err());
-        if self.other_reading.is_some() && self.header.is_some() {
-            self.has_other_columns |= self.other_delimiter != Some(',') || !has_only_decimal_commas(text);
         }
         text.chars().try_for_each(|character| self.push(character))?;
         if self.is_within_row() {
@@ -210,9 +163,8 @@ impl Csv {
                 self.position = Quoted;
             }
             _ if Some(character) == self.delimiter => self.end_cell(),
-            (_, '\r') => return Err(CsvError::LoneCarriageReturn),
-            _ if self.delimiter.is_none() && character != '|' && DELIMITERS.contains(&character) => {
-                return Err(CsvError::SingleColumnHeader);
+            _ if self.delimiter.is_none() && DELIMITERS.contains(&character) => {
+                return Err(CsvError::SingleColumnHeader { found: character });
             }
             (AfterQuote, ' ') => {}
             (AfterQuote, _) => {
@@ -241,9 +193,6 @@ impl Csv {
             self.header = Some(cells);
             return Ok(None);
         };
-        if self.delimiter.is_none() {
-            self.bars = self.bars.with_row(&cells[0]);
-        }
         let columns = Vec::from_iter(header.iter().map(|name| name.text.trim()));
         if columns.len() > 1 && cells.iter().map(|cell| cell.text.trim()).eq(columns.iter().copied()) {
             return Err(CsvError::RepeatedHeader);
@@ -280,7 +229,7 @@ mod tests {
         let mut csv = Csv::default();
         let rows = text.split_inclusive('\n').filter_map(|line| csv.read(line).transpose());
         let rows = rows.map(|row| Ok(row?.fields)).collect::<Result<Vec<_>, CsvError>>();
-        rows.and_then(|rows| csv.finish().map(|_| Value::from(rows))).map_err(|error| error.to_string())
+        rows.map(Value::from).map_err(|error| error.to_string())
     }
 
     #[test]
@@ -294,30 +243,23 @@ mod tests {
             let expected = json!([{"id": "1", "title": "a, \"b\"\nc"}, {"id": "2", "title": "5\" disk"}]);
             assert_eq!(rows(text), Ok(expected), "{text:?}");
         }
-        assert_eq!(rows("last, first\tage\nDoe, J\t3"), Ok(json!([{"last, first": "Doe, J", "age": "3"}])));
+        assert_eq!(rows("\"last, first\"\tage\nDoe, J\t3"), Ok(json!([{"last, first": "Doe, J", "age": "3"}])));
         assert_eq!(rows("\"a,\nb\";c\r\n1;2"), Ok(json!([{"a,\nb": "1", "c": "2"}])));
-    }
-
-    #[test]
-    fn a_value_of_the_only_column_may_contain_bars() {
-        assert_eq!(rows("title\nNews | Home"), Ok(json!([{"title": "News | Home"}])));
-        assert_eq!(rows("title\na|b\nc"), Ok(json!([{"title": "a|b"}, {"title": "c"}])));
-        assert_eq!(rows("sep=,\ntitle\na|b\nc|d"), Ok(json!([{"title": "a|b"}, {"title": "c|d"}])));
     }
 
     #[test]
     fn an_ambiguous_table_is_refused_with_its_cause() {
         for (text, cause) in [
-            ("Issues\nid;title\n", "the first row has one"),
+            ("Issues\nid;title\n", "the first row has one value"),
             ("Issues,\nid,title\n", "column 2 has a value but no name"),
             ("id,title\n1,a, b\n", "column 3 has a value but no name"),
             ("id,title\nTotal\n", "ends before the column \"title\""),
             ("id,title\n1,a\nid,title\n", "repeats the names"),
-            ("Issues\nid|title\n1|a\n", "the same number of `|`"),
-            ("id,tags (a;b)\n1,x;y\n2,u;v\n", "sep=; or sep=,"),
+            ("Issues\nid|title\n1|a\n", "the row has '|', but the first row has one value"),
+            ("id,tags (a;b)\n1,x;y\n2,u;v\n", "--delimiter ';' or --delimiter ','"),
+            ("id,\ttitle\n1,\ta\n", "--delimiter '\\t' or --delimiter ','"),
             ("id,id\n", "two columns"),
             ("id,title\n1,\"a\n2,\"b\"\n", "follows the closing quote in column 2"),
-            ("id,title\r1,a\r", "carriage return"),
         ] {
             assert!(rows(text).is_err_and(|error| error.contains(cause)), "{text:?}: {:?}", rows(text));
         }

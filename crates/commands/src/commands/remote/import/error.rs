@@ -22,6 +22,8 @@ pub(super) struct ImportError {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ImportProblem {
     // The text.
+    #[error("{0}, or name its encoding with --encoding, such as windows-1252, windows-1250 or utf-16le")]
+    NotText(LineError),
     #[error(transparent)]
     Unreadable(LineError),
     #[error(transparent)]
@@ -30,8 +32,6 @@ pub(super) enum ImportProblem {
     UnclosedQuote,
     #[error("it is JSON, but the first line is not; remove what precedes the JSON lines")]
     JsonAfterCsv,
-    #[error("the line is not UTF-8, which JSON must be")]
-    JsonNotUtf8,
     #[error("{0}; each line must be one JSON object")]
     NotJson(#[source] ImportJsonError),
     #[error("each line must be one JSON object; `jq -c '.[]'` converts an array")]

@@ -1,22 +1,24 @@
 //! Turns JSON lines or the rows of a CSV file into calls.
 
-use std::io::BufRead;
+use std::io::Read;
 
 use clap::Args;
 use conflux::digits::too_long;
 use conflux_core::RoomName;
+use encoding_rs::{Encoding, UTF_8};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::csv::{Csv, ImportRow, Spaces, UnclearDelimiter};
+use super::csv::{Csv, ImportRow, Spaces, delimiter};
 use super::error::{ImportError, ImportJsonError, ImportProblem};
+use crate::input::parser::LineError;
 use crate::input::reader::Lines;
 use crate::ui::text::shortened;
 
 /// JSON readers accept 128 levels, and the messages and the progress file add some.
 const DEPTH_MAX: usize = 120;
 
-/// The options that complete the lines.
+/// The options that say how to read the lines, and complete them.
 #[derive(Debug, Default, Args)]
 pub(super) struct Template {
     /// The method of all lines. The fields of a line then become its one argument, an object
@@ -25,6 +27,23 @@ pub(super) struct Template {
     /// The room of all lines. {FIELD} stands for the value of a field, as in 'project/{key}'
     #[arg(long, value_name = "NAME")]
     room: Option<String>,
+    /// The encoding of a file that is not Unicode, such as windows-1252, windows-1250 or shift_jis
+    #[arg(long, value_name = "NAME", value_parser = encoding)]
+    encoding: Option<&'static Encoding>,
+    /// The character between the columns of CSV, or the word tab [default: the tab, ';', ',' or '|' in the first row]
+    #[arg(long, value_name = "CHARACTER", value_parser = delimiter)]
+    delimiter: Option<char>,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "write the name of an encoding that browsers know, such as windows-1252 (Western Europe and the Americas), \
+     windows-1250 (Central Europe), windows-1251 (Cyrillic), macintosh, shift_jis, gbk or utf-16le"
+)]
+struct UnknownEncoding;
+
+fn encoding(name: &str) -> Result<&'static Encoding, UnknownEncoding> {
+    Encoding::for_label_no_replacement(name.as_bytes()).ok_or(UnknownEncoding)
 }
 
 impl Template {
@@ -48,16 +67,9 @@ enum Format {
     Csv(Csv),
 }
 
-/// The guesses that the reader made about an input. The user should check them.
-pub(super) struct Guesses {
-    /// If the input is read as Windows-1252, its first line that is not ASCII.
-    pub(super) windows_1252_line: Option<String>,
-    pub(super) delimiter: Option<UnclearDelimiter>,
-}
-
 /// Fuzzing hook: returns the line of each call in a file. With `method`, the file may be CSV.
 pub(crate) fn lines_of_calls(bytes: &[u8], method: Option<String>) -> Result<Vec<u64>, String> {
-    let template = Template { room: method.as_ref().map(|_| "room/{key}".into()), method };
+    let template = Template { room: method.as_ref().map(|_| "room/{key}".into()), method, ..Template::default() };
     let mut lines = Vec::new();
     read_calls(bytes, &template, true, |call, _| {
         lines.extend(call.map(|call| call.line));
@@ -69,23 +81,23 @@ pub(crate) fn lines_of_calls(bytes: &[u8], method: Option<String>) -> Result<Vec
 
 /// Passes each call to `take`, and `None` for a barrier. An error names its line.
 pub(super) fn read_calls(
-    input: impl BufRead,
+    input: impl Read,
     template: &Template,
     has_rooms: bool,
     mut take: impl FnMut(Option<Call>, u64) -> Result<(), ImportProblem>,
-) -> Result<Guesses, ImportError> {
-    let mut lines = Lines::new(input).or_windows_1252();
+) -> Result<(), ImportError> {
     let mut format = None;
-    let mut guessed_line = None;
     let mut start = 0;
     let mut bytes = 0;
     let is_within_row = |format: &Option<Format>| matches!(format, Some(Format::Csv(csv)) if csv.is_within_row());
-    while let Some(line) = lines.next() {
-        let text =
-            line.text.map_err(|error| ImportError { line: line.number, source: ImportProblem::Unreadable(error) })?;
-        if lines.is_windows_1252() {
-            guessed_line.get_or_insert_with(|| text.trim().to_owned());
-        }
+    for line in Lines::with_encoding(input, template.encoding.unwrap_or(UTF_8)) {
+        let text = line.text.map_err(|error| {
+            let source = match error {
+                LineError::NotText { .. } | LineError::Nul { .. } => ImportProblem::NotText(error),
+                _ => ImportProblem::Unreadable(error),
+            };
+            ImportError { line: line.number, source }
+        })?;
         bytes += line.bytes;
         if !is_within_row(&format) {
             start = line.number;
@@ -94,8 +106,8 @@ pub(super) fn read_calls(
             }
         }
         let is_json = text.trim_start().trim_start_matches('[').trim().chars().next().is_none_or(|first| first == '{');
-        let row = match format.get_or_insert_with(|| if is_json { Format::Json } else { Format::Csv(Csv::default()) }) {
-            Format::Json if guessed_line.is_some() => Err(ImportProblem::JsonNotUtf8),
+        let first_format = || if is_json { Format::Json } else { Format::Csv(Csv::new(template.delimiter)) };
+        let row = match format.get_or_insert_with(first_format) {
             Format::Json => template.row_of_json(&text),
             Format::Csv(csv) if !csv.is_within_row() && text.starts_with("{\"") => Err(ImportProblem::JsonAfterCsv),
             Format::Csv(csv) => match csv.read(&text) {
@@ -110,13 +122,7 @@ pub(super) fn read_calls(
     if is_within_row(&format) {
         return Err(ImportError { line: start, source: ImportProblem::UnclosedQuote });
     }
-    let delimiter = match format {
-        Some(Format::Csv(csv)) => {
-            csv.finish().map_err(|error| ImportError { line: 1, source: ImportProblem::Csv(error) })?
-        }
-        Some(Format::Json) | None => None,
-    };
-    Ok(Guesses { windows_1252_line: guessed_line, delimiter })
+    Ok(())
 }
 
 fn parse(text: &str) -> Result<Value, ImportJsonError> {
@@ -258,9 +264,13 @@ mod tests {
     use super::*;
 
     fn calls(text: impl AsRef<[u8]>, method: Option<&str>, room: Option<&str>) -> Result<Value, String> {
-        let template = Template { method: method.map(Into::into), room: room.map(Into::into) };
+        let template = Template { method: method.map(Into::into), room: room.map(Into::into), ..Template::default() };
+        calls_with(text, &template, true)
+    }
+
+    fn calls_with(text: impl AsRef<[u8]>, template: &Template, has_rooms: bool) -> Result<Value, String> {
         let mut calls = Vec::new();
-        read_calls(text.as_ref(), &template, true, |call, _| {
+        read_calls(text.as_ref(), template, has_rooms, |call, _| {
             calls.push(call);
             Ok(())
         })
@@ -277,7 +287,8 @@ mod tests {
             calls("\n\n{\"key\": \"a\", \"title\": \"é\"}\r\n", Some("add"), Some("p/{key}")),
             calls("\u{feff}room,method,key,title\n\np/a,add,a,é\n", None, None),
             calls("sep=;\nmethod;args\nadd;[{\"key\": \"a\", \"title\": \"é\"}]", None, Some("p/a")),
-            calls(b"key;title\r\n\r\na;\xe9\r\n", Some("add"), Some("p/{key}")),
+            calls("key;title\r\ra;é\r", Some("add"), Some("p/{key}")),
+            calls(format!("\r\r{call}\r"), None, None),
             calls("method, room,key,title\n\nadd, p/a,a,é", None, None),
             calls(
                 format!("\n\n{}", json!({"room": "p/a", "method": "add", "args": call["args"].to_string()})),
@@ -304,27 +315,38 @@ mod tests {
         }
     }
 
-    #[test]
-    fn without_rooms_a_column_named_room_is_data() {
-        let template = Template { method: Some("add".into()), room: None };
-        let mut calls = Vec::new();
-        let guesses = read_calls(&b"price,room\n5 \x80,B12\n"[..], &template, false, |call, _| {
-            calls.extend(call);
-            Ok(())
-        });
-        assert_eq!(json!(calls), json!([{"line": 2, "method": "add", "args": [{"price": "5 €", "room": "B12"}]}]));
-        assert_eq!(guesses.unwrap().windows_1252_line.as_deref(), Some("5 €,B12"));
+    fn adding() -> Template {
+        Template { method: Some("add".into()), ..Template::default() }
     }
 
     #[test]
-    fn a_header_with_two_possible_delimiters_is_reported() {
-        let template = Template { method: Some("add".into()), room: None };
-        let guess = |text: &str| read_calls(text.as_bytes(), &template, false, |_, _| Ok(())).unwrap().delimiter;
-        for unclear in ["name;price, net\ntea;2,50", "id;last, first\n1;Doe, J\n2;Prince"] {
-            assert_eq!(guess(unclear), Some(UnclearDelimiter { chosen: ';', other: ',' }), "{unclear}");
+    fn without_rooms_a_column_named_room_is_data() {
+        let calls = calls_with("price,room\n5 €,B12\n", &adding(), false);
+        assert_eq!(calls, Ok(json!([{"line": 2, "method": "add", "args": [{"price": "5 €", "room": "B12"}]}])));
+    }
+
+    #[test]
+    fn a_code_page_is_read_only_if_it_is_named() {
+        let template = Template { encoding: encoding("cp1250").ok(), ..adding() };
+        for bytes in [&b"name\nJi\xf8\xed"[..], b"\n{\"name\": \"Ji\xf8\xed\"}"] {
+            let error = calls_with(bytes, &adding(), false).unwrap_err();
+            assert!(error.contains("Ji\u{fffd}\u{fffd}") && error.contains("--encoding"), "{error}");
+            assert_eq!(calls_with(bytes, &template, false).unwrap()[0]["args"], json!([{"name": "Jiří"}]));
         }
-        for clear in ["id,\"tags (a;b)\"\n1,x;y", "sep=,\nid,tags (a;b)\n1,x;y", "id;price\n1;2,50"] {
-            assert_eq!(guess(clear), None, "{clear}");
+    }
+
+    #[test]
+    fn a_named_delimiter_settles_an_ambiguous_table() {
+        for (text, named, row) in [
+            ("name;price, net\ntea;2,50", ";", json!({"name": "tea", "price, net": "2,50"})),
+            ("id,tags (a;b)\n1,x;y", ",", json!({"id": "1", "tags (a;b)": "x;y"})),
+            ("last, first\tage\nDoe, J\t3", "tab", json!({"last, first": "Doe, J", "age": "3"})),
+            ("title\nNews | Home", ",", json!({"title": "News | Home"})),
+        ] {
+            let error = calls_with(text, &adding(), false).unwrap_err();
+            assert!(error.contains("--delimiter"), "{error}");
+            let template = Template { delimiter: delimiter(named).ok(), ..adding() };
+            assert_eq!(calls_with(text, &template, false).unwrap()[0]["args"], json!([row]));
         }
     }
 
@@ -345,11 +367,6 @@ mod tests {
             (b"Method,title\na,b", "line 2: it has no `method` beside [\"Method\", \"title\"]"),
             (b"method,title\na,\"b\n\nc", "line 2: a quote is never closed"),
             (b"method,title\na,na\xc3\xafve\na,na\xefve\n", "line 3: the line is not UTF-8"),
-            (b"method,title\na,na\xefve\na,na\xc3\xafve\n", "line 3: the input is neither"),
-            (b"method,title\na,\xcf\xf0\xe8\xe2\xe5\xf2\n", "line 2: the input is neither"),
-            (b"method,title\na,Wroc\xb3aw\n", "line 2: the input is neither"),
-            (b"method,title\na,\x83e\x83X\n", "line 2: the input is neither"),
-            (b"method,title\na,M\x81ller\n", "line 2: the input is neither"),
             (b"{\"method\": \"na\xefve\"}", "line 1: the line is not UTF-8"),
             (b"room,method\nSales ,a", "line 2: \"Sales \" in the column \"room\" begins or ends with a space"),
         ] {
