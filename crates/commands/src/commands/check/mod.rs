@@ -39,6 +39,11 @@ fn check_files<F: Factory>(factory: &F, files: &[PathBuf]) -> Result<Exit, Refus
         say!("{}: {line}", factory.name())?;
     }
     let mut is_good = true;
+    for mistake in factory.likely_mistakes() {
+        let severity = if mistake.is_certain { "error" } else { "warning" };
+        say!("{severity}: {}", mistake.text)?;
+        is_good &= !mistake.is_certain;
+    }
     if !sources.iter().any(|source| matches!(source, CheckInput::Lines(_))) {
         let mut counts = CheckCounts::default();
         let mut trial = DoubleRun::new(factory, container)?;
@@ -191,9 +196,7 @@ fn open(path: &Path) -> Result<CheckInput, Refusal> {
     let mut lines = BufReader::new(file);
     // Every line of a test starts with `{`, and no method name does. The extension identifies an emptied test.
     let begin = lines.fill_buf().map_err(of_file)?;
-    // With or without a byte-order mark.
-    let tests: [&[u8]; 4] = [b"{", b"\xef\xbb\xbf{", b"\xff\xfe{", b"\xfe\xff\0{"];
-    let is_test = tests.iter().any(|test| begin.starts_with(test));
+    let is_test = conflux::text::decode_lossy(begin).starts_with('{');
     if is_test || path.to_string_lossy().ends_with(".replay.jsonl") {
         return Ok(CheckInput::Test(Box::new(Regression::read(path).map_err(Refusal::new)?)));
     }
