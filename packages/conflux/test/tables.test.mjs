@@ -16,7 +16,8 @@ Object.assign(selects, { ${blockOf(page, 'js')} })
 
 /** The guide's container, with its other statements as further selects. */
 const GUIDE = `${CONTAINER}
-Object.assign(selects, { ${blockOf(page, 'js', 2)} everywhere: { sql: \`${blockOf(page, 'sql', 2)}\`, rooms: 'all', params: (_, text) => ({ text }) } })`
+Object.assign(selects, { ${blockOf(page, 'js', 2)} everywhere: { sql: \`${blockOf(page, 'sql', 2)}\`, rooms: 'all', params: (_, text) => ({ text }) } })
+selects.marked = { sql: \`${blockOf(page, 'sql', 3)}\`, params: (_, text) => ({ text }) }`
 
 /** A container without rooms whose state a call can set at any path. */
 const ANY = `
@@ -96,6 +97,15 @@ for (const [form, formOf] of Object.entries({
   'inside Node': (_, source) => load(source),
 }))
   describe(form, () => {
+    test("the guide's highlight escapes a user's HTML", async (t) => {
+      const anna = (await started(t, formOf, GUIDE)).room('web').as('anna')
+      await anna.perform('join')
+      await anna.perform('add', ['Login <i>now</i> & later'])
+      assert.deepEqual(await anna.query('marked', ['login']), [
+        { id: 1, title_html: '<mark>Login</mark> &lt;i&gt;now&lt;/i&gt; &amp; later' },
+      ])
+    })
+
     test("the guide's selects show each user only the rows of their rooms", async (t) => {
       const site = await started(t, formOf, GUIDE)
       const anna = site.room('web').as('anna')

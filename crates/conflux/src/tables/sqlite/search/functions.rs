@@ -8,7 +8,7 @@ use crate::tables::sqlite::functions::{PURE, function_error};
 use crate::tables::sqlite::scope::SharedScope;
 use crate::tables::sqlite::search::found::{Match, Tickets};
 use crate::tables::sqlite::search::index::{common_text, indexed_text};
-use crate::tables::sqlite::search::marks::{Brackets, Marked};
+use crate::tables::sqlite::search::marks::{Brackets, Marked, is_html};
 use crate::tables::sqlite::search::request::{SearchRequest, SearchRequests};
 use crate::tables::sqlite::search::table::{self, SearchState};
 use crate::tables::sqlite::values::text_of;
@@ -101,7 +101,9 @@ fn marked(found: &Match, column: i64) -> Result<Option<Marked>> {
 }
 
 fn brackets(context: &Context<'_>) -> Brackets {
-    Brackets { open: text_of(context.get_raw(2)), close: text_of(context.get_raw(3)) }
+    let open = text_of(context.get_raw(2));
+    let close = text_of(context.get_raw(3));
+    Brackets { is_html: is_html(&open) || is_html(&close), open, close }
 }
 
 /// `highlight(table, column, open, close)`
@@ -125,7 +127,9 @@ fn snippet(found: &Match, context: &Context<'_>) -> Result<SqlValue> {
     // Among equal candidates, `max_by_key` returns the last.
     let best = candidates.iter().rev().max_by_key(|(passage, _)| passage.merit);
     let ellipsis = text_of(context.get_raw(4));
-    Ok(best.map(|(passage, marked)| marked.snippet(passage, &brackets(context), &ellipsis)).into())
+    let mut brackets = brackets(context);
+    brackets.is_html |= is_html(&ellipsis);
+    Ok(best.map(|(passage, marked)| marked.snippet(passage, &brackets, &ellipsis)).into())
 }
 
 /// `bm25(table, weight, ...)`. It keeps the name that it has in FTS5, although it does not count how rare a word is.

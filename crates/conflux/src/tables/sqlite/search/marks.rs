@@ -10,6 +10,35 @@ use crate::tables::sqlite::search::tokens::{Token, TokenKind, tokens};
 pub(super) struct Brackets {
     pub(super) open: String,
     pub(super) close: String,
+    /// Whether the result is HTML. The row's own text is then escaped, because a user may have written it.
+    pub(super) is_html: bool,
+}
+
+impl Brackets {
+    /// Appends a part of the row's text to a result.
+    fn push_text(&self, result: &mut String, text: &str) {
+        if !self.is_html {
+            return result.push_str(text);
+        }
+        for character in text.chars() {
+            match character {
+                '&' => result.push_str("&amp;"),
+                '<' => result.push_str("&lt;"),
+                '>' => result.push_str("&gt;"),
+                '"' => result.push_str("&quot;"),
+                '\'' => result.push_str("&#39;"),
+                _ => result.push(character),
+            }
+        }
+    }
+}
+
+/// Returns whether a marker contains a tag or a character reference, as `<b>` and `&hellip;` do, and `<<` does not.
+pub(super) fn is_html(marker: &str) -> bool {
+    let starts_tag = |rest: &str| rest.starts_with(|first: char| first.is_ascii_alphabetic() || "/!".contains(first));
+    let is_name = |name: &str| !name.is_empty() && name.chars().all(|it| it.is_ascii_alphanumeric() || it == '#');
+    let starts_reference = |rest: &str| rest.split_once(';').is_some_and(|(name, _)| is_name(name));
+    marker.split('<').skip(1).any(starts_tag) || marker.split('&').skip(1).any(starts_reference)
 }
 
 /// An occurrence of a word.
@@ -90,7 +119,7 @@ impl Marked {
     }
 
     /// Returns a part of the text. Occurrences that overlap share one pair of brackets.
-    fn with_brackets(&self, part: Range<usize>, Brackets { open, close }: &Brackets) -> String {
+    fn with_brackets(&self, part: Range<usize>, brackets: &Brackets) -> String {
         let mut ranges: Vec<Range<usize>> = Vec::new();
         for occurrence in &self.occurrences {
             let range = occurrence.bytes.start.max(part.start)..occurrence.bytes.end.min(part.end);
@@ -104,20 +133,25 @@ impl Marked {
         let mut result = String::new();
         let mut position = part.start;
         for range in ranges {
-            result.extend([&self.text[position..range.start], open, &self.text[range.clone()], close]);
+            brackets.push_text(&mut result, &self.text[position..range.start]);
+            result.push_str(&brackets.open);
+            brackets.push_text(&mut result, &self.text[range.clone()]);
+            result.push_str(&brackets.close);
             position = range.end;
         }
-        result + &self.text[position..part.end]
+        brackets.push_text(&mut result, &self.text[position..part.end]);
+        result
     }
 }
 
-/// Highlights a text's own words in it. Panics if it misses them, or changes the text.
+/// Highlights a text's own words in it. Panics if it misses them, changes the text, or lets it add a tag to HTML.
 pub(super) fn fuzz_marks(text: &str) {
-    let brackets = Brackets { open: "\0".into(), close: "\0".into() };
+    let brackets = Brackets { open: "\0".into(), close: "\0".into(), is_html: false };
     let text = text.replace('\0', " ");
     let marked = Marked::new(text.clone(), &words_of(&text));
     let highlighted = marked.highlight(&brackets);
     assert_eq!(highlighted.replace('\0', ""), text);
     assert_eq!(highlighted.contains('\0'), !marked.tokens.is_empty(), "{text:?}");
     assert!(text.contains(&marked.snippet(&marked.best_passage(2), &brackets, "").replace('\0', "")));
+    assert!(!marked.highlight(&Brackets { is_html: true, ..brackets }).contains(['<', '>', '"', '\'']));
 }

@@ -147,6 +147,20 @@ fn a_snippet_shows_the_best_passage() {
 }
 
 #[test]
+fn html_markers_escape_the_text_of_a_row() {
+    let marked = |expression: &str| {
+        let fixture = fixture(&format!("select {expression} from {SEARCH}"));
+        fixture.set_note("own", 1, "<img a='1' b=\"2\"> R&D", "");
+        fixture.column(&json!({"text": "img"}))
+    };
+    let escaped = "&lt;<b>img</b> a=&#39;1&#39; b=&quot;2&quot;&gt; R&amp;D";
+    assert_eq!(marked("highlight(notes_text, 0, '<b>', '</b>')"), [escaped]);
+    assert_eq!(marked("snippet(notes_text, -1, '<b>', '</b>', '…', 64)"), [escaped]);
+    assert_eq!(marked("snippet(notes_text, 0, '', '', '&hellip;', 1)"), ["&lt;img&hellip;"]);
+    assert_eq!(marked("highlight(notes_text, 0, '<<', '>>')"), ["<<<img>> a='1' b=\"2\"> R&D"]);
+}
+
+#[test]
 fn a_misused_search_says_what_to_write() {
     let error = Fixture::new([notes()], Select::new("select id from notes_text(:text)")).err().unwrap();
     assert!(error.contains("must get its text from words()"), "{error}");
