@@ -409,14 +409,14 @@ declare namespace conflux {
    * | `name` | required | optional |
    * |-|-|-|
    * | `'memory'` | | `channelName` |
-   * | `'tcp'` | `listen` | `peers` (addresses by node id), `advertise`, `tls: { cert, key, ca }`, `insecure` |
+   * | `'tcp'` | `listen` | `peers` (addresses by node id), `advertise`, `tls: { cert, key, ca }`, `clusterKey`, `insecure` |
    * | `'redis'` | | `connectionString`, `channelName`, `cert`, `key`, `clusterKey`, `ca`, `insecure` |
    * | `'relay'` | `url` | `token`, `clusterKey`, `ca`, `insecure` |
    * | `'socket.io'` | `host` | `channel`, `token`, `clusterKey`, `ca`, `insecure` |
    *
    * `connectionString` defaults to the variable `REDIS_URL`, or else to this machine. `cert`, `key` and `ca` are the paths of PEM files.
-   * `clusterKey` is a secret of at least 16 bytes, which is the same on all nodes. `insecure: true` allows a channel between machines
-   * without certificates or a key.
+   * `clusterKey` is a secret of at least 16 bytes, which is the same on all nodes. The nodes of one user on one machine need none.
+   * `insecure: true` allows a channel without certificates or a key, even between machines.
    */
   type Channel =
     /** Connects nodes within this process. */
@@ -441,7 +441,9 @@ declare namespace conflux {
         advertise?: string
         /** Paths of PEM files. */
         tls?: { cert: string; key: string; ca: string }
-        /** Allows running without certificates even if other machines can reach the node. */
+        /** The key that the nodes prove to each other: at least 16 bytes. Without `tls` or `insecure`, it defaults to a key of this user. */
+        clusterKey?: string
+        /** Needs no certificates and no key, even if other machines can reach the node. */
         insecure?: boolean
       }
 
@@ -451,7 +453,7 @@ declare namespace conflux {
     clusterKey?: string
     /** The path of a PEM file with the authorities that sign the server's certificate. */
     ca?: string
-    /** Allows running without a key even if the server is on another machine. */
+    /** Needs no key, even if the server is on another machine. */
     insecure?: boolean
   }
 
@@ -459,7 +461,7 @@ declare namespace conflux {
   interface NodeOptions {
     /** The name of this node, unique within the cluster. */
     id: string
-    /** The number of nodes that found the cluster. Either this option or `founders` is required. */
+    /** The number of nodes that found the cluster, which must be a majority of this node and its `peers`. It or `founders` is required. */
     clusterSize?: number
     /** The ids of the founding nodes, as an alternative to `clusterSize`. */
     founders?: string[]
@@ -467,8 +469,8 @@ declare namespace conflux {
     learner?: boolean
     /** How the nodes communicate. */
     channel: Channel
-    /** The node's data directory. Without it, the node keeps its data in memory. */
-    disk?: string
+    /** The node's data directory. Without the option, or with `false`, the node keeps its data in memory. The value `undefined` is an error. */
+    disk?: string | false
     /**
      * Accepts a data directory that was copied or moved, if the original is gone for good. The node joins as a new one, with its data. See
      * `docs/operating/backups.md`. Default: false.
@@ -493,7 +495,7 @@ declare namespace conflux {
     audit?: boolean
     /**
      * Keeps the history in the data directory, up to an age, a size or both: `'7d'`, `'12h'`, `'30m'`, `'500MB'`, `'7d,2GB'`. It needs
-     * `disk`. The node ignores a value that does not start with a digit, and warns. By default, the history is in memory.
+     * `disk`. By default, the history is in memory.
      */
     history?: string
     /**
@@ -823,6 +825,7 @@ declare namespace conflux {
       | 'forgotten'
       | 'not_possible'
       | 'not_held'
+      | 'rooms_sleep'
       | 'history_failed'
       | 'invalid'
     /** For a rejection: the index of the state that the method saw. */
@@ -1177,13 +1180,16 @@ declare namespace conflux {
     readonly name: string
     /** Returns the room's committed state on this node, or the initial state if the room does not exist. */
     getState(): State
+    /** Resolves with a committed state of the room that is at least as new as any that a caller saw before this call. */
+    linearizableState(): Promise<State>
   }
 
   /**
    * A node whose container has rooms. Every call and view must name a room. `State` is the state of one room.
    *
    * The node's own states are objects `{ [room]: state }`. Building such an object takes time in proportion to the number of rooms, so the
-   * node builds it only when you read it. `room(name).getState()` does not build it.
+   * node builds it only when you read it. `room(name).getState()` does not build it. While rooms sleep, the node's own
+   * `getState`, `getProvisionalState` and `linearizableState` fail with the code `rooms_sleep`.
    */
   interface RoomsNode<State, Methods extends Functions, Views extends Functions = {}> extends Omit<
     Node<Record<string, State>, Methods, Views>,
@@ -1253,11 +1259,12 @@ declare namespace conflux {
 
   /**
    * Adds a relay to the application's server, and returns the server. Nodes connect to it with the channel
-   * `{ name: 'relay', url: 'ws://HOST:PORT/ROOM' }`. The option `rooms` maps each room of the relay to its token.
+   * `{ name: 'relay', url: 'ws://HOST:PORT/ROOM' }`. The option `rooms` maps each room of the relay to its token. Without tokens, the relay
+   * admits only the nodes of this user that connect directly to a loopback address, unless `insecure` lets it admit anyone.
    */
   function attachRelay<Server extends HttpServer>(
     server: Server,
-    options?: { rooms?: Record<string, string> },
+    options?: { rooms?: Record<string, string>; insecure?: boolean },
   ): Server
   /** Adds a relay, as in conflux 1. Returns a function that closes the server. */
   function enhanceServerForSocketIOChannel(server: HttpServer): (callback?: (error?: Error) => void) => void

@@ -110,8 +110,9 @@ class ConfluxNode {
     return this.#opening.promise
   }
 
-  /** The committed state on this node. It lacks the rooms that sleep. */
+  /** The committed state on this node. */
   getState() {
+    this.#checkAllAwake()
     return this.#replica.shown(this.#replica.committed)
   }
 
@@ -120,6 +121,7 @@ class ConfluxNode {
     const { committed, judged } = this.#replica
     // A method that asks the node is judged on this state.
     if (judged !== undefined) return judged()
+    this.#checkAllAwake()
     return this.#replica.shown(
       this.#phase === 'open' ? realm.provisional(this.#number, committed) : committed,
     )
@@ -135,6 +137,15 @@ class ConfluxNode {
 
   /** Whether rooms sleep in the committed state. */
   #hasSleepers = false
+
+  #checkAllAwake() {
+    if (!this.#hasSleepers) return
+    throw failure(
+      'rooms_sleep',
+      'some rooms sleep, and the state of all rooms would lack them: list the rooms with node.rooms(), and read each with ' +
+        'node.room(name).getState() or node.room(name).linearizableState()',
+    )
+  }
 
   /** Reads from the disk, as `notifier.rs` describes it. @param {string | null} room */
   #readSleeping(room) {
@@ -170,6 +181,7 @@ class ConfluxNode {
       /** @type {ConfluxNode['view']} */
       view: (name, args, options) => this.#view(room, name, args, options),
       getState: () => this.#stateOfRoom(room),
+      linearizableState: () => this.#catchUp().then(() => this.#stateOfRoom(room)),
     })
   }
 
@@ -356,11 +368,16 @@ class ConfluxNode {
 
   /** A committed state at least as new as any that a caller saw before this call. */
   async linearizableState() {
+    await this.#catchUp()
+    return this.getState()
+  }
+
+  /** Resolves once this node has applied everything that was committed before the call. */
+  async #catchUp() {
     await this.#ask('linearize').catch((error) => {
       if (this.#failure === null) throw error
     })
     if (this.#failure !== null) throw failure('closed', `the node has stopped: ${this.#failure}`)
-    return this.getState()
   }
 
   /**

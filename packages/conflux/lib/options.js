@@ -4,7 +4,8 @@
 const { URL } = require('node:url')
 const { PARTS, hasKinds, kindsOf, needsReducer, writesOf } = require('../cjs/exports')
 const { checkEffects } = require('./effects')
-const { shown, wrong } = require('./error')
+const { checkNames, shown, wrong } = require('./error')
+const { isMeantAsDisk, meantOption } = require('./misnamed')
 const { load } = require('./native')
 const { checkedServer } = require('./server')
 
@@ -28,19 +29,6 @@ const settingsOf = (feature) => SETTINGS.filter(({ needs }) => needs === feature
 const OF_EFFECTS = ['runEffects', 'effectTimeouts', ...settingsOf('effects')]
 const OF_ROOMS = settingsOf('rooms')
 const OF_KEEP = ['keep', 'keepKeyFile', 'keepEvery', 'keepFor']
-
-/** A program for an earlier release may export names similar to these, such as `_internal` or `ROOMS_MAX`. */
-const RECENT = new Set([
-  ...OF_ROOMS_AND_USERS,
-  ...OF_EFFECTS,
-  ...OF_ROOMS,
-  'audit',
-  'history',
-  'forgetAfter',
-  'server',
-  'learner',
-  ...OF_KEEP,
-])
 
 /** `sample`, `disguise` and `revealing` are for `conflux sim`, which runs the same module. */
 const OF_CONTAINER = [
@@ -83,22 +71,12 @@ const OF_NODE = [
   ...OF_ROOMS,
 ]
 
+const IF_HELPER = 'If it is a helper that the container exports, rename it'
+
 /** @param {string} name */
 function camelCase(name) {
   return name.replace(/_(.)/g, (_, letter) => letter.toUpperCase())
 }
-
-/** Whether two names differ in one letter. @param {string} one @param {string} other */
-function isNear(one, other) {
-  const [short, long] = one.length < other.length ? [one, other] : [other, one]
-  let same = 0
-  while (same < short.length && short[same] === long[same]) same += 1
-  const rest = long.slice(same + 1)
-  return rest === short.slice(same) || rest === short.slice(same + 1)
-}
-
-/** Returns a name in lower case, without separators. @param {string} name */
-const normalized = (name) => name.replace(/[_-]/g, '').toLowerCase()
 
 /** @param {any} options */
 function checkNumbers(options) {
@@ -132,21 +110,34 @@ function checkNumbers(options) {
 }
 
 /**
- * Warns of unknown options. They are not refused, because a module that is spread into the options may export helpers.
+ * Refuses an unknown option that was probably meant as a known one. Others get a warning, because a module that is spread
+ * into the options may export helpers.
  *
- * @param {object} options @param {string[]} known @param {string} prefix
+ * @param {Record<string, unknown>} options @param {string[]} known @param {string} prefix
  */
 function checkUnknown(options, known, prefix) {
   for (const name of Object.keys(options)) {
     if (known.includes(name) || name === '__esModule') continue
-    const meant = known.find((other) => normalized(other) === normalized(name))
-    if (meant !== undefined && !RECENT.has(meant))
-      wrong(prefix + name, `is not an option; did you mean "${meant}"?`)
-    const near = meant ?? known.find((other) => isNear(other, name))
-    warnOnce(
-      `"${prefix}${name}" is not an option${near === undefined ? ', and is ignored' : `; did you mean "${near}"?`}`,
-    )
+    const meant = meantOption(name, options, known)
+    if (meant !== undefined) wrong(prefix + name, `is not an option; did you mean "${meant}"? ${IF_HELPER}`)
+    warnOnce(`"${prefix}${name}" is not an option, and is ignored`)
   }
+}
+
+/** Refuses a node that has no data directory although one of its options was meant to name one. @param {any} options */
+function checkDisk(options) {
+  const { disk } = options
+  const orMemory = 'or pass disk: false to keep the data only in memory'
+  if (disk === false || (typeof disk === 'string' && disk.trim() !== '')) return
+  if ('disk' in options)
+    wrong('disk', `is ${shown('disk', disk)}; it must be the path of the data directory, ${orMemory}`)
+  const known = new Set([...OF_CONTAINER, ...OF_NODE])
+  const name = Object.keys(options).find((key) => !known.has(key) && isMeantAsDisk(key, options[key]))
+  if (name !== undefined)
+    wrong(
+      name,
+      `is not an option, and the node has no data directory; did you mean "disk"? Pass that, ${orMemory}`,
+    )
 }
 
 /** @type {Set<string>} */
@@ -223,37 +214,47 @@ function checkFunctions(options, prefix) {
     wrong(`${prefix}reduce`, `must be a function, not ${shown('reduce', reduce)}`)
   for (const name of ['invariant', 'migrate']) {
     if (options[name] !== undefined && typeof options[name] !== 'function')
-      warnOnce(`"${prefix}${name}" is not a function, and is ignored`)
+      wrong(prefix + name, `must be a function, not ${shown(name, options[name])}. ${IF_HELPER}`)
   }
   if (options.rooms !== undefined && typeof options.rooms !== 'boolean')
-    warnOnce(`"${prefix}rooms" is not true or false, and is ignored`)
+    wrong(
+      `${prefix}rooms`,
+      `must be true or false, or hold the kinds of a container that has no functions of its own. ${IF_HELPER}`,
+    )
 }
 
-/** Whether the option `history` is meant as a limit, which Rust then parses. @param {unknown} history */
-const isLimit = (history) => typeof history === 'string' && /^\d/.test(history)
+/** Whether an optional feature is turned off, as by `isProduction && '7d'`. @param {unknown} value */
+const isOff = (value) => value === undefined || value === null || value === false
 
-/** A program for an earlier release may export these names for something else, so another form is only a warning. @param {any} options */
-function checkHistory({ audit, history, disk }) {
-  if (audit !== undefined && typeof audit !== 'boolean')
-    warnOnce('"audit" is not true or false, and is ignored')
-  if (history !== undefined && !isLimit(history))
-    warnOnce(`"history" is not a limit such as '7d', '500MB' or '7d,2GB', and is ignored`)
-  if (isLimit(history) && typeof disk !== 'string')
-    wrong('history', 'needs a data directory: pass "disk", too')
+/** @param {any} options */
+function checkSwitches(options) {
+  for (const name of ['learner', 'audit', 'moved', 'check']) {
+    if (options[name] !== undefined && typeof options[name] !== 'boolean')
+      wrong(name, `must be true or false, not ${shown(name, options[name])}`)
+  }
 }
 
-/**
- * Describes the continuous backup for `options.rs`. A program for an earlier release may export something else as `keep`.
- *
- * @param {any} options
- */
+/** Rust parses the limit. @param {any} options */
+function checkHistory({ history, disk }) {
+  if (isOff(history)) return
+  if (typeof history !== 'string')
+    wrong(
+      'history',
+      `must be a limit such as '7d', '500MB' or '7d,2GB', not ${shown('history', history)}. ${IF_HELPER}`,
+    )
+  if (!disk) wrong('history', 'needs a data directory: pass "disk", too')
+}
+
+/** Describes the continuous backup for `options.rs`. @param {any} options */
 function describeKeep({ keep, keepKeyFile, keepEvery, keepFor }) {
-  if (typeof keep !== 'string') {
+  const location = "'s3://BUCKET/PREFIX' or a directory"
+  if (isOff(keep)) {
     if ([keepKeyFile, keepEvery, keepFor].some((value) => value !== undefined))
-      wrong('keep', "is required with the other options of the backup: 's3://BUCKET/PREFIX' or a directory")
-    if (keep !== undefined) warnOnce('"keep" is not the location of a backup, and is ignored')
+      wrong('keep', `is required with the other options of the backup: ${location}`)
     return undefined
   }
+  // The value is not shown, because an object may hold credentials.
+  if (typeof keep !== 'string') wrong('keep', `must be a string: ${location}. ${IF_HELPER}`)
   if (typeof keepKeyFile !== 'string')
     wrong(
       'keepKeyFile',
@@ -290,10 +291,10 @@ function checked(options) {
     )
   }
   const { clusterSize, founders, learner, channel, disk } = options
+  checkDisk(options)
   checkUnknown(options, [...OF_CONTAINER, ...OF_NODE], '')
   checkId(options)
-  if (learner !== undefined && typeof learner !== 'boolean')
-    wrong('learner', `must be true or false, not ${shown('learner', learner)}`)
+  checkSwitches(options)
   if (clusterSize === undefined && founders === undefined && !learner)
     wrong('clusterSize', 'is required: the number of nodes in the cluster')
   if (clusterSize !== undefined && !Number.isSafeInteger(clusterSize)) {
@@ -302,7 +303,7 @@ function checked(options) {
   if (channel === undefined)
     wrong('channel', "is required: the transport between nodes, such as { name: 'memory' }")
   for (const name of ['moved', 'machine'])
-    if (options[name] && disk === undefined) wrong(name, 'needs a data directory: pass "disk", too')
+    if (options[name] && !disk) wrong(name, 'needs a data directory: pass "disk", too')
   checkContainer(options, OF_NODE)
   checkNumbers(options)
   checkHistory(options)
@@ -312,12 +313,15 @@ function checked(options) {
 /** Returns the options with the effects of `server` among those of `runEffects`. @param {any} options */
 function withServer(options) {
   const { runEffects = {}, effectTimeouts = {}, server: given } = options
-  // A program for an earlier release may use this name for something else.
-  if (given === undefined || ['effects', 'fetch', 'default'].every((name) => given?.[name] === undefined)) {
-    if (given !== undefined) warnOnce('"server" is ignored: it has neither "effects" nor "fetch"')
+  if (isOff(given)) {
     checkEffects('runEffects', runEffects, effectTimeouts)
     return given === undefined ? options : { ...options, server: undefined }
   }
+  if (['effects', 'fetch', 'default'].every((name) => given[name] === undefined))
+    wrong(
+      'server',
+      `has neither "effects" nor "fetch": pass the exports of the server functions. ${IF_HELPER}`,
+    )
   const server = checkedServer(given)
   checkEffects('runEffects', runEffects, {})
   const twice = Object.keys(server.effects).find((kind) => Object.hasOwn(runEffects, kind))
@@ -330,6 +334,17 @@ function withServer(options) {
   }
   checkEffects('runEffects', merged.runEffects, merged.effectTimeouts)
   return Object.keys(merged.runEffects).length > 0 ? merged : { ...options, server }
+}
+
+const OF_SIGNED = ['clusterKey', 'ca', 'insecure']
+
+/** The options of each channel, besides `name`. @type {Record<string, string[]>} */
+const OF_CHANNELS = {
+  memory: ['channelName'],
+  redis: ['connectionString', 'channelName', 'cert', 'key', ...OF_SIGNED],
+  relay: ['url', 'token', ...OF_SIGNED],
+  'socket.io': ['host', 'channel', 'token', ...OF_SIGNED],
+  tcp: ['listen', 'peers', 'advertise', 'tls', 'clusterKey', 'insecure'],
 }
 
 /** @type {Record<string, (channel: any) => object>} */
@@ -379,10 +394,10 @@ const CHANNELS = {
     url.pathname = `/${channel}`
     return { ...CHANNELS.relay({ url: url.href, ...more }), name: 'relay' }
   },
-  tcp({ listen, peers, advertise, tls, insecure }) {
+  tcp({ listen, peers, advertise, tls, clusterKey, insecure }) {
     if (typeof listen !== 'string')
       wrong('channel.listen', "is required: the address for other nodes, such as '127.0.0.1:7001'")
-    return { listen, peers, advertise, tls, insecure }
+    return { listen, peers, advertise, tls, clusterKey, insecure }
   },
 }
 
@@ -400,7 +415,9 @@ function describeChannel(channel) {
   if (!Object.hasOwn(CHANNELS, String(name))) {
     wrong('channel.name', `is ${shown('name', name)}; the channels are ${Object.keys(CHANNELS).join(', ')}`)
   }
-  return { name, ...CHANNELS[name](channel) }
+  const described = { name, ...CHANNELS[name](channel) }
+  checkNames(`the channel ${name}`, channel, ['name', ...OF_CHANNELS[name]])
+  return described
 }
 
 /**
@@ -429,7 +446,7 @@ function describeOptions(options, program) {
     id,
     clusterSize,
     founders,
-    disk,
+    disk: disk || undefined,
     moved: Boolean(moved),
     machine,
     electionTimeout,
@@ -443,7 +460,7 @@ function describeOptions(options, program) {
     settings: Object.fromEntries(SETTINGS.map(({ name, key }) => [key, options[name]])),
     channel: describeChannel(channel),
     audit: audit === true || undefined,
-    history: isLimit(history) ? history : undefined,
+    history: isOff(history) ? undefined : history,
     forgetAfter,
     learner,
     keep: describeKeep(options),

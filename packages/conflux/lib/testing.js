@@ -40,13 +40,17 @@ const BREAKPOINT_MS = 15 * 60_000
 
 /** Opens a node in this process, for a container that runs inside Node. @param {any} app @param {Settings} settings @returns {Promise<TestNode>} */
 async function openInNode(app, settings) {
+  const { meantOption } = require('./misnamed')
   const { ConfluxNode } = require('./node')
   const { OF_CONTAINER } = require('./options')
   const isContainer = app?.methods !== undefined || app?.rooms !== undefined || hasMutations(app)
   const source = isContainer ? app : (app?.default ?? {})
-  // A module may export helpers, too.
+  // A module may export helpers, too. A misspelt export is passed on, so that the node refuses it.
+  const misnamed = Object.keys(source).filter((name) =>
+    OF_CONTAINER.includes(meantOption(name, source, OF_CONTAINER) ?? ''),
+  )
   const container = Object.fromEntries(
-    OF_CONTAINER.filter((name) => name in source).map((name) => [name, source[name]]),
+    [...OF_CONTAINER, ...misnamed].filter((name) => name in source).map((name) => [name, source[name]]),
   )
   const channel = {
     name: 'memory',

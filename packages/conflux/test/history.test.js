@@ -202,13 +202,10 @@ test('a reducer that fails on a copy does not affect the node', async (t) => {
   )
 })
 
-test('an invalid history is refused, and an unrelated export is ignored', async (t) => {
-  const warn = t.mock.method(process, 'emitWarning', () => {})
+test('an invalid history is refused', async () => {
   assert.throws(() => single({ history: '7d' }), /needs a data directory/)
   await assert.rejects(single({ history: '7 weeks', disk: path.join(root, 'invalid') }).ready(), {
     code: 'invalid',
     message: /history: .*7 weeks/,
   })
-  const { audit, onDisk } = await single({ history: [], audit() {} }).history()
-  assert.deepEqual([audit, onDisk, warn.mock.callCount()], [false, false, 2])
 })

@@ -342,15 +342,8 @@ test('invalid options are refused by name', async () => {
   assert.throws(() => opened({ ...good, channel: 'memory' }), {
     message: /"channel" must be an object, as in \{ name: 'memory' \}/,
   })
-  const warning = once(process, 'warning')
-  const misspelt = opened({
-    ...good,
-    id: 'b',
-    channel: { name: 'memory', channelName: 'misspelt' },
-    disc: '/tmp/x',
-  })
-  assert.match((await warning)[0].message, /"disc" is not an option; did you mean "disk"\?/)
-  await assert.rejects(misspelt.perform({ type: 'APPEND' }), { code: 'invalid' })
+  const other = opened({ ...good, id: 'b', channel: { name: 'memory', channelName: 'options' } })
+  await assert.rejects(other.perform({ type: 'APPEND' }), { code: 'invalid' })
   const node = opened({ ...good, heartbeatInterval: 700 })
   await assert.rejects(node.ready(), {
     code: 'invalid',

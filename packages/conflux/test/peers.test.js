@@ -53,6 +53,7 @@ async function relay(t, options) {
 }
 
 const tcp = async (more) => ({ name: 'tcp', listen: `127.0.0.1:${await freePort()}`, ...more })
+const attach = (options) => () => conflux.attachRelay(http.createServer(), options)
 const learner = (channel) => ({ id: 'x', learner: true, channel })
 
 test('nodes of two users refuse each other over TCP, and both log why', async (t) => {
@@ -104,7 +105,6 @@ test('an attached relay admits other users with a token, or if it is insecure', 
 })
 
 test('an attached relay refuses a misspelt option and a missing token', () => {
-  const attach = (options) => () => conflux.attachRelay(http.createServer(), options)
   assert.throws(attach({ room: { words: TOKEN } }), /"room" is not an option of attachRelay/)
   assert.throws(attach({ rooms: { words: undefined } }), /"rooms.words" must be the token/)
 })

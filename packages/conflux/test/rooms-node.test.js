@@ -309,7 +309,7 @@ test('an upgrade that changes no row fails no select while rooms sleep', async (
   }
   const first = opened({ ...counters, ...place('kept') })
   await Promise.all(Array.from({ length: 2000 }, (_, nth) => first.room(`r${nth}`).perform('add')))
-  await until(() => Object.keys(first.getState()).length <= 10)
+  await until(async () => (await first.status()).roomsAsleep >= 1990)
   assert.equal(await sumOf(first), 2000)
   await first.close()
 
@@ -323,7 +323,7 @@ test('an upgrade that changes no row fails no select while rooms sleep', async (
   })
   for (let upgraded = 0; upgraded < 20;) {
     assert.equal(await sumOf(second), 2000)
-    if (Object.values(second.getState()).some((room) => 'note' in room)) upgraded += 1
+    if ('note' in second.room('r1999').getState()) upgraded += 1
   }
 })
 
@@ -524,7 +524,11 @@ test('sleeping rooms are read, loaded, migrated and restored', async () => {
   const events = []
   first.subscribe((event) => events.push(event))
   for (const [nth, name] of names.entries()) await first.room(name).perform('add', [nth])
-  await until(() => Object.keys(first.getState()).length === 2)
+  await until(async () => (await first.status()).roomsAsleep === 18)
+  await assert.rejects(first.linearizableState(), { code: 'rooms_sleep', message: /node\.rooms\(\)/ })
+  assert.throws(() => first.getState(), { code: 'rooms_sleep' })
+  assert.throws(() => first.getProvisionalState(), { code: 'rooms_sleep' })
+  assert.equal((await first.room('r03').linearizableState()).n, 3)
   assert.deepEqual(
     [first.rooms(), sums(first), (await first.status()).roomsAsleep],
     [names, [...names.keys()], 18],
@@ -559,7 +563,8 @@ test('sleeping rooms are read, loaded, migrated and restored', async () => {
   await conflux.restore({ ...container, ...next, id, disk, backup })
   const third = opened({ ...tables, ...next, ...place('sleep restored') })
   await third.ready()
-  await until(() => Object.keys(third.getState()).length === names.length)
+  await until(() => third.linearizableState().catch(() => false))
+  assert.deepEqual(Object.keys(third.getState()).toSorted(), names)
   assert.deepEqual(sums(third), expected)
 })
 
@@ -581,9 +586,9 @@ test('followers and a learner keep up with rooms that sleep', async () => {
     )
   for (const node of nodes)
     await until(
-      () =>
+      async () =>
         ['x', 'y', 'z'].every((room) => node.room(room).getState().n === 20) &&
-        Object.keys(node.getState()).length === 1,
+        (await node.status()).roomsAsleep === 2,
     )
   assert.equal((await nodes[0].status()).role, 'learner')
   assert.throws(() => single({ learner: 'yes' }), /"learner" must be true or false/)
