@@ -86,7 +86,7 @@ const PARTS: &[Part] = &[
 const APPLICATIONS: [&str; 3] = [
     "--apps effects,jobs,users,rooms,cards,bank",
     "--rooms-awake 20 --size 500 --faults kill,pause,partition,wipe,purge,upgrade,restore,damage",
-    "--apps ledger,cards --learners 3",
+    "--apps ledger,cards --nodes 4 --learners 3",
 ];
 
 const RELEASES: [&str; 8] = [

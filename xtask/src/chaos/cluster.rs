@@ -241,12 +241,16 @@ impl Cluster {
         match self.medium {
             Medium::Tcp => {
                 // List future nodes too: a configured address takes precedence over those that other nodes announce.
-                let others = (0..self.nodes.len()).filter(|other| *other != at);
+                // The founders must be a majority of the list, so it lacks the spare node if learners rule that out.
+                let listed = if self.learners == 0 { self.nodes.len() } else { self.founders + self.learners };
+                let others = (0..listed).filter(|other| *other != at);
                 let peers = others.map(|to| format!("{}={}", NAMES[to], self.network.dialled(at, Some(to))));
                 command.args(["--peers", &peers.collect::<Vec<_>>().join(",")]);
                 command.args(["--listen", &format!("127.0.0.1:{}", node.port)]);
                 // Advertise an unused port. With the real one, peers could bypass a cut link.
                 command.args(["--advertise", "127.0.0.1:1"]);
+                // The releases before 0.2 cannot prove a key.
+                command.args(self.programs.has_release().then_some("--insecure"));
             }
             Medium::Redis | Medium::Relay => {
                 let server = self.network.dialled(at, None);

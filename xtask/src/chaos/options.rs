@@ -38,7 +38,7 @@ Usage: cargo xtask chaos [--apps NAME,...] [--size N] [--minutes N] [--seed N] [
   --minutes N     the least time for which each application gets faults; 0.5 is half a minute [1]
   --seed N        determines the fault plan, but not timing or scheduling [a new seed, which is printed]
   --nodes N       the nodes that found the cluster, 3 to 7; one more is added and removed [3]
-  --learners N    more nodes, which serve clients without a vote; at most 7 nodes in all [0]
+  --learners N    more nodes, which serve clients without a vote; fewer than --nodes, and at most 7 nodes in all [0]
   --rooms-awake N let the other rooms sleep. For rooms, cards, bank and chat only [16 for bank and chat]
   --callers N     the number of the ledger's clients that make calls, at most 64 [4]
   --channel C     the transport: tcp, or a redis-server or `conflux relay` that is started for the run [tcp]
@@ -193,6 +193,12 @@ impl Options {
             return Err(format!(
                 "--nodes and --learners must add up to at most {NODES_MAX}, not {}",
                 options.members()
+            ));
+        }
+        if options.learners >= options.nodes {
+            return Err(format!(
+                "--learners must be below --nodes, which is {}, not {}",
+                options.nodes, options.learners
             ));
         }
         let needs_level_4 = options.learners > 0 || options.rooms_awake.is_some();

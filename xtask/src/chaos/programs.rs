@@ -35,6 +35,10 @@ impl Programs {
         }
     }
 
+    pub(super) fn has_release(&self) -> bool {
+        self.released.is_some()
+    }
+
     pub(super) fn retire_release(&mut self) {
         self.is_retired = true;
     }
