@@ -69,9 +69,9 @@ function directoryStore(directory) {
       const source = path.join(partial, `${id}+${randomUUID()}`)
       const checked = ofLength(body, bytes)
       try {
-        await fs.mkdir(partial, { recursive: true })
+        await fs.mkdir(partial, { recursive: true, mode: 0o700 })
         // `Readable.fromWeb` would end the process if the client left before the file was open.
-        const file = await fs.open(source, 'wx')
+        const file = await fs.open(source, 'wx', 0o600)
         await file
           .writeFile(/** @type {any} */ (checked))
           .then(() => file.sync())

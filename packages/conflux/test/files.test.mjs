@@ -211,6 +211,17 @@ for (const open of [directory, bucket])
     })
   })
 
+test("only the owner has access to a directory store's files", async (t) => {
+  const before = process.umask(0o022)
+  t.after(() => process.umask(before))
+  const { store, root } = directory(t)
+  await store.write('passport', new Blob(['a scan']).stream(), 6)
+  const modes = ['new', 'new/.partial', 'new/passport'].map(
+    (name) => fs.statSync(path.join(root, name)).mode & 0o777,
+  )
+  assert.deepEqual(modes, [0o700, 0o700, 0o600])
+})
+
 test('remove deletes what an unfinished write has stored', async (t) => {
   const { store, count } = directory(t)
   let input

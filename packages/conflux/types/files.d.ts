@@ -39,6 +39,7 @@ export interface S3Options {
 
 /**
  * Returns a store in a directory, which it creates. All nodes must see the same directory, so it suits one machine.
+ * Only the user of the process has access to the directories and files that the store creates.
  *
  * The store keeps unfinished files in the subdirectory `.partial`. `remove` also deletes the unfinished files that a crash has left there.
  * On macOS and Windows, the store ignores the case of ids.
