@@ -24,7 +24,7 @@ export { ConfluxError }
 /**
  * @typedef {object} Options
  * @property {string | null | (() => unknown)} [token] the user's token, or `null` for a guest
- * @property {string} [guest] the secret that identifies a guest
+ * @property {string} [guest] the secret that identifies a guest. Without it, a guest can only read
  * @property {string} [key] a secret of the nodes' `--web-key-file`
  * @property {string | null} [address] the visitor's IP address, which pays for the requests
  * @property {number} [timeout] of performs and queries, in milliseconds
@@ -84,6 +84,8 @@ class HttpClient {
   #origins
   #token
   #guest
+  /** The secret under which a client without credentials reads. @type {string | undefined} */
+  #reader
   #key
   #address
   #timeout
@@ -170,24 +172,31 @@ class HttpClient {
     // The token and the key must not reach another host.
     if (typeof path !== 'string' || !path.startsWith('/'))
       throw invalid(`fetch takes a path such as /api/files, got ${JSON.stringify(path)}`)
-    const headers = await this.#headers(init?.headers)
+    const isRead = ['GET', 'HEAD'].includes(init?.method?.toUpperCase() ?? 'GET')
+    const headers = await this.#headers(init?.headers, isRead)
     if (this.#address !== undefined) headers.set('conflux-web-address', this.#address)
     const origin = this.#origins[lastAnswering.get(this.#origins.join()) ?? 0]
     return globalThis.fetch(origin + path, { cache: 'no-store', ...init, headers, redirect: 'manual' })
   }
 
-  /** @param {HeadersInit} [others] */
-  async #headers(others) {
+  /** Only a read gets a made-up guest: no browser could become that guest, and so own what it writes. @param {HeadersInit | undefined} others @param {boolean} isRead */
+  async #headers(others, isRead) {
     const token = checkedToken(
       (typeof this.#token === 'function' ? await this.#token() : this.#token) ?? null,
     )
-    const credentials = token === null ? `Guest ${(this.#guest ??= randomHex(32))}` : `Bearer ${token}`
+    const headers = new Headers(others)
+    if (this.#key !== undefined) headers.set('conflux-web-key', this.#key)
+    const guest = this.#guest ?? (isRead ? (this.#reader ??= randomHex(32)) : undefined)
+    if (token === null && guest === undefined) {
+      headers.delete('authorization')
+      return headers
+    }
+
+    const credentials = token === null ? `Guest ${guest}` : `Bearer ${token}`
     // The error of `Headers` would show the secret.
     if (!/^[ -~]+$/.test(credentials))
       throw invalid('over HTTP, a token or a secret may have only printable ASCII')
-    const headers = new Headers(others)
     headers.set('authorization', credentials)
-    if (this.#key !== undefined) headers.set('conflux-web-key', this.#key)
     return headers
   }
 
@@ -197,7 +206,12 @@ class HttpClient {
    * @param {'query' | 'perform'} verb @param {object} fields @param {number} timeout @returns {Promise<Try>}
    */
   async #ask(verb, fields, timeout) {
-    const headers = await this.#headers({ 'content-type': 'application/json' })
+    const headers = await this.#headers({ 'content-type': 'application/json' }, verb === 'query')
+    if (!headers.has('authorization'))
+      throw new ConfluxError(
+        "the call was not sent, because the client has no user: pass the user's token, or a guest's secret as the option guest",
+        'unauthorized',
+      )
     const body = JSON.stringify({ ...fields, address: this.#address })
     const list = this.#origins.join()
     const { length } = this.#origins

@@ -92,6 +92,24 @@ const outcomesOf = async (client) => {
   return outcomes
 }
 
+test('a client without a token or a secret reads, and makes no call', async (t) => {
+  const { users } = await oneNode(t)
+  for (const token of [undefined, null, () => undefined, async () => null]) {
+    const client = connect(users, { token })
+    await assert.rejects(client.room('r').perform('add', [1]), { code: 'unauthorized', message: /no user/ })
+    assert.deepEqual(await client.room('r').query('items'), [])
+    await assert.rejects(client.room('r').perform('add', [1]), { code: 'unauthorized' })
+    const [caller] = await (await client.fetch('/api/who', { method: 'POST' })).json()
+    assert.equal(caller, null)
+  }
+  assert.equal(
+    await connect(users, { guest: 'g'.repeat(32) })
+      .room('r')
+      .perform('add', [1]),
+    1,
+  )
+})
+
 test('a request gets what a page gets, and learns no more of a failure', async (t) => {
   const { programs, users } = await oneNode(t, GENEROUS)
   const server = connect(users, { token: tokenFor('anna') })
@@ -245,12 +263,13 @@ test('a retry at another node takes effect once, and a node that lags shows no o
 
 test('the client says whether a call may have run, and passes the errors of a framework on', async (t) => {
   const programs = new Programs(t)
+  const token = tokenFor('anna')
   const link = await startLink(programs, 1)
   link.cut()
   const closed = http.createServer()
   const refusing = `http://127.0.0.1:${await programs.listen(closed)}`
   closed.close()
-  await assert.rejects(connect(refusing, { timeout: 1000 }).perform('add'), {
+  await assert.rejects(connect(refusing, { token, timeout: 1000 }).perform('add'), {
     code: 'never_proposed',
     message: /ECONNREFUSED/,
   })
@@ -265,9 +284,12 @@ test('the client says whether a call may have run, and passes the errors of a fr
     const [status, code] = answers.shift()
     response.writeHead(status).end(JSON.stringify({ error: { code, message: code } }))
   })
-  await assert.rejects(connect(`http://127.0.0.1:${await programs.listen(expiring)}`).perform('add'), {
-    code: 'unknown',
-  })
+  await assert.rejects(
+    connect(`http://127.0.0.1:${await programs.listen(expiring)}`, { token }).perform('add'),
+    {
+      code: 'unknown',
+    },
+  )
 
   assert.throws(() => connect(refusing, { address: '10.0.0.1' }), /needs the option key/)
   assert.throws(() => connect(refusing, { timeout: 300_000 }), /at most 240000/)
@@ -290,7 +312,11 @@ test('a node inside Node takes the key from a file', async (t) => {
   await node.ready()
   const listen = (name) => node.listenForUsers({ guests: true, webKeyFile: path.join(directory, name) })
   await assert.rejects(listen('short.key'), /webKeyFile: a key must have at least 32/)
-  const client = connect(`http://127.0.0.1:${(await listen('web.key')).port}`, { key: KEY, address: '::1' })
+  const client = connect(`http://127.0.0.1:${(await listen('web.key')).port}`, {
+    key: KEY,
+    address: '::1',
+    guest: 'g'.repeat(32),
+  })
   assert.deepEqual([await client.perform('add'), await client.query('count')], [1, 1])
   await assert.rejects(client.room('r').perform('add'), { reason: 'no_rooms' })
 })

@@ -28,9 +28,9 @@ type Token = string | null | undefined
 
 /** The options of {@link connect}. */
 export interface HttpOptions {
-  /** The user's token, or a function that returns it. Without a token, the client is a guest. */
+  /** The user's token, or a function that returns it. Without a token, the client is a guest, and a call needs `guest`. */
   token?: Token | (() => Token | PromiseLike<Token>)
-  /** The secret that identifies a guest, of 32 to 256 ASCII characters. Default: a random one for this client. */
+  /** The secret that identifies a guest, of 32 to 256 ASCII characters. Without it and without a token, the client can only read. */
   guest?: string | undefined
   /** A secret of the nodes' `--web-key-file`. With it, the requests do not count against the limits of the web server's address. */
   key?: string | undefined

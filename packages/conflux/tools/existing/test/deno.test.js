@@ -26,6 +26,6 @@ test('Deno runs a unit test, and dev with server functions', async (t) => {
     env,
   )
   await program.ready(`http://${users}/readyz`)
-  await connect(`http://${users}`).perform('post', ['hello'])
+  await connect(`http://${users}`, { guest: 'g'.repeat(32) }).perform('post', ['hello'])
   await program.prints(/has written "hello"/)
 })

@@ -26,7 +26,7 @@ const MANAGERS = {
 
 async function assertServes(program, users) {
   await program.ready(`http://127.0.0.1:${users}/readyz`)
-  await connect(`http://127.0.0.1:${users}`).perform('post', ['hello'])
+  await connect(`http://127.0.0.1:${users}`, { guest: 'g'.repeat(32) }).perform('post', ['hello'])
   await program.prints(/has written "hello"/)
   await program.stop()
 }
