@@ -115,7 +115,10 @@ export const auth = authServer(
           jwt: {
             issuer: 'workspace',
             audience: 'workspace',
-            definePayload: ({ user: { name, email } }) => ({ name, email }),
+            definePayload: ({ user: { name, email, emailVerified } }) => ({
+              name,
+              ...(emailVerified && { email }),
+            }),
           },
         }),
       ],

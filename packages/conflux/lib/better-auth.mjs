@@ -317,6 +317,18 @@ function takeTurnsInHashing(password) {
   }
 }
 
+/**
+ * Lifts better-auth's limit for `/token`, unless the application has a rule for that path. Pages ask it to check their user, and the limit
+ * counts all requests of an address until there is a pause of 10 s. The path offers nothing to guess, and the node's own limits still hold.
+ *
+ * @param {{ customRules?: Record<string, unknown> }} rateLimit
+ */
+function exemptTokens(rateLimit) {
+  const rules = rateLimit.customRules ?? {}
+  // The first rule that matches counts.
+  rateLimit.customRules = { ...rules, '/token': rules['/token'] ?? false }
+}
+
 /** @type {typeof import('../types/better-auth.mjs').authServer} */
 export function authServer(create, options = {}) {
   checkNames('authServer', options, ['kind'])
@@ -329,7 +341,10 @@ export function authServer(create, options = {}) {
       const auth = /** @type {any} */ (create(confluxAdapter(operator, options), operator))
       // Each request reports a failed start itself.
       auth.$context
-        ?.then((/** @type {any} */ context) => takeTurnsInHashing(context.password))
+        ?.then((/** @type {any} */ context) => {
+          takeTurnsInHashing(context.password)
+          exemptTokens(context.rateLimit)
+        })
         .catch(() => {})
       instances.set(operator, auth)
     }

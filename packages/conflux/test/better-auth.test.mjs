@@ -218,13 +218,16 @@ test('a plugin stores its own models', async (t) => {
   )
 })
 
-test('the files of the guide sign a user up, and issue a token', async (t) => {
+test('the files of the guide sign a user up, and issue tokens without an unconfirmed address', async (t) => {
   const guide = fs.readFileSync(path.join(import.meta.dirname, '../../../docs/guide/accounts.md'), 'utf8')
   // Within the package, its own name resolves.
   const directory = fs.mkdtempSync(path.join(import.meta.dirname, '../accounts-'))
   t.after(() => fs.rmSync(directory, { recursive: true }))
   for (const [, name, source] of guide.matchAll(/^```js\n\/\/ (\w+)\.js\n(.*?)^```/gms))
-    fs.writeFileSync(path.join(directory, `${name}.mjs`), source)
+    fs.writeFileSync(
+      path.join(directory, `${name}.mjs`),
+      source.replace('  database,', '  database, rateLimit: { enabled: true, max: 2 },'),
+    )
   Object.assign(process.env, {
     BETTER_AUTH_SECRET: 'only for tests: 41c9e07b5a2d8f36b1e4',
     BETTER_AUTH_URL: 'http://localhost',
@@ -239,11 +242,15 @@ test('the files of the guide sign a user up, and issue a token', async (t) => {
     body,
     headers: { 'content-type': 'application/json', origin: 'http://localhost' },
   })
-  const { token } = await (
-    await site.fetch('/api/auth/token', {
-      headers: { cookie: response.headers.getSetCookie()[0].split(';')[0] },
-    })
-  ).json()
-  const { iss, aud, sub } = JSON.parse(Buffer.from(token.split('.')[1], 'base64url'))
+  const headers = { cookie: response.headers.getSetCookie()[0].split(';')[0] }
+  const { token } = await (await site.fetch('/api/auth/token', { headers })).json()
+  const { iss, aud, sub, name, email } = JSON.parse(Buffer.from(token.split('.')[1], 'base64url'))
   assert.deepEqual([iss, aud, sub], ['accounts', 'accounts', (await response.json()).user.id])
+  assert.deepEqual([name, email], ['Anna', undefined])
+
+  // Pages ask for tokens to check their user, so only that path is exempt from the limit.
+  const statuses = []
+  for (const route of ['token', 'token', 'token', 'get-session', 'get-session', 'get-session'])
+    statuses.push((await site.fetch(`/api/auth/${route}`, { headers })).status)
+  assert.deepEqual(statuses, [200, 200, 200, 200, 200, 429])
 })

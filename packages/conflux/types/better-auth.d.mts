@@ -52,7 +52,7 @@ export function confluxAdapter(operator: Operator, options?: AdapterOptions): Da
 
 /** The result of {@link authServer}. */
 export interface AuthServer<Auth, Own extends Operator> {
-  /** Answers a request under `/api/auth/`. It gives better-auth the client's real address, for its rate limits, and lets addresses take turns. */
+  /** Answers a request under `/api/auth/`. It gives better-auth the client's real address, for its rate limits, and lets addresses take turns. Those limits do not apply to `/token`, unless `rateLimit.customRules` has a rule for it. */
   fetch: (request: Request, context: { asOperator: Own; address: string }) => Promise<Response>
   /** Returns the instance of better-auth, for example to call `api.getSession`. */
   of: (operator: Own) => Auth

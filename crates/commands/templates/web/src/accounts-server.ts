@@ -14,7 +14,8 @@ const auth = authServer((database) =>
         jwt: {
           issuer: 'accounts',
           audience: 'accounts',
-          definePayload: ({ user }) => ({ email: user.email }),
+          // Anyone can sign up with any address, so a token has only a confirmed one.
+          definePayload: ({ user }) => (user.emailVerified ? { email: user.email } : {}),
         },
       }),
     ],
