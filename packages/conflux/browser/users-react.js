@@ -19,7 +19,7 @@ import {
   useSyncExternalStore,
 } from 'react'
 import { ConfluxError } from './users.js'
-import { FirstValue, mayBelongTo } from './users/first-value.js'
+import { FirstValue, digestOf, mayBelongTo } from './users/first-value.js'
 import { NO_SIGNALS } from './users/view.js'
 import { copied } from './values.js'
 
@@ -59,20 +59,22 @@ export function useView(name, args = [], given = {}) {
   const { initial, ...options } = given ?? {}
   const [json, problem] = textOf(name, args, options)
   const key = name + json
-  /** The `initial` of the last render, and the view to which it belongs. */
-  const last = useRef({ client, key, initial })
+  const digest = useMemo(() => digestOf(initial), [initial])
+  /** The digest of the last render's `initial`, and the view to which it belongs. */
+  const last = useRef({ client, key, digest })
   const source = useMemo(() => {
     // A value that stays while the arguments or the client change belongs to the earlier ones.
     const isSameView = last.current.client === client && last.current.key === key
-    const isOwn = (isSameView || last.current.initial !== initial) && mayBelongTo(initial, key)
-    const first = isOwn ? new FirstValue(client, key, initial) : null
-    return { ...sourceOf(client, name, json, problem, first), initial }
+    const isOwn = (isSameView || last.current.digest !== digest) && mayBelongTo(initial, key)
+    const first = isOwn ? new FirstValue(client, name, key, initial, digest) : null
+    return { ...sourceOf(client, name, json, problem, first), digest }
   }, [client, name, json, problem])
   useEffect(() => {
-    if (last.current.initial === initial) return
-    last.current = { client, key, initial }
+    if (last.current.digest === digest) return
+    last.current = { client, key, digest }
     // The view was open before this value came, so it will be old when the component is mounted again.
-    if (initial !== undefined && initial !== source.initial) new FirstValue(client, key, initial).end()
+    if (initial !== undefined && digest !== source.digest)
+      new FirstValue(client, name, key, initial, digest).end()
   })
   // Hydration must see what the server rendered, even if the value has arrived since.
   return useSyncExternalStore(source.subscribe, source.get, source.getRendered)
@@ -434,8 +436,10 @@ function sourceOf(client, name, json, problem, first) {
       }
       view.subscribe(update)
       const unsubscribe = first && client.subscribe(listener)
+      const unmount = first?.mount()
       if (options.fresh) update()
       return () => {
+        unmount?.()
         unsubscribe?.()
         view.close()
         // React may show the component again, after the user has changed.

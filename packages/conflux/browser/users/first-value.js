@@ -1,10 +1,14 @@
 // The value that a server has rendered for a view. It is shown until the view is live, and never again after that.
+// A render may build its value again, so a value is recognized by its content as well as by its identity.
+import { isObject } from '../values.js'
 
 /** @typedef {import('./view.js').Snapshot} Snapshot */
 /** @typedef {{ readonly caller: string | null, hasLostUser: () => boolean }} Client */
 
-/** A client remembers this many ended values that are not objects. */
-const ENDED_MAX = 1000
+/** @typedef {{ live: { value: unknown, caller: string | null } | null }} Ended has the last value of the view, unless it was refused */
+
+/** A client remembers the contents of this many ended values. */
+const ENDED_MAX = 200
 
 /** The objects that have ended. A router may render one again, after a navigation back. @type {WeakSet<object>} */
 const endedObjects = new WeakSet()
@@ -12,8 +16,17 @@ const endedObjects = new WeakSet()
 /** The key of the view for which each object was first passed. @type {WeakMap<object, string>} */
 const firstKeys = new WeakMap()
 
-/** The other values that have ended, each with the key of its view. @type {WeakMap<Client, Set<string>>} */
-const endedTexts = new WeakMap()
+/** For each client: the ended values by their view and digest, and the values of mounted components. @type {WeakMap<Client, { ended: Map<string, Ended>, mounted: Set<FirstValue> }>} */
+const memories = new WeakMap()
+
+/** Returns a short text that is equal for equal values. If two others collide, a view only loads without its value. @param {unknown} value */
+export function digestOf(value) {
+  const text = JSON.stringify(value) ?? ''
+  // FNV-1a
+  let hash = 0x811c9dc5
+  for (let i = 0; i < text.length; i++) hash = Math.imul(hash ^ text.charCodeAt(i), 0x01000193)
+  return `${text.length}:${hash}`
+}
 
 /**
  * Returns whether a value may belong to a view. An object belongs to the first view that gets it.
@@ -30,9 +43,12 @@ export function mayBelongTo(value, key) {
 export class FirstValue {
   #client
   #value
-  /** Identifies a value that is not an object. */
-  #text
-  #isOver = false
+  #name
+  #key
+  #digest
+  #memory
+  /** Set once the value has ended. @type {Ended | null} */
+  #ended = null
   /** Whether the value is on the screen already. An end that it had elsewhere then does not count. */
   #isShown = false
   /** The user that the client had when the value was last shown. @type {string | null} */
@@ -40,11 +56,15 @@ export class FirstValue {
   /** @type {Record<'loading' | 'offline', Snapshot>} */
   #snapshots
 
-  /** @param {Client} client @param {string} key identifies the view @param {unknown} value */
-  constructor(client, key, value) {
+  /** @param {Client} client @param {string} name @param {string} key identifies the view with its arguments @param {unknown} value @param {string} digest */
+  constructor(client, name, key, value, digest) {
     this.#client = client
+    this.#name = name
+    this.#key = key
     this.#value = value
-    this.#text = typeof value === 'object' && value !== null ? null : JSON.stringify([key, value])
+    this.#digest = digest
+    this.#memory = memories.get(client) ?? { ended: new Map(), mounted: new Set() }
+    memories.set(client, this.#memory)
     this.#snapshots = {
       loading: Object.freeze({ value, status: 'loading', error: null }),
       offline: Object.freeze({ value, status: 'offline', error: null }),
@@ -63,38 +83,46 @@ export class FirstValue {
    * @param {Snapshot} own
    */
   over(own) {
-    if (this.#isOver) return own
     const { caller } = this.#client
     const hasOtherUser = this.#client.hasLostUser() || (this.#caller !== null && this.#caller !== caller)
-    if (
-      own.status === 'ready' ||
-      own.status === 'refused' ||
-      hasOtherUser ||
-      (!this.#isShown && this.#hasEnded())
-    ) {
-      this.end()
+    const isSettled = own.status === 'ready' || own.status === 'refused'
+    if (this.#ended === null && (isSettled || hasOtherUser || (!this.#isShown && this.#isKnown()))) this.end()
+    if (this.#ended !== null) {
+      if (isSettled) this.#ended.live = own.status === 'ready' ? { value: own.value, caller } : null
       return own
     }
+
     this.#isShown = true
     this.#caller = caller
-    return this.#snapshots[own.status]
+    return this.#snapshots[/** @type {'loading' | 'offline'} */ (own.status)]
   }
 
-  #hasEnded() {
-    if (this.#text === null) return endedObjects.has(/** @type {object} */ (this.#value))
-    return endedTexts.get(this.#client)?.has(this.#text) === true
+  /** Records that a mounted component has the value. Returns the function that ends this. */
+  mount() {
+    this.#memory.mounted.add(this)
+    return () => void this.#memory.mounted.delete(this)
   }
 
   /** Keeps the value from being shown again, also by another component. */
   end() {
-    this.#isOver = true
-    if (this.#text === null) {
-      endedObjects.add(/** @type {object} */ (this.#value))
-      return
-    }
-    const texts = endedTexts.get(this.#client) ?? new Set()
-    endedTexts.set(this.#client, texts.add(this.#text))
-    const [oldest] = texts
-    if (texts.size > ENDED_MAX) texts.delete(oldest)
+    const { ended } = this.#memory
+    if (isObject(this.#value)) endedObjects.add(Object(this.#value))
+    this.#ended = ended.get(this.#key + this.#digest) ?? { live: null }
+    ended.set(this.#key + this.#digest, this.#ended)
+    const [oldest] = ended.keys()
+    if (ended.size > ENDED_MAX) ended.delete(oldest)
+  }
+
+  /** Whether the value has ended before, or may be that of the component which this one replaces. */
+  #isKnown() {
+    if (endedObjects.has(Object(this.#value))) return true
+    for (const other of this.#memory.mounted)
+      if (other.#name === this.#name && other.#digest === this.#digest && other.#key !== this.#key)
+        return true
+    const ended = this.#memory.ended.get(this.#key + this.#digest)
+    if (ended === undefined) return false
+    // A server renders an equal value again as long as the view does not change.
+    const { live } = ended
+    return live === null || live.caller !== this.#client.caller || digestOf(live.value) !== this.#digest
   }
 }
