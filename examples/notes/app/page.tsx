@@ -8,6 +8,12 @@ async function signIn(form: FormData) {
   jar.set('user', String(form.get('name')), { httpOnly: true, sameSite: 'lax' })
 }
 
+async function signOut() {
+  'use server'
+  const jar = await cookies()
+  jar.delete('user')
+}
+
 async function createNote(form: FormData) {
   'use server'
   const id = crypto.randomUUID()
@@ -26,9 +32,14 @@ export default async function Home() {
     )
   }
   return (
-    <form action={createNote}>
-      <input type="text" name="title" placeholder="The title of a new note" required maxLength={500} />
-      <button>Create</button>
-    </form>
+    <>
+      <form action={createNote}>
+        <input type="text" name="title" placeholder="The title of a new note" required maxLength={500} />
+        <button>Create</button>
+      </form>
+      <form action={signOut}>
+        <button id="sign-out">Sign out</button>
+      </form>
+    </>
   )
 }

@@ -36,6 +36,7 @@ function startNode(node) {
     'election-timeout-max': '2s',
   }
   node.program = launch(['node', ...Object.entries(flags).map(([name, value]) => `--${name}=${value}`)], {
+    env: { CONFLUX_OPEN_HTTP: '1' },
     group: true,
   })
   programs.push(node.program)
@@ -186,4 +187,30 @@ test('the assistant streams to both, survives a killed leader, and stops when it
   await waitFor(() => log().split('the model has stopped').length > logged)
   assert.ok((await textOf(anna, '#reply')).length < whole.length)
   assert.deepEqual(errors, [])
+})
+
+test('server actions sign a user out and another one in, and all tabs follow without a page load', async () => {
+  const page = await signIn('cleo')
+  await submit(page, 'title', 'Secret of Cleo')
+  await waitFor(async () => (await textOf(page, '#saved')) === 'Saved')
+  const other = await page.browserContext().newPage()
+  await other.goto(page.url())
+  await waitFor(async () => (await textOf(other, '#saved')) === 'Saved')
+  for (const tab of [page, other]) await tab.evaluate(() => (globalThis.isFirstLoad = true))
+
+  await page.bringToFront()
+  await page.locator('#home').click()
+  await page.locator('#sign-out').click()
+  await waitFor(async () => !(await has(other, 'h1')) && !(await has(other, '.tiptap')))
+
+  await submit(page, 'name', 'dan')
+  await submit(page, 'title', 'Plan of Dan')
+  // Only a member can save, so the socket is Dan's.
+  await waitFor(async () => (await textOf(page, '#saved')) === 'Saved')
+  assert.equal(await textOf(page, 'h1'), 'Plan of Dan')
+  assert.equal(await textOf(page, '#members'), 'user:dan')
+  // The other tab is Dan's, too, and he may not read Cleo's note.
+  await waitFor(async () => !/^$|no token/.test(await textOf(other, '[role=alert]')))
+  assert.equal(await has(other, 'h1'), false)
+  for (const tab of [page, other]) assert.equal(await tab.evaluate(() => globalThis.isFirstLoad), true)
 })

@@ -250,6 +250,12 @@ export class Connection {
     if (this.isBackground) timer.unref?.()
   }
 
+  /** Ends a timer of `after`. @param {string} name */
+  cancel(name) {
+    clearTimeout(this.#timers.get(name))
+    this.#timers.delete(name)
+  }
+
   /** @param {object | string} message an object, or its JSON */
   send(message) {
     const socket = this.link?.socket

@@ -147,7 +147,7 @@ class Client {
   /** Resolves once the user is signed in. Rejects if the user is refused or the client is closed. @returns {Promise<void>} */
   ready = () => until(this.subscribe, () => this.#session.stopped ?? this.#session.status === 'ready')
 
-  /** Asks `token` again and opens a new socket. Settles like `ready`. */
+  /** Opens a new socket. Later calls belong to the user of the next token, who may be a guest. Settles like `ready`. */
   reconnect = () => {
     this.#start()
     if (this.#session.status !== 'closed') this.#session.reconnect()
@@ -272,7 +272,8 @@ class Client {
     const session = this.#session
     if (session.status === 'closed') throw session.stopped
     this.#start()
-    const view = session.views.acquire(room, name, args, mode)
+    const ticket = session.check.ticket()
+    const view = session.views.acquire(room, name, args, mode, ticket)
     // Other handles' listeners must not miss a change.
     if (view.listeners.isEmpty) session.refresh(view)
     /** @type {Pick<typeof view, 'value' | 'status' | 'shownError'>} */
@@ -291,11 +292,18 @@ class Client {
     const waiting = new Listeners()
     // Closing the handle or the client ends the wait, although the view's listeners may not run then.
     const watch = (/** @type {() => void} */ check) => {
-      const ends = [subscribe(check), waiting.add(check), session.listeners.add(check)]
+      const ends = [
+        subscribe(check),
+        waiting.add(check),
+        session.listeners.add(check),
+        session.check.listeners.add(check),
+      ]
       return () => ends.forEach((end) => end())
     }
+    // A view that was open already may have the previous user's value.
+    const isReady = () => shown.status === 'ready' && session.check.hasPassed(ticket)
     const ready = async () => {
-      await until(watch, () => shown.shownError ?? session.stopped ?? shown.status === 'ready')
+      await until(watch, () => shown.shownError ?? session.stopped ?? isReady())
       return shown.value
     }
     const close = () => {

@@ -68,6 +68,7 @@ const BUGS = {
     /before its time was stored/,
   ],
   'the last outcome wins': ['offline/record.js', ' || !isWaiting(call)) return', ') return', /has changed/],
+  'a failed call is not reported': ['offline/account.js', 'errors.push(error)', '{}', /not reported/],
   'all users share one outbox': [
     'offline/account.js',
     'outbox:${JSON.stringify(name)}',

@@ -453,7 +453,13 @@ test('a damaged call or a failing prediction blocks no other call', async (t) =>
   assert.deepEqual([textsOf(notes), client.outbox.failed.length], [['c'], 1])
   link.cut()
   await Promise.all(['d', 'e'].map((id) => client.enqueue('add', [id, id])))
-  assert.deepEqual([textsOf(notes), errors], [['c', 'e'], ['invalid']])
+  assert.deepEqual(
+    [textsOf(notes), errors],
+    [
+      ['c', 'e'],
+      ['unknown', 'invalid'],
+    ],
+  )
 })
 
 test('a write that is repeated after it was stored adds its call once', async (t) => {

@@ -19,6 +19,9 @@ const WANTED = [
   'outcome unauthorized',
   'refusal passed',
   'other user',
+  'query answered',
+  'query unauthorized',
+  'signal sent',
   'view over the limit',
 ]
 
@@ -58,6 +61,36 @@ const BUGS = {
     '  #hide() {',
     '  #hide() { if (!this.#connection.link?.socket) return',
     /previous user/,
+  ],
+  'a call does not wait for the token function': [
+    'users/calls.js',
+    'call.isHeld || !this.#check.hasPassed(call.ticket)',
+    'call.isHeld',
+    /call \d+ ran as the previous user/,
+  ],
+  'a call joins a check that has begun before it': [
+    'users/user-check.js',
+    'const ticket = this.#identity.asks + 1',
+    'const ticket = this.#running?.ticket || this.#identity.asks + 1',
+    /as the previous user/,
+  ],
+  'a signal does not wait for the token function': [
+    'users/signals.js',
+    'this.#check.ticket()',
+    '0',
+    /signal was sent as the previous user/,
+  ],
+  'a query does not wait for the token function': [
+    'users.js',
+    'session.check.ticket()',
+    '0',
+    /query has returned the value of the previous user/,
+  ],
+  'an idle page does not check its user': [
+    'users/user-check.js',
+    'this.#identity.answersAtOnce || this.#owner.isWatched()',
+    'false',
+    /still live/,
   ],
   'a missing token means a guest': [
     'users/identity.js',

@@ -440,7 +440,7 @@ export interface Options {
    * The user's token, or a function that returns it, perhaps as a promise. `null` means a guest, but a signed-in page becomes a guest only
    * by `reconnect`.
    *
-   * The client calls the function at each connect and before the token expires, and again until it returns a usable token. After a refusal,
+   * The client calls the function at each connect, before it sends a call, and whenever the user may have changed. After a refusal,
    * the function gets a {@link Refusal}, and should bypass its cache. See `docs/guide/sign-in.md`.
    */
   token?: string | ((refusal?: Refusal) => Token | PromiseLike<Token>) | undefined
@@ -453,7 +453,7 @@ export interface Options {
   guest?: string | undefined
   /** The timeout of performs and queries, in milliseconds. Default: 30,000. */
   timeout?: number
-  /** Receives connection errors, and errors thrown by `token`, `predict` and listeners. Default: `console.error`. */
+  /** Receives connection errors, the errors of the outbox's failed calls, and errors thrown by `token`, `predict` and listeners. Default: `console.error`. */
   onError?: (error: Error) => void
   /** Connects at first use, so that rendering on a server opens no connection. */
   lazy?: boolean
@@ -799,10 +799,10 @@ export interface Client<App extends Application = any, Waiting = any> {
   ) => SignalView<SignalValue<ContainerOf<App, In>, Name>>
   /**
    * Requests a route of the server functions from the node that the client is connected to. The request is made as the user to whom a call
-   * would belong. If the page is signed in and has no token that proves it, this rejects with `unauthorized`.
+   * would belong. If the token no longer proves that user, this rejects with `unauthorized`.
    */
   fetch: (path: string, init?: RequestInit) => Promise<Response>
-  /** Asks `token` again, after a sign-in or sign-out. Settles like `ready`. Later calls are the new user's, and earlier ones never are. */
+  /** Connects as the user of the next token, who may be a guest. Settles like `ready`. Later calls are the new user's, and earlier ones never are. */
   reconnect: () => Promise<void>
   /** Closes the socket at once. Unanswered calls end as `unknown` if they were sent, and otherwise as `closed`. */
   close: () => void

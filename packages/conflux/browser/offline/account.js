@@ -22,6 +22,7 @@ import { Values } from './values.js'
  * @typedef {object} AccountOwner
  * @property {(record: import('./record.js').OutboxRecord) => void} prepare
  * @property {() => void} onChange
+ * @property {(error: ConfluxError) => void} onFailure gets the error of a call that this tab has known as waiting
  * @property {(error: unknown) => void} report
  */
 
@@ -66,10 +67,11 @@ export class Account {
     })
   }
 
-  /** Stores a call. Its prediction shows before that. @param {string} body */
-  enqueue(body) {
+  /** Stores a call. Its prediction shows before that. @param {string} body @param {import('./outbox.js').Change['veto']} veto */
+  enqueue(body, veto) {
     this.isForgotten = false
-    const stored = this.outbox.change({ added: { number: Infinity, tag: randomHex(6), body }, creates: true })
+    const added = { number: Infinity, tag: randomHex(6), body }
+    const stored = this.outbox.change({ added, veto, creates: true })
     this.#update()
     return stored
   }
@@ -194,6 +196,7 @@ export class Account {
     // Each update parses the record again, so a call is recognized by its tag.
     const before = new Map(Array.from(this.#calls, ([call, its]) => [call.tag, its]))
     const inRecord = new Set(record?.calls.map(({ tag }) => tag))
+    const errors = []
     this.#calls = new Map()
     for (const call of [
       ...lost.filter(({ tag }) => !inRecord.has(tag)),
@@ -209,6 +212,8 @@ export class Account {
           its.listed.args,
         )
         its.listed = Object.freeze({ ...its.listed, error })
+        // An earlier page has reported a call that had failed before this one read it.
+        if (before.has(call.tag)) errors.push(error)
       }
       this.#calls.set(call, its)
     }
@@ -218,6 +223,7 @@ export class Account {
     if (waiting !== this.lists.waiting || failed !== this.lists.failed)
       this.lists = Object.freeze({ waiting, failed })
     this.#owner.onChange()
+    for (const error of errors) this.#owner.onFailure(error)
   }
 
   /** @param {(call: StoredCall) => boolean} isListed @param {readonly ListedCall[]} before is returned if it has the same calls */

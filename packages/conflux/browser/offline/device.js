@@ -17,6 +17,7 @@ import { STORAGE_MS_MAX, inTime } from './storage.js'
  * @property {import('../users/views.js').Views} views
  * @property {{ clockOffset: number }} clock
  * @property {() => string | null} caller returns the user whose values the views have from a node
+ * @property {() => Promise<boolean> | null} checkUser resolves with `false` if the token function names another user. Returns `null` if there is nothing to wait for
  * @property {() => void} hide drops those values
  * @property {() => void} show brings the views up to date
  * @property {() => void} reopen replaces the socket
@@ -25,6 +26,9 @@ import { STORAGE_MS_MAX, inTime } from './storage.js'
 
 /** @param {string} message */
 const unauthorized = (message) => new ConfluxError(message, 'unauthorized')
+
+/** A new call waits this long for the token function. After that, as without a network, the option `user` alone names its owner. */
+const CHECK_MS_MAX = 2000
 
 export class Device {
   /** Runs when `lists` has changed. */
@@ -202,9 +206,9 @@ export class Device {
   enqueue(room, method, args) {
     this.#settings.checkListed(room, method)
     const wasSignedIn = this.isSignedIn
+    const changed = () => unauthorized(`${method} was not stored, because the user has changed`)
     // The page still shows the previous user, who has made this call.
-    if (this.followUser() && wasSignedIn)
-      throw unauthorized(`${method} was not stored, because the user has changed`)
+    if (this.followUser() && wasSignedIn) throw changed()
     const account = this.#account
     if (account === null)
       throw unauthorized(
@@ -214,7 +218,9 @@ export class Device {
     const body = JSON.stringify({ room, method, args })
     const error = sizeError(method, body, this.#host.connection.limits.messageBytes)
     if (error !== null) throw error
-    return account.enqueue(body)
+    // The application may not have noticed the change either, so that `user` still names the previous user.
+    const check = this.#host.checkUser()?.then((isUnchanged) => (isUnchanged ? undefined : changed()))
+    return account.enqueue(body, check && inTime(check, CHECK_MS_MAX))
   }
 
   /** @param {unknown} call */
@@ -264,6 +270,7 @@ export class Device {
     const account = new Account(name, this.#settings, {
       prepare: (record) => account === this.#account && this.#sender?.prepare(record),
       onChange: () => account === this.#account && this.#onChange(account),
+      onFailure: (error) => account === this.#shown && this.#host.report(error),
       report: this.#host.report,
     })
     void account.outbox.tryChange()

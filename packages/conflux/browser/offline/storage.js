@@ -291,13 +291,16 @@ function queuedStorage(store) {
 /** Returns whether an error means that the disk, or the site's share of it, is full. @param {any} error */
 export const isFull = (error) => /quota|full|ENOSPC/i.test(`${error?.name} ${error?.message}`)
 
-/** Resolves when `work` does, or after a time. @param {Promise<unknown> | undefined} work @param {number} ms @returns {Promise<void>} */
+/**
+ * Resolves with the result of `work`, or without a result if it fails or takes too long.
+ *
+ * @template Result @param {Promise<Result> | undefined} work @param {number} ms @returns {Promise<Result | undefined>}
+ */
 export function inTime(work, ms) {
   return new Promise((resolve) => {
-    const timer = setTimeout(resolve, ms)
-    void Promise.resolve(work).finally(() => {
-      clearTimeout(timer)
-      resolve()
-    })
+    const timer = setTimeout(() => resolve(undefined), ms)
+    void Promise.resolve(work)
+      .then(resolve, () => resolve(undefined))
+      .finally(() => clearTimeout(timer))
   })
 }

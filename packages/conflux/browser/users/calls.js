@@ -13,6 +13,7 @@ import { predicted } from './predictions.js'
 /**
  * @typedef {object} Perform
  * @property {User} user the only user as whom the call may run
+ * @property {number} ticket the check of that user for which the call waits
  * @property {string} method
  * @property {string | undefined} room
  * @property {string | undefined} latest a later call with the same key, method and room replaces this one while it is unsent
@@ -28,6 +29,7 @@ import { predicted } from './predictions.js'
 
 export class Calls {
   #connection
+  #check
   #onChange
   #report
   /** The calls whose predictions show, in order. @type {Set<Call>} */
@@ -35,11 +37,13 @@ export class Calls {
 
   /**
    * @param {import('../connection.js').Connection<Call>} connection
+   * @param {import('./user-check.js').UserCheck} check
    * @param {() => void} onChange is called when a call has ended without an answer
    * @param {(error: unknown) => void} report
    */
-  constructor(connection, onChange, report) {
+  constructor(connection, check, onChange, report) {
     this.#connection = connection
+    this.#check = check
     this.#onChange = onChange
     this.#report = report
   }
@@ -51,10 +55,10 @@ export class Calls {
   /**
    * Sends a call after all earlier ones.
    *
-   * @param {User} user @param {Request} request @param {(result: any) => void} resolve @param {(error: Error) => void} reject
+   * @param {{ user: User, ticket: number }} owner @param {Request} request @param {(result: any) => void} resolve @param {(error: Error) => void} reject
    * @param {Promise<void> | null} turn resolves when the earlier calls of the outbox have ended
    */
-  add(user, { method, args, room, predict, timeout, latest }, resolve, reject, turn) {
+  add({ user, ticket }, { method, args, room, predict, timeout, latest }, resolve, reject, turn) {
     // With a turn, a call of the outbox may lie between the two.
     const replaced = latest === undefined || turn ? undefined : this.#replaceable(user, method, room, latest)
     const timer = setTimeout(() => this.#giveUp(call, timeout), timeout)
@@ -72,6 +76,7 @@ export class Calls {
     /** @type {Call} */
     const call = {
       user,
+      ticket,
       method,
       room,
       body: JSON.stringify({ room, method, args }),
@@ -107,12 +112,13 @@ export class Calls {
       if (call.latest === undefined || call.user !== user) found = undefined
       else if (call.latest === latest && call.method === method && call.room === room) found = call
     }
-    return found
+    // In a stream of calls, each would otherwise be replaced before its check has ended.
+    return found && this.#check.isChecking(found.ticket) ? undefined : found
   }
 
   /** Returns whether a call may be sent now. Ends one that is too large for the node. @param {Call} call */
   admits(call) {
-    if (call.isHeld) return false
+    if (call.isHeld || !this.#check.hasPassed(call.ticket)) return false
     const error = sizeError(call.method, call.body, this.#connection.limits.messageBytes)
     if (error === null) return true
     call.settle(error)
@@ -164,6 +170,7 @@ export class Calls {
     const { lastFailure, isWelcomed } = this.#connection
     let why = isWelcomed || lastFailure === '' ? '' : ` (${lastFailure})`
     if (isWelcomed && call.isHeld) why = ' (earlier calls are still in the outbox)'
+    else if (isWelcomed && !this.#check.hasPassed(call.ticket)) why = ' (the token function has not answered)'
     call.settle(
       call.number > 0
         ? new ConfluxError(

@@ -24,6 +24,8 @@ const GUEST_KEY = 'conflux:guest'
  * @typedef {object} TokenRequest
  * @property {object | null} account the device's account when the request began. The token may be used with no other account
  * @property {Promise<string | null>} token `null` if there is none
+ * @property {string | null | undefined} immediate the token, if the function has returned it without a promise
+ * @property {number} ticket the number of this call of the function
  */
 
 export class Identity {
@@ -37,6 +39,12 @@ export class Identity {
   guest
   /** Whether the application has chosen that secret. */
   hasGivenGuest
+  /** The number of times that the token was asked for. */
+  asks = 0
+  /** Whether the function's last result was not a promise. */
+  answersAtOnce = false
+  /** Is called before the token function. Its result is called once the function has answered. @type {() => () => void} */
+  onAsk = () => () => {}
   #token
   /** The result of `prefetch`, which the next `ask` takes. @type {TokenRequest | null} */
   #prefetched = null
@@ -68,7 +76,7 @@ export class Identity {
 
   /** Asks for the current token. @returns {TokenRequest} */
   ask() {
-    const request = this.#prefetched ?? { account: this.accountNow(), token: this.#askFor(this.user) }
+    const request = this.#prefetched ?? { account: this.accountNow(), ...this.#askFor(this.user) }
     this.#prefetched = null
     return request
   }
@@ -113,15 +121,37 @@ export class Identity {
   }
 
   /** @param {User} user */
-  async #askFor(user) {
+  #askFor(user) {
     user.isAsked = true
+    const ticket = ++this.asks
+    const onAnswer = this.onAsk()
+    /** @type {string | null | undefined} */
+    let immediate
+    const ask = async () => {
+      try {
+        const result = this.#callFunction()
+        this.answersAtOnce = typeof result !== 'object' || result === null
+        if (this.answersAtOnce) return (immediate = this.#accept(user, result))
+        return this.#accept(user, await result)
+      } finally {
+        onAnswer()
+      }
+    }
+    const token = ask()
+    return { token, immediate, ticket }
+  }
+
+  #callFunction() {
     const { refusal } = this
     // An application may pass its provider's function, which must not get an argument needlessly.
     const args =
       refusal === null || refusal.token === null ? [] : [{ token: refusal.token, message: refusal.message }]
-    const result = typeof this.#token === 'function' ? this.#token(...args) : this.#token
-    const isLate = typeof result === 'object' && result !== null
-    const token = checkedToken((isLate ? await result : result) ?? null)
+    return typeof this.#token === 'function' ? this.#token(...args) : this.#token
+  }
+
+  /** @param {User} user the one for whom the function was called @param {unknown} result */
+  #accept(user, result) {
+    const token = checkedToken(result ?? null)
     // A promise that resolves after `reset` may have the next user's token.
     if (user === this.user && user.token === undefined && (token !== null || user.mayBeGuest))
       setToken(user, token)

@@ -8,6 +8,7 @@ import { Listeners } from './listeners.js'
 import { Release } from './release.js'
 import { Signals } from './signals.js'
 import { nextStatus } from './status.js'
+import { UserCheck } from './user-check.js'
 import { Views } from './views.js'
 
 /** @typedef {import('./view.js').View} View */
@@ -31,6 +32,8 @@ const TOKEN_FAILURES_MAX = { guest: 1, new: 2, signedIn: 6 }
 /** After `reconnect`, views keep their values for this long while the token function has not named the user. */
 const UNKNOWN_USER_MS = 50
 
+const NO_TOKEN = 'the token function returned no token for a signed-in user'
+
 export class Session {
   /** @type {import('./status.js').Status} */
   status = 'loading'
@@ -42,6 +45,7 @@ export class Session {
   /** Whether a signed-in user has left, or may have. */
   hasLostUser = false
   listeners = new Listeners()
+  check
   views
   signals
   /** The outbox and the stored values, with the option `offline`. @type {Device | undefined} */
@@ -57,6 +61,8 @@ export class Session {
   #announced = { status: this.status, caller: this.#caller, hasLostUser: false }
   /** The token in the last `hello` or renewal. @type {string | null} */
   #sentToken = null
+  /** The number of the call of the token function that the last `hello` has used. */
+  #helloTicket = 0
   /** The number of tokens that were missing or refused since the last `welcome`. */
   #tokenFailures = 0
   /** Whether the views wait for an update that takes long to arrive. */
@@ -77,7 +83,10 @@ export class Session {
         createSocket,
         prepare: () => this.#prepare(),
         onWelcome: (welcome, isRenewal) => this.#onWelcome(welcome, isRenewal),
-        onReady: show,
+        onReady: () => {
+          this.check.resume()
+          show()
+        },
         onUpdate: (update) => this.views.receive(update),
         onBehind: () => {
           this.#isBehind = true
@@ -90,15 +99,37 @@ export class Session {
       },
       false,
     )
-    this.#calls = new Calls(this.#connection, show, report)
-    this.signals = new Signals(this.#connection, report)
-    this.views = new Views(this.#connection, (updates) => this.#apply(updates), show)
+    this.check = new UserCheck(this.#connection, identity, {
+      onPass: () => this.#sendChecked(),
+      sendToken: (token) => {
+        this.#sentToken = token
+        this.#connection.send({ type: 'token', token })
+      },
+      onOtherUser: () => this.#onOtherUser(),
+      onNoToken: () => {
+        this.#suspectSignOut()
+        this.#onUnusableToken(NO_TOKEN)
+      },
+      onUnknownUser: () => {
+        this.#suspectSignOut()
+        this.#restart('outage')
+      },
+      wake: () => {
+        if (this.#tokenFailures > 0 && this.#connection.link === null) this.#connection.connect()
+      },
+      isWatched: () => !this.views.isEmpty || !this.listeners.isEmpty,
+      report,
+    })
+    this.#calls = new Calls(this.#connection, this.check, show, report)
+    this.signals = new Signals(this.#connection, this.check, report)
+    this.views = new Views(this.#connection, this.check, (updates) => this.#apply(updates), show)
     this.device = offline?.attach({
       connection: this.#connection,
       identity,
       views: this.views,
       clock: this,
       caller: () => this.#caller,
+      checkUser: () => this.#isUserUnchanged(),
       hide: () => this.#hide(),
       show,
       reopen: () => this.#restart('loss'),
@@ -117,6 +148,7 @@ export class Session {
   }
 
   start() {
+    this.check.start()
     this.device?.start()
     this.#connection.connect()
   }
@@ -146,17 +178,20 @@ export class Session {
     this.stopped = reason
     this.#connection.disconnect()
     this.#calls.end(this.#calls.all(), reason, 'the client was closed')
+    this.check.close()
     this.device?.close()
     this.#show()
   }
 
   /** @param {import('./calls.js').Request} request @param {(result: any) => void} resolve @param {(error: Error) => void} reject */
   perform(request, resolve, reject) {
+    const ticket = this.check.ticket()
     this.#identity.prefetch()
     // The token function may have closed the client.
     if (this.stopped !== null) return reject(this.stopped)
     this.views.flushBeforeCall()
-    this.#calls.add(this.#identity.user, request, resolve, reject, this.device?.afterCalls() ?? null)
+    const owner = { user: this.#identity.user, ticket }
+    this.#calls.add(owner, request, resolve, reject, this.device?.afterCalls() ?? null)
     if (request.predict !== null) this.#show()
   }
 
@@ -164,23 +199,18 @@ export class Session {
   async authorization() {
     const identity = this.#identity
     const owner = identity.user
-    let token = await identity.ask().token
+    const token = await identity.ask().token
     // After `reconnect`, the token may be the next user's.
-    if (owner.token === undefined && owner !== identity.user)
+    let isOther = owner.token === undefined && owner !== identity.user
+    if (owner.caller !== null && this.status !== 'refused' && compare(owner.token, token) !== 'same') {
+      // Only a node can read some tokens. Without a connection, such a token counts as the successor of the last one.
+      const isUnchanged = (await this.#isUserUnchanged()) ?? true
+      isOther = !isUnchanged || !mayOwn(owner, token) || identity.user.caller !== owner.caller
+    }
+    if (token === null && !owner.mayBeGuest)
+      throw new ConfluxError(`the request was not sent, because ${NO_TOKEN}`, 'unauthorized')
+    if (isOther)
       throw new ConfluxError('the request was not sent, because the user has changed', 'unauthorized')
-    // The page changes its user only when a node has welcomed the next one. Until then, the last token proves the current one.
-    const isCurrent = owner.caller !== null && this.status !== 'refused'
-    // Without a connection, that token may have expired, so one that only a node can read counts as its successor.
-    if (
-      isCurrent &&
-      (this.status === 'ready' ? compare(owner.token, token) !== 'same' : !mayOwn(owner, token))
-    )
-      token = owner.token ?? null
-    else if (token === null && !owner.mayBeGuest)
-      throw new ConfluxError(
-        'the request was not sent, because the token function returned no token for a signed-in user',
-        'unauthorized',
-      )
     const { guest } = identity.credentials(token)
     return { url: this.#connection.url, header: token === null ? `Guest ${guest}` : `Bearer ${token}` }
   }
@@ -207,12 +237,27 @@ export class Session {
     )
   }
 
+  /** Resolves with `false` if the token function names another user than the socket has. Returns `null` if there is nothing to wait for. */
+  #isUserUnchanged() {
+    const caller = this.#identity.confirmed?.caller
+    return this.check.settled()?.then(() => this.#identity.confirmed?.caller === caller) ?? null
+  }
+
+  /** Sends everything that has waited for a check of the user. */
+  #sendChecked() {
+    if (this.#connection.queued.size > 0) this.views.flushBeforeCall()
+    this.views.resume()
+    this.#connection.sendCalls()
+    this.signals.resume()
+  }
+
   /** Changes the status. Every event ends the use of the previous socket. @param {import('./status.js').StatusEvent} event */
   #enter(event) {
     this.status = nextStatus(this.status, event)
     if (this.status !== 'refused' && this.status !== 'closed') this.stopped = null
     this.#connection.isBackground = this.status === 'refused'
     this.#isBehind = false
+    this.check.detach()
     this.views.detach()
     this.signals.detach()
   }
@@ -227,7 +272,7 @@ export class Session {
       this.device?.followUser()
       const request = identity.ask()
       try {
-        return { account: request.account, token: await request.token }
+        return { ...request, token: await request.token }
       } catch (error) {
         if (isCurrent()) this.#report(error)
         throw error
@@ -239,14 +284,14 @@ export class Session {
       await this.#connection.reachNode()
       if (isCurrent()) answer = await askForToken()
     }
-    const { account, token } = answer
+    const { account, token, ticket } = answer
     if (isCurrent()) {
+      this.#helloTicket = ticket
       const { refusal } = identity
       // A client that has given up tries a refused token again, because the node may have lacked its key.
       if (refusal?.token === token && (token === null || this.status !== 'refused'))
         this.#onUnusableToken(refusal.message)
-      else if (identity.isMissing(token))
-        this.#onUnusableToken(refusal?.message ?? 'the token function returned no token for a signed-in user')
+      else if (identity.isMissing(token)) this.#onUnusableToken(refusal?.message ?? NO_TOKEN)
       else this.#adopt(token)
     }
     if (this.device && isCurrent()) await this.device.prepare(token === null)
@@ -278,6 +323,7 @@ export class Session {
     if (isNewUser) this.#forgetUser()
     identity.confirm(this.#sentToken, caller)
     for (const call of this.#calls.all()) call.user = identity.user
+    if (this.#caller !== caller) this.check.notifyOtherTabs()
     this.#caller = caller
     this.#tokenFailures = 0
     const hasOtherOutbox = this.device?.welcome(welcome, this.#sentToken === null, isRenewal) === false
@@ -285,34 +331,21 @@ export class Session {
       this.#restart()
       return false
     }
-    if (expires !== null) this.#renewBefore(Date.now() + expires)
-    if (!isRenewal) {
+    if (expires !== null) this.#renewWithin(expires)
+    if (isRenewal) this.check.onRenewal()
+    else {
       this.#enter('welcome')
+      this.check.attach(this.#helloTicket)
       this.views.attach(features)
       this.signals.attach(features)
     }
     return true
   }
 
-  /** @param {number} expiresAt */
-  #renewBefore(expiresAt) {
-    const { link } = this.#connection
-    const left = expiresAt - Date.now()
-    this.#connection.after(
-      'renew',
-      Math.min(Math.max(left - RENEW_AHEAD_MS, left / 2, RENEW_MS_MIN), RENEW_MS_MAX),
-      async () => {
-        const token = await this.#identity.ask().token.catch((error) => {
-          if (link === this.#connection.link) this.#report(error)
-          return null
-        })
-        if (link !== this.#connection.link) return
-        if (token === null) return this.#renewBefore(expiresAt)
-        if (compare(this.#sentToken, token) === 'other') return this.#onOtherUser()
-        this.#sentToken = token
-        this.#connection.send({ type: 'token', token })
-      },
-    )
+  /** @param {number} left the remaining life of the token */
+  #renewWithin(left) {
+    const pause = Math.min(Math.max(left - RENEW_AHEAD_MS, left / 2, RENEW_MS_MIN), RENEW_MS_MAX)
+    this.#connection.after('renew', pause, () => this.check.renew())
   }
 
   /** @param {{ code: string, message: string }} error */
@@ -336,6 +369,13 @@ export class Session {
     this.#restart()
   }
 
+  /** Stops showing a user whom the token function no longer names. Their calls wait, because the provider may only be refreshing. */
+  #suspectSignOut() {
+    if (this.#identity.confirmed?.token) this.hasLostUser = true
+    this.#hide()
+    this.check.notifyOtherTabs()
+  }
+
   /** Asks for a token again after a pause, also once the status is `refused`. @param {string} message */
   #onUnusableToken(message) {
     const identity = this.#identity
@@ -345,7 +385,7 @@ export class Session {
     this.#connection.lastFailure = message
     if (this.status !== 'refused' && (failures >= TOKEN_FAILURES_MAX[kind] || !identity.canChange)) {
       const error = new ConfluxError(
-        `${message}; call reconnect() after a sign-in or sign-out`,
+        message === NO_TOKEN ? `${message}; call reconnect() to continue as a guest` : message,
         'unauthorized',
       )
       this.#report(error)

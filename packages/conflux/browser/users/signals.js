@@ -12,18 +12,25 @@ const REPEAT_MS = 3000
 
 export class Signals {
   #connection
+  #check
   #report
   /** The unsent signals, with the times at which they end. @type {Map<string, [Signal, number]>} */
   #waiting = new Map()
+  /** The signals that wait for a check of the user, in order. @type {{ key: string, ticket: number, signal: Signal, end: number }[]} */
+  #unchecked = []
   /** Whether the node of the current socket has signals, or `null` without a socket. @type {boolean | null} */
   #isSupported = null
   #isPaused = false
   /** The last error, which a moving cursor would otherwise repeat. */
   #reported = { text: '', until: 0 }
 
-  /** @param {import('../connection.js').Connection<any>} connection @param {(error: unknown) => void} report */
-  constructor(connection, report) {
+  /**
+   * @param {import('../connection.js').Connection<any>} connection @param {import('./user-check.js').UserCheck} check
+   * @param {(error: unknown) => void} report
+   */
+  constructor(connection, check, report) {
     this.#connection = connection
+    this.#check = check
     this.#report = report
   }
 
@@ -31,7 +38,22 @@ export class Signals {
   send(signal) {
     const error = sizeError(signal.name, JSON.stringify(signal), this.#connection.limits.messageBytes)
     if (error !== null) throw error
-    this.#waiting.set(JSON.stringify([signal.room, signal.name]), [signal, Date.now() + signal.ttl])
+    const ticket = this.#check.ticket()
+    const key = JSON.stringify([signal.room, signal.name])
+    // In a stream of signals, each would be replaced before its check has ended, unless that one stays.
+    this.#unchecked = this.#unchecked.filter(
+      (other) => other.key !== key || this.#check.isChecking(other.ticket),
+    )
+    this.#unchecked.push({ key, ticket, signal, end: Date.now() + signal.ttl })
+    this.resume()
+  }
+
+  /** Sends the signals whose check has passed. */
+  resume() {
+    while (this.#unchecked.length > 0 && this.#check.hasPassed(this.#unchecked[0].ticket)) {
+      const [{ key, signal, end }] = this.#unchecked.splice(0, 1)
+      this.#waiting.set(key, [signal, end])
+    }
     this.#sendNext()
   }
 
@@ -40,7 +62,7 @@ export class Signals {
     this.#isSupported = features.includes('signals')
     this.#isPaused = false
     // The socket takes messages once `welcome` is handled.
-    queueMicrotask(() => this.#sendNext())
+    queueMicrotask(() => this.resume())
   }
 
   detach() {
@@ -50,6 +72,7 @@ export class Signals {
   /** Drops the signals of a user who may have left. */
   clear() {
     this.#waiting.clear()
+    this.#unchecked = []
   }
 
   /** Reports the refusals among the answers of an update. @param {import('./views.js').Update} update */

@@ -27,6 +27,8 @@ export class View {
   isLive = false
   /** Whether `error` says that the view exceeds a limit of the node. */
   isExcess = false
+  /** The check of the user for which the view waits before a live socket opens it. */
+  ticket = 0
   /** The number of open handles. */
   handles = 0
   listeners = new Listeners()

@@ -25,6 +25,7 @@ const FEW = 64
 
 export class Views {
   #connection
+  #check
   #onUpdates
   #onChange
   /** Ids are not reused, so a late item for a closed view is ignored. */
@@ -61,13 +62,19 @@ export class Views {
 
   /**
    * @param {import('../connection.js').Connection<any>} connection
+   * @param {import('./user-check.js').UserCheck} check
    * @param {(updates: Update[]) => void} onUpdates applies updates
    * @param {() => void} onChange is called in a later microtask if a view has entered or left the node's limits
    */
-  constructor(connection, onUpdates, onChange) {
+  constructor(connection, check, onUpdates, onChange) {
     this.#connection = connection
+    this.#check = check
     this.#onUpdates = onUpdates
     this.#onChange = onChange
+  }
+
+  get isEmpty() {
+    return this.#byKey.size === 0
   }
 
   all() {
@@ -84,11 +91,16 @@ export class Views {
     return this.#sent.get(id)
   }
 
-  /** Adds a handle to a view, which is opened if it has none. @param {string | undefined} room @param {string} name @param {any[]} args @param {Mode} mode */
-  acquire(room, name, args, mode) {
+  /**
+   * Adds a handle to a view. If it has none, it is opened once the ticket has passed.
+   *
+   * @param {string | undefined} room @param {string} name @param {any[]} args @param {Mode} mode @param {number} ticket
+   */
+  acquire(room, name, args, mode, ticket) {
     let view = this.find(room, name, args, mode)
     if (view === undefined) {
       view = new View(++this.#lastId, room, name, frozen(args), mode)
+      view.ticket = ticket
       if (this.#excessOf(view) !== null) this.#removeUnused()
       this.#byKey.set(view.key, view)
       this.#unsent.add(view)
@@ -119,6 +131,8 @@ export class Views {
     this.#isLive = true
     this.#credit = CREDIT_MAX
     this.#unsent = new Set(this.all())
+    // A page's first values must not wait for a second token. The check that follows hides them if the user has changed meanwhile.
+    for (const view of this.#unsent) if (!view.mode.once) view.ticket = 0
     this.#flush()
     const stale = [...this.#sent.values()]
       .filter(({ committed }) => committed !== undefined)
@@ -158,6 +172,11 @@ export class Views {
     if (this.#unsent.size <= FEW || this.#hasCredit) this.#flush()
   }
 
+  /** Sends the views that have waited for a check of the user. */
+  resume() {
+    if (this.#unsent.size > 0) this.#sendWithCredit()
+  }
+
   get #hasCredit() {
     return this.#credit > 0 && this.#unanswered.bytes <= MESSAGE_BYTES
   }
@@ -170,7 +189,7 @@ export class Views {
     const opened = []
     let hasChanged = false
     for (const view of this.#unsent) {
-      if (view.handles === 0) continue
+      if (view.handles === 0 || !this.#check.hasPassed(view.ticket)) continue
       const excess = this.#excessOf(view)
       if (view.isExcess !== (excess !== null)) {
         Object.assign(view, { committed: undefined, error: excess?.() ?? null, isExcess: excess !== null })

@@ -130,7 +130,8 @@ export class Provider {
     this.#onError = onError
     /** Editors read this. */
     this.awareness = awareness
-    this.#tail = room.view('yjsTail', [])
+    // A view that is open already may be the previous user's, if the client has not noticed a sign-in yet.
+    this.#tail = room.view('yjsTail', [], { fresh: true })
     this.#cursors = awareness && new Cursors(room, awareness, this.#report)
     this.#tail.subscribe(this.#onTail)
     this.#user = room.client.caller
@@ -138,7 +139,7 @@ export class Provider {
     this.#unsubscribe = room.client.subscribe(this.#onClient)
     doc.on('update', this.#onEdit)
     doc.on('destroy', this.close)
-    // The view may be open already. The caller gets the provider before the document changes.
+    // The view may be refused already. The caller gets the provider before the document changes.
     queueMicrotask(this.#onTail)
   }
 

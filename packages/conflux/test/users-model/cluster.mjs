@@ -15,7 +15,7 @@ export class Cluster {
   /** The numbers of the calls that took effect, by user and page. */
   pages = new Map()
 
-  /** `observer` has `userOf(token)`, and gets `hello`, `otherUser`, `performed`, `tooOld` and `violation`. */
+  /** `observer` has `userOf(token)`, and gets `hello`, `otherUser`, `performed`, `signalled`, `tooOld` and `violation`. */
   constructor(clock, observer) {
     Object.assign(this, { clock, observer })
     this.WebSocket = UsersSocket.bind(null, this)
@@ -55,6 +55,7 @@ class UsersSocket extends Socket {
     if (message.type === 'hello' || message.type === 'token') return this.#signIn(message)
     if (this.#user === null) return observer.violation(`${message.type} was sent before the welcome`)
     if (message.type === 'call') return this.#call(message)
+    if (message.type === 'signal') return observer.signalled(message.args[0], this.#user.caller)
     if (message.type === 'views' && this.#isOld) observer.violation('an old node got a list of views')
     const { close = [], open = [] } =
       { views: message, view: { open: [message] }, close: { close: [message.id] } }[message.type] ?? {}
@@ -75,7 +76,7 @@ class UsersSocket extends Socket {
     if (type === 'token' && user.caller !== this.#user.caller) return this.end('other_user')
     this.#user = user
     const limits = { views: VIEWS_MAX, messageBytes: 65_536, argumentBytes: 65_536 }
-    const features = this.#isOld ? undefined : ['views']
+    const features = this.#isOld ? undefined : ['views', 'query', 'signals']
     this.say({
       type: 'welcome',
       features,

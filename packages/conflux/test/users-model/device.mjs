@@ -109,6 +109,20 @@ class Device {
         tab.trap = { when: this.pick(['before', 'within', 'after']), state: this.pick(['frozen', 'crashed']) }
         this.enqueue(tab)
       }),
+    'freeze before an answer is stored, until the cluster has forgotten it': async () => {
+      for (const tab of this.tabs) tab.enter('crashed')
+      const tab = this.openTab()
+      await this.settle()
+      tab.run(() => this.enqueue(tab, 'reject'))
+      for (let ms = 0; ms < 100 && !this.calls.at(-1).isDecided; ms++) await this.pass(1)
+      tab.trap = { when: 'before', state: 'frozen' }
+      await this.pass(100)
+      this.clock.sleep(600_000)
+      await this.pass(600_000)
+      this.openTab()
+      await this.pass(1000)
+      this.EVENTS.thaw()
+    },
     'open or close the view': () =>
       this.inTab((tab) => {
         tab.view?.close()
@@ -243,6 +257,8 @@ class Device {
     const tab = new Tab(this)
     this.tabs.push(tab)
     tab.openedAt = ++this.tick
+    tab.reported = new Set()
+    tab.waited = new Set()
     tab.run(() => {
       const offline = this.modules.offline({
         user: () => (tab.user = this.user),
@@ -257,7 +273,9 @@ class Device {
         guest: 'g'.repeat(32),
         offline,
         onError: (error) => {
-          if (!['unauthorized', 'unreachable'].includes(error.code))
+          if (tab.reported.has(error)) this.violation('a failed call was reported twice')
+          tab.reported.add(error)
+          if (!['unauthorized', 'unreachable', 'rejected', 'failed', 'unknown'].includes(error.code))
             this.violation(`unexpected: ${error.stack}`)
         },
       })
@@ -329,6 +347,7 @@ class Device {
     tab.hasSeenSignOut ||= this.user === null
     if (tab.client.status() === 'refused' && !tab.hasSeenSignOut)
       this.violation('a tab is refused, although its user has a token')
+    this.#checkReports(tab)
     const value = tab.view?.get()
     if (value === undefined) return
     const { user, rows } = value
@@ -347,6 +366,15 @@ class Device {
       if (call.method === 'add' && call.user === user && isKnown && !rows.includes(id))
         this.violation(`the row ${id} is missing in ${rows}`)
     }
+  }
+
+  /** A call that a tab has listed as waiting, and then lists as failed, has reached its `onError`. */
+  #checkReports({ client: { outbox }, waited, reported }) {
+    for (const call of outbox.failed)
+      if (waited.has(call.args) && !reported.has(call.error))
+        this.violation(`the failure of call ${call.args[0]} was not reported`)
+    waited.clear()
+    for (const { args } of outbox.waiting) waited.add(args)
   }
 
   // The storage and the cluster call the following methods.

@@ -13,6 +13,9 @@ const RECONNECT_MS = 100
 /** A ping's interval, the silence that ends a socket, the longest latency, and a sleep that is too short to notice. */
 const AGE_MS_MAX = 5000 + 15_000 + 2000 + 15_000
 
+/** An idle page checks its user every 10 s. A token function may then take 15 s, or fail until the next ping, and a node may be silent for 15 s. */
+const PREVIOUS_USER_MS_MAX = 45_000
+
 const RECOVERY_MS = 60_000
 
 /** What the page has learned about its user since the last `reconnect`, or since a node reported another user. */
@@ -38,6 +41,10 @@ class Page {
   broken = null
   calls = []
   views = []
+  /** For each call, query and signal: the users who have been signed in since the page made it. */
+  actions = []
+  /** The last time at which each user was signed in. */
+  namedAt = new Map()
   trace = []
 
   constructor(connect, clock, random, seen) {
@@ -45,6 +52,7 @@ class Page {
     this.provider = new Provider(clock, {
       isOpaque: random() < 0.4,
       lifeMs: this.pick([20_000, 90_000, 3_600_000]),
+      answersAtOnce: random() < 0.4,
     })
     this.provider.account = this.pick(['anna', 'anna', null])
     this.cluster = new Cluster(clock, this)
@@ -100,6 +108,13 @@ class Page {
       this.EVENTS['sign in from another tab']()
       await this.pass(15_000)
     },
+    'sign in or out without a reconnect, and act at once': () => {
+      this.perform()
+      this.provider.account = this.pick(['anna', 'ben', null])
+      this.pick([this.perform, this.query, this.signal]).call(this)
+    },
+    query: () => this.query(),
+    signal: () => this.signal(),
     'break the provider': () => (this.provider.fault = this.pick(FAULTS)),
     'repair the provider': () => (this.provider.fault = null),
     'stop a node': () => this.cluster.stop(this.pick(HOSTS)),
@@ -116,6 +131,7 @@ class Page {
   async step() {
     const name = this.pick(Object.keys(this.EVENTS))
     const result = this.EVENTS[name]()
+    this.noteUser()
     const pause = this.pick([0, 0, 1, 30, 400, 3000, 20_000])
     this.trace.push(
       `${name} (${this.provider.account}, ${this.provider.fault}, ${this.client.status()}), then ${pause} ms`,
@@ -130,6 +146,9 @@ class Page {
     this.cluster.down.clear()
     this.cluster.latency = 5
     this.trace.push('repair everything')
+    // A page that was signed in does not become a guest by itself.
+    if (this.provider.account === null) this.reconnect()
+    this.noteUser()
     await this.pass(RECOVERY_MS)
     const call = this.perform()
     await this.pass(1000)
@@ -150,7 +169,38 @@ class Page {
     return this.clock.pass(ms, () => this.check())
   }
 
+  noteUser() {
+    const { named } = this.provider
+    this.namedAt.set(named, this.clock.now)
+    for (const users of this.actions) users.add(named)
+  }
+
+  /** Returns the users as whom something that the page does now may take effect. */
+  newAction() {
+    this.noteUser()
+    const users = new Set([this.provider.named])
+    this.actions.push(users)
+    return users
+  }
+
+  query() {
+    const users = this.newAction()
+    this.client.query('mine').then(
+      ({ user }) => {
+        this.count('query answered')
+        if (!users.has(user)) this.violation(`a query has returned the value of the previous user ${user}`)
+      },
+      (error) => this.count(`query ${error.code}`),
+    )
+  }
+
+  signal() {
+    this.newAction()
+    this.client.signal('cursor', [this.actions.length - 1])
+  }
+
   reconnect() {
+    this.noteUser()
     this.epoch = newEpoch(this.clock.now, false)
     this.client.reconnect()
   }
@@ -169,6 +219,7 @@ class Page {
     const isShown = epoch.first !== null && epoch.users.has(client.caller)
     const users = new Set([provider.account ?? 'guest', ...(isShown ? [client.caller] : epoch.users)])
     const call = { users, epoch: epoch.first === null ? epoch : null, madeAt: this.clock.now }
+    call.signedIn = this.newAction()
     this.calls.push(call)
     client
       .perform('add', [id])
@@ -194,16 +245,24 @@ class Page {
   }
 
   onError(error) {
-    if (!['unauthorized', 'unreachable'].includes(error.code) && error.message !== 'the provider is down')
+    const isExpected = /^the provider is down|^the token function did not return|without signals$/.test(
+      error.message,
+    )
+    if (!['unauthorized', 'unreachable'].includes(error.code) && !isExpected)
       this.violation(`unexpected error: ${error.stack}`)
   }
 
-  async token(refusal) {
+  token(refusal) {
     const { epoch, provider } = this
     if (refusal !== undefined) this.count('refusal passed')
     if (provider.fault === 'slow') epoch.users.add(provider.account ?? 'guest')
-    const token = await provider.token(refusal, this.pick([20, 1000, 20_000]))
-    const user = token === null ? 'guest' : provider.userOf(token).caller
+    const answer = provider.token(refusal, this.pick([20, 1000, 20_000]))
+    if (answer instanceof Promise) return answer.then((token) => this.noteToken(epoch, token))
+    return this.noteToken(epoch, answer)
+  }
+
+  noteToken(epoch, token) {
+    const user = token === null ? 'guest' : this.provider.userOf(token).caller
     if (token !== null || !epoch.isSignedIn) {
       epoch.users.add(user)
       epoch.first ??= user
@@ -217,6 +276,7 @@ class Page {
       clock: { now, wakeAt },
       epoch,
     } = this
+    this.namedAt.set(this.provider.named, now)
     for (const view of this.views) {
       const value = view.get()
       if (view.error()?.code === 'invalid') this.count('view over the limit')
@@ -225,6 +285,9 @@ class Page {
         this.violation(`a view shows the value of ${value.user} to ${client.caller}`)
       if (now > Math.max(epoch.startedAt, wakeAt) + RECONNECT_MS && !epoch.users.has(value.user))
         this.violation(`a view shows the previous user ${value.user}`)
+      const goneMs = now - Math.max(this.namedAt.get(value.user), wakeAt)
+      if (view.status() === 'ready' && goneMs > PREVIOUS_USER_MS_MAX)
+        this.violation(`a view is still live for ${value.user}, who left ${goneMs} ms ago`)
       if (view.status() === 'ready' && now > wakeAt + WAKE_MS && now - value.at > AGE_MS_MAX)
         this.violation(`a ready view is ${now - value.at} ms old`)
     }
@@ -246,12 +309,18 @@ class Page {
   }
 
   performed(id, caller) {
-    const { users, epoch, outcome } = this.calls[id]
+    const { users, epoch, outcome, signedIn } = this.calls[id]
+    if (!signedIn.has(caller)) this.violation(`call ${id} ran as the previous user ${caller}`)
     if (!users.has(caller) && epoch?.first !== caller)
       this.violation(`call ${id} of ${[...users].join(' or ')} ran as another user, ${caller}`)
     if (outcome !== undefined && outcome !== 'unknown')
       this.violation(`call ${id} ran after it ended as ${outcome}`)
     if (this.cluster.log.includes(id)) this.violation(`call ${id} ran twice`)
+  }
+
+  signalled(id, caller) {
+    this.count('signal sent')
+    if (!this.actions[id].has(caller)) this.violation(`a signal was sent as the previous user ${caller}`)
   }
 
   tooOld(id) {

@@ -10,19 +10,24 @@ export class Provider {
   #issued = new Map()
   #cached = null
 
-  /** Only a node can read an opaque token. */
-  constructor(clock, { isOpaque, lifeMs }) {
-    Object.assign(this, { clock, isOpaque, lifeMs })
+  /** Only a node can read an opaque token. A provider that answers at once returns no promise, unless it is slow. */
+  constructor(clock, { isOpaque, lifeMs, answersAtOnce }) {
+    Object.assign(this, { clock, isOpaque, lifeMs, answersAtOnce })
+  }
+
+  /** The user whom a token of this moment would name. */
+  get named() {
+    return this.fault === 'missing' ? 'guest' : (this.account ?? 'guest')
   }
 
   userOf = (token) => this.#issued.get(token)
 
   /** Returns the token of the moment, perhaps late. */
-  async token(refusal, delayMs) {
+  token(refusal, delayMs) {
     if (this.fault === 'throws') throw new Error('the provider is down')
     const token = this.#current(refusal)
-    if (this.fault === 'slow') await new Promise((resolve) => setTimeout(resolve, delayMs))
-    return token
+    if (this.fault === 'slow') return new Promise((resolve) => setTimeout(resolve, delayMs)).then(() => token)
+    return this.answersAtOnce ? token : Promise.resolve(token)
   }
 
   #current(refusal) {

@@ -84,6 +84,8 @@ export class ReceiptsSocket extends Socket {
 
   handle(message) {
     if (message.type === 'hello') this.#welcome(message)
+    // Each user has one token, which never expires.
+    if (message.type === 'token') this.end('other_user')
     if (message.type === 'call') this.#call(message)
     if (message.type !== 'views') return
     for (const id of message.close) this.#views.delete(id)

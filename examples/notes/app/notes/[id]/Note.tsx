@@ -21,6 +21,9 @@ export function Note({ id, initial }: { id: string; initial: Details }) {
 
   return (
     <main>
+      <Link id="home" href="/">
+        Home
+      </Link>
       <h1>{details.title}</h1>
       {caller !== null && <SharedText key={caller} room={room} user={caller} />}
       <p role="alert">{problem}</p>
