@@ -25,7 +25,7 @@ const RESULT_NESTING_MAX: usize = 32;
 const FAILURE_BODY_TIME: Duration = Duration::from_secs(2);
 
 /// The reason that a body has no result.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Flaw {
     #[error("was cut off")]
     CutOff,
@@ -103,6 +103,16 @@ impl WebhookReply {
             return Err(Flaw::TooDeep);
         }
         conflux::plain_json::from_str(text).map_err(|_| Flaw::NotJson)
+    }
+
+    /// Returns whether a body with this flaw was not meant as a result, as the "OK" of many servers is not.
+    pub(super) fn is_plain(&self, flaw: Flaw) -> bool {
+        let media_type = self.head.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+        let may_be_json = match media_type {
+            Some(media_type) => media_type.to_ascii_lowercase().contains("json"),
+            None => flaw != Flaw::NotJson,
+        };
+        !may_be_json && !self.text().0.trim_start().starts_with(['{', '['])
     }
 
     /// Returns the readable start of the body, and whether that is the whole body.
