@@ -9,10 +9,12 @@ use crate::common::{Node, Ran, TestDir, conflux, container, free, within};
 
 const ALONE: [&str; 2] = ["--listen", "127.0.0.1:0"];
 
-/// `--check` of a cluster of one.
+/// `--check` of a cluster of one, unless the options name peers.
 fn check(options: &[&[&str]]) -> Ran {
     let app = container("words.js");
-    conflux(&[&["node", &app, "--id", "a", "--cluster-size", "1", "--check"], &*options.concat()].concat(), "")
+    let options = options.concat();
+    let size: &[&str] = if options.contains(&"--peers") { &[] } else { &["--cluster-size", "1"] };
+    conflux(&[&["node", &app, "--id", "a", "--check"], size, crate::common::storage(&options), &options].concat(), "")
 }
 
 /// Certificates for these nodes.
