@@ -17,6 +17,7 @@ pub mod options;
 #[cfg(feature = "tls")]
 pub mod pem;
 pub mod platform;
+pub mod private_files;
 pub mod process;
 pub(crate) mod responder_pool;
 pub mod secret;

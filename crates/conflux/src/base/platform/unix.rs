@@ -1,9 +1,9 @@
 //! Files and clocks on Linux and macOS.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, DirBuilder, File, Metadata};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Creates a file for writing that only its owner can access. Fails if it exists.
@@ -14,6 +14,30 @@ pub fn create_private_file(path: &Path) -> io::Result<File> {
 /// Creates a directory that only its owner can access, unless it exists.
 pub(crate) fn create_private_directory(path: &Path) -> io::Result<()> {
     DirBuilder::new().mode(0o700).recursive(true).create(path)
+}
+
+/// Returns the directories for this user's secrets, the preferred one first. They may not exist.
+pub(crate) fn private_directories() -> Vec<PathBuf> {
+    let user = rustix::process::geteuid().as_raw();
+    // `sudo` and `su` may keep the HOME of another user, who could not use a directory that this user creates there.
+    let is_own = |home: &PathBuf| home.is_absolute() && home.metadata().is_ok_and(|home| home.uid() == user);
+    let in_home = std::env::home_dir().filter(is_own).map(|home| home.join(".local/state/conflux"));
+    in_home.into_iter().chain([PathBuf::from(format!("/tmp/conflux-{user}"))]).collect()
+}
+
+/// Fails unless a file or directory belongs to this user, and no other user has access.
+pub(crate) fn check_private(metadata: &Metadata) -> io::Result<()> {
+    let mode = metadata.mode() & 0o777;
+    let problem = if metadata.is_symlink() {
+        "it is a symbolic link".to_owned()
+    } else if metadata.uid() != rustix::process::geteuid().as_raw() {
+        format!("it belongs to the user {}", metadata.uid())
+    } else if mode & 0o077 != 0 {
+        format!("other users have access (mode {mode:o})")
+    } else {
+        return Ok(());
+    };
+    Err(io::Error::new(io::ErrorKind::PermissionDenied, problem))
 }
 
 /// Makes the names in a directory durable.

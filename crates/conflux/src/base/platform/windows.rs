@@ -3,12 +3,12 @@
 #![expect(unsafe_code, reason = "the standard library has no access lists, file ids, free space or processor time")]
 
 use std::ffi::{CStr, CString, c_void};
-use std::fs::{self, File};
+use std::fs::{self, File, Metadata};
 use std::io;
 use std::os::windows::ffi::OsStrExt;
 use std::os::windows::fs::OpenOptionsExt;
 use std::os::windows::io::{AsRawHandle, FromRawHandle, OwnedHandle};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::ptr::null_mut;
 use std::time::Duration;
 
@@ -52,6 +52,19 @@ pub(crate) fn create_private_directory(path: &Path) -> io::Result<()> {
     // SAFETY: the name ends with a zero, and the descriptor outlives the call.
     let created = check(unsafe { CreateDirectoryW(name.as_ptr(), &attributes(&descriptor)) });
     if path.is_dir() { Ok(()) } else { created }
+}
+
+/// Returns the directories for this user's secrets. They may not exist.
+pub(crate) fn private_directories() -> Vec<PathBuf> {
+    std::env::home_dir().map(|home| home.join(r"AppData\Local\conflux")).into_iter().collect()
+}
+
+/// Fails for a link. Other users cannot write to a profile, and each secret gets an access list when it is created.
+pub(crate) fn check_private(metadata: &Metadata) -> io::Result<()> {
+    if metadata.is_symlink() {
+        return Err(io::Error::new(io::ErrorKind::PermissionDenied, "it is a symbolic link"));
+    }
+    Ok(())
 }
 
 /// Makes the names in a directory durable, if its file system can do that and this user may write to it.
