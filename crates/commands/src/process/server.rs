@@ -53,6 +53,8 @@ pub(crate) struct ServerProgram {
     runner: PathBuf,
     memory_mb: u32,
     pub(crate) watches: bool,
+    /// Whether `NODE_ENV` defaults to `production`. Libraries turn some protections off in any other mode.
+    pub(crate) is_production: bool,
     /// The port at which each node's process accepts a debugger, by the name of the node.
     pub(crate) debug_ports: BTreeMap<String, u16>,
     /// The kinds that `--effect` names, and those that only `--effect-timeout` does.
@@ -89,6 +91,7 @@ impl ServerProgram {
             runner,
             memory_mb,
             watches: false,
+            is_production: true,
             debug_ports: BTreeMap::new(),
             webhooks: Default::default(),
             timed: Default::default(),
@@ -143,6 +146,9 @@ impl ServerProgram {
             command.arg(format!("--v8-flags={heap_limit}"));
         } else {
             command.arg(heap_limit).arg("--enable-source-maps");
+        }
+        if self.is_production && env::var_os("NODE_ENV").is_none_or(|mode| mode.is_empty()) {
+            command.env("NODE_ENV", "production");
         }
         let debug_port = self.debug_ports.get(node.id());
         command.args(debug_port.map(|port| format!("--inspect=127.0.0.1:{port}")));
