@@ -81,7 +81,7 @@ export async function startCluster(
     const { id, listen, http, users } = node
     const role =
       subject === 'single'
-        ? ''
+        ? '--in-memory'
         : `--data ${id}${nodes.indexOf(node) < 3 ? '' : ` --learner --listen ${listen}`}`
     const size = subject === 'single' || ids.length === 1 ? '--cluster-size 1' : ''
     const own = `--id ${id} ${role} ${size} --peers ${peers} --http ${http} --users ${users} --guests --user-rate 1000000 --address-rate 1000000`

@@ -53,7 +53,7 @@ export function fail(why) {
 export async function start(program, args, variables) {
   const log = join(directory, `${started++}.log`)
   const output = openSync(log, 'w')
-  const env = { ...process.env, NODE_ENV: 'production', ...variables }
+  const env = { ...process.env, NODE_ENV: 'production', CONFLUX_OPEN_HTTP: '1', ...variables }
   const server = spawn(program, args, { cwd: directory, env, stdio: ['ignore', output, output] })
   await once(server, 'spawn')
   const pid = Number(server.pid)

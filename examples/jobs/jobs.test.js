@@ -45,7 +45,7 @@ test('the queue retries mails and keeps dead letters', async (t) => {
   const port = await freePort()
   const queue = launch(await argumentsFor(port, path.join(directory, 'a')), {
     cwd: import.meta.dirname,
-    env: { SMTP_URL: `smtp://127.0.0.1:${smtp.server.address().port}` },
+    env: { SMTP_URL: `smtp://127.0.0.1:${smtp.server.address().port}`, CONFLUX_OPEN_HTTP: '1' },
   })
   t.after(async () => {
     await queue.stop('SIGTERM')

@@ -56,7 +56,7 @@ impl Cluster {
             );
             let mut command = Command::new(&program);
             command.arg("node").args(script.map(|_| "bank.js")).args(flags.split(' ')).args(more);
-            command.env("BENCH_CONTAINER", "bank").current_dir(cluster.directory.path());
+            command.env("BENCH_CONTAINER", "bank").env("CONFLUX_OPEN_HTTP", "1").current_dir(cluster.directory.path());
             cluster.nodes.push(Server::start_logged(&mut command, log).map_err(cannot_run)?);
         }
         let startup = Startup::begin();

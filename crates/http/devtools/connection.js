@@ -11,7 +11,7 @@ async function askAccess() {
   const { status, headers, body } = await request('/inspect/access', { node: null, timeout: 5000 })
   if (body.error) throw new ApiError(status, body.error)
   /** @type {import('./app.js').DevCluster | null} */
-  const cluster = headers.has('conflux-dev') ? await get('/dev/cluster', { node: null }) : null
+  const cluster = headers.has('conflux-dev') && body.role ? await get('/dev/cluster', { node: null }) : null
   update({
     cluster,
     node: cluster && livingNode(cluster),
@@ -68,6 +68,18 @@ export async function connect() {
   poll(document.body, refresh, { every: 500 })
 }
 
+/** Moves the token of the link that a node prints into the tab's storage. Returns whether the address had one. */
+export function takeTokenOfLink() {
+  const given = new URLSearchParams(location.hash.slice(1))
+  const token = given.get('token')
+  if (token === null) return false
+  setToken(/^[!-~]+$/.test(token) ? token : null)
+  // A link that is copied from the address bar must not give access.
+  given.delete('token')
+  history.replaceState(history.state, '', `#${given}`)
+  return true
+}
+
 /** Reloads the page, so that no data stays on it. */
 export function signOut() {
   setToken(null)
@@ -85,7 +97,9 @@ export function mountSignIn(root) {
       setToken(token.value.trim())
       await askAccess()
       if (app.role === null)
-        throw new Error('The node does not accept this token. Check it against the node’s token file.')
+        throw new Error(
+          'The node does not accept this token. Without a token file, it has a new one at each start.',
+        )
       token.value = ''
       fill(problem)
       document.getElementById(`tab-${app.tab}`)?.focus()
@@ -101,9 +115,11 @@ export function mountSignIn(root) {
         { class: 'stack' },
         submit,
         muted(
-          'Use one from its ',
+          'Open the link that the node has printed, or enter the output of ',
+          code('conflux token'),
+          '. If the node has a ',
           code('--token-file'),
-          '. The role ',
+          ', use a token from that file. The role ',
           code('read'),
           ' is enough to inspect the node.',
         ),

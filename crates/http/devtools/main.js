@@ -3,7 +3,7 @@
 import * as actions from './actions.js'
 import * as activity from './activity.js'
 import { app, may, subscribe, update } from './app.js'
-import { connect, mountSignIn, signOut } from './connection.js'
+import { connect, mountSignIn, signOut, takeTokenOfLink } from './connection.js'
 import { badge, button, h, iconButton, notice, prose, render } from './dom.js'
 import * as editions from './editions.js'
 import { syncFragment } from './fragment.js'
@@ -195,6 +195,9 @@ subscribe(['role'], () => {
   document.title = `${app.cluster?.file ?? location.host} · conflux devtools`
 })
 
+takeTokenOfLink()
+// The link of a restarted node differs only in its fragment, so the browser does not load the page again.
+addEventListener('hashchange', () => takeTokenOfLink() && location.reload())
 syncFragment(TABS.map(([tab]) => tab))
 mountSignIn(byId('sign-in'))
 void connect()

@@ -8,6 +8,7 @@ use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 
+pub use crate::auth::guard::access_report;
 use crate::auth::guard::{OriginCheck, check_origin};
 use crate::config::options::Options;
 use crate::protocol::response::Refused;

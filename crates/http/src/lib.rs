@@ -34,7 +34,7 @@
 //!
 //! # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let node = Node::builder(Counter, "a").cluster_size(1).channel(MemoryChannel::new()).open().await?;
-//! let options = Options::default();               // no tokens: for this machine only
+//! let options = Options::default();               // for this user's programs on this machine
 //! let application = Router::new()
 //!     .route("/", get(|| async { "the application's own page" }))
 //!     .nest("/conflux", router(Arc::new(node.clone()), &options));
@@ -61,11 +61,11 @@
 //! ```
 //!
 //! # Access control
-//! Without tokens ([`Access::Loopback`], the default), the router serves only requests that come from this machine and
-//! name it in `Host`, and [`serve`] refuses to listen on other addresses. A page from another site, opened in a browser
-//! on this machine, can neither read the state nor call methods. If axum serves the router, use
-//! `into_make_service_with_connect_info::<SocketAddr>()`; otherwise the peer is unknown and every request is
-//! refused.
+//! By default ([`Access::Owner`]), every request except the health checks needs a token that the process creates. [`serve`]
+//! writes it into a file that only this user can read, where [`client`] and the `conflux` commands find it by the address.
+//! The router also serves only requests that come from this machine and name it in `Host`, and [`serve`] refuses to listen
+//! on other addresses. If axum serves the router, call [`OwnerToken::publish`], and use
+//! `into_make_service_with_connect_info::<SocketAddr>()`; otherwise the peer is unknown and every request is refused.
 //!
 //! With [`Access::Tokens`], every request carries a bearer token that has a [`Role`]. An application with its own users
 //! chooses [`Access::Application`] and protects the router itself. The application's own routes are not protected
@@ -113,6 +113,7 @@ pub use config::tokens::{Role, TokenError, Tokens};
 pub use embed::{performed, status_of};
 pub use handlers::metrics::metrics_text;
 pub use protocol::event_id::{EventId, EventIdError};
+pub use protocol::owner_token::{FoundToken, OwnerToken};
 #[doc(hidden)]
 pub use protocol::repair::{HoldReport, parse_digest};
 pub use protocol::status::{

@@ -9,7 +9,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use conflux::metrics::EffectMetrics;
 use conflux::{Event, Index, JsonNode, Metrics, Node, PastOutcome, RequestId, RoomName, Subscription};
 use conflux_http::functions::{Functions, PrivateSocket};
-use conflux_http::{Access, MemberReport, NodeReport, Options, ServeError, Tokens, router, serve, with_pages_except};
+use conflux_http::{
+    Access, MemberReport, NodeReport, Options, OwnerToken, ServeError, Tokens, router, serve, with_pages_except,
+};
 use futures_util::FutureExt;
 use serde::Deserialize;
 use serde_json::Value;
@@ -317,12 +319,12 @@ impl OpenNode {
         private: Vec<PathBuf>,
     ) -> Result<String, String> {
         let access = match tokens {
-            None => Access::Loopback,
+            None => Access::default(),
             Some(file) => Access::Tokens(Arc::new(Tokens::load(Path::new(file)).map_err(|error| error.to_string())?)),
         };
         let options = Options { access, cors: cors.into(), ..Options::default() };
         let (listener, address) = bind(host, port).await?;
-        if !address.ip().to_canonical().is_loopback() && matches!(options.access, Access::Loopback) {
+        if !address.ip().to_canonical().is_loopback() && options.access.is_local() {
             return Err(format!(
                 "{address} can be reached from other machines: give a file of tokens, or listen at 127.0.0.1"
             ));
@@ -331,8 +333,10 @@ impl OpenNode {
         if let Some(directory) = checked_directory(www)? {
             routes = with_pages_except(routes, directory, private);
         }
-        let closed = self.closed();
-        self.run_server(address, async move { serve(listener, routes, &options, closed).await })
+        let token = matches!(options.access, Access::Owner).then(OwnerToken::text);
+        let file = token.map(|_| OwnerToken::publish(address)).transpose().map_err(|error| error.to_string())?;
+        let closed = self.closed().map(|()| drop(file));
+        self.run_server(address, token, async move { serve(listener, routes, &options, closed).await })
     }
 
     /// Starts the server for end users' browsers, and returns the bound address.
@@ -355,7 +359,7 @@ impl OpenNode {
         log::start();
         let server = conflux_http::users::Server::new(listener, &options).tls(certificate);
         let routes = conflux_http::users::router(Arc::new(self.node.clone()), options);
-        self.run_server(address, server.serve(routes, self.closed()))
+        self.run_server(address, None, server.serve(routes, self.closed()))
     }
 
     fn functions(&self) -> Arc<Functions> {
@@ -390,10 +394,11 @@ impl OpenNode {
         async move { drop(closing.wait_for(|closing| *closing).await) }
     }
 
-    /// Runs a server in the background, and returns its address as JSON.
+    /// Runs a server in the background, and returns its address and the token that it has created as JSON.
     fn run_server(
         &self,
         address: SocketAddr,
+        token: Option<&str>,
         server: impl Future<Output = Result<(), ServeError>> + Send + 'static,
     ) -> Result<String, String> {
         let server = tokio::spawn(async move {
@@ -402,7 +407,9 @@ impl OpenNode {
             }
         });
         self.servers.lock().unwrap_or_else(PoisonError::into_inner).push(server);
-        json(&BTreeMap::from([("host", address.ip().to_string()), ("port", address.port().to_string())]))
+        let mut answer = BTreeMap::from([("host", address.ip().to_string()), ("port", address.port().to_string())]);
+        answer.extend(token.map(|token| ("token", token.to_owned())));
+        json(&answer)
     }
 }
 

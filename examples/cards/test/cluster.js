@@ -49,7 +49,7 @@ export async function createCluster({ hook, secret, app = 'app.ts' }) {
         '--effect',
         `result=${hook}`,
       ]
-      program = launch(args, { cwd: ROOT, env: { CONFLUX_EFFECT_SECRET: secret } })
+      program = launch(args, { cwd: ROOT, env: { CONFLUX_EFFECT_SECRET: secret, CONFLUX_OPEN_HTTP: '1' } })
       await program.until(`node ${id} to know a leader`, async () => (await status())?.leader)
     }
 

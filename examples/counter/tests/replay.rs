@@ -25,6 +25,7 @@ fn incident() -> PathBuf {
     drop(std::fs::remove_file(&file));
     let mut command = Command::new(env!("CARGO_BIN_EXE_conflux-example-counter"));
     command.args(["node", "--id", "a", "--cluster-size", "1", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
+    command.arg("--in-memory");
     let mut node = Running::start(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()));
     let at = node.stderr_lines().value_after("serves http://");
     for number in ["5", "7"] {

@@ -3,8 +3,8 @@
 use std::error::Error;
 
 use conflux::{MemoryChannel, Node};
-use conflux_http::ServeError;
 use conflux_http::client::{Client, ClientError};
+use conflux_http::{OwnerToken, ServeError};
 use serde_json::json;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
@@ -77,7 +77,9 @@ fn customers_and_operators([first, second]: &[String; 2]) -> Result<(), Box<dyn 
         Err(ClientError::Refused { refusal, .. }) => println!("an invalid call is rejected: {}", refusal.message),
         other => return Err(format!("expected a rejection of 150 percent, got {other:?}").into()),
     }
-    let reply = ureq::post(format!("{second}/launch/new-checkout")).send_empty()?.into_body().read_to_string()?;
+    let launch = ureq::post(format!("{second}/launch/new-checkout"));
+    let launch = launch.header("authorization", format!("Bearer {}", OwnerToken::text()));
+    let reply = launch.send_empty()?.into_body().read_to_string()?;
     println!("the shop's own route, at the second instance: {reply}");
     println!("there: {}", seen(second)?);
     // A page of another site, in a browser on the operator's machine.

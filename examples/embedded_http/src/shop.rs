@@ -19,7 +19,7 @@ pub(crate) async fn serve(
     node: Node<Flags>,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), ServeError> {
-    // Without tokens, what changes a flag is for programs of this machine only, and not for pages that its browser shows.
+    // By default, a change of a flag needs the token that this process creates. The programs of its user find that token.
     // `Access::Tokens` lets others in, and `Access::Application` leaves it to a layer of the application's own.
     let options = Options::default();
     let operators = Router::new().route("/launch/{flag}", post(launch));

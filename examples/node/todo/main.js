@@ -6,8 +6,10 @@ import { openNodes } from './nodes.js'
 const vite = await createServer({ root: import.meta.dirname })
 await vite.listen()
 const [page] = vite.resolvedUrls?.local ?? []
-const nodes = await openNodes(vite.config.env.VITE_NODES.split(','), { origins: [new URL(page).origin] })
-console.log(`the page: ${page}`)
+const { nodes, token } = await openNodes(vite.config.env.VITE_NODES.split(','), {
+  origins: [new URL(page).origin],
+})
+console.log(`the page: ${page}#token=${token}`)
 console.log('press Enter to close a node')
 process.stdin.once('data', async () => {
   await nodes[0].close()

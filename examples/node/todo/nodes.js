@@ -2,7 +2,8 @@ import conflux from 'conflux'
 import * as todo from './todo.js'
 
 /**
- * Opens a cluster in this process. Each node serves HTTP at one of the addresses.
+ * Opens a cluster in this process. Each node serves HTTP at one of the addresses. Resolves with the nodes, and with the token that
+ * their pages need.
  *
  * @param {string[]} addresses
  * @param {{ origins?: string[], www?: string }} options `origins`: other pages that may call the nodes. `www`: the directory of a page
@@ -19,11 +20,11 @@ export async function openNodes(addresses, { origins = [], www }) {
   )
   // A page that one node serves calls the other nodes, too.
   const cors = [...addresses, ...origins]
-  await Promise.all(
+  const [{ token }] = await Promise.all(
     nodes.map((node, i) => {
       const { hostname, port } = new URL(addresses[i])
       return node.listen({ host: hostname, port: Number(port), cors, www })
     }),
   )
-  return nodes
+  return { nodes, token }
 }

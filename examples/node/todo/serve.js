@@ -5,5 +5,5 @@ import { openNodes } from './nodes.js'
 
 loadEnv('production')
 const addresses = String(process.env.VITE_NODES).split(',')
-await openNodes(addresses, { www: process.argv[2] })
-console.log(`the page: ${addresses.join(' or ')}`)
+const { token } = await openNodes(addresses, { www: process.argv[2] })
+console.log(`the page: ${addresses.map((address) => `${address}/#token=${token}`).join(' or ')}`)

@@ -55,7 +55,7 @@ export async function createCluster({ flags = [], env: variables = {}, root = RO
       ]
       const env = { ...SECRETS, FILES_DIRECTORY: path.join(directory, 'files'), SITES: site, ...variables }
       // The group includes the server's process, which a crash of the machine would end, too.
-      program = launch(args, { cwd: root, env, group: true })
+      program = launch(args, { cwd: root, env: { CONFLUX_OPEN_HTTP: '1', ...env }, group: true })
       await program.ready(`${site}/readyz`)
       await program.ready(`${site}/api/auth/ok`)
     }

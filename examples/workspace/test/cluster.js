@@ -57,7 +57,7 @@ export async function createCluster(settings) {
         ...settings,
       }
       // The group includes the server's process, which a crash of the machine would end, too.
-      program = launch(args, { cwd: ROOT, env, group: true })
+      program = launch(args, { cwd: ROOT, env: { CONFLUX_OPEN_HTTP: '1', ...env }, group: true })
       await program.ready(`${site}/readyz`)
       await program.ready(`${site}/api/auth/ok`)
     }

@@ -9,6 +9,7 @@
 //     /etc/conflux                 the node's id, the certificates, the key of the backup, and the released generation
 //     /var/lib/conflux/data        the node's data
 //     /var/lib/conflux/files       the files that the commands of operators have written
+//     /var/lib/conflux/.local      the tokens of the operators' port
 
 import net from 'node:net'
 import { quoted } from './machine.js'
@@ -32,6 +33,8 @@ export const PARCEL_HOST = 'parcels.conflux.internal'
 export const KEY = '/etc/conflux/keep.key'
 export const UNIT = '/etc/systemd/system/conflux.service'
 export const OPERATORS = '127.0.0.1:8001'
+/** The node's private directory, in the home of the user conflux. */
+export const SECRETS = '/var/lib/conflux/.local/state/conflux'
 export const LOCAL_URL = 'http://127.0.0.1:3001'
 export const HEADER = '# `conflux deploy` writes this file, and overwrites any change.'
 
@@ -40,7 +43,7 @@ export const usersOf = (machine) => (machine.isPrivate ? machine.at(3000) : '127
 
 /** Returns the start of a command that runs in a release as the application's user. @param {string} [release] */
 export const inRelease = (release) =>
-  `runuser -u conflux -- env TMPDIR=/var/tmp sh ${HOME}/${release === undefined ? 'current' : `releases/${release}`}/.run`
+  `runuser -u conflux -- env TMPDIR=/var/tmp CONFLUX_AT=${OPERATORS} sh ${HOME}/${release === undefined ? 'current' : `releases/${release}`}/.run`
 
 /** Returns a command that replaces a file atomically. @param {string} file @param {string} content @param {string} [owner] who alone can read it */
 export function written(file, content, owner) {

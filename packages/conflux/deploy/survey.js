@@ -1,7 +1,7 @@
 // Asks a machine what it has, and how its node is. Nothing here changes it.
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import { DATA, HEADER, HOME, KEY, OPERATORS, UNIT, usersOf } from './layout.js'
+import { DATA, HEADER, HOME, KEY, OPERATORS, SECRETS, UNIT, usersOf } from './layout.js'
 import { indented, refuse, say } from './report.js'
 
 /** @typedef {import('./machine.js').Machine} Machine */
@@ -13,6 +13,10 @@ const PATIENCE_MS = 60_000
 const CATCH_UP_MS = 3_600_000
 
 const CURL = 'curl --silent --fail --globoff --noproxy "*" --max-time 5'
+
+/** Returns a command that asks the operators' port. The token goes through a pipe, because all users can see arguments. @param {string} route */
+const askNode = (route) =>
+  `runuser -u conflux -- sed 's/^/Authorization: Bearer /' ${SECRETS}/${OPERATORS.replace(':', '-')}.token | ${CURL} --header @- http://${OPERATORS}${route}`
 
 /** The command that prints each fact. */
 const FACTS = {
@@ -100,7 +104,7 @@ export async function healthOf(machine) {
   const { service, ready, status } = await outputsOf(machine, {
     service: 'systemctl show conflux --property SubState --value',
     ready: `${CURL} http://${usersOf(machine)}/readyz >/dev/null && echo yes`,
-    status: `${CURL} http://${OPERATORS}/status`,
+    status: askNode('/status'),
   })
   return {
     isUp: service.trim() === 'running',
@@ -117,7 +121,7 @@ export async function clockOf(machine) {
 
 /** Returns the last moment before the cluster's latest migration, if it had one. @param {Machine} machine */
 export async function timeBeforeMigration(machine) {
-  const { answer } = await outputsOf(machine, { answer: `${CURL} http://${OPERATORS}/editions` })
+  const { answer } = await outputsOf(machine, { answer: askNode('/editions') })
   /** @type {{ converted: boolean, time_ms: number }[]} */
   const editions = answer === '' ? [] : JSON.parse(answer).editions
   const migration = editions.findLast(({ converted }) => converted)

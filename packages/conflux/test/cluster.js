@@ -4,6 +4,7 @@
 const { after } = require('node:test')
 const conflux = require('..')
 const { words } = require('./words')
+require('./open-http')
 
 /** @type {{ close: () => Promise<unknown> }[]} */
 const open = []

@@ -11,6 +11,7 @@ import { fileURLToPath } from 'node:url'
 import axe from 'axe-core'
 import { launch, until } from 'conflux/testing'
 import puppeteer from 'puppeteer-core'
+import './open-http.js'
 
 /** @typedef {import('puppeteer-core').Page} Page */
 /** @typedef {import('node:test').TestContext} TestContext */

@@ -315,6 +315,7 @@ test('the role read gets no arguments, edits or Perform', async (t) => {
     'app.js',
     '--id',
     'a',
+    '--in-memory',
     '--listen',
     listen,
     '--cluster-size',

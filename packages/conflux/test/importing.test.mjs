@@ -24,6 +24,7 @@ test('the files of the guide are imported', async (t) => {
     'app.js',
     '--id',
     'a',
+    '--in-memory',
     '--cluster-size',
     '1',
     '--listen',

@@ -101,9 +101,9 @@ test('nodes connect through an application server, and a busy leader stays', asy
 
 test('a node serves over HTTP', async () => {
   const node = opened({ ...words, id: 'a', clusterSize: 1, channel: { name: 'memory', channelName: 'http' } })
-  const { host, port } = await node.listen()
+  const { host, port, token } = await node.listen()
   const at = `http://${host}:${port}`
-  const headers = { 'content-type': 'application/json' }
+  const headers = { 'content-type': 'application/json', authorization: `Bearer ${token}` }
   const answer = await fetch(`${at}/perform`, {
     method: 'POST',
     body: '{"method":"append","args":["one"]}',
@@ -112,7 +112,7 @@ test('a node serves over HTTP', async () => {
   assert.equal(answer.status, 200)
   // The answer and the state reach this thread by different ways.
   assert.deepEqual(await node.linearizableState(), ['one'])
-  assert.match(await (await fetch(`${at}/state`)).text(), /"state":\["one"\]/)
+  assert.match(await (await fetch(`${at}/state`, { headers })).text(), /"state":\["one"\]/)
   await assert.rejects(node.listen({ host: '0.0.0.0' }), {
     message: /can be reached from other machines: give a file of tokens/,
   })

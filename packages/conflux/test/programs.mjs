@@ -9,6 +9,7 @@ import { freePort, launch, until } from 'conflux/testing'
 import { connect } from 'conflux/users'
 import { WebSocket } from 'ws'
 import { built, programEnvironment } from '../lib/native.js'
+import './open-http.js'
 
 /** The variables with which the package starts the program. */
 export const BY_NODE = (({ CONFLUX_NODE, CONFLUX_BUNDLER }) => ({ CONFLUX_NODE, CONFLUX_BUNDLER }))(
@@ -96,6 +97,7 @@ export class Programs {
       '--listen',
       `tcp://127.0.0.1:${await freePort()}`,
     ]
+    if (!flags.some((flag) => flag.startsWith('--data'))) own.push('--in-memory')
     return this.serving([...own, '--users', '127.0.0.1:0', ...flags], env)
   }
 

@@ -48,16 +48,12 @@ class Terminals {
     PACKAGE,
     npm_config_offline: 'true',
     npm_config_audit: 'false',
+    CONFLUX_OPEN_HTTP: '',
   }
   /** @type {import('conflux/testing').Program[]} */
   #jobs = []
   /** The running servers by name. */
   servers = new Map()
-
-  /** @param {string} address replaces the default address of commands */
-  constructor(address) {
-    this.#env.CONFLUX_AT = address
-  }
 
   /** @param {string} line */
   #spawn(line) {
@@ -241,7 +237,7 @@ async function browserSteps(t, terminals, url) {
       await choose(anna, 5, 'free')
       // A slow page may skip the short hold, so the devtools prove that it began and ended.
       const devtools = await browser.newPage({ type: 'window' })
-      await devtools.goto((await terminals.prints('dev', /devtools: (http:\S+\/devtools\/)/))[1])
+      await devtools.goto((await terminals.prints('dev', /devtools: (http:\S+)\n/))[1])
       await shows(devtools, 'body', /timer expire\s+tickets/)
       await devtools.close()
       await Promise.all(windows.map((page) => sees(page, 5, 'free')))
@@ -262,7 +258,7 @@ async function browserSteps(t, terminals, url) {
 test('two guests book seats through every step of the tutorial', { timeout: 3 * WAIT.timeout }, async (t) => {
   const page = fs.readFileSync(PAGE, 'utf8')
   const ports = await freePortsFor(page)
-  const terminals = new Terminals(`http://127.0.0.1:${ports[8001]}`)
+  const terminals = new Terminals()
   t.after(() => terminals.close())
   // Detached processes would outlive an interrupted test.
   process.once('exit', () => terminals.close())

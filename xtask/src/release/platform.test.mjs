@@ -203,6 +203,7 @@ test('three nodes with disks lose nothing when they are killed', async () => {
     listen,
     '--http',
     http,
+    '--open-http',
     '--www',
     'www',
     '--history',

@@ -38,8 +38,10 @@ impl Watched {
 /// A node of its own behind this command, which becomes the node.
 fn node(before: &[&str], options: &[&str]) -> Command {
     let app = container("words.js");
-    let words = [before, &[env!("CARGO_BIN_EXE_conflux"), "node", &app], options].concat();
+    let words =
+        [before, &[env!("CARGO_BIN_EXE_conflux"), "node", &app], options, crate::common::storage(options)].concat();
     let mut command = Command::new(words[0]);
+    command.env("CONFLUX_OPEN_HTTP", "1");
     command.args(&words[1..]).stdin(Stdio::null()).stdout(Stdio::null());
     // The system could give a port of its own choice to another process as soon as the node has exited.
     let listen = free_address();

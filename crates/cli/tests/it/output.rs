@@ -6,7 +6,7 @@ use crate::common::{TestDir, closed, conflux, conflux_into, container, full};
 fn closed_output_exits_quietly_and_full_output_is_reported() {
     let place = TestDir::new("output");
     let app = container("words.js");
-    let node = ["node", &app, "--id", "a", "--cluster-size", "1", "--listen", "127.0.0.1:0", "--check"];
+    let node = ["node", &app, "--id", "a", "--cluster-size", "1", "--listen", "127.0.0.1:0", "--in-memory", "--check"];
     for (run, output) in [("closed", closed as fn() -> _), ("full", full)] {
         let init = place.path(&format!("{run}-app"));
         let tls = place.path(&format!("{run}-tls"));

@@ -29,7 +29,7 @@ fn each_node_gets_its_files_and_a_command() {
     let commands: Vec<_> = ran.stdout.lines().filter(|line| line.contains("conflux node")).collect();
     assert_eq!(commands.len(), 3, "{}", ran.stdout);
     let expected = format!(
-        "  conflux node app.js --id b --listen tcp://127.0.0.1:7002 --peers 'a=127.0.0.1:7001,Node C=127.0.0.1:7003' \
+        "  conflux node app.js --id b --data data/b --listen tcp://127.0.0.1:7002 --peers 'a=127.0.0.1:7001,Node C=127.0.0.1:7003' \
          --tls-cert {0}b.pem --tls-key {0}b-key.pem --tls-ca {0}ca.pem",
         tls.path("")
     );

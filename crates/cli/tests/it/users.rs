@@ -161,7 +161,8 @@ fn start_and_check_refuse_the_same_options() {
         (&seats, "--users 127.0.0.1:3000 --guests --http 127.0.0.1:3000", "a port of their own"),
         (&words, "--users 127.0.0.1:0 --guests", "export const views"),
     ] {
-        let start: Vec<&str> = ["node", app.as_str()].into_iter().chain(ALONE).chain(options.split(' ')).collect();
+        let start: Vec<&str> =
+            ["node", app.as_str(), "--in-memory"].into_iter().chain(ALONE).chain(options.split(' ')).collect();
         conflux(&[&start[..], &["--check"]].concat(), "").refused_with(&[expected]);
         conflux(&start, "").refused_with(&[expected]);
     }
@@ -179,7 +180,8 @@ fn a_public_folder_with_code_or_secrets_is_refused() {
     conflux(&["dev", &app, "--users", "127.0.0.1:0", "--www", &place.path("")], "")
         .refused_with(&["seats.js, a file of the container", "a separate folder"]);
     let www = pages.path("");
-    let start = [&["node", &app, "--users", "127.0.0.1:0", "--guests", "--www", &www], &ALONE[..]].concat();
+    let start =
+        [&["node", &app, "--in-memory", "--users", "127.0.0.1:0", "--guests", "--www", &www], &ALONE[..]].concat();
     conflux(&[&start[..], &["--data", &data]].concat(), "").refused_with(&[&data, "a separate folder"]);
     let tokens = ["--issuer", "https://127.0.0.1", "--audience", "seats", "--issuer-key", &key];
     conflux(&[&start[..], &tokens[..]].concat(), "").refused_with(&[&key, "a separate folder"]);

@@ -198,8 +198,10 @@ fn command(at: usize, name: &str, files: &TlsFiles, names: &[String]) -> String 
         .collect();
     let peers = if others.is_empty() { "NAME=HOST:PORT".to_owned() } else { quoted(&others.join(",")) };
     format!(
-        "conflux node app.js --id {} --listen tcp://127.0.0.1:{} --peers {peers} --tls-cert {} --tls-key {} --tls-ca {}",
+        "conflux node app.js --id {} --data {} --listen tcp://127.0.0.1:{} --peers {peers} --tls-cert {} --tls-key {} \
+         --tls-ca {}",
         quoted(name),
+        quoted(&format!("data/{name}")),
         port(at),
         quoted(&files.cert.display().to_string()),
         quoted(&files.key.display().to_string()),

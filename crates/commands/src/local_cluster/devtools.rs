@@ -2,7 +2,7 @@
 //! controls that kill nodes and disturb the network.
 
 use std::collections::BTreeMap;
-use std::future::pending;
+use std::future::{pending, ready};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -10,12 +10,12 @@ use axum::Router;
 use axum::body::to_bytes;
 use axum::extract::{Request, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
-use axum::http::{HeaderValue, StatusCode, Uri};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
 use conflux::JsonNode;
-use conflux_http::Options;
-use conflux_http::devtools::{guarded, page};
+use conflux_http::devtools::{access_report, guarded, page};
+use conflux_http::{Access, Options, OwnerToken, Role, guard};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
@@ -23,6 +23,7 @@ use tokio::sync::{mpsc, oneshot};
 use tower_service::Service;
 
 use crate::input::meta_command::{DelayTooLong, check_delay};
+use crate::local_cluster::http_server::{devtools_link, publish_token};
 use crate::local_cluster::names::name_of;
 use crate::ui::exit::Refusal;
 use crate::ui::output::tell;
@@ -102,34 +103,45 @@ impl DevtoolsState {
 
 /// The cluster's handle to the server, which runs until the process ends.
 pub(crate) struct Devtools {
-    pub(crate) address: SocketAddr,
+    pub(crate) link: String,
     /// The controls that clients send, until the session takes this receiver.
     pub(crate) controls: Option<mpsc::Receiver<ControlRequest>>,
     shared: DevtoolsState,
+    options: Options,
+    _token_file: Option<OwnerToken>,
 }
 
 impl Devtools {
     /// Starts the server for `size` nodes that run `file`. All nodes are down until [`Devtools::set_node`] is called.
-    pub(crate) fn serve(listener: TcpListener, address: SocketAddr, file: String, size: usize) -> Devtools {
+    pub(crate) fn serve(
+        listener: TcpListener,
+        address: SocketAddr,
+        access: Access,
+        file: String,
+        size: usize,
+    ) -> Result<Devtools, Refusal> {
+        let token_file = publish_token(&access, address)?;
+        let link = devtools_link(&access, address);
         let nodes = (0..size).map(|nth| NodeOverview { name: name_of(nth).to_string(), up: false, wiped: false });
         let overview = Overview { file, nodes: nodes.collect(), groups: None, delay_ms: 0 };
         let (controls, requests) = mpsc::channel(1);
         let published = Arc::new(Mutex::new(Published { overview, routes: BTreeMap::new() }));
         let shared = DevtoolsState { published, controls };
         // `--cors` does not apply here, so that `--cors '*'` does not let every site wipe the nodes.
-        let options = Options::default();
+        let options = Options { access, ..Options::default() };
         let router = router(shared.clone(), &options);
+        let served = options.clone();
         tokio::spawn(async move {
-            if let Err(error) = conflux_http::serve(listener, router, &options, pending()).await {
+            if let Err(error) = conflux_http::serve(listener, router, &served, pending()).await {
                 tell!("the devtools at {address} stopped: {error}");
             }
         });
-        Devtools { address, controls: Some(requests), shared }
+        Ok(Devtools { link, controls: Some(requests), shared, options, _token_file: token_file })
     }
 
     /// Routes `/nodes/<name>/` to `node`. `None` marks the node as down.
     pub(crate) fn set_node(&self, name: &str, node: Option<&Arc<dyn JsonNode>>, wiped: bool) {
-        let routes = node.map(|node| conflux_http::router(node.clone(), &Options::default()));
+        let routes = node.map(|node| conflux_http::router(node.clone(), &self.options));
         let mut published = self.shared.lock();
         if let Some(shown) = published.node(name) {
             shown.up = node.is_some();
@@ -151,10 +163,11 @@ impl Devtools {
 }
 
 fn router(shared: DevtoolsState, options: &Options) -> Router {
-    let own: Router = Router::new()
-        .route("/inspect/access", get(access))
-        .route("/dev/cluster", get(cluster))
-        .route("/dev/control", post(control))
+    let access = options.access.clone();
+    let report = move |headers: HeaderMap| ready(marked_as_dev(access_report(&access, &headers)));
+    let controls = Router::new().route("/dev/cluster", get(cluster)).route("/dev/control", post(control));
+    let own: Router = guard(controls, Role::Admin, options)
+        .route("/inspect/access", get(report))
         .method_not_allowed_fallback(|| async {
             refuse(
                 StatusCode::METHOD_NOT_ALLOWED,
@@ -164,10 +177,6 @@ fn router(shared: DevtoolsState, options: &Options) -> Router {
         })
         .with_state(shared.clone());
     guarded(page(options).merge(own).fallback(move |request: Request| forward(shared.clone(), request)), options)
-}
-
-async fn access() -> Response {
-    marked_as_dev(respond(StatusCode::OK, &json!({"tokens": false, "role": "admin"})))
 }
 
 /// Adds the header from which the page learns that it runs in `dev`.

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use clap::Args;
 use conflux::JsonNode;
+use conflux::private_files::HeldSecret;
 use conflux_core::NodeName;
 use conflux_http::users::{Certificate, Overlay, UserOptions};
 use conflux_http::{Limits, Options};
@@ -21,8 +22,9 @@ use crate::args::users::{UserArguments, UserSettings};
 use crate::container::factory::Factory;
 use crate::local_cluster::container_files::unpublished;
 use crate::local_cluster::devtools::Devtools;
-use crate::local_cluster::http_server::{HttpServer, check_web_options, check_www};
+use crate::local_cluster::http_server::{HttpServer, check_web_options, check_www, local_access};
 use crate::local_cluster::names::name_of;
+use crate::local_cluster::project::{Runner, RunningNodes, project_folder, working_directory};
 use crate::local_cluster::user_server::{UserServer, check_public, check_views};
 use crate::process::server::{ServerProcess, ServerProgram};
 use crate::ui::exit::Refusal;
@@ -46,6 +48,9 @@ pub(crate) struct DevHttpOptions {
     /// piped input ends
     #[arg(long, value_name = "HOST:PORT")]
     http: Option<String>,
+    /// Let every program on this machine use --http and the devtools without a token, as CONFLUX_OPEN_HTTP=1 does
+    #[arg(long)]
+    open_http: bool,
     /// Origins whose pages may call the nodes, such as http://localhost:5173; `*` for all
     #[arg(long, value_name = "ORIGIN,...", value_delimiter = ',')]
     cors: Vec<String>,
@@ -80,6 +85,7 @@ pub(crate) struct DevHttp {
     has_explicit_devtools: bool,
     server: Option<ServerProgram>,
     server_processes: BTreeMap<NodeName, ServerProcess>,
+    _announcement: Option<HeldSecret>,
 }
 
 type Addresses = Vec<(NodeName, SocketAddr)>;
@@ -93,7 +99,7 @@ impl DevHttp {
         mut private: Vec<PathBuf>,
         server: Option<ServerProgram>,
     ) -> Result<DevHttp, Refusal> {
-        let DevHttpOptions { http, mut cors, mut users, www, devtools } = given;
+        let DevHttpOptions { http, open_http, mut cors, mut users, www, devtools } = given;
         users.guests |= users.users.is_some() && users.issuer.is_empty();
         let users = users.settings()?;
         private.extend(users.iter().flat_map(UserSettings::key_files).cloned());
@@ -127,12 +133,18 @@ impl DevHttp {
             user_options = origins_of("http", &addresses).chain(own).fold(user_options, UserOptions::origin);
         }
         let limits = Limits { grace: GRACE, ..Limits::default() };
-        let options = Options { cors: cors.into(), limits, ..Options::default() };
-        let servers = addresses.iter().zip(listeners).map(|((name, address), listener)| {
-            (name.clone(), HttpServer::serve(listener, *address, options.clone(), www.as_deref(), private.clone()))
-        });
+        let access = local_access(open_http);
+        let options = Options { access: access.clone(), cors: cors.into(), limits, ..Options::default() };
+        let mut servers = BTreeMap::new();
+        for ((name, address), listener) in addresses.iter().zip(listeners) {
+            let server = HttpServer::serve(listener, *address, options.clone(), www.as_deref(), private.clone())?;
+            servers.insert(name.clone(), server);
+        }
+        let announcement = announce(&addresses, devtools.as_ref().map(|(_, address)| *address), size);
+        let devtools =
+            devtools.map(|(listener, address)| Devtools::serve(listener, address, access, factory.name(), size));
         Ok(DevHttp {
-            servers: servers.collect(),
+            servers,
             addresses,
             options,
             user_listeners: user_addresses.iter().map(|(name, _)| name.clone()).zip(user_listeners).collect(),
@@ -143,10 +155,11 @@ impl DevHttp {
             users,
             www,
             private,
-            devtools: devtools.map(|(listener, address)| Devtools::serve(listener, address, factory.name(), size)),
+            devtools: devtools.transpose()?,
             has_explicit_devtools,
             server,
             server_processes: BTreeMap::new(),
+            _announcement: announcement,
         })
     }
 
@@ -188,7 +201,7 @@ impl DevHttp {
         if let Some((name, address)) = self.addresses.iter().find(|(name, _)| **name == *node.id()) {
             if !self.servers.contains_key(name) {
                 let listener = bind_again(name, *address).await?;
-                let server = HttpServer::serve(listener, *address, self.options.clone(), www, self.private.clone());
+                let server = HttpServer::serve(listener, *address, self.options.clone(), www, self.private.clone())?;
                 self.servers.insert(name.clone(), server);
             }
             self.servers[name].opening.opened(node.clone());
@@ -223,6 +236,19 @@ impl DevHttp {
     }
 }
 
+/// Lets the commands in this project's folder find the nodes: at `--http`, or else behind the devtools.
+fn announce(addresses: &Addresses, devtools: Option<SocketAddr>, size: usize) -> Option<HeldSecret> {
+    let here = working_directory()?;
+    let project = project_folder(&here);
+    let mut urls: Vec<String> = addresses.iter().map(|(_, address)| format!("http://{address}")).collect();
+    if urls.is_empty() {
+        // Outside a project, `dev` without `--http` must not take the commands away from a node at the default address.
+        let (devtools, _) = devtools.zip(project)?;
+        urls.extend((0..size).map(|nth| format!("http://{devtools}/nodes/{}", name_of(nth))));
+    }
+    RunningNodes::announce(project.unwrap_or(&here).to_owned(), Runner::Dev, urls)
+}
+
 /// Binds `size` consecutive ports, starting at `wanted`. With `is_local`, the host must be a loopback address.
 async fn bind_each(
     option: &str,
@@ -253,7 +279,7 @@ enum ListenAddressError {
     Lookup(#[source] io::Error),
     #[error("the host has no address")]
     NotFound,
-    #[error("`dev` has no tokens, so it only listens on 127.0.0.1")]
+    #[error("`dev` has no token file, so it only listens on 127.0.0.1")]
     NotLoopback,
 }
 

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use conflux_http::{Access, Opening, Options, ServeError, with_pages_except};
+use conflux_http::{Access, Opening, Options, OwnerToken, ServeError, with_pages_except};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -13,7 +13,9 @@ use crate::ui::exit::Refusal;
 
 pub(crate) struct HttpServer {
     pub(crate) address: SocketAddr,
-    pub(crate) access: &'static str,
+    /// Describes who may use the server.
+    pub(crate) access: String,
+    pub(crate) devtools_link: String,
     pub(crate) opening: Opening,
     stop: oneshot::Sender<()>,
     server: JoinHandle<Result<(), ServeError>>,
@@ -27,19 +29,28 @@ impl HttpServer {
         options: Options,
         www: Option<&Path>,
         private: Vec<PathBuf>,
-    ) -> HttpServer {
+    ) -> Result<HttpServer, Refusal> {
         conflux_http::resources::raise_file_limit();
         let opening = Opening::new(&options);
-        let access = access(&options.access);
+        let token_file = publish_token(&options.access, address)?;
+        let access = match &token_file {
+            Some(file) => format!("to programs with the token in {}", file.path().display()),
+            None => access(&options.access).to_owned(),
+        };
+        let devtools_link = devtools_link(&options.access, address);
         let routes = opening.router();
         let router = match www {
             Some(directory) => with_pages_except(routes, directory, private),
             None => routes,
         };
         let (stop, stopped) = oneshot::channel::<()>();
-        let shutdown = async { drop(stopped.await) };
+        let shutdown = async {
+            // A dropped sender also ends the server.
+            let _ = stopped.await;
+            drop(token_file);
+        };
         let server = tokio::spawn(async move { conflux_http::serve(listener, router, &options, shutdown).await });
-        HttpServer { address, access, opening, stop, server }
+        Ok(HttpServer { address, access, devtools_link, opening, stop, server })
     }
 
     /// Stops the server, letting requests in progress finish.
@@ -50,8 +61,28 @@ impl HttpServer {
     }
 }
 
+/// Returns the access of a server without a token file. `is_open` is whether `--open-http` was given.
+pub(crate) fn local_access(is_open: bool) -> Access {
+    if is_open { Access::Loopback } else { Access::default() }
+}
+
+/// Writes the file of the token, if the server has to create one. It then exists before the address is printed.
+pub(crate) fn publish_token(access: &Access, address: SocketAddr) -> Result<Option<OwnerToken>, Refusal> {
+    let published = matches!(access, Access::Owner).then(|| OwnerToken::publish(address)).transpose();
+    published.map_err(|error| Refusal::new(ServeError::Token(error)))
+}
+
+/// Returns the link to the devtools. A token is in the fragment, which a browser sends to no server.
+pub(crate) fn devtools_link(access: &Access, address: SocketAddr) -> String {
+    match access {
+        Access::Owner => format!("http://{address}/devtools/#token={}", OwnerToken::text()),
+        _ => format!("http://{address}/devtools/"),
+    }
+}
+
 pub(crate) fn access(access: &Access) -> &'static str {
     match access {
+        Access::Owner => "to programs with the token that it creates",
         Access::Tokens(_) => "to clients with a token",
         Access::Loopback | Access::Application => "to programs on this machine",
     }

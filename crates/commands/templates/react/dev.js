@@ -13,7 +13,9 @@ console.log(`the page: ${page}`)
 
 const conflux = fileURLToPath(new URL('bin/conflux.js', import.meta.resolve('conflux/package.json')))
 const origins = `http://localhost:${page.port},http://127.0.0.1:${page.port}`
-const options = ['--watch', '--http', `127.0.0.1:${port}`, '--cors', origins, ...process.argv.slice(2)]
+// Every program on this machine can open the page, and the page has the whole state. So the nodes ask for no token.
+const access = ['--http', `127.0.0.1:${port}`, '--cors', origins, '--open-http']
+const options = ['--watch', ...access, ...process.argv.slice(2)]
 const nodes = spawn(process.execPath, [conflux, 'dev', 'src/app.ts', ...options], { stdio: 'inherit' })
 
 // A terminal sends Ctrl+C to the nodes, too.

@@ -21,6 +21,7 @@ use crate::config::origin::is_same;
 use crate::config::tokens::Role;
 use crate::context::AppState;
 use crate::context::permits::PermitKind;
+use crate::protocol::owner_token::OwnerToken;
 use crate::protocol::response::{self, Refused};
 
 /// The role and the concurrency permit that a request to a route needs.
@@ -55,7 +56,7 @@ pub(crate) struct OriginCheck {
 
 impl OriginCheck {
     pub(crate) fn new(options: &Options) -> OriginCheck {
-        OriginCheck { loopback: matches!(options.access, Access::Loopback), cors: Arc::new(options.cors.clone()) }
+        OriginCheck { loopback: options.access.is_local(), cors: Arc::new(options.cors.clone()) }
     }
 
     /// Whether CORS allows this origin.
@@ -67,7 +68,7 @@ impl OriginCheck {
         }
     }
 
-    /// Without tokens, admits only local programs: the peer must be a loopback address, with no sign of a proxy.
+    /// Without a token file, admits only local programs: the peer must be a loopback address, with no sign of a proxy.
     ///
     /// A local browser also connects from loopback, so foreign pages are detected by headers that they cannot forge.
     /// `Host` reveals DNS rebinding, and `Origin` reveals a cross-origin page. Requests without `Origin` (images,
@@ -96,8 +97,8 @@ impl OriginCheck {
         if is_admitted {
             return Ok(());
         }
-        let message = "without tokens, requests from pages of other origins are refused: start the server with tokens, or \
-             allow the origin";
+        let message = "without a token file, requests from pages of other origins are refused: start the server with \
+             one, or allow the origin";
         Err(Refused::new(StatusCode::FORBIDDEN, "origin_refused", message))
     }
 }
@@ -137,8 +138,8 @@ fn check_peer(request: &Request) -> Result<(), Refused> {
     let refused = |message: String| Err(Refused::new(StatusCode::FORBIDDEN, "peer_refused", message));
     let Some(ConnectInfo(peer)) = request.extensions().get::<ConnectInfo<SocketAddr>>() else {
         return refused(
-            "without tokens, only programs on this machine are served, and the server does not provide the client's \
-             address: serve the router with conflux_http::serve, or with axum and \
+            "without a token file, only programs on this machine are served, and the server does not provide the \
+             client's address: serve the router with conflux_http::serve, or with axum and \
              into_make_service_with_connect_info::<SocketAddr>(); or choose Access::Tokens, or Access::Application \
              and guard it yourself"
                 .into(),
@@ -146,15 +147,15 @@ fn check_peer(request: &Request) -> Result<(), Refused> {
     };
     if !peer.ip().to_canonical().is_loopback() {
         return refused(format!(
-            "without tokens, only programs on this machine are served, and the request comes from {}; start the \
-             server with tokens",
+            "without a token file, only programs on this machine are served, and the request comes from {}; start \
+             the server with tokens",
             peer.ip()
         ));
     }
     if let Some(sign) = sign_of_proxy(request) {
         return refused(format!(
-            "without tokens, only programs on this machine are served, and {sign}; behind a proxy, start the server \
-             with tokens (a file of lines `ROLE TOKEN`)"
+            "without a token file, only programs on this machine are served, and {sign}; behind a proxy, start the \
+             server with tokens (a file of lines `ROLE TOKEN`)"
         ));
     }
     Ok(())
@@ -162,7 +163,8 @@ fn check_peer(request: &Request) -> Result<(), Refused> {
 
 fn refused_host(what: &str) -> Refused {
     let message = format!(
-        "{what}: without tokens, only requests to localhost, 127.0.0.1 or [::1] are answered; start the server with tokens"
+        "{what}: without a token file, only requests to localhost, 127.0.0.1 or [::1] are answered; start the server \
+         with tokens"
     );
     Refused::new(StatusCode::FORBIDDEN, "host_refused", message)
 }
@@ -223,7 +225,7 @@ pub(crate) struct Gate {
 /// The per-route middleware: checks the token, limits requests in flight and counts responses.
 pub(crate) async fn gate(State(gate): State<Gate>, request: Request, next: Next) -> Response<Body> {
     let Gate { app, need, path } = gate;
-    let response = match pass(&app, need, request.headers()) {
+    let response = match pass(&app, need, path, request.headers()) {
         // Held until the response headers are ready. A subscriber holds a separate permit while it is connected.
         Ok(_permit) => next.run(request).await,
         Err(refused) => refused.into_response(),
@@ -232,8 +234,18 @@ pub(crate) async fn gate(State(gate): State<Gate>, request: Request, next: Next)
     response
 }
 
-fn pass<'a>(app: &'a AppState, need: Need, headers: &HeaderMap) -> Result<Option<SemaphorePermit<'a>>, Refused> {
-    if let Some(needed) = need.role {
+fn pass<'a>(
+    app: &'a AppState,
+    need: Need,
+    path: &str,
+    headers: &HeaderMap,
+) -> Result<Option<SemaphorePermit<'a>>, Refused> {
+    let is_monitor = path == "/metrics"
+        && matches!(app.options.access, Access::Owner)
+        && bearer(headers).is_ok_and(OwnerToken::matches_metrics);
+    if let Some(needed) = need.role
+        && !is_monitor
+    {
         check_role(&app.options.access, headers, needed)?;
     }
     let Some(place) = need.place else { return Ok(None) };
@@ -246,9 +258,10 @@ fn pass<'a>(app: &'a AppState, need: Need, headers: &HeaderMap) -> Result<Option
 
 /// Checks that the request has a token with at least the `needed` role, if tokens are configured.
 fn check_role(access: &Access, headers: &HeaderMap, needed: Role) -> Result<(), Refused> {
-    let Access::Tokens(tokens) = access else { return Ok(()) };
-    let role = tokens.role_of(bearer(headers)?);
-    let role = role.ok_or_else(|| unauthorized("the token is not known to this server"))?;
+    let Some(role) = role_of(access, headers) else {
+        let problem = bearer(headers).err().unwrap_or(UNKNOWN_TOKEN);
+        return Err(Refused::new(StatusCode::UNAUTHORIZED, "unauthorized", with_advice(access, problem)));
+    };
     if role < needed {
         let message = format!("the token has the role {role}, but this request needs {needed}");
         return Err(Refused::new(StatusCode::FORBIDDEN, "forbidden", message));
@@ -256,10 +269,24 @@ fn check_role(access: &Access, headers: &HeaderMap, needed: Role) -> Result<(), 
     Ok(())
 }
 
+/// The problem of a token that has no role.
+pub(crate) const UNKNOWN_TOKEN: &str = "the token is not known to this server";
+
+/// Adds to the problem of a client's token where it gets the right one, if the server has created that.
+pub(crate) fn with_advice(access: &Access, problem: &str) -> String {
+    match access {
+        Access::Owner => format!(
+            "{problem}; the node creates a token at each start, which `conflux token` prints for the user who runs the \
+             node"
+        ),
+        _ => problem.to_owned(),
+    }
+}
+
 /// Protects an application's own routes in the same way as [`router`](crate::router) protects a node's.
 ///
-/// Use it so that other routes that change the container are not open to more clients. With tokens, requests need
-/// `role`. Without tokens, only local programs are served, and pages from other sites are refused.
+/// Use it so that other routes that change the container are not open to more clients. Requests need a token
+/// with `role`, unless [`Options::access`] has no tokens. Without a token file, pages from other sites are refused.
 ///
 /// # Panics
 /// Panics if `routes` has no routes yet, because routes added later would not be protected.
@@ -285,34 +312,28 @@ pub(crate) fn may_read(options: &Options, headers: &HeaderMap) -> bool {
 
 /// Returns the role of a request: `None` for a missing or unknown token, and `Admin` if no tokens are configured.
 pub(crate) fn role_of(access: &Access, headers: &HeaderMap) -> Option<Role> {
-    match access {
-        Access::Tokens(tokens) => tokens.role_of(bearer(headers).ok()?),
-        Access::Loopback | Access::Application => Some(Role::Admin),
-    }
+    access.role_of(bearer(headers).ok())
 }
 
 /// Builds the response of `GET /inspect/access`. It needs no node, so it is also available during startup.
-pub(crate) fn access_report(access: &Access, headers: &HeaderMap) -> Response<Body> {
-    let tokens = matches!(access, Access::Tokens(_));
+pub fn access_report(access: &Access, headers: &HeaderMap) -> Response<Body> {
+    let tokens = access.has_tokens();
     let role = role_of(access, headers).map(|role| role.to_string());
     response::value(StatusCode::OK, &json!({"tokens": tokens, "role": role}))
 }
 
-fn bearer(headers: &HeaderMap) -> Result<&str, Refused> {
-    let header = headers.get(AUTHORIZATION).ok_or_else(|| unauthorized("the header Authorization is missing"))?;
+/// Returns the token of a request, or why it has none.
+fn bearer(headers: &HeaderMap) -> Result<&str, &'static str> {
+    let header = headers.get(AUTHORIZATION).ok_or("the header Authorization is missing")?;
     let (scheme, token) = header
         .to_str()
         .ok()
         .and_then(|text| text.split_once(' '))
-        .ok_or_else(|| unauthorized("the header Authorization is not of the form `Bearer TOKEN`"))?;
+        .ok_or("the header Authorization is not of the form `Bearer TOKEN`")?;
     if !scheme.eq_ignore_ascii_case("bearer") {
-        return Err(unauthorized("the header Authorization uses a scheme other than `Bearer TOKEN`"));
+        return Err("the header Authorization uses a scheme other than `Bearer TOKEN`");
     }
     Ok(token.trim_matches(' '))
-}
-
-fn unauthorized(message: &str) -> Refused {
-    Refused::new(StatusCode::UNAUTHORIZED, "unauthorized", message)
 }
 
 #[cfg(test)]

@@ -114,16 +114,19 @@ impl Events {
         for _ in 0..self.client.addresses.len() {
             let address = self.client.addresses[self.turn].clone();
             self.turn = (self.turn + 1) % self.client.addresses.len();
-            let request = self.client.agent.get(address.join(&self.client.with_room("/subscribe"))).config();
-            let request = request
-                .timeout_recv_response(Some(self.client.patience(HEAD_TIME, 1)))
-                .timeout_per_read(Some(SILENCE))
-                .build();
-            let mut request = self.client.with_token(request).header("accept", "text/event-stream");
-            if !self.last_id.is_empty() {
-                request = request.header("last-event-id", &self.last_id);
-            }
-            match request.call() {
+            let subscribed = self.client.send_to(&address, &self.client.with_room("/subscribe"), |to| {
+                let request = self.client.agent.get(&to.url).config();
+                let request = request
+                    .timeout_recv_response(Some(self.client.patience(HEAD_TIME, 1)))
+                    .timeout_per_read(Some(SILENCE))
+                    .build();
+                let mut request = to.authorize(request).header("accept", "text/event-stream");
+                if !self.last_id.is_empty() {
+                    request = request.header("last-event-id", &self.last_id);
+                }
+                request.call()
+            });
+            match subscribed {
                 Ok(response) if response.status() == StatusCode::OK => {
                     let lines = BufReader::new(response.into_body().into_with_config().limit(u64::MAX).reader());
                     let address = address.to_string();

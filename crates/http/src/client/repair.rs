@@ -52,9 +52,11 @@ impl Client {
         let head = format!("{}\n", json!(head));
         let turn = RequestTimeouts { head: IMPORT_TIME, whole: IMPORT_TIME };
         let ask = |address: &Address, _| {
-            let mut lines = head.as_bytes().chain(File::open(file)?);
-            let request = self.prepared(self.agent.post(address.join("/rooms/import")), turn);
-            request.content_type("application/jsonl").send(ureq::SendBody::from_reader(&mut lines))
+            self.send_to(address, "/rooms/import", |to| {
+                let mut lines = head.as_bytes().chain(File::open(file)?);
+                let request = to.prepare(self.agent.post(&to.url), turn);
+                request.content_type("application/jsonl").send(ureq::SendBody::from_reader(&mut lines))
+            })
         };
         self.in_turn_until(Need::Leader, ask, HOLD_TIME, read_good, may_be_asked_again)
     }

@@ -3,7 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::config::tokens::Tokens;
+use crate::config::tokens::{Role, Tokens};
+use crate::protocol::owner_token::OwnerToken;
+
+/// The environment variable that makes [`Access::Loopback`] the default.
+const OPEN_VARIABLE: &str = "CONFLUX_OPEN_HTTP";
 
 /// A callback that appends the application's own metrics to the `/metrics` response, in Prometheus' text format.
 pub type MoreMetrics = Arc<dyn Fn(&mut String) + Send + Sync>;
@@ -33,9 +37,15 @@ impl std::fmt::Debug for Options {
 }
 
 /// Which clients may send requests.
-#[derive(Clone, Debug, Default)]
+///
+/// The default is `Owner`, or `Loopback` if the environment has `CONFLUX_OPEN_HTTP=1`.
+#[derive(Clone, Debug)]
 pub enum Access {
-    /// Only programs on this machine.
+    /// Clients that pass the checks of `Loopback`, and present the [`OwnerToken`] of this process. The programs of the same
+    /// user find that token by the server's address.
+    Owner,
+    /// Every program on this machine, without a token. That includes other users' programs, and any of your own that fetches a
+    /// URL which a user has entered.
     ///
     /// The connection must come from a loopback address and have no proxy headers. `Host` must name this machine, and
     /// so must `Origin` if it is present and not allowed by `Options::cors`. [`serve`](crate::serve) listens only on
@@ -44,13 +54,41 @@ pub enum Access {
     ///
     /// nginx is detected in its default configuration. A local proxy that does not identify itself counts as a local
     /// program, whoever its clients are, so use tokens behind a proxy.
-    #[default]
     Loopback,
     /// Clients that present one of these tokens.
     Tokens(Arc<Tokens>),
     /// The router checks nothing. The application controls access. The WebSocket `/socket` is not served, because the
     /// application could not check the calls inside it.
     Application,
+}
+
+impl Default for Access {
+    fn default() -> Access {
+        if std::env::var_os(OPEN_VARIABLE).is_some_and(|value| value == "1") { Access::Loopback } else { Access::Owner }
+    }
+}
+
+impl Access {
+    /// Whether only this machine may connect.
+    #[must_use]
+    pub fn is_local(&self) -> bool {
+        matches!(self, Access::Owner | Access::Loopback)
+    }
+
+    /// Whether requests need a token.
+    #[must_use]
+    pub fn has_tokens(&self) -> bool {
+        matches!(self, Access::Owner | Access::Tokens(_))
+    }
+
+    /// Returns the role of a client with this token, or `None` if it has no access.
+    pub(crate) fn role_of(&self, token: Option<&str>) -> Option<Role> {
+        match self {
+            Access::Owner => OwnerToken::matches(token?).then_some(Role::Admin),
+            Access::Tokens(tokens) => tokens.role_of(token?),
+            Access::Loopback | Access::Application => Some(Role::Admin),
+        }
+    }
 }
 
 /// Which cross-origin pages a browser allows to send requests.
@@ -61,7 +99,7 @@ pub enum Cors {
     Off,
     /// Pages from these origins, each written as in the `Origin` header: `https://app.example`.
     Origins(Vec<String>),
-    /// All pages. Without tokens, any site open in a browser on this machine can then perform calls.
+    /// All pages. With `Access::Loopback`, any site open in a browser on this machine can then perform calls.
     Any,
 }
 

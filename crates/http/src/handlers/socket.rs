@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
+use crate::auth::guard::{UNKNOWN_TOKEN, with_advice};
 use crate::config::options::{Access, Cors};
 use crate::config::tokens::{Role, TOKEN_BYTES_MAX};
 use crate::context::AppState;
@@ -147,21 +148,20 @@ impl OperatorSocket {
 
     /// Checks a token, and adopts its role.
     fn authorize(&mut self, token: Option<&str>) -> Result<(), SocketEnd> {
-        self.may_perform = match (&self.app.options.access, token) {
-            (Access::Loopback, _) => true,
-            // An application may allow every `GET`, and guard only `POST /perform`. It would not see a socket's calls.
-            (Access::Application, _) => return Err(unsupported("the application controls access to this node")),
-            (Access::Tokens(tokens), Some(token)) => {
-                let role =
-                    tokens.role_of(token).ok_or_else(|| unauthorized("the token is not known to this server"))?;
-                role >= Role::Perform
-            }
+        let access = &self.app.options.access;
+        // An application may allow every `GET`, and guard only `POST /perform`. It would not see a socket's calls.
+        if matches!(access, Access::Application) {
+            return Err(unsupported("the application controls access to this node"));
+        }
+        self.may_perform = match (access.role_of(token), token) {
+            (Some(role), _) => role >= Role::Perform,
+            (None, Some(_)) => return Err(unauthorized(&with_advice(access, UNKNOWN_TOKEN))),
             // The same holds for a proxy that adds the token.
-            (Access::Tokens(_), None) if self.has_header => {
+            (None, None) if self.has_header => {
                 return Err(unsupported("a socket takes its token from `hello`, not from the header Authorization"));
             }
-            (Access::Tokens(_), None) => {
-                return Err(unauthorized("this server has tokens, and `hello` has no `token`"));
+            (None, None) => {
+                return Err(unauthorized(&with_advice(access, "this server has tokens, and `hello` has no `token`")));
             }
         };
         Ok(())

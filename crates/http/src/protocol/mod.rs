@@ -4,6 +4,7 @@ pub(crate) mod assets;
 pub(crate) mod event_id;
 #[doc(hidden)]
 pub mod json;
+pub(crate) mod owner_token;
 pub(crate) mod refusals;
 pub(crate) mod repair;
 pub(crate) mod response;

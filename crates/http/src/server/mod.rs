@@ -21,6 +21,7 @@ use axum::body::Body;
 use axum::extract::ConnectInfo;
 use axum::http::{Request, header};
 use axum::response::IntoResponse;
+use conflux::private_files::NoPrivateDirectory;
 use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -33,6 +34,7 @@ use tower_service::Service;
 
 use crate::config::options::{Access, Limits, Options};
 use crate::config::proxies::Proxies;
+use crate::protocol::owner_token::OwnerToken;
 use crate::protocol::refusals;
 use crate::protocol::response::Refused;
 use crate::server::header_timeout::HeadTimer;
@@ -63,6 +65,9 @@ pub enum ServeError {
          (a file of lines `ROLE TOKEN`)"
     )]
     Exposed(SocketAddr),
+    /// The token of [`Access::Owner`] cannot be written.
+    #[error("the token of the server cannot be stored: {0}")]
+    Token(#[from] NoPrivateDirectory),
     /// The listener is unusable.
     #[error("the listener cannot be used: {0}")]
     Listener(#[from] io::Error),
@@ -91,10 +96,11 @@ pub(crate) struct Encrypted;
 ///
 /// The router is either the result of [`router`](crate::router) or an application's router that mounts it. On shutdown,
 /// the server stops accepting connections, ends subscriptions, and gives requests in progress up to [`Limits::grace`]
-/// to finish.
+/// to finish. With [`Access::Owner`], the server keeps the file of its [`OwnerToken`] while it listens.
 ///
 /// # Errors
-/// Fails if the listener is reachable from other machines and [`Options::access`] is `Access::Loopback`.
+/// Fails if the listener is reachable from other machines although [`Options::access`] is only for this one, or if the
+/// token cannot be written.
 pub async fn serve(
     listener: TcpListener,
     router: Router,
@@ -123,9 +129,11 @@ pub(crate) async fn serve_port(
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), ServeError> {
     let address = listener.local_addr()?;
-    if matches!(options.access, Access::Loopback) && !address.ip().to_canonical().is_loopback() {
+    if options.access.is_local() && !address.ip().to_canonical().is_loopback() {
         return Err(ServeError::Exposed(address));
     }
+    let needs_file = matches!(options.access, Access::Owner) && !OwnerToken::is_published(address);
+    let token_file = needs_file.then(|| OwnerToken::publish(address)).transpose()?;
     let limits = &options.limits;
     let places = Arc::new(Semaphore::new(limits.connections_max.clamp(1, Semaphore::MAX_PERMITS)));
     let (end, ending) = watch::channel(false);
@@ -184,6 +192,7 @@ pub(crate) async fn serve_port(
             }
         }
     }
+    drop(token_file);
     drop(listener);
     end.send_replace(true);
     let all = async { while connections.join_next().await.is_some() {} };

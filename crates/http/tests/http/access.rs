@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tower_service::Service;
 
 use crate::scripted::Scripted;
-use crate::world::{ADMIN, PERFORM, READ, Response, Server, World, request, with_tokens};
+use crate::world::{ADMIN, PERFORM, READ, Response, Server, World, aside, open_options, request, with_tokens};
 
 async fn as_bearer(world: &World, token: &str, method: &str, path: &str) -> Response {
     let authorization = format!("Bearer {token}");
@@ -50,7 +50,7 @@ async fn health_details_require_the_read_role() {
         (with_tokens(), READ, true),
         (with_tokens(), ADMIN, true),
         // Without tokens, whoever reaches it may read.
-        (Options::default(), "", true),
+        (open_options(), "", true),
     ] {
         let stopped = Scripted { status: Some((Role::Stopped, None)), ..Scripted::default() };
         let server = Server::start(stopped, options).await;
@@ -71,7 +71,7 @@ async fn a_live_node_that_cannot_serve_is_not_ready() {
     for (node, reported, field, value) in
         [(repairing, "being replaced", "mending", true), (alone, "majority", "quorum", false)]
     {
-        let server = Server::start(node, Options::default()).await;
+        let server = Server::start(node, open_options()).await;
         server.get("/healthz").await.json(200);
         let why = server.get("/readyz").await.error(503, "not_ready");
         assert!(why["message"].as_str().is_some_and(|why| why.contains(reported)), "{why}");
@@ -103,7 +103,7 @@ async fn an_invalid_token_is_refused() {
 async fn without_tokens_only_this_machine_is_served() {
     let world = World::one().await;
     let listener = TcpListener::bind("0.0.0.0:0").await.expect("a port is free");
-    let options = Options::default();
+    let options = open_options();
     let router = router(Arc::new(world.nodes[0].clone()), &options);
     let refused = serve(listener, router.clone(), &options, std::future::pending()).await;
     let error = refused.expect_err("everybody could reach it");
@@ -112,7 +112,7 @@ async fn without_tokens_only_this_machine_is_served() {
     // With tokens, or when the application says that it guards itself, it is served.
     for access in [with_tokens().access, Access::Application] {
         let listener = TcpListener::bind("0.0.0.0:0").await.expect("a port is free");
-        let options = Options { access, ..Options::default() };
+        let options = Options { access, ..open_options() };
         serve(listener, router.clone(), &options, async {}).await.expect("it is served");
     }
     world.close().await;
@@ -166,7 +166,7 @@ async fn without_tokens_cross_site_requests_are_refused() {
     world.close().await;
 
     let ask = async |access, cors| {
-        let world = World::open(1, Options { access, cors, ..Options::default() }).await;
+        let world = World::open(1, Options { access, cors, ..open_options() }).await;
         let response = world.server().ask("GET", "/healthz", &[("sec-fetch-site", "cross-site")], "").await;
         world.close().await;
         response
@@ -197,7 +197,7 @@ async fn ask_from(router: &mut axum::Router, peer: Option<&str>, headers: &[(&st
 
 #[tokio::test]
 async fn without_tokens_the_peer_address_decides_over_headers() {
-    let open = |access| router(Arc::new(Scripted::default()), &Options { access, ..Options::default() });
+    let open = |access| router(Arc::new(Scripted::default()), &Options { access, ..open_options() });
     let mut local = open(Access::Loopback);
     for peer in ["127.0.0.1:5", "127.8.9.10:5", "[::1]:5", "[::ffff:127.0.0.1]:5"] {
         assert_eq!(ask_from(&mut local, Some(peer), &[]).await.0, 200, "{peer}");
@@ -250,7 +250,7 @@ async fn without_tokens_an_undeclared_proxy_is_detected() {
 /// axum's own server, open to the network: what an application may do with the router.
 #[tokio::test]
 async fn an_axum_router_answers_when_given_the_peer_address() {
-    let node = router(Arc::new(Scripted::default()), &Options::default());
+    let node = router(Arc::new(Scripted::default()), &open_options());
     let application = axum::Router::new().nest("/conflux", node).into_make_service_with_connect_info::<SocketAddr>();
     let listener = TcpListener::bind("0.0.0.0:0").await.expect("a port is free");
     let address = SocketAddr::from(([127, 0, 0, 1], listener.local_addr().expect("it is bound").port()));
@@ -270,7 +270,7 @@ async fn an_application_can_reuse_the_guard_for_its_routes() {
         let open = axum::Router::new().route("/", axum::routing::get(async || "for everybody"));
         Server::of(open.merge(guard(own, conflux_http::Role::Perform, &options)), options).await
     };
-    let local = serve(Options::default()).await;
+    let local = serve(open_options()).await;
     assert_eq!(local.post("/launch", "").await.body, "launched");
     local.ask("POST", "/launch", &[("origin", "http://evil.example")], "").await.error(403, "origin_refused");
     local.ask("POST", "/launch", &[("host", "evil.example")], "").await.error(403, "host_refused");
@@ -287,7 +287,7 @@ async fn an_application_can_reuse_the_guard_for_its_routes() {
 
 #[tokio::test]
 async fn an_application_can_take_over_access_control() {
-    let world = World::open(1, Options { access: Access::Application, ..Options::default() }).await;
+    let world = World::open(1, Options { access: Access::Application, ..open_options() }).await;
     world.server().ask("GET", "/state", &[("host", "flags.example")], "").await.json(200);
     world.close().await;
 }
@@ -333,5 +333,16 @@ async fn no_origin_is_allowed_by_default() {
     let read = world.server().ask("GET", "/state", &headers, "").await;
     // A browser keeps it from the page.
     assert!(read.status == 200 && !read.headers.contains_key("access-control-allow-origin"), "{read:?}");
+    world.close().await;
+}
+
+#[tokio::test]
+async fn by_default_only_the_owners_client_is_served() {
+    let world = World::open(1, Options::default()).await;
+    world.server().get("/state").await.error(401, "unauthorized");
+    world.server().get("/healthz").await.json(200);
+    let client = conflux_http::client::Client::new([world.server().url()]).expect("the address is good");
+    let methods = aside(move || client.methods()).await;
+    assert!(methods.expect("the client finds the token").contains(&"append".to_owned()));
     world.close().await;
 }

@@ -3,15 +3,14 @@
 use std::sync::Arc;
 
 use conflux::{Backup, Incident, Node};
-use conflux_http::Options;
 use conflux_http::client::{Client, MemberChange};
 use serde_json::json;
 
-use crate::world::{ADMIN, PERFORM, Server, Words, World, aside, with_tokens};
+use crate::world::{ADMIN, PERFORM, Server, Words, World, aside, open_options, with_tokens};
 
 #[tokio::test]
 async fn operators_change_members_and_transfer_leadership() {
-    let world = World::open(3, Options::default()).await;
+    let world = World::open(3, open_options()).await;
     let client = Client::new(world.servers.iter().map(Server::url)).expect("the addresses are good");
     let asked = client.clone();
     aside(move || {

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::routing::get;
-use conflux_http::{Opening, Options, devtools, router, with_pages};
+use conflux_http::{Opening, devtools, router, with_pages};
 
 use crate::scripted::Scripted;
-use crate::world::{Server, with_tokens};
+use crate::world::{Server, open_options, with_tokens};
 
 #[tokio::test]
 async fn the_page_needs_no_token_and_no_open_node() {
@@ -30,7 +30,7 @@ async fn the_page_needs_no_token_and_no_open_node() {
     server.get("/devtools/../Cargo.toml").await.error(404, "no_such_path");
     server.end().await;
 
-    let server = Server::of(devtools::page(&Options::default()), Options::default()).await;
+    let server = Server::of(devtools::page(&open_options()), open_options()).await;
     assert_eq!(server.get("/devtools/").await.status, 200);
     server.ask("GET", "/devtools/", &[("host", "evil.example")], "").await.error(403, "host_refused");
     server.end().await;

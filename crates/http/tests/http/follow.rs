@@ -1,11 +1,10 @@
 //! Tests of `/follow`, which streams the state and its patches.
 
 use conflux::{MemoryChannel, Node};
-use conflux_http::Options;
 use serde_json::{Value, json};
 
 use crate::events::{Follower, Frame};
-use crate::world::{Server, Words, World};
+use crate::world::{Server, Words, World, open_options};
 
 impl Follower {
     async fn follow(server: &Server, last: &str) -> Follower {
@@ -59,7 +58,7 @@ async fn a_node_awaiting_its_cluster_sends_no_state() {
     let channel = MemoryChannel::new();
     let open = |id: &'static str| Node::builder(Words, id).cluster_size(2).channel(channel.clone()).open();
     let first = open("a").await.expect("the options are good");
-    let server = Server::start(first.clone(), Options::default()).await;
+    let server = Server::start(first.clone(), open_options()).await;
     let mut follower = Follower::follow(&server, "").await;
     while follower.line().await != ": not ready" {}
     let second = open("b").await.expect("the options are good");

@@ -8,7 +8,7 @@ use conflux_testkit::within_async;
 use serde_json::{Value, json};
 
 use crate::users::support::Notes;
-use crate::world::{ADMIN, PERFORM, READ, Response, Server, World, aside, with_tokens};
+use crate::world::{ADMIN, PERFORM, READ, Response, Server, World, aside, open_options, with_tokens};
 
 /// Opens a node with audit, in which anna's note is the action at index 1.
 pub(crate) async fn with_note(options: Options) -> (Node<Notes>, Server) {
@@ -56,7 +56,7 @@ async fn roles_limit_arguments_searches_and_dry_runs() {
 
 #[tokio::test]
 async fn bad_queries_and_missing_states_are_refused() {
-    let (node, server) = with_note(Options::default()).await;
+    let (node, server) = with_note(open_options()).await;
     for path in ["/state?index=2", "/inspect/diff?from=0&to=2"] {
         let response = server.get(path).await;
         assert_eq!(response.error(404, "not_held")["history"]["last"], 1);
@@ -81,7 +81,7 @@ async fn bad_queries_and_missing_states_are_refused() {
 
 #[tokio::test]
 async fn the_client_reads_history_and_calls_as_a_user() {
-    let (node, server) = with_note(Options::default()).await;
+    let (node, server) = with_note(open_options()).await;
     let client = Client::new([server.url()]).expect("the address is valid");
     aside(move || {
         let bob = client.as_caller(&Caller::new("b&ö").expect("the id is valid"));
@@ -108,7 +108,7 @@ async fn the_client_reads_history_and_calls_as_a_user() {
 
 #[tokio::test]
 async fn the_leader_reports_lag_and_round_trips() {
-    let world = World::open(2, Options::default()).await;
+    let world = World::open(2, open_options()).await;
     world.append("foo").await;
     let is_measured = |member: &Value| member["behind"] == 0 && member["leads"] != member["round_trip_ms"].is_f64();
     // Only the leader measures, and either node may lead.

@@ -10,19 +10,19 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
 use crate::scripted::Scripted;
-use crate::world::{Response, Server, World, request, tight};
+use crate::world::{Response, Server, World, open_options, request, tight};
 
 /// The time in which a server with tight limits must close a connection.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(20);
 
 async fn tight_world() -> World {
-    World::open(1, Options { limits: tight(), ..Options::default() }).await
+    World::open(1, Options { limits: tight(), ..open_options() }).await
 }
 
 /// One that waits for the end of a body.
 async fn patient_world() -> World {
     let limits = Limits { body_time: PATIENCE, ..tight() };
-    World::open(1, Options { limits, ..Options::default() }).await
+    World::open(1, Options { limits, ..open_options() }).await
 }
 
 /// Sends bytes, and reads until the server ends the connection.
@@ -139,7 +139,7 @@ async fn an_idle_connection_outlasts_the_header_timeout() {
 #[tokio::test]
 async fn a_client_that_stops_reading_is_disconnected() {
     let node = Scripted { action: Some("x".repeat(160_000).into()), ..Scripted::default() };
-    let server = Server::start(node, Options { limits: tight(), ..Options::default() }).await;
+    let server = Server::start(node, Options { limits: tight(), ..open_options() }).await;
     let mut connection = TcpStream::connect(server.address).await.expect("the server listens");
     // More answers than the buffers of both ends hold, and none is read.
     let ask = kept_alive(&server, "/state");
@@ -181,8 +181,8 @@ async fn requests_over_the_concurrency_limit_get_a_retry_response() {
 #[tokio::test]
 async fn connections_beyond_the_limit_are_refused_and_probes_pass() {
     let limits = conflux_http::Limits { connections_max: 8, ..Default::default() };
-    let routes = conflux_http::router(std::sync::Arc::new(crate::scripted::Scripted::default()), &Default::default());
-    let server = crate::world::Server::of(routes, conflux_http::Options { limits, ..Default::default() }).await;
+    let routes = conflux_http::router(std::sync::Arc::new(crate::scripted::Scripted::default()), &open_options());
+    let server = crate::world::Server::of(routes, Options { limits, ..open_options() }).await;
     let mut idle = Vec::new();
     for _ in 0..128 {
         idle.push(TcpStream::connect(server.address).await.expect("it listens"));

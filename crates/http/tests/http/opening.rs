@@ -10,7 +10,7 @@ use serde_json::json;
 use tokio::io::AsyncReadExt;
 
 use crate::scripted::Scripted;
-use crate::world::{READ, Server, World, aside, request, with_tokens};
+use crate::world::{READ, Server, World, aside, open_options, request, with_tokens};
 
 async fn serve(options: Options) -> (Opening, Server) {
     let opening = Opening::new(&options);
@@ -20,7 +20,7 @@ async fn serve(options: Options) -> (Opening, Server) {
 
 #[tokio::test]
 async fn a_node_that_is_being_opened_is_alive_and_not_ready() {
-    let (opening, server) = serve(Options::default()).await;
+    let (opening, server) = serve(open_options()).await;
     assert_eq!(server.get("/healthz").await.json(200), json!({"status": "ok"}));
     opening.waits_for("the relay is away");
     for path in ["/readyz", "/state", "/status", "/metrics", "/nothing"] {
@@ -59,7 +59,7 @@ async fn the_wait_reason_requires_the_read_role() {
 /// An `EventSource` that is refused once never comes again.
 #[tokio::test]
 async fn an_early_subscriber_waits_and_then_gets_events() {
-    let (opening, server) = serve(Options::default()).await;
+    let (opening, server) = serve(open_options()).await;
     let asked = request(server.address, "GET", "/subscribe?from=3", &[], "");
     let mut connection = server.send(asked.as_bytes()).await;
     let mut head = vec![0; 12];
@@ -73,7 +73,7 @@ async fn an_early_subscriber_waits_and_then_gets_events() {
     assert!(first.is_some() && first < then, "{rest}");
 
     // At the end of the server nobody waits any more.
-    let (_opening, mut server) = serve(Options::default()).await;
+    let (_opening, mut server) = serve(open_options()).await;
     let mut connection = server.send(asked.as_bytes()).await;
     connection.read_exact(&mut head).await.expect("it answers");
     server.begin_to_end();
@@ -83,7 +83,7 @@ async fn an_early_subscriber_waits_and_then_gets_events() {
 
 #[tokio::test]
 async fn clients_skip_or_await_an_opening_node() {
-    let (opening, server) = serve(Options::default()).await;
+    let (opening, server) = serve(open_options()).await;
     let world = World::one().await;
     let both = Client::new([server.url(), world.server().url()]).expect("the addresses are good");
     let alone = Client::new([server.url()]).expect("the address is good");
@@ -109,7 +109,7 @@ async fn clients_skip_or_await_an_opening_node() {
 
 #[tokio::test]
 async fn an_application_can_mount_an_opening_node() {
-    let options = Options::default();
+    let options = open_options();
     let opening = Opening::new(&options);
     let application = axum::Router::new().nest("/flags", opening.router());
     let server = Server::of(application, options).await;

@@ -5,7 +5,7 @@ use conflux_testkit::PATIENCE;
 use serde_json::{Value, json};
 
 use crate::scripted::Scripted;
-use crate::world::{Method, Server, World, request};
+use crate::world::{Method, Server, World, open_options, request};
 
 #[tokio::test]
 async fn a_perform_returns_its_index_and_action() {
@@ -148,6 +148,6 @@ async fn a_perform_completes_after_its_caller_disconnects() {
 #[tokio::test]
 async fn a_late_follower_catches_up_for_a_new_method() {
     let late = Scripted { is_late: true.into(), ..Scripted::default() };
-    let server = Server::start(late, conflux_http::Options::default()).await;
+    let server = Server::start(late, open_options()).await;
     server.perform(json!({"method": "committed"})).await.json(200);
 }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use conflux_http::{Opening, Options, router, with_pages, with_pages_except};
+use conflux_http::{Opening, router, with_pages, with_pages_except};
 
 use crate::scripted::Scripted;
-use crate::world::{Server, with_tokens};
+use crate::world::{Server, open_options, with_tokens};
 
 #[tokio::test]
 async fn files_are_served_when_no_route_matches() {
@@ -29,8 +29,8 @@ async fn files_are_served_when_no_route_matches() {
         std::os::unix::fs::symlink("..data/app.js", at("app.js")).expect("there is room");
     }
     let node = Arc::new(Scripted::default());
-    let routes = router(node.clone(), &Options::default());
-    let server = Server::of(with_pages(routes, directory.path()), Options::default()).await;
+    let routes = router(node.clone(), &open_options());
+    let server = Server::of(with_pages(routes, directory.path()), open_options()).await;
     for path in ["/", "/index.html"] {
         let response = server.get(path).await;
         assert_eq!(
@@ -81,9 +81,9 @@ async fn a_private_token_is_hidden_under_any_name() {
     for (name, text) in [("tokens", &*format!("admin {token}")), ("copy.txt", token), ("verification.txt", other)] {
         std::fs::write(directory.path().join(name), format!("{text}\n")).expect("there is room");
     }
-    let routes = router(Arc::new(Scripted::default()), &Options::default());
+    let routes = router(Arc::new(Scripted::default()), &open_options());
     let site = with_pages_except(routes, directory.path(), vec![directory.path().join("tokens")]);
-    let server = Server::of(site, Options::default()).await;
+    let server = Server::of(site, open_options()).await;
     server.get("/copy.txt").await.error(404, "no_such_path");
     assert_eq!(server.get("/verification.txt").await.status, 200);
     server.end().await;

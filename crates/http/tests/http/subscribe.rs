@@ -5,7 +5,7 @@ use conflux_http::Options;
 use serde_json::{Value, json};
 
 use crate::events::{Follower, Frame};
-use crate::world::{Method, Server, Words, World, tight};
+use crate::world::{Method, Server, Words, World, open_options, tight};
 
 impl Follower {
     /// The place and the action of the next event, whose id is of `world`.
@@ -88,7 +88,7 @@ async fn an_unknown_position_causes_a_reset() {
 
 #[tokio::test]
 async fn a_subscription_waits_for_a_future_index() {
-    let world = World::open(3, Options::default()).await;
+    let world = World::open(3, open_options()).await;
     let led = world.nodes[0].watch_status().find(|status| status.leader.clone()).await.expect("the node is open");
     let late = usize::from(&*led == "a");
     world.channel.partition(&[&[["a", "b"][late]]]);
@@ -112,7 +112,7 @@ async fn subscribers_of_a_waiting_node_are_notified_and_miss_nothing() {
     let channel = MemoryChannel::new();
     let open = |id: &'static str| Node::builder(Words, id).cluster_size(2).channel(channel.clone()).open();
     let first = open("a").await.expect("the options are good");
-    let server = Server::start(first.clone(), Options::default()).await;
+    let server = Server::start(first.clone(), open_options()).await;
     let mut follower = Follower::open(&server, "/subscribe", &[]).await;
     // An `EventSource` takes silence for a connection that is being made, and may give it up.
     assert_eq!([follower.line().await, follower.line().await], ["retry: 1000", ": not ready"]);
@@ -138,7 +138,7 @@ async fn subscribers_of_a_waiting_node_are_notified_and_miss_nothing() {
 async fn an_evicted_position_causes_one_reset() {
     let builder = Node::builder(Words, "a").cluster_size(1).channel(MemoryChannel::new()).history(4);
     let node = builder.open().await.expect("the options are good");
-    let server = Server::start(node.clone(), Options::default()).await;
+    let server = Server::start(node.clone(), open_options()).await;
     let world = World { channel: MemoryChannel::new(), nodes: vec![node], servers: vec![server] };
     for n in 0..20 {
         world.append(&n.to_string()).await;
@@ -162,7 +162,7 @@ async fn an_invalid_position_is_refused() {
 
 #[tokio::test]
 async fn an_idle_stream_sends_keepalive_comments() {
-    let world = World::open(1, Options { limits: tight(), ..Options::default() }).await;
+    let world = World::open(1, Options { limits: tight(), ..open_options() }).await;
     let mut follower = Follower::open(world.server(), "/subscribe", &[]).await;
     for _ in 0..3 {
         while follower.line().await != ":" {}
@@ -187,7 +187,7 @@ async fn subscribers_end_with_the_node_and_with_the_server() {
 
 #[tokio::test]
 async fn subscribers_are_counted() {
-    let world = World::open(1, Options { limits: tight(), ..Options::default() }).await;
+    let world = World::open(1, Options { limits: tight(), ..open_options() }).await;
     let first = Follower::open(world.server(), "/subscribe", &[]).await;
     let _second = Follower::open(world.server(), "/subscribe", &[]).await;
     let busy = world.server().get("/subscribe").await;

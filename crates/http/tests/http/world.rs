@@ -227,7 +227,7 @@ impl World {
     }
 
     pub(crate) async fn one() -> World {
-        World::open(1, Options::default()).await
+        World::open(1, open_options()).await
     }
 
     pub(crate) fn server(&self) -> &Server {
@@ -284,4 +284,9 @@ pub(crate) fn tight() -> Limits {
         keep_alive: Duration::from_millis(20),
         grace: Duration::from_secs(5),
     }
+}
+
+/// Options with which requests from this machine need no token.
+pub(crate) fn open_options() -> Options {
+    Options { access: Access::Loopback, ..Options::default() }
 }

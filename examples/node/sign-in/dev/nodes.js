@@ -30,6 +30,7 @@ export async function startNodes({ ports, operatorPort, issuer, audience, www })
         CONTAINER,
         '--id',
         `node-${i + 1}`,
+        '--in-memory',
         '--peers',
         peers.join(','),
         '--users',

@@ -6,7 +6,9 @@ import * as todo from '../todo.js'
 import { App } from './app.jsx'
 import './style.css'
 
-const store = connect(import.meta.env.VITE_NODES.split(','), { ...todo, devTools: 'to-do list' })
+// The link that `npm start` prints has the token.
+const token = new URLSearchParams(location.hash.slice(1)).get('token') ?? undefined
+const store = connect(import.meta.env.VITE_NODES.split(','), { ...todo, token, devTools: 'to-do list' })
 const root = /** @type {HTMLElement} */ (document.querySelector('#root'))
 
 await store.ready()

@@ -19,8 +19,10 @@ const www = fs.mkdtempSync(path.join(os.tmpdir(), 'todo-'))
 let browser
 /** @type {import('vite').ViteDevServer} */
 let vite
-/** @type {Awaited<ReturnType<typeof openNodes>>} */
+/** @type {Awaited<ReturnType<typeof openNodes>>['nodes']} */
 let nodes = []
+/** @type {string | undefined} */
+let token
 /** The page on the development server. */
 let url = ''
 /** @type {string[]} */
@@ -34,7 +36,9 @@ before(async () => {
   vite = await createServer({ root, logLevel: 'error', server: { port: 0 } })
   await vite.listen()
   url = String(vite.resolvedUrls?.local[0])
-  nodes = await openNodes(addresses, { origins: [new URL(url).origin], www })
+  const opened = await openNodes(addresses, { origins: [new URL(url).origin], www })
+  nodes = opened.nodes
+  token = opened.token
   browser = await puppeteer.launch({
     executablePath: process.env.CONFLUX_CHROMIUM ?? '/usr/bin/chromium',
     args: process.getuid?.() === 0 ? ['--no-sandbox'] : [],
@@ -52,7 +56,7 @@ after(async () => {
 async function visit(address, prepare) {
   const page = await (await browser.createBrowserContext()).newPage()
   if (prepare) await page.evaluateOnNewDocument(prepare)
-  await page.goto(address)
+  await page.goto(address.includes('#') ? address : `${address}#token=${token}`)
   await page.waitForSelector('ul')
   return page
 }

@@ -4,7 +4,8 @@ import { createRoot } from 'react-dom/client'
 import { Provider, useDispatch, useSelector } from 'react-redux'
 import * as todo from '../todo.js'
 
-const store = connect(import.meta.env.VITE_NODES.split(','), todo)
+const token = new URLSearchParams(location.hash.slice(1)).get('token') ?? undefined
+const store = connect(import.meta.env.VITE_NODES.split(','), { ...todo, token })
 
 function List() {
   const items = useSelector((/** @type {import('../todo.js').Item[]} */ state) => state)

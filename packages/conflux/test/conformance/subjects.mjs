@@ -9,6 +9,7 @@ import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { launch } from 'conflux/testing'
 import { transformSync } from 'esbuild'
+import '../open-http.js'
 
 export const PACKAGE = fileURLToPath(new URL('../..', import.meta.url))
 

@@ -3,8 +3,8 @@ import * as words from './words.js'
 
 async function open() {
   const node = conflux({ id: 'a', clusterSize: 1, channel: { name: 'memory' }, ...words })
-  const { host, port } = await node.listen({ port: 0, cors: '*' })
-  return { node, url: `http://${host}:${port}` }
+  const { host, port, token } = await node.listen({ port: 0, cors: '*' })
+  return { node, url: `http://${host}:${port}`, token }
 }
 
 /** Returns the node of this process. It is kept in a global, because Next.js can load a module once for each route. */

@@ -78,9 +78,10 @@ impl Ran {
     }
 }
 
-/// The program with these arguments, and a pipe for each stream.
+/// The program with these arguments, and a pipe for each stream. Its operators' ports need no token.
 pub(crate) fn program(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_conflux"));
+    command.env("CONFLUX_OPEN_HTTP", "1");
     command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command
 }
@@ -141,7 +142,7 @@ impl Node {
     }
 
     fn run_at(app: &str, http: &str, options: &[&str]) -> Node {
-        let arguments = [&["node", app, "--http", http], options].concat();
+        let arguments = [&["node", app, "--http", http], options, storage(options)].concat();
         let mut process = Running::start(program(&arguments).stdin(Stdio::null()).stdout(Stdio::null()));
         let at = process.stderr_lines().value_after("serves http://");
         Node { _process: process, at }
@@ -150,6 +151,11 @@ impl Node {
     pub(crate) fn ask(&self, arguments: &[&str]) -> Ran {
         conflux(&[arguments, &["--at", &self.at]].concat(), "")
     }
+}
+
+/// Returns the flag that a node needs if these options give it no data directory.
+pub(crate) fn storage(options: &[&str]) -> &'static [&'static str] {
+    if options.iter().any(|option| option.starts_with("--data")) { &[] } else { &["--in-memory"] }
 }
 
 /// Returns addresses at which a node can listen.

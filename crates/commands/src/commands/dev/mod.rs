@@ -116,6 +116,7 @@ pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Opti
     let mut effects = effects.load(MissingSecret::Generate)?;
     if let Some(server) = &mut effects.server {
         server.watches = edits.is_some();
+        server.is_production = false;
         server.debug_ports = inspect.map(|first| debug_ports(first, size)).transpose()?.unwrap_or_default();
     }
     private.extend(effects.server_files());
@@ -165,7 +166,7 @@ pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Opti
         }
     }
     if let Some(devtools) = &cluster.http().devtools {
-        tell!("devtools: http://{}/devtools/", devtools.address);
+        tell!("devtools: {}", devtools.link);
     }
     if let Some(url) = cluster.http().page_url() {
         tell!("open {url} in a browser");

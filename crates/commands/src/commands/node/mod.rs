@@ -27,7 +27,7 @@ use tokio::net::TcpListener;
 use tokio::time::{interval, sleep, timeout};
 
 use self::config::{ChannelSettings, Founders};
-pub(crate) use self::config::{NodeArguments, NodeSettings, configured_http, of_text};
+pub(crate) use self::config::{ConfiguredPort, NodeArguments, NodeSettings, of_text};
 use self::ports::Ports;
 use self::signals::{NodeSignal, NodeSignals};
 use crate::args::disk::disk;
@@ -35,8 +35,9 @@ use crate::args::effects::{EffectOptions, MissingSecret};
 use crate::args::values::meet;
 use crate::container::factory::Factory;
 use crate::local_cluster::container_files::unpublished;
-use crate::local_cluster::http_server::{HttpServer, access, check_www};
+use crate::local_cluster::http_server::{HttpServer, access, check_www, local_access};
 use crate::local_cluster::node_channel::NodeChannel;
+use crate::local_cluster::project::{Runner, RunningNodes, reachable};
 use crate::local_cluster::user_server::{UserServer, check_public, check_views};
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::{LogMode, say, tell};
@@ -165,6 +166,10 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: NodeSettings) -> Resul
         let private = [settings.private_files(), effects.server_files(), unpublished(www, &factory)].concat();
         HttpServer::serve(listener, address, options, www, private)
     });
+    let http = http.transpose()?;
+    let _announcement = http.as_ref().zip(settings.project_folder()).and_then(|(http, folder)| {
+        RunningNodes::announce(folder, Runner::Node, vec![format!("http://{}", reachable(http.address))])
+    });
     let Some(node) = open(&factory, &settings, &loaded, &channel, http.as_ref(), &mut signals).await? else {
         end(&settings.id, close::<F::Container>(&settings.id, None, &channel, http, None), &mut signals).await;
         return Ok(Exit::Good);
@@ -190,7 +195,7 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: NodeSettings) -> Resul
     if let Some(http) = &http {
         http.opening.opened(Arc::new(node.clone()) as Arc<dyn JsonNode>);
         tell!("{id}: serves http://{}, {}", http.address, http.access);
-        tell!("{id}: devtools: http://{}/devtools/", http.address);
+        tell!("{id}: devtools: {}", http.devtools_link);
     }
     let _server = effects.server.as_ref().map(|server| server.start(Arc::new(node.clone()), users.is_some()));
     let users = users.map(|UserPort { listener, options, certificate, description }| {
@@ -325,7 +330,7 @@ async fn http(settings: &NodeSettings, ports: Ports) -> Result<Option<(TcpListen
         let loaded = Tokens::load(path).map(|tokens| Access::Tokens(Arc::new(tokens)));
         loaded.map_err(|error| Refusal::naming(path, &error).of_option("--token-file"))
     };
-    let access = settings.token_file.as_deref().map_or(Ok(Access::Loopback), tokens)?;
+    let access = settings.token_file.as_deref().map_or_else(|| Ok(local_access(settings.open_http)), tokens)?;
     // If the node's own channel uses this port, a conflict is an error even for `--check`.
     let is_own = matches!(&settings.medium, ChannelSettings::Tcp { listen, .. } if meet(listen, wanted));
     let ports = if is_own { Ports::Needed } else { ports };
@@ -337,7 +342,7 @@ async fn http(settings: &NodeSettings, ports: Ports) -> Result<Option<(TcpListen
         false => Refusal::new(format!("--http {wanted:?} cannot be served: {error}")),
     };
     let (listener, address) = ports.listen(wanted).await.map_err(refused)?;
-    if matches!(access, Access::Loopback) && !address.ip().to_canonical().is_loopback() {
+    if access.is_local() && !address.ip().to_canonical().is_loopback() {
         return Err(Refusal::new(format!(
             "--http {wanted} can be reached from other machines, but no --token-file restricts access: pass one, or \
              listen on 127.0.0.1"

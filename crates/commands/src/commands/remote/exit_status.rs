@@ -1,11 +1,13 @@
 //! Output, error messages and exit statuses of the remote commands.
 
+use std::path::Path;
+
 use conflux::text::one_line;
 use conflux_core::room_access::NEEDS_ROOM;
 use conflux_http::client::{ClientError, Performed};
 use serde_json::{Value, json};
 
-use crate::commands::node::configured_http;
+use crate::commands::node::ConfiguredPort;
 use crate::commands::remote::target::VARIABLE;
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::{say, tell};
@@ -85,7 +87,7 @@ pub(super) fn error_message(error: &ClientError) -> String {
             }
             "never_proposed" => format!("never proposed: {}", refusal.message),
             "not_held" => format!("{address}: {}", refusal.message),
-            "unauthorized" => format!("{}; pass a token with --token-file", refusal.message),
+            "unauthorized" => format!("{address}: {}; pass a token with --token-file", refusal.message),
             // A path in the address is valid only if an application mounts conflux there.
             "no_such_path" => format!(
                 "{address}: a node answers there, but has nothing at this path: is --at right? It is HOST:PORT, and has a \
@@ -107,7 +109,8 @@ pub(super) fn error_message(error: &ClientError) -> String {
             "unknown: {address}: {why}; the change may or may not be applied. Check `status`, `member list` or `upgrade --list`"
         ),
         ClientError::Unreachable { .. } => {
-            let source = match configured_http().filter(|address| !error.to_string().contains(address)) {
+            let configured = ConfiguredPort::read(Path::new("")).ok().and_then(|port| port.http);
+            let source = match configured.filter(|address| !error.to_string().contains(address)) {
                 Some(address) => format!("conflux.toml has {address}"),
                 None => "conflux node ... --http HOST:PORT".into(),
             };

@@ -1,17 +1,22 @@
 //! The options that select which nodes to contact, and with which token.
 
-use std::path::PathBuf;
+use std::net::ToSocketAddrs;
+use std::path::{Path, PathBuf};
+use std::sync::Once;
 
 use clap::Args;
 use conflux::address;
 use conflux_core::RoomName;
-use conflux_http::Tokens;
 use conflux_http::client::Client;
+use conflux_http::{OwnerToken, Tokens};
 
 use crate::args::values::path;
+use crate::commands::node::ConfiguredPort;
+use crate::local_cluster::project::{CONFIG_FILE, Runner, RunningNodes, project_folder, reachable, working_directory};
 use crate::ui::exit::Refusal;
+use crate::ui::output::tell;
 
-/// The default node address.
+/// The address of the node outside a project.
 const ADDRESS: &str = "http://127.0.0.1:8001";
 
 /// The environment variable that overrides the default address.
@@ -20,12 +25,19 @@ pub(super) const VARIABLE: &str = "CONFLUX_AT";
 /// Which nodes to ask, and the token for them.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct At {
-    /// A node's HTTP address; repeat the option or use commas for several
+    /// A node's HTTP address; repeat the option or use commas for several [default: the node of this folder's project]
     #[arg(long = "at", value_name = "URL")]
     pub(crate) addresses: Vec<String>,
     /// A file with a token, or with ROLE TOKEN lines, from which the token of the strongest role is used
     #[arg(long, value_name = "FILE", value_parser = path())]
     pub(crate) token_file: Option<PathBuf>,
+}
+
+/// The nodes that a command asks.
+struct Target {
+    addresses: Vec<String>,
+    /// The token file of the project, if the addresses are the project's.
+    token_file: Option<PathBuf>,
 }
 
 impl At {
@@ -38,8 +50,39 @@ impl At {
         })
     }
 
-    /// Returns a client for the addresses from `--at`, the environment or the default.
+    /// Returns a client for the addresses from `--at`, the environment or the project.
     pub(crate) fn client(&self) -> Result<Client, Refusal> {
+        let Target { addresses, token_file } = self.target()?;
+        let client = Client::new(addresses).map_err(Refusal::new)?;
+        Ok(self.token_of(token_file)?.iter().fold(client, |client, token| client.token(token)))
+    }
+
+    /// Returns the strongest token of `--token-file`, or else of the project's token file.
+    pub(crate) fn token(&self) -> Result<Option<String>, Refusal> {
+        self.token_of(self.target()?.token_file)
+    }
+
+    /// Returns the token that the other commands would send, for `conflux token`.
+    pub(crate) fn effective_token(&self) -> Result<String, Refusal> {
+        let client = self.client()?;
+        let found = || client.addresses().find_map(OwnerToken::find).map(|found| found.token);
+        self.token()?.or_else(found).ok_or_else(|| {
+            Refusal::new(format!(
+                "no node of this user has created a token for {}: start the node, or run this command as the node's user. A \
+                 node with --token-file or --open-http creates no token",
+                client.addresses().collect::<Vec<_>>().join(", ")
+            ))
+        })
+    }
+
+    fn token_of(&self, of_project: Option<PathBuf>) -> Result<Option<String>, Refusal> {
+        let Some(path) = self.token_file.as_ref().or(of_project.as_ref()) else { return Ok(None) };
+        let tokens =
+            Tokens::load_for_client(path).map_err(|error| Refusal::naming(path, &error).of_option("--token-file"))?;
+        Ok(Some(tokens.strongest().to_owned()))
+    }
+
+    fn target(&self) -> Result<Target, Refusal> {
         let listed = |text: &str| match text.contains('@') {
             // Do not split: a password may contain a comma, and errors must not show any part of it. The client rejects
             // the whole string.
@@ -51,7 +94,7 @@ impl At {
             ([], Err(std::env::VarError::NotUnicode(_))) => {
                 return Err(Refusal::new(format!("{VARIABLE} is not valid UTF-8")));
             }
-            ([], _) => vec![ADDRESS.to_owned()],
+            ([], _) => return default_target(),
             (given, _) => match listed(&given.join(" ")) {
                 // Probably an unset shell variable, so do not fall back to the local default.
                 none if none.is_empty() => {
@@ -60,15 +103,66 @@ impl At {
                 addresses => addresses,
             },
         };
-        let client = Client::new(addresses).map_err(Refusal::new)?;
-        Ok(self.token()?.iter().fold(client, |client, token| client.token(token)))
+        Ok(Target { addresses, token_file: None })
     }
+}
 
-    /// Returns the strongest token of `--token-file`.
-    pub(crate) fn token(&self) -> Result<Option<String>, Refusal> {
-        let Some(path) = &self.token_file else { return Ok(None) };
-        let tokens =
-            Tokens::load_for_client(path).map_err(|error| Refusal::naming(path, &error).of_option("--token-file"))?;
-        Ok(Some(tokens.strongest().to_owned()))
+/// Returns the nodes of the project that the working directory belongs to.
+fn default_target() -> Result<Target, Refusal> {
+    let running = RunningNodes::all();
+    let here = working_directory().unwrap_or_default();
+    if let Some(folder) = project_folder(&here) {
+        return project_target(folder, &running);
     }
+    let of_dev = urls_of(&running, &here, Runner::Dev);
+    Ok(Target { addresses: if of_dev.is_empty() { vec![ADDRESS.to_owned()] } else { of_dev }, token_file: None })
+}
+
+/// Returns a project's running nodes, or else those of its `conflux dev`, or else the address in its configuration.
+fn project_target(folder: &Path, running: &[RunningNodes]) -> Result<Target, Refusal> {
+    let ConfiguredPort { http, token_file } = ConfiguredPort::read(folder)?;
+    let configured: Vec<String> = http.iter().flat_map(|http| urls_at(http)).collect();
+    let mut own = urls_of(running, folder, Runner::Node);
+    if own.iter().any(|url| configured.contains(url)) {
+        own.retain(|url| configured.contains(url));
+    }
+    if !own.is_empty() {
+        return Ok(Target { addresses: own, token_file });
+    }
+    let of_dev = urls_of(running, folder, Runner::Dev);
+    if !of_dev.is_empty() {
+        static NOTE: Once = Once::new();
+        NOTE.call_once(|| tell!("asking the nodes of `conflux dev` in {}", folder.display()));
+        return Ok(Target { addresses: of_dev, token_file: None });
+    }
+    let file = folder.join(CONFIG_FILE);
+    let Some(http) = http else {
+        return Err(Refusal::new(format!(
+            "{} has no `http`, and this user runs no node of the project: pass --at HOST:PORT",
+            file.display()
+        )));
+    };
+    if let Some(other) = running.iter().find(|nodes| nodes.urls.iter().any(|url| configured.contains(url))) {
+        return Err(Refusal::new(format!(
+            "the node at {http} belongs to the project in {}: start this project's node with another `http` in {}, or \
+             pass --at {http} to ask that node",
+            other.folder.display(),
+            file.display()
+        )));
+    }
+    let address = http.parse().map_or(http, |listener| reachable(listener).to_string());
+    Ok(Target { addresses: vec![address], token_file })
+}
+
+fn urls_of(running: &[RunningNodes], folder: &Path, runner: Runner) -> Vec<String> {
+    let matching = running.iter().filter(|nodes| nodes.folder == folder && nodes.runner == runner);
+    let mut urls: Vec<String> = matching.flat_map(|nodes| nodes.urls.clone()).collect();
+    urls.sort();
+    urls
+}
+
+/// Returns the URLs that a node with this `http` may have announced.
+fn urls_at(http: &str) -> Vec<String> {
+    let listeners = http.to_socket_addrs().into_iter().flatten();
+    listeners.map(|listener| format!("http://{}", reachable(listener))).collect()
 }

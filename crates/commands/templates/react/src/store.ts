@@ -5,6 +5,8 @@ import { initialState, mutations } from './app.ts'
 export const store = connect(import.meta.env.VITE_NODES?.split(',') ?? location.origin, {
   initialState,
   mutations,
+  // A link can bring the node's token, as in /#token=...
+  token: new URLSearchParams(location.hash.slice(1)).get('token') ?? undefined,
 })
 
 // Gives the hooks of conflux/react the types of this store.

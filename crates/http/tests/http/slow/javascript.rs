@@ -17,7 +17,7 @@ use tokio::process::Command;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::world::{PERFORM, READ, Server, Words, World, with_tokens};
+use crate::world::{PERFORM, READ, Server, Words, World, open_options, with_tokens};
 
 /// Runs to the end, and shows everything when it does not go well.
 async fn run(command: &mut Command) {
@@ -34,12 +34,12 @@ async fn run(command: &mut Command) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_client_works_in_node() {
-    let world = World::open(3, Options::default()).await;
+    let world = World::open(3, open_options()).await;
     let guarded = Server::start(world.nodes[0].clone(), with_tokens()).await;
     let retention = Retention { chosen_id: Duration::from_millis(300), ..Retention::default() };
     let forgetful = Node::builder(Words, "f").cluster_size(1).channel(MemoryChannel::new()).retention(retention);
     let forgetful = forgetful.open().await.expect("the options are good");
-    let forgets = Server::start(forgetful.clone(), Options::default()).await;
+    let forgets = Server::start(forgetful.clone(), open_options()).await;
     let nodes: Vec<String> = world.servers.iter().map(Server::url).collect();
     let mut node = Command::new("node");
     node.args(["--test", "--test-reporter=tap", "--test-timeout=60000"])
@@ -90,14 +90,14 @@ async fn the_client_works_in_chromium() {
         .route("/time", get(|| async { StatusCode::NOT_FOUND }))
         .fallback_service(router(Arc::new(other.clone()), &admitting));
     let performs = Server::of(proxy, admitting).await;
-    let closed = Server::start(shut.clone(), Options::default()).await;
+    let closed = Server::start(shut.clone(), open_options()).await;
 
     let (sender, verdict) = oneshot::channel::<String>();
     let sender = Arc::new(Mutex::new(Some(sender)));
     let place =
         json!({"elsewhere": elsewhere.url(), "performs": performs.url(), "token": PERFORM, "closed": closed.url()})
             .to_string();
-    let options = Options::default();
+    let options = open_options();
     let application = Router::new()
         .route("/", get(|| async { axum::response::Html(include_str!("../../client/page.html")) }))
         .route("/where", get(move || async move { place }))

@@ -13,7 +13,6 @@ mod www;
 use std::time::{Duration, Instant};
 
 use conflux::{Caller, NewEdition, PerformError};
-use conflux_http::Options;
 use conflux_http::users::{UserLimits, UserOptions};
 use conflux_testkit::within_async;
 use futures_util::{SinkExt, StreamExt};
@@ -24,7 +23,7 @@ use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::tungstenite::{Error, Message};
 
 use self::support::{Cluster, Method, Notes, Page, SECRET, SLOW, edition};
-use crate::world::Server;
+use crate::world::{Server, open_options};
 
 fn limited(change: impl FnOnce(&mut UserLimits)) -> UserOptions {
     let mut limits = UserLimits::default();
@@ -279,7 +278,7 @@ async fn a_looping_method_pauses_only_its_callers_address() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_that_fails_after_its_socket_closed_is_still_counted() {
     let cluster = Cluster::open(3, UserOptions::default()).await;
-    let operators = Server::start(cluster.nodes[0].clone(), Options::default()).await;
+    let operators = Server::start(cluster.nodes[0].clone(), open_options()).await;
     let mut anna = Page::of(cluster.ports[0], "anna").await;
     anna.call((1, 1), "crash", json!([])).await;
     anna.socket.close(None).await.unwrap();

@@ -3,14 +3,13 @@
 use std::time::{Duration, Instant};
 
 use conflux::{InRoom, Index, JsonEvent, NewEdition, RoomName, Rooms};
-use conflux_http::Options;
 use conflux_http::client::{Client, PerformOptions};
 use conflux_http::users::UserOptions;
 use serde_json::json;
 
 use super::limited;
 use super::support::{Cluster, Method, Notes, Page, SECRET, edition};
-use crate::world::{Server, aside};
+use crate::world::{Server, aside, open_options};
 
 async fn open(options: UserOptions) -> Cluster<Rooms<Notes>> {
     Cluster::of(|| Rooms::new(Notes(1)), 1, options).await
@@ -57,7 +56,7 @@ async fn creating_a_room_costs_twenty_more_messages() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_operator_performs_reads_and_subscribes_in_a_room() {
     let cluster = open(UserOptions::default()).await;
-    let server = Server::start(cluster.nodes[0].clone(), Options::default()).await;
+    let server = Server::start(cluster.nodes[0].clone(), open_options()).await;
     let client = Client::new([server.url()]).unwrap();
     aside(move || {
         let [one, two, other] = ["a&1", "a&2", "b"].map(|name| client.in_room(&RoomName::new(name).unwrap()));

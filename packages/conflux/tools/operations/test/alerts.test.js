@@ -83,13 +83,15 @@ before(async () => {
   write('app.js', APP)
   write('server.mjs', SERVER)
   write('keep.key', '0123456789abcdef'.repeat(4))
+  for (const id of IDS) startNode(id)
+  await until('the cluster', () => set({}))
+  const [, tokenFile] = await nodes.a.prints(/with the token in (.+)\n/)
   // Only the lag that raises an alert is shortened, from minutes to seconds.
   startPrometheus({
     targets: AT,
+    token: fs.readFileSync(path.join(path.dirname(tokenFile), 'metrics.token'), 'utf8').trim(),
     rules: shipped('alerts.yml').replace('lag_seconds > 300', 'lag_seconds > 3'),
   })
-  for (const id of IDS) startNode(id)
-  await until('the cluster', () => set({}))
 })
 
 after(endAll)

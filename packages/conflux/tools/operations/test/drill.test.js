@@ -118,7 +118,8 @@ before(async () => {
   tunnels = [0, 1, 2].map(openTunnel)
   // Only the times for which a condition must hold are shortened.
   const rules = shipped('alerts.yml').replaceAll(/\bfor: \w+/g, 'for: 2s')
-  startPrometheus({ targets: [0, 1, 2].map(scrapedAt), rules })
+  const token = (await machines[0].run('cat /var/lib/conflux/.local/state/conflux/metrics.token')).trim()
+  startPrometheus({ targets: [0, 1, 2].map(scrapedAt), token, rules })
 })
 
 after(async () => {

@@ -8,11 +8,13 @@ export const shipped = (name) =>
   fs.readFileSync(path.join(root, 'node_modules/conflux/monitoring', name), 'utf8')
 
 /** Scrapes the `targets` once a second, and evaluates the text of `rules` as often. */
-export function startPrometheus({ targets, rules }) {
+export function startPrometheus({ targets, token, rules }) {
   const settings = {
     global: { scrape_interval: '1s', evaluation_interval: '1s' },
     rule_files: ['alerts.yml'],
-    scrape_configs: [{ job_name: 'conflux', static_configs: [{ targets }] }],
+    scrape_configs: [
+      { job_name: 'conflux', authorization: { credentials: token }, static_configs: [{ targets }] },
+    ],
   }
   fs.writeFileSync(path.join(directory, 'alerts.yml'), rules)
   fs.writeFileSync(path.join(directory, 'prometheus.yml'), JSON.stringify(settings))

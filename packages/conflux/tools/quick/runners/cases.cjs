@@ -78,12 +78,13 @@ exports.defineCases = ({ conflux, connect, start, test, expect, afterEach, timer
     const testWithFetch = typeof fetch === 'function' ? test : test.skip
     testWithFetch(`a store performs and follows with ${kind} timers`, async () => {
       const [node] = openNodes(['a'])
-      const { host, port } = await node.listen({ port: 0 })
+      const { host, port, token } = await node.listen({ port: 0 })
       await node.linearizableState()
       useTimers()
       const errors = []
       const store = connect(`http://${host}:${port}`, {
         ...container,
+        token,
         onError: (error) => errors.push(error),
       })
       opened.push(store)

@@ -37,7 +37,8 @@ for (const entry of ['page.js', 'page.cjs']) {
     assert.ok(!fs.readFileSync(file, 'utf8').includes('file:///'), 'the bundle has a path of this machine')
     const { connect, useConflux } = createRequire(import.meta.url)(file)
     assert.equal(typeof useConflux, 'function')
-    const store = connect((await serve(t, words)).url, words)
+    const { url, token } = await serve(t, words)
+    const store = connect(url, { ...words, token })
     try {
       await store.perform('append', ['foo'])
       assert.deepEqual(store.getState(), ['foo'])

@@ -25,13 +25,13 @@ export async function serve(t, container) {
     await Promise.all(stores.map((store) => store.close()))
     await node.close()
   })
-  const { host, port } = await node.listen({ port: 0 })
+  const { host, port, token } = await node.listen({ port: 0 })
   const url = `http://${host}:${port}`
   const connectStore = () => {
-    stores.push(connect(url, container))
+    stores.push(connect(url, { ...container, token }))
     return stores.at(-1)
   }
-  return { node, url, connectStore }
+  return { node, url, token, connectStore }
 }
 
 /** Runs a program in the project, and returns its exit status with all its output. */

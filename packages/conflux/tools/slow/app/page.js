@@ -4,6 +4,6 @@ import { Words } from './words.js'
 export const dynamic = 'force-dynamic'
 
 export default async function Page() {
-  const { node, url } = await openNode()
-  return <Words url={url} initialState={await node.linearizableState()} />
+  const { node, url, token } = await openNode()
+  return <Words url={url} token={token} initialState={await node.linearizableState()} />
 }

@@ -4,8 +4,8 @@ import { Provider, useConflux, usePerform } from 'conflux/react'
 import { useEffect, useState } from 'react'
 import { methods, reduce } from '../words.js'
 
-export function Words({ url, initialState }) {
-  const [store] = useState(() => connect(url, { initialState, methods, reduce, lazy: true }))
+export function Words({ url, token, initialState }) {
+  const [store] = useState(() => connect(url, { initialState, methods, reduce, token, lazy: true }))
   return (
     <Provider store={store}>
       <List />

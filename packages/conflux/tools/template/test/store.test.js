@@ -18,7 +18,7 @@ before(async () => {
     methods: { add: () => 1 },
     reduce: (sum, by) => sum + by,
   })
-  const { host, port } = await node.listen({ port: 0, cors: '*' })
+  const { host, port, token } = await node.listen({ port: 0, cors: '*' })
   site = http.createServer((request, response) => {
     if (request.url === '/sandboxed') response.setHeader('content-security-policy', 'sandbox allow-scripts')
     response.setHeader('content-type', 'text/html')
@@ -27,7 +27,7 @@ before(async () => {
       window.errors = []
       // Web Locks matter only to HTTP.
       const WebSocket = location.pathname === '/socket' ? undefined : null
-      window.store = connect('http://${host}:${port}', { WebSocket, onError: (error) => errors.push(error.message) })
+      window.store = connect('http://${host}:${port}', { WebSocket, token: '${token}', onError: (error) => errors.push(error.message) })
     </script>`)
   })
   await once(site.listen(0, '127.0.0.1'), 'listening')

@@ -19,10 +19,12 @@ pub(crate) struct NodeArguments {
     /// The node's id: any name that no other node of the cluster has
     #[arg(long, value_name = "ID")]
     pub(crate) id: Option<String>,
-    /// The directory for the log, the snapshots and the node's identity. Without it, the node keeps no data and joins
-    /// as a new node after each restart
+    /// The directory for the log, the snapshots and the node's identity
     #[arg(long, value_name = "DIR")]
     pub(crate) data: Option<PathBuf>,
+    /// Run without --data. The node joins as a new node after each restart, and the state is lost when all nodes stop
+    #[arg(long, conflicts_with = "data")]
+    pub(crate) in_memory: bool,
     /// The address to listen on for other nodes: HOST:PORT, or tcp://HOST:PORT
     #[arg(long, value_name = "URL")]
     pub(crate) listen: Option<String>,
@@ -35,13 +37,14 @@ pub(crate) struct NodeArguments {
     /// Communicate through a shared server: redis://HOST/?channel=NAME, or ws://HOST:PORT/ROOM of `conflux relay`
     #[arg(long, value_name = "URL", conflicts_with_all = ["listen", "advertise", "peers"])]
     pub(crate) channel: Option<String>,
-    /// A file with the secret that authenticates nodes on --channel: `openssl rand -hex 32` generates one
+    /// A file with the secret by which the nodes recognize each other: `openssl rand -hex 32` generates one. The nodes of one
+    /// user on one machine need none
     #[arg(long, value_name = "FILE")]
     pub(crate) cluster_key_file: Option<PathBuf>,
     /// A file with the token that the relay requires for the ROOM in --channel
     #[arg(long, value_name = "FILE")]
     pub(crate) room_token_file: Option<PathBuf>,
-    /// How many nodes form the initial cluster [default: this node plus the nodes in --peers]
+    /// How many nodes form the initial cluster: a majority of --peers at least [default: this node plus the nodes in --peers]
     #[arg(long, value_name = "N")]
     pub(crate) cluster_size: Option<usize>,
     /// Join without a vote, to serve more users. The node never founds a cluster, and --peers names only the voters
@@ -50,9 +53,12 @@ pub(crate) struct NodeArguments {
     /// The address at which to serve HTTP, for commands, browsers and the devtools [default: no HTTP]
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) http: Option<String>,
-    /// HTTP access tokens: a file of ROLE TOKEN lines
+    /// HTTP access tokens: a file of ROLE TOKEN lines [default: a new token at each start, which this user's commands find]
     #[arg(long, value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
+    /// Let every program on this machine use --http without a token, as CONFLUX_OPEN_HTTP=1 does
+    #[arg(long)]
+    pub(crate) open_http: bool,
     /// Origins whose pages may call this node over HTTP, such as https://app.example; `*` for all
     #[arg(long, value_name = "ORIGIN,...", value_delimiter = ',')]
     pub(crate) cors: Vec<String>,
@@ -79,8 +85,8 @@ pub(crate) struct NodeArguments {
     /// that signed the server's certificate [default for a server: public web roots]
     #[arg(long, value_name = "FILE")]
     pub(crate) tls_ca: Option<PathBuf>,
-    /// Allow non-loopback addresses without certificates or a cluster key: anyone who can connect then controls the
-    /// cluster
+    /// Need no certificates and no cluster key, even on addresses that other machines reach. Without --cluster-key-file,
+    /// anyone who can connect then controls the cluster
     #[arg(long)]
     pub(crate) insecure: bool,
     /// The data directory was moved or copied here on purpose: join as a new node with its data

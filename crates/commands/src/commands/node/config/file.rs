@@ -32,6 +32,8 @@ macro_rules! declare_file {
             pub(super) app: Option<PathBuf>,
             pub(super) id: Option<String>,
             pub(super) data: Option<PathBuf>,
+            #[serde(default)]
+            pub(super) in_memory: bool,
             pub(super) machine: Option<String>,
             pub(super) listen: Option<String>,
             pub(super) advertise: Option<String>,
@@ -45,6 +47,8 @@ macro_rules! declare_file {
             pub(super) learner: bool,
             pub(super) http: Option<String>,
             pub(super) token_file: Option<PathBuf>,
+            #[serde(default)]
+            pub(super) open_http: bool,
             #[serde(default)]
             pub(super) cors: Vec<String>,
             pub(super) www: Option<PathBuf>,

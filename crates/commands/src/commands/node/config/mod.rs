@@ -24,9 +24,8 @@ use crate::args::timing::Timing;
 use crate::args::users::UserSettings;
 use crate::args::values::{meet, socket};
 use crate::local_cluster::http_server::check_web_options;
+use crate::local_cluster::project::CONFIG_FILE;
 use crate::ui::exit::Refusal;
-
-const FILE: &str = "conflux.toml";
 
 /// The settings of `node`, merged from the command line and the configuration file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,6 +38,7 @@ pub(crate) struct NodeSettings {
     pub(crate) founders: Founders,
     pub(crate) http: Option<String>,
     pub(crate) token_file: Option<PathBuf>,
+    pub(crate) open_http: bool,
     pub(crate) cors: Vec<String>,
     pub(crate) www: Option<PathBuf>,
     pub(crate) users: Option<UserSettings>,
@@ -67,16 +67,22 @@ impl NodeSettings {
     pub(crate) fn of(app: Option<PathBuf>, arguments: NodeArguments) -> Result<NodeSettings, Refusal> {
         let (path, file) = match &arguments.config {
             Some(path) => (Some(path.clone()), File::read(path).map_err(|error| error.of_option("--config"))?),
-            None if Path::new(FILE).exists() => (Some(FILE.into()), File::read(Path::new(FILE))?),
+            None if Path::new(CONFIG_FILE).exists() => (Some(CONFIG_FILE.into()), File::read(Path::new(CONFIG_FILE))?),
             None => (None, File::default()),
         };
         merge(app, arguments, path, file)
     }
 
+    /// Returns the folder of the project whose `conflux.toml` has configured the node.
+    pub(crate) fn project_folder(&self) -> Option<PathBuf> {
+        let file = self.file.as_ref().filter(|file| file.ends_with(CONFIG_FILE))?;
+        std::path::absolute(file).ok()?.parent()?.canonicalize().ok()
+    }
+
     /// Returns the data directory, and the files that may hold secrets.
     pub(crate) fn private_files(&self) -> Vec<PathBuf> {
         let of_channel = match &self.medium {
-            ChannelSettings::Tcp { tls, .. } => [tls.as_ref().map(|tls| &tls.key), None],
+            ChannelSettings::Tcp { tls, key_file, .. } => [tls.as_ref().map(|tls| &tls.key), key_file.as_ref()],
             ChannelSettings::Redis { key_file, identity, .. } => {
                 [key_file.as_ref(), identity.as_ref().map(|(_, key)| key)]
             }
@@ -93,9 +99,18 @@ impl NodeSettings {
     }
 }
 
-/// Returns the operators' address in the `conflux.toml` of the working directory, if that file is valid and has one.
-pub(crate) fn configured_http() -> Option<String> {
-    File::read(Path::new(FILE)).ok()?.http
+/// What a project's `conflux.toml` says about the operators' port.
+pub(crate) struct ConfiguredPort {
+    pub(crate) http: Option<String>,
+    pub(crate) token_file: Option<PathBuf>,
+}
+
+impl ConfiguredPort {
+    pub(crate) fn read(folder: &Path) -> Result<ConfiguredPort, Refusal> {
+        let File { http, token_file, .. } = File::read(&folder.join(CONFIG_FILE))?;
+        let http = http.map(|address| socket(&format!("http in {CONFIG_FILE}"), &address, "http", true)).transpose()?;
+        Ok(ConfiguredPort { http, token_file })
+    }
 }
 
 /// Fuzzing hook: returns the settings from a file's text alone, formatted as a string.
@@ -135,7 +150,10 @@ fn merge(
     let effects = arguments.effects.or(file.effects());
     let history = arguments.history.or(file.history());
     let keep = arguments.keep.or(file.keep());
-    let data = arguments.data.or(file.data);
+    if file.in_memory && file.data.is_some() {
+        return Err(Refusal::new("the configuration file sets both data and in-memory: remove one of them"));
+    }
+    let data = if arguments.in_memory { None } else { arguments.data.or(file.data) };
     history.check(data.as_deref())?;
     let http = arguments.http.or(file.http);
     let http = http.map(|address| socket("--http", &address, "http", true)).transpose()?;
@@ -143,6 +161,10 @@ fn merge(
     if token_file.is_some() && http.is_none() {
         let message = "--token-file controls HTTP access, but HTTP is not enabled: pass --http HOST:PORT";
         return Err(Refusal::new(message));
+    }
+    let open_http = arguments.open_http || file.open_http;
+    if open_http && token_file.is_some() {
+        return Err(Refusal::new("--open-http and --token-file cannot be combined: remove one of them"));
     }
     let www = arguments.www.or(file.www);
     let cors = if arguments.cors.is_empty() { file.cors } else { arguments.cors };
@@ -157,6 +179,13 @@ fn merge(
     if machine.is_some() && data.is_none() {
         return Err(Refusal::new("--machine requires a data directory: pass --data DIR"));
     }
+    // No acknowledged call depends on the disk of a learner.
+    let needs_data = !(arguments.in_memory || file.in_memory || founders == Founders::Others);
+    if needs_data && data.is_none() {
+        let what = "name the directory for the node's data, as in --data ./data, or pass --in-memory if the state may \
+                    be lost when all nodes stop";
+        return Err(missing("data", what));
+    }
     Ok(NodeSettings {
         file: path,
         app: app.or(file.app),
@@ -166,6 +195,7 @@ fn merge(
         founders,
         http,
         token_file,
+        open_http,
         cors,
         www,
         users,

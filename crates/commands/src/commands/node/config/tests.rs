@@ -14,8 +14,10 @@ fn flags(list: &[&str]) -> NodeArguments {
     <Line as clap::Parser>::try_parse_from(line).unwrap_or_else(|error| panic!("{error}")).arguments
 }
 
+/// Merges the settings of a node that runs in memory unless it has a directory.
 fn merged(list: &[&str], file: &str) -> Result<NodeSettings, String> {
-    let file = File::parse(file).map_err(|error| error.to_string())?;
+    let mut file = File::parse(file).map_err(|error| error.to_string())?;
+    file.in_memory = file.data.is_none();
     merge(None, flags(list), None, file).map_err(|refusal| refusal.to_string())
 }
 
@@ -73,8 +75,8 @@ fn errors_name_the_invalid_channel_setting() {
     assert!(error(&["--channel", "ws://h:1/r", "--tls-ca", "c"], "").contains("for wss://"));
     let cert = ["--channel", "ws://h:1/r", "--tls-cert", "c", "--tls-key", "k", "--tls-ca", "a"];
     assert!(error(&cert, "").contains("--cluster-key-file"));
-    let key = error(&["--listen", "h:1", "--cluster-size", "1", "--cluster-key-file", "k"], "");
-    assert!(key.starts_with("--cluster-key-file requires --channel"), "{key}");
+    let token = error(&["--listen", "h:1", "--cluster-size", "1", "--room-token-file", "t"], "");
+    assert!(token.starts_with("--room-token-file requires --channel"), "{token}");
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use conflux_core::ids::PageSeries;
+use conflux_http::OwnerToken;
 use conflux_http::client::ClientError;
 use futures_util::future::try_join;
 use futures_util::stream::{SplitSink, SplitStream};
@@ -167,10 +168,17 @@ impl<'a> ImportLane<'a> {
     async fn connect(&self) -> Result<(Socket, Value), LaneError> {
         let sent = self.open.keys().next_back().filter(|_| self.was_sent).unwrap_or(&0);
         let mut hello = json!({"type": "hello", "page": self.page, "sent": sent});
-        if let Some(token) = &self.nodes.token {
+        let address = &self.nodes.addresses[self.turn];
+        let find = || if self.nodes.token.is_none() { OwnerToken::find(address) } else { None };
+        let found = find();
+        if let Some(token) = found.as_ref().map(|found| &found.token).or(self.nodes.token.as_ref()) {
             hello["token"] = json!(token);
         }
-        let (socket, welcome) = open(&self.nodes.addresses[self.turn], hello).await?;
+        let (socket, welcome) = match open(found.as_ref().map_or(address, |found| &found.url), hello).await {
+            // The node has started since the search, with a new token.
+            Err(LaneError::Permanent(why)) if find() != found => return Err(LaneError::Transient(why)),
+            opened => opened?,
+        };
         let id = welcome["time"].as_str().and_then(|time| time.split('-').next()).unwrap_or_default();
         let cluster = format!("{id}/{}", welcome["generation"]);
         if *self.nodes.cluster.get_or_init(|| cluster.clone()) != cluster {
