@@ -1,4 +1,4 @@
-// A table with a chat, a timer and webhooks. `counter` counts the calls of `count`, which also ends each timer and webhook.
+// A table with a chat, a timer and webhooks. `counter` counts the calls of `count`, which also ends each timer, and the ended webhooks.
 import { initialState as table } from './table.js'
 
 export const rooms = true
@@ -19,8 +19,10 @@ export const mutations = {
     schedule('alarm', time, 'count')
   },
   send({ run }) {
-    run('hook', { winner: 0 }, { done: 'count' })
+    run('hook', { winner: 0 }, { done: 'sent' })
   },
 }
+
+export const internalMutations = { sent: mutations.count }
 
 export const views = { counter: ({ state }) => state.counter }

@@ -70,9 +70,12 @@ const MESSAGES = {
   asyncView: () => 'returned a Promise; a view is synchronous',
   needsObject: () => 'is a mutation, which needs a state that is an object',
   replacedState: () => 'replaced its state: change the properties instead, as in state.list = []',
-  returnedState: () =>
-    'changed nothing, and returned a changed copy of its state. That copy is sent to the caller, and is not stored: ' +
-    'change the properties instead, as in state.list = []',
+  revealsState: () =>
+    'returned its whole state, which the user would get. Return nothing, as in => { state.list = [] }, or name the fields ' +
+    'that the user may see',
+  losesChange: () =>
+    'returned a changed copy of its state, as a reducer does, but a result is never stored. Change the properties instead, ' +
+    'as in state.list = [], or give the fields of the result other names',
   wrongPatch: () => 'made a patch that does not lead to the state that it left; this is a bug in conflux',
   reservedKey: () => 'set state.$conflux, which conflux reserves for timers and effects: use another key',
   losesSchedule: () =>
@@ -97,6 +100,8 @@ const MESSAGES = {
   /** @param {string} name */
   noMutation: (name) =>
     `there is no mutation ${stringify(name)}: keep it until its timers and effects are over`,
+  /** @param {string} why */
+  unusableResult: (why) => `the work was done, but its result is unusable: ${why}`,
   /** @param {string} path */
   misfit: (path) => `its patch does not fit the state at ${stringify(path)}`,
 }
@@ -118,20 +123,39 @@ function boundedJson(value, what, lengthMax) {
   })
 }
 
+/** @param {unknown} value */
+const typeOf = (value) => (isArray(value) ? 'array' : typeof value)
+
 /**
- * Returns whether the result of a mutation looks like that of a reducer.
- *
- * @param {any} result
- * @param {any} state
+ * @typedef {object} MutationRun
+ * @property {boolean} hasChanged whether the mutation has changed its state
+ * @property {boolean} hasListed whether it has listed the keys of its state, as every way to copy an object does
+ * @property {boolean} isForUser whether a user gets the result
  */
-function isChangedCopy(result, state) {
-  if (typeof result !== 'object' || result === null || result === state || isArray(result)) return false
+
+/**
+ * Returns why a mutation must not return a result, or `undefined` if it may. It may name every field of its state.
+ *
+ * @param {any} result a value that JSON can hold
+ * @param {any} state
+ * @param {MutationRun} run
+ */
+function resultProblem(result, state, { hasChanged, hasListed, isForUser }) {
+  if (result === state) return isForUser ? MESSAGES.revealsState() : undefined
+  if (typeOf(result) !== 'object' || result === null) return undefined
   const names = keys(result)
-  // Most results fail this test, which spares a large state the listing of its keys.
-  if (names.length === 0 || !hasOwn(state, names[0])) return false
-  return (
-    keys(state).every((name) => hasOwn(result, name)) && names.some((name) => !is(result[name], state[name]))
-  )
+  if (names.length === 0) return undefined
+  // Most results end here, which spares a large state the listing of its keys.
+  if (!hasListed && (hasChanged || !hasOwn(state, names[0]))) return undefined
+
+  const hasField = (/** @type {string} */ name) =>
+    hasOwn(result, name) &&
+    (hasListed || state[name] === null || typeOf(result[name]) === typeOf(state[name]))
+  if (!keys(state).every(hasField)) return undefined
+  const differs = (/** @type {string} */ name) =>
+    !is(result[name], state[name]) && stringify(result[name]) !== stringify(state[name])
+  if (names.some(differs)) return MESSAGES.losesChange()
+  return hasListed && isForUser ? MESSAGES.revealsState() : undefined
 }
 
 module.exports = {
@@ -145,5 +169,5 @@ module.exports = {
   ROOM_WEIGHT,
   TEXT_FACTOR,
   boundedJson,
-  isChangedCopy,
+  resultProblem,
 }

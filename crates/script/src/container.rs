@@ -26,10 +26,12 @@ use crate::base::options::Options;
 use crate::check::DevelopmentCheck;
 use crate::migration::{self, Earlier};
 use crate::runtime::batch::BatchPosition;
+use crate::runtime::exports::ScriptKind;
 use crate::runtime::exports::placed;
 use crate::runtime::host::{HeapPurpose, Streams};
 use crate::runtime::rooms::{key, named};
 use crate::runtime::shared_heap::{CallTimeLimits, InvariantViolation, SharedHeap};
+use crate::source::mistake_lint::Mistake;
 use crate::source::semantics_version::RULES;
 use crate::source::{Sources, supported};
 use crate::state::ScriptState;
@@ -111,7 +113,32 @@ impl ScriptContainer {
     }
 
     fn of_files(sources: Sources, path: &Path, options: Options) -> Result<ScriptContainer, ScriptError> {
-        Self::new(Arc::new(sources), options, path.parent().unwrap_or(Path::new("")).into())
+        Self::new(Arc::new(sources), options, path.parent().unwrap_or(Path::new("")).into())?.unless_mistaken()
+    }
+
+    /// Refuses a new script whose exports have a mistake that no call would reveal.
+    fn unless_mistaken(self) -> Result<ScriptContainer, ScriptError> {
+        match self.engine.script.mistakes.as_slice() {
+            [] => Ok(self),
+            mistakes => {
+                let file = shown_path(&self.shown, self.sources.entry());
+                Err(ScriptError::Shape { file, message: mistakes.join("; ") })
+            }
+        }
+    }
+
+    /// Returns the places in the script's own source that probably make a call fail, or end otherwise than their author expects.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn likely_mistakes(&self) -> Vec<(String, Mistake)> {
+        let kinds = &self.engine.script.kinds;
+        let is_only_public = |name: &str| {
+            let is_public =
+                |kind: &ScriptKind| Some(kind.methods.iter().position(|it| it == name)? < kind.public_count);
+            kinds.iter().filter_map(is_public).reduce(|all, one| all && one).unwrap_or(false)
+        };
+        let mistakes = self.sources.likely_mistakes(&is_only_public).into_iter();
+        mistakes.map(|(place, mistake)| (shown_path(&self.shown, &place), mistake)).collect()
     }
 
     /// Logs the uses of what a script lacks, or computes differently on different machines.
@@ -186,7 +213,7 @@ impl ScriptContainer {
         options: Options,
     ) -> Result<ScriptContainer, ScriptError> {
         let texts = texts.into_iter().map(|(name, text)| (name.to_owned(), Arc::from(text)));
-        Self::new(Arc::new(Sources::in_memory(entry, texts)), options, PathBuf::new())
+        Self::new(Arc::new(Sources::in_memory(entry, texts)), options, PathBuf::new())?.unless_mistaken()
     }
 
     /// Loads the same sources into a new heap, for another node in this process. The files are not read again.

@@ -7,6 +7,8 @@
 const { isArray } = Array
 const { entries, fromEntries, getPrototypeOf, hasOwn, keys, values } = Object
 const { stringify } = JSON
+const { apply } = Reflect
+const { toString: functionToString } = Function.prototype
 
 /** @typedef {Record<string, Function>} Functions */
 
@@ -16,6 +18,7 @@ const { stringify } = JSON
  * @property {boolean} hasRooms
  * @property {(name: string) => boolean} isMethodName
  * @property {(text: string) => void} warn
+ * @property {(text: string) => void} refuse takes a mistake that no call would reveal. New code is refused, but stored code must load
  */
 
 /**
@@ -197,25 +200,30 @@ function declarationsOf(source, name, { warn }) {
   return {}
 }
 
+/** Stands for a function in the JSON of declarations, as in `tables.rs`. */
+const FUNCTION = '(function)'
+
 /** Returns the functions of selects, and the JSON of all declarations. @param {Record<string, any>} tables @param {Record<string, any>} selects */
 function declaredOf(tables, selects) {
   const functions = entries(selects).map(([name, select]) => [
     name,
-    typeof select?.params === 'function' ? select.params : () => null,
+    typeof select?.params === 'function' ? select.params : () => ({}),
   ])
-  const described = fromEntries(entries(selects).map(([name, select]) => [name, withSourceOfParams(select)]))
   return {
     selects: fromEntries(functions),
-    declared: stringify({ tables, selects: described }, (_, value) =>
-      typeof value === 'function' ? true : value,
-    ),
+    declared: stringify({ tables, selects }, (_, value) => (typeof value === 'function' ? FUNCTION : value)),
   }
 }
 
-/** Replaces a select's `params` by its source, or by `false` if it is not a function. @param {any} select */
-function withSourceOfParams(select) {
-  if (select?.params === undefined || select.params === null) return select
-  return { ...select, params: typeof select.params === 'function' && `${select.params}` }
+/** Refuses a function such as `(state) => { n: 1 }`, whose braces begin a body in which `n` is a label. @param {Record<string, any>} functions @param {Host} host */
+function refuseLabels(functions, { refuse }) {
+  for (const name of keys(functions)) {
+    const source = typeof functions[name] === 'function' ? apply(functionToString, functions[name], []) : ''
+    if (/^(?:\([^()]*\)|[\w$]+)\s*=>\s*\{\s*[\w$]+\s*:(?!:)[^;{}\n]*\s*\}$/.test(source))
+      refuse(
+        `${name} returns nothing, because braces after => begin a body: write => ({ ... }) to return an object`,
+      )
+  }
 }
 
 /** Returns the signals and their audience. @param {any} source @param {string | undefined} obstacle why the container admits no users @param {Host} host */
@@ -245,9 +253,11 @@ function partsOf(source, { mutations, internalMutations }, host) {
   const ownInternal = source.internal === undefined && isMutating ? {} : source.internal
   /** @type {(name: keyof typeof HOOKS, obstacle: string | undefined) => Function | undefined} */
   const hook = (name, obstacle) => {
-    const why = typeof source[name] === 'function' ? obstacle : 'it is not a function'
-    if (why === undefined) return source[name]
-    if (source[name] !== undefined) host.warn(`"${name}" is ignored: ${why}`)
+    if (source[name] === undefined) return undefined
+    if (typeof source[name] !== 'function') host.warn(`"${name}" is ignored: it is not a function`)
+    else if (obstacle !== undefined)
+      host.refuse(`"${name}" would never run: ${obstacle}. Rename it if it is only a helper`)
+    else return source[name]
     return undefined
   }
   const tables = declarationsOf(source, 'tables', host)
@@ -285,6 +295,8 @@ function partsOf(source, { mutations, internalMutations }, host) {
     ended: hook('ended', host.hasRooms ? undefined : 'it needs "rooms" to be true'),
   }
   const ofSignals = signalsOf(source, obstacle, host)
+  refuseLabels({ ...methods, ...internal, reduce: source.reduce }, host)
+  if (obstacle === undefined) refuseLabels(views, host)
   if (obstacle !== undefined)
     return {
       views: {},

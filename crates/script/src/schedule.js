@@ -82,10 +82,10 @@ const RUN_OPTIONS = ['done', 'until', 'attempts', 'progress']
 /**
  * @typedef {object} Kind the container in which a mutation runs
  * @property {string[]} mutations their names
+ * @property {string[]} publicMutations the names of those that users may call
  * @property {boolean} hasWake
  * @property {boolean} hasEffects
  * @property {(value: unknown) => string} show
- * @property {(text: string) => void} warn logs each text once
  * @property {(caller: string, args: unknown) => any} copy returns a copy of JSON, and throws a `TypeError` for any other value
  */
 
@@ -106,6 +106,19 @@ function checkedMutation(caller, name, { mutations, show }) {
   throw new TypeError(
     `${caller} names the unknown mutation ${show(name)}; the mutations are ${mutations.join(', ')}`,
   )
+}
+
+/**
+ * Returns the mutation to which an effect reports. A user could call a public one with a made-up report.
+ *
+ * @param {'done' | 'progress'} option @param {any} name @param {Kind} kind @returns {string}
+ */
+function checkedReceiver(option, name, kind) {
+  if (kind.publicMutations.includes(name))
+    throw new TypeError(
+      `run names the public mutation ${name} as \`${option}\`, so any user could forge the effect's report: move it to "internalMutations"`,
+    )
+  return checkedMutation('run', name, kind)
 }
 
 /**
@@ -132,8 +145,8 @@ function timerRequest(kind, now, id, time, name, args) {
   const mutation = checkedMutation('schedule', name, kind)
   if (!isArray(args)) throw new TypeError(`schedule takes an array of arguments, not ${kind.show(args)}`)
   if (time > 0 && time < PLAUSIBLE_TIME_MIN && now >= 2 * PLAUSIBLE_TIME_MIN)
-    kind.warn(
-      `schedule got a time in the early 1970s for the mutation ${mutation}, which therefore runs at once. It takes milliseconds since 1970, ` +
+    throw new TypeError(
+      `schedule got ${time} as the time of the mutation ${mutation}, which is in the early 1970s. It takes milliseconds since 1970, ` +
         'and not seconds, a duration or a time of `elapsed`: write time + 60000',
     )
   return { id: checked, timer: { time: max(0, ceil(time)), mutation, args: kind.copy('schedule', args) } }
@@ -165,8 +178,8 @@ function effectRequest(kind, { id, elapsed }, name, args, options) {
   /** @type {Effect} */
   const effect = { run: name, args: kind.copy('run', args), method: OUTCOME }
   const { done, until, attempts, progress } = options
-  if (done !== undefined) effect.done = checkedMutation('run', done, kind)
-  if (progress !== undefined) effect.progress = checkedMutation('run', progress, kind)
+  if (done !== undefined) effect.done = checkedReceiver('done', done, kind)
+  if (progress !== undefined) effect.progress = checkedReceiver('progress', progress, kind)
   if (attempts !== undefined) {
     if (!(isInteger(attempts) && attempts >= 1 && attempts <= ATTEMPTS_MAX))
       throw new TypeError(
@@ -181,9 +194,9 @@ function effectRequest(kind, { id, elapsed }, name, args, options) {
       `run takes \`until\` in milliseconds of \`elapsed\`, as in elapsed + 60000, not ${kind.show(until)}`,
     )
   if (until <= elapsed)
-    kind.warn(
-      `run got an \`until\` in the past for the effect ${stringify(name.slice(0, 80))}, which therefore ends without an attempt. ` +
-        'It takes a time of `elapsed`, and not a duration: write elapsed + 60000',
+    throw new TypeError(
+      `run got ${until} as \`until\` for the effect ${stringify(name.slice(0, 80))}, but \`elapsed\` is ${elapsed} already. ` +
+        'It takes a later time of `elapsed`, and not a duration: write elapsed + 60000',
     )
   effect.until = until
   return { id, effect }
@@ -302,30 +315,28 @@ function applyRequests(draft, requests, now) {
 
 /**
  * Returns the result of one of the leader's own calls, or `undefined` if it has none. The call has no caller, so the leader reports that
- * result. `isThrown` says whether a rejection was an error that the mutation has thrown, and not a call of `reject`.
+ * result.
  *
  * @param {Schedule} schedule before the call
  * @param {Request} request
- * @param {boolean} isThrown
- * @returns {{ problem: string, isThrown: boolean } | undefined}
+ * @returns {{ problem: string } | undefined}
  */
-function problemOf({ timers, order, effects }, request, isThrown) {
-  const how = isThrown ? 'has thrown' : 'has rejected'
+function problemOf({ timers, order, effects }, request) {
   if ('fired' in request && request.rejection !== undefined) {
     const id = request.fired ?? order[0]
-    const problem = `the timer "${id}" was removed, because its mutation ${timers[id].mutation} ${how}: ${request.rejection}`
-    return { problem, isThrown }
+    return {
+      problem: `the timer "${id}" was removed, because its mutation ${timers[id].mutation} has rejected: ${request.rejection}`,
+    }
   }
   if (!('closed' in request)) return undefined
   const { run, done } = effects[request.closed]
   const effect = `the effect ${stringify(run.slice(0, 80).toWellFormed())}`
   if (request.rejection !== undefined)
     return {
-      problem: `${effect} was closed, because its mutation ${done} ${how}: ${request.rejection}`,
-      isThrown,
+      problem: `${effect} was closed, because its mutation ${done} has rejected: ${request.rejection}`,
     }
   if (request.error === undefined) return undefined
-  return { problem: `${effect} has ended with the error ${stringify(request.error)}`, isThrown: false }
+  return { problem: `${effect} has ended with the error ${stringify(request.error)}` }
 }
 
 module.exports = {

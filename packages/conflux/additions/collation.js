@@ -165,16 +165,12 @@ function compare(
   )
 }
 
-/** The locales that were reported. */
-const reported = new Set()
-
 /** @param {unknown} locales */
 function checkLocale(locales) {
   const locale = String([locales].flat()[0] ?? 'und')
-  if (ROOT_LOCALE.test(locale) || reported.has(locale) || reported.size >= 10) return
-  reported.add(locale)
-  console.warn(
-    `localeCompare() ignores the locale ${JSON.stringify(locale)}, and sorts as for English: scripts have no Intl. Sort in the page instead`,
+  if (ROOT_LOCALE.test(locale)) return
+  throw new RangeError(
+    `localeCompare() cannot sort for the locale ${JSON.stringify(locale)}, because scripts have only the order of English. Sort in the page`,
   )
 }
 

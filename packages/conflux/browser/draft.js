@@ -64,6 +64,8 @@ class Draft {
   result = null
   isChanged = false
   isSettling = false
+  /** Whether the function has got all keys, as every way to copy an object does. */
+  isListed = false
   /** Whether the copy is the proxy's target, which the reducer may have frozen. */
   isPinned = false
 
@@ -138,6 +140,7 @@ class Draft {
   }
 
   ownKeys() {
+    this.isListed = true
     return Reflect.ownKeys(this.source())
   }
 
@@ -231,6 +234,8 @@ const IMMER_SCOPE = { immer_: { useStrictShallowCopy_: false, shouldUseStrictIte
 function immerStateOf(draft) {
   const type = Array.isArray(draft.base) ? 1 : 0
   const isModified = !draft.isUnread()
+  // `current` returns the base of a draft that was not read.
+  draft.isListed = true
   const fields = {
     type_: type,
     modified_: isModified,

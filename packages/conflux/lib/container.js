@@ -3,7 +3,7 @@
 
 const { types } = require('node:util')
 const { produce } = require('immer')
-const { LENGTH_MAX, MESSAGES, boundedJson } = require('../cjs/call-rules')
+const { LENGTH_MAX, MESSAGES } = require('../cjs/call-rules')
 const { ChangeIsLost, reduced, returnedState } = require('../cjs/draft')
 const { partsOf, writesOf } = require('../cjs/exports')
 const { TooHeavy, Unfit, isObject, settled } = require('../cjs/values')
@@ -14,6 +14,7 @@ const { isError, textOf, thrownText } = require('./error')
 const { Misuse, actionJson, mutated, problemOf, schedulingKind } = require('./mutations')
 const { warnOnce } = require('./options')
 const { DECIDE, REDUCE, randomOf } = require('./random')
+const { Rejected, reject, unlessRejected } = require('./rejection')
 const { Overgrown, boundedCopy, namedCopy } = require('./weight')
 
 const DRAFT_OPTIONS = { produce, onChange: noteChange }
@@ -44,7 +45,6 @@ const WATCHED_CALLS = 64
  * @property {Reach} reach
  * @property {any} [schedule] the timers and effects of the room
  * @property {import('../cjs/schedule').Request} [request] for a scheduled call: the change to the schedule that precedes its own
- * @property {boolean} [isThrown] for a call that replaces a rejected one: whether that one has thrown an error of its own
  * @property {boolean} [dropsResult] whether no caller gets the result, as for a queued mutation
  */
 
@@ -53,32 +53,9 @@ const WATCHED_CALLS = 64
 /** The decision of a method that has returned nothing at all. @type {Decision} */
 const SILENT = { kind: 'nothing', isSilent: true }
 
-/** What `reject` throws. */
-class Rejected extends Error {
-  /** @param {string} message @param {unknown} data */
-  constructor(message, data) {
-    super(message)
-    this.data = data
-  }
-}
-
-/** @param {any} message @param {unknown} [data] @returns {never} */
-function reject(message, data) {
-  const text = isError(message)
-    ? message.message
-    : isObject(message)
-      ? boundedJson(message, 'the message of reject', LENGTH_MAX)
-      : String(message)
-  throw new Rejected(message === undefined ? 'rejected' : text, data)
-}
-
-/** A mistake in the program, and no refusal. @param {unknown} error */
+/** Whether an invariant has thrown for a mistake in its code, and not to report a violation. @param {unknown} error */
 const isBug = (error) =>
   !isError(error) || /^(?:Type|Reference|Range|Syntax|URI|Eval)Error$/.test(textOf(error, 'name'))
-
-/** Whether a function is written as `(state) => { n: 1 }`: its braces begin a body, in which `n` is a label. @param {Function} written */
-const hasLabel = (written) =>
-  /^(?:\([^()]*\)|[\w$]+)\s*=>\s*\{\s*[\w$]+\s*:(?!:)[^;{}]*\}$/.test(String(written))
 
 /** Returns why a state breaks an invariant, or '' if it does not. @param {Function | undefined} invariant @param {any} state @returns {string} */
 function violationOf(invariant, state) {
@@ -187,8 +164,8 @@ class Container {
   /** The number of calls for which each mutation has been watched. @type {Map<string, number>} */
   #watchedCalls = new Map()
 
-  /** @param {Definition} definition */
-  constructor(definition) {
+  /** @param {Definition} definition @param {(text: string) => void} refuse takes a mistake that no call would reveal */
+  constructor(definition, refuse) {
     const {
       methods: ownMethods,
       reduce = withoutReducer,
@@ -213,9 +190,10 @@ class Container {
         hasRooms: this.hasRooms,
         isMethodName: () => true,
         warn: warnOnce,
+        refuse,
       },
     )
-    this.#scheduling = schedulingKind(mutations, hooks)
+    this.#scheduling = schedulingKind(mutations, Object.keys(writes.mutations), hooks)
     this.hasAgenda = this.hasMutations || Object.values(hooks).some((hook) => hook !== undefined)
     this.#methods = new Map([...Object.entries(methods), ...Object.entries(internal)])
     this.#views = new Map([
@@ -237,16 +215,6 @@ class Container {
     this.#withContext = initialState !== undefined
     this.hooks = { ...hooks, invariant: ifFunction(invariant), migrate: ifFunction(migrate) }
     this.version = version
-    for (const [name, written] of [
-      ...this.#methods,
-      ...this.#views,
-      /** @type {const} */ (['reduce', reduce]),
-    ]) {
-      if (hasLabel(written))
-        process.emitWarning(
-          `conflux: ${name} returns nothing, as braces after => begin a body: write => ({ ... }) to return an object`,
-        )
-    }
     this.initial = settled(
       initialState === undefined ? this.#askForInitial() : initialState,
       undefined,
@@ -333,17 +301,13 @@ class Container {
     if (method === undefined) return failed(`${name} is not a registered method`)
     let returned
     try {
-      returned = this.#call(method, state, call, index, batch, nth)
+      returned = unlessRejected(() => this.#call(method, state, call, index, batch, nth))
     } catch (error) {
       return this.#refused(name, error)
     }
     if (returned === undefined) return SILENT
     if (returned === null) return NOTHING
-    if (isError(returned)) return this.#refused(name, returned)
-    if (types.isPromise(returned)) {
-      returned.catch(() => {})
-      return failed(`${name} ${MESSAGES.asyncMethod()}`)
-    }
+    if (types.isPromise(returned)) return failed(`${name} ${MESSAGES.asyncMethod()}`)
     let action
     try {
       action = boundedCopy(returned, 'action')
@@ -363,7 +327,7 @@ class Container {
    * @param {any} state @param {Call} call @param {number} index @param {Batch} batch @param {number} nth @returns {Decision}
    */
   #mutated(state, call, index, batch, nth) {
-    const { name, schedule, request, dropsResult, isThrown = false, reach } = call
+    const { name, schedule, request, dropsResult, reach } = call
     const queued = reach.queue.length
     const newContext = () => {
       reach.queue.splice(queued)
@@ -372,7 +336,7 @@ class Container {
     try {
       const after = this.#methods.has(name)
         ? this.#watched(state, call, newContext)
-        : { state, result: request && problemOf(schedule, request, isThrown), requests: [] }
+        : { state, result: request && problemOf(schedule, request), requests: [] }
       if (request !== undefined) after.requests.unshift(request)
       if (dropsResult && this.#methods.has(name)) after.result = undefined
       const json = actionJson(name, { state, schedule }, after, batch.time)
@@ -393,12 +357,13 @@ class Container {
    * @param {Call} call
    * @param {() => any} newContext
    */
-  #watched(state, { name, args }, newContext) {
+  #watched(state, { name, args, user, dropsResult }, newContext) {
     const mutation = /** @type {Function} */ (this.#methods.get(name))
     let hasStored = false
     const onStored = () => void (hasStored = true)
+    const isForUser = user !== null && !dropsResult
     const run = (/** @type {any[]} */ given) =>
-      mutated({ name, mutation, args: given, onStored }, state, this.#scheduling, newContext)
+      mutated({ mutation, args: given, isForUser, onStored }, state, this.#scheduling, newContext)
     const calls = this.#watchedCalls.get(name) ?? 0
     if (calls >= WATCHED_CALLS) return run(args)
     // The first run may change its arguments.
@@ -497,11 +462,9 @@ class Container {
     const subject = `the ${name}`
     let line
     try {
-      const value = view(context, ...freezeAll(args)) ?? null
-      if (types.isPromise(value)) {
-        value.catch(() => {})
-        line = lineOf(failed(`${subject} ${MESSAGES.asyncView()}`))
-      } else line = `V${JSON.stringify(boundedCopy(value, 'view', true))}`
+      const value = unlessRejected(() => view(context, ...freezeAll(args))) ?? null
+      if (types.isPromise(value)) line = lineOf(failed(`${subject} ${MESSAGES.asyncView()}`))
+      else line = `V${JSON.stringify(boundedCopy(value, 'view', true))}`
     } catch (error) {
       if (error instanceof Unfit) line = lineOf(failed(`${subject} returned ${error.message}`))
       else if (error instanceof TooHeavy)
@@ -516,27 +479,24 @@ class Container {
 
   /** @param {string} name @param {unknown} error @returns {Decision} */
   #refused(name, error) {
-    const isOwn = error instanceof Rejected
-    if (!isOwn && isBug(error)) return failed(`${name}: ${thrownText(error)}`, error)
+    if (!(error instanceof Rejected)) return failed(`${name}: ${thrownText(error)}`, error)
     const tooLong = (/** @type {number} */ length) =>
       failed(`${name} ${MESSAGES.longRejection(length, LENGTH_MAX)}`, undefined, 'limit')
-    const text = textOf(error, 'message') || `${textOf(error, 'name')} without a message`
+    const text = error.message
     if (text.length > LENGTH_MAX) return tooLong(text.length)
-    let data = /** @type {{ data?: unknown }} */ (error).data
+    let data = error.data
     if (data !== undefined) {
       try {
         data = namedCopy(data, 'data', 'the data of the rejection')
       } catch (unfit) {
         if (unfit instanceof RangeError) return failed(`${name}: ${unfit.message}`, undefined, 'limit')
-        if (isOwn) return failed(`${name} rejected with ${textOf(unfit, 'message')}`)
+        if (!error.isReturned) return failed(`${name} rejected with ${textOf(unfit, 'message')}`)
         data = undefined
       }
     }
     const message = text.toWellFormed()
     const json = JSON.stringify({ message, data })
-    return json.length <= LENGTH_MAX
-      ? { kind: 'rejected', json, message, isThrown: !isOwn }
-      : tooLong(json.length)
+    return json.length <= LENGTH_MAX ? { kind: 'rejected', json, message } : tooLong(json.length)
   }
 
   /**

@@ -9,10 +9,10 @@ const { textOf } = require('./error')
 
 /**
  * `json` is that of the action or the rejection. `left` is the state that a mutation has left. `isSilent` marks a method that has returned
- * nothing at all, and `isThrown` a rejection that is an error of its own, and not a call of `reject`.
+ * nothing at all.
  *
  * @typedef {Failure
- *   | { kind: 'rejected', json: string, message: string, isThrown: boolean }
+ *   | { kind: 'rejected', json: string, message: string }
  *   | { kind: 'nothing', isSilent?: boolean }
  *   | Change} Decision
  */
@@ -39,7 +39,7 @@ const isRefusal = ({ kind }) => kind === 'rejected' || kind === 'failed'
 const FOREIGN_FRAMES = [
   /[\\/]node_modules[\\/]immer[\\/]/,
   /[\\/]cjs[\\/](?:call-rules|draft|schedule|stored|values)\.js/,
-  /[\\/]conflux[\\/]lib[\\/](?:reach|mutations|weight)\.js/,
+  /[\\/]conflux[\\/]lib[\\/](?:reach|rejection|mutations|weight)\.js/,
   /<anonymous>\)$/,
 ]
 

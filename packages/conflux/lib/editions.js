@@ -171,8 +171,14 @@ class KindsEdition {
 /** Returns the values of `isLegacy` for a container. The first release had no rooms and no mutations. @param {{ hasRooms: boolean, hasMutations: boolean }} container */
 const rulesOf = ({ hasRooms, hasMutations }) => (hasRooms || hasMutations ? [false] : [false, true])
 
-/** @param {any} options */
-const containerOf = (options) => (hasKinds(options) ? new Kinds(options) : new Container(options))
+/** @param {any} options @param {(text: string) => void} refuse takes a mistake that no call would reveal */
+const containerOf = (options, refuse) =>
+  hasKinds(options) ? new Kinds(options, refuse) : new Container(options, refuse)
+
+/** @param {string} mistake @returns {never} */
+function refuseCode(mistake) {
+  throw new TypeError(`conflux: ${mistake}`)
+}
 
 /** @param {any} state @param {string[]} keys */
 function without(state, keys) {
@@ -219,15 +225,18 @@ class Editions {
 
   /** @param {any} options as `checkContainer` has checked them @param {boolean} [isOwnOnly] */
   constructor(options, isOwnOnly = false) {
-    this.own = containerOf(options)
+    this.own = containerOf(options, refuseCode)
     /** @type {Function | undefined} */
     this.invariantOfAll = typeof options.invariantOfAll === 'function' ? options.invariantOfAll : undefined
+    if (this.invariantOfAll !== undefined && !this.own.hasRooms)
+      refuseCode('"invariantOfAll" would never run: it needs "rooms"')
     this.all.push(this.own instanceof Kinds ? new KindsEdition(this.own) : new Edition(this.own, [], false))
     if (isOwnOnly) return
     const containers = [this.own]
     for (let { previous } = options; previous !== undefined; previous = previous.previous) {
       const later = containers[containers.length - 1]
-      const container = containerOf(previous)
+      // Earlier code has written the log, so it must load as it is.
+      const container = containerOf(previous, () => {})
       if (container.version >= later.version) {
         wrong(
           'version',

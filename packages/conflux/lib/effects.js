@@ -1,7 +1,7 @@
 'use strict'
 // Checks and runs the application's effect functions, in a node's process or in that of its server functions.
 
-const { LENGTH_MAX, MESSAGE_MAX } = require('../cjs/call-rules')
+const { LENGTH_MAX, MESSAGES, MESSAGE_MAX } = require('../cjs/call-rules')
 const { DEPTH_MAX } = require('../cjs/json-rules')
 const { Unfit, classOf, copied, lengthOfText, tooDeep, weigh, withinWeight } = require('../cjs/values')
 const { newContext } = require('./async-context')
@@ -68,23 +68,15 @@ function converted(given, depth, key = '') {
     : value
 }
 
-/** The functions that have returned an unusable result. @type {WeakSet<EffectFunction>} */
-const warned = new WeakSet()
-
-/** Returns the JSON of a successful attempt. The effect has happened, so an unusable result becomes null. @param {EffectFunction} run @param {unknown} result */
-function succeeded(run, result) {
+/** Returns the JSON of a successful attempt. The work is done, so an unusable result ends the effect without a retry. @param {unknown} result */
+function succeeded(result) {
   try {
     const text = JSON.stringify({ result: copied(asJson(result) ?? null, 'result') })
     if (text.length > LENGTH_MAX)
       throw new Unfit(`${text.length} characters of JSON; at most ${LENGTH_MAX} are allowed`)
     return text
   } catch (error) {
-    if (!warned.has(run))
-      process.emitWarning(
-        `conflux: the result of the effect function ${run.name.replace(/^bound /, '') || '(anonymous)'} is recorded as null: ${messageOf(error)}`,
-      )
-    warned.add(run)
-    return JSON.stringify({ result: null })
+    return JSON.stringify({ permanent: MESSAGES.unusableResult(messageOf(error)) })
   }
 }
 
@@ -170,7 +162,7 @@ class Attempts {
       const whole = { ...context, signal, publish, progress, asOperator: operator.handle }
       return own.runInAsyncScope(run, undefined, args, whole)
     })
-    const json = await Promise.race([attempt.then((result) => succeeded(run, result), threw), failed])
+    const json = await Promise.race([attempt.then(succeeded, threw), failed])
     this.#running.delete(number)
     parts.close()
     // The node ignores the parts and the values of an attempt that has ended.

@@ -17,12 +17,16 @@ class Kinds {
   hasRooms = true
   #sortRoom
 
-  /** @param {any} options as `checkContainer` has checked them */
-  constructor(options) {
+  /** @param {any} options as `checkContainer` has checked them @param {(text: string) => void} refuse takes a mistake that no call would reveal */
+  constructor(options, refuse) {
     const listed = /** @type {[string, any][]} */ (kindsOf(options))
     this.kinds = new Map(
-      listed.map(([name, definition]) => [name, new Container({ ...definition, rooms: true })]),
+      listed.map(([name, definition]) => [name, new Container({ ...definition, rooms: true }, refuse)]),
     )
+    for (const [name, { invariantOfAll }] of listed) {
+      if (invariantOfAll !== undefined)
+        refuse(`"invariantOfAll" of the kind "${name}" would never run: pass it beside "rooms"`)
+    }
     const all = [...this.kinds.values()]
     this.hasMutations = all.some(({ hasMutations }) => hasMutations)
     /** @type {number} */

@@ -3,14 +3,14 @@
 // for scripts.
 
 const { inspect, types } = require('node:util')
-const { LENGTH_MAX, MESSAGES, MESSAGE_MAX, RESULT_BYTES_MAX, isChangedCopy } = require('../cjs/call-rules')
+const { LENGTH_MAX, MESSAGES, MESSAGE_MAX, RESULT_BYTES_MAX, resultProblem } = require('../cjs/call-rules')
 const { mutatedState } = require('../cjs/draft')
 const { patched } = require('../cjs/patch')
 const scheduling = require('../cjs/schedule')
-const { TooHeavy, Unfit, isObject } = require('../cjs/values')
+const { DRAFT, TooHeavy, Unfit, isObject } = require('../cjs/values')
 const { Patch, TEXT_MAX, leastLength, noteChange } = require('./changes')
-const { isError, textOf } = require('./error')
-const { warnOnce } = require('./options')
+const { textOf } = require('./error')
+const { Rejected, unlessRejected } = require('./rejection')
 const { CALL, boundedCopy, keptCopy, namedCopy, withinGrowth } = require('./weight')
 
 const { ATTEMPT, OUTCOME, RESCHEDULE, SCHEDULE, TIMER, problemOf } = scheduling
@@ -80,15 +80,16 @@ function withSchedule(state, schedule) {
  * Describes a container for `schedule.js`.
  *
  * @param {string[]} mutations
+ * @param {string[]} publicMutations
  * @param {{ wake?: Function, effects?: Function }} hooks
  * @returns {import('../cjs/schedule').Kind}
  */
-const schedulingKind = (mutations, { wake, effects }) => ({
+const schedulingKind = (mutations, publicMutations, { wake, effects }) => ({
   mutations,
+  publicMutations,
   hasWake: wake !== undefined,
   hasEffects: effects !== undefined,
   show,
-  warn: warnOnce,
   copy(caller, args) {
     try {
       return keptCopy(args, `the value of the arguments for ${caller}`)
@@ -99,16 +100,12 @@ const schedulingKind = (mutations, { wake, effects }) => ({
 })
 
 /**
- * Returns a copy of a mutation's result. Throws the result if it is an error, as that rejects the call.
+ * Returns a copy of a mutation's result.
  *
  * @param {unknown} returned
  */
 function resultOf(returned) {
-  if (isError(returned)) throw returned
-  if (types.isPromise(returned)) {
-    returned.catch(() => {})
-    throw new Misuse(MESSAGES.asyncMutation())
-  }
+  if (types.isPromise(returned)) throw new Misuse(MESSAGES.asyncMutation())
   try {
     return returned === undefined ? undefined : boundedCopy(returned, 'result')
   } catch (error) {
@@ -123,11 +120,15 @@ function resultOf(returned) {
  * @param {any} error
  */
 function detached(error) {
-  // A native function, such as `v8.serialize`, has refused the draft. That is no rejection.
-  if (/^(?:#<|\[object )\w+. could not be cloned/.test(textOf(error, 'message')))
+  // A native function, such as `v8.serialize`, has refused the draft.
+  if (
+    !(error instanceof Rejected) &&
+    /^(?:#<|\[object )\w+. could not be cloned/.test(textOf(error, 'message'))
+  )
     return new TypeError(`${error.message} Pass it a structuredClone of this part of the state`)
   try {
-    if (error.data !== undefined) error.data = namedCopy(error.data, 'data', 'the data of the rejection')
+    if (error instanceof Rejected && error.data !== undefined)
+      error.data = namedCopy(error.data, 'data', 'the data of the rejection')
   } catch (unfit) {
     // The container reports data that is not JSON.
     if (unfit instanceof RangeError) return unfit
@@ -138,19 +139,18 @@ function detached(error) {
 /**
  * Runs a mutation on a draft. Throws `Misuse`, `Overgrown`, or the mutation's own error.
  *
- * @param {{ name: string, mutation: Function, args: any[], onStored: () => void }} call `onStored` hears of a stored object or array
+ * @param {{ mutation: Function, args: any[], isForUser: boolean, onStored: () => void }} call `onStored` hears of a stored object or array
  * @param {any} state without its schedule
  * @param {import('../cjs/schedule').Kind} kind
  * @param {() => { time: number, elapsed: number, uuid: () => string }} newContext returns that of a method
  * @returns {Mutated}
  */
-function mutated({ name: own, mutation, args, onStored }, state, kind, newContext) {
+function mutated({ mutation, args, isForUser, onStored }, state, kind, newContext) {
   if (!isRecord(state)) throw new Misuse(MESSAGES.needsObject())
   /** @type {Request[]} */
   const requests = []
   /** @type {unknown} */
   let result
-  let isCopy = false
   const mutate = (/** @type {any} */ draft) => {
     const ofMethod = newContext()
     const { time: now, elapsed, uuid } = ofMethod
@@ -173,10 +173,17 @@ function mutated({ name: own, mutation, args, onStored }, state, kind, newContex
       },
     }
     try {
-      const returned = mutation(context, ...args)
+      const returned = unlessRejected(() => mutation(context, ...args))
       if (context.state !== draft) throw new Misuse(MESSAGES.replacedState())
+      // Reading the result may list the keys, too.
+      const { scope, isListed } = draft[DRAFT]
       result = resultOf(returned)
-      isCopy = isChangedCopy(returned, draft)
+      const problem = resultProblem(returned, draft, {
+        hasChanged: scope.changed > 0,
+        hasListed: isListed,
+        isForUser,
+      })
+      if (problem !== undefined) throw new Misuse(problem)
     } catch (error) {
       throw detached(error)
     }
@@ -184,7 +191,6 @@ function mutated({ name: own, mutation, args, onStored }, state, kind, newContex
   const options = { onChange: noteChange, onStored }
   try {
     const next = withinGrowth(state, CALL, () => mutatedState(state, mutate, options))
-    if (isCopy && next === state) warnOnce(`${own} ${MESSAGES.returnedState()}`)
     return { state: withSchedule(next, undefined), result, requests }
   } catch (error) {
     throw error instanceof Unfit ? new Misuse(`stored ${error.message}`) : error

@@ -344,7 +344,6 @@ class Replica {
           ...call,
           name: RESCHEDULE,
           args: [replacement],
-          isThrown: decision.kind === 'rejected' && decision.isThrown,
           reach: new Reach(edition, moment.state, room),
         }
         performed = this.#performed(turn, replacing, null, moment.step)

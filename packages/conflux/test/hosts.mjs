@@ -11,9 +11,10 @@ export function onBothHosts(declare) {
   describe('inside Node', () => declare('Node'))
 }
 
-/** Starts the container with this source until the test ends. `warnings` returns what it has logged so far. */
-export async function startOn(t, host, source) {
+/** Starts the container with this source until the test ends. It may import `packages`. `warnings` returns what it has logged so far. */
+export async function startOn(t, host, source, packages = []) {
   const programs = new Programs(t, { 'app.mjs': source })
+  programs.link(...packages)
   const app = pathToFileURL(path.join(programs.directory, 'app.mjs'))
   const mocks = [t.mock.method(console, 'log', () => {}), t.mock.method(process, 'emitWarning', () => {})]
   const site = await start(host === 'script' ? app : await import(app))

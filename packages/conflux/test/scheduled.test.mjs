@@ -17,10 +17,7 @@ export const mutations = {
   send: ({ run, elapsed }, done, after = 1e9) => run('mail', null, { done, until: elapsed + after }),
   stop({ cancel }, id) { cancel(id) },
   repair({ state }) { state.isBroken = false },
-  durationAsTime({ schedule }) { schedule('soon', 60_000, 'note', ['soon']) },
-  durationAsUntil({ run }) { run('mail', null, { until: 0 }) },
   timeAsUntil({ run, time }) { run('mail', null, { until: time + 60_000 }) },
-  likeReducer: ({ state }) => ({ ...state, isBroken: false }),
 }
 export const internalMutations = {
   note({ state, cancel, schedule, time }, id, cancelled, moved) {
@@ -28,7 +25,6 @@ export const internalMutations = {
     if (cancelled) cancel(cancelled)
     if (moved) schedule(moved, time + 1e9, 'note', [moved])
   },
-  throwing() { throw new Error('Invalid input') },
   refusing: ({ reject }) => reject('too late'),
   failing({ state }, id) { state.done.push(state.isBroken ? NaN : id) },
 }
@@ -67,32 +63,23 @@ onBothHosts((host) => {
     assert.equal((await site.state()).done.length, 1500)
   })
 
-  test('a test hears of an error that a timer throws, but not of a rejection', async (t) => {
+  test('a test hears of a timer that fails, but not of a rejection', async (t) => {
     const { site, room, done } = await roomOf(t)
     await room.perform('plan', [
       [
         ['a', 1, 'refusing'],
         ['b', 2, 'note'],
-        ['c', 2, 'throwing'],
+        ['c', 2, 'failing'],
         ['d', 2, 'note'],
       ],
     ])
     await site.advance(1)
-    await assert.rejects(
-      site.advance(1),
-      /room "room": the timer "c" .* mutation throwing has thrown: Invalid input/,
-    )
-    await site.advance(MINUTE)
+    await assert.rejects(site.advance(1), /room "room": the timer "c" has failed in the mutation failing/)
     assert.deepEqual(await done(), ['b', 'd'])
   })
 
-  test('a test hears of an error that the mutation for an outcome throws', async (t) => {
+  test('a test hears of a mutation that fails for an outcome', async (t) => {
     const { site, room } = await roomOf(t)
-    await room.perform('send', ['throwing'])
-    await assert.rejects(
-      site.effects('mail')[0].answer(1),
-      /the effect "mail" .* mutation throwing has thrown/,
-    )
     await room.perform('send', ['failing'])
     await assert.rejects(
       site.effects('mail')[0].answer(1),
@@ -131,17 +118,9 @@ onBothHosts((host) => {
     assert.deepEqual((await done()).map(Object.keys), [['error']])
   })
 
-  test('likely mistakes get a message', async (t) => {
-    const { site, room } = await roomOf(t)
-    await site.advance(MINUTE)
-    await room.perform('durationAsTime')
-    await room.perform('durationAsUntil')
-    await room.perform('likeReducer')
+  test('a time of the wall clock is refused as until', async (t) => {
+    const { room } = await roomOf(t)
     await assert.rejects(room.perform('timeAsUntil'), /`until` in milliseconds of `elapsed`/)
-    const warnings = site.warnings().join('\n')
-    assert.match(warnings, /schedule got a time in the early 1970s for the mutation note/)
-    assert.match(warnings, /`until` in the past for the effect "mail"/)
-    assert.match(warnings, /likeReducer changed nothing, and returned a changed copy of its state/)
   })
 })
 
@@ -160,8 +139,8 @@ async function startNode(t) {
 
 test('the log and the status name the mutation of a timer that has ended with an error', async (t) => {
   const { node, operate } = await startNode(t)
-  await operate('perform', '--room', 'room', 'plan', '[["job", 0, "throwing"]]')
-  const problem = /the timer "job" was removed, because its mutation throwing has thrown/
+  await operate('perform', '--room', 'room', 'plan', '[["job", 0, "refusing"]]')
+  const problem = /the timer "job" was removed, because its mutation refusing has rejected: too late/
   await node.prints(problem)
   assert.match(await operate('status'), problem)
 })

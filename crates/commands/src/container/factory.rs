@@ -66,10 +66,23 @@ pub(crate) trait Factory: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// Returns the mistakes that the container's source shows.
+    fn likely_mistakes(&self) -> Vec<LikelyMistake> {
+        Vec::new()
+    }
+
     /// Returns suggestions for improving the containers' code, each only once.
     fn advice(&self) -> Vec<String> {
         Vec::new()
     }
+}
+
+/// A mistake in a container's source.
+pub(crate) struct LikelyMistake {
+    /// The place, the mistake and its remedy.
+    pub(crate) text: String,
+    /// Whether the code cannot be meant as it is.
+    pub(crate) is_certain: bool,
 }
 
 /// Fails if `version`, which `subject` has, is below that of the code that has saved the state.

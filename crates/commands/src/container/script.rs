@@ -6,10 +6,10 @@ use std::sync::{Arc, Weak};
 use conflux::Node;
 use conflux_core::level::needed_level;
 use conflux_core::{Container, Digest};
-use conflux_script::{Options, ScriptContainer};
+use conflux_script::{Mistake, Options, ScriptContainer};
 
 use crate::container::bundle::{Bundle, Bundler};
-use crate::container::factory::{Factory, Instances, call_noun, check_version, view_names};
+use crate::container::factory::{Factory, Instances, LikelyMistake, call_noun, check_version, view_names};
 use crate::ui::exit::Refusal;
 
 /// A script that does nothing. It stands in until the real one is read from a backup or an incident file.
@@ -224,6 +224,14 @@ impl Factory for ScriptFactory {
 
     fn findings(&self) -> Vec<String> {
         self.instances.news(|container| container.reports().iter().map(ToString::to_string).collect())
+    }
+
+    fn likely_mistakes(&self) -> Vec<LikelyMistake> {
+        let described = |(place, mistake): (String, Mistake)| LikelyMistake {
+            text: format!("{place}: {mistake}"),
+            is_certain: mistake.is_certain(),
+        };
+        self.first.likely_mistakes().into_iter().map(described).collect()
     }
 
     fn advice(&self) -> Vec<String> {

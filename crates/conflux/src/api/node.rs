@@ -8,8 +8,8 @@ use std::time::Duration;
 use conflux_core::runtime::{Liveness, Reader};
 use conflux_core::sleep::AllRooms;
 use conflux_core::{
-    CallSource, Caller, Committed, Container, Digest, Found, Index, NodeName, Payload, RequestId, RoomError, RoomName,
-    RoomPage, RoomScope, RosterChange, ViewError,
+    CallSource, Caller, Committed, Container, Digest, Found, Index, NodeName, Outcome, Payload, RequestId, RoomError,
+    RoomName, RoomPage, RoomScope, RosterChange, ViewError,
 };
 use futures_util::future::BoxFuture;
 use serde_json::Value;
@@ -215,6 +215,12 @@ impl<C: Container> Node<C> {
             Found::Undecided => PastOutcome::Undecided,
             Found::Forgotten => PastOutcome::Forgotten,
         })
+    }
+
+    /// Returns whether this node remembers that the operator's call with this request id has failed.
+    pub(super) fn has_failed(&self, id: &str) -> bool {
+        let outcome = self.handle.instance.local.store().sessions().find_chosen(id);
+        outcome.is_some_and(|outcome| matches!(outcome, Outcome::Failed { .. }) && !outcome.is_forgotten())
     }
 
     /// Returns the committed state on this node. Later calls never return an older state. It lacks the rooms that sleep: see

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use conflux_core::{CallSource, Container, RoomName, UserCall};
+use conflux_core::reason::Reason;
+use conflux_core::{CallSource, Container, Failure, RoomName, UserCall};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
@@ -16,6 +17,9 @@ use crate::calls::outcome::PerformError;
 use crate::node::effect_call::{EffectCall, ROOM_EFFECT};
 use crate::node::effect_error::EffectError;
 use crate::replica::rooms::{method_in, too_many_rooms};
+
+/// An effect has at most this many request ids at once. Its attempts repeat the last failure until one of them has expired.
+const IDS_MAX: usize = 64;
 
 /// Lets a node run the effect, if its container has rooms.
 pub(super) fn register<C: Container>(node: &Node<C>) {
@@ -50,18 +54,43 @@ fn run<C: Container>(node: Option<Node<C>>, call: &EffectCall) -> BoxFuture<'sta
         let method = method_in(&*node.container(), Some(&room), &method, args).map_err(EffectError::permanent)?;
         let user = UserCall { source: CallSource::RoomEffect, ..UserCall::default() };
         let perform = node.perform(method).sender(Sender { user, turn: Some((Group::Room(room), None)) });
-        // The id drops repeats for as long as the cluster remembers it.
-        Ok(perform.request_id(format!("{}{}", UserCall::ROOM_EFFECT_ID, call.key())).start())
+        Ok((perform.request_id(request_id(&node, call)).start(), node.downgrade()))
     };
     let started = start();
+    let room = call.room().cloned();
     async move {
-        match started?.await {
+        let (started, upgrade) = started?;
+        match started.await {
             // A conflict means that the same effect was performed before, with other arguments or by other code.
             Ok(_) | Err(PerformError::Conflict { .. }) => Ok(Value::Null),
             Err(PerformError::Rejected { rejection, .. }) => Err(EffectError::permanent(rejection)),
+            Err(PerformError::Failed { failure, .. }) if is_of_code(&failure) => {
+                if let Some(node) = upgrade() {
+                    let problem = format!("the effect \"room\" is stuck, because its call fails: {failure}");
+                    node.core().record_stuck_effect(room.as_ref(), &problem);
+                }
+                Err(EffectError::retry(failure))
+            }
             Err(PerformError::Failed { failure, .. }) => Err(EffectError::permanent(failure)),
             Err(error) => Err(EffectError::retry(error)),
         }
     }
     .boxed()
+}
+
+/// Returns whether the container's code has caused a failure, so that a later attempt or corrected code may succeed.
+fn is_of_code(failure: &Failure) -> bool {
+    matches!(Reason::of_logged(&failure.message), None | Some(Reason::Limit))
+}
+
+/// Returns the request id of an attempt, which drops repeats for as long as the cluster remembers it. The cluster would also repeat
+/// a failure, so the attempt after one gets the next id.
+fn request_id<C: Container>(node: &Node<C>, call: &EffectCall) -> String {
+    let first = format!("{}{}", UserCall::ROOM_EFFECT_ID, call.key());
+    if call.attempt() == 1 {
+        return first;
+    }
+    let later = (1..IDS_MAX).map(|number| format!("{first}/{number}"));
+    let mut ids = std::iter::once(first.clone()).chain(later);
+    ids.find(|id| !node.has_failed(id)).unwrap_or(first)
 }

@@ -41,7 +41,7 @@ pub struct Settled {
     pub violation: Option<String>,
     /// The reason why a timer, the recording of presence or the removal of a room fails.
     pub failure: Option<String>,
-    /// The first error that the mutation of a timer or an effect has thrown since the last report.
+    /// The first failure of an effect's mutation since the last report.
     pub thrown: Option<String>,
 }
 

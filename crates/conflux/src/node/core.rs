@@ -68,7 +68,12 @@ impl Core {
         waking_notice.get().filter(|_| is_failing)
     }
 
-    /// Returns the first error that has ended a timer or an effect since the last call, unless it was a deliberate rejection.
+    /// Keeps for a test that the container's own code has made an effect stuck.
+    pub(crate) fn record_stuck_effect(&self, room: Option<&conflux_core::RoomName>, problem: &str) {
+        self.proposer.unheard.record_stuck(room, problem);
+    }
+
+    /// Returns the first failure of an effect's mutation since the last call.
     pub(crate) fn take_unheard_error(&self) -> Option<String> {
         self.proposer.unheard.take_thrown()
     }

@@ -29,6 +29,12 @@ impl EffectError {
         EffectError { is_permanent: true, ..EffectError::retry(message) }
     }
 
+    /// Ends an effect whose work was done, because its container cannot get the result.
+    #[doc(hidden)]
+    pub fn unusable_result(why: impl std::fmt::Display) -> EffectError {
+        EffectError::permanent(format!("{}: {why}", conflux_core::mutation::UNUSABLE_RESULT))
+    }
+
     /// Returns whether the error ends the effect.
     #[must_use]
     pub fn is_permanent(&self) -> bool {

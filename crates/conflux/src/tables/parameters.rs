@@ -1,9 +1,7 @@
 //! Turns the result of a select's function into a statement and the values of its parameters.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
-use conflux_core::tables::WithoutObject;
 use conflux_core::{Caller, RoomName};
 use serde_json::Value;
 
@@ -14,7 +12,8 @@ use crate::tables::schema::{Prepared, Statement};
 pub(super) enum ParameterError {
     /// The select's function admits nobody. `returned` describes its result.
     #[error(
-        "`params` must return an object with the parameters of the SQL, not {returned}. To refuse a user, call `reject`"
+        "`params` must return an object with the parameters of the SQL, not {returned}. Return {{}} to admit a user, and \
+         call `reject` to refuse one"
     )]
     NotObject { returned: String },
     /// The function chose a statement that the select lacks. `chosen` is JSON.
@@ -39,21 +38,9 @@ pub(super) enum ParameterError {
 
 /// Returns the statement that the function's result chooses. Fails if that result admits nobody.
 pub(super) fn statement_of<'a>(select: &'a Prepared, params: &Value) -> Result<&'a Arc<Statement>, ParameterError> {
-    match (params, select.without_object) {
-        (Value::Object(_), _) | (Value::Null, WithoutObject::Admit) => {}
-        (Value::Null, WithoutObject::AdmitWithWarning) => {
-            if !select.has_warned.swap(true, Ordering::Relaxed) {
-                tracing::warn!(
-                    "{} admits a user although `params` has returned nothing: return {{}} to admit a user, and call \
-                     `reject` to refuse one",
-                    select.subject
-                );
-            }
-        }
-        _ => {
-            let returned = if params.is_null() { "nothing".to_owned() } else { params.to_string() };
-            return Err(ParameterError::NotObject { returned });
-        }
+    if !params.is_object() {
+        let returned = if params.is_null() { "nothing".to_owned() } else { params.to_string() };
+        return Err(ParameterError::NotObject { returned });
     }
     let chosen = select.statements.iter().find(|(name, _)| name.is_empty() || params["statement"] == **name);
     chosen.map(|(_, statement)| statement).ok_or_else(|| {

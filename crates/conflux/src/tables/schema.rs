@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
-use conflux_core::tables::WithoutObject;
 use conflux_core::{ColumnType, RoomName, Select, Table};
 use smol_str::SmolStr;
 
@@ -65,12 +64,7 @@ pub(super) enum Integers {
 
 /// A select.
 pub(super) struct Prepared {
-    /// Names the select in a message.
-    pub(super) subject: String,
     pub(super) statements: Vec<(String, Arc<Statement>)>,
-    pub(super) without_object: WithoutObject,
-    /// Whether the node has warned that the select's function returns no object.
-    pub(super) has_warned: AtomicBool,
     pub(super) sees_all_rooms: bool,
     /// How often SQLite has run the select, and the total time in microseconds.
     pub(super) runs: AtomicU64,
@@ -78,16 +72,8 @@ pub(super) struct Prepared {
 }
 
 impl Prepared {
-    pub(super) fn new(subject: String, select: &Select, statements: Vec<(String, Arc<Statement>)>) -> Prepared {
-        Prepared {
-            subject,
-            statements,
-            without_object: select.without_object,
-            has_warned: false.into(),
-            sees_all_rooms: select.sees_all_rooms,
-            runs: 0.into(),
-            micros: 0.into(),
-        }
+    pub(super) fn new(select: &Select, statements: Vec<(String, Arc<Statement>)>) -> Prepared {
+        Prepared { statements, sees_all_rooms: select.sees_all_rooms, runs: 0.into(), micros: 0.into() }
     }
 }
 

@@ -152,35 +152,8 @@ pub struct Select {
     pub sees_all_rooms: bool,
     /// Whether the SQL is meant to read a whole table.
     pub scans: bool,
-    /// Decides about a user for whom the select's function returns no object.
-    #[doc(hidden)]
-    pub without_object: WithoutObject,
     /// Whether the select's function may run without a room.
     allows_no_room: bool,
-}
-
-/// The treatment of a user for whom the function of a select returns `undefined`, `null` or `()`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum WithoutObject {
-    /// The user is admitted. A function in Rust cannot return `()` by accident.
-    Admit,
-    /// The user is admitted, but the node warns. The function may be one that only rejects, as earlier releases allowed.
-    AdmitWithWarning,
-    /// The user is refused. The function returns an object in other cases, so its check has failed.
-    Refuse,
-}
-
-impl WithoutObject {
-    /// Decides by the source of a JavaScript function. The result `undefined` alone does not show whether it comes from
-    /// `members[caller] && {}`, or from a check that has passed.
-    fn of_source(source: &str) -> WithoutObject {
-        let compact = source.replace(|character: char| character.is_whitespace() || character == '(', "");
-        let compact = compact.replace("??", "||");
-        let has_literal_result = ["&&{", "?{", "return{"].iter().any(|form| compact.contains(form));
-        // An arrow function that ends with neither a block nor a call returns a variable or a property.
-        let has_stored_result = ![")", "}", "undefined", "null", "void0"].iter().any(|end| compact.ends_with(end));
-        if has_literal_result || has_stored_result { WithoutObject::Refuse } else { WithoutObject::AdmitWithWarning }
-    }
 }
 
 impl Select {
@@ -194,13 +167,7 @@ impl Select {
     #[must_use]
     pub fn among<'a>(statements: impl IntoIterator<Item = (&'a str, &'a str)>) -> Select {
         let statements = statements.into_iter().map(|(name, sql)| (name.into(), sql.into())).collect();
-        Select {
-            statements,
-            sees_all_rooms: false,
-            scans: false,
-            without_object: WithoutObject::Admit,
-            allows_no_room: false,
-        }
+        Select { statements, sees_all_rooms: false, scans: false, allows_no_room: false }
     }
 
     /// Lets the SQL see the rows of all rooms. Its own conditions must then keep other users' rows out.
@@ -326,7 +293,9 @@ fn parse_table(name: &str, declaration: &Value) -> Result<Table, DeclarationErro
     })
 }
 
-/// If `params` is a function, the declaration has its source.
+/// Stands for a function in the JSON of declarations, as in `exports.js`.
+const FUNCTION: &str = "(function)";
+
 fn parse_select(declaration: &Value) -> Result<Select, DeclarationError> {
     check_fields(declaration, &["sql", "rooms", "params", "public", "scans"])?;
     let statements = match &declaration["sql"] {
@@ -340,12 +309,12 @@ fn parse_select(declaration: &Value) -> Result<Select, DeclarationError> {
         rooms if rooms == "all" => true,
         rooms => return Err(DeclarationError::InvalidRooms { given: rooms.clone() }),
     };
-    let without_object = match &declaration["params"] {
-        Value::String(source) => WithoutObject::of_source(source),
-        Value::Null if declaration["public"] == true => WithoutObject::Admit,
+    match &declaration["params"] {
+        params if params == FUNCTION => {}
+        Value::Null if declaration["public"] == true => {}
         Value::Null => return Err(DeclarationError::MissingParams),
         _ => return Err(DeclarationError::InvalidParams),
-    };
+    }
     // The hosts of JavaScript notice if the function reads a room that is missing.
-    Ok(Select { sees_all_rooms, scans: declaration["scans"] == true, without_object, allows_no_room: true, ..select })
+    Ok(Select { sees_all_rooms, scans: declaration["scans"] == true, allows_no_room: true, ..select })
 }

@@ -194,7 +194,8 @@ impl<S: 'static, M: 'static> Users<S, M> {
 
     /// Adds a select: a view whose value is the list of rows that fixed SQL finds in the container's
     /// [tables](crate::Container::tables). `params` runs like a view. It rejects a user who may not ask, and otherwise returns
-    /// an object with the named parameters of the SQL. The node binds `:caller` and `:room` itself.
+    /// an object with the named parameters of the SQL. The node binds `:caller` and `:room` itself. The type `()`
+    /// stands for an empty object. Any other result, such as `None`, fails the select.
     ///
     /// # Panics
     /// Panics if there is a select with this name already.
@@ -205,7 +206,14 @@ impl<S: 'static, M: 'static> Users<S, M> {
         select: Select,
         params: impl Fn(&S, &Viewer<'_>, A) -> Result<V, Reject> + Send + Sync + 'static,
     ) -> Self {
-        self.typed_reader(Reader::Select, name, params).with_sql(name, select)
+        let users = if typeid::of::<V>() == typeid::of::<()>() {
+            self.typed_reader(Reader::Select, name, move |state, viewer, arguments| {
+                params(state, viewer, arguments).map(|_| serde_json::Map::new())
+            })
+        } else {
+            self.typed_reader(Reader::Select, name, params)
+        };
+        users.with_sql(name, select)
     }
 
     /// Adds the SQL for a [reader](Self::reader) that is a select.

@@ -13,6 +13,9 @@ pub const NO_REDUCER: &str = "there is no `reduce` for this action, which a meth
 pub const PATCH_NEEDS_SCRIPT: &str = "the log has patches of mutations, which fit only the state of the code that wrote \
     them: start that code, and then upgrade or take a snapshot";
 
+/// Begins the error of an effect that has succeeded with a result that its container cannot get. `call-rules.js` has it, too.
+pub const UNUSABLE_RESULT: &str = "the work was done, but its result is unusable";
+
 /// The default size limit of a patch, in characters of JSON. It is that of an action.
 pub const PATCH_LENGTH_MAX: usize = 1 << 20;
 
@@ -35,10 +38,7 @@ pub const RESCHEDULE: &str = "(reschedule)";
 
 /// The result of a call that has ended a timer or an effect with an error. The call has no caller, so the leader reports it.
 #[derive(Clone, Debug, serde::Deserialize)]
-#[serde(rename_all = "camelCase")]
 pub struct ScheduleProblem {
     /// A sentence that names the timer or the effect, its mutation and the error.
     pub problem: String,
-    /// Whether the mutation has thrown an error, which is less likely to be deliberate than a call of `reject`.
-    pub is_thrown: bool,
 }

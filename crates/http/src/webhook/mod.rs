@@ -16,9 +16,8 @@ mod excerpt;
 mod reply;
 mod secret;
 
-use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use conflux::{EffectCall, EffectError};
@@ -27,16 +26,12 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::webhook::endpoint::WebhookEndpoint;
-use crate::webhook::reply::Flaw;
 
 pub use error::WebhookError;
 pub use secret::WebhookSecret;
 
 /// Reading a body ends this long before the attempt's timeout, so that the status is not lost with the attempt.
 const TIMEOUT_MARGIN: Duration = Duration::from_millis(50);
-
-/// Each reason for a null result is logged at most this often.
-const WARNING_PAUSE: Duration = Duration::from_secs(600);
 
 /// The receiver of one kind of effect. Clones share their connections.
 ///
@@ -50,8 +45,6 @@ pub struct Webhook(Arc<WebhookSender>);
 struct WebhookSender {
     endpoint: WebhookEndpoint,
     secret: WebhookSecret,
-    /// When each reason for a null result was last logged.
-    warned: Mutex<BTreeMap<Flaw, Instant>>,
 }
 
 impl Webhook {
@@ -61,22 +54,18 @@ impl Webhook {
     /// # Errors
     /// Fails unless `url` is a valid `http` or `https` URL.
     pub fn new(url: &str, secret: WebhookSecret) -> Result<Webhook, WebhookError> {
-        Ok(Webhook(Arc::new(WebhookSender {
-            endpoint: WebhookEndpoint::parse(url)?,
-            secret,
-            warned: Mutex::default(),
-        })))
+        Ok(Webhook(Arc::new(WebhookSender { endpoint: WebhookEndpoint::parse(url)?, secret })))
     }
 
     /// Posts `{"type", "id", "room", "data"}`, with [`EffectCall::key`] as the header `webhook-id`. The node limits the
     /// time of an attempt.
     ///
     /// For a 2xx status, the result is the response's JSON, which may be compressed or have a byte-order mark. It is
-    /// null, with a warning in the log, if the body is incomplete, is not JSON, exceeds 64 KiB, or nests more than 32
-    /// levels deep.
+    /// null if the body is empty, or is not meant as JSON.
     ///
     /// # Errors
-    /// The statuses 410 and 422 end the effect. Any other failure is retried, after `Retry-After` for 429 and 503. The
+    /// The statuses 410 and 422 end the effect. So does a 2xx status with JSON that is incomplete, is invalid, exceeds
+    /// 64 KiB, or nests more than 32 levels deep. Any other failure is retried, after `Retry-After` for 429 and 503. The
     /// error quotes up to 200 characters of the body.
     pub fn send(&self, call: EffectCall) -> BoxFuture<'static, Result<Value, EffectError>> {
         let shared = self.0.clone();
@@ -104,8 +93,12 @@ impl WebhookSender {
         let deadline = Instant::now() + call.time_left().saturating_sub(TIMEOUT_MARGIN);
         let reply = self.endpoint.post(&headers, body, deadline).await.map_err(EffectError::retry)?;
         if (200..300).contains(&reply.status()) {
-            // The effect has happened, so an unusable body must neither repeat it nor fail it.
-            return Ok(reply.result().inspect_err(|flaw| self.warn(&call, *flaw)).unwrap_or_default());
+            return match reply.result() {
+                Ok(result) => Ok(result),
+                Err(flaw) if reply.is_plain(flaw) => Ok(Value::Null),
+                // The work is done, so the effect must not be repeated.
+                Err(flaw) => Err(EffectError::unusable_result(format!("the body of the response {flaw}"))),
+            };
         }
         let message = self.endpoint.describe(&reply);
         Err(match (reply.status(), reply.retry_after()) {
@@ -114,18 +107,5 @@ impl WebhookSender {
             (300..400, _) => EffectError::retry(format!("{message}; redirects are not followed: use the final URL")),
             _ => EffectError::retry(message),
         })
-    }
-
-    fn warn(&self, call: &EffectCall, flaw: Flaw) {
-        let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
-        if warned.get(&flaw).is_none_or(|last| last.elapsed() >= WARNING_PAUSE) {
-            warned.insert(flaw, Instant::now());
-            tracing::warn!(
-                "the effect {:?} of the kind {:?} succeeded, but its result is null, because the body of the response \
-                 {flaw} (logged once in 10 minutes)",
-                call.id(),
-                call.kind()
-            );
-        }
     }
 }

@@ -61,6 +61,11 @@ async fn requests_are_signed_and_share_a_connection() {
     assert_eq!(webhook.send(call(&json!([1]))).await, Ok(first), "the port is the same");
 }
 
+fn unusable(flaw: &str) -> Result<Value, EffectError> {
+    let message = format!("the work was done, but its result is unusable: the body of the response {flaw}");
+    Err(EffectError::permanent(message))
+}
+
 #[tokio::test]
 async fn the_response_decides_between_result_retry_and_end() {
     let server = receiver().await;
@@ -72,9 +77,14 @@ async fn the_response_decides_between_result_retry_and_end() {
     let private = json!({"$serde_json::private::RawValue": "[1]"});
     assert_eq!(send(200, &private.to_string()).await, Ok(private));
     let deep = "[".repeat(33) + &"]".repeat(33);
-    let long = json!("x".repeat(70_000)).to_string();
-    for body in ["", "OK", deep.as_str(), long.as_str()] {
-        assert_eq!(send(200, body).await, Ok(Value::Null), "{body:.50}");
+    let long = json!(["x".repeat(70_000)]).to_string();
+    for body in ["", "OK"] {
+        assert_eq!(send(200, body).await, Ok(Value::Null), "{body}");
+    }
+    for (body, flaw) in
+        [(&*deep, "nests more than 32 levels deep"), (&long, "exceeds 64 KiB"), (r#"{"fee": NaN}"#, "is not JSON")]
+    {
+        assert_eq!(send(200, body).await, unusable(flaw), "{body:.50}");
     }
     let answered = |status: u16| format!("the receiver answered {status}");
     assert_eq!(send(410, "\n").await, Err(EffectError::permanent(answered(410))));
@@ -120,9 +130,10 @@ async fn the_status_holds_whatever_follows_it() {
     let gone = Err(EffectError::permanent("the receiver answered 410: no such user."));
     let busy = Err(EffectError::retry_after("the receiver answered 429", Duration::from_secs(7)));
     for (response, stalls, expected) in [
-        ("200 OK\r\ncontent-length: 3\r\n\r\n{}", false, Ok(Value::Null)),
-        ("200 OK\r\ntransfer-encoding: chunked\r\n\r\n2\r\n12\r\n", false, Ok(Value::Null)),
-        ("202 OK\r\ntransfer-encoding: chunked\r\n\r\nnot a chunk\r\n", true, Ok(Value::Null)),
+        ("200 OK\r\ncontent-length: 3\r\n\r\n{}", false, unusable("was cut off")),
+        ("200 OK\r\ntransfer-encoding: chunked\r\n\r\n2\r\n12\r\n", false, unusable("was cut off")),
+        ("202 OK\r\ntransfer-encoding: chunked\r\n\r\nnot a chunk\r\n", true, unusable("was cut off")),
+        ("200 OK\r\ncontent-type: text/html\r\ncontent-length: 9\r\n\r\n<p>", false, Ok(Value::Null)),
         ("200 OK\r\nnot a header\r\ncontent-length: 1\r\n\r\n2", false, Ok(json!(2))),
         ("410 Gone\r\ncontent-length: 99\r\n\r\nno such user.", false, gone.clone()),
         ("410 Gone\r\ncontent-length: 99\r\n\r\nno such user.", true, gone),

@@ -1,9 +1,9 @@
 //! Builds the open effects and present users of a JavaScript container, for scripts and for containers inside Node.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use conflux_core::mutation::UNUSABLE_RESULT;
 use conflux_core::plain_json::{self, entries};
 use conflux_core::{
     Agenda, AttemptCount, Effect, EffectOutcome, Failure, InvalidEffect, Listing, Payload, Presence, RoomName,
@@ -111,28 +111,19 @@ impl<'a> EffectReader<'a> {
     }
 }
 
-/// Returns the call `name(id, outcome)`. A result that JavaScript cannot receive unchanged becomes null: the effect has
-/// happened, so it must not appear to have failed.
+/// Returns the call `name(id, outcome)`. A result that JavaScript cannot receive unchanged becomes an error.
 fn recording(name: &str, id: &str, outcome: EffectOutcome) -> Method {
-    static HAS_WARNED: AtomicBool = AtomicBool::new(false);
-    let outcome = match outcome {
+    let error = match outcome {
         EffectOutcome::Result(result) => {
             let outcome = Value::Object([("result".to_owned(), result)].into_iter().collect());
             match Method::from_call(name, vec![id.into(), outcome]) {
                 Ok(method) => return method,
-                Err(error) => {
-                    if !HAS_WARNED.swap(true, Ordering::Relaxed) {
-                        tracing::warn!(
-                            "an effect's result is null, as it cannot be passed to {error} (logged only once)"
-                        );
-                    }
-                    json!({ "result": null })
-                }
+                Err(error) => format!("{UNUSABLE_RESULT}: it cannot be passed to {error}"),
             }
         }
-        EffectOutcome::Error(error) => json!({ "error": error }),
+        EffectOutcome::Error(error) => error,
     };
-    Method::new(name, vec![id.into(), outcome])
+    Method::new(name, vec![id.into(), json!({ "error": error })])
 }
 
 /// Returns the record of the present `users`, which the internal method `presence(arrived, left)` updates.

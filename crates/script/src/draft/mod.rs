@@ -83,6 +83,7 @@ impl Drafts {
             watch,
             action: AtomicU64::default(),
             changed: AtomicU64::default(),
+            is_listed: AtomicBool::new(false),
             symbols,
             names: NameCache::default(),
             closely: AtomicBool::new(false),
@@ -142,6 +143,12 @@ impl Drafts {
     pub(crate) fn over(&self) {
         self.action.fetch_add(1, Relaxed);
         self.changed.store(0, Relaxed);
+        self.is_listed.store(false, Relaxed);
+    }
+
+    /// Returns whether the current run has copied its whole state, or has listed the keys of that state.
+    pub(crate) fn is_state_listed(&self) -> bool {
+        self.is_listed.load(Relaxed)
     }
 
     /// Returns whether `value` is a native array or a list backed by the state.
@@ -212,6 +219,7 @@ impl Drafts {
     pub(crate) fn original<'js>(self: &Arc<Self>, draft: Value<'js>) -> rquickjs::Result<Value<'js>> {
         let held = JsEngine::of(draft.ctx()).hold_value(&draft);
         let Some(view) = self.view(&held) else { return Ok(draft) };
+        view.note_listing();
         let before = view.inner.borrow().original().clone();
         self.lend_value(draft.ctx(), before)
     }

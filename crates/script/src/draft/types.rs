@@ -29,6 +29,8 @@ pub(crate) struct Drafts {
     pub(crate) action: AtomicU64,
     /// How many objects and lists of the state the current reducer run has changed.
     pub(super) changed: AtomicU64,
+    /// Whether the current run has copied its whole state, or has listed the keys of that state.
+    pub(super) is_listed: AtomicBool,
     /// Atom ids of the extra properties that views provide, such as `toJSON`.
     pub(crate) symbols: Symbols,
     pub(super) names: NameCache,

@@ -223,6 +223,7 @@ impl TreeView {
     pub(super) fn names(&self, engine: JsEngine<'_>) -> Result<Vec<Atom>, Thrown> {
         self.holds(engine)?;
         self.record(StateAccess::Scan, None);
+        self.note_listing();
         let tree = self.inner.borrow().tree.clone();
         let mut names = Vec::with_capacity(tree.len() + 1);
         if tree.is_list() {
@@ -237,6 +238,13 @@ impl TreeView {
             }
         });
         done.map(|()| names)
+    }
+
+    /// Notes that the script has got all keys of this view, if it is the draft of a whole state.
+    pub(super) fn note_listing(&self) {
+        if self.depth == 0 && matches!(self.lent(), Lent::Draft(_)) {
+            self.drafts.is_listed.store(true, Relaxed);
+        }
     }
 
     /// Implements `object[name] = value`. Returns `false` or throws if the assignment is not allowed.

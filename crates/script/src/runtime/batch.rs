@@ -63,13 +63,15 @@ pub(crate) struct BatchRunner<'js, 'a> {
     pub(crate) state: Tree,
     drafts: &'a Arc<Drafts>,
     is_limited: bool,
-    /// Whether the growth of a state is limited. A committed action or upgrade must not fail.
-    pub(crate) limits_growth: bool,
+    /// Whether a change may be refused, as for its growth. A committed action or upgrade must not fail.
+    pub(crate) may_refuse: bool,
     /// Whether each patch is compared with the draft from which it was computed.
     pub(crate) verifies_patches: bool,
     /// The method functions of `kind`, cached on first call.
     methods: Vec<Option<Function<'js>>>,
     reduce: Function<'js>,
+    /// Holds the reason why the running function is refused, whatever it catches or returns. See `failure.js`.
+    refusals: Array<'js>,
     lent: MethodContext<'js>,
     /// The value of `this` if the script has the older CommonJS form, whose methods receive only their arguments and no
     /// context. Otherwise `None`.
@@ -102,12 +104,13 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
             reports_rooms,
             drafts: parts.drafts,
             is_limited,
-            limits_growth: is_limited,
+            may_refuse: is_limited,
             verifies_patches: false,
             seal_text: world.get("sealText")?,
             state: Tree::Null,
             methods: vec![None; kind.methods.len()],
             reduce: world.get("reduce")?,
+            refusals: world.get("refusals")?,
             lent: MethodContext::new(world.get("methodContext")?, time_ms, elapsed_ms)?,
             plain_this: if world.get("plain")? { Some(world.get("plainThis")?) } else { None },
             origin: None,
@@ -316,11 +319,23 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
 
     /// Calls a method or a mutation of the selected kind.
     fn call_method(&mut self, method: usize, args: Args<'js>) -> rquickjs::Result<Value<'js>> {
+        self.forget_refusal()?;
         let known = match &mut self.methods[method] {
             Some(known) => known,
             unknown => unknown.insert(self.world.get::<_, Array>("methods")?.get(method)?),
         };
-        known.call_arg(args)
+        let returned = known.call_arg(args)?;
+        self.unless_refused(returned)
+    }
+
+    /// Forgets the refusal of an earlier function, which a limit may have stopped.
+    fn forget_refusal(&self) -> rquickjs::Result<()> {
+        if self.refusals.is_empty() { Ok(()) } else { self.refusals.as_object().set("length", 0) }
+    }
+
+    /// Returns the result of a function. If the function was refused and has continued, throws the reason instead.
+    fn unless_refused(&self, returned: Value<'js>) -> rquickjs::Result<Value<'js>> {
+        if self.refusals.is_empty() { Ok(returned) } else { Err(self.ctx.throw(self.refusals.get(0)?)) }
     }
 
     /// Parses the rejection or failure of a method, as this crate's JavaScript has written it. Also returns its length.
@@ -520,9 +535,15 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         call: impl Fn(&Self, Value<'js>) -> rquickjs::Result<Value<'js>>,
     ) -> rquickjs::Result<Result<(), Failure>> {
         let before = self.state.weight();
-        let growth_max = if self.limits_growth { growth.max(before) } else { u64::MAX };
+        let growth_max = if self.may_refuse { growth.max(before) } else { u64::MAX };
         let change = |runner: &mut Self| {
-            let (draft, returned) = runner.on_draft(position, call)?;
+            if runner.may_refuse {
+                runner.forget_refusal()?;
+            }
+            let (draft, mut returned) = runner.on_draft(position, call)?;
+            if runner.may_refuse {
+                returned = returned.and_then(|returned| runner.unless_refused(returned));
+            }
             let returned = returned.and_then(|returned| runner.drafts.check_stored(&runner.ctx).map(|()| returned));
             let next = returned.map(|returned| {
                 let has_forgotten_state = name == "migrate" && returned.is_undefined() && !runner.drafts.are_changed();
@@ -537,7 +558,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         };
         let ctx = self.ctx.clone();
         let drafts = self.drafts;
-        let changed = drafts.undoing_stored(&ctx, self.limits_growth, || self.without_schedule(name, change))?.result;
+        let changed = drafts.undoing_stored(&ctx, self.may_refuse, || self.without_schedule(name, change))?.result;
         Ok(changed)
     }
 

@@ -31,6 +31,8 @@ pub(crate) struct Script {
     pub(crate) sorter_place: Option<String>,
     /// Whether the script exports `invariantOfAll`.
     pub(crate) has_invariant_of_all: bool,
+    /// The mistakes in the exports that no call would reveal. Only a stored script may have any.
+    pub(crate) mistakes: Vec<String>,
 }
 
 /// The metadata of one kind of room, or of a script without kinds.

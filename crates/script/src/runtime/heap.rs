@@ -298,7 +298,7 @@ impl Heap {
         let batch = BatchContext { base: Index(0), stamps: Stamps::default(), seed: 0 };
         let before = state.clone();
         let (returned, hit, _) = self.run(state, &batch, false, |running| {
-            running.limits_growth = is_limited;
+            running.may_refuse = is_limited;
             match step {
                 Conversion::Sort => running.sort(),
                 Conversion::Migrate(versions) => running.migrate(versions),

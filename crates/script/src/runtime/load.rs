@@ -20,7 +20,7 @@ use crate::base::options::Options;
 use crate::base::source_location;
 use crate::draft::ValueRefusal;
 use crate::draft::types::Drafts;
-use crate::runtime::exports::{Script, ScriptKind, function, name, over};
+use crate::runtime::exports::{self, Script, ScriptKind, function, name, over};
 use crate::runtime::host::{self, HeapParts, HeapPurpose};
 use crate::source::Sources;
 use crate::tree::Tree;
@@ -134,6 +134,7 @@ fn adopt<'js>(
         has_sorter: adopted.get::<_, Option<bool>>("hasSorter")? == Some(true),
         sorter_place: adopted.get("sorterPlace")?,
         has_invariant_of_all: adopted.get("hasInvariantOfAll")?,
+        mistakes: exports::world(ctx)?.get("mistakes")?,
     }))
 }
 

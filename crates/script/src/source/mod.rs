@@ -3,6 +3,7 @@
 mod error;
 pub(crate) mod getter_scan;
 pub(crate) mod globals_lint;
+pub(crate) mod mistake_lint;
 mod newer_features;
 pub(crate) mod pow_lint;
 pub(crate) mod semantics_version;
@@ -341,6 +342,24 @@ impl Sources {
             globals_lint::uses(&text.runs).into_iter().map(move |(line, missing)| (format!("{file}:{line}"), missing))
         });
         all.map(|(place, missing)| (self.unbundled(&place).unwrap_or(place), missing)).collect()
+    }
+
+    /// Returns the likely mistakes in the application's own code, each with its file and line.
+    pub(crate) fn likely_mistakes(&self, is_public: &dyn Fn(&str) -> bool) -> Vec<(String, mistake_lint::Mistake)> {
+        let texts = self.texts().clone();
+        let scripts = texts.iter().filter(|(file, _)| !file.ends_with(".json"));
+        let files = Vec::from_iter(scripts.map(|(file, text)| (&**file, &*text.runs)));
+        let own_place = |file: &str, line: usize| {
+            let place = format!("{file}:{line}");
+            let own = match self.unbundled(&place) {
+                // The bundler has generated this line.
+                Some(original) if original == place => return None,
+                Some(original) => original,
+                None => place,
+            };
+            (!own.contains("node_modules/")).then_some(own)
+        };
+        mistake_lint::find(&files, &own_place, is_public)
     }
 
     /// Returns the command that bundles `file` with its imports.

@@ -41,7 +41,7 @@ const place = (fn) => {
 
 // The outcome of a method that returned what JSON cannot hold.
 function returned(name, action) {
-  if (action instanceof Error) return outcomeOfThrown(name, action);
+  if (action instanceof Error) return returnedError(name, action);
   if (action instanceof Promise) {
     return failed(name + ' ' + MESSAGES.asyncMethod());
   }
@@ -51,7 +51,9 @@ function returned(name, action) {
 // The outcome of a method that threw.
 function threw(name, error) {
   if (isOutOfMemory(error)) throw error;
-  return outcomeOfThrown(name, error);
+  const reason = refusals.length > 0 ? refusals[0] : error;
+  refusals.length = 0;
+  return outcomeOfThrown(name, reason);
 }
 
 // Calls the reducer.

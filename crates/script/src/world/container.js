@@ -27,7 +27,7 @@ function adopt(exports, isPlain, mayHaveAccessors, allowsRooms, mayHaveMutations
   if (allowsRooms && rules.hasKinds(source)) return adoptKinds(source);
   const described = adoptContainer(source, { isPlain, isMarked: exports.__esModule === true, how, allowsRooms });
   if (described.problem !== undefined) return described;
-  if (invariantOfAll !== null && !hasRooms) warn('"invariantOfAll" is ignored: it needs "rooms"');
+  if (invariantOfAll !== null && !hasRooms) refuse('"invariantOfAll" would never run: it needs "rooms"');
   endLoading();
   const initial = initialState(source);
   return initial.problem === undefined ? { kinds: [{ ...described, initial: initial.state }], hasRooms, hasInvariantOfAll: invariantOfAll !== null } : initial;
@@ -48,7 +48,8 @@ function adoptContainer(source, file) {
   const written = rules.writesOf(source, allowsMutations, warn);
   if (written.problem !== undefined) return written;
   const { mutations, internalMutations } = written;
-  mutationNames = [...keys(mutations), ...keys(internalMutations)];
+  publicMutationNames = keys(mutations);
+  mutationNames = [...publicMutationNames, ...keys(internalMutations)];
   const hasMutations = mutationNames.length > 0;
   const table = source.methods === undefined && hasMutations ? {} : source.methods;
   if (table === undefined) return problem('there is no "methods"; write ' + how + ', or export "mutations"');
@@ -93,7 +94,7 @@ function adoptContainer(source, file) {
   ({ reduce: reducer = null, invariant = null, sample: sampler = null, migrate: migrator = null } = source);
   publicCount = names.length;
   const parts = rules.partsOf(source, written, {
-    whyNoContext: plain ? 'its methods get no context' : undefined, hasRooms, isMethodName: (name) => matches(METHOD_NAME, name), warn,
+    whyNoContext: plain ? 'its methods get no context' : undefined, hasRooms, isMethodName: (name) => matches(METHOD_NAME, name), warn, refuse,
   });
   adoptUsers(parts);
   adoptHooks(parts);

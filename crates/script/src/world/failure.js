@@ -19,8 +19,19 @@ function rejectionText(message) {
   }
 }
 
+// The first reason why the running function is refused, whatever it catches or returns afterwards. Rust empties the list.
+const refusals = [];
+function refuseCall(reason) {
+  if (refusals.length === 0) refusals[0] = reason;
+}
+
 function reject(message, data) {
-  throw new Rejected(rejectionText(message), data);
+  try {
+    throw new Rejected(rejectionText(message), data);
+  } catch (reason) {
+    refuseCall(reason);
+    throw reason;
+  }
 }
 
 const isBug = (error) =>
@@ -48,23 +59,15 @@ const placeOf = (error) =>
 
 // What a method's throw means.
 function outcomeOfThrown(name, error) {
-  if (isBug(error)) return failed(name + ': ' + thrownText(error), placeOf(error));
   if (error instanceof Rejected) return rejection(name, error.message, error.data, true);
-  if (error instanceof Error) {
-    const message = String(error.message);
-    if (message !== '') return rejection(name, message, error.data, false);
-    // The next best is where it comes from.
-    const at = isViewing || methodContext.caller !== null ? undefined : placeOf(error);
-    return rejection(name, String(error.name) + ' without a message' + (at === undefined ? '' : ', at ' + at), error.data, false);
-  }
+  if (error instanceof Error) return failed(name + ': ' + thrownText(error), placeOf(error));
   return failed(name + ' ' + thrownText(error));
 }
 
-// Whether the last rejection was an error that the script has thrown, and not a call of `reject`.
-let wasRejectionThrown = false;
+// The rejection for an Error that a function has returned.
+const returnedError = (name, error) => rejection(name, rejectionText(error), error.data, false);
 
 function rejection(name, message, data, strict) {
-  wasRejectionThrown = !strict;
   if (message.length > lengthMax) return failed(name + ' ' + MESSAGES.longRejection(message.length, lengthMax), undefined, 'limit');
   message = message.toWellFormed();
   let text;

@@ -8,6 +8,10 @@ let hasRooms = false, hasEffects = false;
 
 const warn = (text) => host.log(1, text.toWellFormed(), '');
 
+// The mistakes in the exports. Rust refuses a new script that has one, but a stored one must load.
+const mistakes = [];
+const refuse = (text) => void (mistakes[mistakes.length] = text.toWellFormed());
+
 // A script for an earlier release may export this name for something else, so a wrong form is only a warning.
 function adoptRooms({ rooms = false }, allowsRooms) {
   hasRooms = rooms === true && allowsRooms;

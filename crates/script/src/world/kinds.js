@@ -1,14 +1,14 @@
 // Kinds of room. Each is adopted like a container, and `select` makes its functions the ones that the other files call.
 
 const kinds = [];
-let selected = 0, sorter = null;
+let selected = 0, sorter = null, isSorting = false;
 
-const currentKind = () => ({ methods, names, mutationNames, reducer, invariant, sampler, migrator, viewFunctions, viewSubjects, disguiser, hooks });
+const currentKind = () => ({ methods, names, mutationNames, publicMutationNames, reducer, invariant, sampler, migrator, viewFunctions, viewSubjects, disguiser, hooks });
 
 function select(nth) {
   if (nth === selected) return;
   selected = nth;
-  ({ methods, names, mutationNames, reducer, invariant, sampler, migrator, viewFunctions, viewSubjects, disguiser, hooks } = kinds[nth]);
+  ({ methods, names, mutationNames, publicMutationNames, reducer, invariant, sampler, migrator, viewFunctions, viewSubjects, disguiser, hooks } = kinds[nth]);
 }
 
 // Returns what Rust has to know about each kind, or a problem.
@@ -21,7 +21,7 @@ function adoptKinds(source) {
   for (let nth = 0; nth < listed.length; nth++) {
     [methods, names, places, lengths, viewFunctions, viewNames, viewPlaces, viewLengths] = [[], [], [], [], [], [], [], []];
     [hooks, hasHooks, hookPlaces, viewSubjects] = [[], [], [], []];
-    if (listed[nth][1].invariantOfAll !== undefined) warn('"invariantOfAll" of the kind "' + listed[nth][0] + '" is ignored: export it beside "rooms"');
+    if (listed[nth][1].invariantOfAll !== undefined) refuse('"invariantOfAll" of the kind "' + listed[nth][0] + '" would never run: export it beside "rooms"');
     described[nth] = adoptContainer(listed[nth][1], null);
     if (described[nth].problem !== undefined) return ofKind(nth, described[nth]);
     kinds[selected = nth] = currentKind();
@@ -40,12 +40,14 @@ function adoptKinds(source) {
 // Calls `sortRoom`. Returns S and the new name, '' to drop the room, or a failure.
 function sortRoom(name, state) {
   host.begin(INVARIANT);
+  isSorting = true;
   try {
     const call = sorter, sorted = rules.readSorted(call(name, state), hookReader);
     return sorted === null ? '' : 'S' + sorted;
   } catch (error) {
     return error instanceof rules.InvalidResult ? failed('sortRoom ' + error.message) : broke('sortRoom', error);
   } finally {
+    isSorting = false;
     host.begin(LOADING);
   }
 }

@@ -1,20 +1,40 @@
-// Scripts have no locales and no time zones. These functions warn once that they ignore such arguments. They must not
-// throw, because stored actions have to give the same states as before.
+// Scripts have no locales and no time zones, so these functions fail the call if they would ignore such an argument.
+//
+// Stored scripts must load, and stored actions must give the same states as before. In code that is replayed, the functions therefore
+// return their result, and the leader refuses a new call or upgrade afterwards.
 
-for (const [prototype, firstIgnored, ...names] of [
-  [DatePrototype, 0, 'toLocaleString', 'toLocaleDateString', 'toLocaleTimeString'],
-  [Number.prototype, 0, 'toLocaleString'],
-  [String.prototype, 0, 'toLocaleLowerCase', 'toLocaleUpperCase'],
-  [String.prototype, 1, 'localeCompare'],
+const hasOptions = (options) => options !== undefined && options !== null && keys(options).length > 0;
+const isOnlyUtc = (options) => keys(options).length === 1 && getOwnPropertyDescriptor(Object(options), 'timeZone')?.value === 'UTC';
+
+// The locales whose formats these methods have.
+const dateRule = (locales) => (locale, options) =>
+  (locale !== undefined && !(typeof locale === 'string' && matches(locales, locale))) || (hasOptions(options) && !isOnlyUtc(options));
+const numberRule = (locale, options) => locale !== undefined || hasOptions(options);
+// Only these languages have their own rules for capitals.
+const caseRule = (locale) => typeof locale === 'object' || (typeof locale === 'string' && matches(/^(?:az|el|hy|lt|tr)\b/i, locale));
+
+const FORMAT_ADVICE = 'Store the plain value, and format it in the page';
+const ZONE_ADVICE = FORMAT_ADVICE + ". To compute in a time zone, import 'conflux/zones'";
+for (const [prototype, wouldIgnore, advice, ...names] of [
+  [DatePrototype, dateRule(/^sv(?:-SE)?$/), ZONE_ADVICE, 'toLocaleString', 'toLocaleTimeString'],
+  [DatePrototype, dateRule(/^(?:sv|sv-SE|en-CA)$/), ZONE_ADVICE, 'toLocaleDateString'],
+  [Number.prototype, numberRule, FORMAT_ADVICE, 'toLocaleString'],
+  [BigInt.prototype, numberRule, FORMAT_ADVICE, 'toLocaleString'],
+  [ArrayPrototype, numberRule, FORMAT_ADVICE, 'toLocaleString'],
+  [String.prototype, caseRule, 'Convert the text in the page', 'toLocaleLowerCase', 'toLocaleUpperCase'],
+  [String.prototype, (_, locale, options) => numberRule(locale, options), 'Run the script with the npm package, which adds the order of English, or sort in the page', 'localeCompare'],
 ]) {
   for (const name of names) {
     const original = prototype[name];
     let hasWarned = false;
     hide(prototype, name, { [name](...args) {
-      if (!hasWarned && (args[firstIgnored] !== undefined || args[firstIgnored + 1] !== undefined)) {
+      if (wouldIgnore(args[0], args[1], args[2])) {
+        const message = name + '() would ignore its locale or options, because scripts have no Intl. ' + advice;
+        const turn = host.turn();
+        if (isViewing || turn === METHOD || (turn === INVARIANT && !isSorting)) throw new TypeError(message);
+        if (turn === REDUCER) refuseCall(new TypeError(message));
+        if (!hasWarned) warn(message);
         hasWarned = true;
-        host.log(1, name + '() ignores its locale and options' + (prototype === DatePrototype ? ', including timeZone, and uses UTC' : '')
-          + ': scripts have no Intl. Store the plain value, and format or sort it in the page', '');
       }
       return apply(original, this, args);
     } }[name]);

@@ -2,27 +2,17 @@
 
 // Whether the script's rules know mutations, and the names of those of the selected kind.
 let allowsMutations = false;
-let mutationNames = [];
+let mutationNames = [], publicMutationNames = [];
 
 // The requests that the running mutation has made of its schedule. Rust empties the list.
 const requests = [];
 
-// The texts name mutations and kinds of effect. A user may choose the latter, so their number is limited.
-const warnings = own(new Set(), Set.prototype, 'has', 'add');
-let warningsLeft = 100;
-function warnOnce(text) {
-  if (warnings.has(text) || warningsLeft === 0) return;
-  warningsLeft--;
-  warnings.add(text);
-  warn(text);
-}
-
 const selectedKind = {
   get mutations() { return mutationNames; },
+  get publicMutations() { return publicMutationNames; },
   get hasWake() { return hooks[WAKE] !== null; },
   get hasEffects() { return hooks[EFFECTS] !== null; },
   show,
-  warn: warnOnce,
   copy(caller, args) {
     const text = host.text(args, 'the value of the arguments for ' + caller);
     if (text === undefined) throw new TypeError(caller + ' got ' + complaint(args, 'args'));
@@ -56,7 +46,7 @@ const updateSchedule = (draft) => scheduling.applyRequests(draft, requests, time
 
 // The outcome of a mutation that returned what JSON cannot hold.
 function mutationReturned(name, result) {
-  if (result instanceof Error) return outcomeOfThrown(name, result);
+  if (result instanceof Error) return returnedError(name, result);
   if (result instanceof Promise) {
     return failed(name + ' ' + MESSAGES.asyncMutation());
   }
@@ -65,10 +55,12 @@ function mutationReturned(name, result) {
 
 const mutationLeft = (name, draft) => failed(name + ' stored ' + complaint(draft, 'state'));
 
-// Looks at the result of a mutation that has changed nothing.
-function checkResult(name, result, draft) {
-  if (isChangedCopy(result, draft)) warnOnce(name + ' ' + MESSAGES.returnedState());
+// The failure of a mutation that has returned its state or a copy of it, or undefined.
+function checkResult(name, result, draft, hasChanged, hasListed, hasCaller) {
+  const isForUser = hasCaller && methodContext.caller !== null;
+  const problem = resultProblem(result, draft, { hasChanged, hasListed, isForUser });
+  return problem === undefined ? undefined : failed(name + ' ' + problem);
 }
 
 // The JSON of the result of a scheduled call whose only request is the leader's, or an empty text.
-const problemOf = (schedule) => stringify(scheduling.problemOf(schedule, requests[0], wasRejectionThrown)) ?? '';
+const problemOf = (schedule) => stringify(scheduling.problemOf(schedule, requests[0])) ?? '';

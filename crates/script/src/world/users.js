@@ -76,15 +76,17 @@ function runView(nth, state, room, argumentsText, caller, claimsText) {
   wasUserRead = false;
   wasMissingRoomRead = false;
   isViewing = true;
+  refusals.length = 0;
   const value = argumentsText === undefined ? view(freeze(context)) : view(freeze(context), ...sealText(argumentsText));
   if (wasMissingRoomRead) requireRoom();
+  if (refusals.length > 0) throw refusals[0];
   return value ?? null;
 }
 
 // The outcomes of a view that returned a value that is not JSON, and of one that threw.
-const viewReturned = (nth, value) => failed(
+const viewReturned = (nth, value) => (value instanceof Error ? returnedError(viewSubjects[nth], value) : failed(
   viewSubjects[nth] + ' ' + (value instanceof Promise ? MESSAGES.asyncView() : 'returned ' + complaint(value, 'view')),
-);
+));
 const viewIsEndless = (nth, bytesMax) => failed(viewSubjects[nth] + ' ' + MESSAGES.endlessReturn(bytesMax), undefined, 'limit');
 const viewThrew = (nth, error) => (wasMissingRoomRead
   ? failed(viewSubjects[nth] + ' ' + MESSAGES.needsRoom(), undefined, 'room_required')

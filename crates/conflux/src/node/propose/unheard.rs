@@ -24,12 +24,10 @@ pub(crate) struct UnheardErrors(Mutex<Errors>);
 #[derive(Default)]
 struct Errors {
     last: Option<(Instant, String)>,
-    /// The last error that a mutation has thrown. A call of `reject`, which may be routine, does not displace it.
-    last_thrown: Option<(Instant, String)>,
     count: u64,
     /// The start of the present minute, and the number of errors in it.
     minute: Option<(Instant, u32)>,
-    /// The first thrown error that no test has taken yet.
+    /// The first failure of an effect's mutation that no test has taken yet.
     untested: Option<String>,
 }
 
@@ -51,7 +49,7 @@ impl UnheardErrors {
         if !matches!(action.call_name().as_deref(), Some(RESCHEDULE | OUTCOME)) {
             return;
         }
-        let Ok(ScheduleProblem { mut problem, is_thrown }) = plain_json::from_str(result) else { return };
+        let Ok(ScheduleProblem { mut problem }) = plain_json::from_str(result) else { return };
         problem.truncate(problem.floor_char_boundary(TEXT_BYTES_MAX));
         let problem = in_room(room, &problem);
 
@@ -65,10 +63,6 @@ impl UnheardErrors {
         } else if *in_minute == LOGGED_MAX {
             tracing::warn!(target: "conflux::wake", node, "{problem}. Further such errors of this minute are only in `conflux log`");
         }
-        if is_thrown {
-            errors.untested.get_or_insert_with(|| problem.clone());
-            errors.last_thrown = Some((now, problem.clone()));
-        }
         errors.last = Some((now, problem));
     }
 
@@ -76,9 +70,13 @@ impl UnheardErrors {
     /// status already report that effect as stuck.
     pub(super) fn record_failure(&self, room: Option<&RoomName>, method: &impl Payload, why: &str) {
         if method.call_name().as_deref() == Some(OUTCOME) {
-            let problem = || in_room(room, &format!("an effect is stuck in the call for its outcome, because {why}"));
-            self.errors().untested.get_or_insert_with(problem);
+            self.record_stuck(room, &format!("an effect is stuck in the call for its outcome, because {why}"));
         }
+    }
+
+    /// Keeps for a test that the container's own code has made an effect stuck.
+    pub(crate) fn record_stuck(&self, room: Option<&RoomName>, problem: &str) {
+        self.errors().untested.get_or_insert_with(|| in_room(room, problem));
     }
 
     /// Forgets the errors, because an upgrade may have fixed their cause.
@@ -89,15 +87,14 @@ impl UnheardErrors {
     /// Returns the warning for the node's status.
     pub(crate) fn notice(&self, now: Instant) -> Option<String> {
         let errors = self.errors();
-        let mut candidates = errors.last_thrown.iter().chain(&errors.last);
-        let (_, problem) = candidates.find(|(at, _)| now - *at < SHOWN_FOR)?;
+        let (_, problem) = errors.last.as_ref().filter(|(at, _)| now - *at < SHOWN_FOR)?;
         Some(match errors.count - 1 {
             0 => problem.clone(),
             more => format!("{problem} ({more} more timers or effects have ended with an error; see the log)"),
         })
     }
 
-    /// Returns the first error that a mutation has thrown since the last call.
+    /// Returns the first failure of an effect's mutation since the last call.
     pub(crate) fn take_thrown(&self) -> Option<String> {
         self.errors().untested.take()
     }

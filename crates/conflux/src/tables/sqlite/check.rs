@@ -135,7 +135,7 @@ impl Database {
             }
             statements.push((name.clone(), Arc::new(statement)));
         }
-        Ok(Prepared::new(subject, select, statements))
+        Ok(Prepared::new(select, statements))
     }
 
     fn prepare_statement(

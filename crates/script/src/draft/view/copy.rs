@@ -36,6 +36,7 @@ impl TreeView {
     ) -> Result<TreeView, Thrown> {
         self.holds(engine)?;
         self.record(StateAccess::Copy, None);
+        self.note_listing();
         let origins = {
             let inner = &mut *self.inner.borrow_mut();
             if inner.is_copied {

@@ -191,8 +191,15 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
             Some(Err(ValueRefusal::TooLarge)) => return refuse(self.failure(name, "endlessResult", ())?),
             Some(Err(_)) => return function(&ctx, "mutationReturned")?.call((name, returned)).map(Err),
         };
-        if returned.is_object() && !self.drafts.are_changed() {
-            function(&ctx, "checkResult")?.call::<_, ()>((name, returned, draft.clone()))?;
+        let has_changed = self.drafts.are_changed();
+        let has_listed = self.drafts.is_state_listed();
+        if returned.is_object() && (!has_changed || has_listed || returned == *draft) {
+            let arguments = (name, returned, draft.clone(), has_changed, has_listed, run.keeps_result);
+            match function(&ctx, "checkResult")?.call(arguments) {
+                Ok(None) => {}
+                Ok(Some(failure)) => return Ok(Err(failure)),
+                Err(error) => return threw(error),
+            }
         }
         let growth_max = Growth::Call.max(weight);
         match self.drafts.edit(draft, weight.saturating_add(growth_max)) {
