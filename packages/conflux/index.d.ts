@@ -1151,7 +1151,8 @@ declare namespace conflux {
     transferLeadership(id?: string): Promise<string>
     /**
      * Serves the node over HTTP until it is closed, including the page `/devtools/`. The defaults are 127.0.0.1 and a free port. Resolves
-     * with the address.
+     * with the address. Without the file `tokens`, requests need the `token` of the result, which this user's `conflux` commands find by
+     * themselves. With `CONFLUX_OPEN_HTTP=1`, there is no such token.
      */
     listen(options?: {
       host?: string
@@ -1159,7 +1160,7 @@ declare namespace conflux {
       tokens?: string
       cors?: string | string[]
       www?: string
-    }): Promise<{ host: string; port: number }>
+    }): Promise<{ host: string; port: number; token?: string }>
     /**
      * Opens the users' port until the node is closed, and resolves with its address. The container needs views. Refusals are logged to
      * standard error.

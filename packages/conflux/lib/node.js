@@ -588,7 +588,8 @@ class ConfluxNode {
   }
 
   /**
-   * Serves the node over HTTP, as `conflux node --http` does, until it is closed. Resolves with the address.
+   * Serves the node over HTTP, as `conflux node --http` does, until it is closed. Resolves with the address, and with
+   * the token that the node has created, if any.
    *
    * @param {{ host?: string, port?: number, tokens?: string, cors?: string | string[], www?: string }} [options] `tokens`: a file with a token and its
    *   role in each line, which is needed where other machines can reach it. `cors`: the origins of pages that may ask.
@@ -889,7 +890,7 @@ function checkPort(port) {
 }
 
 /** @param {{ host: string, port: string }} address */
-const readAddress = ({ host, port }) => ({ host, port: Number(port) })
+const readAddress = (address) => ({ ...address, port: Number(address.port) })
 
 /** Prints one line. The text may contain that of a caller. @param {string} line */
 function report(line) {

@@ -229,7 +229,7 @@ impl Cluster {
             NAMES[at],
         ]);
         command.args(["--cluster-size", &self.founders.to_string()]);
-        command.args(["--http", &format!("127.0.0.1:{}", node.http_port)]);
+        command.args(["--http", &format!("127.0.0.1:{}", node.http_port)]).env("CONFLUX_OPEN_HTTP", "1");
         command.args(self.application_flags(node));
         if self.application == Application::Chat {
             command.args(users::issuer_flags()).arg("--server=players/chat-server.mjs");
