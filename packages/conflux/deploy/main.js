@@ -8,6 +8,7 @@ import { OPTIMIZE, isUnoptimized } from '../lib/native.js'
 import { back, deploy } from './commands.js'
 import { HOME, KEY, OPERATORS, inRelease } from './layout.js'
 import { Machine, quoted } from './machine.js'
+import { ignoreOutputInGit } from './private-files.js'
 import { readProject } from './project.js'
 import { Refusal, indented, printable, refuse, reminding, say } from './report.js'
 import { restore } from './restore.js'
@@ -28,6 +29,7 @@ A minority of the machines may be down. They catch up when they return.
 
 Commands:
   back                  Return to the previous release
+      --force           Also if the dry run of its container has findings
   restore               Bring the application back from its backup, onto empty machines, with the code of that moment
       --time TIME       As it was then: 2026-12-28T14:00Z, or an age such as 90m
       --index INDEX     As it was at that index, if a wrong clock has made the time doubtful
@@ -91,6 +93,9 @@ ${rescueFiles('"$release"', '"$stamp"')}
 rm "$stamp"
 exit $status`
 
+/** The commands of the program whose output has users' data. */
+const PRINT_DATA = ['state', 'provisional', 'sql', 'log', 'diff', 'import']
+
 /** Runs the program on the first machine that answers. @param {Task} task @param {string[]} words @returns {Promise<number>} */
 async function runProgram({ machines: [first, ...others], ...rest }, words) {
   const file = await fileToSend(words)
@@ -102,6 +107,7 @@ async function runProgram({ machines: [first, ...others], ...rest }, words) {
     const script = programScript(file === undefined ? words : words.with(file.position, file.remote))
     const { status, stdout, errors } = await reminding(first.id, () => first.attempt(script, false))
     process.stderr.write(shown(errors))
+    if (PRINT_DATA.includes(words[0])) ignoreOutputInGit()
     process.stdout.write(shown(stdout))
     if (file !== undefined) await takeBack(first, file)
     return status
@@ -139,7 +145,7 @@ async function verify(task) {
 /** Each command, with the flags that it accepts. @type {Record<string, [(task: Task, words: string[]) => Promise<number>, string[]]>} */
 const COMMANDS = {
   deploy: [deploy, ['dry-run', 'force']],
-  back: [back, []],
+  back: [back, ['force']],
   restore: [restore, ['time', 'index', 'replace', 'force']],
   status: [showStatus, []],
   logs: [(task) => onEach(task, 'journalctl --unit conflux --lines 100 --no-pager').then(exitOf), []],

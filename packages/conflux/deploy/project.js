@@ -1,9 +1,9 @@
 // Reads the project in the current directory: deploy.json, conflux.toml, the variables, and the key of the backup.
 
-import { spawnSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import fs from 'node:fs'
 import path from 'node:path'
+import { ignoreInGit } from './private-files.js'
 import { refuse, say } from './report.js'
 import { readText } from './text.js'
 import { readVariables } from './variables.js'
@@ -130,7 +130,7 @@ export function readProject() {
   const app = /^\s*app\s*=\s*["'](.+?)["']/m.exec(config)?.[1]
   for (const [, name] of config.matchAll(/^\s*(token-file|users-cert)\s*=/gm)) {
     refuse(
-      `remove ${name} from conflux.toml: Caddy serves HTTPS, and the operators' port is open only to its own machine`,
+      `remove ${name} from conflux.toml: Caddy serves HTTPS, and the node creates the token of the operators' port`,
     )
   }
   if (app === undefined || path.isAbsolute(app))
@@ -168,8 +168,7 @@ export function keyOf(used, mayCreate) {
     if (used === undefined && !mayCreate)
       refuse(`${KEY_FILE} is missing, and the backup is encrypted with it: put your copy into this directory`)
     fs.writeFileSync(KEY_FILE, used ?? `${randomBytes(32).toString('hex')}\n`, { mode: 0o600, flag: 'wx' })
-    if (spawnSync('git', ['check-ignore', '--quiet', KEY_FILE]).status === 1)
-      fs.appendFileSync('.gitignore', `\n${KEY_FILE}\n`)
+    ignoreInGit(KEY_FILE)
     say(
       used === undefined
         ? `created ${KEY_FILE}: store it and the .env files in your password manager, because a restore needs them`

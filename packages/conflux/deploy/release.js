@@ -7,13 +7,14 @@ import path from 'node:path'
 import { LOCAL_URL } from './layout.js'
 import { quoted } from './machine.js'
 import { INSTALL_FILE, installScript, packageFiles, readWorkspace } from './packages.js'
+import { holdsUsersData } from './private-files.js'
 import { KEY_FILE } from './project.js'
-import { refuse } from './report.js'
+import { refuse, say } from './report.js'
 
 /** @typedef {import('./project.js').Project} Project */
 /** @typedef {{ id: string, directory: string }} Release */
 
-const LEFT_OUT = ['data', 'data-dev', 'deploy.json', KEY_FILE]
+const LEFT_OUT = ['data', 'data-dev', 'data-conflux', 'deploy.json', KEY_FILE]
 
 /** @param {Project} project @param {string} root of its workspace */
 function build({ build: command, variables }, root) {
@@ -44,7 +45,11 @@ function filesIn(root, folder, excluded) {
         return []
       // Links are followed, because their targets may lie outside the project.
       const found = fs.statSync(path.join(root, file), { throwIfNoEntry: false })
-      return found?.isDirectory() ? filesIn(root, file, excluded) : found?.isFile() ? [file] : []
+      if (found?.isDirectory()) return filesIn(root, file, excluded)
+      if (!found?.isFile()) return []
+      if (!holdsUsersData(path.join(root, file))) return [file]
+      say(`${file} is not uploaded, because it holds users' data`)
+      return []
     })
 }
 

@@ -6,6 +6,7 @@ import path from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { FILES } from './layout.js'
 import { quoted } from './machine.js'
+import { ignoreInGit } from './private-files.js'
 import { reminding } from './report.js'
 
 /** @typedef {import('./machine.js').Machine} Machine */
@@ -60,7 +61,9 @@ export async function send(machine, { local, directory, remote }) {
 export async function takeBack(machine, { local, directory, remote }) {
   const { status } = await machine.attempt(`[ -e ${quoted(remote + UNDO)} ]`, false)
   const isNew = status === 0 && !isFile(local + UNDO)
-  if (isNew)
+  if (isNew) {
+    ignoreInGit(resolved(local + UNDO))
     await reminding(`fetching ${local}${UNDO}`, () => machine.fetch(remote + UNDO, resolved(local + UNDO)))
+  }
   await machine.run('remove the file', `rm -rf ${directory}`)
 }

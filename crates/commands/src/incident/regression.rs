@@ -61,7 +61,7 @@ pub(crate) fn write<F: Factory>(
         Err(error) => return Err(Refusal::naming(path, &error)),
     };
     fs::create_dir_all(directory).map_err(|error| Refusal::of_file(directory, &error))?;
-    // Both files contain user data, so only their owner may read them, as with incidents.
+    // Both files contain user data, so only their owner may read them, and git ignores them, as with incidents.
     if !is_kept {
         new_file::write(&kept, &incident.pieces(), true)?;
     }

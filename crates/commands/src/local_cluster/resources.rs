@@ -18,6 +18,7 @@ use crate::args::settings::SettingFlags;
 use crate::args::timing::Timing;
 use crate::container::factory::Factory;
 use crate::local_cluster::data_migration::{self, Allowed, MigratedData};
+use crate::process::git;
 use crate::ui::exit::Refusal;
 
 /// The timeout for opening a node, which includes replaying its disk.
@@ -52,6 +53,9 @@ struct Standing {
 
 impl Ground {
     pub(crate) fn new(cluster_size: usize, options: NodeOptions) -> Self {
+        if let Some(data) = &options.data {
+            git::ignore_new_directory(data);
+        }
         let channel = options.seed.map_or_else(MemoryChannel::new, MemoryChannel::seeded);
         Ground { cluster_size, channel, disks: Mutex::default(), options }
     }

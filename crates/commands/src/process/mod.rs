@@ -1,5 +1,6 @@
 //! Signals, the terminal, panics, new files and child processes.
 
+pub(crate) mod git;
 pub(crate) mod interrupt;
 pub(crate) mod js;
 pub(crate) mod new_file;

@@ -17,6 +17,7 @@ use crate::commands::recover::options::{NodeDirectory, RestoreOptions};
 use crate::commands::recover::outcome::report_restored;
 use crate::commands::remote::{RemoteCommand, finish, print_answer, print_export};
 use crate::container::factory::Factory;
+use crate::process::git;
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::say;
 use crate::ui::progress::{ProgressDisplay, waiting};
@@ -132,6 +133,7 @@ fn state<F: Factory>(
     let scope = scope.read()?;
     let source = BackupSource::open(location, options, None)?;
     let past = source.read(factory, point)?;
+    git::ignore_output();
     if let Some(scope) = scope {
         return print_export(past.export(&scope).map_err(Refusal::new)?);
     }

@@ -9,6 +9,7 @@ use conflux_http::client::{Client, ClientError};
 
 use crate::commands::remote::exit_status::RemoteError;
 use crate::commands::remote::progress::with_progress;
+use crate::process::git;
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::tell;
 use crate::ui::progress::waiting;
@@ -52,6 +53,7 @@ pub(super) fn keep<E: Error>(
         ClientError::BadAnswer { address, problem: error.to_string() }
     })?;
     part.as_file().sync_all().map_err(of_file)?;
+    git::ignore(path);
     part.persist_noclobber(path).map_err(|kept| of_file(kept.error))?;
     conflux::platform::sync_directory(directory).map_err(of_file)?;
     tell!("{}: {summary}, {bytes} bytes", path.display());

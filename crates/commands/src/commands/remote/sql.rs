@@ -23,7 +23,7 @@ use crate::ui::progress::waiting;
 pub(crate) struct SqlOptions {
     /// One statement that reads [default: list the tables]
     #[arg(value_name = "SQL")]
-    statement: Option<String>,
+    pub(super) statement: Option<String>,
     /// Give the parameter :NAME a value, which is a string unless it is valid JSON
     #[arg(long = "param", value_name = "NAME=VALUE", requires = "statement", value_parser = parameter)]
     params: Vec<(String, Value)>,

@@ -22,6 +22,7 @@ use conflux_http::parse_digest;
 use crate::args::keep;
 use crate::args::values::path;
 use crate::commands::remote::exit_status::{RemoteError, print_line};
+use crate::process::git;
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::{tell, timestamp_of_ms};
 use crate::ui::progress::waiting;
@@ -304,6 +305,7 @@ fn save(export: &mut impl Read, file: &Path) -> std::io::Result<()> {
     std::io::copy(export, &mut temporary)?;
     temporary.as_file().sync_all()?;
     read_source(BufReader::new(temporary.reopen()?)).map_err(std::io::Error::other)?;
+    git::ignore(file);
     temporary.persist_noclobber(file)?;
     conflux::platform::sync_directory(directory)
 }
