@@ -132,7 +132,7 @@ fn an_import_stops_at_another_cluster() {
     // The other cluster starts later. A slow start of the first one would otherwise send the import there too early.
     let [later] = free();
     let at = format!("{},{later}", first.at);
-    let mut running = under_way(&["import", &file, "--in-order", "--at", &at], &format!("{file}.progress"));
+    let mut running = under_way(&["import", &file, "--at", &at], &format!("{file}.progress"));
     let second = Node::start_at(&app, &later, &[]);
     drop(first);
     running.signal("-CONT");
@@ -141,17 +141,40 @@ fn an_import_stops_at_another_cluster() {
 }
 
 #[test]
-fn a_barrier_orders_the_lines_of_different_rooms() {
-    let place = TestDir::new("import-barrier");
-    let node = Node::start(&place.write("app.js", LISTS), &[]);
-    let client = Client::new([&node.at]).unwrap();
-    for (room, between, option) in [("list/a", "{\"barrier\": true}", None), ("list/b", "", Some("--in-order"))] {
-        let add = format!("{}\n", json!({"room": room, "method": "add", "args": [1]})).repeat(50);
-        let input = format!("{add}{between}\n{}", json!({"room": "list/count", "method": "count", "args": [room]}));
-        let arguments = Vec::from_iter(["import", "-", "--at", &node.at].into_iter().chain(option));
-        conflux(&arguments, &input).ended_with(0).says(&["51 of 51 calls done"]);
+fn a_line_sees_exactly_the_earlier_lines_of_other_rooms() {
+    let place = TestDir::new("import-order");
+    let app = place.write("app.js", LISTS);
+    let count = |number: u64| json!({"room": format!("list/{}", number % 30), "method": "count", "args": ["list/a"]});
+    let file =
+        place.write("calls", String::from_iter((1..=300).map(|it| format!("{}{}\n", line("list/a", it), count(it)))));
+    // A call that reads a sleeping room runs again, and a later call must not pass it.
+    for (name, options) in [("awake", &[][..]), ("asleep", &["--rooms-awake", "2"])] {
+        let node = Node::start(&app, &[&["--data", &place.path(name)], options].concat());
+        let progress = place.path(&format!("{name}.progress"));
+        node.ask(&["import", &file, "--progress", &progress]).ended_with(3).says(&["597 of 600 calls done"]);
+        let client = Client::new([&node.at]).unwrap();
+        for room in 0..30 {
+            let expected = (1..=300).filter(|number| number % 30 == room).map(|number| number - number / 100);
+            assert_eq!(numbers(&client, &format!("list/{room}")), Vec::from_iter(expected), "{name}: {room}");
+        }
     }
-    assert_eq!(numbers(&client, "list/count"), [50, 50]);
+}
+
+#[test]
+fn a_parallel_import_of_an_earlier_release_resumes() {
+    let place = TestDir::new("import-parallel");
+    let node = Node::start(&place.write("app.js", LISTS), &[]);
+    node.ask(&["import", &place.write("other", line("list/other", 1))]).ended_with(0);
+    let mut identity: Value = serde_json::from_str(place.read("other.progress").lines().next().unwrap()).unwrap();
+    // Release 0.1.14 has written this digest. Its first round had 256 calls of each room.
+    identity["calls"] = "c312ae80ce90e6d6394e505dbc0eb1d6 wide".into();
+    identity["import"] = "earlier".into();
+    place.write("calls.progress", format!("{identity}\n{{\"rounds\":1}}\n"));
+    let file = place.write("calls", [line("list/a", 1).repeat(300), line("list/b", 1).repeat(300)].concat());
+
+    node.ask(&["import", &file]).ended_with(0).says(&["only within each room", "has finished 512"]);
+    let client = Client::new([&node.at]).unwrap();
+    assert_eq!(["list/a", "list/b"].map(|room| numbers(&client, room).len()), [44, 44]);
 }
 
 #[test]

@@ -12,6 +12,7 @@ use conflux_http::client::random_request_id;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::process::git;
 use crate::ui::exit::Refusal;
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -36,6 +37,10 @@ impl Identity {
     /// Returns the series with which the import has begun. It stays when the cluster's format level rises.
     pub(super) fn series(&self) -> PageSeries {
         if self.calls.ends_with(WIDE) { PageSeries::Import } else { PageSeries::Page }
+    }
+
+    pub(super) fn has_plan(&self, digest: Digest) -> bool {
+        self.plan() == digest.to_string()
     }
 
     fn plan(&self) -> &str {
@@ -65,10 +70,12 @@ pub(super) struct Journal {
 }
 
 impl Journal {
-    /// Opens or creates the file, and passes its steps to `replay`. `identity` becomes the stored one.
+    /// Opens or creates the file, and passes its steps to `replay`. `identity` becomes the stored one, whose plan may also
+    /// be `parallel_plan`.
     pub(super) fn open(
         path: &Path,
         identity: &mut Identity,
+        parallel_plan: Digest,
         replay: impl FnMut(Step) -> Result<(), Refusal>,
     ) -> Result<Journal, Refusal> {
         let failed =
@@ -83,8 +90,9 @@ impl Journal {
         }
         let mut journal = Journal { path: path.to_owned(), file };
         if journal.file.metadata().map_err(failed)?.len() > 0 {
-            journal.read(identity, replay)?;
+            journal.read(identity, parallel_plan, replay)?;
         } else {
+            git::ignore(path);
             journal.append(identity)?;
             let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
             sync_directory(directory.unwrap_or(Path::new("."))).map_err(failed)?;
@@ -95,6 +103,7 @@ impl Journal {
     fn read(
         &mut self,
         identity: &mut Identity,
+        parallel_plan: Digest,
         mut replay: impl FnMut(Step) -> Result<(), Refusal>,
     ) -> Result<(), Refusal> {
         let failed = |error| Refusal::of_file(&self.path, &error);
@@ -107,7 +116,7 @@ impl Journal {
         let Ok(stored) = conflux::plain_json::from_slice::<Identity>(&line) else {
             return Err(Refusal::naming(&self.path, &"it is not a progress file; choose another one with --progress"));
         };
-        if stored.plan() != identity.plan() {
+        if stored.plan() != identity.plan() && !stored.has_plan(parallel_plan) {
             return Err(refused(
                 "it has the progress of other lines or options. Put new or corrected lines into another file",
             ));

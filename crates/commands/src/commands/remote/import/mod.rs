@@ -1,6 +1,6 @@
 //! `conflux import`: performs the lines of a file, and continues where an earlier run stopped.
 //!
-//! The calls are sent in rounds. A resumed import repeats the last round under the same request ids.
+//! The calls are sent in rounds over one socket, which keeps their order. A resumed import repeats the last round under the same request ids.
 
 mod csv;
 mod error;
@@ -24,22 +24,21 @@ use conflux_http::client::{Client, random_request_id};
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
-use self::csv::UnclearDelimiter;
 use self::error::ImportProblem;
 use self::journal::{Identity, Journal, Step};
 use self::lane::{ImportLane, Nodes};
-use self::plan::{LANES, Plan, Spool};
+use self::plan::{Plan, Spool};
 use self::rooms::PutOptions;
 use self::source::{Call, Template, read_calls};
 use crate::args::values::{duration, path};
 use crate::commands::remote::exit_status::{RemoteError, finish, print_line};
 use crate::commands::remote::target::At;
 use crate::input::reader::stdin_bytes;
+use crate::process::git;
 use crate::process::interrupt::Interrupt;
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::tell;
 use crate::ui::progress::ProgressDisplay;
-use crate::ui::text::shortened;
 
 /// A call whose time is older than the cluster's memory of request ids is not performed, so the time is read this often.
 const TIME_LIFE: Duration = Duration::from_secs(2);
@@ -58,8 +57,8 @@ pub(crate) struct ImportOptions {
     file: PathBuf,
     #[command(flatten)]
     template: Template,
-    /// Keep the order of all lines, and not only within each room
-    #[arg(long)]
+    /// Keep the order of all lines, as every import does
+    #[arg(long, hide = true)]
     in_order: bool,
     /// The file that records the progress [default: FILE.progress; none for a pipe]
     #[arg(long, value_name = "FILE", value_parser = path())]
@@ -98,13 +97,15 @@ impl ImportOptions {
 
     async fn import(self, name: &str) -> Result<Exit, RemoteError> {
         let (input, bytes) = self.open()?;
+        // The reports of calls have their arguments.
+        git::ignore_output();
         let client = self.at.client()?;
         let methods = client.methods()?;
         let addresses = client.addresses().map(str::to_owned).collect();
         let nodes = Nodes { addresses, token: self.at.token()?, patience: self.timeout, cluster: OnceCell::new() };
         let mut clock = ImportLane::new(&nodes, random_request_id(), PageSeries::Page);
         let welcome = clock.welcome().await?;
-        let plan = self.check(input, bytes, &client, &methods, &welcome)?;
+        let mut plan = self.check(input, bytes, &client, &methods, &welcome)?;
 
         let cluster = nodes.cluster.get().cloned().unwrap_or_default();
         let has_wide_window = welcome["limits"]["importCalls"] == PageSeries::Import.window();
@@ -118,10 +119,15 @@ impl ImportOptions {
             step = stored;
             report(&mut step, &mut outcomes)
         };
-        let journal = path.as_deref().map(|path| Journal::open(path, &mut identity, replay)).transpose()?;
+        let open = |path| Journal::open(path, &mut identity, plan.parallel_digest, replay);
+        let journal = path.as_deref().map(open).transpose()?;
+        if identity.has_plan(plan.parallel_digest) {
+            tell!("an earlier release has begun this import, so it keeps the order of the lines only within each room");
+            plan.make_parallel();
+        }
         let series = identity.series();
         let lane = |nth| ImportLane::new(&nodes, format!("{}/{nth}", identity.import), series);
-        let lanes = (0..LANES).map(lane).collect();
+        let lanes = (0..plan.lanes()).map(lane).collect();
         let progress = ProgressDisplay::new(Some(plan.calls), "calls", false);
         let begun = Instant::now();
         let time = None;
@@ -190,7 +196,7 @@ impl ImportOptions {
             .as_u64()
             .map_or(usize::MAX, |it| it as usize)
             .saturating_sub(ENVELOPE_BYTES);
-        let mut spool = Spool::new(if self.in_order { 1 } else { LANES }).map_err(of_spool)?;
+        let mut spool = Spool::new().map_err(of_spool)?;
         let mut progress = ProgressDisplay::new(bytes, "lines checked", false);
         let read = read_calls(input, &self.template, has_rooms, |call, bytes| {
             progress.advance(1, bytes);
@@ -207,17 +213,7 @@ impl ImportOptions {
         });
         progress.finish();
         let file = if self.is_stdin() { Path::new("standard input") } else { &self.file };
-        let guesses = read.map_err(|why| Refusal::new(format!("nothing was imported: {}: {why}", file.display())))?;
-        if let Some(line) = guesses.windows_1252_line {
-            tell!("{} is not UTF-8, and is read as Windows-1252, as in {:?}", file.display(), shortened(&line, 100));
-        }
-        if let Some(UnclearDelimiter { chosen, other }) = guesses.delimiter {
-            tell!(
-                "the first row of {} has both {chosen:?} and {other:?}, and the columns are split at {chosen:?}; to split \
-                 them at {other:?}, begin the file with the line sep={other}",
-                file.display()
-            );
-        }
+        read.map_err(|why| Refusal::new(format!("nothing was imported: {}: {why}", file.display())))?;
         Ok(spool.into_plan().map_err(of_spool)?)
     }
 }

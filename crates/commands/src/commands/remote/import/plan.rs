@@ -9,10 +9,10 @@ use conflux_core::ids::{PageCall, PageSeries};
 
 use super::source::Call;
 
-/// The number of sockets. Each keeps its calls in order.
-pub(super) const LANES: usize = 16;
+/// Releases before 0.2.0 have spread the rooms over this many sockets, and their progress files count such rounds.
+const PARALLEL_LANES: usize = 16;
 
-/// Calls are reordered only within a chunk, which ends at a barrier or at one of these limits.
+/// The calls are read in chunks, which end at a barrier or at one of these limits. No round has calls of two chunks.
 const CHUNK_CALLS_MAX: usize = 8192;
 const CHUNK_BYTES_MAX: usize = 16 << 20;
 
@@ -22,21 +22,21 @@ const ROUND_BYTES: usize = 1 << 20;
 /// Keeps the checked calls in a temporary file, because the input may be a pipe, or may change.
 pub(super) struct Spool {
     file: BufWriter<File>,
-    lanes: usize,
-    digest: Digest,
+    /// The digests of the plans with one lane, and with [`PARALLEL_LANES`].
+    digests: [Digest; 2],
     calls: u64,
 }
 
 impl Spool {
-    pub(super) fn new(lanes: usize) -> io::Result<Spool> {
-        let digest = Digest::of_bytes(format!("{lanes} {CHUNK_CALLS_MAX} {CHUNK_BYTES_MAX}").as_bytes());
-        Ok(Spool { file: BufWriter::new(tempfile::tempfile()?), lanes, digest, calls: 0 })
+    pub(super) fn new() -> io::Result<Spool> {
+        let digest = |lanes| Digest::of_bytes(format!("{lanes} {CHUNK_CALLS_MAX} {CHUNK_BYTES_MAX}").as_bytes());
+        Ok(Spool { file: BufWriter::new(tempfile::tempfile()?), digests: [1, PARALLEL_LANES].map(digest), calls: 0 })
     }
 
     /// Appends a call, or a barrier for `None`. Returns the length of its JSON.
     pub(super) fn push(&mut self, call: Option<&Call>) -> io::Result<usize> {
         let json = serde_json::to_vec(&call)?;
-        self.digest = Digest::of_bytes(&[&self.digest.0.to_le_bytes()[..], &json].concat());
+        self.digests = self.digests.map(|digest| Digest::of_bytes(&[&digest.0.to_le_bytes()[..], &json].concat()));
         self.calls += u64::from(call.is_some());
         self.file.write_all(&json).and_then(|()| self.file.write_all(b"\n")).map(|()| json.len())
     }
@@ -44,14 +44,17 @@ impl Spool {
     pub(super) fn into_plan(self) -> io::Result<Plan> {
         let mut file = self.file.into_inner()?;
         file.rewind()?;
-        let queues = Vec::from_iter((0..self.lanes).map(|_| VecDeque::new()));
-        Ok(Plan { digest: self.digest, calls: self.calls, file: BufReader::new(file), queues, rounds: 0 })
+        let [digest, parallel_digest] = self.digests;
+        let queues = vec![VecDeque::new()];
+        Ok(Plan { digest, parallel_digest, calls: self.calls, file: BufReader::new(file), queues, rounds: 0 })
     }
 }
 
 pub(super) struct Plan {
     /// Identifies the calls and their division into chunks and lanes.
     pub(super) digest: Digest,
+    /// The digest that the plan has in the progress file of a parallel import.
+    pub(super) parallel_digest: Digest,
     pub(super) calls: u64,
     file: BufReader<File>,
     /// The remaining calls of the chunk with the lengths of their JSON, for each lane.
@@ -63,6 +66,16 @@ pub(super) struct Plan {
 pub(super) type ImportRound = Vec<BTreeMap<u64, Call>>;
 
 impl Plan {
+    /// Divides the rooms among lanes, to resume an import that has begun in that way. Call it before the first round.
+    pub(super) fn make_parallel(&mut self) {
+        self.queues.resize_with(PARALLEL_LANES, VecDeque::new);
+    }
+
+    /// Returns the number of sockets. Each keeps its calls in order.
+    pub(super) fn lanes(&self) -> usize {
+        self.queues.len()
+    }
+
     /// Returns the next round. `series` must be the same for all rounds.
     ///
     /// The lanes share one window, because the calls of users wait behind a round. Each still gets that of a page.
@@ -128,30 +141,35 @@ mod tests {
     use super::*;
 
     /// Returns the number of calls in each round, for `count` calls of about `bytes` bytes that take turns in `rooms` rooms.
-    fn round_sizes(series: PageSeries, count: u64, rooms: u64, bytes: usize) -> Vec<usize> {
-        let mut spool = Spool::new(LANES).unwrap();
+    fn round_sizes(series: PageSeries, count: u64, rooms: u64, bytes: usize, is_parallel: bool) -> Vec<usize> {
+        let mut spool = Spool::new().unwrap();
         for line in 0..count {
             let args = vec!["x".repeat(bytes).into()];
             spool.push(Some(&Call { line, room: Some((line % rooms).to_string()), method: "m".into(), args })).unwrap();
         }
         let mut plan = spool.into_plan().unwrap();
+        if is_parallel {
+            plan.make_parallel();
+        }
         let rounds = std::iter::from_fn(|| plan.next_round(series).unwrap());
         rounds.map(|round| round.iter().map(BTreeMap::len).sum()).collect()
     }
 
     #[test]
-    fn the_lanes_share_a_wide_window_and_its_bytes() {
-        assert_eq!(round_sizes(PageSeries::Import, 1100, 1, 10), [512, 512, 76]);
-        assert_eq!(round_sizes(PageSeries::Import, 1100, 32, 10), [512, 512, 76]);
-        assert_eq!(round_sizes(PageSeries::Import, 40, 1, 100_000), [16, 16, 8]);
-        assert_eq!(round_sizes(PageSeries::Import, 40, 1, 35_000), [30, 10]);
+    fn the_order_of_all_lines_costs_no_further_round() {
+        for is_parallel in [false, true] {
+            assert_eq!(round_sizes(PageSeries::Import, 1100, 1, 10, is_parallel), [512, 512, 76]);
+            assert_eq!(round_sizes(PageSeries::Import, 1100, 32, 10, is_parallel), [512, 512, 76]);
+            assert_eq!(round_sizes(PageSeries::Import, 40, 1, 100_000, is_parallel), [16, 16, 8]);
+            assert_eq!(round_sizes(PageSeries::Import, 40, 1, 35_000, is_parallel), [30, 10]);
+        }
     }
 
     /// The progress files of earlier releases count these rounds.
     #[test]
     fn each_lane_fills_the_window_of_a_page() {
-        assert_eq!(round_sizes(PageSeries::Page, 40, 1, 100_000), [16, 16, 8]);
-        assert_eq!(round_sizes(PageSeries::Page, 600, 32, 10), [256, 256, 88]);
+        assert_eq!(round_sizes(PageSeries::Page, 40, 1, 100_000, true), [16, 16, 8]);
+        assert_eq!(round_sizes(PageSeries::Page, 600, 32, 10, true), [256, 256, 88]);
     }
 
     proptest! {
@@ -159,14 +177,17 @@ mod tests {
 
         /// The room 0 stands for a barrier.
         #[test]
-        fn rounds_keep_the_order_of_rooms_and_barriers(rooms in vec(prop_oneof![1 => Just(0), 80 => 1..3, 40 => 3..40], 0..400), is_wide: bool) {
+        fn rounds_keep_the_order_of_the_lines(rooms in vec(prop_oneof![1 => Just(0), 80 => 1..3, 40 => 3..40], 0..400), is_wide: bool, is_parallel: bool) {
             let series = if is_wide { PageSeries::Import } else { PageSeries::Page };
-            let mut spool = Spool::new(4)?;
+            let mut spool = Spool::new()?;
             for (line, room) in (0..).zip(&rooms) {
                 let call = Call { line, room: Some(room.to_string()), method: "m".into(), args: Vec::new() };
                 spool.push((*room > 0).then_some(&call))?;
             }
             let mut plan = spool.into_plan()?;
+            if is_parallel {
+                plan.make_parallel();
+            }
             let mut places = BTreeMap::new();
             while let Some(round) = plan.next_round(series)? {
                 for (lane, calls) in round.into_iter().enumerate() {
@@ -179,7 +200,7 @@ mod tests {
             for (first, one) in &places {
                 for (second, other) in places.range(first + 1..) {
                     let is_in_turn = (one.0, one.1) == (other.0, other.1) && one.2 < other.2;
-                    let needs_order = rooms[*first] == rooms[*second] || rooms[*first..*second].contains(&0);
+                    let needs_order = !is_parallel || rooms[*first] == rooms[*second] || rooms[*first..*second].contains(&0);
                     prop_assert!(!needs_order || one.0 < other.0 || (is_in_turn && !rooms[*first..*second].contains(&0)));
                 }
             }
