@@ -28,9 +28,9 @@ async function examine({ machines, flags }, cluster, members, release) {
       `nothing was changed, because deploy.json lacks the voter ${unlisted}. If its machine is down, leave it in that file, and deploy. To replace the machine, enter the new one under that name. To remove it: npm run deploy -- run member remove ${unlisted}`,
     )
   }
-  const { isPossible, isClean } = await dryRun(cluster, serving.machine, release)
+  const { isPossible, hasWarnings, removesMethods } = await dryRun(cluster, serving.machine, release)
   if (!isPossible) refuse('nothing was changed, because the container cannot take over the state')
-  if (!isClean && !flags.force) {
+  if ((hasWarnings || removesMethods) && !flags.force) {
     refuse(
       'nothing was changed, because of the findings above. If they are intended: npm run deploy -- --force',
     )
@@ -80,12 +80,12 @@ export async function deploy(task) {
     const timeMs = await clockOf(first)
     // Nodes that are all down become ready only together.
     await found(cluster, release)
-    if (!isNew) await switchContainer(cluster, first, release)
+    if (!isNew) await switchContainer(cluster, first, release, task.flags)
     return finish(cluster, all, { release, timeMs })
   }
 
   // The container comes first, so that no new page or server meets the old one.
-  await switchContainer(cluster, examiner, release)
+  await switchContainer(cluster, examiner, release, task.flags)
   const timeMs = await clockOf(examiner)
   /** @type {Facts[]} */
   const touched = []
@@ -110,6 +110,22 @@ function earlierRelease(members) {
   return releases.at(isComplete || isGoingBack ? -2 : -1) ?? refuse('there is no earlier release')
 }
 
+/** Fails unless the container of an earlier release can take over. @param {Task} task @param {Cluster} cluster @param {Machine} machine @param {string} release */
+async function examineEarlier({ flags }, cluster, machine, release) {
+  const { isPossible, hasWarnings } = await dryRun(cluster, machine, release)
+  if (!isPossible) {
+    const advice = await undoingMigration(cluster, machine)
+    refuse(
+      `nothing was changed, because the earlier container cannot take over the state${advice ? `. ${advice}` : ''}`,
+    )
+  }
+  if (hasWarnings && !flags.force) {
+    refuse(
+      'nothing was changed, because of the findings above. If they are intended: npm run deploy -- back --force',
+    )
+  }
+}
+
 /** @param {Task} task */
 export async function back(task) {
   const { cluster, all, members } = await connect(task, {})
@@ -119,16 +135,11 @@ export async function back(task) {
     refuse(`${lacking.machine.id} never had the release ${release}: check out that code, and deploy it`)
   }
   const serving = await findServing(cluster.reachable)
-  if (serving !== undefined && !(await dryRun(cluster, serving.machine, release)).isPossible) {
-    const advice = await undoingMigration(cluster, serving.machine)
-    refuse(
-      `nothing was changed, because the earlier container cannot take over the state${advice ? `. ${advice}` : ''}`,
-    )
-  }
+  if (serving !== undefined) await examineEarlier(task, cluster, serving.machine, release)
 
   // The order is that of a deploy, reversed.
   await (serving === undefined ? found(cluster, release) : roll(cluster, all, release, []))
   const [first] = cluster.reachable
-  await switchContainer(cluster, first, release)
+  await switchContainer(cluster, first, release, task.flags)
   return finish(cluster, all, { release, timeMs: await clockOf(first) })
 }

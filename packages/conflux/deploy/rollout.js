@@ -98,7 +98,7 @@ async function upgradeCommand(machines, release) {
 }
 
 /**
- * Tries the container of a release on a copy of the state. A result that is possible but not clean has warnings.
+ * Tries the container of a release on a copy of the state.
  *
  * @param {Cluster} cluster @param {Machine} machine @param {string} release
  */
@@ -110,13 +110,15 @@ export async function dryRun({ reachable }, machine, release) {
   const isPossible = stdout.includes('nothing has changed yet')
   say(indented((isPossible ? stdout : output).replace(/^To upgrade only from.*/m, '')))
   // Open pages may still call a method that is removed.
-  return { isPossible, isClean: status === 0 && !/^ {2}removed methods:/m.test(stdout) }
+  return { isPossible, hasWarnings: status !== 0, removesMethods: /^ {2}removed methods:/m.test(stdout) }
 }
 
-/** @param {Cluster} cluster @param {Machine} machine @param {string} release */
-export async function switchContainer({ reachable }, machine, release) {
+/** @param {Cluster} cluster @param {Machine} machine @param {string} release @param {{ force?: boolean }} flags */
+export async function switchContainer({ reachable }, machine, release, { force }) {
   const command = `${await upgradeCommand(reachable, release)} --note 'release ${release}'`
-  await step('switching the container', () => machine.run('switch the container', command))
+  // The release brings its own conflux. Before 0.2.0, that refuses --force, and does not need it.
+  const script = force ? `${command} || ${command} --force` : command
+  await step('switching the container', () => machine.run('switch the container', script))
 }
 
 /**
@@ -200,7 +202,7 @@ export async function revert(cluster, all, touched) {
     `${await upgradeCommand(cluster.reachable, release)} --note 'a deploy has failed'`,
   )
   if (ran?.status === 0) return `The cluster runs the release ${release} again`
-  return `The nodes run the release ${release} again, but the cluster keeps the new container. Fix the cause, and deploy again:\n${indented(ran?.output ?? 'no node is ready')}`
+  return `The nodes run the release ${release} again, but the cluster keeps the new container. Fix the cause, and deploy again. To return to the earlier container despite warnings, deploy its code with --force:\n${indented(ran?.output ?? 'no node is ready')}`
 }
 
 /**

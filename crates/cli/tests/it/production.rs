@@ -161,3 +161,28 @@ fn pages_exclude_secrets_and_data() {
         assert_eq!(status(&path), "404", "{path}");
     }
 }
+
+#[test]
+fn a_warning_stops_an_upgrade_until_it_is_forced() {
+    let place = TestDir::new("upgrade-forced");
+    let script = |invariant: &str| {
+        let list = "export const initialState = { words: [] }
+            export const mutations = { add({ state }, word) { state.words.push(word) } }";
+        format!("{list}\nexport const invariant = ({{ words }}) => {invariant} || 'the list does not fit'")
+    };
+    let node = Node::start(&place.write("short.js", script("words.length < 2")), &[]);
+    let editions = || node.ask(&["upgrade", "--list"]).ended_with(0).stdout.lines().count() - 1;
+    let refusal = ["warning: the invariant does not hold", "not upgraded", "--force"];
+    let filled = place.write("filled.js", script("words.length > 0"));
+    node.ask(&["upgrade", &filled]).ended_with(1).says(&refusal);
+    assert_eq!(editions(), 1);
+    node.ask(&["upgrade", &filled, "--force"]).ended_with(0);
+
+    for word in ["1", "2"] {
+        node.ask(&["perform", "add", word]).ended_with(0);
+    }
+    node.ask(&["upgrade", "--back"]).ended_with(1).says(&refusal);
+    assert_eq!(editions(), 2);
+    node.ask(&["upgrade", "--back", "--force"]).ended_with(0);
+    assert_eq!(editions(), 3);
+}

@@ -72,7 +72,8 @@ fn a_cluster_upgrades_to_another_script() {
         "state.count: nothing | 2",
         "none of the 2 recent actions of type APPEND changes anything any more: was it renamed?",
     ]);
-    node.ask(&["upgrade", &after, "--note", "counts"]).ended_with(0).says(&["warning: none of the 2", "since index 3"]);
+    let forced = node.ask(&["upgrade", &after, "--note", "counts", "--force"]);
+    forced.ended_with(0).says(&["warning: none of the 2", "since index 3"]);
     node.ask(&["upgrade", &after, "--dry-run"])
         .ended_with(0)
         .prints(&["no reducer was tried", "--audit records calls"]);
@@ -139,7 +140,7 @@ fn backups_and_incidents_include_their_script() {
     });
     assert!(output.contains("conflux upgrade"), "{output}");
     node.ask(&["status"]).ended_with(1);
-    node.ask(&["upgrade"]).ended_with(0);
+    node.ask(&["upgrade", "--force"]).ended_with(0);
     node.ask(&["perform", "clear"]).ended_with(2).says(&["there is no method \"clear\""]);
     drop(node);
 

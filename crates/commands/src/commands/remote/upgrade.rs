@@ -16,6 +16,7 @@ use conflux_http::EditionReport;
 use conflux_http::client::{ClientError, Upgrade};
 use serde_json::Value;
 
+use crate::commands::remote::freshness::Freshness;
 use crate::commands::remote::progress::with_progress;
 use crate::commands::remote::{At, RemoteError, aligned, finish, print_answer, print_line, trial};
 use crate::container::factory::Factory;
@@ -28,11 +29,13 @@ pub(crate) const UPGRADE_EXAMPLES: &str = "\
 Examples:
   conflux upgrade shop.js --dry-run           what would change, and how long calls would wait
   conflux upgrade shop.js --note 'gift cards'
+  conflux upgrade shop.js --force             also if the dry run has warnings
   conflux upgrade                             after a deploy: switch to the code that the contacted node was started with
   conflux upgrade --list                      what the cluster ran, since when, and why
   conflux upgrade --format-level              after a new release of conflux: use its formats now
   conflux upgrade --back                      revert to the previous script; repeat to undo the revert
 
+The command begins with a dry run, and changes nothing if that has a warning.
 An upgrade fails no perform: calls wait while the new script loads the state. After `migrate(state, version)`, if there is one,
 the state gets the top-level keys that are new in `initialState`. Subscribers get a reset. Nodes keep the script with their
 data, and run it whatever file they are started with: put the new file on each machine, too.";
@@ -66,9 +69,15 @@ pub(crate) struct UpgradeFlags {
     /// Only show what would change
     #[arg(long, conflicts_with = "list")]
     dry_run: bool,
+    /// Upgrade despite the warnings of the dry run, which may mean that data is lost
+    #[arg(long, conflicts_with_all = ["list", "dry_run", "format_level"])]
+    force: bool,
     /// List the versions of the code that the cluster has run
     #[arg(long)]
     list: bool,
+    /// With --list: read the node's own copy, which needs no leader, but may be outdated
+    #[arg(long, requires = "list")]
+    local: bool,
     /// Only switch the cluster to the newest disk and wire formats. Earlier releases of conflux cannot run it after
     /// that
     #[arg(long, conflicts_with_all = ["list", "dry_run", "without", "note"])]
@@ -124,13 +133,14 @@ fn ask(
     if flags.format_level {
         return print_answer(&format!("the cluster has format level {}", client.raise_format_level()?));
     }
-    let (editions, can_upgrade) = client.editions()?;
     if flags.list {
+        let (editions, _) = Freshness { local: flags.local }.read(client, |client| Ok(client.editions()?))?;
         if editions.first().is_some_and(|first| first.index > Index(0)) {
             tell!("earlier versions are no longer recorded");
         }
         return print_answer(&listed(&editions));
     }
+    let (editions, can_upgrade) = client.editions()?;
     let present = editions
         .last()
         .ok_or_else(|| Refusal::new("the node did not report which version of the code the cluster runs"))?;
@@ -192,8 +202,16 @@ fn ask(
         // As with `recover --dry-run`, a result that would lose data is a failure.
         return Ok(if warnings.is_empty() && details.report.obstacle.is_none() { Exit::Good } else { Exit::BadLines });
     }
-    for warning in warnings.into_iter().chain(trial::sleeping_rooms(&details)) {
-        tell!("{}", one_line(&warning));
+    for warning in warnings.iter().chain(&trial::sleeping_rooms(&details)) {
+        tell!("{}", one_line(warning));
+    }
+    // The cluster refuses an upgrade that has an obstacle, even with --force.
+    if !warnings.is_empty() && !flags.force && !is_repeated {
+        tell!(
+            "not upgraded, because of the warnings above. Correct the code, or see all changes with --dry-run. If they \
+             are intended, take a backup, and add --force"
+        );
+        return Ok(Exit::BadLines);
     }
     let progress = || {
         let notice = client.status().ok()?.notice?;

@@ -105,7 +105,7 @@ test('a container that would break the waiting call is refused, and so is its pa
 })
 
 test('the printed command deploys both', async () => {
-  run(project, 'sh', '-c', (await printed(ADVICE))[1])
+  run(project, 'sh', '-c', `${(await printed(ADVICE))[1]} --force`)
   await printed(/serving the new page/)
   await dev.until('the new title', async () => (await servedTitle()) === 'Next')
 })
