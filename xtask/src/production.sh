@@ -176,7 +176,7 @@ run rolling.sh
 machine=1
 until conflux perform build 2 --token-file 1/etc/tokens; do sleep 0.1; done
 for host in 127.0.0.1 127.0.0.2 127.0.0.3; do
-    [ "$(conflux state --linearizable --token-file 1/etc/tokens --at $host:"$http")" = "{\"index\":5,\"state\":$state}" ]
+    [ "$(conflux state --token-file 1/etc/tokens --at $host:"$http")" = "{\"index\":5,\"state\":$state}" ]
     serves $host / "page 2"
     for number in 1 2; do serves $host /assets/index-BxK3_aZ$number.js "script $number"; done
 done

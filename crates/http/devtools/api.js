@@ -7,6 +7,9 @@ import { parseJson } from './values.js'
 const ROOT = new URL('../', import.meta.url)
 const TOKEN_KEY = `conflux token ${ROOT.pathname}`
 
+/** The routes that would wait for a leader. The page shows the chosen node's own copy, also in a partition. */
+const CURRENT_ROUTES = /^\/(?:rooms|methods|editions|inspect\/(?:log|tree|search|diff|view|agendas))$/
+
 /** The roots of the polls whose last run made the node work. @type {Map<unknown, HTMLElement>} */
 const working = new Map()
 
@@ -55,6 +58,7 @@ export async function request(
   const url = new URL(`.${node === null ? '' : `/nodes/${encodeURIComponent(node)}`}${path}`, ROOT)
   for (const [name, value] of Object.entries(query))
     if (value || value === 0) url.searchParams.set(name, String(value))
+  if (CURRENT_ROUTES.test(path)) url.searchParams.set('linearizable', 'false')
   const token = sessionStorage.getItem(TOKEN_KEY)
   const timer = AbortSignal.timeout(timeout)
   let response, text

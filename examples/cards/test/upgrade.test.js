@@ -20,7 +20,7 @@ test('a running game continues after the upgrade to kinds of room', async (t) =>
   const conflux = async (...args) =>
     (await promisify(execFile)(process.execPath, [CONFLUX, ...args, ...at], { cwd: ROOT })).stdout
   const perform = (user, room, ...call) => conflux('perform', ...call, '--as', user, '--room', room)
-  const state = async () => JSON.parse(await conflux('state', '--linearizable')).state
+  const state = async () => JSON.parse(await conflux('state')).state
 
   await perform('anna', 'jade-fox', 'sit', '"Anna"')
   await perform('ben', 'jade-fox', 'sit', '"Ben"')

@@ -80,8 +80,7 @@ test('changes without a network take effect exactly once', async (t) => {
     await page.goto(`${link.site}/#${hash}`)
     return page
   }
-  const stateOf = async (room) =>
-    JSON.parse(await cluster.conflux('state', '--linearizable', '--room', room)).state
+  const stateOf = async (room) => JSON.parse(await cluster.conflux('state', '--room', room)).state
   const titles = async () => Object.values((await stateOf(WEB)).issues).map(({ title }) => title)
 
   let one = await openTab('/')

@@ -59,7 +59,7 @@ test('an upgrade keeps the issues, and leaves no file unerased', async (t) => {
   const operate = (room, name, args) => conflux('perform', name, ...encode(args), '--room', room)
   const perform = (user, room, name, args) =>
     conflux('perform', name, ...encode(args), '--room', room, '--as', user)
-  const rooms = async () => JSON.parse(await conflux('state', '--linearizable')).state
+  const rooms = async () => JSON.parse(await conflux('state')).state
   const isStored = (file) => existsSync(path.join(files, file))
 
   // Without server functions, the effect that erases a file stays open.

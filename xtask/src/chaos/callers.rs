@@ -264,7 +264,7 @@ impl Archivist {
         let world = self.caller.world.clone();
         while !world.is_over() {
             let slot = world.any(&mut self.caller.random);
-            if let Ok(reply) = slot.client.get("/state", Duration::from_secs(2))
+            if let Ok(reply) = slot.client.get("/state?linearizable=false", Duration::from_secs(2))
                 && reply.status == 200
             {
                 match State::parse(&reply.body) {

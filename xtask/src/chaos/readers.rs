@@ -45,7 +45,7 @@ pub(super) fn read(world: &Arc<World>, number: usize) -> (Vec<Read>, Vec<String>
 
 fn read_once(world: &World, slot: &Slot, kind: ReadKind) -> Result<Option<Read>, String> {
     let path = match kind {
-        ReadKind::Committed => "/state",
+        ReadKind::Committed => "/state?linearizable=false",
         ReadKind::Linearizable => "/state?linearizable=true",
         ReadKind::Provisional => "/provisional",
     };

@@ -217,7 +217,7 @@ fn finals(cluster: &Cluster, world: &World, record: &mut Record) -> Result<(), F
     for at in &members {
         // If a node does not catch up, record its stale state so that the checks report it.
         let state = loop {
-            let state = read(*at, "/state")?;
+            let state = read(*at, "/state?linearizable=false")?;
             if state.index >= end || Instant::now() >= deadline || !world.sleep(POLL_INTERVAL) {
                 break state;
             }

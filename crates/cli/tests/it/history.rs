@@ -30,7 +30,7 @@ fn history_outlives_a_restart_and_an_upgrade() {
     assert_eq!(node.ask(&["snapshot"]).ended_with(0).answers()[0]["index"], 2);
     drop(node);
     let node = Node::start(&app, &flags);
-    node.ask(&["state", "--linearizable"]).ended_with(0);
+    node.ask(&["state"]).ended_with(0);
     let stricter = place.read("todo/app.js").replace("title.trim() === ''", "title.includes('milk')");
     let stricter = place.write("stricter.js", stricter);
     node.ask(&["upgrade", &stricter, "--dry-run"]).ended_with(1).prints(&[
@@ -38,7 +38,7 @@ fn history_outlives_a_restart_and_an_upgrade() {
         "warning: ",
         "add(\"buy milk\") at index 1: a todo needs a title",
     ]);
-    node.ask(&["upgrade", &stricter, "--note", "no milk"]).ended_with(0);
+    node.ask(&["upgrade", &stricter, "--note", "no milk", "--force"]).ended_with(0);
     node.ask(&["perform", "clear"]).ended_with(0);
     drop(node);
 
@@ -139,7 +139,7 @@ fn invalid_history_options_are_refused() {
     let place = TestDir::new("history-refused");
     let app = place.write("app.js", WORDS);
     let gateway = Gateway::new();
-    let alone = ["node", &app, "--id", "a", "--cluster-size", "1", "--listen", "127.0.0.1:0", "--check"];
+    let alone = ["node", &app, "--id", "a", "--cluster-size", "1", "--listen", "127.0.0.1:0", "--in-memory", "--check"];
     for command in [&alone[..], &["dev", &app][..]] {
         conflux(&[command, &["--history", "7d"][..]].concat(), "").refused_with(&["--history", "pass --data DIR"]);
     }
@@ -148,7 +148,7 @@ fn invalid_history_options_are_refused() {
         ("perform append --dry-run --request-id x", "cannot be used with"),
         ("perform append --claims {}", "--as"),
         ("perform append --as u1 --claims [1]", "must be a JSON object"),
-        ("state --index 1 --linearizable", "cannot be used with"),
+        ("state --index 1 --local", "cannot be used with"),
         ("diff 1 -2", "an index must be"),
     ] {
         let arguments: Vec<&str> = line.split(' ').chain(["--at", gateway.at.as_str()]).collect();

@@ -3,6 +3,7 @@
 //! They form a single test binary, so their shared code is built only once.
 
 mod common;
+mod current_reads;
 mod dev_server;
 mod edits;
 #[cfg(target_os = "linux")]
@@ -14,6 +15,7 @@ mod keep;
 mod node;
 #[cfg(target_os = "linux")]
 mod output;
+mod private_files;
 mod production;
 #[cfg(target_os = "linux")]
 mod prompt;

@@ -271,7 +271,7 @@ fn the_commands_reach_any_node() {
     let [a, b, c] = &cluster.http;
     let ran = conflux(&["perform", "append", "\"foo\"", "--at", b], "").ended_with(0);
     assert_eq!(ran.answers(), [json!({"index": 2, "action": {"type": "APPEND", "word": "foo"}})]);
-    let ran = conflux(&["state", "--linearizable", "--at", c], "").ended_with(0);
+    let ran = conflux(&["state", "--at", c], "").ended_with(0);
     assert_eq!(ran.answers(), [json!({"index": 2, "state": ["first", "foo"]})]);
     conflux(&["perform", "append", &format!("{:?}", "x".repeat(81)), "--at", a], "").ended_with(3);
     // The nodes answer at different times, and an election may happen between the answers.
@@ -291,9 +291,9 @@ fn invalid_setups_fail_early_with_one_line() {
     let place = TestDir::new("node-check");
     let held = TcpListener::bind("127.0.0.1:0").expect("this machine has a loopback");
     let taken = held.local_addr().expect("it is bound").to_string();
-    let alone = ["--id", "a", "--cluster-size", "1"];
+    let alone = ["--id", "a", "--in-memory", "--cluster-size", "1"];
     let tcp = [&alone[..], &["--listen", "127.0.0.1:0", "--http"]].concat();
-    let shared = ["--id", "a", "--cluster-size", "3", "--channel"];
+    let shared = ["--id", "a", "--in-memory", "--cluster-size", "3", "--channel"];
     for (beginning, options, parts) in [
         (&[][..], &[][..], &["--id"][..]),
         (&[], &["--id", "a", "--listen", "127.0.0.1:0"], &["--peers", "--cluster-size 1"]),
@@ -314,7 +314,7 @@ fn invalid_setups_fail_early_with_one_line() {
     ] {
         conflux(&[&["node", &app], beginning, options].concat(), "").refused_with(parts);
     }
-    conflux(&["node", "none.js", "--id", "a", "--listen", "127.0.0.1:0", "--cluster-size", "1"], "")
+    conflux(&["node", "none.js", "--in-memory", "--id", "a", "--listen", "127.0.0.1:0", "--cluster-size", "1"], "")
         .refused_with(&["none.js"]);
 
     let text = format!("app = {app:?}\nid = \"a\"\ncluster-size = 1\nlisten = \"127.0.0.1:0\"\ndata = \"d\"\n");
@@ -334,7 +334,7 @@ fn by_relay(name: &str, relay: &str) -> (Running, String) {
     let url = format!("ws://{relay}/words");
     let [http] = free();
     let options = ["--id", "a", "--cluster-size", "1", "--http", &http, "--channel", &url, "--cluster-key-file", &key];
-    let node = server(&mut program(&[&["node", &app], &options[..]].concat()));
+    let node = server(&mut program(&[&["node", &app, "--in-memory"], &options[..]].concat()));
     (node, http)
 }
 

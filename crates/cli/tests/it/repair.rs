@@ -47,7 +47,7 @@ impl Site {
         let lines =
             rooms.iter().map(|room| format!("{}\n", json!({"room": room, "method": method, "args": arguments})));
         conflux(&["import", "-", "--at", &self.node.at], &String::from_iter(lines)).ended_with(0);
-        self.node.ask(&["state", "--room", "none", "--linearizable"]).answers()[0]["index"].to_string()
+        self.node.ask(&["state", "--room", "none"]).answers()[0]["index"].to_string()
     }
 
     fn state(&self, room: &str) -> Value {

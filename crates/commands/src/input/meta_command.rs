@@ -16,7 +16,7 @@ pub(crate) const VIEW_USAGE: &str = ":view USER NAME [JSON]...";
 
 /// The usage and description of each command, in the order of `:help`.
 pub(crate) const COMMANDS: [(&str, &str); 18] = [
-    (":state", "the committed state, and its index"),
+    (":state [--local]", "the current state and its index, or the node's own copy, which may be outdated"),
     (":provisional", "the committed state plus the uncommitted actions in the node's log"),
     (VIEW_USAGE, "a view of the committed state, as that user sees it"),
     (":room [ROOM]", "select the room for later lines; without a name, select none"),
@@ -27,7 +27,7 @@ pub(crate) const COMMANDS: [(&str, &str); 18] = [
     (":partition a b | c", "split the nodes into isolated groups; unlisted nodes form one more group"),
     (":heal", "end the partition"),
     (":delay MS", "delay every message between nodes by 0 to 100 milliseconds"),
-    (":log [N]", "the last N committed actions, 10 by default"),
+    (":log [N] [--local]", "the last N committed actions, 10 by default"),
     (":at INDEX", "the state as it was at an index"),
     (":diff I J", "the paths of the state that changed from index I to J"),
     (":outcome ID", "the outcome of an earlier perform, by its request id"),
@@ -38,7 +38,7 @@ pub(crate) const COMMANDS: [(&str, &str); 18] = [
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Command {
-    State,
+    State { is_local: bool },
     Provisional,
     View { caller: Caller, name: String, arguments: Vec<Value> },
     Room { room: Option<RoomName> },
@@ -49,7 +49,7 @@ pub(crate) enum Command {
     Partition { groups: Vec<Vec<String>> },
     Heal,
     Delay { ms: u64 },
-    Log { count: usize },
+    Log { count: usize, is_local: bool },
     At { index: Index },
     Diff { from: Index, to: Index },
     Outcome { request_id: String },
@@ -69,6 +69,15 @@ pub(crate) enum CommandError {
 }
 
 impl Command {
+    /// Returns whether the answer must include every call that has ended at any node.
+    pub(crate) fn must_be_current(&self) -> bool {
+        match self {
+            Command::State { is_local } | Command::Log { is_local, .. } => !is_local,
+            Command::View { .. } | Command::Rooms { .. } => true,
+            _ => false,
+        }
+    }
+
     /// Parses a command line such as `:kill b`, given without its colon. `Line` parses `:view`, which takes JSON.
     pub(crate) fn parse(text: &str) -> Result<Command, CommandError> {
         // `|` separates groups, with or without spaces around it.
@@ -77,7 +86,7 @@ impl Command {
         let name = if text.starts_with(WHITE_SPACE) { "" } else { words.next().unwrap_or_default() };
         let mut words = Words { usage: usage(name).ok_or_else(|| unknown(name))?, rest: words.collect() };
         let command = match name {
-            "state" => Command::State,
+            "state" => Command::State { is_local: words.take_flag("--local") },
             "provisional" => Command::Provisional,
             "view" => return Err(words.error("a space must follow the command".into())),
             "room" => {
@@ -98,8 +107,11 @@ impl Command {
                 let ms = words.take_number("the delay in milliseconds")?;
                 Command::Delay { ms: check_delay(ms).map_err(|error| words.error(error.to_string()))? }
             }
-            "log" if words.rest.is_empty() => Command::Log { count: LOG_COUNT },
-            "log" => Command::Log { count: words.take_number("how many actions")? },
+            "log" => {
+                let is_local = words.take_flag("--local");
+                let count = if words.rest.is_empty() { LOG_COUNT } else { words.take_number("how many actions")? };
+                Command::Log { count, is_local }
+            }
             "at" => Command::At { index: Index(words.take_number("the index")?) },
             "diff" => {
                 let from = Index(words.take_number("the first index")?);

@@ -13,7 +13,7 @@ use super::address::Address;
 use super::error::{ClientError, is_outcome};
 use super::request::RequestTimeouts;
 use super::response::{CompleteResponse, Miss, answer_of, read_file, read_good, refusal};
-use super::{Client, WORK_TIME};
+use super::{Client, WORK_TIME, with_parameter};
 
 /// The minimum share of the timeout for one of several addresses, if that much time remains.
 pub(super) const SHARE_MIN: Duration = Duration::from_secs(1);
@@ -39,6 +39,19 @@ struct HangingNode(Duration);
 impl Client {
     pub(super) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
         self.in_turn(path, self.read_time, read_good)
+    }
+
+    /// Reads from a route that is current by default. A [local](Client::local) client asks for the node's own copy.
+    pub(super) fn get_current<T>(
+        &self,
+        path: &str,
+        read: impl Fn(&Address, &CompleteResponse) -> Result<T, ClientError>,
+    ) -> Result<T, ClientError> {
+        if self.is_local {
+            return self.in_turn(&with_parameter(path, "linearizable", "false"), self.read_time, read);
+        }
+        let ask = |address: &Address, turn| self.ask(address, path, turn);
+        self.in_turn_until(Need::Leader, ask, self.read_time, read, may_be_asked_again)
     }
 
     pub(super) fn file(&self, path: &str) -> Result<Bytes, ClientError> {

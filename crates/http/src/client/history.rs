@@ -57,7 +57,7 @@ impl Client {
         let read = |address: &Address, answer: &CompleteResponse| {
             read_log(address, answer).map(|it| (it, address.to_string()))
         };
-        self.in_turn(&path, self.read_time, read).map_err(ClientError::explain_release)
+        self.get_current(&path, read).map_err(ClientError::explain_release)
     }
 
     /// Returns the state at `index`, and how far back the history of the first node that holds it reaches.

@@ -79,6 +79,8 @@ pub struct Client {
     room: Option<RoomName>,
     /// The user on whose behalf calls are made.
     caller: Option<Caller>,
+    /// Whether lists come from a node's own copy.
+    is_local: bool,
     /// The timeout for a read, across all addresses.
     read_time: Duration,
     /// The time limit for all attempts of a call without `first_try`: `UNDER_WAY_TIME`, except in tests.
@@ -116,6 +118,7 @@ impl Client {
             authorization: None,
             room: None,
             caller: None,
+            is_local: false,
             read_time: READ_TIME,
             under_way: UNDER_WAY_TIME,
             last_calls: Arc::default(),
@@ -123,7 +126,8 @@ impl Client {
         })
     }
 
-    /// Makes the client send this bearer token with every request.
+    /// Makes the client send this bearer token with every request. Without it, the client finds the
+    /// [`OwnerToken`](crate::OwnerToken) of each node that this user runs on this machine.
     #[must_use]
     pub fn token(mut self, token: &str) -> Client {
         self.authorization = Some(format!("Bearer {token}"));
@@ -137,6 +141,15 @@ impl Client {
         self
     }
 
+    /// Makes [`rooms`](Self::rooms), [`log`](Self::log), [`methods`](Self::methods) and [`editions`](Self::editions)
+    /// read the copy of the first node that responds. That works without a leader, but the copy may be outdated. By
+    /// default, they include every call that has ended at any node, or fail.
+    #[must_use]
+    pub fn local(mut self, is_local: bool) -> Client {
+        self.is_local = is_local;
+        self
+    }
+
     /// Returns a client that performs, reads the state and the history, and subscribes in one room.
     #[must_use]
     pub fn in_room(&self, room: &RoomName) -> Client {
@@ -146,7 +159,7 @@ impl Client {
     /// Adds this client's room, if it has one, to the query of `path`.
     fn with_room(&self, path: &str) -> String {
         let Some(room) = &self.room else { return path.to_owned() };
-        format!("{path}{}room={}", if path.contains('?') { '&' } else { '?' }, escaped(room))
+        with_parameter(path, "room", room)
     }
 
     /// Returns the normalized addresses.
@@ -164,4 +177,10 @@ impl Client {
         };
         self.addresses.iter().map(alone)
     }
+}
+
+/// Adds a parameter to the query of `path`.
+fn with_parameter(path: &str, name: &str, value: &str) -> String {
+    let separator = if path.contains('?') { '&' } else { '?' };
+    format!("{path}{separator}{name}={}", escaped(value))
 }

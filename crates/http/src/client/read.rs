@@ -5,6 +5,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::address::escaped;
+use super::response::read_good;
 use super::{Client, ClientError};
 use crate::protocol::status::{NodeReport, RoomList, StatusReport};
 
@@ -27,7 +28,7 @@ impl Client {
         struct Methods {
             methods: Vec<String>,
         }
-        self.get("/methods").map(|Methods { methods }| methods)
+        self.get_current("/methods", read_good).map(|Methods { methods }| methods)
     }
 
     /// Returns the committed state from the first node that responds.
@@ -37,7 +38,7 @@ impl Client {
     /// # Errors
     /// Fails if no node responds or, for a linearizable read, none has a leader.
     pub fn state(&self, linearizable: bool) -> Result<State, ClientError> {
-        self.get(&self.with_room(if linearizable { "/state?linearizable=true" } else { "/state" }))
+        self.get(&self.with_room(&format!("/state?linearizable={linearizable}")))
     }
 
     /// Lists the rooms whose names start with `prefix`, in order, beginning after the name `after`. The list has at
@@ -48,7 +49,7 @@ impl Client {
     pub fn rooms(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<RoomList, ClientError> {
         let prefix = escaped(prefix);
         let after = escaped(after.unwrap_or_default());
-        self.get(&format!("/rooms?prefix={prefix}&after={after}&limit={limit}"))
+        self.get_current(&format!("/rooms?prefix={prefix}&after={after}&limit={limit}"), read_good)
     }
 
     /// Returns the state including the node's uncommitted actions.

@@ -73,7 +73,7 @@ impl Client {
             editions: Vec<EditionReport>,
             can_upgrade: bool,
         }
-        self.get("/editions").map(|Editions { editions, can_upgrade }| (editions, can_upgrade))
+        self.get_current("/editions", read_good).map(|Editions { editions, can_upgrade }| (editions, can_upgrade))
     }
 
     /// Switches the running cluster to another version of its code, and waits until the responding node runs it.

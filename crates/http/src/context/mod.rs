@@ -3,6 +3,7 @@
 pub(crate) mod blocking;
 pub(crate) mod body;
 pub(crate) mod counters;
+pub(crate) mod freshness;
 pub(crate) mod patch_cache;
 pub(crate) mod permits;
 pub(crate) mod query;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::http::{Response, StatusCode};
+use axum::http::{Response, StatusCode, Uri};
 use conflux::edition::EDITION_BYTES_MAX;
 use conflux::{Digest, Index, NewEdition, NodeName, UpgradeError};
 use serde::Deserialize;
@@ -14,6 +14,8 @@ use serde_json::{Value, json};
 use crate::config::options::Limits;
 use crate::context::AppState;
 use crate::context::body;
+use crate::context::freshness::catch_up;
+use crate::context::query::parameters;
 use crate::protocol::response::{self, Refused};
 use crate::protocol::status::{EditionReport, TrialReport};
 
@@ -21,9 +23,11 @@ use crate::protocol::status::{EditionReport, TrialReport};
 const AROUND_BYTES: usize = 2 << 20;
 
 /// `GET /editions`: lists the versions of the code that the cluster has run.
-pub(crate) async fn editions(State(app): State<Arc<AppState>>) -> Response<Body> {
+pub(crate) async fn editions(State(app): State<Arc<AppState>>, uri: Uri) -> Result<Response<Body>, Refused> {
+    let [linearizable] = parameters(&uri, ["linearizable"])?;
+    catch_up(&*app.node, linearizable).await?;
     let editions: Vec<EditionReport> = app.node.editions().into_iter().map(EditionReport::from).collect();
-    response::value(StatusCode::OK, &json!({"editions": editions, "can_upgrade": app.node.edition().is_some()}))
+    Ok(response::value(StatusCode::OK, &json!({"editions": editions, "can_upgrade": app.node.edition().is_some()})))
 }
 
 /// The body of `POST /editions`.

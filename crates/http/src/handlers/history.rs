@@ -17,6 +17,7 @@ use crate::auth::guard::role_of;
 use crate::config::tokens::Role;
 use crate::context::AppState;
 use crate::context::body;
+use crate::context::freshness::catch_up;
 use crate::context::query::{flag, number, parameters};
 use crate::context::scope::Scope;
 use crate::protocol::response::Refused;
@@ -39,8 +40,21 @@ pub(crate) async fn reach(State(app): State<Arc<AppState>>, uri: Uri) -> History
 
 /// `GET /inspect/log`: returns decided calls.
 pub(crate) async fn log(State(app): State<Arc<AppState>>, uri: Uri, headers: HeaderMap) -> HistoryResponse {
-    let names = ["method", "caller", "room", "rejected", "search", "after", "before", "index", "oldest", "limit"];
-    let [method, caller, room, rejected, search, after, before, index, oldest, limit] = parameters(&uri, names)?;
+    let names = [
+        "method",
+        "caller",
+        "room",
+        "rejected",
+        "search",
+        "after",
+        "before",
+        "index",
+        "oldest",
+        "limit",
+        "linearizable",
+    ];
+    let [method, caller, room, rejected, search, after, before, index, oldest, limit, linearizable] =
+        parameters(&uri, names)?;
     Scope::new(&app.node, room.as_deref())?;
     let mut query = LogQuery::default();
     query.method = method;
@@ -55,6 +69,7 @@ pub(crate) async fn log(State(app): State<Arc<AppState>>, uri: Uri, headers: Hea
     query.limit = number("limit", limit)?;
     // Arguments and claims may hold secrets that never reach the state.
     query.hides_arguments = role_of(&app.options.access, &headers) != Some(Role::Admin);
+    catch_up(&*app.node, linearizable).await?;
     app.timelines.with_fresh(move |timeline| to_json(timeline.log(&query)?)).await
 }
 
@@ -101,8 +116,13 @@ async fn inspect<Q: DeserializeOwned + Send + 'static, A: Serialize + 'static>(
     answer: fn(&mut Timeline, &Q) -> Result<A, TimelineError>,
 ) -> HistoryResponse {
     let role = role_of(&app.options.access, request.headers());
+    let [linearizable] = parameters(request.uri(), ["linearizable"])?;
     let query: Q = body::read(request, &app.options.limits, form).await?;
     moments(&query).into_iter().try_for_each(|at| check_edits(at, role))?;
+    // The state at an index is the same at every node.
+    if moments(&query).iter().any(|at| at.index.is_none()) {
+        catch_up(&*app.node, linearizable).await?;
+    }
     app.timelines.with_shared(&app.states, move |timeline| to_json(answer(timeline, &query)?)).await
 }
 

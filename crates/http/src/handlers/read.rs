@@ -14,6 +14,7 @@ use serde_json::json;
 use crate::auth::guard::{access_report, may_read};
 use crate::context::AppState;
 use crate::context::blocking::blocking;
+use crate::context::freshness::catch_up;
 use crate::context::query::{flag, number, parameters};
 use crate::context::scope::Scope;
 use crate::handlers::history::past_state;
@@ -22,25 +23,23 @@ use crate::protocol::status::{NodeReport, RoomList};
 use crate::server::resources::Memory;
 
 /// `GET /methods`.
-pub(crate) async fn methods(State(app): State<Arc<AppState>>) -> Response<Body> {
-    response::value(StatusCode::OK, &json!({"methods": app.node.methods()}))
+pub(crate) async fn methods(State(app): State<Arc<AppState>>, uri: Uri) -> Result<Response<Body>, Refused> {
+    let [linearizable] = parameters(&uri, ["linearizable"])?;
+    catch_up(&*app.node, linearizable).await?;
+    Ok(response::value(StatusCode::OK, &json!({"methods": app.node.methods()})))
 }
 
 /// `GET /state`.
 pub(crate) async fn state(State(app): State<Arc<AppState>>, uri: Uri) -> Result<Response<Body>, Refused> {
     let [linearizable, room, index] = parameters(&uri, ["linearizable", "room", "index"])?;
     let scope = Scope::new(&app.node, room.as_deref())?;
-    let linearizable = flag("linearizable", linearizable)?;
     if let Some(index) = number::<u64>("index", index)? {
-        if linearizable {
+        if flag("linearizable", linearizable)? {
             return Err(Refused::bad("bad_query", "index and linearizable cannot be combined"));
         }
         return past_state(&app, Moment::new(Some(Index(index)), room.as_deref())).await;
     }
-    if linearizable {
-        // After this, the node's state is at least as new as the linearizable index.
-        app.node.linearizable_index().await?;
-    }
+    catch_up(&*app.node, linearizable).await?;
     check_state(&scope).await?;
     let shown = app.states.newest(&scope).await?;
     Ok(response::written(StatusCode::OK, shown.bytes()))
@@ -81,12 +80,9 @@ const ROOMS_MAX: usize = 10_000;
 
 /// `GET /rooms`: returns one part of the sorted list of rooms.
 pub(crate) async fn rooms(State(app): State<Arc<AppState>>, uri: Uri) -> Result<Response<Body>, Refused> {
-    let [prefix, after, limit] = parameters(&uri, ["prefix", "after", "limit"])?;
+    let [prefix, after, limit, linearizable] = parameters(&uri, ["prefix", "after", "limit", "linearizable"])?;
     let limit = number("limit", limit)?.unwrap_or(ROOMS_DEFAULT);
-    // A node that has not received the cluster's state would list no rooms.
-    if app.node.status().index == Index(0) {
-        app.node.serves(READY_WITHIN).await.map_err(not_readable)?;
-    }
+    catch_up(&*app.node, linearizable).await?;
     let node = app.node.clone();
     let prefix = prefix.unwrap_or_default();
     let after = after.unwrap_or_default();

@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 
 use conflux::{Index, JsonChange, JsonEvent, MemoryChannel, Node, PastOutcome, RequestId, Retention, Status};
 use conflux_http::client::{Client, ClientError, Events, PerformOptions, Performed};
-use conflux_http::{Options, router};
+use conflux_http::router;
 use conflux_testkit::within_async;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use crate::scripted::Scripted;
-use crate::world::{Method, READ, Server, Words, World, aside, with_tokens};
+use crate::world::{Method, READ, Server, Words, World, aside, open_options, with_tokens};
 
 fn client_of(servers: &[Server]) -> Client {
     Client::new(servers.iter().map(Server::url)).expect("the addresses are good")
@@ -30,7 +30,7 @@ async fn hung() -> (TcpListener, String) {
 
 #[tokio::test]
 async fn the_client_supports_every_request() {
-    let world = World::open(3, Options::default()).await;
+    let world = World::open(3, open_options()).await;
     let client = client_of(&world.servers);
     aside(move || {
         assert_eq!(client.addresses().count(), 3);
@@ -110,7 +110,7 @@ async fn an_address_that_hangs_leaves_time_for_a_short_call() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_hanging_address_delays_requests_only_briefly() {
-    let world = World::open(2, Options::default()).await;
+    let world = World::open(2, open_options()).await;
     let (_hung, url) = hung().await;
     let client = Client::new([url, world.server().url(), world.servers[1].url()]).expect("the addresses are good");
     type Ask = fn(&Client) -> Result<(), ClientError>;
@@ -135,7 +135,7 @@ async fn a_hanging_address_delays_requests_only_briefly() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_partitioned_node_does_not_block_the_client() {
-    let world = World::open(3, Options::default()).await;
+    let world = World::open(3, open_options()).await;
     let client = client_of(&world.servers);
     let follower = client.clone();
     let mut events = aside(move || follower.subscribe(None)).await.expect("it serves");
@@ -165,7 +165,7 @@ async fn a_call_that_is_performed_again_later_takes_effect_once() {
     let retention = Retention { chosen_id: Duration::from_millis(200), ..Retention::default() };
     let node = Node::builder(Words, "a").cluster_size(1).channel(MemoryChannel::new()).retention(retention);
     let node = node.open().await.expect("the options are good");
-    let server = Server::start(node.clone(), Options::default()).await;
+    let server = Server::start(node.clone(), open_options()).await;
     let client = Client::new([server.url()]).expect("the address is good");
     let ask = move |method: &'static str, mut first_try: Option<String>| {
         let client = client.clone();
@@ -198,7 +198,7 @@ async fn a_call_that_is_performed_again_later_takes_effect_once() {
 
 #[tokio::test]
 async fn each_perform_outcome_has_a_distinct_result() {
-    let server = Server::start(Scripted::default(), Options::default()).await;
+    let server = Server::start(Scripted::default(), open_options()).await;
     let client = Client::new([server.url()]).expect("the address is good");
     aside(move || {
         let short = |time| PerformOptions { timeout: Some(time), request_id: Some("x".into()) };
@@ -220,7 +220,7 @@ async fn each_perform_outcome_has_a_distinct_result() {
 async fn deeply_nested_responses_are_parsed() {
     let deep = (0..255).fold(json!([]), |inner, _| json!([inner]));
     let node = Scripted { action: Some(deep.clone()), ..Scripted::default() };
-    let server = Server::start(node, Options::default()).await;
+    let server = Server::start(node, open_options()).await;
     let client = Client::new([server.url()]).expect("the address is good");
     aside(move || {
         // An argument of a script may be deeper still.
@@ -256,7 +256,7 @@ fn words(events: &mut Events, count: usize) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn events_continue_on_another_server() {
-    let mut world = World::open(3, Options::default()).await;
+    let mut world = World::open(3, open_options()).await;
     let client = client_of(&world.servers[..2]);
     let mut events = aside(move || client.subscribe(None)).await.expect("it serves");
     world.append("one").await;
@@ -281,7 +281,7 @@ async fn events_continue_on_another_server() {
     second.end().await;
     world.append("four").await;
     let listener = TcpListener::bind(address).await.expect("the port is free again");
-    let options = Options::default();
+    let options = open_options();
     let again = Server::on(listener, router(Arc::new(world.nodes[0].clone()), &options), options);
     let received = aside(move || words(&mut events, 1)).await;
     assert_eq!(received, ["four"]);

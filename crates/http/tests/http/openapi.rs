@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::history::with_note;
 use crate::schema::check;
 use crate::scripted::Scripted;
-use crate::world::{READ, Response, Server, World, tight, with_tokens};
+use crate::world::{READ, Response, Server, World, open_options, tight, with_tokens};
 
 /// The routes that do not read a body of JSON.
 const IGNORE_BODY: [&str; 4] = ["post /reset-time", "post /rooms/import", "post /format-level", "post /purge"];
@@ -162,7 +162,7 @@ async fn responses_match_the_documented_set_exactly() {
     let backup = Some(world.nodes[0].backup().await.expect("it leads"));
     let incident = Some(world.nodes[0].incident().await.expect("it can be read"));
     world.close().await;
-    let server = Server::start(Scripted { backup, incident, ..Scripted::default() }, Options::default()).await;
+    let server = Server::start(Scripted { backup, incident, ..Scripted::default() }, open_options()).await;
     for path in &operations {
         if path.starts_with("get ") {
             walk.ask(&server, path, &actual(path), &[], "").await;
@@ -221,7 +221,27 @@ async fn responses_match_the_documented_set_exactly() {
     walk.ask(&server, "post /snapshot", "/snapshot", &headers, "{}").await;
     walk.ask(&server, "/digest", "/digest?index=4", &[], "").await;
     walk.ask(&server, "/digest", "/digest", &[], "").await;
-    walk.ask(&server, "/state", "/state?linearizable=true", &[], "").await;
+    let alone = Server::start(Scripted { is_alone: true, ..Scripted::default() }, open_options()).await;
+    for path in ["/state", "/rooms", "/methods", "/editions", "/inspect/log"] {
+        walk.ask(&alone, path, path, &[], "").await.error(503, "not_readable");
+        walk.ask(&alone, path, &format!("{path}?linearizable=no"), &[], "").await.error(422, "bad_query");
+    }
+    for (name, body) in [
+        ("tree", json!({})),
+        ("search", json!({"text": "x"})),
+        ("diff", json!({"from": {"index": 0}, "to": {}})),
+        ("view", json!({"view": "all", "caller": "anna"})),
+        ("agendas", json!({})),
+        ("dry-run", json!({"method": "note"})),
+    ] {
+        let path = format!("/inspect/{name}");
+        walk.ask(&alone, &format!("post {path}"), &path, &headers, &body.to_string()).await.error(503, "not_readable");
+    }
+    alone.end().await;
+    for name in ["tree", "search", "diff", "view", "agendas", "watch"] {
+        let path = format!("/inspect/{name}");
+        walk.ask(&server, &format!("post {path}"), &format!("{path}?x=1"), &headers, "{}").await;
+    }
     for path in ["/state", "/provisional", "/subscribe", "/rooms"] {
         walk.ask(&server, path, &format!("{path}?room=r1&x=1"), &[], "").await;
         walk.ask(&server, path, &format!("{path}?room=r1"), &[], "").await;
@@ -231,7 +251,7 @@ async fn responses_match_the_documented_set_exactly() {
     walk.ask(&server, "/follow", "/follow", &[("last-event-id", "x")], "").await;
 
     // The mock has no history, so these need a real node.
-    let (node, real) = with_note(Options::default()).await;
+    let (node, real) = with_note(open_options()).await;
     for (path, queries) in [
         ("/inspect/history", &["", "x=1"][..]),
         ("/inspect/log", &["", "x=1", "room=r1", "after=nonsense"]),
@@ -265,7 +285,7 @@ async fn responses_match_the_documented_set_exactly() {
     let statement = r#"{"sql": "select * from numbers where :all", "params": {"all": true}}"#;
     let builder = Node::builder(Numbers, "a").cluster_size(1).channel(MemoryChannel::new());
     let numbers = builder.open().await.expect("the options are valid");
-    let with_tables = Server::start(numbers.clone(), Options::default()).await;
+    let with_tables = Server::start(numbers.clone(), open_options()).await;
     for asked in [&server, &real, &with_tables] {
         walk.ask(asked, "post /sql", "/sql", &headers, statement).await;
         for path in ["/tables", "/tables/export"] {
@@ -278,7 +298,7 @@ async fn responses_match_the_documented_set_exactly() {
     node.close().await;
     server.end().await;
 
-    let server = Server::start(Scripted { broken: true, ..Scripted::default() }, Options::default()).await;
+    let server = Server::start(Scripted { broken: true, ..Scripted::default() }, open_options()).await;
     for (path, headers) in [("/state", &[][..]), ("/provisional", &[]), ("/digest", &[]), ("/backup", &[])] {
         walk.ask(&server, path, &actual(path), headers, "").await;
     }
@@ -287,7 +307,7 @@ async fn responses_match_the_documented_set_exactly() {
     walk.ask(&server, "post /snapshot", "/snapshot", &headers, "{}").await;
     server.end().await;
 
-    let server = Server::start(Scripted { has_rooms: true, ..Scripted::default() }, Options::default()).await;
+    let server = Server::start(Scripted { has_rooms: true, ..Scripted::default() }, open_options()).await;
     walk.ask(&server, "/backup", "/backup", &[], "").await;
     walk.ask(&server, "/rooms", "/rooms", &[], "").await;
     server.end().await;
@@ -295,13 +315,13 @@ async fn responses_match_the_documented_set_exactly() {
     let scope = r#"{"prefixes":["a"]}"#;
     for no_upgrade in [None, Some(UpgradeError::Closed)] {
         let server =
-            Server::start(Scripted { has_rooms: true, no_upgrade, ..Scripted::default() }, Options::default()).await;
+            Server::start(Scripted { has_rooms: true, no_upgrade, ..Scripted::default() }, open_options()).await;
         walk.ask(&server, "post /rooms/export", "/rooms/export", &headers, scope).await;
         server.end().await;
     }
     let builder = conflux::Node::builder(conflux::Rooms::new(Numbers), "a").cluster_size(1);
     let node = builder.channel(conflux::MemoryChannel::new()).open().await.unwrap();
-    let server = Server::start(node.clone(), Options::default()).await;
+    let server = Server::start(node.clone(), open_options()).await;
     walk.ask(&server, "post /rooms/export", "/rooms/export", &headers, scope).await;
     server.end().await;
     node.close().await;
@@ -311,7 +331,7 @@ async fn responses_match_the_documented_set_exactly() {
     for no_upgrade in
         [None, Some(refused), Some(UpgradeError::Deadline(time, String::new())), Some(UpgradeError::Closed)]
     {
-        let server = Server::start(Scripted { no_upgrade, ..Scripted::default() }, Options::default()).await;
+        let server = Server::start(Scripted { no_upgrade, ..Scripted::default() }, open_options()).await;
         walk.ask(&server, "post /editions", "/editions", &headers, "{}").await;
         walk.ask(&server, "post /base", "/base", &headers, "{}").await;
         walk.ask(&server, "post /rooms/hold", "/rooms/hold", &headers, r#"{"scope":{"prefixes":["a"]}}"#).await;
@@ -328,7 +348,7 @@ async fn responses_match_the_documented_set_exactly() {
     }
 
     for status in [(Role::Stopped, None), (Role::Waiting, None), (Role::Candidate, None)] {
-        let server = Server::start(Scripted { status: Some(status), ..Scripted::default() }, Options::default()).await;
+        let server = Server::start(Scripted { status: Some(status), ..Scripted::default() }, open_options()).await;
         for path in ["/healthz", "/readyz", "/status", "/metrics"] {
             walk.ask(&server, path, path, &[], "").await;
         }
@@ -336,7 +356,7 @@ async fn responses_match_the_documented_set_exactly() {
     }
 
     let limits = Limits { in_flight_max: 0, subscribers_max: 0, ..Limits::default() };
-    let full = Server::start(Scripted::default(), Options { limits, ..Options::default() }).await;
+    let full = Server::start(Scripted::default(), Options { limits, ..open_options() }).await;
     let guarded = Server::start(Scripted::default(), with_tokens()).await;
     for path in &operations {
         walk.ask(&full, path, &actual(path), &headers, "{}").await;
@@ -357,7 +377,7 @@ async fn responses_match_the_documented_set_exactly() {
     guarded.end().await;
 
     let limits = Limits { in_flight_max: 64, ..tight() };
-    let narrow = Server::start(Scripted::default(), Options { limits, ..Options::default() }).await;
+    let narrow = Server::start(Scripted::default(), Options { limits, ..open_options() }).await;
     let mut unfinished = Vec::new();
     for path in posts {
         // An edition may be long in any case.
@@ -370,7 +390,7 @@ async fn responses_match_the_documented_set_exactly() {
     }
     narrow.end().await;
 
-    let opening = Server::of(Opening::new(&Options::default()).router(), Options::default()).await;
+    let opening = Server::of(Opening::new(&open_options()).router(), open_options()).await;
     // Who subscribes waits there, if it may.
     for path in operations.iter().filter(|path| !["get /subscribe", "get /follow"].contains(&path.as_str())) {
         walk.ask(&opening, path, &actual(path), &headers, "{}").await;
@@ -390,7 +410,7 @@ async fn responses_match_the_documented_set_exactly() {
 #[tokio::test]
 async fn undocumented_methods_are_refused_on_every_path() {
     let walk = Walk::new();
-    let server = Server::start(Scripted::default(), Options::default()).await;
+    let server = Server::start(Scripted::default(), open_options()).await;
     for (path, documented) in walk.document["paths"].as_object().expect("it has paths") {
         for method in ["GET", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "TRACE"] {
             let response = server.ask(method, &path.replace("{request_id}", "x"), &[], "").await;
@@ -404,7 +424,7 @@ async fn undocumented_methods_are_refused_on_every_path() {
 #[tokio::test]
 async fn events_are_as_described() {
     let walk = Walk::new();
-    let server = Server::start(Scripted::default(), Options::default()).await;
+    let server = Server::start(Scripted::default(), open_options()).await;
     let response = server.get("/subscribe?from=3").await;
     let frames = framed(&response.body);
     assert_eq!(frames[0], "retry: 1000\nid: ffffffffffffffff.0-3");

@@ -9,7 +9,7 @@ use conflux_http::Options;
 use serde_json::json;
 
 use crate::scripted::Scripted;
-use crate::world::{Server, World};
+use crate::world::{Server, World, open_options};
 
 #[tokio::test]
 async fn the_state_response_includes_its_index() {
@@ -37,7 +37,7 @@ async fn invalid_parameters_are_refused() {
 async fn requests_that_run_the_reducer_are_serialized() {
     let scripted = Scripted::default();
     let computing = scripted.computing.clone();
-    let server = Server::start(scripted, Options::default()).await;
+    let server = Server::start(scripted, open_options()).await;
     let answers = futures_util::future::join_all((0..20).map(|_| server.get("/digest?index=3"))).await;
     assert!(answers.iter().all(|answer| answer.status == 200));
     assert_eq!(computing.1.load(Ordering::SeqCst), 1);
@@ -47,7 +47,7 @@ async fn requests_that_run_the_reducer_are_serialized() {
 /// What a node knows of the others may be of before they went.
 #[tokio::test]
 async fn a_node_is_ready_only_while_it_is_served() {
-    let world = World::open(3, Options::default()).await;
+    let world = World::open(3, open_options()).await;
     for server in &world.servers {
         server.get("/readyz").await.json(200);
     }
@@ -64,7 +64,7 @@ async fn a_node_is_ready_only_while_it_is_served() {
 
 #[tokio::test]
 async fn the_server_reports_status_and_cluster_time() {
-    let world = World::open(3, Options::default()).await;
+    let world = World::open(3, open_options()).await;
     world.append("foo").await;
     let status = world.server().get("/status").await.json(200);
     assert_eq!((&status["id"], &status["index"], &status["generation"]), (&json!("a"), &json!(1), &json!(0)));
@@ -88,9 +88,8 @@ async fn the_server_reports_status_and_cluster_time() {
 
 #[tokio::test]
 async fn metrics_cover_the_node_and_its_responses() {
-    let world = World::open(1, Options::default()).await;
-    let options =
-        Options { metrics: Some(Arc::new(|text: &mut String| text.push_str("mine 1\n"))), ..Options::default() };
+    let world = World::open(1, open_options()).await;
+    let options = Options { metrics: Some(Arc::new(|text: &mut String| text.push_str("mine 1\n"))), ..open_options() };
     let server = Server::start(world.nodes[0].clone(), options).await;
     server.perform(json!({"method": "append", "args": ["foo"]})).await.json(200);
     server.perform(json!({"method": "append", "args": ["x".repeat(81)]})).await.error(409, "rejected");
@@ -174,7 +173,7 @@ async fn a_digest_matches_the_state_at_its_index() {
 async fn concurrent_readers_share_one_state() {
     let shown = Arc::new(AtomicUsize::new(0));
     let node = Scripted { shown: shown.clone(), show_time: Duration::from_millis(200), ..Scripted::default() };
-    let server = Server::start(node, Options::default()).await;
+    let server = Server::start(node, open_options()).await;
     let readers = (0..30).map(|_| server.get("/state"));
     let answers = futures_util::future::join_all(readers);
     for answer in answers.await {

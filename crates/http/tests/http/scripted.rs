@@ -187,7 +187,8 @@ impl JsonNode for Scripted {
     }
 
     fn linearizable_index(&self) -> BoxFuture<'static, Result<Index, ReadError>> {
-        if self.is_late.swap(false, Ordering::SeqCst) {
+        if !self.is_alone {
+            self.is_late.store(false, Ordering::SeqCst);
             return Box::pin(async { Ok(Index(3)) });
         }
         let time = Duration::from_secs(10);

@@ -108,8 +108,7 @@ for (const engine of ENGINES) {
         await node.start()
       }
     }
-    const issues = async () =>
-      JSON.parse(await cluster.conflux('state', '--linearizable', '--room', WEB)).state.issues
+    const issues = async () => JSON.parse(await cluster.conflux('state', '--room', WEB)).state.issues
     const tab = await (await startBrowser(t, engine)).open(link.site)
     const comment = (text) => enter(tab, '[name=text]', text)
 

@@ -150,7 +150,7 @@ fn an_unknown_outcome_prints_how_to_retry() {
 #[test]
 fn states_and_methods_are_shown() {
     let node = with(&["foo"], &[]);
-    for command in [&["state"][..], &["state", "--linearizable"], &["provisional"]] {
+    for command in [&["state"][..], &["state", "--local"], &["provisional"]] {
         assert_eq!(node.ask(command).ended_with(0).answers(), [json!({"index": 1, "state": ["foo"]})]);
     }
     assert_eq!(node.ask(&["methods"]).ended_with(0).stdout, "append\nclear\ncrash\n");

@@ -220,6 +220,9 @@ impl Session {
     async fn command(&mut self, at: Option<&str>, command: Command) -> Result<(), Refusal> {
         self.after_earlier().await;
         self.cluster.print_findings();
+        if command.must_be_current() {
+            self.catch_up(at).await?;
+        }
         if let Command::Outcome { request_id } = command {
             let outcome = self.cluster.choose(at)?.outcome(&request_id);
             let outcome = self.controls.during(outcome, &mut self.cluster, self.news.as_ref()).await;
@@ -245,9 +248,20 @@ impl Session {
         Ok(())
     }
 
+    /// Waits until the named or default node has every call that has ended.
+    async fn catch_up(&mut self, at: Option<&str>) -> Result<(), Refusal> {
+        let node = self.cluster.choose(at)?;
+        let id = node.id().to_owned();
+        let index = node.linearizable_index();
+        let caught_up = self.controls.during(index, &mut self.cluster, self.news.as_ref()).await;
+        caught_up.map(drop).map_err(|error| {
+            Refusal::new(format!("node {id} may be outdated: {error}; `@{id} :state --local` shows its own copy"))
+        })
+    }
+
     async fn report(&mut self, at: Option<&str>, command: Command) -> Result<MetaReport, Refusal> {
         Ok(match command {
-            Command::State => {
+            Command::State { .. } => {
                 self.node(at)?.check_state().map_err(Refusal::new)?;
                 let (index, state) = self.node(at)?.state();
                 MetaReport::State { index, state }
@@ -287,7 +301,7 @@ impl Session {
             Command::Partition { groups } => MetaReport::Partitioned { groups: self.cluster.partition(groups)? },
             Command::Heal => controls::apply(&mut self.cluster, Control::Heal {}).await?,
             Command::Delay { ms } => controls::apply(&mut self.cluster, Control::Delay { ms }).await?,
-            Command::Log { count } => MetaReport::Log(self.node(at)?.log(count)),
+            Command::Log { count, .. } => MetaReport::Log(self.node(at)?.log(count)),
             Command::At { index } => {
                 let state = state_at(&*self.node(at)?, index)?;
                 MetaReport::State { index, state }

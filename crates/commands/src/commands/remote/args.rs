@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use conflux_core::RoomName;
 
+use super::freshness::Freshness;
 use super::history::DiffOptions;
 use super::import::ImportOptions;
 use super::log::LogOptions;
@@ -16,8 +17,8 @@ use crate::args::values::{index, path};
 use crate::commands::remote::target::At;
 
 const AT_HELP: &str = "\
-Node addresses come from --at, else from CONFLUX_AT (comma-separated), else http://127.0.0.1:8001.
-Several are tried in turn.";
+Node addresses come from --at, else from CONFLUX_AT (comma-separated), else from the project of this folder: its running node, its
+`conflux dev`, or the `http` of its conflux.toml. Outside a project, the address is http://127.0.0.1:8001. Several are tried in turn.";
 
 const STATUS_HELP: &str = "\
 Exit status: 0 done, 1 failed, 2 usage or file error, 3 rejected, 4 outcome unknown, 5 unreachable, 6 states differ.";
@@ -48,7 +49,7 @@ Examples:
   conflux import issues.csv --method add --room 'project/{{key}}'
   conflux import acme.jsonl --dry-run     an export from `conflux state --prefix`
 
-Checks all lines before the first call. The calls are an operator's. A line {{\"barrier\": true}} waits for all earlier ones.
+Checks all lines before the first call. The calls are an operator's, and run in the order of the lines.
 Prints each call that was rejected, has failed or has an unknown outcome as a line of JSON, and continues.
 Run the same command again to resume: no line is performed twice.
 
@@ -73,23 +74,23 @@ In CSV, text that a spreadsheet would run as a formula starts with an apostrophe
     /// Show the committed state and its index
     #[command(after_help = format!("\
 Examples:
-  conflux state
-  conflux state --linearizable | jq .state
+  conflux state | jq .state
+  conflux state --local           this node's own copy, even during an outage
   conflux state --index 155       the state after action 155, if the node retains it
   conflux state --from s3://bucket/shop --keep-key-file keep.key --time 24h --room project/acme
   conflux state --prefix acme/ > acme.jsonl       all rooms of a tenant, from one index
 
+The state includes every call that has ended at any node, so the command fails without a leader.
 With --from, no node is asked. The answer then also has the time of the last change, and the `version` of the state's shape.
 With --prefix or --rooms, each room is a line {{\"room\", \"version\", \"state\"}}, and a last line {{\"export\"}} describes them.
 
 {AT_HELP}
 {STATUS_HELP}"))]
     State {
-        /// Read a state that reflects every call that completed, for any client, before this command started
-        #[arg(long)]
-        linearizable: bool,
+        #[command(flatten)]
+        freshness: Freshness,
         /// Show the state after the action with this index, as listed by `log`; 0 is the initial state
-        #[arg(long, value_name = "N", conflicts_with = "linearizable", allow_negative_numbers = true, value_parser = index)]
+        #[arg(long, value_name = "N", conflicts_with = "local", allow_negative_numbers = true, value_parser = index)]
         index: Option<u64>,
         /// Show only this room's state, which is the initial state if the room does not exist [default: all rooms]
         #[arg(long, value_name = "NAME", conflicts_with_all = ["prefixes", "rooms"])]
@@ -97,7 +98,7 @@ With --prefix or --rooms, each room is a line {{\"room\", \"version\", \"state\"
         #[command(flatten)]
         scope: ScopeOptions,
         /// Read the state from the continuous backup at s3://BUCKET/PREFIX or in a directory
-        #[arg(long, value_name = "LOCATION", conflicts_with_all = ["linearizable", "addresses", "token_file"])]
+        #[arg(long, value_name = "LOCATION", conflicts_with_all = ["local", "addresses", "token_file"])]
         from: Option<String>,
         /// With --from: the state at this time: 2026-12-28T14:00Z, or an age such as 90m [default: the latest state]
         #[arg(long, value_name = "TIME", value_parser = past_time, requires = "from", conflicts_with = "index")]
@@ -180,11 +181,13 @@ A long list is read in parts, so it may miss rooms that are created meanwhile.
         #[arg(long, value_name = "FILE", value_parser = path(), requires = "change")]
         rooms: Option<PathBuf>,
         /// Hold these rooms instead of listing them: no call, timer or effect runs in them, and none is created
-        #[arg(long, group = "change", conflicts_with = "kind")]
+        #[arg(long, group = "change", conflicts_with_all = ["kind", "local"])]
         hold: bool,
         /// End the hold of exactly these rooms
-        #[arg(long, group = "change", conflicts_with = "kind")]
+        #[arg(long, group = "change", conflicts_with_all = ["kind", "local"])]
         release: bool,
+        #[command(flatten)]
+        freshness: Freshness,
         #[command(flatten)]
         at: At,
     },
@@ -329,6 +332,20 @@ and every call in the log. The file is checksummed; an existing one is never ove
     #[command(after_help = format!("Example:\n  conflux methods\n\n{AT_HELP}\n{STATUS_HELP}"))]
     Methods {
         #[command(flatten)]
+        freshness: Freshness,
+        #[command(flatten)]
+        at: At,
+    },
+    /// Print the token of a node that this user runs, for programs other than these commands
+    #[command(after_help = format!("\
+Example:
+  curl -H \"Authorization: Bearer $(conflux token)\" http://127.0.0.1:8001/state
+
+A node without --token-file creates a token at each start. The other commands find it by themselves.
+{AT_HELP}
+{STATUS_HELP}"))]
+    Token {
+        #[command(flatten)]
         at: At,
     },
 }
@@ -336,7 +353,7 @@ and every call in the log. The file is checksummed; an existing one is never ove
 /// The subcommands of `member`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum MemberCommand {
-    /// Show the members
+    /// Show the members, as the contacted node sees them
     List {
         /// Print one line with a JSON array instead of a table
         #[arg(long)]

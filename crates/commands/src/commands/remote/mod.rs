@@ -4,6 +4,7 @@ mod args;
 mod download;
 mod exit_status;
 mod export;
+mod freshness;
 mod history;
 pub(crate) mod import;
 mod log;
@@ -29,6 +30,7 @@ use conflux_http::client::{Client, ClientError, State};
 use serde_json::{Value, json};
 
 use crate::args::scope::ScopeOptions;
+use crate::process::git;
 use crate::process::terminal::end_with_the_reader;
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::json::{change_value, state_text};
@@ -38,6 +40,7 @@ use crate::ui::progress::waiting;
 use self::args::LeaderCommand;
 use self::download::keep;
 use self::exit_status::print_outcome;
+use self::freshness::Freshness;
 
 pub(crate) use self::args::RemoteCommand;
 pub(crate) use self::exit_status::{RemoteError, finish, print_answer, print_line};
@@ -60,6 +63,11 @@ pub(crate) fn run(name: &str, command: RemoteCommand) -> Result<Exit, Refusal> {
     if is_endless {
         end_with_the_reader();
     }
+    let shows_data = matches!(command, State { .. } | Provisional { .. } | Watch { .. } | Log(_) | Diff(_))
+        || matches!(&command, RemoteCommand::Sql(options) if options.statement.is_some());
+    if shows_data {
+        git::ignore_output();
+    }
     let done = finish(name, ask(name, command));
     if only_reads { done } else { done.map_err(Refusal::unread) }
 }
@@ -73,7 +81,10 @@ fn ask(name: &str, command: RemoteCommand) -> Result<Exit, RemoteError> {
         RemoteCommand::State { read, .. } if read.keep_key_file.is_some() => {
             Err(Refusal::new("--keep-key-file requires the backup's location: pass --from s3://BUCKET/PREFIX").into())
         }
-        RemoteCommand::State { index, scope, at, .. } if let Some(scope) = scope.read()? => {
+        RemoteCommand::State { index, scope, freshness, at, .. } if let Some(scope) = scope.read()? => {
+            if freshness.local {
+                return Err(Refusal::new("a node exports only the current state: remove --local").into());
+            }
             if index.is_some() {
                 return Err(
                     Refusal::new("a node exports only its present state: pass --from, or remove --index").into()
@@ -84,8 +95,8 @@ fn ask(name: &str, command: RemoteCommand) -> Result<Exit, RemoteError> {
         RemoteCommand::State { index: Some(index), room, at, .. } => {
             history::show_state_at(&at.client_in(room.as_ref())?, Index(index))
         }
-        RemoteCommand::State { index: None, linearizable, room, at, .. } => {
-            current_state(name, &at, room.as_ref(), linearizable)
+        RemoteCommand::State { index: None, freshness, room, at, .. } => {
+            current_state(name, &at, room.as_ref(), freshness)
         }
         RemoteCommand::Log(options) => options.run(),
         RemoteCommand::Diff(options) => options.run(),
@@ -100,8 +111,9 @@ fn ask(name: &str, command: RemoteCommand) -> Result<Exit, RemoteError> {
         RemoteCommand::Rooms { prefixes, .. } if prefixes.len() > 1 => {
             Err(Refusal::new("a list has one --prefix: run the command once for each").into())
         }
-        RemoteCommand::Rooms { kind, prefixes, at, .. } => {
-            rooms(&at.client()?, kind.as_ref().or(prefixes.first()).map_or("", String::as_str), kind.is_some())
+        RemoteCommand::Rooms { kind, prefixes, freshness, at, .. } => {
+            let prefix = kind.as_ref().or(prefixes.first()).map_or("", String::as_str);
+            freshness.read(at.client()?, |client| rooms(client, prefix, kind.is_some()))
         }
         RemoteCommand::Status { json, watch, at } => status::run(&at.client()?, json, watch),
         RemoteCommand::Member { command } => member::run(command),
@@ -114,8 +126,10 @@ fn ask(name: &str, command: RemoteCommand) -> Result<Exit, RemoteError> {
         RemoteCommand::Snapshot { at } => snapshot(&at.client()?),
         RemoteCommand::Purge { at } => purge(&at.client()?),
         RemoteCommand::Base { take_over, at } => base(&at.client()?, take_over),
-        RemoteCommand::Methods { at } => {
-            at.client()?.methods()?.iter().try_for_each(print_line)?;
+        RemoteCommand::Token { at } => print_answer(&at.effective_token()?),
+        RemoteCommand::Methods { freshness, at } => {
+            let methods = freshness.read(at.client()?, |client| Ok(client.methods()?))?;
+            methods.iter().try_for_each(print_line)?;
             Ok(Exit::Good)
         }
     }
@@ -129,22 +143,22 @@ fn index_hint(addresses: &[String]) -> Option<(String, bool)> {
 }
 
 /// Shows the committed state.
-fn current_state(name: &str, at: &At, room: Option<&RoomName>, linearizable: bool) -> Result<Exit, RemoteError> {
-    let Some((hint, is_early)) = index_hint(&at.addresses) else {
-        let client = at.client_in(room)?;
-        return show_or_page(&client, client.state(linearizable));
-    };
+fn current_state(name: &str, at: &At, room: Option<&RoomName>, freshness: Freshness) -> Result<Exit, RemoteError> {
+    let show = |client| freshness.read(client, |client| show_or_page(client, !freshness.local));
+    let Some((hint, is_early)) = index_hint(&at.addresses) else { return show(at.client_in(room)?) };
     let client = at.client_in(room).map_err(|refusal| Refusal::new(format!("{refusal}. {hint}")))?;
     if is_early {
         tell!("{name}: {hint}");
     }
-    match client.state(linearizable) {
-        Err(error @ (ClientError::Unreachable { .. } | ClientError::BadAnswer { .. })) if !is_early => {
-            let exit = finish(name, Err(error.into()))?;
+    match show(client) {
+        failed @ Err(RemoteError::Client(ClientError::Unreachable { .. } | ClientError::BadAnswer { .. }))
+            if !is_early =>
+        {
+            let exit = finish(name, failed)?;
             tell!("{name}: {hint}");
             Ok(exit)
         }
-        state => show_or_page(&client, state),
+        shown => shown,
     }
 }
 
@@ -153,7 +167,8 @@ fn show_state(State { index, state }: &State) -> Result<Exit, RemoteError> {
 }
 
 /// Prints a state. While rooms sleep, it reads and prints them one by one, in the same format.
-fn show_or_page(client: &Client, state: Result<State, ClientError>) -> Result<Exit, RemoteError> {
+fn show_or_page(client: &Client, linearizable: bool) -> Result<Exit, RemoteError> {
+    let state = client.state(linearizable);
     if state.as_ref().err().and_then(ClientError::code) != Some("rooms_sleep") {
         return show_state(&state?);
     }
@@ -166,7 +181,8 @@ fn show_or_page(client: &Client, state: Result<State, ClientError>) -> Result<Ex
     let mut comma = "";
     loop {
         for name in &list.rooms {
-            let State { state, .. } = client.in_room(&RoomName::new(name).map_err(Refusal::new)?).state(false)?;
+            let State { state, .. } =
+                client.in_room(&RoomName::new(name).map_err(Refusal::new)?).state(linearizable)?;
             print_line(&format!("{}{}:{state}", std::mem::replace(&mut comma, ","), Value::from(name.as_str())))?;
         }
         match list.rooms.pop().filter(|_| list.more) {

@@ -18,8 +18,10 @@ use self::printer::{Printer, gap_note};
 use crate::args::keep::{self, past_point};
 use crate::args::values::{number_between, path};
 use crate::commands::remote::exit_status::RemoteError;
+use crate::commands::remote::freshness::Freshness;
 use crate::commands::remote::history::print_reach;
 use crate::commands::remote::target::At;
+use crate::process::git;
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::tell;
 use crate::ui::progress::ProgressDisplay;
@@ -52,7 +54,7 @@ pub(crate) struct LogOptions {
     #[arg(long, value_name = "POINT", value_parser = past_point, conflicts_with = "follow")]
     until: Option<BackupPoint>,
     /// Read the calls from the continuous backup at s3://BUCKET/PREFIX or in a directory
-    #[arg(long, value_name = "LOCATION", conflicts_with_all = ["limit", "follow", "addresses", "token_file"])]
+    #[arg(long, value_name = "LOCATION", conflicts_with_all = ["limit", "follow", "local", "addresses", "token_file"])]
     pub(crate) from: Option<String>,
     /// The file with the keys of the continuous backup
     #[arg(long, value_name = "FILE", value_parser = path(), requires = "from")]
@@ -66,6 +68,8 @@ pub(crate) struct LogOptions {
     /// Print a JSON object per call, with whole arguments and actions
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    freshness: Freshness,
     #[command(flatten)]
     at: At,
 }
@@ -88,6 +92,7 @@ impl LogOptions {
     pub(crate) fn read_backup<C: Container>(&self) -> Result<Exit, Refusal> {
         let location = self.from.as_deref().expect("the caller has seen --from");
         let backup = keep::open(location, self.keep_key_file.as_deref())?;
+        git::ignore_output();
         let mut query = self.query();
         query.room = self.room.as_ref().map(ToString::to_string);
 
@@ -131,16 +136,19 @@ impl LogOptions {
     }
 
     pub(super) fn run(self) -> Result<Exit, RemoteError> {
-        let client = self.at.client_in(self.room.as_ref())?;
+        self.freshness.read(self.at.client_in(self.room.as_ref())?, |client| self.list(client))
+    }
+
+    fn list(&self, client: &Client) -> Result<Exit, RemoteError> {
         let mut query = self.query();
         if let Some(BackupPoint::Index(index)) = self.until {
             query.index = Some(index);
         }
         // The follower notices a cluster that is replaced after this request.
-        let identity = self.follow.then(|| HistoryIdentity::of(&client)).transpose()?;
+        let identity = self.follow.then(|| HistoryIdentity::of(client)).transpose()?;
 
         let mut progress = ProgressDisplay::new(None, "calls found", false);
-        let found = newest(&client, query.clone(), &self, &mut progress);
+        let found = newest(client, query.clone(), self, &mut progress);
         progress.finish();
         let (found, address) = found?;
 
@@ -162,7 +170,7 @@ impl LogOptions {
         tell!("answered by {address}");
         print_reach(&found.history);
         match identity {
-            Some(identity) => LogFollower::new(client, query, identity, found, address).run(&mut printer),
+            Some(identity) => LogFollower::new(client.clone(), query, identity, found, address).run(&mut printer),
             None => Ok(Exit::Good),
         }
     }
