@@ -157,7 +157,7 @@ pub(crate) enum ProgramCommand {
         /// A file with the access token of each room (one cluster's channel on the relay), as ROOM TOKEN lines
         #[arg(long, value_name = "FILE")]
         token_file: Option<PathBuf>,
-        /// Allow listening on a non-loopback address without tokens
+        /// Without tokens, admit anyone at any address, and not only this user's nodes on this machine
         #[arg(long)]
         insecure: bool,
     },

@@ -180,11 +180,10 @@ fn a_public_folder_with_code_or_secrets_is_refused() {
     conflux(&["dev", &app, "--users", "127.0.0.1:0", "--www", &place.path("")], "")
         .refused_with(&["seats.js, a file of the container", "a separate folder"]);
     let www = pages.path("");
-    let start =
-        [&["node", &app, "--in-memory", "--users", "127.0.0.1:0", "--guests", "--www", &www], &ALONE[..]].concat();
+    let start = [&["node", &app, "--users", "127.0.0.1:0", "--guests", "--www", &www], &ALONE[..]].concat();
     conflux(&[&start[..], &["--data", &data]].concat(), "").refused_with(&[&data, "a separate folder"]);
     let tokens = ["--issuer", "https://127.0.0.1", "--audience", "seats", "--issuer-key", &key];
-    conflux(&[&start[..], &tokens[..]].concat(), "").refused_with(&[&key, "a separate folder"]);
+    conflux(&[&start[..], &tokens[..], &["--in-memory"]].concat(), "").refused_with(&[&key, "a separate folder"]);
 }
 
 #[test]
