@@ -733,6 +733,30 @@ test('a token is renewed before it expires, although its function throws', async
   assert.deepEqual([tokens, socket.take(), client.status(), client.caller], [[], [], 'ready', 'anna'])
 })
 
+test('a token function that causes hints is asked ever more rarely, until the tab gets the focus', async (t) => {
+  const page = new EventTarget()
+  const globals = {
+    document: new EventTarget(),
+    addEventListener: page.addEventListener.bind(page),
+    removeEventListener: page.removeEventListener.bind(page),
+  }
+  let asks = 0
+  const token = async () => {
+    // Another tab answers this tab's write to `localStorage` with its own.
+    void settle().then(() => page.dispatchEvent(new Event('storage')))
+    return jwt('anna', ++asks)
+  }
+  Object.assign(globalThis, globals)
+  const { accept, pass } = scripted(t, { token })
+  t.after(() => Object.keys(globals).forEach((name) => delete globalThis[name]))
+  const socket = await accept()
+  await pass(socket, 60)
+  assert.ok(asks >= 5 && asks <= 9, `${asks} tokens`)
+  const before = asks
+  page.dispatchEvent(new Event('focus'))
+  assert.equal(asks, before + 1)
+})
+
 test('a token that lasts for a year is not renewed at once', async (t) => {
   const { accept } = scripted(t, { token: 'token' })
   const timers = t.mock.method(globalThis, 'setTimeout')

@@ -4,8 +4,6 @@
 /** The tabs of an origin report a change of their user on this channel. The message is empty. */
 const CHANNEL = 'conflux:user'
 
-const WINDOW_EVENTS = ['focus', 'storage']
-
 /** The values of `initiatorType` for the requests that can sign a user in or out. */
 const INITIATORS = new Set(['fetch', 'xmlhttprequest', 'iframe'])
 
@@ -36,7 +34,7 @@ export class Hints {
   #cookies = ''
   #isStarted = false
 
-  /** @param {() => void} onHint */
+  /** @param {(isDirect: boolean) => void} onHint a hint is direct if no token function can have caused it */
   constructor(onHint) {
     this.#onHint = onHint
   }
@@ -46,7 +44,8 @@ export class Hints {
     if (!globalThis.document?.addEventListener) return
     this.#isStarted = true
     this.#cookies = readableCookies()
-    for (const type of WINDOW_EVENTS) globalThis.addEventListener?.(type, this.#onHint)
+    globalThis.addEventListener?.('focus', this.#onDirect)
+    globalThis.addEventListener?.('storage', this.#onIndirect)
     for (const type of INPUT_EVENTS) document.addEventListener(type, this.#onInput, true)
     document.addEventListener('visibilitychange', this.#onVisibility)
     if (globalThis.PerformanceObserver?.supportedEntryTypes?.includes('resource')) {
@@ -55,7 +54,7 @@ export class Hints {
     }
     if (globalThis.BroadcastChannel) {
       this.#channel = new BroadcastChannel(CHANNEL)
-      this.#channel.addEventListener('message', this.#onHint)
+      this.#channel.addEventListener('message', this.#onDirect)
       // A simulated page has Node's class, which would keep the process alive.
       Object(this.#channel).unref?.()
     }
@@ -64,7 +63,8 @@ export class Hints {
   stop() {
     if (!this.#isStarted) return
     this.#isStarted = false
-    for (const type of WINDOW_EVENTS) globalThis.removeEventListener?.(type, this.#onHint)
+    globalThis.removeEventListener?.('focus', this.#onDirect)
+    globalThis.removeEventListener?.('storage', this.#onIndirect)
     for (const type of INPUT_EVENTS) globalThis.document?.removeEventListener(type, this.#onInput, true)
     clearTimeout(this.#inputTimer)
     globalThis.document?.removeEventListener('visibilitychange', this.#onVisibility)
@@ -79,7 +79,7 @@ export class Hints {
     this.#onRequests(this.#requests?.takeRecords() ?? [])
     const before = this.#cookies
     this.#cookies = readableCookies()
-    if (this.#cookies !== before) this.#onHint()
+    if (this.#cookies !== before) this.#onIndirect()
   }
 
   notifyOtherTabs() {
@@ -100,7 +100,7 @@ export class Hints {
   #onRequests(entries) {
     const requests = entries.filter((entry) => INITIATORS.has(Object(entry).initiatorType))
     const others = requests.filter((request) => !this.#isForToken(request))
-    if (others.length > 0) this.#onHint()
+    if (others.length > 0) this.#onIndirect()
   }
 
   /** @param {PerformanceEntry} request */
@@ -115,13 +115,17 @@ export class Hints {
     return isKnown
   }
 
+  #onDirect = () => this.#onHint(true)
+
+  #onIndirect = () => this.#onHint(false)
+
   #onInput = () => {
     clearTimeout(this.#inputTimer)
-    this.#inputTimer = setTimeout(this.#onHint, INPUT_MS)
+    this.#inputTimer = setTimeout(this.#onDirect, INPUT_MS)
   }
 
   #onVisibility = () => {
-    if (!document.hidden) this.#onHint()
+    if (!document.hidden) this.#onDirect()
   }
 }
 

@@ -22,8 +22,15 @@ import { Listeners, until } from './listeners.js'
 /** An idle page checks at these intervals, by how its token function answers. */
 const IDLE_MS = { atOnce: 1000, byPromise: 10_000, byRequest: 30_000 }
 
-/** Hints cause at most one check in this time. A ticket does not wait for that. */
-const HINT_MS = 1000
+/**
+ * Hints cause at most one check in this time. A ticket does not wait for that. The time doubles while indirect hints keep coming, because
+ * the page may poll a server, or each check may cause the next hint.
+ */
+const HINT_MS_MIN = 1000
+const HINT_MS_MAX = 16_000
+
+/** The time starts over if no hint comes for this long after a pause. */
+const QUIET_MS = 5000
 
 /**
  * A stream of calls must not cause a stream of requests. A function that makes requests is therefore called this many times in a row, and
@@ -65,6 +72,9 @@ export class UserCheck {
   #ticketAt = 0
   /** Runs while hints cause no check. @type {ReturnType<typeof setTimeout> | undefined} */
   #hintPause
+  #hintPauseMs = HINT_MS_MIN
+  /** The time at which the last pause ends. */
+  #hintPauseEnd = 0
   #hasPausedHint = false
 
   /** @param {import('../connection.js').Connection<any>} connection @param {import('./identity.js').Identity} identity @param {CheckOwner} owner */
@@ -256,18 +266,25 @@ export class UserCheck {
     this.listeners.notify(this.#owner.report)
   }
 
-  #onHint = () => {
+  /** @param {boolean} isDirect */
+  #onHint = (isDirect) => {
     this.#hinted = this.#identity.asks + 1
-    if (this.#hintPause === undefined) this.#followHint()
+    const mayEndPause = isDirect && this.#hintPauseMs > HINT_MS_MIN
+    if (this.#hintPause === undefined || mayEndPause) this.#followHint(isDirect)
     else this.#hasPausedHint = true
   }
 
-  #followHint() {
+  /** @param {boolean} isDirect */
+  #followHint(isDirect) {
+    const startsOver = isDirect || Date.now() > this.#hintPauseEnd + QUIET_MS
+    this.#hintPauseMs = startsOver ? HINT_MS_MIN : Math.min(this.#hintPauseMs * 2, HINT_MS_MAX)
+    this.#hintPauseEnd = Date.now() + this.#hintPauseMs
     this.#hasPausedHint = false
+    clearTimeout(this.#hintPause)
     this.#hintPause = setTimeout(() => {
       this.#hintPause = undefined
-      if (this.#hasPausedHint) this.#followHint()
-    }, HINT_MS)
+      if (this.#hasPausedHint) this.#followHint(false)
+    }, this.#hintPauseMs)
     if (!this.#connection.isWelcomed) this.#owner.wake()
     else if (this.#hinted > this.#passed) this.#request()
   }
