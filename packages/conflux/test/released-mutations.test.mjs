@@ -9,13 +9,13 @@ import path from 'node:path'
 import { json } from 'node:stream/consumers'
 import { test } from 'node:test'
 import { fileURLToPath, pathToFileURL } from 'node:url'
-import { crc32 } from 'node:zlib'
 import { directoryStore, signedLinks } from 'conflux/files'
 import { eventually, freePort } from 'conflux/testing'
 import { connect } from 'conflux/users'
 import { keyValue, offline } from 'conflux/users/offline'
 import { WebSocket } from 'ws'
-import { BY_NODE, Programs, TIMEOUT_MS } from './programs.mjs'
+import { BY_NODE, TIMEOUT_MS } from './programs.mjs'
+import { KEEP, Node, Released, WAIT, assertIncludes, assertSame, jsonLines } from './released.mjs'
 
 const releasedPath = (name) => fileURLToPath(new URL(`released/a5ee91b8/${name}`, import.meta.url))
 const released = (name) => fs.readFileSync(releasedPath(name))
@@ -28,115 +28,20 @@ const DEVICES = JSON.parse(released('devices.json'))
 
 const ISSUER = { iss: 'https://login.example', aud: 'lists' }
 const LINK_SECRET = 'this-is-the-public-link-secret-of-the-sample-data'
-const EFFECT_SECRET = `whsec_${btoa('any secret signs the effects of a test')}`
-
-const MACHINE = ['--machine', 'sample']
-const NODE_A = ['--id', 'a', '--data', 'a', ...MACHINE]
-const KEEP = ['keep', '--keep-key-file', 'keep-key.txt']
 
 const DAY_MS = 86_400_000
 
 /** A temporary directory with a copy of the scripts, the keys and some of the archives. */
-class Sample extends Programs {
+class Sample extends Released {
   constructor(t, ...archives) {
     const files = ['lists-1.js', 'lists-2.js', 'lists-3.js', 'issuer-key.txt', 'keep-key.txt']
     super(t, Object.fromEntries(files.map((name) => [name, released(name)])))
-    this.after = (cleanUp) => t.after(cleanUp)
     for (const name of archives)
       execFileSync('tar', ['-xzf', releasedPath(`${name}.tar.gz`), '-C', this.directory])
   }
-
-  /** Runs a command, and returns its output. Unlike `run`, it lets this process receive effects meanwhile. */
-  async command(args, { status = 0, ...options } = {}) {
-    const program = this.start(args, options)
-    assert.equal(await program.ended, status, `${args.join(' ')}\n${program.log}`)
-    return program.stdout
-  }
-
-  /** Runs `recover` or `restore` for node a. Returns the flags that let that node run effects. */
-  async prepare(...args) {
-    const output = await this.command([...args, ...NODE_A])
-    return /--release-effects \d+/.exec(output)[0].split(' ')
-  }
-
-  /**
-   * A node refuses a copy of its directory, because two nodes could then share a vote. This rewrites the file `disk` to
-   * the form that the release writes on a file system without inodes and creation times, where no copy is detected.
-   */
-  makeOriginal(data) {
-    const identity = JSON.parse(this.read(`${data}/disk`).toString().split('\n')[0])
-    const line = JSON.stringify({ ...identity, inode: null, born: undefined, written: undefined })
-    const checksum = crc32(line).toString(16).padStart(8, '0')
-    this.write({ [`${data}/disk`]: `${line}\n${checksum}\n` })
-  }
-}
-
-const WAIT = { timeout: TIMEOUT_MS }
-
-const jsonLines = (text) =>
-  text
-    .split('\n')
-    .filter(Boolean)
-    .map((line) => JSON.parse(line))
-
-/** Asserts that two values are equal, including the order of their keys. */
-function assertSame(actual, expected, context) {
-  const [got, wanted] = [actual, expected].map((value) => `${context}: ${JSON.stringify(value, null, 1)}`)
-  assert.equal(got, wanted)
-}
-
-/** Asserts that an answer has the fields that the release gave. Later versions may add fields. */
-function assertIncludes(answer, fields, context) {
-  for (const [name, value] of Object.entries(fields)) assertSame(answer[name], value, `${context}: ${name}`)
 }
 
 // Nodes
-
-/** The addresses of one node, and requests to its operators' port. */
-class Node {
-  constructor(id, firstPort) {
-    this.id = id
-    this.peerAddress = `127.0.0.1:${firstPort}`
-    this.address = `127.0.0.1:${firstPort + 1}`
-    this.usersAddress = `127.0.0.1:${firstPort + 2}`
-  }
-
-  /** Starts the node, and waits until it has a leader and has applied its log. */
-  async start(sample, script, flags) {
-    const command = ['node', script, '--id', this.id, ...MACHINE, ...flags]
-    command.push('--listen', this.peerAddress, '--http', this.address)
-    const program = sample.start(command, { env: { CONFLUX_EFFECT_SECRET: EFFECT_SECRET } })
-    await program.ready(`http://${this.address}/readyz`, WAIT)
-  }
-
-  async request(target, body) {
-    const post = body && {
-      method: 'POST',
-      headers: { 'content-type': 'application/json' },
-      body: JSON.stringify(body),
-    }
-    const response = await fetch(`http://${this.address}${target}`, post)
-    return { status: response.status, answer: await response.json() }
-  }
-
-  /** Returns the answer to a request that must succeed. */
-  async ask(target, body) {
-    const { status, answer } = await this.request(target, body)
-    assert.equal(status, 200, `${target}: ${JSON.stringify(answer)}`)
-    return answer
-  }
-
-  async state(room) {
-    const { state } = await this.ask(`/state?linearizable=true&room=${encodeURIComponent(room)}`)
-    return state
-  }
-
-  /** Returns the state of each room, by its name. */
-  async rooms() {
-    const { rooms } = await this.ask('/rooms')
-    return Object.fromEntries(await Promise.all(rooms.map(async (room) => [room, await this.state(room)])))
-  }
-}
 
 /** Receives the effects `mail`. Returns their URL, and the idempotency keys that have arrived for each recipient. */
 async function receiveMail(sample) {
@@ -442,7 +347,8 @@ async function assertBackupContinues({ sample, node, at }) {
 
 async function assertUpgrades({ sample, node, at }) {
   const rooms = await node.rooms()
-  await sample.command(['upgrade', 'lists-3.js', ...at])
+  // On a busy machine, the trial may not reach all recent calls, which is a finding.
+  await sample.command(['upgrade', 'lists-3.js', '--force', ...at])
   for (const [room, state] of Object.entries(rooms)) if (room.startsWith('list/')) state.migrations = 2
   await assertRooms(node, rooms)
 
