@@ -153,7 +153,8 @@ test('changes without a network take effect exactly once', async (t) => {
   await t.test('the cluster gets a new version and a new leader', async () => {
     const file = path.join(cluster.directory, 'next.js')
     writeFileSync(file, NEXT_VERSION)
-    await cluster.conflux('upgrade', file)
+    // The next version has no contract, which causes a warning.
+    await cluster.conflux('upgrade', file, '--force')
     const [anna] = Object.keys((await stateOf('org/acme')).members)
     await cluster.conflux('perform', 'move', '2', '"APP"', '--room', WEB, '--as', anna)
     const leader = await cluster.leader()

@@ -81,7 +81,7 @@ test('an upgrade keeps the issues, and leaves no file unerased', async (t) => {
   await until('an empty outbox', async () => Object.keys((await rooms())[WEB].outbox).length === 0)
   assert.deepEqual([isStored(FIRST_FILE), isStored(SECOND_FILE)], [false, true])
   const before = await rooms()
-  await conflux('upgrade', 'app.ts')
+  await conflux('upgrade', 'app.ts', '--force')
   assert.deepEqual(await rooms(), {
     ...before,
     [ORG]: { ...before[ORG], invitations: {} },

@@ -390,7 +390,7 @@ test('the commands query, export and feed an import, and an upgrade changes a li
   assert.equal((await run(['upgrade', 'next.js']))[0], 0, programs.log)
   await programs.until(() => mine.get()?.[0].points === null)
   programs.write({ 'none.js': CONTAINER.replaceAll(/export (?=const (tables|selects))/g, '') })
-  assert.equal((await run(['upgrade', 'none.js']))[0], 0, programs.log)
+  assert.equal((await run(['upgrade', 'none.js', '--force']))[0], 0, programs.log)
   await programs.until(
     () =>
       mine.status() === 'refused' &&

@@ -43,6 +43,14 @@ pub(crate) fn assert_includes(got: &Value, wanted: &Value, skipped: &[&str], con
     }
 }
 
+/// Runs a recorded command at a node without a leader.
+pub(crate) fn ask_alone(node: &Node, arguments: &[&str]) -> Ran {
+    match arguments {
+        ["log", ..] => node.ask(&[arguments, &["--local"]].concat()),
+        _ => node.ask(arguments),
+    }
+}
+
 fn state_of(node: &Node) -> Value {
     document(&node.ask(&["state"]).ended_with(0))["state"].take()
 }
@@ -110,7 +118,7 @@ impl Bank {
             let [a, b, c] = free();
             let flags = ["--id", id, "--data", &data.path(id), "--moved", "--peers", &format!("a={a},b={b},c={c}")];
             let node = Node::run(&self.file("-2.js"), &[&flags[..], self.flags].concat());
-            let state = within(|| match document(&node.ask(&["state"])) {
+            let state = within(|| match document(&node.ask(&["state", "--local"])) {
                 state if state["index"] == expected["index"] => Ok(state),
                 state => Err(state),
             });
@@ -118,7 +126,7 @@ impl Bank {
             for answer in expected["answers"].as_array().expect("it is a list") {
                 let arguments = answer["args"].as_array().expect("it is a list").iter();
                 let arguments: Vec<&str> = arguments.map(|word| word.as_str().expect("it is text")).collect();
-                let got = node.ask(&arguments).ended_with(0).answers();
+                let got = ask_alone(&node, &arguments).ended_with(0).answers();
                 let context = format!("{id}: {arguments:?}");
                 let wanted = answer["lines"].as_array().expect("it is a list");
                 assert_eq!(got.len(), wanted.len(), "{context}");
@@ -229,7 +237,8 @@ mod asleep {
         assert_reaches(&wanted);
 
         // This waits for the unfinished sweep, so each account passes through each `migrate` once.
-        node.ask(&["upgrade", &ASLEEP.file("-3.js")]).ended_with(0);
+        // On a busy machine, the dry run warns that it could not try all recent calls.
+        node.ask(&["upgrade", &ASLEEP.file("-3.js"), "--force"]).ended_with(0);
         let rooms = wanted.as_object_mut().expect("it has rooms").values_mut();
         for migrations in rooms.filter_map(|room| room.get_mut("migrations")) {
             *migrations = json!(2);

@@ -12,7 +12,7 @@ use tokio_tungstenite::tungstenite::{self, Message};
 use crate::common::{Node, PATIENCE, Ran, TestDir, conflux, free, within};
 use crate::dev_server::request;
 use crate::released::{recover, unpacked};
-use crate::released_rooms::assert_includes;
+use crate::released_rooms::{ask_alone, assert_includes};
 use crate::rooms::{Receiver, SECRET};
 use crate::sleep::{document, files_with};
 
@@ -83,13 +83,13 @@ fn ask_http(node: &Node, target: &str, body: &str) -> Result<Value, String> {
 
 fn state_of(node: &Node, room: &str) -> Value {
     let escaped: Vec<String> = room.bytes().map(|byte| format!("%{byte:02X}")).collect();
-    let target = format!("GET /state?room={}", escaped.concat());
+    let target = format!("GET /state?linearizable=false&room={}", escaped.concat());
     within(|| ask_http(node, &target, ""))["state"].take()
 }
 
 /// Reads all rooms. An unoptimized `conflux state` takes twice the processor time for that.
 fn rooms_of(node: &Node) -> Rooms {
-    let listed = within(|| ask_http(node, "GET /rooms", ""));
+    let listed = within(|| ask_http(node, "GET /rooms?linearizable=false", ""));
     let names = list(&listed["rooms"]).iter().map(text);
     names.map(|name| (name.to_owned(), state_of(node, name))).collect()
 }
@@ -198,7 +198,7 @@ mod moved {
         for answer in list(&expected["answers"]) {
             let arguments: Vec<&str> = list(&answer["args"]).iter().map(text).collect();
             let context = arguments.join(" ");
-            let got = node.ask(&arguments).ended_with(0).answers();
+            let got = ask_alone(node, &arguments).ended_with(0).answers();
             let wanted = list(&answer["lines"]);
             assert_eq!(got.len(), wanted.len(), "{context}");
             for (got, wanted) in got.iter().zip(wanted) {
@@ -370,7 +370,8 @@ mod resumed {
 
         /// Asserts that the next upgrade migrates each account once, and that the tables follow it and a new transfer.
         fn assert_upgrades(&self, mut rooms: Rooms) {
-            self.node.ask(&["upgrade", &file("-3.js")]).ended_with(0);
+            // On a busy machine, the dry run warns that it could not try all recent calls.
+            self.node.ask(&["upgrade", &file("-3.js"), "--force"]).ended_with(0);
             for migrations in rooms.values_mut().filter_map(|state| state.get_mut("migrations")) {
                 add(migrations, 1);
             }

@@ -135,9 +135,9 @@ fn a_new_kind_starts_at_any_version_and_can_be_rolled_back() {
             "import * as table from './table.js'
             export const rooms = {{ table, new{nth}: {{ ...table, version: {version} }} }}, sortRoom = (name) => `table/${{name}}`"
         );
-        node.ask(&["upgrade", &place.write(&format!("kinds-{nth}.js"), kinds)]).ended_with(0);
+        node.ask(&["upgrade", &place.write(&format!("kinds-{nth}.js"), kinds), "--force"]).ended_with(0);
     }
-    node.ask(&["upgrade", "--back"]).ended_with(0);
+    node.ask(&["upgrade", "--back", "--force"]).ended_with(0);
     node.ask(&["perform", "add", "1", "--room", "new1"]).ended_with(0);
     assert_eq!(state_of(&node, "table/a")["n"], 10);
 }
@@ -251,9 +251,10 @@ fn a_restored_backup_sends_a_signed_webhook_only_once_released() {
 }
 
 #[test]
-fn status_shows_a_refusal_and_a_stalled_success_has_a_null_result() {
+fn status_shows_a_refusal_and_a_stalled_success_is_an_error() {
     let place = TestDir::new("rooms-answers");
-    let app = place.write("tables.js", TABLES.replace("n: result", "n: result === null ? 1 : 2"));
+    let app =
+        place.write("tables.js", TABLES.replace("{ result }", "{ error }").replace("n: result", "n: error ? 1 : 2"));
     let receiver = Receiver::new();
     let secret = place.write("webhook.secret", SECRET);
     let options = ["--effect", &receiver.effect, "--effect-secret-file", &secret, "--effect-timeout", "mail=1s"];

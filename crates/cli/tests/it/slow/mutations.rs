@@ -216,7 +216,7 @@ fn a_return_to_code_without_mutations_drops_the_schedule() {
     node.ask(&["upgrade", &place.write("planning.js", planning)]).ended_with(0);
     node.ask(&["perform", "plan"]).ended_with(0);
     node.ask(&["state"]).prints(&["$conflux"]);
-    node.ask(&["upgrade", "--back"]).ended_with(0);
+    node.ask(&["upgrade", "--back", "--force"]).ended_with(0);
     assert_eq!(node.ask(&["state"]).answers()[0]["state"], json!({}));
 
     let forged = json!({"$result": [1], "more": 2});
@@ -229,7 +229,7 @@ fn a_timer_that_the_leader_refuses_holds_up_no_other() {
     let script = "
         export const rooms = true, initialState = {}
         export const mutations = {
-          plan({ schedule }) { schedule('refused', 1, 'spread'); schedule('next', 2, 'mark') },
+          plan({ schedule, time }) { schedule('refused', time - 2, 'spread'); schedule('next', time - 1, 'mark') },
           spread({ also }) { also('other', 'mark') },
           mark({ state }) { state.isMarked = true },
         }";
