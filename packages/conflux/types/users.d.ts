@@ -76,7 +76,7 @@ export interface Select<Row = Record<string, any>, Args extends unknown[] = []> 
   /** By default, the SQL sees only the rows of the select's own room. */
   rooms?: 'all'
   /** Runs like a view. It rejects a user who may not ask, and otherwise returns the parameters of the SQL. */
-  params?: (viewer: any, ...args: Args) => object | null | void
+  params?: (viewer: any, ...args: Args) => object | false | null | undefined
   /** Admits every user to a select without `params`. */
   public?: boolean
   /** Declares that the SQL reads a whole table on purpose. */
