@@ -17,11 +17,18 @@ if (location.pathname === '/signed-in') {
   history.replaceState(null, '', sessionStorage.returnTo ?? '/')
 }
 
+/** The client asks for the token before each call, so renewals keep a distance. */
+let renewedAt = 0
+
 /** Returns the ID token, which the nodes verify, or `null` for a guest. Renews a token that is about to expire. */
 export async function token(): Promise<string | null> {
   let user = await manager.getUser()
   const secondsLeft = () => (user?.profile.exp ?? 0) - Date.now() / 1000
-  if (user?.refresh_token && secondsLeft() < 120) user = await manager.signinSilent().catch(() => user)
+  const mayRenew = secondsLeft() <= 0 || Date.now() - renewedAt > 10_000
+  if (user?.refresh_token && secondsLeft() < 120 && mayRenew) {
+    renewedAt = Date.now()
+    user = await manager.signinSilent().catch(() => user)
+  }
   return secondsLeft() > 0 ? (user?.id_token ?? null) : null
 }
 
