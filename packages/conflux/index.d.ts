@@ -272,13 +272,13 @@ declare namespace conflux {
 
   /** The options of `run`. */
   interface RunOptions<Name = string, Progress = string> {
-    /** The mutation that gets the {@link EffectOutcome} and the effect's arguments. Without it, an error is only logged. */
+    /** The internal mutation that gets the {@link EffectOutcome} and the effect's arguments. Without it, an error is only logged. */
     done?: Name
     /** The `elapsed` time at which the leader gives up. Default: never. */
     until?: number
     /** The number of attempts, under all leaders, after which the leader gives up. Default: no limit. */
     attempts?: number
-    /** The mutation that gets an {@link EffectProgress} and the effect's arguments, when an attempt begins and when it has parts. */
+    /** The internal mutation that gets an {@link EffectProgress} and the effect's arguments, when an attempt begins and when it has parts. */
     progress?: Progress
   }
 
@@ -575,7 +575,7 @@ declare namespace conflux {
    * | If the function | then |
    * |-|-|
    * | returns JSON or nothing | the effect's method gets `{ result }`. Nothing becomes `null`. A value with `toJSON`, such as a `Date`, is converted. An instance of a class becomes a plain object. |
-   * | returns another value, or more than 1,048,576 characters of JSON | the method gets `{ result: null }`, because the work was done. The process emits a warning. |
+   * | returns another value, or more than 1,048,576 characters of JSON | the effect ends, and its method gets an `error` which says that the work was done. |
    * | throws | the leader retries the effect, with growing pauses. |
    * | throws an error with `retryAfter` | the leader retries the effect, and attempts no effect of this kind for that many milliseconds, up to an hour. |
    * | throws an error with `permanent: true` | the effect ends, and its method gets `{ error }` with the error's message. |
@@ -620,7 +620,7 @@ declare namespace conflux {
     /** With `'all'`, the SQL sees the rows of all rooms. By default, it sees only those of the select's own room. */
     rooms?: string
     /** Runs like a view. It rejects a user who may not ask, and otherwise returns the parameters of the SQL. */
-    params?: (context: ViewContext<State>, ...args: any[]) => unknown
+    params?: (context: ViewContext<State>, ...args: any[]) => object | false | null | undefined
     /** Admits every user to a select without `params`. */
     public?: boolean
     /** Declares that the SQL reads a whole table on purpose. */

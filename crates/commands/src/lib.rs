@@ -122,7 +122,7 @@ pub fn program() -> ExitCode {
             .unwrap_or_else(|| commands::remote::run(&name, command)),
         ProgramCommand::Init(options) => commands::init::run(&options),
         ProgramCommand::TestNode(options) => {
-            block_on(None, commands::test_node::run(ScriptFactory::load(&options.app, false)?, &options))
+            block_on(None, commands::test_node::run(ScriptFactory::load(&options.app, false)?.of_new_code()?, &options))
         }
         #[cfg(feature = "tls-init")]
         ProgramCommand::Tls { command: TlsCommand::Init { directory, names, days } } => {

@@ -61,7 +61,7 @@ export interface MutationContext<State> extends Omit<MethodContext<State>, 'stat
   schedule(id: string, time: number, mutation: string, args?: readonly unknown[]): void
   /** Removes a timer, or the effect for which `run` has returned this id. */
   cancel(id: string): void
-  /** Starts an effect, and returns its id. The mutation `done` gets its `EffectOutcome` and `args`. `until` is a time of `elapsed`. */
+  /** Starts an effect, and returns its id. The internal mutation `done` gets its `EffectOutcome` and `args`. `until` is a time of `elapsed`. */
   run(
     kind: string,
     args?: unknown,
@@ -69,13 +69,13 @@ export interface MutationContext<State> extends Omit<MethodContext<State>, 'stat
   ): string
 }
 
-/** Changes the state, and may return a result for its caller. Throwing an `Error` rejects, too. */
+/** Changes the state, and may return a result for its caller. Throwing fails the call. */
 export type Mutation<State> = (context: MutationContext<State>, ...args: any[]) => unknown
 
 /** The export `mutations` or `internalMutations`. Users may not call the latter. */
 export type Mutations<State> = { readonly [name: string]: Mutation<State> }
 
-/** Returns an action, or nothing if there is nothing to do. Throwing an `Error` rejects, too. */
+/** Returns an action, or nothing if there is nothing to do. Throwing fails the call. */
 export type Method<State, Action> = (
   context: MethodContext<State>,
   ...args: any[]

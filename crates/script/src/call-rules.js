@@ -6,7 +6,7 @@
 
 const { isArray } = Array
 const { stringify } = JSON
-const { hasOwn, is, keys } = Object
+const { hasOwn, is, keys, values } = Object
 
 /** The length limit of the JSON of an action or a rejection, in characters. */
 const LENGTH_MAX = 1 << 20
@@ -93,6 +93,9 @@ const MESSAGES = {
   clockInView: () => 'in a view: it runs only when the state changes; let a method store the value',
 
   // These are whole messages.
+  invariantNeedsRooms: () => '"invariantOfAll" would never run: it needs "rooms"',
+  /** @param {string} kind */
+  invariantInKind: (kind) => `"invariantOfAll" of the kind "${kind}" would never run: move it beside "rooms"`,
   noRoom: () => 'the request names no room',
   emptyViolation: () => 'it is an Error without a message',
   /** @param {string} name @param {string} names */
@@ -129,7 +132,7 @@ const typeOf = (value) => (isArray(value) ? 'array' : typeof value)
 /**
  * @typedef {object} MutationRun
  * @property {boolean} hasChanged whether the mutation has changed its state
- * @property {boolean} hasListed whether it has listed the keys of its state, as every way to copy an object does
+ * @property {boolean} hasListed whether it or its result has listed the keys of its state, as every way to copy an object does
  * @property {boolean} isForUser whether a user gets the result
  */
 
@@ -141,21 +144,36 @@ const typeOf = (value) => (isArray(value) ? 'array' : typeof value)
  * @param {MutationRun} run
  */
 function resultProblem(result, state, { hasChanged, hasListed, isForUser }) {
-  if (result === state) return isForUser ? MESSAGES.revealsState() : undefined
-  if (typeOf(result) !== 'object' || result === null) return undefined
-  const names = keys(result)
-  if (names.length === 0) return undefined
+  if (typeof result !== 'object' || result === null) return undefined
   // Most results end here, which spares a large state the listing of its keys.
-  if (!hasListed && (hasChanged || !hasOwn(state, names[0]))) return undefined
+  if (!hasListed && (hasChanged || !hasOwn(state, keys(result)[0] ?? ''))) return undefined
 
-  const hasField = (/** @type {string} */ name) =>
-    hasOwn(result, name) &&
-    (hasListed || state[name] === null || typeOf(result[name]) === typeOf(state[name]))
-  if (!keys(state).every(hasField)) return undefined
-  const differs = (/** @type {string} */ name) =>
-    !is(result[name], state[name]) && stringify(result[name]) !== stringify(state[name])
-  if (names.some(differs)) return MESSAGES.losesChange()
-  return hasListed && isForUser ? MESSAGES.revealsState() : undefined
+  const fields = keys(state)
+  /** @param {any} value */
+  const hasFields = (value) =>
+    fields.length > 0 &&
+    !isArray(value) &&
+    fields.every((name) => hasOwn(value, name) && value[name] !== undefined)
+  /** @param {any} copy */
+  const differs = (copy) =>
+    keys(copy).some(
+      (name) => !is(copy[name], state[name]) && stringify(copy[name]) !== stringify(state[name]),
+    )
+  if (!hasListed) {
+    const keepsType = (/** @type {string} */ name) =>
+      state[name] === null || typeOf(result[name]) === typeOf(state[name])
+    return hasFields(result) && fields.every(keepsType) && differs(result)
+      ? MESSAGES.losesChange()
+      : undefined
+  }
+  if (hasFields(result) && differs(result)) return MESSAGES.losesChange()
+
+  /** @param {any} value @returns {boolean} */
+  const holdsState = (value) =>
+    typeof value === 'object' &&
+    value !== null &&
+    (value === state || hasFields(value) || values(value).some(holdsState))
+  return isForUser && holdsState(result) ? MESSAGES.revealsState() : undefined
 }
 
 module.exports = {

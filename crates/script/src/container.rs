@@ -88,7 +88,12 @@ impl ScriptContainer {
     /// # Errors
     /// Same as [`load`](Self::load).
     pub fn load_with(path: impl AsRef<Path>, options: Options) -> Result<ScriptContainer, ScriptError> {
-        Self::load_quietly(path.as_ref(), options).inspect(Self::warn)
+        let script = Self::load_quietly(path.as_ref(), options)?;
+        script.warn();
+        if let Err(mistake) = script.check_new_code() {
+            tracing::warn!("{mistake}");
+        }
+        Ok(script)
     }
 
     /// Like [`load_with`](Self::load_with), but leaves the warnings to [`warn`](Self::warn).
@@ -113,13 +118,15 @@ impl ScriptContainer {
     }
 
     fn of_files(sources: Sources, path: &Path, options: Options) -> Result<ScriptContainer, ScriptError> {
-        Self::new(Arc::new(sources), options, path.parent().unwrap_or(Path::new("")).into())?.unless_mistaken()
+        Self::new(Arc::new(sources), options, path.parent().unwrap_or(Path::new("")).into())
     }
 
-    /// Refuses a new script whose exports have a mistake that no call would reveal.
-    fn unless_mistaken(self) -> Result<ScriptContainer, ScriptError> {
+    /// Fails for a mistake that no call would reveal, such as a hook that can never run. Only new code is refused for that,
+    /// because the script of existing data must load.
+    #[doc(hidden)]
+    pub fn check_new_code(&self) -> Result<(), ScriptError> {
         match self.engine.script.mistakes.as_slice() {
-            [] => Ok(self),
+            [] => Ok(()),
             mistakes => {
                 let file = shown_path(&self.shown, self.sources.entry());
                 Err(ScriptError::Shape { file, message: mistakes.join("; ") })
@@ -137,7 +144,12 @@ impl ScriptContainer {
                 |kind: &ScriptKind| Some(kind.methods.iter().position(|it| it == name)? < kind.public_count);
             kinds.iter().filter_map(is_public).reduce(|all, one| all && one).unwrap_or(false)
         };
-        let mistakes = self.sources.likely_mistakes(&is_only_public).into_iter();
+        let mut mistakes = self.sources.likely_mistakes(&is_only_public);
+        // An operator may get the state, so only a call can show whether the mutation loses a change.
+        if kinds.iter().all(|kind| kind.views.is_empty()) {
+            mistakes.retain(|(_, mistake)| *mistake != Mistake::ReturnedState);
+        }
+        let mistakes = mistakes.into_iter();
         mistakes.map(|(place, mistake)| (shown_path(&self.shown, &place), mistake)).collect()
     }
 
@@ -213,7 +225,7 @@ impl ScriptContainer {
         options: Options,
     ) -> Result<ScriptContainer, ScriptError> {
         let texts = texts.into_iter().map(|(name, text)| (name.to_owned(), Arc::from(text)));
-        Self::new(Arc::new(Sources::in_memory(entry, texts)), options, PathBuf::new())?.unless_mistaken()
+        Self::new(Arc::new(Sources::in_memory(entry, texts)), options, PathBuf::new())
     }
 
     /// Loads the same sources into a new heap, for another node in this process. The files are not read again.

@@ -215,6 +215,22 @@ function declaredOf(tables, selects) {
   }
 }
 
+/** Likely names for the exports whose absence no call would reveal. */
+const MISSPELT = entries({
+  invariants: 'invariant',
+  migration: 'migrate',
+  migrations: 'migrate',
+  internalMutation: 'internalMutations',
+})
+
+/** @param {any} source @param {Host} host */
+function refuseMisspelt(source, { refuse }) {
+  for (const [name, meant] of MISSPELT) {
+    if (source[name] !== undefined && source[meant] === undefined)
+      refuse(`"${name}" would never run; did you mean "${meant}"? Rename it if it is only a helper`)
+  }
+}
+
 /** Refuses a function such as `(state) => { n: 1 }`, whose braces begin a body in which `n` is a label. @param {Record<string, any>} functions @param {Host} host */
 function refuseLabels(functions, { refuse }) {
   for (const name of keys(functions)) {
@@ -295,6 +311,7 @@ function partsOf(source, { mutations, internalMutations }, host) {
     ended: hook('ended', host.hasRooms ? undefined : 'it needs "rooms" to be true'),
   }
   const ofSignals = signalsOf(source, obstacle, host)
+  refuseMisspelt(source, host)
   refuseLabels({ ...methods, ...internal, reduce: source.reduce }, host)
   if (obstacle === undefined) refuseLabels(views, host)
   if (obstacle !== undefined)
@@ -378,6 +395,7 @@ function readSorted(name, { show }) {
 module.exports = {
   HOOKS,
   InvalidResult,
+  MISSPELT,
   PARTS,
   declares,
   fieldsOfEffect,

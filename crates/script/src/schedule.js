@@ -155,6 +155,17 @@ function timerRequest(kind, now, id, time, name, args) {
 /** Returns the request of `cancel`. @param {Kind} kind @param {unknown} id @returns {Request} */
 const cancelRequest = (kind, id) => ({ cancel: checkedId('cancel', id, kind) })
 
+/** Checks the arguments of the built-in effect `room`. @param {any} call @param {Kind} kind */
+function checkRoomCall(call, { show }) {
+  const takes = 'the effect "room" takes { room, method, args }, with two strings and an optional array'
+  if (typeof call !== 'object' || call === null) throw new TypeError(`${takes}, not ${show(call)}`)
+  const { room, method, args = [], ...others } = call
+  const [unknown] = keys(others)
+  if (unknown !== undefined) throw new TypeError(`${takes}, not ${show(unknown)}`)
+  if (typeof room !== 'string' || typeof method !== 'string' || !isArray(args))
+    throw new TypeError(`${takes}, not ${show(room)}, ${show(method)} and ${show(args)}`)
+}
+
 /**
  * Returns the request of `run`.
  *
@@ -177,6 +188,7 @@ function effectRequest(kind, { id, elapsed }, name, args, options) {
   if (unknown !== undefined) throw new TypeError(`${takes}, not ${kind.show(unknown)}`)
   /** @type {Effect} */
   const effect = { run: name, args: kind.copy('run', args), method: OUTCOME }
+  if (name === 'room') checkRoomCall(effect.args, kind)
   const { done, until, attempts, progress } = options
   if (done !== undefined) effect.done = checkedReceiver('done', done, kind)
   if (progress !== undefined) effect.progress = checkedReceiver('progress', progress, kind)
@@ -196,7 +208,7 @@ function effectRequest(kind, { id, elapsed }, name, args, options) {
   if (until <= elapsed)
     throw new TypeError(
       `run got ${until} as \`until\` for the effect ${stringify(name.slice(0, 80))}, but \`elapsed\` is ${elapsed} already. ` +
-        'It takes a later time of `elapsed`, and not a duration: write elapsed + 60000',
+        'It takes a later time of `elapsed`, and not a duration: write elapsed + 60000, or Math.max(deadline, elapsed + 1)',
     )
   effect.until = until
   return { id, effect }

@@ -448,11 +448,16 @@ class Store {
       time: Date.now(),
       elapsed: Math.round(performance.now() + this.#elapsedOffset),
     }
+    // `reject` is final, even if the function catches its error.
+    let isRejected = false
     const context = {
       ...world,
       random: Math.random,
       uuid: () => uuidOf(Math.random),
-      reject: refuseCall,
+      reject() {
+        isRejected = true
+        refuseCall()
+      },
       caller: null,
       claims: null,
       room,
@@ -463,11 +468,12 @@ class Store {
       /** @type {Change} */
       const mutate = (state, /** @type {any} */ fixed) => {
         const given = JSON.parse(JSON.stringify(args))
+        isRejected = false
         const result = mutations[name](
           { ...context, ...fixed, ...planning, run: fixed.uuid, state },
           ...given,
         )
-        if (result !== undefined && complaint(result, 'result') !== null) refuseCall()
+        if (isRejected || (result !== undefined && complaint(result, 'result') !== null)) refuseCall()
       }
       return new Prediction(mutate, world)
     }
@@ -479,7 +485,8 @@ class Store {
       const action = hasContext
         ? methods[name]({ ...context, state }, ...given)
         : methods[name].apply({ ...context, getState, getProvisionalState: getState }, given)
-      if (action === null || action instanceof Error || complaint(action, 'action') !== null) return null
+      if (isRejected || action === null || action instanceof Error || complaint(action, 'action') !== null)
+        return null
       const expected = frozen(JSON.parse(JSON.stringify(action)))
       // `replaceReducer` may be called before the next run.
       return new Prediction((draft, fixed) => this.#container.reduce?.(draft, expected, fixed), world)

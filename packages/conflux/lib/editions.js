@@ -4,6 +4,7 @@
 // Besides the application's own, they are that of `previous`, each with fewer top-level keys, and each under the rules of the package's
 // first release. A node runs the one whose digest its cluster has, and the cluster upgrades once all voters have the same own edition.
 
+const { MESSAGES } = require('../cjs/call-rules')
 const { hasKinds } = require('../cjs/exports')
 const { changeHashOf } = require('./changes')
 const { Broken, Container, isRecord } = require('./container')
@@ -228,8 +229,7 @@ class Editions {
     this.own = containerOf(options, refuseCode)
     /** @type {Function | undefined} */
     this.invariantOfAll = typeof options.invariantOfAll === 'function' ? options.invariantOfAll : undefined
-    if (this.invariantOfAll !== undefined && !this.own.hasRooms)
-      refuseCode('"invariantOfAll" would never run: it needs "rooms"')
+    if (this.invariantOfAll !== undefined && !this.own.hasRooms) refuseCode(MESSAGES.invariantNeedsRooms())
     this.all.push(this.own instanceof Kinds ? new KindsEdition(this.own) : new Edition(this.own, [], false))
     if (isOwnOnly) return
     const containers = [this.own]

@@ -62,7 +62,7 @@ function thrownText(error) {
   } catch {
     // An object that cannot be a text.
   }
-  return `threw ${description}, which is not an Error; throw an Error instead`
+  return `threw ${description}, which is not an Error`
 }
 
 module.exports = { checkNames, failure, isError, shown, textOf, thrownText, wrong }

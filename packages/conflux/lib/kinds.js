@@ -2,6 +2,7 @@
 // Kinds of room: a container for each. The part of a room's name before the first `/` selects it.
 
 const { inspect } = require('node:util')
+const { MESSAGES } = require('../cjs/call-rules')
 const { InvalidResult, kindsOf, readSorted } = require('../cjs/exports')
 const { Broken, Container } = require('./container')
 const { thrownText } = require('./error')
@@ -24,8 +25,7 @@ class Kinds {
       listed.map(([name, definition]) => [name, new Container({ ...definition, rooms: true }, refuse)]),
     )
     for (const [name, { invariantOfAll }] of listed) {
-      if (invariantOfAll !== undefined)
-        refuse(`"invariantOfAll" of the kind "${name}" would never run: pass it beside "rooms"`)
+      if (invariantOfAll !== undefined) refuse(MESSAGES.invariantInKind(name))
     }
     const all = [...this.kinds.values()]
     this.hasMutations = all.some(({ hasMutations }) => hasMutations)

@@ -2,8 +2,9 @@
 // Tells a misnamed option of `conflux(...)` from a helper that the container's module exports.
 
 const { URL } = require('node:url')
+const { MISSPELT } = require('../cjs/exports')
 
-/** The options whose value is a function. Any other function is a helper, such as `table` beside the option `tables`. */
+/** The options whose value is a function. Any other function is a helper. */
 const FUNCTIONS = new Set([
   'reduce',
   'wake',
@@ -18,6 +19,9 @@ const FUNCTIONS = new Set([
   'sample',
   'disguise',
 ])
+
+/** A container may well export one of these. If it has meant the plural, each use of that fails. */
+const SINGULARS = new Set(['method', 'mutation', 'room', 'select', 'signal', 'table', 'view'])
 
 /** These options belong into `channel`. */
 const OF_CHANNEL = new Set(['listen', 'peers', 'advertise', 'tls', 'clusterKey', 'insecure', 'channelName'])
@@ -34,9 +38,11 @@ const PLACE =
  */
 function meantOption(name, options, known) {
   // Constants, classes, schemas and private names do not start with a small letter.
-  if (!/^[a-z]/.test(name)) return undefined
+  if (!/^[a-z]/.test(name) || SINGULARS.has(name)) return undefined
   const isFunction = typeof options[name] === 'function'
   if (OF_CHANNEL.has(name) && !isFunction) return `channel.${name}`
+  const likely = MISSPELT.find(([written, meant]) => written === name && options[meant] === undefined)
+  if (likely !== undefined) return likely[1]
   const spelt = normalized(name)
   const missing = known.filter(
     (option) => options[option] === undefined && FUNCTIONS.has(option) === isFunction,

@@ -175,9 +175,8 @@ function mutated({ mutation, args, isForUser, onStored }, state, kind, newContex
     try {
       const returned = unlessRejected(() => mutation(context, ...args))
       if (context.state !== draft) throw new Misuse(MESSAGES.replacedState())
-      // Reading the result may list the keys, too.
-      const { scope, isListed } = draft[DRAFT]
       result = resultOf(returned)
+      const { scope, isListed } = draft[DRAFT]
       const problem = resultProblem(returned, draft, {
         hasChanged: scope.changed > 0,
         hasListed: isListed,

@@ -61,6 +61,8 @@ const copies = {
   parsed: (state) => JSON.parse(JSON.stringify(state)),
   entries: (state) => Object.fromEntries(Object.entries(state)),
   current,
+  wrapped: (state) => ({ isDone: true, data: [state] }),
+  wrappedCopy: (state) => ({ state: { ...state } }),
 }
 export const mutations = {
   copy({ state }, how, topic) {
@@ -73,6 +75,7 @@ export const mutations = {
   immerReducer: ({ state }) => produce(state, (draft) => { draft.topic = 'lost' }),
   named({ state }, topic) { state.topic = topic; return { topic: state.topic, secrets: {} } },
   counted: ({ state }) => ({ topic: state.topic, secrets: Object.keys(state.secrets).length }),
+  redacted: ({ state }) => ({ ...state, secrets: undefined }),
   withoutSecrets({ state }) { const { secrets, ...rest } = state; return rest },
 }
 export const views = { topic: ({ state }) => state.topic }`
@@ -161,6 +164,8 @@ onBothHosts((host) => {
       'parsed',
       'entries',
       'current',
+      'wrapped',
+      'wrappedCopy',
     ]) {
       await assert.rejects(guest.perform('copy', [how]), failure, how)
       await assert.rejects(guest.perform('copy', [how, 'changed']), failure, `${how}, after a change`)
@@ -172,15 +177,32 @@ onBothHosts((host) => {
     const initial = { topic: '', secrets: { anna: SECRET } }
     assert.deepEqual(await site.state(), initial)
     for (const how of ['itself', 'cloned']) assert.deepEqual(await site.perform('copy', [how]), initial)
-    assert.deepEqual(await guest.perform('withoutSecrets'), { topic: '' })
+    for (const name of ['withoutSecrets', 'redacted'])
+      assert.deepEqual(await guest.perform(name), { topic: '' })
     assert.deepEqual(await guest.perform('counted'), { topic: '', secrets: 1 })
     assert.deepEqual(await guest.perform('named', ['new']), { topic: 'new', secrets: {} })
   })
 
-  test('a reducer for an empty state fails as a mutation', async (t) => {
-    const source = `export const initialState = {}, mutations = { set: ({ state }, key) => ({ ...state, [key]: 1 }) }`
-    const site = await startOn(t, host, source)
-    await assert.rejects(site.perform('set', ['a']), /returned a changed copy of its state/)
+  test('a mutation may list a state that is a map, even an empty one', async (t) => {
+    const source = `export const initialState = { a: 1 }, views = { none: () => null }
+    export const mutations = { clear: ({ state }) => ({ removed: Object.keys(state).filter((key) => delete state[key]) }) }`
+    const guest = (await startOn(t, host, source)).as('guest')
+    assert.deepEqual(
+      [await guest.perform('clear'), await guest.perform('clear')],
+      [{ removed: ['a'] }, { removed: [] }],
+    )
+  })
+
+  test('a mistaken room effect is noticed, and tells done nothing of the other room', async (t) => {
+    const site = await startOn(t, host, WORK)
+    const room = site.room('room')
+    const send = (call) =>
+      room.perform('start', ['room', { room: 'other', ...call }, { done: 'note', attempts: 1 }])
+    await assert.rejects(send({ mutation: 'note' }), /takes \{ room, method, args \}.* not "mutation"/)
+    await assert.rejects(send({ method: 'nte' }), /"room" is stuck.*"nte"/)
+    await assert.rejects(send({ method: 'parse' }), /"room" is stuck.*invalid amount/)
+    const outcome = { error: 'no result after 1 attempt' }
+    assert.deepEqual((await room.state()).log, ['started', outcome, 'started', outcome])
   })
 
   test('a duration or a public receiver fails the call', async (t) => {
@@ -253,6 +275,7 @@ onBothHosts((host) => {
     const base = 'export const initialState = {}, mutations = { touch({ state }) { state.n = 1 } }\n'
     for (const [more, message] of [
       ['export const ended = () => true', /"ended" would never run: it needs "rooms"/],
+      ['export const migration = (state) => state', /did you mean "migrate"/],
       ['export const present = () => []', /"present" would never run/],
       ['export const invariantOfAll = () => false', /"invariantOfAll" would never run/],
       ['export const views = { all: ({ state }) => { n: state.n } }', /all returns nothing, because braces/],
@@ -290,6 +313,7 @@ test('a script fails a call that would ignore a zone or a format', async (t) => 
   }
   await assert.rejects(site.perform('formatLater', ['zone']), failure)
   assert.deepEqual(await site.state(), { text: '' })
+  await assert.rejects(startOn(t, 'script', `${LOCALES}\nformats.zone()`), /would ignore its locale/)
   await site.perform('formatLater', ['right'])
   assert.deepEqual(await site.state(), { text: '1970-01-01,I' })
 })
@@ -310,7 +334,7 @@ export const mutations = {
   })
   programs.link('decimal.js')
   async function check() {
-    const command = programs.start(['check', 'app.ts'], BY_NODE)
+    const command = programs.start(['check', 'app.ts'], { env: BY_NODE })
     return [await command.ended, command.stdout.match(/^(?:warning|error): \S+/gm)]
   }
   const warnings = ['warning: app.ts:4:', 'warning: app.ts:5:']

@@ -37,7 +37,7 @@ impl ScriptFactory {
 
     /// Loads a script, and makes its containers report code that copies large parts of the state.
     pub(crate) fn advising(path: &Path) -> Result<Self, Refusal> {
-        Ok(ScriptFactory { watches_copies: true, ..Self::load(path, false)? })
+        Ok(ScriptFactory { watches_copies: true, ..Self::load(path, false)?.of_new_code()? })
     }
 
     pub(crate) fn load_with(path: &Path, options: Options) -> Result<Self, Refusal> {
@@ -107,6 +107,12 @@ impl ScriptFactory {
         Self::load(path, false)
     }
 
+    /// Refuses a script that has a mistake in its exports. A script that may have written existing data must not be refused.
+    pub(crate) fn of_new_code(self) -> Result<Self, Refusal> {
+        self.first.check_new_code().map_err(Refusal::new)?;
+        Ok(self)
+    }
+
     /// Makes nodes store the script's files with their replicated data, so that the cluster can be upgraded while it
     /// serves.
     pub(crate) fn with_editions(self) -> Result<Self, Refusal> {
@@ -115,6 +121,9 @@ impl ScriptFactory {
 
     /// Like `with_editions`, but only warns if the script is too large to store. It then runs without live upgrades.
     pub(crate) fn for_nodes(self) -> Result<Self, Refusal> {
+        if let Err(mistake) = self.first.check_new_code() {
+            tracing::warn!("{mistake}");
+        }
         match self.first.another().map_err(Refusal::new)?.with_editions() {
             Ok(first) => Ok(ScriptFactory { first, ..self }),
             Err(error) => {
@@ -166,7 +175,7 @@ impl DevLoader {
 
     /// Loads the script as its files are now.
     pub(crate) fn load(&mut self) -> Result<ScriptFactory, Refusal> {
-        let factory = ScriptFactory::read(&self.path, self.options.clone(), &mut self.bundler)?;
+        let factory = ScriptFactory::read(&self.path, self.options.clone(), &mut self.bundler)?.of_new_code()?;
         let factory = ScriptFactory { instances: self.instances.clone(), ..factory };
         for warning in conflux::tables::check(&factory.first).unwrap_or_default() {
             tracing::warn!("{}: {warning}", self.path.display());

@@ -1,5 +1,6 @@
 //! The built-in effect that performs a method in another room.
 
+use std::fmt::Display;
 use std::sync::Arc;
 
 use conflux_core::reason::Reason;
@@ -51,7 +52,16 @@ fn run<C: Container>(node: Option<Node<C>>, call: &EffectCall) -> BoxFuture<'sta
         {
             return Err(EffectError::permanent(too_many_rooms(rooms_max)));
         }
-        let method = method_in(&*node.container(), Some(&room), &method, args).map_err(EffectError::permanent)?;
+        let container = node.container();
+        let method = method_in(&*container, Some(&room), &method, args).map_err(|error| {
+            // A user may have chosen a room of the wrong kind, but only the code can name a method that no kind has.
+            let names = container.methods();
+            if names.is_empty() || names.contains(&method) {
+                EffectError::permanent(error)
+            } else {
+                stuck(&node, call.room(), error)
+            }
+        })?;
         let user = UserCall { source: CallSource::RoomEffect, ..UserCall::default() };
         let perform = node.perform(method).sender(Sender { user, turn: Some((Group::Room(room), None)) });
         Ok((perform.request_id(request_id(&node, call)).start(), node.downgrade()))
@@ -65,17 +75,20 @@ fn run<C: Container>(node: Option<Node<C>>, call: &EffectCall) -> BoxFuture<'sta
             Ok(_) | Err(PerformError::Conflict { .. }) => Ok(Value::Null),
             Err(PerformError::Rejected { rejection, .. }) => Err(EffectError::permanent(rejection)),
             Err(PerformError::Failed { failure, .. }) if is_of_code(&failure) => {
-                if let Some(node) = upgrade() {
-                    let problem = format!("the effect \"room\" is stuck, because its call fails: {failure}");
-                    node.core().record_stuck_effect(room.as_ref(), &problem);
-                }
-                Err(EffectError::retry(failure))
+                Err(upgrade()
+                    .map_or_else(|| EffectError::retry(&failure), |node| stuck(&node, room.as_ref(), &failure)))
             }
             Err(PerformError::Failed { failure, .. }) => Err(EffectError::permanent(failure)),
             Err(error) => Err(EffectError::retry(error)),
         }
     }
     .boxed()
+}
+
+/// Returns the error that keeps an effect of `room` open until its call succeeds, and lets a test hear of it.
+fn stuck<C: Container>(node: &Node<C>, room: Option<&RoomName>, why: impl Display) -> EffectError {
+    node.core().record_stuck_effect(room, &format!("the effect \"room\" is stuck, because its call fails: {why}"));
+    EffectError::retry(why)
 }
 
 /// Returns whether the container's code has caused a failure, so that a later attempt or corrected code may succeed.

@@ -59,11 +59,11 @@ impl CountedAttempts {
     }
 
     /// Makes the error of the last attempt end the effect.
-    pub(crate) fn error_of(&self, attempt: u32, error: EffectError) -> EffectError {
+    pub(crate) fn error_of(&self, attempt: u32, last_failure: &str, error: EffectError) -> EffectError {
         if error.is_permanent || self.count.max != Some(attempt) {
             return error;
         }
-        EffectError::permanent(format!("{}; the last attempt failed: {error}", no_result(attempt)))
+        EffectError::permanent(no_result(attempt) + last_failure)
     }
 }
 

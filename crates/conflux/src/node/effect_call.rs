@@ -120,6 +120,12 @@ impl EffectCall {
         self.attempt
     }
 
+    /// Returns the text that tells the container why the last attempt has failed, as the end of a sentence. It is empty for a call
+    /// in another room, because the text of a failure may have that room's data.
+    pub(crate) fn last_failure(&self, error: &str) -> String {
+        if self.kind() == ROOM_EFFECT { String::new() } else { format!("; the last attempt failed: {error}") }
+    }
+
     /// Sends a signal in the effect's room, for example to show progress. The value lasts until the next one, until a
     /// second after the attempt has ended, or for a minute. It does nothing on a call from [`new`](Self::new).
     ///

@@ -146,7 +146,7 @@ impl Drafts {
         self.is_listed.store(false, Relaxed);
     }
 
-    /// Returns whether the current run has copied its whole state, or has listed the keys of that state.
+    /// Returns whether the current run has copied or written out its whole state, or has listed the keys of that state.
     pub(crate) fn is_state_listed(&self) -> bool {
         self.is_listed.load(Relaxed)
     }

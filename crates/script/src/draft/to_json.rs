@@ -36,7 +36,8 @@ impl Settling<'_> {
                 return if is_whole { Ok(()) } else { Err(ValueRefusal::NotJson) };
             }
             // A part of the state.
-            JsValueKind::Object if self.drafts.view(value).is_some() => {
+            JsValueKind::Object if let Some(view) = self.drafts.view(value) => {
+                view.note_listing();
                 self.value(value, depth)?.append_text_within(text, bytes_max).map_err(|_| ValueRefusal::TooLarge)?;
             }
             JsValueKind::Object if depth >= DEPTH_MAX || self.engine.is_function(value) => {

@@ -31,7 +31,7 @@ pub(crate) struct Script {
     pub(crate) sorter_place: Option<String>,
     /// Whether the script exports `invariantOfAll`.
     pub(crate) has_invariant_of_all: bool,
-    /// The mistakes in the exports that no call would reveal. Only a stored script may have any.
+    /// The mistakes in the exports that no call would reveal.
     pub(crate) mistakes: Vec<String>,
 }
 

@@ -164,9 +164,13 @@ impl<'a> Names<'a> {
                 }
                 self.is_duration(options.property("until")?).then_some(Mistake::DurationAsUntil)
             }
-            (name @ ("toLocaleString" | "toLocaleDateString" | "toLocaleTimeString"), [locale, ..]) => {
-                // Scripts have the formats of these locales.
-                let is_known = matches!(locale.string(), Some("sv" | "sv-SE" | "en-CA"));
+            (name @ ("toLocaleString" | "toLocaleDateString" | "toLocaleTimeString"), [locale, options @ ..]) => {
+                // Scripts have the formats of these locales, in UTC. `conflux/zones` adds a zone to one of them.
+                let is_known = match (locale.string(), options) {
+                    (Some("sv" | "sv-SE" | "en-CA"), []) => true,
+                    (Some("sv-SE"), [_]) => name == "toLocaleString",
+                    _ => false,
+                };
                 (!is_known).then(|| Mistake::Locale(name.into()))
             }
             (name @ "localeCompare", [_, locale, ..]) => {
@@ -232,18 +236,27 @@ fn is_public_mutation(function: Syntax<'_>) -> bool {
 
 /// Returns whether a value is `state`, or a plain copy of it.
 fn is_state(value: Syntax<'_>) -> bool {
-    let is_name = |part: Syntax<'_>| part.text() == "state";
     match value.kind() {
-        "parenthesized_expression" => value.children().any(is_name) || value.children().any(spreads_state),
+        "parenthesized_expression" => value.children().any(|part| names_state(part) || spreads_state(part)),
         "call_expression" if matches!(value.callee(), Some("assign" | "structuredClone")) => {
-            value.field("arguments").is_some_and(|arguments| arguments.children().any(is_name))
+            value.field("arguments").is_some_and(|arguments| arguments.children().any(names_state))
         }
-        _ => is_name(value) || spreads_state(value),
+        _ => names_state(value) || spreads_state(value),
     }
 }
 
 fn spreads_state(value: Syntax<'_>) -> bool {
-    value.kind() == "object" && value.children().any(|part| part.text() == "...state")
+    let mut spreads = value.children().filter(|part| part.kind() == "spread_element");
+    value.kind() == "object" && spreads.any(|spread| spread.children().any(names_state))
+}
+
+/// Returns whether a value is `state`, or that property of a context.
+fn names_state(value: Syntax<'_>) -> bool {
+    let is_context = |object: Syntax<'_>| ["c", "call", "context", "ctx"].contains(&object.text());
+    match value.field("object") {
+        Some(object) => is_context(object) && value.field("property").is_some_and(|name| name.text() == "state"),
+        None => value.text() == "state",
+    }
 }
 
 /// A node of a syntax tree, with the text of its file.
@@ -346,6 +359,8 @@ mod tests {
             ("function f() { throw new Error('full') }", Mistake::ThrownError),
             ("function f(c) { try { admit(c) } catch { c.state.n = 0 } }", Mistake::CaughtRejection),
             ("date.toLocaleDateString('en-US', { timeZone })", Mistake::Locale("toLocaleDateString".into())),
+            ("date.toLocaleDateString('en-CA', { timeZone })", Mistake::Locale("toLocaleDateString".into())),
+            ("const mutations = { set: (call, n) => ({ ...call.state, n }) }", Mistake::ReturnedState),
             ("a.localeCompare(b, 'sv')", Mistake::Locale("localeCompare".into())),
             ("x = { sql, params(viewer) { check(viewer) } }", Mistake::MissingParams),
             ("x = { sql: '', params: (viewer) => admit(viewer) }", Mistake::MissingParams),

@@ -27,7 +27,7 @@ function adopt(exports, isPlain, mayHaveAccessors, allowsRooms, mayHaveMutations
   if (allowsRooms && rules.hasKinds(source)) return adoptKinds(source);
   const described = adoptContainer(source, { isPlain, isMarked: exports.__esModule === true, how, allowsRooms });
   if (described.problem !== undefined) return described;
-  if (invariantOfAll !== null && !hasRooms) refuse('"invariantOfAll" would never run: it needs "rooms"');
+  if (invariantOfAll !== null && !hasRooms) refuse(MESSAGES.invariantNeedsRooms());
   endLoading();
   const initial = initialState(source);
   return initial.problem === undefined ? { kinds: [{ ...described, initial: initial.state }], hasRooms, hasInvariantOfAll: invariantOfAll !== null } : initial;

@@ -61,7 +61,7 @@ const placeOf = (error) =>
 function outcomeOfThrown(name, error) {
   if (error instanceof Rejected) return rejection(name, error.message, error.data, true);
   if (error instanceof Error) return failed(name + ': ' + thrownText(error), placeOf(error));
-  return failed(name + ' ' + thrownText(error));
+  return failed(name + ' threw ' + show(error) + ', which is not an Error. To refuse a call, use reject');
 }
 
 // The rejection for an Error that a function has returned.

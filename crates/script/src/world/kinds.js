@@ -21,7 +21,7 @@ function adoptKinds(source) {
   for (let nth = 0; nth < listed.length; nth++) {
     [methods, names, places, lengths, viewFunctions, viewNames, viewPlaces, viewLengths] = [[], [], [], [], [], [], [], []];
     [hooks, hasHooks, hookPlaces, viewSubjects] = [[], [], [], []];
-    if (listed[nth][1].invariantOfAll !== undefined) refuse('"invariantOfAll" of the kind "' + listed[nth][0] + '" would never run: export it beside "rooms"');
+    if (listed[nth][1].invariantOfAll !== undefined) refuse(MESSAGES.invariantInKind(listed[nth][0]));
     described[nth] = adoptContainer(listed[nth][1], null);
     if (described[nth].problem !== undefined) return ofKind(nth, described[nth]);
     kinds[selected = nth] = currentKind();

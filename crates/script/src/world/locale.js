@@ -1,7 +1,7 @@
 // Scripts have no locales and no time zones, so these functions fail the call if they would ignore such an argument.
 //
 // Stored scripts must load, and stored actions must give the same states as before. In code that is replayed, the functions therefore
-// return their result, and the leader refuses a new call or upgrade afterwards.
+// return their result, and conflux refuses a new script, call or upgrade afterwards.
 
 const hasOptions = (options) => options !== undefined && options !== null && keys(options).length > 0;
 const isOnlyUtc = (options) => keys(options).length === 1 && getOwnPropertyDescriptor(Object(options), 'timeZone')?.value === 'UTC';
@@ -11,7 +11,10 @@ const dateRule = (locales) => (locale, options) =>
   (locale !== undefined && !(typeof locale === 'string' && matches(locales, locale))) || (hasOptions(options) && !isOnlyUtc(options));
 const numberRule = (locale, options) => locale !== undefined || hasOptions(options);
 // Only these languages have their own rules for capitals.
-const caseRule = (locale) => typeof locale === 'object' || (typeof locale === 'string' && matches(/^(?:az|el|hy|lt|tr)\b/i, locale));
+const hasOwnCase = (locale) => typeof locale === 'string' && matches(/^(?:az|el|hy|lt|tr)\b/i, locale);
+const caseRule = (locale) => hasOwnCase(isArray(locale) ? locale[0] : locale);
+
+const isInPackage = () => matches(/node_modules\//, String(new Error().stack));
 
 const FORMAT_ADVICE = 'Store the plain value, and format it in the page';
 const ZONE_ADVICE = FORMAT_ADVICE + ". To compute in a time zone, import 'conflux/zones'";
@@ -33,6 +36,8 @@ for (const [prototype, wouldIgnore, advice, ...names] of [
         const turn = host.turn();
         if (isViewing || turn === METHOD || (turn === INVARIANT && !isSorting)) throw new TypeError(message);
         if (turn === REDUCER) refuseCall(new TypeError(message));
+        // A package may only probe the engine while it loads.
+        if (turn === LOADING && !hasWarned && !isInPackage()) refuse(message);
         if (!hasWarned) warn(message);
         hasWarned = true;
       }

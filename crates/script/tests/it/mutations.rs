@@ -14,6 +14,9 @@ use serde_json::{Value, json};
 
 use crate::common::{action, apply, batch, decide, failure, origin, patient, rejection};
 
+/// A time at which a timer is due in every batch.
+const PAST_MS: u64 = 1_000_000_000_000;
+
 const APP: &str = "
     export const initialState = { n: 0, notes: [], map: { a: 1 }, items: [] }
     export const mutations = {
@@ -151,7 +154,7 @@ fn timers_run_in_the_order_of_a_sorted_list() {
                     decide(&app, &mut state, "cancel", &json!([id]));
                 }
                 _ => {
-                    let time = random.below(12);
+                    let time = PAST_MS + random.below(12);
                     decide(&app, &mut state, "plan", &json!([id, time]));
                     model.retain(|(_, known)| *known != id);
                     model.insert(model.partition_point(|(known, _)| *known <= time), (time, id));
@@ -168,16 +171,16 @@ fn timers_run_in_the_order_of_a_sorted_list() {
 fn a_timer_that_a_limit_stops_is_postponed() {
     let app = app_with(APP, Options { method_time: Duration::from_millis(2), count_steps: true, ..Options::default() });
     let mut state = app.initial();
-    decide(&app, &mut state, "plan", &json!(["endless", 1, "spin"]));
-    decide(&app, &mut state, "plan", &json!(["next", 2]));
-    assert_eq!([fire(&app, &mut state), fire(&app, &mut state)], [Some(1), Some(2)]);
+    decide(&app, &mut state, "plan", &json!(["endless", PAST_MS, "spin"]));
+    decide(&app, &mut state, "plan", &json!(["next", PAST_MS + 1]));
+    assert_eq!([fire(&app, &mut state), fire(&app, &mut state)], [Some(PAST_MS), Some(PAST_MS + 1)]);
     assert_eq!(app.wake(&state).unwrap().time_ms(), Some(batch(0).stamps.time_ms + 60_000));
     assert_eq!(value(&state)["notes"], json!(["next"]));
 }
 
 #[test]
 fn neither_a_user_nor_a_reducer_can_change_the_schedule() {
-    let (app, mut state) = after(&[("plan", json!(["due", 1]))]);
+    let (app, mut state) = after(&[("plan", json!(["due", PAST_MS]))]);
     let before = state.clone();
     let message = failure(decide(&app, &mut state, "echo", &json!([{"key": "$conflux"}]))).message;
     assert!(message.starts_with("reduce set state.$conflux, which conflux reserves"), "{message}");
@@ -192,7 +195,7 @@ fn neither_a_user_nor_a_reducer_can_change_the_schedule() {
 
 #[test]
 fn an_upgrade_to_code_without_mutations_drops_the_schedule() {
-    let (app, mut state) = after(&[("plan", json!(["due", 1]))]);
+    let (app, mut state) = after(&[("plan", json!(["due", PAST_MS]))]);
     let plain = "export const initialState = {}, methods = { go: () => 1 }, reduce = (state) => state";
     app_with(plain, patient()).take_over(&app, &mut state, true).unwrap();
     assert_eq!(state, app.initial());
@@ -238,11 +241,11 @@ fn each_planted_bug_breaks_a_promise() {
         value(&after(&[("echo", forged)]).1)["n"] == 0
     });
     assert_catches(Bug::ScheduleIsVisible, || {
-        let (app, state) = after(&[("plan", json!(["due", 1]))]);
+        let (app, state) = after(&[("plan", json!(["due", PAST_MS]))]);
         app.invariant(&state).is_ok()
     });
     assert_catches(Bug::MigrateDropsSchedule, || {
-        let (app, mut state) = after(&[("plan", json!(["due", 1]))]);
+        let (app, mut state) = after(&[("plan", json!(["due", PAST_MS]))]);
         let next = app_with(&format!("{APP}; export const version = 2"), patient());
         next.take_over(&app, &mut state, true).unwrap();
         assert_eq!(value(&state)["notes"], json!(["n", "notes", "map", "items"]));
@@ -250,7 +253,7 @@ fn each_planted_bug_breaks_a_promise() {
     });
     for (bug, mutation) in [(Bug::TimerOutlivesItsCall, "note"), (Bug::RejectedTimerStays, "refuse")] {
         assert_catches(bug, || {
-            let (app, mut state) = after(&[("plan", json!(["due", 1, mutation]))]);
+            let (app, mut state) = after(&[("plan", json!(["due", PAST_MS, mutation]))]);
             fire(&app, &mut state);
             app.wake(&state).is_none()
         });

@@ -192,7 +192,8 @@ fn an_outcome_is_recorded_only_once() {
     let effect =
         game.runtime().agendas(&state, &[Some(room("a"))], true, &[]).pop().unwrap().effects.unwrap().pop().unwrap();
     assert_eq!((&*effect.kind, &*effect.arguments, effect.until), ("mail", "[1]", Some(Duration::from_millis(1500))));
-    assert_eq!((effect.method)(EffectOutcome::Result(json!(u64::MAX))).arguments(), r#"["x",{"result":null}]"#);
+    let unusable = (effect.method)(EffectOutcome::Result(json!(u64::MAX)));
+    assert!(unusable.arguments().starts_with(r#"["x",{"error":"the work was done, but its result is unusable: "#));
 
     let method = (effect.method)(EffectOutcome::Result(json!(7)));
     assert!(game.runtime().is_effect_open(&state, &method, &effect.id));

@@ -16,7 +16,7 @@ const GAME: &str = "
       late: (context, extra) => (context.state.isDealt ? context.caller : extra),
       role: ({ claims }) => claims.role,
       memoized: ((seen) => (context) => seen.get(context) ?? seen.set(context, context.caller).get(context))(new WeakMap()),
-      empty() { throw new Error() },
+      empty: () => new Error(),
       clock: () => Date.now(),
       dice: () => Math.random(),
       write({ state }) { state.hands.anna.push('AS') },

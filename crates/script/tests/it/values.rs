@@ -135,23 +135,21 @@ fn a_mutation_error_suggests_a_fix() {
 }
 
 #[test]
-fn methods_reject_by_calling_throwing_or_returning_errors() {
+fn methods_reject_by_calling_reject_or_returning_errors() {
     let outcome = |text: &str| rejection(go(&script(text, "s => s")));
     assert_eq!(outcome("({ reject }) => reject('too long')").message, "too long");
     assert_eq!(outcome("({ reject }) => reject('x', { a: [1] })").data, Some(json!({"a": [1]})));
-    assert_eq!(outcome("() => { throw new Error('no') }").message, "no");
     assert_eq!(outcome("() => new Error('no')").message, "no");
-    assert_eq!(outcome("() => { throw Object.assign(new Error('no'), { data: 7 }) }").data, Some(json!(7)));
-    assert_eq!(outcome("() => { class Full extends Error { constructor() { super('full'); this.name = 'Full' } } throw new Full() }").message, "full");
+    assert_eq!(outcome("() => Object.assign(new Error('no'), { data: 7 })").data, Some(json!(7)));
+    assert_eq!(outcome("() => { class Full extends Error { constructor() { super('full'); this.name = 'Full' } } return new Full() }").message, "full");
     assert_eq!(outcome("({ reject }) => reject({ a: 1 })").message, "{\"a\":1}");
     assert_eq!(
         outcome("({ reject }) => reject([1, 'x'], 7)"),
         Reject { message: "[1,\"x\"]".into(), data: Some(json!(7)) }
     );
-    assert_eq!(outcome("() => { throw new Error() }").message, "Error without a message, at t.js:3");
     assert_eq!(
         outcome("() => Object.assign(new Error(''), { data: 7 })"),
-        Reject { message: "Error without a message, at t.js:3".into(), data: Some(json!(7)) }
+        Reject { message: "Error without a message".into(), data: Some(json!(7)) }
     );
     for nothing in ["() => null", "() => {}"] {
         assert!(matches!(go(&script(nothing, "s => s")), Decision::Nothing));
@@ -160,11 +158,12 @@ fn methods_reject_by_calling_throwing_or_returning_errors() {
     for (text, part) in [
         ("() => { null.x }", "go: TypeError: "),
         ("() => nothing", "go: ReferenceError: nothing is not defined"),
+        ("() => { throw new Error('no') }", "go: Error: no"),
         ("() => { throw new RangeError('r') }", "go: RangeError: r"),
         ("() => JSON.parse('{')", "go: SyntaxError: "),
-        ("() => { throw 'no' }", "go threw \"no\", which is no Error; throw an Error instead"),
+        ("() => { throw 'no' }", "go threw \"no\", which is not an Error. To refuse a call, use reject"),
         // The engine also throws `null` when it runs out of memory.
-        ("() => { throw null }", "go threw null, which is no Error; throw an Error instead"),
+        ("() => { throw null }", "go threw null, which is not an Error. To refuse a call, use reject"),
         ("({ reject }) => reject('x', { a: NaN })", "go rejected with NaN at data.a"),
         ("async () => 1", "go returned a Promise; a method is synchronous: fetch first, then perform with the result"),
     ] {

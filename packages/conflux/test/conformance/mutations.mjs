@@ -129,19 +129,22 @@ const RESULTS = [
   ),
 ]
 
+/** A time at which a timer is due. */
+const PAST = 1e12
+
 const TIMERS = [
   // Equal times keep their order, the same id replaces a timer, and a rejection holds up no other timer.
   call(
     'a',
     {
       schedule: [
-        ['third', 2, { note: 3, signs: true }],
+        ['third', PAST + 2, { note: 3, signs: true }],
         ['moved', 0, { note: 'replaced' }],
-        ['first', 1, { note: 1 }],
-        ['rejects', 1, { note: 'lost', rejects: true }],
-        ['elsewhere', 1, { note: 'lost', also: [to('b', { rejects: true })] }],
-        ['second', 1, { note: 2, result: 'dropped' }],
-        ['moved', 3, { note: 4, schedule: [['moved', 4, { note: 5 }]] }],
+        ['first', PAST + 1, { note: 1 }],
+        ['rejects', PAST + 1, { note: 'lost', rejects: true }],
+        ['elsewhere', PAST + 1, { note: 'lost', also: [to('b', { rejects: true })] }],
+        ['second', PAST + 1, { note: 2, result: 'dropped' }],
+        ['moved', PAST + 3, { note: 4, schedule: [['moved', PAST + 4, { note: 5 }]] }],
         ['cancelled', 0, { note: 'cancelled' }],
       ],
       cancel: ['cancelled'],
@@ -165,8 +168,12 @@ const TIMERS = [
     'b',
     {
       schedule: [
-        ['step', 5, { note: 1, schedule: [['step', 5, { note: 3, schedule: [['step', 0, { note: 4 }]] }]] }],
-        ['other', 6, { note: 2 }],
+        [
+          'step',
+          PAST + 5,
+          { note: 1, schedule: [['step', PAST + 5, { note: 3, schedule: [['step', 0, { note: 4 }]] }]] },
+        ],
+        ['other', PAST + 6, { note: 2 }],
       ],
     },
     { until: hasNotes(4), has: { notes: [1, 2, 3, 4] } },
@@ -189,7 +196,7 @@ const FAILING_TIMER = [
     {
       schedule: [
         ['fails', 0, { note: 'lost', fails: true }],
-        ['next', 1, { note: 1 }],
+        ['next', PAST + 1, { note: 1 }],
       ],
     },
     {

@@ -263,14 +263,7 @@ const EFFECTS = [
     until: hasOutcomes(1),
   })),
   { room: 'lobby', method: 'nothing', has: { n: 3, rang: 'lobby' } },
-  ...[
-    { method: 'refuse' },
-    { method: 'crash' },
-    { method: 'unknown' },
-    { room: '' },
-    { room: null },
-    { args: 1 },
-  ].map((wrong, n) => ({
+  ...[{ method: 'refuse' }, { room: '' }, { room: null }, { args: 1 }].map((wrong, n) => ({
     room: `wrong call ${n}`,
     method: 'send',
     args: [[{ run: 'room', args: { room: 'never', method: 'add', args: [1], ...wrong }, method: 'failed' }]],
@@ -655,34 +648,25 @@ export const SCENARIOS = {
 /** These read the warnings of the process, so they must run one at a time. */
 export const WRONG_EXPORTS = {
   'exports: wrong forms leave a container without rooms': {
-    source: table({ rooms: '1', effects: '{}', present: '() => []', views: null, wake: WAKE_BY_SET }),
+    source: table({ rooms: '1', effects: '{}', ended: null, views: null, wake: WAKE_BY_SET }),
     titles: IN.operators,
     steps: [
       {
         method: 'add',
         args: [1],
         value: { by: 1, room: null },
-        ...warnsOf('rooms', 'effects', 'present', 'ended', 'internal'),
+        ...warnsOf('rooms', 'effects', 'internal'),
       },
       { room: 'a', method: 'add', args: [1], code: 'invalid' },
       ...IGNORED,
     ],
   },
   'exports: wrong forms leave rooms without hooks': {
-    source: table({ internal: '{ sent: 1 }', present: '[]', ended: 'true', wake: WAKE_BY_SET }),
+    source: table({ internal: '{ sent: 1 }', effects: '1', present: '[]', ended: 'true', wake: WAKE_BY_SET }),
     titles: IN.operators,
     steps: inRoom('a', [
       { method: 'add', args: [1], ...warnsOf('views', 'effects', 'present', 'ended') },
       ...IGNORED,
     ]),
-  },
-  'exports: methods without a context have no effects': {
-    name: 'app.cjs',
-    source: `module.exports = {
-      methods: { set: (changes) => changes }, internal: { sent: () => ({ outbox: {} }) }, effects: ({ outbox }) => outbox,
-      reduce: (state = { outbox: {} }, changes) => (changes?.outbox ? changes : state),
-    }`,
-    titles: IN.operators,
-    steps: [set({ outbox: {} }, warnsOf('effects')), { method: 'sent', code: 'invalid' }],
   },
 }

@@ -184,7 +184,7 @@ fn part(text: &str) -> Result<Kept, String> {
 /// speed.
 #[cfg(feature = "scripts")]
 pub(crate) fn run_script(app: &Path, options: SimOptions, again: &str) -> Result<Exit, Refusal> {
-    let factory = ScriptFactory::load_with(app, Options { count_steps: true, ..Options::default() })?;
+    let factory = ScriptFactory::load_with(app, Options { count_steps: true, ..Options::default() })?.of_new_code()?;
     // Exceeding a limit is fatal, because that call would be just as slow every time.
     run(factory, options, Some(app), went_over_a_limit, again)
 }

@@ -208,7 +208,8 @@ impl EffectQueue {
         mut begin: impl FnMut(StartedAttempt, EffectCall, &Runner),
     ) -> Option<Instant> {
         while let Some(&(_, ticket)) = self.deadlines.first().filter(|(until, _)| *until <= now) {
-            let last = self.entries[&ticket].last_error.as_ref().map(|it| format!("; the last attempt failed: {it}"));
+            let QueuedEffect { call, last_error, .. } = &self.entries[&ticket];
+            let last = last_error.as_ref().map(|error| call.last_failure(error));
             self.finish(ticket, EffectOutcome::Error(format!("no result in time{}", last.unwrap_or_default())));
         }
         self.suspended.retain(|scope| scope.strong_count() > 0);
@@ -257,7 +258,8 @@ impl EffectQueue {
         if let Some(QueuedEffect { call, is_running, .. }) = self.entries.get_mut(&ticket) {
             *is_running = false;
             if let Some(counted) = &call.counted {
-                result = result.map_err(|error| counted.error_of(call.attempt, error));
+                result =
+                    result.map_err(|error| counted.error_of(call.attempt, &call.last_failure(&error.message), error));
             }
         }
         let kind = self.kinds.get_mut(&kind).expect("a kind with a runner is never removed");

@@ -193,7 +193,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         };
         let has_changed = self.drafts.are_changed();
         let has_listed = self.drafts.is_state_listed();
-        if returned.is_object() && (!has_changed || has_listed || returned == *draft) {
+        if returned.is_object() && (!has_changed || has_listed) {
             let arguments = (name, returned, draft.clone(), has_changed, has_listed, run.keeps_result);
             match function(&ctx, "checkResult")?.call(arguments) {
                 Ok(None) => {}
