@@ -94,7 +94,7 @@ rm "$stamp"
 exit $status`
 
 /** The commands of the program whose output has users' data. */
-const PRINT_DATA = ['state', 'provisional', 'sql', 'log', 'diff', 'import']
+const PRINT_DATA = new Set(['state', 'provisional', 'sql', 'log', 'diff', 'import'])
 
 /** Runs the program on the first machine that answers. @param {Task} task @param {string[]} words @returns {Promise<number>} */
 async function runProgram({ machines: [first, ...others], ...rest }, words) {
@@ -107,7 +107,7 @@ async function runProgram({ machines: [first, ...others], ...rest }, words) {
     const script = programScript(file === undefined ? words : words.with(file.position, file.remote))
     const { status, stdout, errors } = await reminding(first.id, () => first.attempt(script, false))
     process.stderr.write(shown(errors))
-    if (PRINT_DATA.includes(words[0])) ignoreOutputInGit()
+    if (PRINT_DATA.has(words[0])) ignoreOutputInGit()
     process.stdout.write(shown(stdout))
     if (file !== undefined) await takeBack(first, file)
     return status
