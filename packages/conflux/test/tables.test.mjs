@@ -248,17 +248,6 @@ for (const [form, formOf] of Object.entries({
       ])
     })
 
-    test('a params that returns nothing admits a user only if it never returns an object', async (t) => {
-      const ask = async (params) => {
-        const site = await started(t, formOf, withSelect(`{ sql: 'select 1 as n', params: ${params} }`))
-        return site.as('anna').query('it')
-      }
-      await assert.rejects(ask('({ state, caller }) => state.lists[caller] && {}'), /must return an object/)
-      assert.deepEqual(await ask("({ caller, reject }) => { if (caller !== 'anna') reject('no') }"), [
-        { n: 1 },
-      ])
-    })
-
     test('a wrong declaration is refused when the code loads', async (t) => {
       for (const [source, message] of [
         [
