@@ -21,9 +21,7 @@ const counter = {
 test('the leader answers and continues whatever a method throws or returns', async () => {
   /** @type {Record<string, () => any>} */
   const odd = {
-    number: () => {
-      throw Object.assign(new Error('x'), { message: 404 })
-    },
+    number: () => Object.assign(new Error('x'), { message: 404 }),
     symbol: () => {
       throw Object.assign(new Error('x'), { name: Symbol('s') })
     },
@@ -49,11 +47,7 @@ test('the leader answers and continues whatever a method throws or returns', asy
   }
   const [node] = cluster({ ...counter, methods: { ...counter.methods, ...odd } }, ['a'])
   for (const name of Object.keys(odd))
-    await assert.rejects(
-      node.perform(name),
-      { code: name === 'number' || name === 'symbol' ? 'rejected' : 'failed' },
-      name,
-    )
+    await assert.rejects(node.perform(name), { code: name === 'number' ? 'rejected' : 'failed' }, name)
   await node.perform('add')
   assert.deepEqual(node.getState(), { n: 1 })
 })

@@ -214,10 +214,10 @@ onBothHosts((host) => {
         room.perform('duration', [time]),
         /schedule got \d+ as the time .* write time \+ 60000/,
       )
-    const start = (options) => room.perform('start', ['mail', null, options])
-    await assert.rejects(start({ until: MINUTE }), /run got 60000 as `until` .* write elapsed \+ 60000/)
-    await assert.rejects(start({ done: 'repair' }), /public mutation repair as `done`.*"internalMutations"/)
-    await assert.rejects(start({ progress: 'repair' }), /public mutation repair as `progress`/)
+    const mail = (options) => room.perform('start', ['mail', null, options])
+    await assert.rejects(mail({ until: MINUTE }), /run got 60000 as `until` .* write elapsed \+ 60000/)
+    await assert.rejects(mail({ done: 'repair' }), /public mutation repair as `done`.*"internalMutations"/)
+    await assert.rejects(mail({ progress: 'repair' }), /public mutation repair as `progress`/)
     assert.deepEqual([site.rooms(), site.effects()], [[], []])
   })
 

@@ -116,9 +116,7 @@ test('an unsuccessful perform reports the reason', async () => {
           return circle
         },
         bug: () => /** @type {any} */ (null).x,
-        throws() {
-          throw Object.assign(new Error('no'), { data: { left: 3 } })
-        },
+        refuses: () => Object.assign(new Error('no'), { data: { left: 3 } }),
         nothing() {},
         breaks: () => 'break',
         forgets: () => 'forget',
@@ -143,7 +141,7 @@ test('an unsuccessful perform reports the reason', async () => {
   for (const [name, message] of Object.entries(failures)) {
     await assert.rejects(node.perform(name), { code: 'failed', message }, name)
   }
-  await assert.rejects(node.perform('throws'), { code: 'rejected', message: 'no', data: { left: 3 } })
+  await assert.rejects(node.perform('refuses'), { code: 'rejected', message: 'no', data: { left: 3 } })
   await assert.rejects(node.perform('nix'), {
     code: 'unknown_method',
     message: 'nix is not a registered method',

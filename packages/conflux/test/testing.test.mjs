@@ -173,7 +173,7 @@ for (const [form, formOf] of Object.entries({
 test('the reason of a failed view does not depend on its message', async (t) => {
   const views = `export const views = {
     spin() { for (;;); },
-    wordy() { throw new Error('x'.repeat(2 << 20)) },
+    wordy: ({ reject }) => reject('x'.repeat(2 << 20)),
     pretend() { throw new TypeError('it ran longer than 500ms and was stopped') },
   }`
   const site = await start(fileOf(t, FRAGILE + views))
