@@ -292,7 +292,7 @@ impl<C: Container> Fork<C> {
         };
         self.replace_store(before);
         Err(Failure {
-            message: format!("{lost}. If that is intended, upgrade with `conflux upgrade APP.js`"),
+            message: format!("{lost}. If that is intended, upgrade with `conflux upgrade APP.js --force`"),
             at: None,
         })
     }

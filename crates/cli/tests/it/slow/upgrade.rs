@@ -329,7 +329,7 @@ fn a_restart_deploys_only_what_the_dry_run_passes() {
     drop(node);
     let restart =
         |old: &str, new: &str| Node::start(&place.write("app.js", MAILS.replace(old, new)), &["--data", &data]);
-    has_notice(&restart("names:", "all:"), &["would lose these views: names", "`conflux upgrade APP.js`"]);
+    has_notice(&restart("names:", "all:"), &["would lose these views: names", "`conflux upgrade APP.js --force`"]);
 
     // Open effects are a passing reason, also across a restart.
     let without_effects = || restart("export const effects", "const effects");

@@ -77,7 +77,7 @@ kinds! {
     /// The node cannot carry out a purge.
     Purge "purge": "Remove the cause. The node then purges by itself.",
     /// The cluster has refused the code that its nodes were restarted with.
-    Deploy "deploy": "Confirm the change with `conflux upgrade`, or deploy the previous code again.",
+    Deploy "deploy": "Confirm the change with `conflux upgrade APP.js --force`, or deploy the previous code again.",
     /// The node was started with other code than the cluster runs.
     Code "code": "Restart all nodes with the code that the cluster should run. `conflux upgrade --list` shows what it runs.",
     /// The node was started as a learner, but has a vote.

@@ -200,7 +200,7 @@ fn alarms_if_idle<M: 'static>(mut agenda: Agenda<M>) -> Option<Alarms> {
     (agenda.is_empty() && !has_users).then(|| alarms(wake.as_ref(), presence.as_ref()))
 }
 
-const IF_INTENDED: &str = "If that is intended, upgrade with `conflux upgrade APP.js`";
+const IF_INTENDED: &str = "If that is intended, upgrade with `conflux upgrade APP.js --force`";
 
 /// Why the leader refuses an upgrade after trying it on sleeping rooms.
 #[derive(Debug, thiserror::Error)]

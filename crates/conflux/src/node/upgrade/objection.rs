@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use conflux_core::text::TIME_LIMIT_WORDS;
 
-const BY_COMMAND: &str = "upgrade with `conflux upgrade APP.js`";
+/// The start of the advice to confirm a finding.
+const BY_COMMAND: &str = "upgrade with `conflux upgrade APP.js";
 
 /// Makes the dry run of an upgrade to some code. Slow.
 pub(crate) type Examiner = Arc<dyn Fn(&[u8]) -> Option<Objection> + Send + Sync>;
@@ -26,7 +27,7 @@ impl Objection {
     /// For a finding about the new code.
     pub(crate) fn to_code(why: &str) -> Objection {
         let stop = if why.ends_with('?') { "" } else { "." };
-        Objection::to_failure(format!("{why}{stop} If this is intended, {BY_COMMAND}"))
+        Objection::to_failure(format!("{why}{stop} If this is intended, {BY_COMMAND} --force`"))
     }
 
     /// For code that fails. A time limit says nothing about the code, because the machine may have been busy.
@@ -37,6 +38,6 @@ impl Objection {
     /// For a refusal by the leader. After a dry run without findings, only a loss that needs the command is lasting.
     pub(crate) fn to_refusal(text: String, was_examined: bool) -> Objection {
         let failure = Objection::to_failure(text);
-        Objection { is_passing: failure.is_passing || (was_examined && !failure.text.ends_with(BY_COMMAND)), ..failure }
+        Objection { is_passing: failure.is_passing || (was_examined && !failure.text.contains(BY_COMMAND)), ..failure }
     }
 }
