@@ -35,6 +35,7 @@ export const UNIT = '/etc/systemd/system/conflux.service'
 export const OPERATORS = '127.0.0.1:8001'
 /** The node's private directory, in the home of the user conflux. */
 export const SECRETS = '/var/lib/conflux/.local/state/conflux'
+export const TOKEN = `${SECRETS}/${OPERATORS.replace(':', '-')}.token`
 export const LOCAL_URL = 'http://127.0.0.1:3001'
 export const HEADER = '# `conflux deploy` writes this file, and overwrites any change.'
 

@@ -1,6 +1,6 @@
 // Brings a machine to the point where it could run a release. None of this affects a running node, and all of it can be repeated.
 
-import { HOME, KEY, SECRETS, flagsOf, inRelease, written } from './layout.js'
+import { HOME, KEY, flagsOf, inRelease, written } from './layout.js'
 import { INSTALL_FILE } from './packages.js'
 import { indented, refuse, step } from './report.js'
 
@@ -109,11 +109,6 @@ printf '\\0'; cat /etc/conflux/ca.pem; printf '\\0'; cat /etc/conflux/ca-key.pem
   return { authority, authorityKey }
 }
 
-/** Gives all machines the same token for `/metrics`, so that one job of Prometheus can scrape them. Every machine has the authority's key. */
-const WRITE_METRICS_TOKEN = `
-{ echo metrics; cat /etc/conflux/ca-key.pem; } | sha256sum | cut -c1-64 |
-  runuser -u conflux -- sh -ec 'umask 077; mkdir -p ${SECRETS}; cd ${SECRETS}; cat > metrics.new; sync metrics.new; mv metrics.new metrics.token'`
-
 /** Like `Promise.all`, but lets all work end before it reports a failure. @template T @param {Promise<T>[]} work */
 export const allEnded = (work) => Promise.allSettled(work).then(() => Promise.all(work))
 
@@ -135,7 +130,6 @@ export async function prepare(cluster, all, release) {
   for (const { machine, hasData, authority } of all) {
     if (!hasData || authority === '') shared = await issueCertificate(machine, release.id, shared)
   }
-  await allEnded(all.map(({ machine }) => machine.run('write the token for metrics', WRITE_METRICS_TOKEN)))
   const check = (/** @type {Machine} */ machine) =>
     machine.attempt(`${inRelease(release.id)} start ${flagsOf(cluster, machine)} --check`)
   const checks = await step('checking the settings of each node', () =>

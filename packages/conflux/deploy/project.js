@@ -136,6 +136,9 @@ export function readProject() {
   if (app === undefined || path.isAbsolute(app))
     refuse('conflux.toml must name the container by a relative path, as in app = "src/app.ts"')
   const variables = variablesOf(site)
+  const opening = "would open the operators' port to every program on the machines"
+  if (/^\s*open-http\s*=\s*true/m.test(config)) refuse(`remove open-http from conflux.toml: it ${opening}`)
+  if (variables.CONFLUX_OPEN_HTTP === '1') refuse(`move CONFLUX_OPEN_HTTP to .env.development: it ${opening}`)
   const missing = ['AWS_ACCESS_KEY_ID', 'AWS_SECRET_ACCESS_KEY'].filter((name) => !variables[name])
   if (keep && keep.startsWith('s3:') && missing.length > 0)
     refuse(`the machines need credentials for ${keep}: put ${missing.join(' and ')} into .env.production`)

@@ -3,7 +3,7 @@
 import { createHash } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { historyOf } from './history.js'
-import { HOME, KEY, UNIT, caddyfileOf, inRelease, unitOf, written } from './layout.js'
+import { HOME, KEY, SECRETS, TOKEN, UNIT, caddyfileOf, inRelease, unitOf, written } from './layout.js'
 import { quoted } from './machine.js'
 import { allEnded } from './prepare.js'
 import { indented, refuse, say, step } from './report.js'
@@ -22,12 +22,18 @@ const TROUBLE_WAIT_MS = 5000
 /** Identifies everything that a node reads when it starts. @param {string[]} parts */
 const fingerprintOf = (...parts) => createHash('sha256').update(parts.join('\0')).digest('hex')
 
+/** Gives all machines the same token for `/metrics`, so that one job of Prometheus can scrape them. Every machine has the authority's key. */
+const WRITE_METRICS_TOKEN = `
+{ echo metrics; cat /etc/conflux/ca-key.pem; } | sha256sum | cut -c1-64 |
+  runuser -u conflux -- sh -ec 'umask 077; mkdir -p ${SECRETS}; cd ${SECRETS}; cat > metrics.new; sync metrics.new; mv metrics.new metrics.token'`
+
 /** Returns the script that starts a node with a release. @param {Cluster} cluster @param {Machine} machine @param {string} release @param {string} [unit] */
 export function startScript(cluster, machine, release, unit = unitOf(cluster, machine)) {
   return `
 rm -f ${HOME}/running
 ${cluster.key === '' ? '' : written(KEY, cluster.key, 'conflux')}
 ${written('/etc/conflux/generation', cluster.generation)}
+${WRITE_METRICS_TOKEN}
 ${written(UNIT, unit)}
 ln -sfn releases/${release} ${HOME}/current.new
 mv -T ${HOME}/current.new ${HOME}/current
@@ -94,7 +100,9 @@ async function upgradeCommand(machines, release) {
       .flatMap(({ voters, learners }) => voters.concat(learners))
       .filter((id) => all.every((status) => status.id !== id)),
   )
-  return `${inRelease(release)} upgrade${down.size === 0 ? '' : ` --without ${quoted([...down].join())}`}`
+  // The release brings its own conflux. Before 0.2.0, that does not find the token of a newer node.
+  const token = `$([ ! -e ${TOKEN} ] || echo --token-file ${TOKEN})`
+  return `${inRelease(release)} upgrade ${token}${down.size === 0 ? '' : ` --without ${quoted([...down].join())}`}`
 }
 
 /**

@@ -1,7 +1,7 @@
 // Asks a machine what it has, and how its node is. Nothing here changes it.
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import { DATA, HEADER, HOME, KEY, OPERATORS, SECRETS, UNIT, usersOf } from './layout.js'
+import { DATA, HEADER, HOME, KEY, OPERATORS, TOKEN, UNIT, usersOf } from './layout.js'
 import { indented, refuse, say } from './report.js'
 
 /** @typedef {import('./machine.js').Machine} Machine */
@@ -16,7 +16,7 @@ const CURL = 'curl --silent --fail --globoff --noproxy "*" --max-time 5'
 
 /** Returns a command that asks the operators' port. The token goes through a pipe, because all users can see arguments. @param {string} route */
 const askNode = (route) =>
-  `runuser -u conflux -- sed 's/^/Authorization: Bearer /' ${SECRETS}/${OPERATORS.replace(':', '-')}.token | ${CURL} --header @- http://${OPERATORS}${route}`
+  `runuser -u conflux -- sed 's/^/Authorization: Bearer /' ${TOKEN} | ${CURL} --header @- http://${OPERATORS}${route}`
 
 /** The command that prints each fact. */
 const FACTS = {
