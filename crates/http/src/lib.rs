@@ -103,6 +103,8 @@ mod www;
 pub use protocol::assets::{CLIENT_JS, OPENAPI, STORE_JS, USERS_JS, USERS_OFFLINE_JS};
 pub use protocol::json;
 #[doc(hidden)]
+pub use protocol::project;
+#[doc(hidden)]
 pub use server::resources;
 
 pub use auth::guard::guard;

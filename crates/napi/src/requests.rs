@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use conflux::metrics::EffectMetrics;
 use conflux::{Event, Index, JsonNode, Metrics, Node, PastOutcome, RequestId, RoomName, Subscription};
 use conflux_http::functions::{Functions, PrivateSocket};
+use conflux_http::project::RunningNodes;
 use conflux_http::{
     Access, MemberReport, NodeReport, Options, OwnerToken, ServeError, Tokens, router, serve, with_pages_except,
 };
@@ -335,7 +336,8 @@ impl OpenNode {
         }
         let token = matches!(options.access, Access::Owner).then(OwnerToken::text);
         let file = token.map(|_| OwnerToken::publish(address)).transpose().map_err(|error| error.to_string())?;
-        let closed = self.closed().map(|()| drop(file));
+        let announcement = RunningNodes::announce_other(Path::new("."), address);
+        let closed = self.closed().map(|()| drop((file, announcement)));
         self.run_server(address, token, async move { serve(listener, routes, &options, closed).await })
     }
 

@@ -5,6 +5,7 @@ import fs from 'node:fs'
 import { createServer } from 'node:http'
 import path from 'node:path'
 import { test } from 'node:test'
+import { fileURLToPath } from 'node:url'
 import conflux from 'conflux'
 import { freePort, launch } from 'conflux/testing'
 import { WebSocket } from 'ws'
@@ -35,9 +36,9 @@ function userWith(t, files = {}) {
   const started = []
   t.after(() => Promise.all(started.map((program) => program.stop())))
 
-  function start(args, { folder = '.', env } = {}) {
+  function start(args, { folder = '.', env, program } = {}) {
     const cwd = path.join(programs.directory, folder)
-    started.push(launch(args, { cwd, env: { HOME: programs.directory, ...env } }))
+    started.push(launch(args, { program, cwd, env: { HOME: programs.directory, ...env } }))
     return started.at(-1)
   }
 
@@ -160,7 +161,7 @@ test('a node with default access', async (t) => {
     assert.ok(!fs.existsSync(path.join(user.secrets, `127.0.0.1-${second.port}.token`)))
   })
 
-  await t.test('prints a link that opens the devtools', async () => {
+  await t.test('prints a link that opens the devtools', async (t) => {
     const page = await newPage(t)
     const shows = (text) => page.waitForFunction((it) => document.body.innerText.includes(it), WAIT, text)
     await page.goto(`${origin}/devtools/`)
@@ -193,6 +194,42 @@ test('a node and a command agree without any variable', async (t) => {
   const state = bare(['state', '--at', origin])
   assert.equal(await state.ended, 0, state.log)
   await node.stop('SIGTERM')
+})
+
+test('a log that other users can read gets no token', async (t) => {
+  const user = userWith(t)
+  const command = [built('conflux'), 'node', 'app.js', ...ALONE, '--in-memory', '--http', '127.0.0.1:0']
+  async function linkIn(name, umask) {
+    const node = user.start(['-c', `umask ${umask}; exec "$@" 2>${name}`, 'sh', ...command], {
+      program: 'sh',
+    })
+    const file = path.join(user.programs.directory, name)
+    const [, link] = await node.until(
+      () => fs.existsSync(file) && /devtools: (.+)\n/.exec(fs.readFileSync(file, 'utf8')),
+      WAIT,
+    )
+    await node.stop('SIGTERM')
+    return link
+  }
+  assert.match(await linkIn('enclosed.log', '022'), /#token=/)
+  fs.chmodSync(user.programs.directory, 0o755)
+  assert.match(await linkIn('private.log', '077'), /#token=/)
+  // Only the folders above the test's directory decide whether others can reach this file.
+  const isReachable = fs.realpathSync(user.programs.directory).startsWith('/tmp/conflux-programs-')
+  if (isReachable)
+    assert.match(await linkIn('shared.log', '022'), /devtools\/ \(`conflux token` prints its token\)$/)
+})
+
+test('a directory for secrets that others can enter is reported', async (t) => {
+  const user = userWith(t)
+  const { origin } = await user.serveAlone()
+  fs.chmodSync(user.secrets, 0o750)
+  const node = ['node', 'app.js', ...ALONE, '--in-memory', '--http', '127.0.0.1:0']
+  for (const args of [['state', '--at', origin], ['token', '--at', origin], node]) {
+    const { status, log } = await user.run(args)
+    assert.equal(status, 2, log)
+    assert.ok(log.includes(user.secrets) && log.includes('chmod -R go='), log)
+  }
 })
 
 test('a flag or a variable opens the port', async (t) => {
@@ -269,6 +306,46 @@ test("a command asks its project's node, and never another project's", async (t)
   }
   await user.serve(['--http', '127.0.0.1:0'], { folder: 'copy' })
   assert.match((await stateIn('copy')).log, /of the copy/)
+})
+
+test('a command avoids a node that another folder has started in any way', async (t) => {
+  const ports = [await freePort(), await freePort(), await freePort()]
+  const user = userWith(t, {
+    'shop/app.js': appWith('of the shop'),
+    'shop/prod.toml': configWith(`127.0.0.1:${ports[1]}`),
+    'shop/main.cjs': `require(${JSON.stringify(fileURLToPath(new URL('..', import.meta.url)))})({
+      id: 'a', clusterSize: 1, channel: { name: 'memory' }, initialState: {}, mutations: { note() {} },
+    }).listen({ port: ${ports[2]} }).then(() => console.log('listening'))`,
+    'shop/inside/conflux.toml': configWith(`127.0.0.1:${ports[0]}`),
+    ...Object.fromEntries(ports.map((port) => [`${port}/conflux.toml`, configWith(`127.0.0.1:${port}`)])),
+  })
+  const inNode = user.start(['main.cjs'], { folder: 'shop', program: process.execPath })
+  await Promise.all([
+    user.serve(['app.js', ...ALONE, '--in-memory', '--http', `127.0.0.1:${ports[0]}`], { folder: 'shop' }),
+    user.serve(['--config', 'shop/prod.toml']),
+    inNode.prints(/listening/, WAIT),
+  ])
+  for (const port of ports) {
+    const { status, log } = await user.run(['perform', 'note', '"stray"'], { folder: `${port}` })
+    assert.equal(status, 2, log)
+    assert.match(log, /belongs to the project in \S+shop:/)
+  }
+  assert.match((await user.run(['state'], { folder: 'shop/inside' })).log, /\["of the shop"\]/)
+})
+
+test("the deploy refuses to open the operators' port", async (t) => {
+  const deploy = { site: 'https://shop.example', machines: { a: 'root@127.0.0.1' }, keep: false }
+  const project = { 'deploy.json': JSON.stringify(deploy), 'conflux.toml': 'app = "app.js"\n' }
+  const read = `import(${JSON.stringify(import.meta.resolve('../deploy/project.js'))}).then((it) => it.readProject())`
+  for (const [files, reason] of [
+    [{ '.env': 'CONFLUX_OPEN_HTTP=1\n' }, /move CONFLUX_OPEN_HTTP to .env.development/],
+    [{ 'conflux.toml': 'app = "app.js"\nopen-http = true\n' }, /remove open-http from conflux.toml/],
+  ]) {
+    const { log } = await userWith(t, { ...project, ...files }).run(['-e', read], {
+      program: process.execPath,
+    })
+    assert.match(log, reason)
+  }
 })
 
 test('a node refuses settings that would lose or split its state', async (t) => {

@@ -9,6 +9,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use crate::args::users::check_origins;
+use crate::process::log_access::is_log_shared;
 use crate::ui::exit::Refusal;
 
 pub(crate) struct HttpServer {
@@ -75,6 +76,7 @@ pub(crate) fn publish_token(access: &Access, address: SocketAddr) -> Result<Opti
 /// Returns the link to the devtools. A token is in the fragment, which a browser sends to no server.
 pub(crate) fn devtools_link(access: &Access, address: SocketAddr) -> String {
     match access {
+        Access::Owner if is_log_shared() => format!("http://{address}/devtools/ (`conflux token` prints its token)"),
         Access::Owner => format!("http://{address}/devtools/#token={}", OwnerToken::text()),
         _ => format!("http://{address}/devtools/"),
     }

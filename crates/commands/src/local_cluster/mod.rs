@@ -8,7 +8,6 @@ pub(crate) mod http;
 pub(crate) mod http_server;
 pub(crate) mod names;
 pub(crate) mod node_channel;
-pub(crate) mod project;
 pub(crate) mod resources;
 pub(crate) mod user_server;
 

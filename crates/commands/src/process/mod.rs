@@ -3,6 +3,7 @@
 pub(crate) mod git;
 pub(crate) mod interrupt;
 pub(crate) mod js;
+pub(crate) mod log_access;
 pub(crate) mod new_file;
 pub(crate) mod panic_hook;
 pub(crate) mod server;

@@ -16,20 +16,39 @@ use crate::base::text_file;
 /// The maximum size of a file that is read.
 const BYTES_MAX: u64 = 64 << 10;
 
-/// None of the user's directories for secrets can be used.
+/// The user's directory for secrets cannot be used.
 #[derive(Debug, thiserror::Error)]
-#[error(
-    "no directory that only this user can read is available ({}): set HOME to a directory that this user owns and can \
-     write to",
-    .0.iter().map(|(path, error)| format!("{}: {error}", path.display())).collect::<Vec<_>>().join("; ")
-)]
-pub struct NoPrivateDirectory(Vec<(PathBuf, io::Error)>);
+pub enum NoPrivateDirectory {
+    /// The directory exists, but it or the secret in it is unfit.
+    #[error("the directory for secrets, {}, cannot be used: {cause}", path.display())]
+    Refused {
+        /// The directory.
+        path: PathBuf,
+        /// The problem, and its remedy.
+        cause: io::Error,
+    },
+    /// No directory can be written. Each has its error.
+    #[error(
+        "no directory that only this user can read is available ({}): set HOME to a directory that this user owns and \
+         can write to",
+        .0.iter().map(|(path, error)| format!("{}: {error}", path.display())).collect::<Vec<_>>().join("; ")
+    )]
+    Unwritable(Vec<(PathBuf, io::Error)>),
+}
+
+/// Returns why the secrets in an existing directory of this user are ignored, if they are.
+#[must_use]
+pub fn refused_directory() -> Option<NoPrivateDirectory> {
+    private_directories().into_iter().find_map(|path| {
+        let cause = check_private(&path.symlink_metadata().ok()?).err()?;
+        Some(NoPrivateDirectory::Refused { path, cause })
+    })
+}
 
 /// Returns 256 random bits as hexadecimal digits.
 ///
 /// # Panics
 /// Panics if the operating system has no source of randomness.
-#[expect(clippy::disallowed_types, reason = "a secret must not follow from a seed")]
 #[must_use]
 pub fn random_secret() -> String {
     let mut bytes = [0_u8; 32];
@@ -181,7 +200,7 @@ impl Drop for Draft {
     }
 }
 
-/// Runs `operation` in the first of the directories that is private and in which it succeeds.
+/// Runs `operation` in the first of the directories in which the system allows it.
 fn in_first_directory<T>(
     directories: &[PathBuf],
     operation: impl Fn(&Path) -> io::Result<T>,
@@ -195,10 +214,15 @@ fn in_first_directory<T>(
     for directory in directories {
         match attempt(directory) {
             Ok(result) => return Ok(result),
+            // conflux itself has refused what it found. In the next directory, this process would get other secrets than
+            // those that already run.
+            Err(cause) if cause.raw_os_error().is_none() => {
+                return Err(NoPrivateDirectory::Refused { path: directory.clone(), cause });
+            }
             Err(error) => failures.push((directory.clone(), error)),
         }
     }
-    Err(NoPrivateDirectory(failures))
+    Err(NoPrivateDirectory::Unwritable(failures))
 }
 
 fn is_held(file: &File) -> bool {
@@ -215,7 +239,7 @@ fn open_private(path: &Path) -> io::Result<File> {
 fn read(file: &File) -> io::Result<String> {
     let text = text_file::text_of(&text_file::bytes_of(file, BYTES_MAX)?)?;
     match text.trim() {
-        "" => Err(io::Error::new(io::ErrorKind::InvalidData, "the file of the secret is empty")),
+        "" => Err(io::Error::new(io::ErrorKind::InvalidData, "a file in it is empty: remove that file")),
         secret => Ok(secret.to_owned()),
     }
 }
@@ -253,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn open_directories_and_links_are_not_used() {
+    fn open_directories_and_links_are_reported() {
         let home = tempfile::tempdir().expect("there is a place");
         let [open, link, private] = ["open", "link", "private"].map(|name| home.path().join(name));
         fs::create_dir(&open).expect("the home is ours");
@@ -261,8 +285,11 @@ mod tests {
         create_private_directory(&private).expect("the home is ours");
         symlink(&private, &link).expect("the home is ours");
         let choose = |directories: &[PathBuf]| in_first_directory(directories, |directory| Ok(directory.to_owned()));
-        let error = choose(&[open.clone(), link.clone()]).expect_err("neither is private").to_string();
-        assert!(error.contains("open: other users have access (mode 755)") && error.contains("set HOME"), "{error}");
-        assert_eq!(choose(&[open, link, private.clone()]).expect("the last is private"), private);
+        for (refused, remedy) in [(open, "(mode 755): run `chmod -R go=`"), (link, "symbolic link")] {
+            let error = choose(&[refused.clone(), private.clone()]).expect_err("it is not private").to_string();
+            assert!(error.contains(&refused.display().to_string()) && error.contains(remedy), "{error}");
+        }
+        let unwritable = PathBuf::from("/dev/null/secrets");
+        assert_eq!(choose(&[unwritable, private.clone()]).expect("the last is private"), private);
     }
 }

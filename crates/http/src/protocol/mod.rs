@@ -5,6 +5,7 @@ pub(crate) mod event_id;
 #[doc(hidden)]
 pub mod json;
 pub(crate) mod owner_token;
+pub mod project;
 pub(crate) mod refusals;
 pub(crate) mod repair;
 pub(crate) mod response;

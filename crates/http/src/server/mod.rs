@@ -11,6 +11,7 @@ use std::collections::VecDeque;
 use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -35,6 +36,7 @@ use tower_service::Service;
 use crate::config::options::{Access, Limits, Options};
 use crate::config::proxies::Proxies;
 use crate::protocol::owner_token::OwnerToken;
+use crate::protocol::project::RunningNodes;
 use crate::protocol::refusals;
 use crate::protocol::response::Refused;
 use crate::server::header_timeout::HeadTimer;
@@ -134,6 +136,7 @@ pub(crate) async fn serve_port(
     }
     let needs_file = matches!(options.access, Access::Owner) && !OwnerToken::is_published(address);
     let token_file = needs_file.then(|| OwnerToken::publish(address)).transpose()?;
+    let announcement = needs_file.then(|| RunningNodes::announce_other(Path::new("."), address));
     let limits = &options.limits;
     let places = Arc::new(Semaphore::new(limits.connections_max.clamp(1, Semaphore::MAX_PERMITS)));
     let (end, ending) = watch::channel(false);
@@ -192,7 +195,7 @@ pub(crate) async fn serve_port(
             }
         }
     }
-    drop(token_file);
+    drop((token_file, announcement));
     drop(listener);
     end.send_replace(true);
     let all = async { while connections.join_next().await.is_some() {} };

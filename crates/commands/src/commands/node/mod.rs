@@ -15,9 +15,11 @@ use std::time::Duration;
 use conflux::channel::ChannelError;
 use conflux::disk::DiskError;
 use conflux::keep::{ContinuousBackup, format_time};
+use conflux::private_files::HeldSecret;
 use conflux::status::{NOTICES, Role, Status};
 use conflux::{JsonNode, Node, NodeBuilder, OpenError};
 use conflux_core::Container;
+use conflux_http::project::{Runner, RunningNodes, url_of};
 use conflux_http::resources::Memory;
 use conflux_http::users::{Certificate, UserOptions};
 use conflux_http::{Access, Limits, Options, Tokens};
@@ -37,7 +39,6 @@ use crate::container::factory::Factory;
 use crate::local_cluster::container_files::unpublished;
 use crate::local_cluster::http_server::{HttpServer, access, check_www, local_access};
 use crate::local_cluster::node_channel::NodeChannel;
-use crate::local_cluster::project::{Runner, RunningNodes, reachable};
 use crate::local_cluster::user_server::{UserServer, check_public, check_views};
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::{LogMode, say, tell};
@@ -167,9 +168,7 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: NodeSettings) -> Resul
         HttpServer::serve(listener, address, options, www, private)
     });
     let http = http.transpose()?;
-    let _announcement = http.as_ref().zip(settings.project_folder()).and_then(|(http, folder)| {
-        RunningNodes::announce(folder, Runner::Node, vec![format!("http://{}", reachable(http.address))])
-    });
+    let _announcement = http.as_ref().and_then(|http| announce(&settings, http.address));
     let Some(node) = open(&factory, &settings, &loaded, &channel, http.as_ref(), &mut signals).await? else {
         end(&settings.id, close::<F::Container>(&settings.id, None, &channel, http, None), &mut signals).await;
         return Ok(Exit::Good);
@@ -228,6 +227,16 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: NodeSettings) -> Resul
     end(id, close(id, Some(&node), &channel, http, users), &mut signals).await;
     // If the node stopped by itself, the exit status must tell its supervisor.
     Ok(if is_reported { Exit::Good } else { Exit::BadLines })
+}
+
+/// Lets the commands of this user know which folder the node at `address` belongs to.
+fn announce(settings: &NodeSettings, address: SocketAddr) -> Option<HeldSecret> {
+    if let Some(folder) = settings.project_folder() {
+        return RunningNodes::announce(folder, Runner::Node, vec![url_of(address)]);
+    }
+    // A service may have any working directory, so a configuration file says more.
+    let file = settings.file.as_ref().and_then(|file| std::path::absolute(file).ok());
+    RunningNodes::announce_other(file.as_deref().and_then(Path::parent).unwrap_or(Path::new(".")), address)
 }
 
 /// Awaits `closing`, but gives up after `END_MAX` or on a second signal. Answered calls are on disk either way.

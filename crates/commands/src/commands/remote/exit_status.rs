@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use conflux::private_files::refused_directory;
 use conflux::text::one_line;
 use conflux_core::room_access::NEEDS_ROOM;
 use conflux_http::client::{ClientError, Performed};
@@ -87,6 +88,7 @@ pub(super) fn error_message(error: &ClientError) -> String {
             }
             "never_proposed" => format!("never proposed: {}", refusal.message),
             "not_held" => format!("{address}: {}", refusal.message),
+            "unauthorized" if let Some(why) = refused_directory() => format!("{address} needs a token, and {why}"),
             "unauthorized" => format!("{address}: {}; pass a token with --token-file", refusal.message),
             // A path in the address is valid only if an application mounts conflux there.
             "no_such_path" => format!(
@@ -114,7 +116,7 @@ pub(super) fn error_message(error: &ClientError) -> String {
                 Some(address) => format!("conflux.toml has {address}"),
                 None => "conflux node ... --http HOST:PORT".into(),
             };
-            format!("{error}; set --at or {VARIABLE} to a node's HTTP address ({source})")
+            format!("{error}; start the node, or set --at or {VARIABLE} to a node's HTTP address ({source})")
         }
         error => error.to_string(),
     }

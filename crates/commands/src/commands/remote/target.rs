@@ -6,13 +6,14 @@ use std::sync::Once;
 
 use clap::Args;
 use conflux::address;
+use conflux::private_files::refused_directory;
 use conflux_core::RoomName;
 use conflux_http::client::Client;
+use conflux_http::project::{CONFIG_FILE, Runner, RunningNodes, project_folder, reachable, url_of, working_directory};
 use conflux_http::{OwnerToken, Tokens};
 
 use crate::args::values::path;
 use crate::commands::node::ConfiguredPort;
-use crate::local_cluster::project::{CONFIG_FILE, Runner, RunningNodes, project_folder, reachable, working_directory};
 use crate::ui::exit::Refusal;
 use crate::ui::output::tell;
 
@@ -67,6 +68,9 @@ impl At {
         let client = self.client()?;
         let found = || client.addresses().find_map(OwnerToken::find).map(|found| found.token);
         self.token()?.or_else(found).ok_or_else(|| {
+            if let Some(why) = refused_directory() {
+                return Refusal::new(why);
+            }
             Refusal::new(format!(
                 "no node of this user has created a token for {}: start the node, or run this command as the node's user. A \
                  node with --token-file or --open-http creates no token",
@@ -115,7 +119,35 @@ fn default_target() -> Result<Target, Refusal> {
         return project_target(folder, &running);
     }
     let of_dev = urls_of(&running, &here, Runner::Dev);
-    Ok(Target { addresses: if of_dev.is_empty() { vec![ADDRESS.to_owned()] } else { of_dev }, token_file: None })
+    if !of_dev.is_empty() {
+        return Ok(Target { addresses: of_dev, token_file: None });
+    }
+    let addresses = vec![ADDRESS.to_owned()];
+    refuse_foreign(&running, &addresses, |nodes| are_nested(&nodes.folder, &here))?;
+    Ok(Target { addresses, token_file: None })
+}
+
+/// Fails if the nodes at one of the URLs do not belong to the command's folder.
+fn refuse_foreign(
+    running: &[RunningNodes],
+    urls: &[String],
+    is_own: impl Fn(&RunningNodes) -> bool,
+) -> Result<(), Refusal> {
+    for nodes in running.iter().filter(|nodes| !is_own(nodes)) {
+        if let Some(url) = nodes.urls.iter().find(|url| urls.contains(url)) {
+            return Err(Refusal::new(format!(
+                "the node at {url} belongs to the project in {}: pass --at with the address of the node that you mean, and \
+                 give each project a port of its own",
+                nodes.folder.display()
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Whether one folder is the other, or is inside it.
+fn are_nested(one: &Path, other: &Path) -> bool {
+    one.starts_with(other) || other.starts_with(one)
 }
 
 /// Returns a project's running nodes, or else those of its `conflux dev`, or else the address in its configuration.
@@ -142,14 +174,11 @@ fn project_target(folder: &Path, running: &[RunningNodes]) -> Result<Target, Ref
             file.display()
         )));
     };
-    if let Some(other) = running.iter().find(|nodes| nodes.urls.iter().any(|url| configured.contains(url))) {
-        return Err(Refusal::new(format!(
-            "the node at {http} belongs to the project in {}: start this project's node with another `http` in {}, or \
-             pass --at {http} to ask that node",
-            other.folder.display(),
-            file.display()
-        )));
-    }
+    // A folder with a configuration of its own is another project, even inside this one.
+    let is_own = |nodes: &RunningNodes| {
+        nodes.folder == folder || are_nested(&nodes.folder, folder) && !nodes.folder.join(CONFIG_FILE).exists()
+    };
+    refuse_foreign(running, &configured, is_own)?;
     let address = http.parse().map_or(http, |listener| reachable(listener).to_string());
     Ok(Target { addresses: vec![address], token_file })
 }
@@ -164,5 +193,5 @@ fn urls_of(running: &[RunningNodes], folder: &Path, runner: Runner) -> Vec<Strin
 /// Returns the URLs that a node with this `http` may have announced.
 fn urls_at(http: &str) -> Vec<String> {
     let listeners = http.to_socket_addrs().into_iter().flatten();
-    listeners.map(|listener| format!("http://{}", reachable(listener))).collect()
+    listeners.map(url_of).collect()
 }

@@ -29,11 +29,11 @@ pub(crate) fn private_directories() -> Vec<PathBuf> {
 pub(crate) fn check_private(metadata: &Metadata) -> io::Result<()> {
     let mode = metadata.mode() & 0o777;
     let problem = if metadata.is_symlink() {
-        "it is a symbolic link".to_owned()
+        "it is a symbolic link: remove the link".to_owned()
     } else if metadata.uid() != rustix::process::geteuid().as_raw() {
-        format!("it belongs to the user {}", metadata.uid())
+        format!("it belongs to the user {}: remove it, or set HOME to a directory of your own", metadata.uid())
     } else if mode & 0o077 != 0 {
-        format!("other users have access (mode {mode:o})")
+        format!("other users have access (mode {mode:o}): run `chmod -R go=` on the directory")
     } else {
         return Ok(());
     };

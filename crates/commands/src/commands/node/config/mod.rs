@@ -10,6 +10,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use conflux::text::trimmed;
+use conflux_http::project::CONFIG_FILE;
 
 pub(crate) use self::arguments::NodeArguments;
 use self::arguments::missing;
@@ -24,7 +25,6 @@ use crate::args::timing::Timing;
 use crate::args::users::UserSettings;
 use crate::args::values::{meet, socket};
 use crate::local_cluster::http_server::check_web_options;
-use crate::local_cluster::project::CONFIG_FILE;
 use crate::ui::exit::Refusal;
 
 /// The settings of `node`, merged from the command line and the configuration file.
