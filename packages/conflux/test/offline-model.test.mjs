@@ -57,7 +57,7 @@ const BUGS = {
   ],
   'a call gets its time when it is created': [
     'offline/record.js',
-    'push({ number, tag, body })',
+    'push({ number, tag, body, isHeld })',
     "push({ number, tag, body, since: '1-0' })",
     /before it could leave/,
   ],

@@ -46,9 +46,16 @@ function memory() {
   })
 }
 
-const withOutbox = () => ({
-  offline: offline({ user: () => 'anna', storage: memory(), methods: { add: {} } }),
+const withOutbox = (storage = memory()) => ({
+  offline: offline({ user: () => 'anna', storage, methods: { add: {} } }),
 })
+
+/** Makes the token function wait. Returns the function that ends this. */
+function delayToken(page) {
+  const { promise, resolve } = Promise.withResolvers()
+  page.fault = () => promise.then(() => tokenOf(claimsOf(page.user)))
+  return resolve
+}
 
 test('a page does nothing as its previous user', async (t) => {
   const programs = new Programs(t, { 'app.js': APP, 'server.mjs': SERVER, key: LOGIN.secret })
@@ -149,8 +156,10 @@ test('a page does nothing as its previous user', async (t) => {
       assert.equal(page.errors[0].message, 'login required')
       const waiting = page.room.perform('add', ['kept'])
       await programs.until(() => page.me.get() === undefined)
+      assert.equal(page.client.hasLostUser(), true)
       page.fault = null
       await waiting
+      assert.equal(page.client.hasLostUser(), false)
       assert.deepEqual(await page.calls(), ['login:anna kept'])
     },
   )
@@ -187,6 +196,76 @@ test('a page does nothing as its previous user', async (t) => {
       assert.deepEqual(await page.room.query('calls'), ['login:anna from Anna'])
     },
   )
+
+  /** Signs Ben in, and then Anna again. The calls that the page has made meanwhile must have failed. */
+  async function assertFailsForBen(page, count) {
+    await programs.until(() => page.client.caller === 'login:ben')
+    page.user = 'anna'
+    await page.client.reconnect()
+    await page.room.enqueue('add', ['from Anna'])
+    assert.deepEqual(await page.room.query('calls'), ['login:anna from Anna'])
+    const errors = page.client.outbox.failed.map(({ error }) => error)
+    assert.deepEqual(
+      errors.map(({ code }) => code),
+      Array(count).fill('never_proposed'),
+    )
+    assert.ok(errors.every((error) => page.errors.includes(error)))
+  }
+
+  // Each of these waits for a limit of the client.
+  await t.test('a call of the outbox waits for its check', { concurrency: true }, async (group) => {
+    await Promise.all([
+      group.test('it fails if a slow token names another user, and no other tab sends it', async () => {
+        const storage = memory()
+        const [page, tab] = [
+          await annasPage(undefined, withOutbox(storage)),
+          await annasPage(undefined, withOutbox(storage)),
+        ]
+        const answer = delayToken(page)
+        page.user = 'ben'
+        await page.room.enqueue('add', ['from Ben'])
+        await tab.room.enqueue('add', ['from the tab'])
+        assert.equal(tab.client.outbox.waiting.length, 2)
+        assert.deepEqual(await page.calls(), [])
+        answer()
+        await assertFailsForBen(page, 1)
+      }),
+
+      group.test('it fails if the function throws, and then names another user', async () => {
+        const page = await annasPage(undefined, withOutbox())
+        page.fault = () => Promise.reject(new Error('login required'))
+        await page.room.enqueue('add', ['while connected'])
+        await programs.until(() => page.client.status() === 'offline')
+        await page.room.enqueue('add', ['while offline'])
+        Object.assign(page, { user: 'ben', fault: null })
+        await assertFailsForBen(page, 2)
+      }),
+
+      group.test("it is sent after an outage of the token's server", async () => {
+        const page = await annasPage(undefined, withOutbox())
+        page.fault = () => Promise.reject(new Error('unavailable'))
+        await page.room.enqueue('add', ['first'])
+        await programs.until(() => page.client.status() === 'offline')
+        await page.room.enqueue('add', ['second'])
+        assert.deepEqual(await page.calls(), [])
+        page.fault = null
+        assert.deepEqual(await page.room.query('calls'), ['login:anna first', 'login:anna second'])
+      }),
+
+      group.test('it is stored before the token comes, so the next page sends it', async () => {
+        const storage = memory()
+        const page = await annasPage(undefined, withOutbox(storage))
+        delayToken(page)
+        const stored = page.room.enqueue('add', ['last'])
+        await nextTask()
+        assert.match(await storage.get('conflux:outbox:"anna"'), /last/)
+        page.client.close()
+        await stored
+        await annasPage(undefined, withOutbox(storage))
+        assert.deepEqual(await page.calls(), ['login:anna last'])
+      }),
+    ])
+  })
 
   await t.test('a failed call of the outbox reaches onError, once', async () => {
     const page = await annasPage(undefined, withOutbox())

@@ -6,6 +6,7 @@ import { refusalOf } from '../users/errors.js'
 import { Outbox } from './outbox.js'
 import { fieldsOf, hasFailed, highest, isWaiting } from './record.js'
 import { Replays } from './replays.js'
+import { Tickets } from './tickets.js'
 import { Values } from './values.js'
 
 /** @typedef {import('../users/view.js').View} View */
@@ -21,6 +22,7 @@ import { Values } from './values.js'
 /**
  * @typedef {object} AccountOwner
  * @property {(record: import('./record.js').OutboxRecord) => void} prepare
+ * @property {import('../users/user-check.js').UserCheck} check
  * @property {() => void} onChange
  * @property {(error: ConfluxError) => void} onFailure gets the error of a call that this tab has known as waiting
  * @property {(error: unknown) => void} report
@@ -58,22 +60,44 @@ export class Account {
     this.name = name
     this.#settings = settings
     this.#owner = owner
+    this.tickets = new Tickets(owner.check)
     this.#replays = new Replays(owner.report)
     this.values = new Values(settings.storage, `conflux:values:${JSON.stringify(name)}`)
     this.outbox = new Outbox(settings.storage, `conflux:outbox:${JSON.stringify(name)}`, {
-      prepare: owner.prepare,
+      prepare: (record) => {
+        this.tickets.failRefused(record)
+        owner.prepare(record)
+      },
       freeSpace: () => this.values.clear(),
       onChange: () => this.#update(),
     })
   }
 
-  /** Stores a call. Its prediction shows before that. @param {string} body @param {import('./outbox.js').Change['veto']} veto */
-  enqueue(body, veto) {
+  /** Stores a call. Its prediction shows before that. @param {string} body @param {number} ticket @param {boolean} isHeld */
+  enqueue(body, ticket, isHeld) {
     this.isForgotten = false
-    const added = { number: Infinity, tag: randomHex(6), body }
-    const stored = this.outbox.change({ added, veto, creates: true })
+    const added = { number: Infinity, tag: randomHex(6), body, isHeld: isHeld || undefined }
+    this.tickets.set(added.tag, ticket)
+    const stored = this.outbox.change({ added, creates: true })
     this.#update()
-    return stored
+    return { tag: added.tag, stored }
+  }
+
+  /** Fails a call that another user may have made. @param {string} tag */
+  refuse(tag) {
+    this.tickets.refuse(tag)
+    void this.outbox.tryChange()
+  }
+
+  /** Removes such a call, because `enqueue` reports it. Resolves with `false` if it stays, because another tab has sent it or the storage fails. @param {string} tag */
+  async withdraw(tag) {
+    this.tickets.refuse(tag)
+    await this.outbox.tryChange({
+      apply(record) {
+        record.calls = record.calls.filter((call) => call.tag !== tag || call.since !== undefined)
+      },
+    })
+    return !this.outbox.record?.calls.some((call) => call.tag === tag)
   }
 
   /** Removes a failed call. @param {unknown} listed */
@@ -186,6 +210,7 @@ export class Account {
   /** Takes in a change of the outbox. */
   #update() {
     const { record, unstored, lost } = this.outbox
+    this.tickets.prune(this.outbox)
     if (record?.id !== this.#recordId) {
       this.#recordId = record?.id
       this.#known = new WeakMap()

@@ -17,7 +17,8 @@ import { STORAGE_MS_MAX, inTime } from './storage.js'
  * @property {import('../users/views.js').Views} views
  * @property {{ clockOffset: number }} clock
  * @property {() => string | null} caller returns the user whose values the views have from a node
- * @property {() => Promise<boolean> | null} checkUser resolves with `false` if the token function names another user. Returns `null` if there is nothing to wait for
+ * @property {import('../users/user-check.js').UserCheck} check
+ * @property {() => string | null} suspect returns the user whom the token function has stopped naming, until the next `welcome`
  * @property {() => void} hide drops those values
  * @property {() => void} show brings the views up to date
  * @property {() => void} reopen replaces the socket
@@ -27,7 +28,9 @@ import { STORAGE_MS_MAX, inTime } from './storage.js'
 /** @param {string} message */
 const unauthorized = (message) => new ConfluxError(message, 'unauthorized')
 
-/** A new call waits this long for the token function. After that, as without a network, the option `user` alone names its owner. */
+/** @typedef {{ caller: string, ticket: number, end: (isOtherUser: boolean) => void }} Doubt a new call that `caller` may not have made */
+
+/** `enqueue` waits this long for the check of its user, so that a sign-out after it does not fail the call. */
 const CHECK_MS_MAX = 2000
 
 export class Device {
@@ -51,6 +54,8 @@ export class Device {
   #isKeptGuest = false
   /** The waits for earlier calls, each with the function that says whether it is over. @type {Map<() => void, () => boolean>} */
   #waits = new Map()
+  /** @type {Set<Doubt>} */
+  #doubts = new Set()
   /** @type {(() => void) | undefined} */
   #stopWatching
 
@@ -59,6 +64,7 @@ export class Device {
     this.#settings = settings
     this.#host = host
     this.#guest = new Guest(settings.storage, host.identity)
+    host.check.listeners.add(() => this.#onCheck())
     host.identity.accountNow = () => {
       this.followUser()
       return this.#account
@@ -114,6 +120,17 @@ export class Device {
     this.#stopWatching = undefined
     this.#flush()
     this.#endWaits(true)
+    this.#endDoubts(false)
+  }
+
+  /** Fails the new calls whose check has named another user. They would otherwise run at the previous user's next sign-in. */
+  onOtherUser() {
+    this.#endDoubts(true)
+  }
+
+  /** Without a network, the option `user` alone names the owner of a call. */
+  onLoss() {
+    if (this.#host.suspect() === null) this.#endDoubts(false)
   }
 
   /** Follows a sign-in or a sign-out. */
@@ -148,7 +165,7 @@ export class Device {
     const account = this.#account === tokenAccount ? this.#account : null
     this.#greeted = this.#host.connection.link
     this.#isKeptGuest = this.#guest.isKept
-    this.#sender = account && new Sender(this.#host.connection, account.outbox)
+    this.#sender = account && new Sender(this.#host.connection, account)
     this.#isStoring = false
     return { outboxId: this.#sender?.id }
   }
@@ -159,6 +176,7 @@ export class Device {
    * @param {{ caller: string, outbox?: number }} welcome @param {boolean} isGuest @param {boolean} isRenewal
    */
   welcome({ caller, outbox: last }, isGuest, isRenewal) {
+    this.#endDoubts(true, (doubt) => doubt.caller !== caller)
     const { clock, connection } = this.#host
     const { messageBytes } = connection.limits
     keepWelcome(this.#settings.storage, { clockOffset: clock.clockOffset, messageBytes })
@@ -218,9 +236,53 @@ export class Device {
     const body = JSON.stringify({ room, method, args })
     const error = sizeError(method, body, this.#host.connection.limits.messageBytes)
     if (error !== null) throw error
-    // The application may not have noticed the change either, so that `user` still names the previous user.
-    const check = this.#host.checkUser()?.then((isUnchanged) => (isUnchanged ? undefined : changed()))
-    return account.enqueue(body, check && inTime(check, CHECK_MS_MAX))
+    return this.#store(account, body, changed)
+  }
+
+  /**
+   * Stores a call at once, because the page may be left. The application may not have noticed a change of the user either, so that `user`
+   * still names the previous one. The call is therefore sent only after a check, and fails if that names another user.
+   *
+   * @param {Account} account @param {string} body @param {() => ConfluxError} changed
+   */
+  async #store(account, body, changed) {
+    const { check, connection, identity } = this.#host
+    const { isWelcomed } = connection
+    // Without a socket, `user` is believed, unless it names the user whom the token function has stopped naming.
+    const suspect = this.#host.suspect() === account.outbox.record?.caller ? this.#host.suspect() : null
+    const caller = isWelcomed ? (identity.confirmed?.caller ?? null) : suspect
+    const ticket = check.ticket()
+    const isHeld = caller !== null && !(isWelcomed && check.hasPassed(ticket))
+    const { tag, stored } = account.enqueue(body, ticket, isHeld)
+    if (!isHeld) return stored
+
+    /** @type {Promise<boolean>} */
+    const verdict = new Promise((end) => this.#doubts.add({ caller, ticket, end }))
+    const ending = async () => {
+      if (isWelcomed && (await inTime(verdict, CHECK_MS_MAX))) {
+        if (await account.withdraw(tag)) throw changed()
+      } else void verdict.then((isOtherUser) => isOtherUser && account.refuse(tag))
+    }
+    await Promise.all([stored, ending()])
+  }
+
+  #onCheck() {
+    const { check, connection, identity } = this.#host
+    if (!connection.isWelcomed) return
+    this.#endDoubts(
+      false,
+      ({ caller, ticket }) => check.hasPassed(ticket) && caller === identity.confirmed?.caller,
+    )
+    this.#sender?.onCheck()
+  }
+
+  /** @param {boolean} isOtherUser @param {(doubt: Doubt) => boolean} isEnded */
+  #endDoubts(isOtherUser, isEnded = () => true) {
+    for (const doubt of this.#doubts) {
+      if (!isEnded(doubt)) continue
+      this.#doubts.delete(doubt)
+      doubt.end(isOtherUser)
+    }
   }
 
   /** @param {unknown} call */
@@ -269,8 +331,11 @@ export class Device {
   #open(name) {
     const account = new Account(name, this.#settings, {
       prepare: (record) => account === this.#account && this.#sender?.prepare(record),
+      check: this.#host.check,
       onChange: () => account === this.#account && this.#onChange(account),
-      onFailure: (error) => account === this.#shown && this.#host.report(error),
+      // The page has another user by the time that a call fails as `never_proposed`. That error has no data of the previous one.
+      onFailure: (error) =>
+        (account === this.#shown || error.code === 'never_proposed') && this.#host.report(error),
       report: this.#host.report,
     })
     void account.outbox.tryChange()

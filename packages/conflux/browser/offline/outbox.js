@@ -20,7 +20,6 @@ import { ANSWER_MS_MAX, isFull } from './storage.js'
  * @typedef {object} Change
  * @property {(record: OutboxRecord) => void} [apply] may run twice, each time on a fresh record
  * @property {StoredCall} [added] a new call. Its number is `Infinity` until the record has given it one
- * @property {Promise<ConfluxError | undefined> | undefined} [veto] the change and all later ones wait for this. An error cancels the change
  * @property {boolean} [creates] whether a missing record is created
  * @property {string} [replaces] the id of a record that a new one replaces
  * @property {boolean} [deletes]
@@ -80,12 +79,10 @@ export class Outbox {
       // A deletion ends an update, so that it cannot swallow a later call.
       const count = this.#queue.findIndex((change) => change.deletes) + 1 || this.#queue.length
       const changes = this.#queue.splice(0, count)
-      for (const change of changes) if (change.veto) change.error = await change.veto
-      const allowed = changes.filter((change) => change.error === undefined)
       /** @type {ConfluxError | undefined} */
       let failure
       try {
-        this.#adopt(await this.#update(allowed), allowed)
+        this.#adopt(await this.#update(changes), changes)
       } catch (cause) {
         failure =
           cause instanceof ConfluxError ? cause : storageError(messageOf(cause) || String(cause), { cause })

@@ -8,6 +8,7 @@ import { CALLS_MAX, bytesOf, randomHex } from '../connection.js'
  * @property {number} number
  * @property {string} tag a random text that identifies the call before it has a number
  * @property {string} body the fields `room`, `method` and `args`, as a JSON object
+ * @property {boolean | undefined} [isHeld] whether its tab was still checking the token's user when it was made
  * @property {string} [since] the cluster's time before any tab first sent the call
  * @property {Outcome} [answer] absent while the call waits
  */
@@ -67,6 +68,9 @@ export function parsed(text) {
 /** @param {{ answer?: Outcome }} call */
 export const isWaiting = (call) => call.answer === undefined
 
+/** Whether a call waits, and no tab can have sent it. @param {StoredCall} call */
+export const isUnsent = (call) => isWaiting(call) && call.since === undefined
+
 /** @param {{ answer?: Outcome }} call */
 export const isDone = (call) => call.answer?.outcome === 'done'
 
@@ -85,10 +89,10 @@ export const bytesIn = ({ calls }) =>
 export const bytesOfCall = (body) => bytesOf(body) + CALL_BYTES
 
 /** Appends a call, and returns its number. @param {OutboxRecord} record @param {StoredCall} call */
-export function add(record, { tag, body }) {
+export function add(record, { tag, body, isHeld }) {
   const number = record.next
   record.next += 1
-  record.calls.push({ number, tag, body })
+  record.calls.push({ number, tag, body, isHeld })
   return number
 }
 

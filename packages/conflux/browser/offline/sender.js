@@ -1,6 +1,6 @@
 // Sends the calls of an outbox on one socket. Every tab does that, and the cluster drops the repeats.
 import { sizeError } from '../users/checks.js'
-import { catchUp, fieldsOf, highest, isDone, settle, windowOf } from './record.js'
+import { catchUp, fieldsOf, highest, isDone, isUnsent, settle, windowOf } from './record.js'
 
 /** @typedef {import('./record.js').OutboxRecord} OutboxRecord */
 
@@ -18,6 +18,11 @@ export class Sender {
   #connection
   #link
   #outbox
+  #tickets
+  /** The lowest number of the calls that are stored after `hello`. */
+  #firstNew
+  /** Whether a stored call waits for a check of the user. */
+  #needsCheck = false
   /** The number of the last call that the node has reported as decided. `null` if the node takes no calls of an outbox. @type {number | null} */
   #decided = null
   /** The number up to which this socket's values include all calls that take effect. */
@@ -26,11 +31,13 @@ export class Sender {
   #sent = new Set()
   #isPaused = false
 
-  /** Must be called before `hello` is sent. @param {import('../connection.js').Connection<any>} connection @param {import('./outbox.js').Outbox} outbox */
-  constructor(connection, outbox) {
+  /** Must be called before `hello` is sent. @param {import('../connection.js').Connection<any>} connection @param {import('./account.js').Account} account */
+  constructor(connection, { outbox, tickets }) {
     this.#connection = connection
     this.#link = connection.link
     this.#outbox = outbox
+    this.#tickets = tickets
+    this.#firstNew = outbox.record?.next ?? 0
     /** The id in `hello`. */
     this.id = outbox.record?.id
     // A restored cluster may lack these calls. Their predictions would then show for ever.
@@ -73,6 +80,8 @@ export class Sender {
 
     const { freshTime, limits } = this.#connection
     for (const call of windowOf(record)) {
+      // Every tab sends a call that has `since`.
+      if (this.#lacksCheck(call)) break
       // A node would end the client for a damaged call.
       if (fieldsOf(call.body) === null) call.answer = { outcome: 'unknown' }
       else if (sizeError('', call.body, limits.messageBytes) === null) call.since ??= freshTime
@@ -99,12 +108,22 @@ export class Sender {
     const lastDone = highest(record, isDone)
     const done = record.calls.find((call) => call.number === lastDone)
     if (done !== undefined && done.number > this.last) this.#sendOnce(done, done.number)
+    const unchecked = calls.filter((call) => this.#lacksCheck(call))
+    this.#needsCheck = calls.some(isUnsent)
+    // The token function may end the socket, so it runs after this method.
+    if (unchecked.length > 0)
+      queueMicrotask(() => this.isCurrent && this.#tickets.takeFor(unchecked) && this.onCheck())
     for (const call of calls) {
       const isTooLarge = sizeError('', call.body, this.#connection.limits.messageBytes) !== null
       if (call.since === undefined || isTooLarge || fieldsOf(call.body) === null)
         return this.#resumeAfter(STALLED_MS, false)
       this.#sendOnce(call, calls[0].number)
     }
+  }
+
+  /** Continues with the calls whose tickets have passed. */
+  onCheck() {
+    if (this.#needsCheck && this.isCurrent) void this.#outbox.tryChange()
   }
 
   /** Takes in an update, after the views have. @param {import('../users/views.js').Update} update */
@@ -126,6 +145,11 @@ export class Sender {
       // If the outcome cannot be stored, a repeat gets it again.
       void this.#outbox.tryChange({ apply }).then(() => this.#sent.delete(number))
     }
+  }
+
+  /** @param {import('./record.js').StoredCall} call */
+  #lacksCheck(call) {
+    return isUnsent(call) && !this.#tickets.hasPassed(call, call.number < this.#firstNew)
   }
 
   /** @param {import('./record.js').StoredCall} call @param {number} oldest */

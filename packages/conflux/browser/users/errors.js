@@ -52,6 +52,8 @@ export function refusalOf(subject, code, { message = '', data, reason, at }, arg
       `${subject} cannot take the number ${number}, which may have been rounded: pass it as a string`,
     )
   if (code === 'rejected') return new ConfluxError(message, code, data === undefined ? {} : { data })
+  if (code === 'never_proposed')
+    return new ConfluxError(`${subject} was not sent, because the user has changed`, code)
   if (code === 'failed') {
     // Only a node in development sends the message.
     const what = message

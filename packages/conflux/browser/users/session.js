@@ -42,8 +42,6 @@ export class Session {
   release
   /** By how many milliseconds the wall clock of the node was ahead of this device's at the last `welcome`. */
   clockOffset = 0
-  /** Whether a signed-in user has left, or may have. */
-  hasLostUser = false
   listeners = new Listeners()
   check
   views
@@ -52,6 +50,10 @@ export class Session {
   device
   /** The user whose values the views have from a node. @type {string | null} */
   #caller = null
+  /** Whether a signed-in user has left. */
+  #hasUserLeft = false
+  /** The signed-in user whom the token function has stopped naming, until the next `welcome`. @type {string | null} */
+  #suspect = null
   /** @type {Connection<import('./calls.js').Call>} */
   #connection
   #calls
@@ -129,7 +131,8 @@ export class Session {
       views: this.views,
       clock: this,
       caller: () => this.#caller,
-      checkUser: () => this.#isUserUnchanged(),
+      check: this.check,
+      suspect: () => this.#suspect,
       hide: () => this.#hide(),
       show,
       reopen: () => this.#restart('loss'),
@@ -140,6 +143,11 @@ export class Session {
   /** The user whose values the views show. @returns {string | null} */
   get caller() {
     return this.#caller ?? this.#usableDevice?.caller ?? null
+  }
+
+  /** Whether a signed-in user has left, or may have. */
+  get hasLostUser() {
+    return this.#hasUserLeft || this.#suspect !== null
   }
 
   /** A refused user gets no stored values. */
@@ -156,7 +164,7 @@ export class Session {
   /** Connects as the user of the next token, who may be a guest. */
   reconnect() {
     // No node has named the user of this token, so the next user cannot be compared with that one.
-    if (this.#identity.confirmed === null && this.#identity.user.token) this.hasLostUser = true
+    if (this.#identity.confirmed === null && this.#identity.user.token) this.#hasUserLeft = true
     this.#enter('reconnect')
     this.#identity.reset(true)
     this.#identity.refusal = null
@@ -307,6 +315,7 @@ export class Session {
     this.#endCalls((call) => !mayOwn(call.user, token))
     if (identity.confirmed !== null && compare(identity.confirmed.token, token) === 'other') {
       this.#enter('newUser')
+      this.device?.onOtherUser()
       this.#forgetUser()
     } else if (identity.user.caller === null) this.#hide()
     this.#show()
@@ -321,6 +330,7 @@ export class Session {
     const isNewUser = identity.confirmed !== null && identity.confirmed.caller !== caller
     this.#endCalls(({ user }) => user.caller !== null && user.caller !== caller)
     if (isNewUser) this.#forgetUser()
+    this.#suspect = null
     identity.confirm(this.#sentToken, caller)
     for (const call of this.#calls.all()) call.user = identity.user
     if (this.#caller !== caller) this.check.notifyOtherTabs()
@@ -365,13 +375,15 @@ export class Session {
   }
 
   #onOtherUser() {
+    this.device?.onOtherUser()
     this.#signOut()
     this.#restart()
   }
 
   /** Stops showing a user whom the token function no longer names. Their calls wait, because the provider may only be refreshing. */
   #suspectSignOut() {
-    if (this.#identity.confirmed?.token) this.hasLostUser = true
+    const { confirmed } = this.#identity
+    if (confirmed?.token) this.#suspect = confirmed.caller
     this.#hide()
     this.check.notifyOtherTabs()
   }
@@ -405,6 +417,7 @@ export class Session {
   #onLoss() {
     const { rounds, lastFailure } = this.#connection
     this.#enter(rounds >= 1 ? 'outage' : 'loss')
+    this.device?.onLoss()
     this.#hideUnlessUserIsKnown()
     // Once for each outage.
     if (rounds === 3)
@@ -435,7 +448,7 @@ export class Session {
   #forgetUser() {
     this.#endCalls(({ number }) => number > 0)
     this.#hide()
-    if (this.#identity.confirmed?.token) this.hasLostUser = true
+    if (this.#identity.confirmed?.token) this.#hasUserLeft = true
     this.#identity.confirmed = null
     this.#connection.newPage()
   }

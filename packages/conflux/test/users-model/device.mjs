@@ -10,6 +10,8 @@ const USERS = ['anna', 'ben', null]
 /** Each seed has at most one of these disasters, because each excuses something. */
 const DISASTERS = [null, null, 'displacement', 'cluster restore', 'lost storage', 'old storage']
 
+const REPORTED = new Set(['unauthorized', 'unreachable', 'rejected', 'failed', 'unknown', 'never_proposed'])
+
 /** A token function answers at once, or reads the signed-in user before or after its wait for the provider. */
 const TOKEN_READS = ['at once', 'before the wait', 'after the wait']
 
@@ -49,6 +51,8 @@ class Device {
   /** The user who is signed in on the device, and the user of the token, if that is another. */
   user = 'anna'
   impostor = undefined
+  /** The `tick` of the last change of `user`. */
+  signedInAt = 0
   /** The number of points at which a tab still awaits something before another tab signs in, or `null`. */
   awaitsBeforeSignIn = null
   /** The number of token functions that are waiting, and whether the user has changed meanwhile. */
@@ -182,6 +186,7 @@ class Device {
   signIn(user) {
     if (this.tokenWaits.hasSeenChange) return false
     this.tokenWaits.hasSeenChange = this.tokenWaits.count > 0
+    if (user !== this.user) this.signedInAt = ++this.tick
     this.user = user
     this.impostor = undefined
     return true
@@ -275,8 +280,7 @@ class Device {
         onError: (error) => {
           if (tab.reported.has(error)) this.violation('a failed call was reported twice')
           tab.reported.add(error)
-          if (!['unauthorized', 'unreachable', 'rejected', 'failed', 'unknown'].includes(error.code))
-            this.violation(`unexpected: ${error.stack}`)
+          if (!REPORTED.has(error.code)) this.violation(`unexpected: ${error.stack}`)
         },
       })
       tab.view = tab.client.view('rows')
@@ -290,13 +294,15 @@ class Device {
     this.calls.push(call)
     const stored = tab.client.enqueue(method, [id])
     call.user = tab.user ?? 'guest'
+    call.hadImpostor = this.impostor !== undefined
     const hadFault = this.fault === 'broken'
     stored.then(
       () => (call.storedAt = ++this.tick),
       (error) => {
         this.count(`enqueue ${error.code}`)
         call.hasNoEffect = error.code !== 'unknown'
-        if (call.hasNoEffect && call.isWritten)
+        // A call is stored before the check of its user, and then removed.
+        if (call.hasNoEffect && call.isWritten && error.code !== 'unauthorized')
           this.violation(`call ${id} was stored, although enqueue failed`)
         if (hadFault && !['storage', 'unauthorized', 'unknown'].includes(error.code))
           this.violation(`enqueue failed with ${error.stack}`)
@@ -337,7 +343,8 @@ class Device {
     }
     if (this.hasHadDisaster) return
     for (const [id, call] of this.calls.entries())
-      if (call.storedAt < Infinity && !call.isDecided) this.violation(`call ${id} was lost`)
+      if (call.storedAt < Infinity && !call.isDecided && !call.hasNoEffect)
+        this.violation(`call ${id} was lost`)
   }
 
   check(tab) {
@@ -363,7 +370,7 @@ class Device {
     if (!isOwn || tab.client.caller !== user || tab.hasHadFault) return
     for (const [id, call] of this.calls.entries()) {
       const isKnown = call.storedAt < (call.tab === tab ? Infinity : tab.openedAt)
-      if (call.method === 'add' && call.user === user && isKnown && !rows.includes(id))
+      if (call.method === 'add' && call.user === user && isKnown && !call.hasNoEffect && !rows.includes(id))
         this.violation(`the row ${id} is missing in ${rows}`)
     }
   }
@@ -406,8 +413,15 @@ class Device {
   }
 
   #checkOutcome(id, outcome) {
-    const { method, isDecided } = this.calls[id]
+    const call = this.calls[id]
+    const { method, isDecided } = call
     this.count(`outcome ${outcome}`)
+    if (outcome === 'never_proposed') {
+      const hasOtherUser = call.hadImpostor || this.impostor !== undefined || this.signedInAt > call.begunAt
+      if (isDecided || !hasOtherUser) this.violation(`call ${id} has the false outcome ${outcome}`)
+      call.hasNoEffect = true
+      return
+    }
     const isTrue =
       outcome === 'unknown'
         ? this.hasHadDisaster
