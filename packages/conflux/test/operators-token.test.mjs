@@ -161,8 +161,8 @@ test('a node with default access', async (t) => {
     assert.ok(!fs.existsSync(path.join(user.secrets, `127.0.0.1-${second.port}.token`)))
   })
 
-  await t.test('prints a link that opens the devtools', async (t) => {
-    const page = await newPage(t)
+  await t.test('prints a link that opens the devtools', async (subtest) => {
+    const page = await newPage(subtest)
     const shows = (text) => page.waitForFunction((it) => document.body.innerText.includes(it), WAIT, text)
     await page.goto(`${origin}/devtools/`)
     await shows('This node needs a token')
