@@ -1,6 +1,6 @@
 //! Tests of the values that states and actions may contain.
 
-use crate::common::{action, batch, call, failure, go, patient, rejection, saved, script, script_with};
+use crate::common::{action, apply, batch, call, failure, go, patient, rejection, saved, script, script_with};
 use conflux_core::{Container, Decision, Payload, Random, Reject};
 use conflux_script::{Options, ScriptContainer};
 use serde_json::{Value, json};
@@ -132,6 +132,19 @@ fn a_mutation_error_suggests_a_fix() {
     }
     // Strict mode rejects undeclared variables.
     assert!(failure(go(&script("() => { hidden = 1 }", "s => s"))).message.contains("hidden is not defined"));
+}
+
+#[test]
+fn a_locale_fails_a_new_action_but_not_a_committed_one() {
+    let reduce = "() => ['I'.toLocaleLowerCase('tr'), 'ä'.localeCompare('z', 'de'), (1234.5).toLocaleString('de'), \
+                  new Date(0).toLocaleString('en-US', { timeZone: 'Asia/Tokyo' })]";
+    let container = script("() => 1", reduce);
+    assert!(failure(go(&container)).message.contains("would ignore its locale"));
+
+    let Decision::Action(committed) = go(&script("() => 1", "s => s")) else { panic!("the method returns an action") };
+    let mut state = container.initial();
+    apply(&container, &mut state, &[committed], 0).unwrap();
+    assert_eq!(state.to_json().unwrap(), json!(["i", 1, "1234.5", "1970-01-01 00:00:00"]));
 }
 
 #[test]

@@ -277,24 +277,10 @@ fn long_integers_keep_their_digits() {
 }
 
 #[test]
-fn params_that_can_return_an_object_must_return_one() {
-    for (source, is_admitted) in [
-        ("({ state, caller }) => state.members[caller] && {}", false),
-        ("(v) => isMember(v) &&\n ({ })", false),
-        ("function (v) { if (isMember(v)) return {} }", false),
-        ("(v) => isMember(v) ? {} : null", false),
-        ("({ state, caller }) => state.members[caller]", false),
-        ("({ state, caller }) => state.members[caller] && NONE", false),
-        ("(viewer) => { requireMember(viewer) }", true),
-        ("(v) => { if (!(v.state.members ?? {})[v.caller]) v.reject('no') }", true),
-        ("(v) => v.caller ? void 0 : v.reject('no')", true),
-        ("(v) => !v.caller ? v.reject('no') : undefined", true),
-        ("(viewer, { limit } = {}) => requireMember(viewer)", true),
-    ] {
-        let declared = json!({"selects": {"it": {"sql": "select 1", "params": source}}});
-        let (_, select) = Declared::parse(&declared.to_string()).unwrap().selects.remove(0);
-        let fixture = Fixture::new([], select).unwrap();
-        assert_eq!(fixture.run(&Value::Null).is_ok(), is_admitted, "{source}");
-        assert!(fixture.run(&json!(false)).is_err() && fixture.run(&json!({})).is_ok(), "{source}");
+fn only_an_object_admits_a_user() {
+    let fixture = Fixture::new([], Select::new("select 1")).unwrap();
+    for params in [Value::Null, json!(false), json!(true), json!([]), json!("admin")] {
+        assert!(fixture.run(&params).is_err(), "{params}");
     }
+    assert!(fixture.run(&json!({})).is_ok());
 }
