@@ -149,18 +149,17 @@ for (const [host, start] of Object.entries(HOSTS))
       assert.equal(dots.resume().statusCode, 400)
     })
 
-    await t.test(
-      'client.fetch goes out as the user of the page, whatever the token function returns',
-      async () => {
-        let token = tokenOf(claimsOf('anna'))
-        const client = programs.connect(users, { token: () => token })
-        await client.ready()
-        for (token of [null, tokenOf(claimsOf('ben'))])
-          assert.equal((await jsonOf(client.fetch('/api/me'))).caller, 't:anna')
-        client.reconnect()
-        assert.equal((await jsonOf(client.fetch('/api/me'))).caller, 't:ben')
-      },
-    )
+    await t.test('client.fetch never goes out as the previous user of the page', async () => {
+      let token = tokenOf(claimsOf('anna'))
+      const client = programs.connect(users, { token: () => token })
+      await client.ready()
+      assert.equal((await jsonOf(client.fetch('/api/me'))).caller, 't:anna')
+      token = null
+      await assert.rejects(client.fetch('/api/me'), { code: 'unauthorized' })
+      token = tokenOf(claimsOf('ben'))
+      client.reconnect()
+      assert.equal((await jsonOf(client.fetch('/api/me'))).caller, 't:ben')
+    })
 
     await t.test('an odd value fails neither its attempt nor the process', async () => {
       t.mock.method(console, 'error', () => {})
