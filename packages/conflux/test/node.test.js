@@ -145,7 +145,7 @@ test('an unsuccessful perform reports the reason', async () => {
   await assert.rejects(node.perform('nix'), {
     code: 'unknown_method',
     message: 'nix is not a registered method',
-    methods: ['date', 'promise', 'nan', 'cycle', 'bug', 'throws', 'nothing', 'breaks', 'forgets'],
+    methods: ['date', 'promise', 'nan', 'cycle', 'bug', 'refuses', 'nothing', 'breaks', 'forgets'],
   })
   await assert.rejects(node.perform('nothing', [() => 1]), {
     code: 'invalid',

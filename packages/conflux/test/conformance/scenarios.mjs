@@ -647,15 +647,15 @@ export const SCENARIOS = {
 
 /** These read the warnings of the process, so they must run one at a time. */
 export const WRONG_EXPORTS = {
-  'exports: wrong forms leave a container without rooms': {
-    source: table({ rooms: '1', effects: '{}', ended: null, views: null, wake: WAKE_BY_SET }),
+  'exports: wrong forms leave a container without hooks': {
+    source: table({ rooms: null, effects: '{}', ended: null, views: null, wake: WAKE_BY_SET }),
     titles: IN.operators,
     steps: [
       {
         method: 'add',
         args: [1],
         value: { by: 1, room: null },
-        ...warnsOf('rooms', 'effects', 'internal'),
+        ...warnsOf('effects', 'internal'),
       },
       { room: 'a', method: 'add', args: [1], code: 'invalid' },
       ...IGNORED,
