@@ -186,7 +186,7 @@ test('effects are retried, recorded once, and delay the removal of their room', 
       .outcomes.map((outcome) => JSON.stringify(outcome))
       .toSorted()
       .join(),
-    /^{"error":"no such address"},{"result":null},{"result":{"to":"anna"}}$/,
+    /^{"error":"no such address"},{"error":"the work was done, .* a Map .*"},{"result":{"to":"anna"}}$/,
   )
   assert.equal((await node.status()).effects.find(({ kind }) => kind === 'mail').failed, 1)
   await room.perform('send', ['room', { room: 'lobby', method: 'add', args: [3] }, { isClosed: true }])

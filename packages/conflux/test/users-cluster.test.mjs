@@ -9,6 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { freePort, launch, until } from 'conflux/testing'
 import { connect } from 'conflux/users'
 import { WebSocket } from 'ws'
+import './open-http.js'
 
 const APP = `
 export const initialState = { lists: {}, total: 0 }
