@@ -80,7 +80,7 @@ fn state_is_prefilled_and_ineffective_calls_are_reported() {
     let script = "export const initialState = { items: [] }
 export const methods = {
   fill: ({ state }, upto) => (state.items.length < upto ? { type: 'PUSH' } : null),
-  remove({ state }) { if (state.items.length < 5) throw new Error('it is empty'); return { type: 'POP' } },
+  remove({ state }) { if (state.items.length < 5) return new Error('it is empty'); return { type: 'POP' } },
 }
 export function reduce(state, { type }) { type === 'PUSH' ? state.items.push(1) : state.items.pop() }";
     let app = TestDir::new("bench-filled").write("list.js", script);
