@@ -217,10 +217,10 @@ impl<C: Container> Node<C> {
         })
     }
 
-    /// Returns whether this node remembers that the operator's call with this request id has failed.
-    pub(super) fn has_failed(&self, id: &str) -> bool {
-        let outcome = self.handle.instance.local.store().sessions().find_chosen(id);
-        outcome.is_some_and(|outcome| matches!(outcome, Outcome::Failed { .. }) && !outcome.is_forgotten())
+    /// Returns whether the call with this request id has failed, or `None` if this node remembers no such call.
+    pub(super) fn remembers_failure(&self, id: &str) -> Option<bool> {
+        let outcome = self.handle.instance.local.store().sessions().find_chosen(id)?;
+        Some(matches!(outcome, Outcome::Failed { .. }) && !outcome.is_forgotten())
     }
 
     /// Returns the committed state on this node. Later calls never return an older state. It lacks the rooms that sleep: see

@@ -20,7 +20,7 @@ use crate::node::effect_error::EffectError;
 use crate::replica::rooms::{method_in, too_many_rooms};
 
 /// An effect has at most this many request ids at once. Its attempts repeat the last failure until one of them has expired.
-const IDS_MAX: usize = 64;
+const IDS_MAX: usize = 16;
 
 /// Lets a node run the effect, if its container has rooms.
 pub(super) fn register<C: Container>(node: &Node<C>) {
@@ -75,8 +75,8 @@ fn run<C: Container>(node: Option<Node<C>>, call: &EffectCall) -> BoxFuture<'sta
             Ok(_) | Err(PerformError::Conflict { .. }) => Ok(Value::Null),
             Err(PerformError::Rejected { rejection, .. }) => Err(EffectError::permanent(rejection)),
             Err(PerformError::Failed { failure, .. }) if is_of_code(&failure) => {
-                Err(upgrade()
-                    .map_or_else(|| EffectError::retry(&failure), |node| stuck(&node, room.as_ref(), &failure)))
+                let node = upgrade().ok_or_else(|| EffectError::retry(&failure))?;
+                Err(stuck(&node, room.as_ref(), &failure))
             }
             Err(PerformError::Failed { failure, .. }) => Err(EffectError::permanent(failure)),
             Err(error) => Err(EffectError::retry(error)),
@@ -96,14 +96,35 @@ fn is_of_code(failure: &Failure) -> bool {
     matches!(Reason::of_logged(&failure.message), None | Some(Reason::Limit))
 }
 
-/// Returns the request id of an attempt, which drops repeats for as long as the cluster remembers it. The cluster would also repeat
-/// a failure, so the attempt after one gets the next id.
+/// Returns the request id of an attempt, which drops repeats for as long as the cluster remembers it.
 fn request_id<C: Container>(node: &Node<C>, call: &EffectCall) -> String {
     let first = format!("{}{}", UserCall::ROOM_EFFECT_ID, call.key());
-    if call.attempt() == 1 {
-        return first;
+    let id = |number: usize| if number == 0 { first.clone() } else { format!("{first}/{number}") };
+    id(id_number(|number| node.remembers_failure(&id(number))))
+}
+
+/// Chooses among the ids of an effect. `remembers_failure` returns whether the call with an id has failed, or `None` if the
+/// cluster remembers no such call.
+///
+/// The cluster would repeat a failure, so the next attempt needs an unused id. An id whose call may have taken effect goes first,
+/// even if an earlier id has expired, because the call must not take effect again.
+fn id_number(remembers_failure: impl Fn(usize) -> Option<bool>) -> usize {
+    let known: [Option<bool>; IDS_MAX] = std::array::from_fn(remembers_failure);
+    let decided = known.iter().position(|has_failed| *has_failed == Some(false));
+    let unused = known.iter().position(Option::is_none);
+    decided.or(unused).unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::id_number;
+
+    #[test]
+    fn an_attempt_skips_failures_and_repeats_a_success() {
+        let chosen = |known: &[Option<bool>]| id_number(|number| known.get(number).copied().flatten());
+        assert_eq!(chosen(&[]), 0);
+        assert_eq!(chosen(&[Some(true), Some(true)]), 2);
+        assert_eq!(chosen(&[None, Some(true), Some(false)]), 2, "the first id has expired");
+        assert_eq!(id_number(|_| Some(true)), 0);
     }
-    let later = (1..IDS_MAX).map(|number| format!("{first}/{number}"));
-    let mut ids = std::iter::once(first.clone()).chain(later);
-    ids.find(|id| !node.has_failed(id)).unwrap_or(first)
 }
