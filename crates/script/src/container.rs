@@ -475,6 +475,11 @@ impl Container for ScriptContainer {
     }
 
     fn take_over(&self, before: &ScriptContainer, state: &mut ScriptState, is_trial: bool) -> Result<(), Failure> {
+        // Every route to new code has a trial, also a restart, whose node must load whichever script it gets.
+        let is_new = |mistake: &&String| !before.engine.script.mistakes.contains(mistake);
+        if is_trial && let Some(mistake) = self.engine.script.mistakes.iter().find(is_new) {
+            return Err(Failure { message: mistake.clone(), at: None });
+        }
         *state = ScriptState::new(migration::convert(
             &self.engine,
             Earlier::Known(&before.engine.script),

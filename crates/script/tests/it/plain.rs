@@ -149,6 +149,21 @@ fn dropping_a_state_never_waits_and_frees_it() {
 }
 
 #[test]
+fn a_new_mistake_in_the_exports_fails_only_the_trial() {
+    let script = |more: &str| {
+        let text = format!("export const initialState = {{}}, mutations = {{ touch() {{}} }}\n{more}");
+        ScriptContainer::from_source("t.js", &text).unwrap()
+    };
+    let right = script("");
+    let mistaken = script("export const migration = (state) => state");
+    let mut state = right.initial();
+    let refusal = mistaken.take_over(&right, &mut state, true).unwrap_err();
+    assert!(refusal.message.contains(r#"did you mean "migrate"?"#), "{refusal}");
+    mistaken.take_over(&right, &mut state, false).expect("a committed upgrade is replayed");
+    mistaken.take_over(&mistaken, &mut state, true).expect("the cluster already runs with that mistake");
+}
+
+#[test]
 fn a_state_gains_newly_added_keys() {
     let of = |initial: &str| {
         let text = format!(
