@@ -6,10 +6,14 @@ import { Todos } from './Todos.tsx'
 
 const root = document.querySelector('#root')!
 
-void store.ready().then(() =>
-  createRoot(root).render(
-    <Provider store={store}>
-      <Todos />
-    </Provider>,
-  ),
+store.ready().then(
+  () =>
+    createRoot(root).render(
+      <Provider store={store}>
+        <Todos />
+      </Provider>,
+    ),
+  (error: Error) => {
+    root.textContent = `Open the link that has the nodes' token, which \`npm run dev\` prints. The nodes say: ${error.message}`
+  },
 )

@@ -9,6 +9,9 @@ export const store = connect(import.meta.env.VITE_NODES?.split(',') ?? location.
   token: new URLSearchParams(location.hash.slice(1)).get('token') ?? undefined,
 })
 
+// A link that differs only in its token does not load the page again.
+addEventListener('hashchange', () => location.reload())
+
 // Gives the hooks of conflux/react the types of this store.
 declare module 'conflux/react' {
   interface Register {

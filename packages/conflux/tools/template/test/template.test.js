@@ -19,6 +19,7 @@ import {
 } from './project.js'
 
 let browser
+let url
 let windows
 const pageErrors = []
 
@@ -26,7 +27,7 @@ const pageErrors = []
 const addEmptyTodo = () =>
   fetch(`http://127.0.0.1:${firstPort}/perform`, {
     method: 'POST',
-    headers: { 'content-type': 'application/json' },
+    headers: { 'content-type': 'application/json', authorization: `Bearer ${url.split('#token=')[1]}` },
     body: JSON.stringify({ method: 'add', args: ['empty', ''] }),
   })
     .then((response) => response.text())
@@ -52,7 +53,7 @@ const bothShow = (texts) =>
 
 before(async () => {
   create('todo', '--react')
-  const url = await startDev()
+  url = await startDev()
   browser = await launch()
   windows = [await openWindow(browser, url), await openWindow(browser, url)]
   for (const page of windows) page.on('pageerror', (error) => pageErrors.push(error.message))
@@ -73,6 +74,13 @@ test('two windows share the list', async () => {
   await windows[1].waitForFunction(() => document.querySelector('li:last-child input').checked, POLLING)
   await windows[1].click('footer button')
   await bothShow(['milk'])
+})
+
+test('without the token, a program gets no state, and the page names the link', async () => {
+  assert.equal((await fetch(`http://127.0.0.1:${firstPort}/state`)).status, 401)
+  const stranger = await openWindow(browser, url.split('#')[0])
+  await stranger.waitForFunction(() => document.body.textContent.includes('Open the link'), POLLING)
+  await stranger.close()
 })
 
 test('the page shows a rejection', async () => {
