@@ -11,16 +11,9 @@ pub(crate) struct Freshness {
     /// Read the node's own copy, which needs no leader, but may be outdated
     #[arg(long)]
     pub(super) local: bool,
-    /// Read the current state, as every read without --local does
-    #[arg(long, hide = true, conflicts_with = "local")]
-    linearizable: bool,
 }
 
 impl Freshness {
-    pub(super) fn new(local: bool) -> Freshness {
-        Freshness { local, linearizable: false }
-    }
-
     /// Runs `read` with a client of this freshness. If a current read is not possible, the error names the option.
     pub(super) fn read<T>(
         self,

@@ -134,7 +134,7 @@ fn ask(
         return print_answer(&format!("the cluster has format level {}", client.raise_format_level()?));
     }
     if flags.list {
-        let (editions, _) = Freshness::new(flags.local).read(client, |client| Ok(client.editions()?))?;
+        let (editions, _) = Freshness { local: flags.local }.read(client, |client| Ok(client.editions()?))?;
         if editions.first().is_some_and(|first| first.index > Index(0)) {
             tell!("earlier versions are no longer recorded");
         }

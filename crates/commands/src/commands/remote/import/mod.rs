@@ -57,9 +57,6 @@ pub(crate) struct ImportOptions {
     file: PathBuf,
     #[command(flatten)]
     template: Template,
-    /// Keep the order of all lines, as every import does
-    #[arg(long, hide = true)]
-    in_order: bool,
     /// The file that records the progress [default: FILE.progress; none for a pipe]
     #[arg(long, value_name = "FILE", value_parser = path())]
     progress: Option<PathBuf>,

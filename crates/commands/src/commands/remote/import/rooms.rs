@@ -34,10 +34,10 @@ const START_BYTES: u64 = 1024;
 #[derive(Debug, Args)]
 pub(crate) struct PutOptions {
     /// For an export of rooms: show what would change, and print the digest for --tested-on
-    #[arg(long, conflicts_with_all = ["tested_on", "method", "room", "in_order", "progress", "timeout"])]
+    #[arg(long, conflicts_with_all = ["tested_on", "method", "room", "progress", "timeout"])]
     dry_run: bool,
     /// For an export of rooms: put them, if the file, the code and the rooms are still those of the dry run
-    #[arg(long, value_name = "DIGEST", value_parser = parse_digest, conflicts_with_all = ["method", "room", "in_order", "progress", "timeout"])]
+    #[arg(long, value_name = "DIGEST", value_parser = parse_digest, conflicts_with_all = ["method", "room", "progress", "timeout"])]
     tested_on: Option<Digest>,
     /// Keep all timers and effects of the export, although they may have run. Use this to move rooms to another cluster
     #[arg(long)]
