@@ -163,7 +163,12 @@ fn newly_ignored_actions_are_counted_and_block_recovery() {
     assert_eq!(state(&ran), json!({"state": ["foo", "bar"], "index": 2}));
     // What it was is kept there, and the loss is told.
     app.edit(RENAMED);
-    app.dev(&["--nodes", "1", "--changed"], "").refused_with(&["nothing was changed", lost, "--ignore-actions"]);
+    // On a busy machine, the development check would add a warning about its own speed.
+    app.dev(&["--nodes", "1", "--changed", "--no-check"], "").refused_with(&[
+        "nothing was changed",
+        lost,
+        "--ignore-actions",
+    ]);
     assert_eq!(app.directories(), ["a"]);
     app.dev(&["--nodes", "1", "--changed", "--ignore-actions"], "").ended_with(0).says(&[lost, "a.aside-1"]);
     app.edit(WORDS);

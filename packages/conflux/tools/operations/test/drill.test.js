@@ -204,7 +204,9 @@ step('a deploy and `back` work without one machine, which catches up when it ret
 const inData = (script) => machines[1].run(`cd /var/lib/conflux/data; ${script}`)
 
 step('damaged tables are built again', async () => {
-  const count = "sh /opt/conflux/current/.run conflux sql 'select count(*) as count from numbers'"
+  // Only the node's user finds its token.
+  const count =
+    "runuser -u conflux -- sh /opt/conflux/current/.run conflux sql 'select count(*) as count from numbers'"
   const assertRows = () =>
     until('the rows', async () => new RegExp(`\\b${answered.length}\\b`).test(await machines[1].run(count)))
 
