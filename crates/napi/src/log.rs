@@ -1,5 +1,5 @@
-//! Prints the warnings of the HTTP servers, the limits that delay calls, and the refusals between nodes. End users are not
-//! told why they were refused or delayed, so only this log has the reason.
+//! Prints the warnings of the HTTP servers, the limits that delay calls, and the refusals between nodes. End users do not
+//! learn why they were refused or delayed, so only this log has the reason.
 
 use std::fmt;
 use std::io::Write as _;

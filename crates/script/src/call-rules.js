@@ -136,6 +136,32 @@ const typeOf = (value) => (isArray(value) ? 'array' : typeof value)
  * @property {boolean} isForUser whether a user gets the result
  */
 
+/** Returns whether an object has a value for each of the state's fields. @param {any} object @param {string[]} fields */
+function hasFields(object, fields) {
+  if (fields.length === 0 || isArray(object)) return false
+  return fields.every((name) => hasOwn(object, name) && object[name] !== undefined)
+}
+
+/** Returns whether each field of a copy has the type that it has in the state. @param {any} copy @param {any} state */
+const keepsTypes = (copy, state) =>
+  keys(state).every((name) => state[name] === null || typeOf(copy[name]) === typeOf(state[name]))
+
+/** Returns whether a copy has a value that the state lacks. @param {any} copy @param {any} state */
+const differs = (copy, state) =>
+  keys(copy).some((name) => !is(copy[name], state[name]) && stringify(copy[name]) !== stringify(state[name]))
+
+/**
+ * Returns whether a value is or contains the state, or a copy of it.
+ *
+ * @param {any} value @param {any} state @param {string[]} fields those of the state
+ * @returns {boolean}
+ */
+function holdsState(value, state, fields) {
+  if (typeof value !== 'object' || value === null) return false
+  if (value === state || hasFields(value, fields)) return true
+  return values(value).some((part) => holdsState(part, state, fields))
+}
+
 /**
  * Returns why a mutation must not return a result, or `undefined` if it may. It may name every field of its state.
  *
@@ -149,31 +175,11 @@ function resultProblem(result, state, { hasChanged, hasListed, isForUser }) {
   if (!hasListed && (hasChanged || !hasOwn(state, keys(result)[0] ?? ''))) return undefined
 
   const fields = keys(state)
-  /** @param {any} value */
-  const hasFields = (value) =>
-    fields.length > 0 &&
-    !isArray(value) &&
-    fields.every((name) => hasOwn(value, name) && value[name] !== undefined)
-  /** @param {any} copy */
-  const differs = (copy) =>
-    keys(copy).some(
-      (name) => !is(copy[name], state[name]) && stringify(copy[name]) !== stringify(state[name]),
-    )
-  if (!hasListed) {
-    const keepsType = (/** @type {string} */ name) =>
-      state[name] === null || typeOf(result[name]) === typeOf(state[name])
-    return hasFields(result) && fields.every(keepsType) && differs(result)
-      ? MESSAGES.losesChange()
-      : undefined
-  }
-  if (hasFields(result) && differs(result)) return MESSAGES.losesChange()
-
-  /** @param {any} value @returns {boolean} */
-  const holdsState = (value) =>
-    typeof value === 'object' &&
-    value !== null &&
-    (value === state || hasFields(value) || values(value).some(holdsState))
-  return isForUser && holdsState(result) ? MESSAGES.revealsState() : undefined
+  // A result whose fields are written out is a copy only if it also has their types.
+  const isCopy = hasFields(result, fields) && (hasListed || keepsTypes(result, state))
+  if (isCopy && differs(result, state)) return MESSAGES.losesChange()
+  if (hasListed && isForUser && holdsState(result, state, fields)) return MESSAGES.revealsState()
+  return undefined
 }
 
 module.exports = {

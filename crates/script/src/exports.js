@@ -231,7 +231,12 @@ function refuseMisspelt(source, { refuse }) {
   }
 }
 
-/** Refuses a function such as `(state) => { n: 1 }`, whose braces begin a body in which `n` is a label. @param {Record<string, any>} functions @param {Host} host */
+/**
+ * Refuses a function such as `(state) => { n: 1 }`, whose braces begin a body in which `n` is a label.
+ *
+ * @param {Record<string, any>} functions
+ * @param {Host} host
+ */
 function refuseLabels(functions, { refuse }) {
   for (const name of keys(functions)) {
     const source = typeof functions[name] === 'function' ? apply(functionToString, functions[name], []) : ''

@@ -10,6 +10,7 @@ const isOnlyUtc = (options) => keys(options).length === 1 && getOwnPropertyDescr
 const dateRule = (locales) => (locale, options) =>
   (locale !== undefined && !(typeof locale === 'string' && matches(locales, locale))) || (hasOptions(options) && !isOnlyUtc(options));
 const numberRule = (locale, options) => locale !== undefined || hasOptions(options);
+const orderRule = (_other, locale, options) => numberRule(locale, options);
 // Only these languages have their own rules for capitals.
 const hasOwnCase = (locale) => typeof locale === 'string' && matches(/^(?:az|el|hy|lt|tr)\b/i, locale);
 const caseRule = (locale) => hasOwnCase(isArray(locale) ? locale[0] : locale);
@@ -18,6 +19,7 @@ const isInPackage = () => matches(/node_modules\//, String(new Error().stack));
 
 const FORMAT_ADVICE = 'Store the plain value, and format it in the page';
 const ZONE_ADVICE = FORMAT_ADVICE + ". To compute in a time zone, import 'conflux/zones'";
+const ORDER_ADVICE = 'Run the script with the npm package, which adds the order of English, or sort in the page';
 for (const [prototype, wouldIgnore, advice, ...names] of [
   [DatePrototype, dateRule(/^sv(?:-SE)?$/), ZONE_ADVICE, 'toLocaleString', 'toLocaleTimeString'],
   [DatePrototype, dateRule(/^(?:sv|sv-SE|en-CA)$/), ZONE_ADVICE, 'toLocaleDateString'],
@@ -25,7 +27,7 @@ for (const [prototype, wouldIgnore, advice, ...names] of [
   [BigInt.prototype, numberRule, FORMAT_ADVICE, 'toLocaleString'],
   [ArrayPrototype, numberRule, FORMAT_ADVICE, 'toLocaleString'],
   [String.prototype, caseRule, 'Convert the text in the page', 'toLocaleLowerCase', 'toLocaleUpperCase'],
-  [String.prototype, (_, locale, options) => numberRule(locale, options), 'Run the script with the npm package, which adds the order of English, or sort in the page', 'localeCompare'],
+  [String.prototype, orderRule, ORDER_ADVICE, 'localeCompare'],
 ]) {
   for (const name of names) {
     const original = prototype[name];

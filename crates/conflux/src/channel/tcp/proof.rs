@@ -35,7 +35,7 @@ pub(super) enum ProofError {
     /// The other side has sent a refusal.
     #[error(transparent)]
     Refused(Refusal),
-    /// This side refuses the other, and has not yet told it.
+    /// This side refuses the other, and has not yet sent the refusal.
     #[error(transparent)]
     Refusing(Refusal),
 }

@@ -99,7 +99,7 @@ impl NodeSettings {
     }
 }
 
-/// What a project's `conflux.toml` says about the operators' port.
+/// The settings of the operators' port in a project's `conflux.toml`.
 pub(crate) struct ConfiguredPort {
     pub(crate) http: Option<String>,
     pub(crate) token_file: Option<PathBuf>,
