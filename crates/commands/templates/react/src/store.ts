@@ -7,6 +7,11 @@ export const store = connect(import.meta.env.VITE_NODES?.split(',') ?? location.
   mutations,
   // A link can bring the node's token, as in /#token=...
   token: new URLSearchParams(location.hash.slice(1)).get('token') ?? undefined,
+  onError(error) {
+    console.error(error)
+    if ('code' in error && error.code === 'unauthorized')
+      document.body.textContent = "Open the link that has the nodes' token, which `npm run dev` prints."
+  },
 })
 
 // A link that differs only in its token does not load the page again.
