@@ -648,14 +648,14 @@ export const SCENARIOS = {
 /** These read the warnings of the process, so they must run one at a time. */
 export const WRONG_EXPORTS = {
   'exports: wrong forms leave a container without hooks': {
-    source: table({ rooms: null, effects: '{}', ended: null, views: null, wake: WAKE_BY_SET }),
+    source: table({ rooms: null, effects: null, ended: null, views: null, wake: WAKE_BY_SET }),
     titles: IN.operators,
     steps: [
       {
         method: 'add',
         args: [1],
         value: { by: 1, room: null },
-        ...warnsOf('effects', 'internal'),
+        ...warnsOf('views', 'internal'),
       },
       { room: 'a', method: 'add', args: [1], code: 'invalid' },
       ...IGNORED,
