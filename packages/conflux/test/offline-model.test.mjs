@@ -41,6 +41,10 @@ test('generated days of a device keep every promise', async () => {
   if (TO - FROM >= 40) assert.deepEqual(missing, [])
 })
 
+test('a tab with slow storage does not predict a call that another tab has sent after its check', async () => {
+  assert.equal(await run({ connect, offline }, 201), null)
+})
+
 /** Each has a file, a text in it, its replacement, and the broken promise that the model must report. */
 const BUGS = {
   'a number comes from memory': [

@@ -190,7 +190,10 @@ export class Account {
   #meet(view) {
     const { record } = this.outbox
     if (view.committed !== undefined) {
-      const known = { value: view.committed, last: highest(record, (call) => call.since !== undefined) }
+      // Another tab sends a held call right after its check, which may have ended since this copy of the record was read.
+      const mayBeSent = (/** @type {StoredCall} */ call) =>
+        call.since !== undefined || this.tickets.isHeldElsewhere(call)
+      const known = { value: view.committed, last: highest(record, mayBeSent) }
       this.#known.set(view, known)
       return known
     }

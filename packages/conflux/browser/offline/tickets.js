@@ -36,6 +36,11 @@ export class Tickets {
     return ticket === undefined ? isOld : this.#check.hasPassed(ticket)
   }
 
+  /** Returns whether a call waits for a check that another tab has started. @param {StoredCall} call */
+  isHeldElsewhere(call) {
+    return call.isHeld === true && isUnsent(call) && !this.#tickets.has(call.tag)
+  }
+
   /** Takes the tickets for other tabs' calls. Returns whether one has passed at once. @param {StoredCall[]} calls */
   takeFor(calls) {
     const due = calls.filter((call) => !this.#tickets.has(call.tag) && !this.#isCheckedElsewhere(call))
