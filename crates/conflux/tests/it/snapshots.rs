@@ -116,6 +116,9 @@ async fn a_follower_with_a_hanging_disk_falls_silent() {
     nodes[0].linearizable_state().await.expect("they serve");
     nodes[0].transfer_leadership(Some("a")).await.expect("it has caught up");
     let silence_of_c = || nodes[0].members().into_iter().find(|member| &*member.name == "c")?.silent;
+    // A new leader measures a member's silence only from its first answer.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert!(silence_of_c().is_some(), "the leader has not heard from c");
 
     *hanging.0.lock().expect("nothing panics") = Some(Vec::new());
     nodes[0].perform(append("word")).await.expect("two of three serve");
