@@ -9,8 +9,10 @@ export async function createLink() {
   const server = net.createServer((page) => {
     if (!link.isUp) return page.destroy()
     const node = net.connect(link.port, '127.0.0.1')
+    let isWebSocket = false
+    page.on('data', (bytes) => (isWebSocket ||= bytes.includes('Upgrade: websocket')))
     forward(page, node, () => true)
-    forward(node, page, () => !link.losesAnswers)
+    forward(node, page, () => !(isWebSocket && link.losesAnswers))
   })
 
   const later = (work) => (link.delayMs > 0 ? setTimeout(work, link.delayMs) : work())
@@ -31,6 +33,7 @@ export async function createLink() {
     site: `http://127.0.0.1:${server.address().port}`,
     port: 0,
     isUp: true,
+    /** Whether sockets lose the node's messages. Tokens still arrive, because a page sends no call before it has checked its user. */
     losesAnswers: false,
     /** The delay in each direction. */
     delayMs: 0,

@@ -115,6 +115,8 @@ test('changes without a network take effect exactly once', async (t) => {
       const hasRun = (await titles()).includes('In doubt')
       link.cut()
       link.isUp = !hasRun
+      // The page needs time to connect again.
+      if (!hasRun) await sleep(2000)
       return hasRun
     })
   })
