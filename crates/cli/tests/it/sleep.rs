@@ -17,7 +17,8 @@ export const methods = {
 export const internal = { ring: () => ({ due: null }) }
 export const views = { first: ({ state }) => state.notes.length }
 export const wake = ({ due }) => (due === null ? null : { time: due, method: 'ring' })
-export const effects = ({ isHeld }) => (isHeld ? { mail: { run: 'mail', args: {}, method: 'ring' } } : {})
+const MAIL = '6f1c1d0e-8a3b-4c5d-9e7f-0a1b2c3d4e5f'
+export const effects = ({ isHeld }) => (isHeld ? { [MAIL]: { run: 'mail', args: {}, method: 'ring' } } : {})
 export function reduce(state, { text, due }) {
   if (text !== undefined) state.notes.push(text)
   if (due !== undefined) state.due = due
