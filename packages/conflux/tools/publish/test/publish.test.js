@@ -106,7 +106,7 @@ for (const manager of ['npm', 'pnpm']) {
     await page.close()
 
     const { dependencies } = JSON.parse(fs.readFileSync(path.join(project, 'package.json'), 'utf8'))
-    assert.match(dependencies.conflux, /^npm:@acme\/conflux@\^2/)
+    assert.match(dependencies.conflux, /^npm:@acme\/conflux@\^3/)
     assert.match(fs.readFileSync(path.join(project, 'src/main.tsx'), 'utf8'), /from 'conflux\/users'/)
     run(project, manager, 'run', 'build')
     run(project, manager, 'test')
