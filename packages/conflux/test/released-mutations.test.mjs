@@ -347,8 +347,7 @@ async function assertBackupContinues({ sample, node, at }) {
 
 async function assertUpgrades({ sample, node, at }) {
   const rooms = await node.rooms()
-  // On a busy machine, the trial may not reach all recent calls, which is a finding.
-  await sample.command(['upgrade', 'lists-3.js', '--force', ...at])
+  await sample.command(['upgrade', 'lists-3.js', ...at])
   for (const [room, state] of Object.entries(rooms)) if (room.startsWith('list/')) state.migrations = 2
   await assertRooms(node, rooms)
 

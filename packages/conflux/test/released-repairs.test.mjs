@@ -396,8 +396,7 @@ async function deploy(firm, extension = 'js') {
   assert.equal(breaking.status, 1, breaking.log)
   assert.match(breaking.log, /board\/items.*status/)
   const before = brief(await roomsOf(firm.node))
-  // On a busy machine, the trial may not reach all recent calls, which is a finding.
-  const { log } = await firm.run(['upgrade', `scripts/firm-4.${extension}`, '--force'])
+  const { log } = await firm.run(['upgrade', `scripts/firm-4.${extension}`])
   assert.doesNotMatch(log, /would break|no contract/)
   await assertRoomsAndTables(firm.node, migrated(before, 4))
 }

@@ -237,8 +237,7 @@ mod asleep {
         assert_reaches(&wanted);
 
         // This waits for the unfinished sweep, so each account passes through each `migrate` once.
-        // On a busy machine, the dry run warns that it could not try all recent calls.
-        node.ask(&["upgrade", &ASLEEP.file("-3.js"), "--force"]).ended_with(0);
+        node.ask(&["upgrade", &ASLEEP.file("-3.js")]).ended_with(0);
         let rooms = wanted.as_object_mut().expect("it has rooms").values_mut();
         for migrations in rooms.filter_map(|room| room.get_mut("migrations")) {
             *migrations = json!(2);

@@ -370,8 +370,7 @@ mod resumed {
 
         /// Asserts that the next upgrade migrates each account once, and that the tables follow it and a new transfer.
         fn assert_upgrades(&self, mut rooms: Rooms) {
-            // On a busy machine, the dry run warns that it could not try all recent calls.
-            self.node.ask(&["upgrade", &file("-3.js"), "--force"]).ended_with(0);
+            self.node.ask(&["upgrade", &file("-3.js")]).ended_with(0);
             for migrations in rooms.values_mut().filter_map(|state| state.get_mut("migrations")) {
                 add(migrations, 1);
             }

@@ -120,7 +120,7 @@ pub struct UpgradeTrial {
     /// All changes to the state and to the sleeping rooms that were tried, grouped by their paths. It is empty if the upgrade sorts
     /// rooms into kinds.
     pub changes: Vec<StateChange>,
-    /// Descriptions of what the trial has left out, besides the sleeping rooms, actions and calls that other fields count.
+    /// Descriptions of what the trial has left out, besides the sleeping rooms and actions that other fields count.
     pub skipped: Vec<String>,
     /// The number of recent actions that were replayed with the new code, counting only those that have an effect under
     /// the current code. A node holds no actions from before the last upgrade, or from before the snapshot that it
@@ -350,21 +350,21 @@ impl<C: Container> Node<C> {
         // The leader loads the code in advance, then converts the state. Followers then do both, and their callers wait
         // for that too.
         let took = if self.members().len() > 1 { loading + 2 * converting } else { converting };
-        let (calls_tried, rejected_calls, untried_calls) =
-            on_copy::run(|| rehearsal::try_calls(self.core().clone(), self.local().clone(), &store, &new));
+        let calls = on_copy::run(|| rehearsal::try_calls(self.core().clone(), self.local().clone(), &store, &new));
         let contracts = self.compare_contracts(running, &new);
         let found = on_copy::run(|| examine(&store, (&new, &converted), &contracts.typed_views, time_max))?;
         let dropped_rooms = fit::dropped_rooms(&store, &new, &converted);
         let mut warnings = contracts.warnings.clone();
         warnings.extend(
-            [found.version_mismatch, found.missing_fields, dropped_rooms, rejected_calls].into_iter().flatten(),
+            [found.version_mismatch, found.missing_fields, dropped_rooms, calls.rejected].into_iter().flatten(),
         );
         let mut passing = found.lost_work.warnings();
-        passing.extend(untried_calls);
+        passing.extend(calls.failure);
         passing
             .extend(found.unreadable.map(|why| format!("not all sleeping rooms were tried with the new code: {why}")));
         let mut skipped = contracts.skipped;
         skipped.extend(found.views.skipped());
+        skipped.extend(calls.skipped);
         if found.changes.uncompared > 0 {
             skipped.push(format!(
                 "how the state changes in {} sleeping rooms, because of their size",
@@ -382,7 +382,7 @@ impl<C: Container> Node<C> {
             changes: found.changes.summary(),
             skipped,
             tried: ignored.tried,
-            calls_tried,
+            calls_tried: calls.tried,
             ignored: ignored.kinds,
             untried: ignored.untried,
             rooms_asleep: store.sleeping().count(),

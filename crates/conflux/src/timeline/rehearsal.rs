@@ -48,30 +48,39 @@ fn recent_batches<C: Container>(past: &mut Past<C>, store: &Store<C>) -> Result<
     Ok(batches)
 }
 
-/// Runs the recent calls that the code of `store` accepted with `new`. Returns their number, a warning if `new`
-/// rejects or fails on any, and one if not all could be tried.
+/// The result of running the recent calls again.
+#[derive(Default)]
+pub(crate) struct Rehearsal {
+    /// The number of calls that were tried.
+    pub(crate) tried: u64,
+    /// A warning, if the new code rejects or fails on any of them.
+    pub(crate) rejected: Option<String>,
+    /// A warning, if an error has ended the trial.
+    pub(crate) failure: Option<String>,
+    /// Describes the calls that were left out for lack of time, which says nothing about the new code.
+    pub(crate) skipped: Option<String>,
+}
+
+/// Runs the recent calls that the code of `store` accepted with `new`.
 ///
 /// Each call sees the state that the real actions before it produce under the new code.
-pub(crate) fn try_calls<C: Container>(
-    core: Arc<Core>,
-    local: Arc<Local<C>>,
-    store: &Store<C>,
-    new: &C,
-) -> (u64, Option<String>, Option<String>) {
+pub(crate) fn try_calls<C: Container>(core: Arc<Core>, local: Arc<Local<C>>, store: &Store<C>, new: &C) -> Rehearsal {
     // The recent calls name rooms that may get other names.
     if conflux_core::addressing::sorts_rooms(&**store.container(), new) {
-        return (0, None, None);
+        return Rehearsal::default();
     }
     let mut trial = RehearsedCalls::default();
-    let stopped = trial.run(&mut Past::new(core, local), store, new).err();
-    let RehearsedCalls { tried, refused } = trial;
+    let error = trial.run(&mut Past::new(core, local), store, new).err();
+    let RehearsedCalls { tried, refused, first_skipped } = trial;
     let named: Vec<String> = refused.iter().rev().take(NAMED_MAX).map(name).collect();
     let count = refused.len();
     let rest = if refused.len() > NAMED_MAX { "; and earlier ones" } else { "" };
     let rejected = || format!("{count} of {tried} recent calls would now be rejected: {}{rest}", named.join("; "));
-    let stopped =
-        stopped.map(|why| format!("not all recent calls were tried with the new code: {}", one_line(&why.to_string())));
-    (tried, (count > 0).then(rejected), stopped)
+    let failure =
+        error.map(|why| format!("not all recent calls were tried with the new code: {}", one_line(&why.to_string())));
+    let skipped =
+        first_skipped.map(|index| format!("the recent calls from index {index} on, because {TIME_MAX:?} had passed"));
+    Rehearsal { tried, rejected: (count > 0).then(rejected), failure, skipped }
 }
 
 /// The reason why not all recent calls were tried.
@@ -83,9 +92,6 @@ enum RehearsalError {
     /// The new code cannot convert the state before the calls.
     #[error("`migrate` fails on the state at index {index}: {source}")]
     Migrate { index: Index, source: Failure },
-    /// The calls take too long.
-    #[error("it reached only index {index} in {TIME_MAX:?}")]
-    OutOfTime { index: Index },
     /// The new code cannot apply a committed action.
     #[error("the reducer fails on the action at index {index}: {source}")]
     Reducer { index: Index, source: Failure },
@@ -96,6 +102,8 @@ struct RehearsedCalls {
     tried: u64,
     /// The calls that the new code did not accept, with its results.
     refused: Vec<LoggedCall>,
+    /// The index of the first call for which no time was left.
+    first_skipped: Option<Index>,
 }
 
 impl RehearsedCalls {
@@ -118,7 +126,8 @@ impl RehearsedCalls {
             let mut actions = changes.iter();
             for call in changes.calls().filter(|call| matches!(call.verdict, Verdict::Action(_) | Verdict::Nothing)) {
                 if begun.elapsed() > TIME_MAX {
-                    return Err(RehearsalError::OutOfTime { index: call.index });
+                    self.first_skipped = Some(call.index);
+                    return Ok(());
                 }
                 let action = matches!(call.verdict, Verdict::Action(_)).then(|| actions.next()).flatten();
                 let record = call.audit.and_then(|bytes| AuditRecord::decode(bytes).ok());

@@ -212,6 +212,23 @@ fn a_dry_run_names_actions_that_it_cannot_try() {
     node.ask(&["upgrade", &new, "--dry-run"]).ended_with(1).prints(&["of type APPEND could be tried"]);
 }
 
+/// The new method takes several milliseconds, so the dry run cannot repeat all calls.
+#[test]
+fn calls_that_a_dry_run_has_no_time_for_stop_no_upgrade() {
+    let place = TestDir::new("no-time");
+    let script = |name: &str, turns: u32| {
+        let text = "export const initialState = { count: 0 }
+                    export const mutations = { add({ state }) { for (let n = 0; n < TURNS; n++); state.count += 1 } }";
+        place.write(name, text.replace("TURNS", &turns.to_string()))
+    };
+    let node = Node::start(&script("app.js", 0), &["--data", &place.path("data"), "--audit", "--history", "100MB"]);
+    node.ask(&["import", &place.write("calls.jsonl", "{\"method\":\"add\"}\n".repeat(4000))]).ended_with(0);
+
+    let upgrade = node.ask(&["upgrade", &script("new.js", 500_000)]).ended_with(0);
+    assert!(upgrade.stderr.contains("not checked: the recent calls from index"), "{}", upgrade.stderr);
+    assert!(!upgrade.stderr.contains("warning"), "{}", upgrade.stderr);
+}
+
 #[test]
 fn a_frequent_action_hides_no_renamed_one_in_a_large_state() {
     let place = TestDir::new("rare");

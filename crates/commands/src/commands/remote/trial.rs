@@ -28,13 +28,18 @@ pub(super) fn shown(details: &TrialDetails, what: &str) -> String {
         0 => "no recent call was run again with the new code: --audit records calls for this".to_owned(),
         count => format!("recent calls that were run again with the new code: {count}"),
     }));
-    lines.extend(details.skipped.iter().map(|skipped| format!("not checked: {skipped}")));
+    lines.extend(skipped(details));
     lines.extend(warnings(details));
     lines.extend(trial.obstacle.iter().map(|obstacle| format!("warning: it would be refused now: {obstacle}")));
     lines.extend(sleeping_rooms(details));
 
     let head = format!("{what}: nothing has changed yet. Calls would wait for about {:.0} ms", trial.took_ms.max(1.0));
     lines.iter().fold(one_line(&head).into_owned(), |text, line| format!("{text}\n  {}", one_line(line)))
+}
+
+/// Says what the dry run has left out.
+pub(super) fn skipped(details: &TrialDetails) -> Vec<String> {
+    details.skipped.iter().map(|skipped| format!("not checked: {skipped}")).collect()
 }
 
 /// Says how many sleeping rooms were tried, if there are any.

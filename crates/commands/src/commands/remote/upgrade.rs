@@ -202,8 +202,8 @@ fn ask(
         // As with `recover --dry-run`, a result that would lose data is a failure.
         return Ok(if warnings.is_empty() && details.report.obstacle.is_none() { Exit::Good } else { Exit::BadLines });
     }
-    for warning in warnings.iter().chain(&trial::sleeping_rooms(&details)) {
-        tell!("{}", one_line(warning));
+    for line in trial::skipped(&details).iter().chain(&warnings).chain(&trial::sleeping_rooms(&details)) {
+        tell!("{}", one_line(line));
     }
     // The cluster refuses an upgrade that has an obstacle, even with --force.
     if !warnings.is_empty() && !flags.force && !is_repeated {
