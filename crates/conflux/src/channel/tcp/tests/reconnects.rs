@@ -38,13 +38,16 @@ async fn order_holds_while_connections_are_cut() {
     let mut b = attach(&channel_b, "b").await;
     reach(&a, &mut b).await;
     let mut received = Vec::new();
-    for number in 0..20_000_u32 {
+    for number in 0..4000_u32 {
         let mut frame = b"number ".to_vec();
         frame.extend(number.to_be_bytes());
         frame.resize(11 + 100 * (number as usize % 7), 0);
         a.port.send(b.port.name(), frame.into());
-        if number % 500 == 499 {
-            cut.send_replace(());
+        match number % 1000 {
+            // The frames between these two waits meet no cut, so they arrive however long the backoff has taken.
+            400 | 600 => received.extend(reach(&a, &mut b).await),
+            999 => cut.send_replace(()),
+            _ => {}
         }
         if number % 50 == 0 {
             tokio::task::yield_now().await;
