@@ -42,6 +42,10 @@ test('a change of the user that arrives during a sleep hides the views', async (
   assert.equal(await run(connect, 86_000_809), null)
 })
 
+test('a call does not pass to a third user while the token function hangs', async () => {
+  assert.equal(await run(connect, 476_612_073), null)
+})
+
 /** Each has a file, a text in it, its replacement, and the broken promise that the model must report. */
 const BUGS = {
   'a queued call passes to the next token': [

@@ -28,6 +28,8 @@ const GUEST_KEY = 'conflux:guest'
  * @property {number} ticket the number of this call of the function
  */
 
+/** @typedef {{ request: TokenRequest, token: string | null }} TokenAnswer */
+
 export class Identity {
   /** The owner of new calls. */
   user = unknownUser(true)
@@ -46,7 +48,7 @@ export class Identity {
   /** Is called before the token function. Its result is called once the function has answered. @type {() => () => void} */
   onAsk = () => () => {}
   #token
-  /** The result of `prefetch`, which the next `ask` takes. @type {TokenRequest | null} */
+  /** The request of `prefetch` or `startWith`, which the next `ask` takes. @type {TokenRequest | null} */
   #prefetched = null
   /** Returns the account of the device's user, if the client stores data. @type {() => object | null} */
   accountNow = () => null
@@ -72,6 +74,18 @@ export class Identity {
     if (this.user.isAsked) return
     this.#prefetched = this.ask()
     this.#prefetched.token.catch(() => {})
+  }
+
+  /**
+   * Gives the unknown user the answer that has revealed the change, and keeps it for the next `ask`. A later answer could name yet another
+   * user, who must not get the calls that are made until then.
+   *
+   * @param {TokenAnswer} answer
+   */
+  startWith({ request, token }) {
+    this.user.isAsked = true
+    setToken(this.user, token)
+    this.#prefetched = request
   }
 
   /** Asks for the current token. @returns {TokenRequest} */

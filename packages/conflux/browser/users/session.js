@@ -107,7 +107,7 @@ export class Session {
         this.#sentToken = token
         this.#connection.send({ type: 'token', token })
       },
-      onOtherUser: () => this.#onOtherUser(),
+      onOtherUser: (answer) => this.#onOtherUser(answer),
       onNoToken: () => {
         this.#suspectSignOut()
         this.#onUnusableToken(NO_TOKEN)
@@ -374,9 +374,11 @@ export class Session {
     } else this.#connection.moveOn({ code, message })
   }
 
-  #onOtherUser() {
+  /** @param {import('./identity.js').TokenAnswer} [answer] names the next user, unless a node has reported the change */
+  #onOtherUser(answer) {
     this.device?.onOtherUser()
     this.#signOut()
+    if (answer !== undefined) this.#identity.startWith(answer)
     this.#restart()
   }
 

@@ -11,7 +11,7 @@ import { Listeners, until } from './listeners.js'
  * @typedef {object} CheckOwner
  * @property {() => void} onPass more tickets have passed
  * @property {(token: string) => void} sendToken lets the node compare the users. It answers with `welcome` or `other_user`
- * @property {() => void} onOtherUser must end the socket, like the next two
+ * @property {(answer: import('./identity.js').TokenAnswer) => void} onOtherUser must end the socket, like the next two
  * @property {() => void} onNoToken the function has returned `null` for a signed-in user
  * @property {() => void} onUnknownUser the function keeps failing, although the network works
  * @property {() => void} wake a user may have signed in while the page has no socket
@@ -203,14 +203,15 @@ export class UserCheck {
     const identity = this.#identity
     const check = (this.#running = { ticket: identity.asks + 1 })
     if (this.#failures.count === 0) this.#failures.since = Date.now()
-    const { token, immediate } = identity.ask()
+    const request = identity.ask()
+    const { immediate } = request
     const isCurrent = () => this.#running === check
     // Any other answer is handled in a later microtask, so that no listener runs inside the application's call.
     const isSame = immediate !== undefined && compare(identity.user.token, immediate) === 'same'
     if (isSame && isCurrent() && !this.#isRenewalDue) return this.#finish(check.ticket)
 
-    token.then(
-      (answer) => isCurrent() && this.#onAnswer(check.ticket, answer),
+    request.token.then(
+      (token) => isCurrent() && this.#onAnswer(check.ticket, { request, token }),
       (error) => isCurrent() && this.#onFailure(error),
     )
     if (isCurrent())
@@ -221,12 +222,13 @@ export class UserCheck {
       )
   }
 
-  /** @param {number} ticket @param {string | null} token */
-  #onAnswer(ticket, token) {
+  /** @param {number} ticket @param {import('./identity.js').TokenAnswer} answer */
+  #onAnswer(ticket, answer) {
+    const { token } = answer
     this.#connection.cancel('check')
     if (this.#identity.isMissing(token)) return this.#owner.onNoToken()
     const result = compare(this.#identity.user.token, token)
-    if (result === 'other') return this.#owner.onOtherUser()
+    if (result === 'other') return this.#owner.onOtherUser(answer)
     if (token === null || (result === 'same' && !this.#isRenewalDue)) {
       this.#isRenewalDue = false
       return this.#finish(ticket)
