@@ -45,6 +45,10 @@ test('a tab with slow storage does not predict a call that another tab has sent 
   assert.equal(await run({ connect, offline }, 201), null)
 })
 
+test('the many calls of a frozen tab wait for its check only once', async () => {
+  assert.equal(await run({ connect, offline }, 1009), null)
+})
+
 /** Each has a file, a text in it, its replacement, and the broken promise that the model must report. */
 const BUGS = {
   'a number comes from memory': [

@@ -213,7 +213,7 @@ export class Account {
   /** Takes in a change of the outbox. */
   #update() {
     const { record, unstored, lost } = this.outbox
-    this.tickets.prune(this.outbox)
+    this.tickets.follow(this.outbox)
     if (record?.id !== this.#recordId) {
       this.#recordId = record?.id
       this.#known = new WeakMap()

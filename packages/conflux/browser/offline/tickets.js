@@ -12,7 +12,7 @@ export class Tickets {
   #check
   /** The ticket of each unsent call, by its tag. It is `Infinity` if the check has named another user. @type {Map<string, number>} */
   #tickets = new Map()
-  /** The time at which this tab has first seen each call that another tab is checking. @type {Map<string, number>} */
+  /** The time at which this tab has first seen each unsent call. @type {Map<string, number>} */
   #seenAt = new Map()
 
   /** @param {import('../users/user-check.js').UserCheck} check */
@@ -57,11 +57,12 @@ export class Tickets {
         call.answer = { outcome: 'never_proposed' }
   }
 
-  /** Forgets the calls that need no ticket any more. @param {import('./outbox.js').Outbox} outbox */
-  prune({ record, unstored }) {
+  /** Notes the new calls of an outbox, and forgets those that need no ticket any more. @param {import('./outbox.js').Outbox} outbox */
+  follow({ record, unstored }) {
     const tags = new Set([...(record?.calls.filter(isUnsent) ?? []), ...unstored].map(({ tag }) => tag))
     for (const map of [this.#tickets, this.#seenAt])
       for (const tag of map.keys()) if (!tags.has(tag)) map.delete(tag)
+    for (const tag of tags) if (!this.#seenAt.has(tag)) this.#seenAt.set(tag, Date.now())
   }
 
   /** This tab's token function may have kept the previous user's token, so the call's own tab decides. @param {StoredCall} call */
@@ -69,7 +70,6 @@ export class Tickets {
     if (!isHeld) return false
     const now = Date.now()
     const seenAt = this.#seenAt.get(tag) ?? now
-    this.#seenAt.set(tag, seenAt)
     // The device's clock may have been set back.
     return Math.abs(now - seenAt) < OTHER_TAB_MS
   }
