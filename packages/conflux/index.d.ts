@@ -258,6 +258,11 @@ declare namespace conflux {
     ): void
     /** Removes the timer with this id, or the effect for which `run` has returned it. It does nothing if there is none. */
     cancel(id: string): void
+    /**
+     * Returns the time of the timer with this id, the kind of the open effect with this id, or `null` if there is neither. Ask this in
+     * place of storing a flag, which an import or a rejection could leave without its timer.
+     */
+    pending(id: string): { time: number; kind?: undefined } | { kind: string; time?: undefined } | null
     /** Starts an effect once the call is committed, and returns the effect's id. The guide is `docs/guide/effects.md`. */
     run<Kind extends keyof Effects & string>(
       kind: Kind,

@@ -61,6 +61,8 @@ export interface MutationContext<State> extends Omit<MethodContext<State>, 'stat
   schedule(id: string, time: number, mutation: string, args?: readonly unknown[]): void
   /** Removes a timer, or the effect for which `run` has returned this id. */
   cancel(id: string): void
+  /** Returns the time of the timer with this id, the kind of the open effect, or `null`. Ask this in place of storing a flag. */
+  pending(id: string): { time: number; kind?: undefined } | { kind: string; time?: undefined } | null
   /** Starts an effect, and returns its id. The internal mutation `done` gets its `EffectOutcome` and `args`. `until` is a time of `elapsed`. */
   run(
     kind: string,

@@ -155,6 +155,35 @@ function timerRequest(kind, now, id, time, name, args) {
 /** Returns the request of `cancel`. @param {Kind} kind @param {unknown} id @returns {Request} */
 const cancelRequest = (kind, id) => ({ cancel: checkedId('cancel', id, kind) })
 
+/**
+ * Returns the result of `pending`.
+ *
+ * @param {Kind} kind
+ * @param {Schedule | undefined} schedule before the call
+ * @param {Request[]} requests those that the call has made so far, after that of the leader
+ * @param {unknown} given
+ * @returns {{ time: number } | { kind: string } | null}
+ */
+function pendingIn(kind, schedule, requests, given) {
+  const id = checkedId('pending', given, kind)
+  /** @type {{ time: number } | undefined} */
+  let timer = schedule !== undefined && hasOwn(schedule.timers, id) ? schedule.timers[id] : undefined
+  let effect = schedule !== undefined && hasOwn(schedule.effects, id) ? schedule.effects[id] : undefined
+  for (let i = 0; i < requests.length; i++) {
+    const request = requests[i]
+    if ('timer' in request && request.id === id) timer = request.timer
+    else if ('effect' in request && request.id === id) effect = request.effect
+    else if ('fired' in request && (request.fired ?? schedule?.order[0]) === id) timer = undefined
+    else if ('closed' in request && request.closed === id) effect = undefined
+    else if ('cancel' in request && request.cancel === id) {
+      timer = undefined
+      effect = undefined
+    }
+  }
+  if (timer !== undefined) return { time: timer.time }
+  return effect === undefined ? null : { kind: effect.run }
+}
+
 /** Checks the arguments of the built-in effect `room`. @param {any} call @param {Kind} kind */
 function checkRoomCall(call, { show }) {
   const takes = 'the effect "room" takes { room, method, args }, with two strings and an optional array'
@@ -360,6 +389,7 @@ module.exports = {
   applyRequests,
   cancelRequest,
   effectRequest,
+  pendingIn,
   problemOf,
   timerRequest,
 }

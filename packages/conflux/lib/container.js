@@ -336,8 +336,7 @@ class Container {
     try {
       const after = this.#methods.has(name)
         ? this.#watched(state, call, newContext)
-        : { state, result: request && problemOf(schedule, request), requests: [] }
-      if (request !== undefined) after.requests.unshift(request)
+        : { state, result: request && problemOf(schedule, request), requests: request ? [request] : [] }
       if (dropsResult && this.#methods.has(name)) after.result = undefined
       const json = actionJson(name, { state, schedule }, after, batch.time)
       // The leader applies the patch as its followers read it.
@@ -357,13 +356,18 @@ class Container {
    * @param {Call} call
    * @param {() => any} newContext
    */
-  #watched(state, { name, args, user, dropsResult }, newContext) {
+  #watched(state, { name, args, user, dropsResult, schedule, request }, newContext) {
     const mutation = /** @type {Function} */ (this.#methods.get(name))
     let hasStored = false
     const onStored = () => void (hasStored = true)
     const isForUser = user !== null && !dropsResult
     const run = (/** @type {any[]} */ given) =>
-      mutated({ mutation, args: given, isForUser, onStored }, state, this.#scheduling, newContext)
+      mutated(
+        { mutation, args: given, isForUser, onStored, schedule, request },
+        state,
+        this.#scheduling,
+        newContext,
+      )
     const calls = this.#watchedCalls.get(name) ?? 0
     if (calls >= WATCHED_CALLS) return run(args)
     // The first run may change its arguments.

@@ -139,16 +139,22 @@ function detached(error) {
 /**
  * Runs a mutation on a draft. Throws `Misuse`, `Overgrown`, or the mutation's own error.
  *
- * @param {{ mutation: Function, args: any[], isForUser: boolean, onStored: () => void }} call `onStored` hears of a stored object or array
+ * @param {object} call
+ * @param {Function} call.mutation
+ * @param {any[]} call.args
+ * @param {boolean} call.isForUser
+ * @param {() => void} call.onStored hears of a stored object or array
+ * @param {import('../cjs/schedule').Schedule} [call.schedule] before the call
+ * @param {Request} [call.request] that of the leader, if the call is for a timer or an effect
  * @param {any} state without its schedule
  * @param {import('../cjs/schedule').Kind} kind
  * @param {() => { time: number, elapsed: number, uuid: () => string }} newContext returns that of a method
  * @returns {Mutated}
  */
-function mutated({ mutation, args, isForUser, onStored }, state, kind, newContext) {
+function mutated({ mutation, args, isForUser, onStored, schedule, request }, state, kind, newContext) {
   if (!isRecord(state)) throw new Misuse(MESSAGES.needsObject())
   /** @type {Request[]} */
-  const requests = []
+  const requests = request === undefined ? [] : [request]
   /** @type {unknown} */
   let result
   const mutate = (/** @type {any} */ draft) => {
@@ -165,6 +171,7 @@ function mutated({ mutation, args, isForUser, onStored }, state, kind, newContex
       cancel(id) {
         requests.push(scheduling.cancelRequest(kind, id))
       },
+      pending: (/** @type {unknown} */ id) => scheduling.pendingIn(kind, schedule, requests, id),
       /** @param {unknown} name @param {unknown} [given] @param {unknown} [options] */
       run(name, given = null, options = {}) {
         const id = uuid()

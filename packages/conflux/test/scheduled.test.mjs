@@ -16,6 +16,16 @@ export const mutations = {
   },
   send: ({ run, elapsed }, done, after = 1e9) => run('mail', null, { done, until: elapsed + after }),
   stop({ cancel }, id) { cancel(id) },
+  ask: ({ pending }, id) => pending(id),
+  askInOneCall({ schedule, run, cancel, pending, time }) {
+    schedule('new', time + 5, 'note', ['new'])
+    const effect = run('mail')
+    const before = [pending('new').time - time, pending(effect)]
+    cancel('new')
+    cancel(effect)
+    return [...before, pending('new'), pending(effect)]
+  },
+  sendAndAsk({ state, run }) { return (state.effect = run('mail', null, { done: 'askOfEffect' })) },
   repair({ state }) { state.isBroken = false },
   timeAsUntil({ run, time }) { run('mail', null, { until: time + 60_000 }) },
 }
@@ -25,6 +35,8 @@ export const internalMutations = {
     if (cancelled) cancel(cancelled)
     if (moved) schedule(moved, time + 1e9, 'note', [moved])
   },
+  askOfTimer({ state, pending }, id, other) { state.done.push([pending(id), pending(other) !== null]) },
+  askOfEffect({ state, pending }) { state.done.push(pending(state.effect)) },
   refusing: ({ reject }) => reject('too late'),
   failing({ state }, id) { state.done.push(state.isBroken ? NaN : id) },
 }
@@ -35,6 +47,24 @@ onBothHosts((host) => {
     const site = await startOn(t, host, APP)
     return { site, room: site.room('room'), done: async () => (await site.room('room').state()).done }
   }
+
+  test('pending finds a timer or an effect until its own mutation runs', async (t) => {
+    const { site, room, done } = await roomOf(t)
+    assert.equal(await room.perform('ask', ['toString']), null)
+    assert.deepEqual(await room.perform('askInOneCall'), [5, { kind: 'mail' }, null, null])
+    await room.perform('plan', [
+      [
+        ['a', MINUTE, 'askOfTimer', 'b'],
+        ['b', MINUTE, 'askOfTimer', 'a'],
+      ],
+    ])
+    const effect = await room.perform('sendAndAsk')
+    assert.deepEqual(await room.perform('ask', ['a']), { time: site.now() + MINUTE })
+    assert.deepEqual(await room.perform('ask', [effect]), { kind: 'mail' })
+    await site.effects('mail')[0].answer(null)
+    await site.advance(MINUTE)
+    assert.deepEqual(await done(), [null, [null, true], [null, false]])
+  })
 
   test('timers of one instant run as if one after the other', async (t) => {
     const { site } = await roomOf(t)

@@ -7,6 +7,9 @@ let mutationNames = [], publicMutationNames = [];
 // The requests that the running mutation has made of its schedule. Rust empties the list.
 const requests = [];
 
+// The timers and effects before the running mutation, or undefined.
+let scheduleBefore;
+
 const selectedKind = {
   get mutations() { return mutationNames; },
   get publicMutations() { return publicMutationNames; },
@@ -27,6 +30,9 @@ const planning = {
   cancel(id) {
     requests[requests.length] = scheduling.cancelRequest(selectedKind, id);
   },
+  pending(id) {
+    return scheduling.pendingIn(selectedKind, scheduleBefore, requests, id);
+  },
   run(name, args = null, options = {}) {
     const id = uuid();
     requests[requests.length] = scheduling.effectRequest(selectedKind, { id, elapsed }, name, args, options);
@@ -36,10 +42,11 @@ const planning = {
 values(planning).forEach(freeze);
 
 // Each call gets a new object, because a memoized selector would take a shared one for an unchanged argument.
-function mutationContext(state) {
+function mutationContext(state, before) {
+  scheduleBefore = before;
   const { time, elapsed, origin, index, caller, claims, room } = methodContext;
-  const { schedule, cancel, run } = planning;
-  return { state, time, elapsed, origin, index, caller, claims, room, random, uuid, reject, read, also, schedule, cancel, run };
+  const { schedule, cancel, pending, run } = planning;
+  return { state, time, elapsed, origin, index, caller, claims, room, random, uuid, reject, read, also, schedule, cancel, pending, run };
 }
 
 const updateSchedule = (draft) => scheduling.applyRequests(draft, requests, time);

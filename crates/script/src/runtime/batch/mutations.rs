@@ -144,7 +144,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
             let weight = visible.weight();
             let draft = drafts.draft(&ctx, &mut visible)?;
             drafts.immer.start_mutation();
-            let mutated = self.mutate(run, &draft, weight);
+            let mutated = self.mutate(run, &draft, own.schedule(), weight);
             drafts.immer.start(false);
             if bugs::is(Bug::DraftSurvivesRejection)
                 && matches!(mutated, Ok(Err(_)))
@@ -163,6 +163,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         &mut self,
         run: &MutationRun<'_>,
         draft: &Value<'js>,
+        schedule: Option<&Tree>,
         weight: u64,
     ) -> rquickjs::Result<Result<Mutated, String>> {
         let ctx = self.ctx.clone();
@@ -170,7 +171,8 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         let threw = |error| function(&ctx, "threw")?.call((name, thrown(&ctx, error)?)).map(Err);
         let refuse = |failure: Failure| function(&ctx, "failed")?.call((failure.message,)).map(Err);
         let arguments = self.read_arguments(run.called.arguments())?;
-        let context: Object<'js> = function(&ctx, "mutationContext")?.call((draft.clone(),))?;
+        let schedule = schedule.map(|schedule| self.drafts.lend_value(&ctx, schedule.clone())).transpose()?;
+        let context: Object<'js> = function(&ctx, "mutationContext")?.call((draft.clone(), schedule))?;
         let mut args = Args::new(ctx.clone(), arguments.len() + 1);
         args.push_arg(context.clone())?;
         args.push_args(arguments)?;
