@@ -157,6 +157,14 @@ test('only the header Authorization names the user, and only the key states an a
     '/api/me',
   )
   assert.deepEqual(await route.json(), ['login:anna', '10.0.0.1', null])
+  for (const [address, bare] of [
+    ['10.0.0.1:51234', '10.0.0.1'],
+    ['[2001:db8::1]:443', '2001:db8::1'],
+  ]) {
+    const client = connect(users, { token: tokenFor('anna'), key: KEY, address })
+    assert.equal((await (await client.fetch('/api/me')).json())[1], bare)
+    assert.equal(await statusOf({ ...me, address }, { ...as('anna'), 'conflux-web-key': KEY }), 200)
+  }
   assert.equal(
     (await fetch(`${users}/api/me`, { headers: { 'conflux-web-address': '10.0.0.1' } })).status,
     401,

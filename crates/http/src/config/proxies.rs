@@ -75,7 +75,7 @@ impl Proxies {
 }
 
 /// Parses an address, to which some balancers add quotes, brackets, a zone or a port.
-fn parse_entry(entry: &str) -> Option<IpAddr> {
+pub(crate) fn parse_entry(entry: &str) -> Option<IpAddr> {
     let entry = entry.trim().trim_matches('"');
     let bare = entry.trim_start_matches('[').split([']', '%']).next()?;
     bare.parse().ok().or_else(|| bare.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok())?.0.parse().ok())

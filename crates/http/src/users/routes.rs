@@ -13,6 +13,7 @@ use axum::response::{IntoResponse, Response};
 use conflux::Caller;
 use hyper::body::{Frame, SizeHint};
 
+use crate::config::proxies::parse_entry;
 use crate::functions::{Functions, RequestOrigin};
 use crate::protocol::refusals;
 use crate::protocol::response::Refused;
@@ -68,12 +69,9 @@ pub(super) fn has_key(port: &Port, headers: &HeaderMap, sender: IpAddr) -> Resul
 
 /// Parses the address that a web server states for its visitor.
 pub(super) fn parsed_address(text: &str) -> Result<IpAddr, Refused> {
-    text.trim().parse().map_err(|_| {
+    parse_entry(text).ok_or_else(|| {
         let shown = String::from_iter(text.chars().take(60));
-        Refused::bad(
-            "bad_address",
-            format!("the visitor's address is {shown:?}; it must be one IP address, without a port"),
-        )
+        Refused::bad("bad_address", format!("the visitor's address is {shown:?}; it must be one IP address"))
     })
 }
 
