@@ -45,7 +45,7 @@ pub(crate) fn changes<C: Container>(store: &Store<C>, new: &C, converted: &C::St
 /// Returns whether the `new` container has no use for a committed action, which is not a fault. That holds for a patch of
 /// another version's state, and for the action of a method that has become a mutation.
 pub(crate) fn is_obsolete<C: Container>(store: &Store<C>, new: &C, action: &Committed<C>, state: &C::State) -> bool {
-    if action.action.patch_bytes().is_some() {
+    if action.action.patch_length().is_some() {
         return !sleep::has_same_versions(&**store.container(), new);
     }
     let lacks_reducer = |failure: Failure| failure.message.ends_with(NO_REDUCER);

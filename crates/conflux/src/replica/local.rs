@@ -257,7 +257,7 @@ impl<C: Container> Local<C> {
             let is_tried = is_converted && begun.elapsed() <= REHEARSAL_MAX;
             let is_obsolete = fit::is_obsolete(store, new, action, &by_new);
             // No reducer sees a patch, so none can ignore it.
-            if is_obsolete || action.action.patch_bytes().is_some() {
+            if is_obsolete || action.action.patch_length().is_some() {
                 if is_tried {
                     let _ = action.reduce(running, &mut by_running);
                     is_behind = is_behind || is_obsolete || action.try_reduce(new, &mut by_new).is_err();

@@ -141,7 +141,7 @@ impl<C: Container> Past<C> {
                 let changed = rooms_changed_by(&*point.container, &action);
                 if edit.is_ok() {
                     edited_rooms.extend(changed);
-                } else if action.action.patch_bytes().is_some() && changed.iter().any(|it| edited_rooms.contains(it)) {
+                } else if action.action.patch_length().is_some() && changed.iter().any(|it| edited_rooms.contains(it)) {
                     return Err(invalid(format!(
                         "an edit cannot be carried across the mutation at index {}, because its patch was computed for the \
                          state without the edit: look at an earlier state, or edit a later action",

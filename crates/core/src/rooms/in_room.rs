@@ -172,8 +172,8 @@ impl<T: Payload> Payload for InRoom<T> {
         Ok(InRoom::of(self.room.clone(), Some(value.with_json(json)?)))
     }
 
-    fn patch_bytes(&self) -> Option<usize> {
-        self.value.as_ref()?.patch_bytes()
+    fn patch_length(&self) -> Option<usize> {
+        self.value.as_ref()?.patch_length()
     }
 
     fn mutation_result(&self) -> Option<&str> {

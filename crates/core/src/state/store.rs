@@ -783,14 +783,14 @@ impl<C: Container> Batch<C> {
         let is_put =
             |action| container.rooms().and_then(|rooms| rooms.transition_of(action)).is_some_and(Transition::is_put);
         Halt::check_code(container, version, code).is_err()
-            && actions_of(self).any(|action| action.patch_bytes().is_some() || is_put(action))
+            && actions_of(self).any(|action| action.patch_length().is_some() || is_put(action))
     }
 
     /// Returns whether the batch has an action that is neither a patch nor the move of a sleeping room.
     #[doc(hidden)]
     pub fn needs_reducer(&self, container: &C) -> bool {
         let is_transition = |action| container.rooms().is_some_and(|rooms| rooms.transition_of(action).is_some());
-        actions_of(self).any(|action| action.patch_bytes().is_none() && !is_transition(action))
+        actions_of(self).any(|action| action.patch_length().is_none() && !is_transition(action))
     }
 
     /// Checks that changed code may apply the batch to a state that it has loaded.

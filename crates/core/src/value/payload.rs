@@ -183,9 +183,10 @@ pub trait Payload: Sized + Send + Sync + 'static {
         Err(PayloadError::new("a value of this type cannot be built from JSON"))
     }
 
-    /// If this action has patches of [mutations](crate::mutation), returns their size. Otherwise returns `None`.
+    /// If this action has patches of [mutations](crate::mutation), returns their length, and otherwise `None`. As in
+    /// their limit, the unit is that of JavaScript. A patch that is far below that limit may be measured in bytes.
     #[doc(hidden)]
-    fn patch_bytes(&self) -> Option<usize> {
+    fn patch_length(&self) -> Option<usize> {
         None
     }
 

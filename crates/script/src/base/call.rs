@@ -12,6 +12,7 @@ use serde_json::Value;
 use crate::base::argument;
 use crate::base::json;
 use crate::base::mutation::{self, MutationJson};
+use crate::base::rules::LENGTH_MAX;
 
 /// A call of a script's method. Created by [`Container::method`](conflux_core::Container::method), which checks the
 /// name.
@@ -416,11 +417,12 @@ impl Payload for Action {
         Ok(Action { room: self.room.clone(), ..Action::decode(json.to_string().as_bytes())? })
     }
 
-    fn patch_bytes(&self) -> Option<usize> {
+    fn patch_length(&self) -> Option<usize> {
+        let length_of = |json: &str| if json.len() < LENGTH_MAX / 4 { json.len() } else { json.encode_utf16().count() };
         self.in_each_room()
             .iter()
             .filter(|part| part.is_mutation())
-            .map(|part| part.json.len())
+            .map(|part| length_of(&part.json))
             .reduce(usize::saturating_add)
     }
 
@@ -437,7 +439,7 @@ impl Payload for Action {
 
     fn without_patches(&self) -> Option<Self> {
         if let (Some(room), [_, ..]) = (&self.room, self.parts()) {
-            self.patch_bytes()?;
+            self.patch_length()?;
             let without_patch = |part: &Action| part.without_patches().unwrap_or_else(|| part.clone());
             return Some(Action::of_parts(room, self.parts().iter().map(without_patch).collect()));
         }

@@ -69,7 +69,7 @@ fn decision_in_words(decision: &Again) -> (Vec<u8>, String) {
 pub(crate) fn has_same_patches(judged: &[RecordedCall<'_>], again: &[Again]) -> bool {
     judged.iter().zip(again).all(|pair| match pair {
         (RecordedCall { verdict: Verdict::Action(was), .. }, Decision::Action(now)) => {
-            was.patch_bytes().is_none() || written(0, &**was) == written(0, now)
+            was.patch_length().is_none() || written(0, &**was) == written(0, now)
         }
         _ => true,
     })

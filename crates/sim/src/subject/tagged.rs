@@ -123,8 +123,8 @@ impl<T: Payload> Payload for Tagged<T> {
         T::shape()
     }
 
-    fn patch_bytes(&self) -> Option<usize> {
-        self.value.patch_bytes()
+    fn patch_length(&self) -> Option<usize> {
+        self.value.patch_length()
     }
 
     fn mutation_result(&self) -> Option<&str> {

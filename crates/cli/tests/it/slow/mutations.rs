@@ -123,7 +123,7 @@ fn the_status_warns_of_a_large_patch_until_a_small_one_follows() {
     let warns_after = |length: &str| {
         node.ask(&["perform", "fill", length]).ended_with(0);
         let status = node.ask(&["status"]);
-        (status.stdout + &status.stderr).contains("the mutation fill has made a patch of 293 KiB")
+        (status.stdout + &status.stderr).contains("the mutation fill has made a patch of 300")
     };
     assert_eq!(["1000", "300000", "2000"].map(warns_after), [false, true, false]);
 }

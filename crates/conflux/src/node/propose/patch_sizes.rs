@@ -5,8 +5,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use conflux_core::mutation::PATCH_LENGTH_MAX;
 use conflux_core::{Batch, Container, Payload, Record, Verdict};
 
-/// A patch of more bytes than this is reported.
-const LARGE_BYTES: usize = PATCH_LENGTH_MAX / 4;
+/// A longer patch is reported.
+const LARGE_LENGTH: usize = PATCH_LENGTH_MAX / 4;
 
 /// The last mutation with a large patch. It is reported until it makes a small one, because such calls are often rare.
 #[derive(Default)]
@@ -14,7 +14,7 @@ pub(crate) struct PatchSizes(Mutex<Option<LargePatch>>);
 
 struct LargePatch {
     mutation: Option<String>,
-    bytes: usize,
+    length: usize,
 }
 
 impl PatchSizes {
@@ -27,8 +27,10 @@ impl PatchSizes {
         let mut last = self.last();
         for record in batch.records.iter() {
             let Record::Call { verdict: Verdict::Action(action), .. } = record else { continue };
-            match action.patch_bytes() {
-                Some(bytes) if bytes > LARGE_BYTES => *last = Some(LargePatch { mutation: action.call_name(), bytes }),
+            match action.patch_length() {
+                Some(length) if length > LARGE_LENGTH => {
+                    *last = Some(LargePatch { mutation: action.call_name(), length })
+                }
                 Some(_) if last.as_ref().is_some_and(|last| last.mutation == action.call_name()) => *last = None,
                 _ => {}
             }
@@ -38,13 +40,11 @@ impl PatchSizes {
     /// Returns the warning for the node's status.
     pub(crate) fn notice(&self) -> Option<String> {
         let last = self.last();
-        let LargePatch { mutation, bytes } = last.as_ref()?;
+        let LargePatch { mutation, length } = last.as_ref()?;
         Some(format!(
-            "the mutation {} has made a patch of {} KiB, and fails beyond {} KiB: change fewer items in each call, or use a \
-             method and a reducer",
+            "the mutation {} has made a patch of {length} characters, and fails beyond {PATCH_LENGTH_MAX}: change fewer items in \
+             each call, or use a method and a reducer",
             mutation.as_deref().unwrap_or("of a call"),
-            bytes >> 10,
-            PATCH_LENGTH_MAX >> 10
         ))
     }
 }

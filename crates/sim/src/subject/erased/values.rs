@@ -106,14 +106,14 @@ impl<T: Payload + Clone> StatePayload for T {
 
 /// The user's action, without its type.
 trait ActionPayload: AnyPayload + Debug {
-    fn action_patch_bytes(&self) -> Option<usize>;
+    fn action_patch_length(&self) -> Option<usize>;
     fn action_result(&self) -> Option<&str>;
     fn action_without_patches(&self) -> Option<AnyAction>;
 }
 
 impl<T: Payload + Debug> ActionPayload for T {
-    fn action_patch_bytes(&self) -> Option<usize> {
-        self.patch_bytes()
+    fn action_patch_length(&self) -> Option<usize> {
+        self.patch_length()
     }
 
     fn action_result(&self) -> Option<&str> {
@@ -251,8 +251,8 @@ forward_payload!(AnyMethod, method);
 forward_payload!(
     AnyAction,
     action,
-    fn patch_bytes(&self) -> Option<usize> {
-        (*self.0).action_patch_bytes()
+    fn patch_length(&self) -> Option<usize> {
+        (*self.0).action_patch_length()
     },
     fn mutation_result(&self) -> Option<&str> {
         (*self.0).action_result()
