@@ -126,7 +126,7 @@ export class Identity {
   credentials(token) {
     return token === null
       ? { guest: this.guestSecret() }
-      : { token, formerGuest: this.guest ?? (wouldStorageWarn() ? undefined : storedSecret()) }
+      : { token, formerGuest: this.guest ?? storedSecret() }
   }
 
   /** Returns the guest's secret, which is created at first use. */
@@ -238,6 +238,7 @@ function wouldStorageWarn() {
 }
 
 export function storedSecret() {
+  if (wouldStorageWarn()) return undefined
   try {
     const stored = localStorage.getItem(GUEST_KEY)
     return isSecret(stored) ? stored : undefined
@@ -248,6 +249,7 @@ export function storedSecret() {
 
 /** @param {string} secret */
 export function storeSecret(secret) {
+  if (wouldStorageWarn()) return
   try {
     localStorage.setItem(GUEST_KEY, secret)
   } catch {
