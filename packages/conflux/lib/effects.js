@@ -6,7 +6,7 @@ const { DEPTH_MAX } = require('../cjs/json-rules')
 const { Unfit, classOf, copied, lengthOfText, tooDeep, weigh, withinWeight } = require('../cjs/values')
 const { newContext } = require('./async-context')
 const { isError, shown, textOf, thrownText, wrong } = require('./error')
-const { Progress } = require('./progress')
+const { Progress, permanent } = require('./progress')
 const { COPY_WEIGHT_MAX } = require('./weight')
 
 /** @typedef {(args: any, context: object) => unknown} EffectFunction */
@@ -50,20 +50,22 @@ function checkEffects(name, effects, timeouts) {
  * Throws a `RangeError` for a value that is far too large to be sent.
  *
  * @param {any} value
+ * @param {(text: string, key: string) => string} [join] gets each text first, with the name of its field
  */
-const asJson = (value) => withinWeight(COPY_WEIGHT_MAX, () => converted(value, 0))
+const asJson = (value, join = (text) => text) =>
+  withinWeight(COPY_WEIGHT_MAX, () => converted(value, 0, join))
 
-/** @param {any} given @param {number} depth @param {string} [key] @returns {unknown} */
-function converted(given, depth, key = '') {
+/** @param {any} given @param {number} depth @param {(text: string, key: string) => string} join @param {string} [key] @returns {unknown} */
+function converted(given, depth, join, key = '') {
   const value = typeof given?.toJSON === 'function' ? given.toJSON() : given
   weigh(key.length + lengthOfText(value))
-  if (typeof value === 'string') return value.toWellFormed()
+  if (typeof value === 'string') return join(value, key).toWellFormed()
   if (typeof value !== 'object' || value === null) return value
   if (depth >= DEPTH_MAX) tooDeep('the value')
-  if (Array.isArray(value)) return Array.from(value, (item) => converted(item, depth + 1))
+  if (Array.isArray(value)) return Array.from(value, (item) => converted(item ?? null, depth + 1, join))
   return classOf(value) === 'Object'
     ? Object.fromEntries(
-        Object.entries(value).map(([name, item]) => [name, converted(item, depth + 1, name)]),
+        Object.entries(value).map(([name, item]) => [name, converted(item, depth + 1, join, name)]),
       )
     : value
 }
@@ -93,12 +95,31 @@ function threw(error) {
   })
 }
 
-/** Returns the copy of a part that `progress` commits. @param {unknown} part */
-function checkedPart(part) {
+/**
+ * Returns a function that moves the first half of a character from the end of a text to the next text that has its second half, in a field
+ * of the same name. Parts of other types may come in between.
+ */
+function characterJoiner() {
+  /** @type {Map<string, string>} */
+  const halves = new Map()
+  return (/** @type {string} */ given, /** @type {string} */ key) => {
+    let text = given
+    if (/^[\udc00-\udfff]/.test(text)) {
+      text = (halves.get(key) ?? '') + text
+      halves.delete(key)
+    }
+    if (!/[\ud800-\udbff]/.test(text.slice(-1))) return text
+    halves.set(key, text.slice(-1))
+    return text.slice(0, -1)
+  }
+}
+
+/** Returns the copy of a part that `progress` commits. @param {unknown} part @param {ReturnType<typeof characterJoiner>} join */
+function checkedPart(part, join) {
   try {
-    return copied(asJson(part), 'part')
+    return copied(asJson(part, join), 'part')
   } catch (error) {
-    throw error instanceof Unfit ? new TypeError(`progress got ${error.message}`) : error
+    throw error instanceof Unfit ? permanent(new TypeError(`progress got ${error.message}`)) : error
   }
 }
 
@@ -133,22 +154,18 @@ class Attempts {
     const parts = new Progress(
       (batch) => operator.run({ verb: 'progress', attempt: number, args: batch }),
       (error) => {
-        cutShort ??= threw(error.code === 'rejected' ? Object.assign(error, { permanent: true }) : error)
+        cutShort ??= threw(error.code === 'rejected' ? permanent(error) : error)
         onCutShort(cutShort)
         this.abort(number)
       },
     )
-    /** The first half of a character, with which the last part has ended. */
-    let half = ''
+    const join = characterJoiner()
     const progress = (/** @type {unknown} */ part) => {
       if (!takesParts)
         throw new TypeError(
           "progress needs a mutation that takes the parts: pass run the option { progress: 'NAME' }",
         )
-      if (typeof part !== 'string') return parts.add(checkedPart(part))
-      const text = half + part
-      half = /[\ud800-\udbff]/.test(text.slice(-1)) ? text.slice(-1) : ''
-      return parts.add(text.slice(0, text.length - half.length).toWellFormed())
+      parts.add(checkedPart(part, join))
     }
     progressQueues.set(progress, parts)
     this.#running.set(number, () => {

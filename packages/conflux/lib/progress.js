@@ -12,6 +12,9 @@ const CALL_LENGTH_MAX = 256 << 10
 /** An attempt fails if this many characters wait, because it produces them faster than the cluster commits them. */
 const WAITING_LENGTH_MAX = 8 << 20
 
+/** Makes an error of `progress` end the effect, because another attempt would only repeat it. @param {Error} error */
+const permanent = (error) => Object.assign(error, { permanent: true })
+
 class Progress {
   #commit
   #onFailure
@@ -38,8 +41,10 @@ class Progress {
     if (this.#isClosed) return
     const { length } = JSON.stringify(part)
     if (length > CALL_LENGTH_MAX)
-      throw new RangeError(
-        `progress got ${length} characters of JSON; pass at most ${CALL_LENGTH_MAX} at a time`,
+      throw permanent(
+        new RangeError(
+          `progress got ${length} characters of JSON; pass at most ${CALL_LENGTH_MAX} at a time`,
+        ),
       )
     this.#waiting.push({ part, length })
     this.#waitingLength += length
@@ -113,4 +118,4 @@ class Progress {
   }
 }
 
-module.exports = { Progress }
+module.exports = { Progress, permanent }

@@ -100,6 +100,33 @@ onBothHosts((host) => {
     assert.equal((await site.room('room').state()).parts.join(''), 'a😀b')
   })
 
+  test('a character stays whole in a field of typed parts, with other parts in between', async (t) => {
+    const site = await withFunction(t, (_, { progress }) => {
+      progress({ type: 'text', text: 'a\ud83d' })
+      progress({ type: 'tool', text: 'x', found: [undefined] })
+      progress({ type: 'text', text: '\ude00b' })
+    })
+    await site.room('room').perform('ask', [{ progress: 'grew' }])
+    assert.deepEqual((await site.room('room').state()).parts, [
+      { type: 'text', text: 'a' },
+      { type: 'tool', text: 'x', found: [null] },
+      { type: 'text', text: '😀b' },
+    ])
+  })
+
+  test('a part that is not JSON ends the effect without another attempt', async (t) => {
+    t.mock.method(console, 'error', () => {})
+    let attempts = 0
+    const site = await withFunction(t, (_, { progress }) => {
+      attempts += 1
+      progress({ type: 'tool-error', error: new Error('private') })
+    })
+    await site.room('room').perform('ask', [{ progress: 'grew', attempts: 3 }])
+    await site.advance(MINUTE)
+    assert.match((await site.room('room').state()).outcomes[0].error, /progress got an Error/)
+    assert.equal(attempts, 1)
+  })
+
   test('a mutation that stores nothing does not end the attempt', async (t) => {
     const site = await withFunction(
       t,
