@@ -21,12 +21,14 @@ export const effects: CheckedEffects<typeof app> = {
 
   async reply({ prompt }, { signal, progress }) {
     const { fullStream } = streamText({ model, prompt, abortSignal: signal, maxRetries: 0 })
+    let finishReason = 'other'
     for await (const part of fullStream) {
       if (part.type === 'text-delta') progress(part.text)
       if (part.type === 'error') throw part.error
-      if (part.type === 'finish' && ['error', 'other'].includes(part.finishReason))
-        throw new Error('The reply broke off.')
+      if (part.type === 'finish') finishReason = part.finishReason
     }
+    // A stream also ends without an error after a timeout or a lost connection.
+    if (['error', 'other'].includes(finishReason)) throw new Error('The reply broke off.')
   },
 }
 

@@ -94,6 +94,15 @@ test('a reply costs a viewer bytes in proportion to its length, stops when it is
   assert.ok(timesIn(programs.log, 'the model begins') - before <= 6)
 })
 
+test("a reply that the package's own timeout has cut short has failed", async (t) => {
+  const { programs, urls } = await cluster(
+    t,
+    blockOf(GUIDE, 'js', 1).replace('streamText({', 'streamText({ timeout: 300,'),
+  )
+  const { ended } = await ask(programs, programs.connect(urls), '100000 5')
+  assert.equal((await ended()).status, 'failed')
+})
+
 test('a reply is exact after a killed leader, and the limit holds under all leaders', async (t) => {
   const { programs, nodes, urls, leader, start, ready } = await cluster(t)
   const client = programs.connect(urls)
