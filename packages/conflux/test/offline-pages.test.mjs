@@ -4,12 +4,13 @@ import fs from 'node:fs'
 import path from 'node:path'
 import { describe, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { pathToFileURL } from 'node:url'
 import { buildSync } from 'esbuild'
 import { compile as compileSvelte } from 'svelte/compiler'
 import { compileScript, parse } from 'vue/compiler-sfc'
 import { ENGINES, startBrowser } from './browsers/engines.mjs'
 import { GUIDE, installWorker, serveNotes, showsNotes, whenReady } from './browsers/notes.mjs'
-import { blockOf, manualPage } from './programs.mjs'
+import { Programs, blockOf, manualPage } from './programs.mjs'
 
 const CLIENTS = manualPage('guide/other-clients.md')
 
@@ -47,6 +48,30 @@ function writeFrameworks(programs) {
     external: ['./page.js'],
   })
 }
+
+test('the components for Vue and Svelte open no socket on a server', async (t) => {
+  const programs = new Programs(t, {
+    'package.json': '{"type":"module"}',
+    'Vue.js': compileScript(parse(blockOf(CLIENTS, 'vue')).descriptor, { id: 'notes', inlineTemplate: true })
+      .content,
+    'Svelte.js': compileSvelte(blockOf(CLIENTS, 'svelte'), { generate: 'server' }).js.code,
+    'page.js': `import { connect } from 'conflux/users'
+      export const sockets = []
+      export const client = connect('http://127.0.0.1:1', { lazy: true, WebSocket: function (url) { sockets.push(url) } })`,
+    'render.js': `import { render } from 'svelte/server'
+      import { createSSRApp } from 'vue'
+      import { renderToString } from 'vue/server-renderer'
+      import Svelte from './Svelte.js'
+      import Vue from './Vue.js'
+      export * from './page.js'
+      export const pages = [render(Svelte).body, await renderToString(createSSRApp(Vue))]`,
+  })
+  programs.link('conflux', 'svelte', 'vue')
+  const { client, pages, sockets } = await import(pathToFileURL(path.join(programs.directory, 'render.js')))
+  t.after(client.close)
+  await sleep(100)
+  assert.deepEqual([pages.map((page) => page.includes('Add')), sockets], [[true, true], []])
+})
 
 const countNotes = (tab) => tab.run(async () => (await app.client.query('notes')).length)
 
