@@ -31,6 +31,8 @@ const Context = createContext(/** @type {Client | null} */ (null))
 /** @type {Snapshot} */
 const LOADING = Object.freeze({ value: undefined, status: 'loading', error: null })
 
+const SWITCHED_OFF = { subscribe: () => () => {}, get: () => LOADING, getRendered: () => LOADING }
+
 /**
  * Gives a client to all components inside.
  *
@@ -51,24 +53,26 @@ export function useClient() {
  *
  * @param {string} name
  * @param {any[]} [args]
- * @param {{ room?: string, presence?: boolean, fresh?: boolean, initial?: unknown }} [given] `initial` is the value until the view is live
+ * @param {{ room?: string, presence?: boolean, fresh?: boolean, initial?: unknown, enabled?: boolean }} [given] `initial` is the value
+ *   until the view is live. With `enabled: false`, no view is opened, and the status stays `loading`
  * @returns {Snapshot}
  */
 export function useView(name, args = [], given = {}) {
   const client = useClient()
-  const { initial, ...options } = given ?? {}
+  const { initial, enabled = true, ...options } = given ?? {}
   const [json, problem] = textOf(name, args, options)
   const key = name + json
   const digest = useMemo(() => digestOf(initial), [initial])
   /** The digest of the last render's `initial`, and the view to which it belongs. */
   const last = useRef({ client, key, digest })
   const source = useMemo(() => {
+    if (!enabled) return { ...SWITCHED_OFF, digest }
     // A value that stays while the arguments or the client change belongs to the earlier ones.
     const isSameView = last.current.client === client && last.current.key === key
     const isOwn = (isSameView || last.current.digest !== digest) && mayBelongTo(initial, key)
     const first = isOwn ? new FirstValue(client, name, key, initial, digest) : null
     return { ...sourceOf(client, name, json, problem, first), digest }
-  }, [client, name, json, problem])
+  }, [client, name, json, problem, enabled])
   useEffect(() => {
     if (last.current.digest === digest) return
     last.current = { client, key, digest }
@@ -112,7 +116,7 @@ function keptOf(rows, added) {
  *
  * @param {string} name
  * @param {any[]} [args] the select gets `{ limit, after }` after these
- * @param {{ room?: string, presence?: boolean, size?: number }} [options]
+ * @param {{ room?: string, presence?: boolean, size?: number, enabled?: boolean }} [options]
  */
 export function usePages(name, args = [], { size = 50, ...options } = {}) {
   if (!(Number.isInteger(size) && size >= 1 && size <= ROWS_MAX)) {
@@ -180,8 +184,8 @@ export function useQuery(name, args = [], { enabled = true, ...options } = {}) {
   const query = (/** @type {Client} */ client) => client.query(name, ...JSON.parse(json))
   const answer = useAnswer(JSON.stringify([name, json]), enabled && !problem ? query : null)
   return useMemo(
-    () => (problem ? { ...answer, ...refused(new ConfluxError(problem, 'invalid')) } : answer),
-    [answer, problem],
+    () => (enabled && problem ? { ...answer, ...refused(new ConfluxError(problem, 'invalid')) } : answer),
+    [answer, enabled, problem],
   )
 }
 

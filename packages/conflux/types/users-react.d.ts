@@ -64,6 +64,12 @@ export type InitialSnapshot<Value = any> =
   | Exclude<ViewSnapshot<Value>, { status: 'loading' }>
   | { readonly status: 'loading'; readonly value: Value | undefined; readonly error: null }
 
+/** The option with which a hook waits, such as for an argument. */
+export interface Switch {
+  /** With `false`, nothing runs or stays open, and the status is `loading`, without a value. Default: `true`. */
+  enabled?: boolean
+}
+
 /**
  * Like the next form, with a value that a server has queried. The hook returns `initial` until the view is live or refused, or the user
  * changes. The guide is `docs/guide/nextjs.md`.
@@ -72,6 +78,7 @@ export function useView<Name extends ViewName<ContainerOf<App>>, In extends stri
   name: Name,
   args: Readonly<ViewArguments<ContainerOf<App>, Name>>,
   options: ViewOptions &
+    Switch &
     Having<App, In, 'views', Name> &
     (ViewNeedsRoom<App, Name> extends true ? { room: string } : unknown) & {
       initial: ViewValue<ContainerOf<App>, Name> | undefined
@@ -81,10 +88,12 @@ export function useView<Name extends ViewName<ContainerOf<App>>, In extends stri
 export function useView<
   Name extends ViewName<ContainerOf<App>>,
   In extends string = string,
-  Given extends keyof ViewOptions | 'room' = 'room',
+  Given extends keyof ViewOptions | 'room' | 'enabled' = 'room',
 >(
   name: Name,
-  ...more: ViewParameters<App, In, Name, ViewOptions, Given>
+  ...more:
+    | ViewParameters<App, In, Name, ViewOptions & Switch, Given>
+    | [args: Readonly<ViewArguments<ContainerOf<App>, Name>>, options: ViewOptions & { enabled: false }]
 ): ViewSnapshot<ViewValue<ContainerOf<App, In>, Name>>
 
 /** The arguments of a select without the last one, which is its `Page`. */
@@ -110,21 +119,18 @@ export interface Paging {
 export function usePages<
   Name extends ViewName<ContainerOf<App>>,
   In extends string = string,
-  Given extends keyof ViewOptions | 'room' | 'size' = 'room',
+  Given extends keyof ViewOptions | 'room' | 'size' | 'enabled' = 'room',
 >(
   name: Name,
   args: Readonly<BeforePage<ViewArguments<ContainerOf<App>, Name>>>,
   ...more: OptionsParameter<
     ViewNeedsRoom<App, Name>,
-    ViewOptions & Having<App, In, 'views', Name> & { size?: number },
+    ViewOptions & Switch & Having<App, In, 'views', Name> & { size?: number },
     Given
   >
 ): ViewSnapshot<ViewValue<ContainerOf<App, In>, Name>> & Paging
 
-/**
- * Runs a view once, and again whenever the arguments or the user change, or `refresh` is called. It makes no user present. With
- * `enabled: false`, nothing runs and the status stays `loading`.
- */
+/** Runs a view once, and again whenever the arguments or the user change, or `refresh` is called. It makes no user present. */
 export function useQuery<
   Name extends ViewName<ContainerOf<App>>,
   In extends string = string,
@@ -132,7 +138,7 @@ export function useQuery<
 >(
   name: Name,
   ...more:
-    | ViewParameters<App, In, Name, QueryOptions & { enabled?: boolean }, Given>
+    | ViewParameters<App, In, Name, QueryOptions & Switch, Given>
     | [args: Readonly<ViewArguments<ContainerOf<App>, Name>>, options: QueryOptions & { enabled: false }]
 ): Exclude<ViewSnapshot<ViewValue<ContainerOf<App, In>, Name>>, { status: 'offline' }> & {
   refresh: () => void

@@ -5,11 +5,13 @@ import os from 'node:os'
 import path from 'node:path'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { until } from 'conflux/testing'
 import { connect } from 'conflux/users'
 import {
   UsersProvider,
   useCaller,
   useOutdated,
+  usePages,
   usePerform,
   useQuery,
   useSignal,
@@ -117,6 +119,30 @@ test(
     await shows('row 2')
     await act(async () => root.unmount())
     assert.deepEqual(sent.toSorted(), ['close', 'close', 'close', 'view', 'view', 'view'])
+  }),
+)
+
+function Switched({ row }) {
+  const view = useView('row', [row], { enabled: row !== undefined })
+  const pages = usePages('missing', [], { enabled: false })
+  return `${view.status} ${view.value !== undefined}, ${pages.status} ${pages.hasMore}`
+}
+
+test(
+  'a view or a list that is switched off is not open',
+  quietly(async (t) => {
+    const { client, sent, element, shows } = await signIn(t)
+    const root = createRoot(element)
+    for (const [row, expected, messages] of [
+      [undefined, 'loading false', []],
+      [1, 'ready true', ['view']],
+      [undefined, 'loading false', ['view', 'close']],
+    ]) {
+      await act(async () => root.render(page(client, Switched, { row })))
+      await shows(`${expected}, loading false`)
+      await until(() => sent.length >= messages.length)
+      assert.deepEqual(sent, messages)
+    }
   }),
 )
 

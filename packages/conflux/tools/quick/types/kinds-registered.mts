@@ -39,3 +39,7 @@ useSignals('cursor')
 useQuery('search', ['a'], { enabled: false })
 // @ts-expect-error: a query that runs needs a room
 useQuery('search', ['a'], { enabled: true })
+useView('search', ['a'], { enabled: false })
+useView('search', ['a'], { room: `notes/${id}`, enabled: id !== '' })
+// @ts-expect-error: so does a view that is open
+useView('search', ['a'], { enabled: true })
