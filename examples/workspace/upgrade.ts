@@ -40,7 +40,7 @@ export const accountUpgrade = {
   },
 }
 
-type Leftover = { outbox: Outbox; uploads: { id: string; until: number }[] }
+type Leftover = { outbox: Outbox; uploads: { id: string; until: number }[]; digestAt: number | null }
 type OldWorkspace = Omit<State, 'uploads' | 'replyEffects'> & Leftover
 type Workspace = State & { leftover?: Leftover }
 type Call = MutationContext<Workspace>
@@ -48,8 +48,13 @@ type Call = MutationContext<Workspace>
 export const workspaceUpgrade = {
   migrate(state: OldWorkspace | Workspace, version: number) {
     if (version > 1) return state
-    const { outbox, uploads, ...rest } = state as OldWorkspace
-    return { ...rest, uploads: uploads.map(({ id }) => id), replyEffects: {}, leftover: { outbox, uploads } }
+    const { outbox, uploads, digestAt, ...rest } = state as OldWorkspace
+    return {
+      ...rest,
+      uploads: uploads.map(({ id }) => id),
+      replyEffects: {},
+      leftover: { outbox, uploads, digestAt },
+    }
   },
   ended: (state: Workspace) => !state.leftover && workspace.ended(state),
   internalMutations: {
@@ -61,7 +66,7 @@ export const workspaceUpgrade = {
       for (const { id, until } of state.leftover.uploads) {
         if (state.uploads.includes(id)) schedule(id, until, 'expireUpload', [id])
       }
-      if (state.digestAt !== null) schedule('digest', state.digestAt, 'digest')
+      if (state.leftover.digestAt !== null) schedule('digest', state.leftover.digestAt, 'digest')
       scheduleErasure(call)
       delete state.leftover
     },

@@ -54,8 +54,6 @@ export type State = {
   questions: { day: number; count: number }
   payments: string[]
   proUntil: number
-  /** The time of the timer `digest`, if that is set. */
-  digestAt: number | null
 }
 
 export type Question = { id: number; question: string }
@@ -98,7 +96,6 @@ export const initialState: State = {
   questions: { day: 0, count: 0 },
   payments: [],
   proUntil: 0,
-  digestAt: null,
 }
 
 export function unreadOf({ channels }: Readonly<State>, { read }: Member) {
@@ -127,11 +124,11 @@ export function cancelReply({ state, cancel }: Call, id: number) {
   delete state.replyEffects[id]
 }
 
-export function scheduleDigest({ state, time, schedule }: Call) {
-  if (state.digestAt !== null) return
+export function scheduleDigest({ time, pending, schedule }: Call) {
   const day = Math.floor((time - DIGEST_TIME) / DAY) + 1
-  state.digestAt = day * DAY + DIGEST_TIME
-  schedule('digest', state.digestAt, 'digest')
+  const next = day * DAY + DIGEST_TIME
+  // A digest that is overdue must not be postponed.
+  if ((pending('digest')?.time ?? Infinity) > next) schedule('digest', next, 'digest')
 }
 
 /** A member has at most one open digest, so that `removeMember` can cancel it. */
@@ -189,7 +186,6 @@ function closeWorkspace(call: Call) {
   const { state, cancel } = call
   state.invitations = []
   state.isPublic = false
-  state.digestAt = null
   cancel('digest')
   state.erasing = Object.keys(state.posts)
   scheduleErasure(call)

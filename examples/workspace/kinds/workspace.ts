@@ -256,7 +256,6 @@ export const internalMutations = {
   /** A digest has only counts, so no mailbox keeps the text of a deleted account. */
   digest(call: Call) {
     const { state } = call
-    state.digestAt = null
     for (const member of Object.values(state.members)) {
       const channels = unreadOf(state, member)
         .filter(({ unread }) => unread > 0)

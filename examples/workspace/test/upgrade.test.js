@@ -63,9 +63,9 @@ test('carryOver sets the timers for their old times', async (t) => {
   const advanceTo = (time) => cluster.advance(time - cluster.now())
 
   await advanceTo(digestAt - 1)
-  assert.equal((await acme.state()).digestAt, digestAt)
+  assert.equal((await acme.state()).$conflux.timers.digest.time, digestAt)
   await advanceTo(digestAt)
-  assert.equal((await acme.state()).digestAt, null)
+  assert.equal((await acme.state()).$conflux?.timers.digest, undefined)
   await advanceTo(uploads[0].until - 1)
   assert.deepEqual((await acme.state()).uploads, [uploads[0].id])
   await advanceTo(uploads[0].until)
