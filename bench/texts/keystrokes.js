@@ -1,19 +1,12 @@
 /** Lets four editors type in each of 100 documents, through conflux or through Hocuspocus. */
-import { readFileSync, readdirSync } from 'node:fs'
-import { createRequire } from 'node:module'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { HocuspocusProvider, HocuspocusProviderWebsocket } from '@hocuspocus/provider'
 import { WebSocket } from 'ws'
 import * as Y from 'yjs'
-import { startCluster } from '../launcher/cluster.js'
 import { percentiles } from '../launcher/figures.js'
-import { cpuOf, fail, freePorts, responds, start, stop, until } from '../launcher/processes.js'
-
-// The package has its own copy of Yjs, and a provider takes only documents of that copy.
-const require = createRequire(new URL('../../packages/conflux/package.json', import.meta.url))
-const { provide } = require(fileURLToPath(new URL('../../packages/conflux/cjs/yjs.js', import.meta.url)))
-const OwnY = require('yjs')
+import { freePorts, responds, start, stop, until } from '../launcher/processes.js'
+import { conflux, cpuWithChildren, serverFile } from './service.js'
 
 const DOCUMENTS = 100
 const EDITORS = 4
@@ -21,41 +14,7 @@ const KEYSTROKES_PER_SECOND = 2
 const WARM_UP_MS = 12_000
 const MEASURED_MS = 20_000
 
-/**
- * @typedef {object} Service
- * @property {number} pid
- * @property {(name: string) => Promise<{ doc: Y.Doc, close: () => void }>} open resolves once the document is loaded
- */
-
-/** @typedef {(run: import('../launcher/options.js').Run) => Promise<Service>} Subject */
-
-/** @param {string} name */
-const serverFile = (name) => new URL(`servers/${name}`, import.meta.url)
-
-let clusters = 0
-
-/** @type {Subject} */
-async function conflux(run) {
-  const programs = { subject: 'one', conflux: run.conflux, server: '' }
-  const flags = ['--server', fileURLToPath(serverFile('functions.js'))]
-  const { nodes, signIn } = await startCluster(programs, serverFile('app.js'), flags, [`n${clusters++}`])
-  return {
-    pid: nodes[0].pid,
-    async open(name) {
-      const client = await signIn()
-      const doc = new OwnY.Doc()
-      const provider = provide(client.room(`doc/${name}`), doc, { onError: fail })
-      await until('a document', () => provider.status() === 'ready')
-      return {
-        doc,
-        close() {
-          provider.close()
-          client.close()
-        },
-      }
-    },
-  }
-}
+/** @typedef {import('./service.js').Subject} Subject */
 
 /** @type {Subject} */
 async function hocuspocus() {
@@ -90,20 +49,6 @@ async function hocuspocus() {
 }
 
 export const SUBJECTS = [conflux, hocuspocus]
-
-/** Returns the processor time of a process and of its children, such as the server functions. @param {number} pid @returns {number} */
-function cpuWithChildren(pid) {
-  const lists = readdirSync(`/proc/${pid}/task`).map((thread) => {
-    try {
-      return readFileSync(`/proc/${pid}/task/${thread}/children`, 'utf8')
-    } catch {
-      // The thread has ended.
-      return ''
-    }
-  })
-  const children = lists.join(' ').split(' ').filter(Boolean).map(Number)
-  return children.reduce((sum, child) => sum + cpuWithChildren(child), cpuOf(pid))
-}
 
 /** @param {Subject} subject @param {import('../launcher/options.js').Run} run */
 export async function measure(subject, run) {

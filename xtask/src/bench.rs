@@ -24,7 +24,7 @@ Commands:
   scale     3, 6 and 9 nodes with 0.15 cores each, with one log and with three; prints tables. It needs root
   server    signals against Colyseus, routes against Node alone, and effects by server functions; prints a table
   tables    selects among a million issues, against PostgreSQL, and the cost of tables, an import and a rebuild; prints tables
-  texts     a keystroke in a Yjs document, against Hocuspocus; prints a table
+  texts     a keystroke in a Yjs document, against Hocuspocus, and a large paste, against plain Yjs; prints tables
   keep      the cost of the continuous backup, what a lost machine loses, an outage of the bucket, and restores; prints a table
   devtools  the devtools page in Chromium under load, with a long history and with large states; prints a table
   alone     histories, states, clusters, actions, reads, subscribers, failover, catch-up, scripts and memory; writes target/bench/ALONE.md
@@ -41,7 +41,7 @@ Usage: cargo xtask bench [OPTIONS]
        cargo xtask bench scale [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
        cargo xtask bench server [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
        cargo xtask bench tables [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
-       cargo xtask bench texts [--rounds N] [--scale FACTOR] [--conflux PATH]
+       cargo xtask bench texts [--only keystrokes,paste] [--rounds N] [--scale FACTOR] [--conflux PATH]
        cargo xtask bench keep [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
        cargo xtask bench devtools [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
        cargo xtask bench alone [--seconds S] [--kills N] [--state-max BYTES] [--history-max ACTIONS]
