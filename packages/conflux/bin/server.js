@@ -4,6 +4,7 @@
 //     server.js list FILE              prints the application's files as JSON, and runs none of them
 //     server.js run FILE MEGABYTES     serves the node whose invitation is in CONFLUX_SERVER
 //     server.js watch FILE MEGABYTES   also asks for a restart after an edit
+//     server.js job FILE MEGABYTES     runs one job for the process of `run`, as `server-jobs.js` describes
 
 const fs = require('node:fs')
 const Module = require('node:module')
@@ -14,28 +15,29 @@ const { checkedServer, connectToNode } = require('../lib/server')
 const { correctDate } = require('./server-date')
 const { built, found, prepared } = require('./server-files')
 const { register } = require('./server-hooks')
+const { withJobs } = require('./server-jobs')
 
 /** The exit code that asks for an immediate restart. */
 const EDITED = 75
 
 const POLL_MS = 250
 
-/** Ends this process if it holds too much memory or its node is gone. A thread of its own does that even during an endless loop. @param {number} megabytes */
-function guard(megabytes) {
+/** Ends this process if it holds too much memory or its parent is gone. A thread of its own does that even during an endless loop. @param {number} megabytes @param {string} limit its name */
+function guard(megabytes, limit) {
   new Worker(
     `
-    const { workerData: { megabytes, parent } } = require('node:worker_threads')
+    const { workerData: { megabytes, limit, parent } } = require('node:worker_threads')
     const isGone = () => { try { return !process.kill(parent, 0) || process.ppid !== parent } catch { return true } }
     setInterval(() => {
       const held = Math.round(process.memoryUsage.rss() / 2 ** 20)
       if (held <= megabytes && !isGone()) return
       try {
-        require('node:fs').writeSync(2, 'the process holds ' + held + ' MB, and --server-memory is ' + megabytes + '\\n')
+        require('node:fs').writeSync(2, 'the process holds ' + held + ' MB, and ' + limit + ' is ' + megabytes + '\\n')
       } finally {
         process.kill(process.pid, 'SIGKILL')
       }
     }, ${POLL_MS})`,
-    { eval: true, execArgv: [], workerData: { megabytes, parent: process.ppid } },
+    { eval: true, execArgv: [], workerData: { megabytes, limit, parent: process.ppid } },
   ).unref()
 }
 
@@ -97,21 +99,33 @@ function withPrintedErrors(effects) {
   return Object.fromEntries(wrapped)
 }
 
+/** @param {string} entry @param {(file: string) => void} watch gets each of the application's files */
+async function load(entry, watch) {
+  const files = await built(prepared(entry))
+  for (const file of files.keys()) watch(file)
+  register(files, watch)
+  return withJobs(entry, () => import(pathToFileURL(entry).href))
+}
+
+/** @param {string} entry @param {number} megabytes */
+async function runJob(entry, megabytes) {
+  guard(megabytes, 'the limit of its job')
+  const { jobs } = await load(entry, () => {})
+  await jobs.serve()
+}
+
 /** @param {string} entry @param {number} megabytes @param {boolean} watches */
 async function run(entry, megabytes, watches) {
   const invitation = process.env.CONFLUX_SERVER ?? ''
   delete process.env.CONFLUX_SERVER
   // A terminal or systemd sends these to the node, too, which ends this process after the requests in progress.
   for (const signal of ['SIGINT', 'SIGHUP', 'SIGTERM']) process.on(signal, () => {})
-  guard(megabytes)
+  guard(megabytes, '--server-memory')
   process.on('uncaughtException', onUncaught)
   const { serve } = connectToNode(invitation, () => exit(0), correctDate)
   const watch = watches ? watchEdits() : () => {}
   try {
-    const files = await built(prepared(entry))
-    for (const file of files.keys()) watch(file)
-    register(files, watch)
-    const server = checkedServer(await import(pathToFileURL(entry).href))
+    const server = checkedServer((await load(entry, watch)).module)
     serve(watches ? { ...server, effects: withPrintedErrors(server.effects) } : server)
   } catch (/** @type {any} */ error) {
     // A missing file may be created beside any of the others.
@@ -147,4 +161,6 @@ async function list(entry) {
 
 const [command, file, megabytes] = process.argv.slice(2)
 const entry = fs.existsSync(file) ? fs.realpathSync(file) : path.resolve(file)
-void (command === 'list' ? list(entry) : run(entry, Number(megabytes), command === 'watch'))
+if (command === 'list') void list(entry)
+else if (command === 'job') void runJob(entry, Number(megabytes))
+else void run(entry, Number(megabytes), command === 'watch')

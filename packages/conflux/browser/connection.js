@@ -10,6 +10,7 @@ import { Inbox, features } from './inbox.js'
  * @property {() => void} onReady is called once a new socket carries calls
  * @property {(update: any) => void} onUpdate
  * @property {() => void} [onBehind] is called while an update takes long to arrive
+ * @property {() => void} [onPing]
  * @property {(release: string) => void} [onRelease] gets the hash of the deployed application
  * @property {(error: { code: string, message: string }) => void} onRefusal must end the socket
  * @property {(link: Link, isPageHide: boolean) => void} onLoss is called after the next attempt has been scheduled
@@ -130,6 +131,11 @@ export class Connection {
   /** The cluster's time for a call that is first sent now. It is `undefined` while a ping is overdue. */
   get freshTime() {
     return this.#silence() > OVERDUE_MS ? undefined : this.#time
+  }
+
+  /** The id of the cluster that was last heard. A restored cluster has a new one. */
+  get clusterId() {
+    return this.#time.split('-')[0]
   }
 
   /** The number of times that every address has failed since a socket last worked. */
@@ -392,6 +398,7 @@ export class Connection {
         this.#time = message.time
         this.failures = 0
         this.send({ type: 'pong' })
+        this.#owner.onPing?.()
         return this.sendCalls()
       case 'error':
         return this.#owner.onRefusal(message)

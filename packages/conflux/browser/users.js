@@ -103,6 +103,14 @@ class Client {
     )
     // A getter of the class would fail behind a proxy, such as Vue's, which has no private fields.
     Object.defineProperty(this, 'caller', { get: () => this.#session.caller })
+    // `conflux/yjs` needs these members, which are not public.
+    Object.defineProperty(this, Symbol.for('conflux.session'), {
+      value: {
+        clusterId: () => this.#session.clusterId,
+        onPing: (/** @type {() => void} */ listener) => this.#session.pings.add(listener),
+      },
+      configurable: true,
+    })
     const { device } = this.#session
     /** The calls that wait, and those that have failed. Without the option `offline`, there are none. */
     this.outbox = Object.freeze({

@@ -9,6 +9,7 @@
 import { Provider } from './yjs/provider.js'
 
 export { loadDocument, yjsEffects } from './yjs/compaction.js'
+export { restoreDocument } from './yjs/versions.js'
 
 /** @type {typeof import('../types/yjs.js').provide} */
 export const provide = (room, doc, options = {}) =>

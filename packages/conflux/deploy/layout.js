@@ -85,6 +85,7 @@ ExecStart=/bin/sh ${HOME}/current/.run start ${flagsOf(cluster, machine)}
 Restart=always
 RestartSec=2
 KillMode=mixed
+OOMPolicy=continue
 TimeoutStopSec=15
 LimitNOFILE=65536
 NoNewPrivileges=yes

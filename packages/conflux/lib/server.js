@@ -11,6 +11,9 @@ const EXPORTS = ['fetch', 'routes', 'effects', 'effectTimeouts']
 /** The default limit of a request's body. */
 const BODY_BYTES = 1 << 20
 
+/** The key under which an effect of this package states its default time limit. */
+const TIMEOUT = Symbol.for('conflux.timeout')
+
 /**
  * @typedef {object} Server checked server functions
  * @property {Record<string, import('./effects').EffectFunction>} effects
@@ -76,11 +79,14 @@ function checkedServer(module) {
     wrong('routes', 'needs a function "fetch" that serves them')
   if (fetch === undefined && Object.keys(effects).length === 0)
     throw failure('invalid', 'the server has no functions: export "fetch", "effects" or both')
+  const ownTimeouts = Object.entries(effects).flatMap(([kind, run]) =>
+    run[TIMEOUT] ? [[kind, run[TIMEOUT]]] : [],
+  )
   return {
     effects: Object.fromEntries(
       Object.entries(effects).map(([kind, run]) => [kind, /** @type {Function} */ (run).bind(effects)]),
     ),
-    effectTimeouts,
+    effectTimeouts: { ...Object.fromEntries(ownTimeouts), ...effectTimeouts },
     fetch: fetch?.bind(ownerOf('fetch')),
     routes: fetch === undefined ? {} : checkedRoutes(routes ?? {}),
   }

@@ -5,15 +5,15 @@ import path from 'node:path'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { pathToFileURL } from 'node:url'
-import { start } from 'conflux/testing'
-import { loadDocument, provide, yjsEffects } from 'conflux/yjs'
+import { freePort, start } from 'conflux/testing'
+import { loadDocument, provide, restoreDocument, yjsEffects } from 'conflux/yjs'
 import { Awareness } from 'y-protocols/awareness'
 import * as Y from 'yjs'
 import { onBothHosts } from './hosts.mjs'
 import { BY_NODE, Programs, blockOf, manualPage } from './programs.mjs'
 import { startLink, startTrio, tokenFor } from './trio.mjs'
 import { seededRandom } from './users-model/clock.mjs'
-import { editAtRandom, withYjs } from './yjs-support.mjs'
+import { actAtRandom, historyOf, itemsOf, withYjs } from './yjs-support.mjs'
 
 const GUIDE = manualPage('guide/texts.md')
 const APP = blockOf(GUIDE, 'js')
@@ -23,6 +23,11 @@ const FAST = ['--user-rate', '10000', '--address-rate', '100000']
 
 const base64 = (update) => Buffer.from(update).toString('base64')
 const codeOf = (doc) => doc.getText('code').toString()
+
+const hasSecret = (value) =>
+  JSON.stringify(value)
+    .match(/[\w+/=]{8,}/g)
+    .some((text) => Buffer.from(text, 'base64').includes('secret'))
 
 /** Returns the update that an edit makes. */
 function updateOf(doc, edit) {
@@ -62,16 +67,111 @@ onBothHosts((host) => {
       await anna.perform('yjsPush', ['AQID'])
       await anna.perform('yjsUpload', [`unfinished${round}`, 0, 'AAAA', 4])
       await site.advance(600_000)
-      const { yjs, derived } = await room.state()
+      const { yjs, derived, $conflux } = await room.state()
       assert.ok(derived === codeOf(doc) && codeOf(await loadDocument(room)) === derived)
       assert.deepEqual([yjs.unfinishedSize, yjs.uploads], [0, {}])
       assert.deepEqual([Object.keys(yjs.log).length, Object.keys(yjs.blobs)], [2, [yjs.base.blob]])
       assert.deepEqual(
-        [yjs.base.seq, yjs.size, yjs.isCompacting],
-        [yjs.seq, yjs.blobs[yjs.base.blob].size, false],
+        [yjs.base.seq, yjs.size, $conflux],
+        [yjs.seq, yjs.blobs[yjs.base.blob].size, undefined],
       )
     }
     assert.equal(logged.mock.callCount(), 3)
+  })
+
+  test('a compaction leaves deleted content only in a version, which a reader cannot get', async (t) => {
+    const { site, anna, room } = await open(t)
+    const doc = new Y.Doc()
+    await anna.perform('share', ['ben', 'read'])
+    await anna.perform('yjsPush', [updateOf(doc, (text) => text.insert(0, 'a secret'))])
+    const id = await anna.perform('yjsSaveVersion', ['Draft'])
+    await room.perform('yjsStage', ['bfailed', 0, base64(Y.encodeStateAsUpdate(doc))])
+    await anna.perform('yjsPush', [updateOf(doc, (text) => text.delete(1, 7))])
+    await site.advance(4000)
+    assert.deepEqual(await anna.query('yjsVersions'), [
+      { id, name: 'Draft', time: site.now() - 4000, caller: 'anna' },
+    ])
+    const { base } = await anna.query('yjsVersion', [id])
+    assert.ok(hasSecret(await anna.query('yjsBlob', [base.blob, 0])))
+    const ben = site.as('ben').room(ROOM)
+    assert.equal(await ben.query('yjsBlob', [base.blob, 0]), null)
+    for (const [ask, name] of [
+      [ben.query, 'yjsVersions'],
+      [ben.query, 'yjsVersion'],
+      [ben.perform, 'yjsSaveVersion'],
+      [ben.perform, 'yjsRemoveVersion'],
+    ])
+      await assert.rejects(ask(name, [id]), /only read/)
+
+    const restored = await loadDocument(room)
+    restoreDocument(restored, await loadDocument(room, { version: id }))
+    assert.equal(codeOf(restored), 'a secret')
+    await room.perform('yjsRemoveVersion', [id])
+    assert.equal(hasSecret(await room.state()), false)
+  })
+
+  test('the versions of a document have limits', async (t) => {
+    const { anna } = await open(t, { app: APP.replace('yjsKind({', 'yjsKind({ sizeMax: 3000,') })
+    for (const name of [7, null, 'n'.repeat(201)])
+      await assert.rejects(anna.perform('yjsSaveVersion', [name]), /at most 200 characters/)
+    for (const id of ['__proto__', 'toString', null])
+      await assert.rejects(anna.perform('yjsRemoveVersion', [id]), /does not exist/)
+    await anna.perform('yjsSaveVersion', ['empty'])
+    await anna.perform('yjsPush', [updateOf(new Y.Doc(), (text) => text.insert(0, 'a'.repeat(1000)))])
+    const [first] = [await anna.perform('yjsSaveVersion', ['1']), await anna.perform('yjsSaveVersion', ['2'])]
+    await assert.rejects(anna.perform('yjsSaveVersion', ['3']), { data: { isFull: true } })
+    await anna.perform('yjsRemoveVersion', [first])
+    await anna.perform('yjsSaveVersion', ['3'])
+    assert.deepEqual(
+      (await anna.query('yjsVersions')).map(({ name }) => name),
+      ['empty', '2', '3'],
+    )
+  })
+
+  test('a server adds the first content only once', async (t) => {
+    const app = APP.replace('yjsKind }', 'addFirstUpdate, yjsKind }').replace(
+      '...text.mutations,',
+      '...text.mutations, fill: addFirstUpdate,',
+    )
+    const { room } = await open(t, { app })
+    const fill = () => room.perform('fill', [updateOf(new Y.Doc(), (text) => text.insert(0, 'Hello'))])
+    assert.deepEqual([await fill(), await fill(), codeOf(await loadDocument(room))], [true, false, 'Hello'])
+  })
+
+  test('the next edit plans a compaction that was dropped, or that lies years ahead', async (t) => {
+    const app = APP.replace(
+      '...text.mutations,',
+      `...text.mutations,
+      drop({ state, cancel }) { for (const id of ['yjs', state.yjs.effect ?? '', 'yjs ' + Object.values(state.yjs.uploads)]) cancel(id) },
+      postpone({ schedule, time }) { schedule('yjs', time + 1e11, 'yjsDue') },`,
+    )
+    const { yjsCompact } = yjsEffects({ derive: codeOf })
+    const file = pathToFileURL(path.join(project(t, app).directory, 'app.js'))
+    const site = await start(host === 'script' ? file : await import(file))
+    t.after(site.close)
+    const [anna, room] = [site.as('anna').room(ROOM), site.room(ROOM)]
+    await anna.perform('share', ['anna', 'write'])
+    const doc = new Y.Doc()
+    const type = () => anna.perform('yjsPush', [updateOf(doc, (text) => text.insert(0, 'a'))])
+    for (const [mutation, ms] of [
+      ['drop', 0],
+      ['drop', 2000],
+      ['postpone', 0],
+    ]) {
+      await anna.perform('yjsUpload', ['unfinished', 0, 'AAAA', 4]).catch(() => {})
+      await type()
+      await site.advance(ms)
+      await anna.perform(mutation)
+      await type()
+      await site.advance(2000)
+      // An edit during the effect starts no second one.
+      await type()
+      await site.advance(10_000)
+      const [effect, ...others] = site.effects('yjsCompact')
+      await effect.answer(await yjsCompact(effect.args, { asOperator: site, room: ROOM }))
+      const { derived, yjs } = await room.state()
+      assert.deepEqual([derived, others, yjs.unfinishedSize], [codeOf(doc), [], mutation === 'drop' ? 0 : 4])
+    }
   })
 
   test('a compaction removes only the entries that it has read', async (t) => {
@@ -223,10 +323,23 @@ test('pages follow their rights, their cursors and their user', async (t) => {
   await share(ben, 'write')
   await programs.until(() => codeOf(writer.doc) === '1stored waited ' && reader.provider.isSaved())
 
-  await share(ben, null)
-  await programs.until(
-    () => reader.provider.status() === 'refused' && reader.awareness.getStates().size === 1,
+  // A field that is too large keeps no other from being shared.
+  reader.awareness.setLocalState({ shapes: 's'.repeat(5000), x: 1 })
+  reader.awareness.setLocalStateField('x', 2)
+  await programs.until(() => writer.awareness.getStates().get(reader.doc.clientID)?.x === 2)
+  assert.match(
+    reader.errors.pop().message,
+    /"shapes" of the awareness is not shared, because it has 5002 bytes/,
   )
+
+  await share(ben, null)
+  const removedAt = Date.now()
+  await programs.until(
+    () =>
+      reader.provider.status() === 'refused' &&
+      [reader, writer].every(({ awareness }) => awareness.getStates().size === 1),
+  )
+  assert.ok(Date.now() - removedAt < 20_000, 'the cursor has only expired')
   writer.text.insert(0, 'secret')
   await programs.until(() => writer.provider.isSaved())
   await assert.rejects(ben.room(ROOM).query('yjsTail'), /may not open/)
@@ -250,13 +363,70 @@ test('pages follow their rights, their cursors and their user', async (t) => {
   assert.throws(() => provide(anna.room(ROOM), new Y.Doc({ gc: false })), /gc: false/)
 })
 
-const contentOf = ({ doc }) =>
-  JSON.stringify([
-    doc.getText('code').toDelta(),
-    doc.getXmlFragment('tree').toString(),
-    doc.getArray('marks').toArray(),
-    doc.getText('pastes').length,
-  ])
+test('a cursor is renewed without the timers of its page', async (t) => {
+  const programs = project(t)
+  const { users } = await programs.node(['--guests'], BY_NODE)
+  const client = programs.connect(users)
+  await client.ready()
+  await client.room(ROOM).perform('share', [client.caller, 'write'])
+  const signal = t.mock.method(client, 'signal')
+  const { awareness } = openPage(t, client)
+  clearInterval(awareness['_checkInterval'])
+  await programs.until(() => signal.mock.callCount() === 1)
+  // A longer step would make the client give its socket up.
+  const { now } = Date
+  let ahead = 0
+  t.mock.method(Date, 'now', () => now() + ahead)
+  while (signal.mock.callCount() === 1) {
+    assert.ok(ahead < 40_000, 'the signal has expired')
+    ahead += 5000
+    await client.room(ROOM).query('yjsTail')
+    await sleep(ahead < 20_000 ? 0 : 2000)
+  }
+})
+
+test('a slow compaction has a process of its own, whose failure harms no other room', async (t) => {
+  const programs = project(t)
+  programs.write({
+    'server.js': `import { yjsEffects } from 'conflux/yjs'
+      process.send?.('ready')
+      const derive = (doc, room) => {
+        if (room === 'doc/fatal') process.kill(process.pid, 'SIGKILL')
+        return [doc.getArray('rows').length, process.pid]
+      }
+      export const effects = { ...yjsEffects({ derive }) }
+      export const fetch = () => Response.json(process.pid)`,
+  })
+  const http = `127.0.0.1:${await freePort()}`
+  const { users } = await programs.node(
+    ['--guests', '--server', 'server.js', '--http', http, ...FAST],
+    BY_NODE,
+  )
+  const serverPid = async () => (await fetch(`${users}/api/pid`)).json()
+  const ask = async (route) => (await fetch(`http://${http}${route}`)).json()
+  const pid = await serverPid()
+  const client = programs.connect(users)
+  await client.ready()
+  for (const name of ['doc/fatal', 'doc/sheet']) {
+    await client.room(name).perform('share', [client.caller, 'write'])
+    const doc = new Y.Doc()
+    doc.getArray('rows').push([new Y.Map()])
+    doc.getArray('rows').insert(
+      0,
+      Array.from({ length: 60_000 }, (_, n) => new Y.Map([['n', n]])),
+    )
+    const provider = provide(client.room(name), doc)
+    await programs.until(provider.isSaved)
+    provider.close()
+  }
+  const [rows, otherPid] = await programs.until(
+    async () => (await ask('/state?room=doc/sheet')).state.derived,
+  )
+  await programs.until(async () =>
+    /the room \\"doc\/fatal\\" cannot be compacted: its process/.test(JSON.stringify(await ask('/status'))),
+  )
+  assert.deepEqual([rows, otherPid === pid, await serverPid()], [60_001, false, pid])
+})
 
 const SEEDS = process.env.YJS_SEEDS?.split('..').map(Number) ?? [0, 1]
 
@@ -282,12 +452,14 @@ for (let seed = SEEDS[0]; seed < SEEDS[1]; seed++) {
       openPage(t, connect('carl', link.url)),
     ]
 
+    for (const page of pages) page.history = historyOf(page.Y, page.doc)
+
     // Nothing deletes these marks, so each must be in the end result.
     const marks = []
     async function work(steps) {
       for (let step = 0; step < steps; step++) {
         const page = pages[Math.floor(random() * pages.length)]
-        editAtRandom(page.Y, page.doc, random)
+        actAtRandom(page.Y, page.doc, page.history, random)
         marks.push(marks.length)
         page.doc.getArray('marks').push([marks.at(-1)])
         const choice = random()
@@ -295,7 +467,7 @@ for (let seed = SEEDS[0]; seed < SEEDS[1]; seed++) {
         else if (choice < 0.04)
           void owner
             .room(ROOM)
-            .perform('yjsPush', [base64(Uint8Array.from({ length: 12 }, () => random() * 20))])
+            .perform('yjsPush', [base64(Uint8Array.of(1 + random() * 20, 1, 9))])
             .catch(() => {})
         else if (choice < 0.05) link.cut()
         else if (choice < 0.08) link.isCut = false
@@ -307,7 +479,7 @@ for (let seed = SEEDS[0]; seed < SEEDS[1]; seed++) {
       const late = openPage(t, connect('owner'))
       const all = [...pages, late]
       await programs.until(() =>
-        all.every((page) => page.provider.isSaved() && contentOf(page) === contentOf(late)),
+        all.every((page) => page.provider.isSaved() && itemsOf(page.Y, page.doc) === itemsOf(Y, late.doc)),
       )
       assert.deepEqual(
         late.doc
@@ -344,10 +516,10 @@ for (let seed = SEEDS[0]; seed < SEEDS[1]; seed++) {
     await work(150)
     await converge()
     const { state } = await (await fetch(`http://${nodes[0].http}/state?room=${ROOM}`)).json()
-    assert.equal(codeOf(await loadDocument({ state: () => state })), codeOf(pages[0].doc))
+    assert.equal(itemsOf(Y, await loadDocument({ state: () => state })), itemsOf(Y, pages[0].doc))
     const unexpected = pages
       .flatMap(({ errors }) => errors)
-      .filter(({ message }) => !message.includes('was dropped'))
+      .filter(({ message }) => !message.includes('is damaged'))
     assert.deepEqual(unexpected, [])
   })
 }

@@ -300,6 +300,7 @@ export type ArgumentsParameter<Args extends unknown[], More extends unknown[] = 
  * | `timeout` | A query got no answer in time. |
  * | `storage` | The outbox cannot be stored, because the storage is broken or full. The call has no effect. |
  * | `unreachable` | No node accepts the connection, and the client keeps trying. Only `onError` gets this code. |
+ * | `ended` | The room of a Yjs document has ended, so its provider has stopped. |
  */
 export type ErrorCode =
   | 'rejected'
@@ -312,6 +313,7 @@ export type ErrorCode =
   | 'timeout'
   | 'storage'
   | 'unreachable'
+  | 'ended'
 
 /**
  * The `reason` of a {@link ConfluxError}.
@@ -553,7 +555,7 @@ export interface Room<App extends Container = any, Whole = any, Waiting = string
   /** The name of the room. */
   readonly name: string
   /** The client that has returned this handle. */
-  readonly client: Pick<Client, 'caller' | 'hasLostUser' | 'subscribe'>
+  readonly client: Pick<Client, 'caller' | 'hasLostUser' | 'status' | 'subscribe'>
   /** Opens a view of this room, like {@link Client.view}. */
   view: <Name extends ViewName<App>>(
     name: Name,

@@ -9,10 +9,27 @@ import type { EffectOutcome, MutationContext, ViewContext } from '../index.js'
 /** The right of a user: to change the document, only to read it, or neither. */
 export type YjsRight = 'write' | 'read' | null
 
-/** One update in the log, in base64, with the time of its call. A long update is in a blob. */
-export type YjsEntry =
-  | { time: number; text: string; blob?: undefined }
-  | { time: number; blob: string; text?: undefined }
+/** One update in the log. An entry that the base includes has only its time. */
+export interface YjsEntry {
+  /** The time of its call. */
+  time: number
+  /** A short update, in base64. */
+  text?: string
+  /** The key of the blob of a long update. */
+  blob?: string
+}
+
+/** A named version of a document, as the view `yjsVersions` lists it. */
+export interface YjsVersion {
+  /** Identifies the version. */
+  id: string
+  /** Its name, which need not be unique. */
+  name: string
+  /** When it was saved, in milliseconds since 1970. */
+  time: number
+  /** The user who has saved it, or `null` for a timer or the server. */
+  caller: string | null
+}
 
 /** The compacted part of a document. `seq` and `time` are those of its last entry. */
 export interface YjsBase {
@@ -26,22 +43,26 @@ export interface YjsBase {
 
 /** The stored document. Only the kind may change it. */
 export interface YjsStored {
+  /** Distinguishes the document from an earlier one in a room of the same name. */
+  id?: string
   /** The number of entries that were ever added. */
   seq: number
   /** The compacted part. */
   base: YjsBase
   /** The latest entries, in pages. */
   log: Record<string, YjsEntry[]>
-  /** The base and the long updates. */
+  /** The base, the versions and the long updates. */
   blobs: Record<string, { chunks: string[]; size: number; isWhole: boolean }>
   /** The key of the blob of each unfinished upload, by `u` and the upload's id. */
   uploads?: Record<string, string>
-  /** The characters of all whole blobs, and of the entries after the base. */
+  /** The characters of the base, and of the entries after it. */
   size: number
-  /** The characters of the other blobs. */
+  /** The characters of the unfinished blobs. */
   unfinishedSize: number
-  /** Whether a compaction is planned or running. */
-  isCompacting: boolean
+  /** The id of the effect of the last compaction, which may have ended. */
+  effect?: string
+  /** The versions by their ids. A version has its `blob` once the base has reached its `seq`. */
+  versions?: Record<string, Omit<YjsVersion, 'id'> & { seq: number; size: number; blob: string | null }>
 }
 
 /** The part of a room's state that the kind uses. */
@@ -78,34 +99,51 @@ export interface YjsKindOptions<State> {
   access: (
     context: Pick<ViewContext<State>, 'state' | 'caller' | 'claims' | 'room' | 'read' | 'reject'>,
   ) => YjsRight | undefined
-  /** The size of the stored document, in characters of base64, above which only deletions and very short updates are accepted. Default: 16,000,000. */
+  /** The size of the stored document, in characters of base64, above which only deletions and very short updates are accepted. All versions together may have the same size. Default: 16,000,000. */
   sizeMax?: number
 }
 
-type Call = MutationContext<YjsState, any, { yjsCompact: null }>
+type Call = MutationContext<YjsState, any, { yjsCompact: { size: number } }>
 type Viewer = ViewContext<YjsState>
 
-/** The container that {@link yjsKind} returns. The provider and the compaction use its members, and your own code does not need to. */
+/** The container that {@link yjsKind} returns. Your own code needs only the members for versions. */
 export interface YjsKind {
   /** An empty room. */
   initialState: YjsState
-  /** The mutations with which a page adds an update, whole or in chunks. */
+  /** The mutations with which a page adds an update, whole or in chunks, and those that save and remove a version. */
   mutations: {
-    yjsPush: (call: Call, text: string) => void
-    yjsUpload: (call: Call, id: string, index: number, text: string, remaining: number) => void
+    yjsPush: (call: Call, text: string, documentId?: string | null) => void
+    yjsUpload: (
+      call: Call,
+      id: string,
+      index: number,
+      text: string,
+      remaining: number,
+      documentId?: string | null,
+    ) => void
+    yjsSaveVersion: (call: MutationContext<any, any, any>, name: string) => string
+    yjsRemoveVersion: (call: MutationContext<any, any, any>, id: string) => void
   }
   /** The steps of a compaction, and the removal of an unfinished blob. */
   internalMutations: {
     yjsDue: (call: Call) => void
     yjsStage: (call: Call, blob: string, index: number, text: string) => void
-    yjsAbandoned: (call: Call, blob: string) => void
+    yjsAbandoned: (call: Call, blob?: string) => void
     yjsCompacted: (call: Call, outcome: EffectOutcome<YjsCompaction | null>) => void
   }
-  /** The end of the log, and the queries with which a page catches up. */
+  /** The end of the log, the queries with which a page catches up, and the versions, from the oldest on. */
   views: {
-    yjsTail: (viewer: Viewer) => { user: string; right: 'write' | 'read'; seq: number; log: YjsStored['log'] }
+    yjsTail: (viewer: Viewer) => {
+      user: string
+      right: 'write' | 'read'
+      id: string
+      seq: number
+      log: YjsStored['log']
+    }
     yjsAfter: (viewer: Viewer, seq: number, time: number) => { base: YjsBase | null; entries: YjsEntry[] }
     yjsBlob: (viewer: Viewer, key: string, from: number) => { chunks: string[]; next: number | null } | null
+    yjsVersions: (viewer: Viewer) => YjsVersion[]
+    yjsVersion: (viewer: Viewer, id: string) => { seq: number; base: YjsBase }
   }
   /** The cursors. */
   signals: {
@@ -120,3 +158,6 @@ export function yjsKind<State = any>(options: YjsKindOptions<State>): YjsKind
 
 /** Adds an update in base64 to the room's document, from any mutation. It checks no right. The update must fit into a patch. */
 export function addUpdate(call: MutationContext<any, any, any>, update: string): void
+
+/** Like {@link addUpdate}, but only if the document has never had an update. Returns whether it has added this one. */
+export function addFirstUpdate(call: MutationContext<any, any, any>, update: string): boolean

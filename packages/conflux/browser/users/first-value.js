@@ -19,13 +19,17 @@ const firstKeys = new WeakMap()
 /** For each client: the ended values by their view and digest, and the values of mounted components. @type {WeakMap<Client, { ended: Map<string, Ended>, mounted: Set<FirstValue> }>} */
 const memories = new WeakMap()
 
+/** Returns the FNV-1a hash of a text. Devices store some results, in the marks of Yjs documents. @param {string} text */
+export function hashOf(text) {
+  let hash = 0x811c9dc5
+  for (let i = 0; i < text.length; i++) hash = Math.imul(hash ^ text.charCodeAt(i), 0x01000193)
+  return hash >>> 0
+}
+
 /** Returns a short text that is equal for equal values. If two others collide, a view only loads without its value. @param {unknown} value */
 export function digestOf(value) {
   const text = JSON.stringify(value) ?? ''
-  // FNV-1a
-  let hash = 0x811c9dc5
-  for (let i = 0; i < text.length; i++) hash = Math.imul(hash ^ text.charCodeAt(i), 0x01000193)
-  return `${text.length}:${hash}`
+  return `${text.length}:${hashOf(text)}`
 }
 
 /**

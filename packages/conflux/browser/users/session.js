@@ -43,6 +43,8 @@ export class Session {
   /** By how many milliseconds the wall clock of the node was ahead of this device's at the last `welcome`. */
   clockOffset = 0
   listeners = new Listeners()
+  /** Run at each ping of the node. Unlike timers, pings are not delayed in a hidden tab. */
+  pings = new Listeners()
   check
   views
   signals
@@ -94,6 +96,7 @@ export class Session {
           this.#isBehind = true
           show()
         },
+        onPing: () => this.pings.notify(report),
         onRelease: (release) => this.release.update(release) && this.listeners.notify(report),
         onRefusal: (error) => this.#onRefusal(error),
         onLoss: () => this.#onLoss(),
@@ -148,6 +151,10 @@ export class Session {
   /** Whether a signed-in user has left, or may have. */
   get hasLostUser() {
     return this.#hasUserLeft || this.#suspect !== null
+  }
+
+  get clusterId() {
+    return this.#connection.clusterId
   }
 
   /** A refused user gets no stored values. */
