@@ -1,4 +1,4 @@
-// The container. Each note is a room with a Yjs document, its members, and the assistant's last reply.
+// The container. Each note is a room with a Yjs document and its versions, its members, and the assistant's last reply.
 import type { EffectOutcome, EffectProgress, MutationContext, ViewContext } from 'conflux'
 import { type YjsState, yjsKind } from 'conflux/yjs/kind'
 
@@ -13,6 +13,7 @@ interface Note extends YjsState<string[]> {
   title: string
   members: string[]
   isPublic: boolean
+  isDeleted: boolean
   reply: Reply | null
 }
 
@@ -31,7 +32,7 @@ const isMember = ({ state, caller }: Pick<Viewer | Call, 'state' | 'caller'>) =>
   caller !== null && state.members.includes(caller)
 
 function requireMember(context: Viewer | Call) {
-  if (!isMember(context)) context.reject('You are not a member of this note.')
+  if (!isMember(context)) context.reject('This note was deleted, or you are not a member of it.')
 }
 
 function requireText(call: Call, text: string) {
@@ -47,18 +48,19 @@ function stopReply({ state: { reply }, cancel }: Call) {
 
 const text = yjsKind<Note>({ access: (context) => (isMember(context) ? 'write' : null) })
 
-const initialState: Note = { title: '', members: [], isPublic: false, reply: null }
+const initialState: Note = { title: '', members: [], isPublic: false, isDeleted: false, reply: null }
 
 const note = {
   ...text,
   initialState,
+  ended: (state: Note) => state.isDeleted,
   mutations: {
     ...text.mutations,
     create(call: Call, title: string) {
       const { state, caller } = call
       requireText(call, title)
       if (!caller?.startsWith('user:')) return call.reject('Sign in first.')
-      if (state.members.length > 0) call.reject('This note exists already.')
+      if (state.members.length > 0 || state.isDeleted) call.reject('This note exists already.')
       state.title = title
       state.members = [caller]
     },
@@ -71,6 +73,11 @@ const note = {
     setPublic(call: Call, isPublic: boolean) {
       requireMember(call)
       call.state.isPublic = isPublic === true
+    },
+    remove(call: Call) {
+      requireMember(call)
+      stopReply(call)
+      Object.assign(call.state, { members: [], isPublic: false, isDeleted: true })
     },
     ask(call: Call, prompt: string) {
       requireMember(call)

@@ -21,6 +21,7 @@ const errors = []
 let browser
 let anna
 let ben
+let killed
 
 function startNode(node) {
   const flags = {
@@ -165,7 +166,7 @@ test('the assistant streams to both, survives a killed leader, and stops when it
     await anna.screenshot({ path: process.env.NOTES_SCREENSHOT })
   }
   const { leader } = await (await fetch(`http://${nodes[0].http}/status`)).json()
-  const killed = nodes.find(({ id }) => id === leader)
+  killed = nodes.find(({ id }) => id === leader)
   await killed.program.stop()
   const whole = Array.from({ length: 200 }, (_, nth) => `${nth + 1} `).join('')
   for (const page of [anna, ben]) {
@@ -187,6 +188,99 @@ test('the assistant streams to both, survives a killed leader, and stops when it
   await waitFor(() => log().split('the model has stopped').length > logged)
   assert.ok((await textOf(anna, '#reply')).length < whole.length)
   assert.deepEqual(errors, [])
+})
+
+/** Returns the editor's content, with the id of each paragraph. */
+const contentOf = (page) =>
+  page.evaluate(() => JSON.stringify(document.querySelector('.tiptap')?.editor.getJSON()))
+
+async function untilEqual(expected) {
+  await waitFor(async () => {
+    const isSaved = (await textOf(anna, '#saved')) === 'Saved' && (await textOf(ben, '#saved')) === 'Saved'
+    return (
+      isSaved && expected.test(await documentOf(ben)) && (await contentOf(anna)) === (await contentOf(ben))
+    )
+  })
+}
+
+test('a note keeps its edits through undo, a slow paste and a restored version, and stays deleted', async () => {
+  await anna.locator('#home').click()
+  await submit(anna, 'title', 'Recipes')
+  await waitFor(async () => (await textOf(anna, '#saved')) === 'Saved')
+  await submit(anna, 'guest', 'ben')
+  await waitFor(async () => (await textOf(anna, '#members')).includes('ben'))
+  const url = anna.url()
+  await ben.goto(url)
+  await write(anna, 'end', 'Soup\nhello\nBread')
+  await untilEqual(/^Soup\s+hello\s+Bread$/)
+  const ids = JSON.parse(await contentOf(ben)).content.map(({ attrs }) => attrs.id)
+  assert.equal(new Set(ids.filter(Boolean)).size, 3)
+
+  // Delete, undo, type inside the restored part, delete the paragraph, and undo. The pause ends a step of the undo.
+  for (const [command, ...args] of [
+    ['deleteRange', { from: 8, to: 11 }],
+    ['undo'],
+    ['insertContentAt', 9, 'XY'],
+    ['deleteRange', { from: 6, to: 15 }],
+    ['undo'],
+  ]) {
+    await sleep(600)
+    await anna.evaluate(
+      (name, given) => document.querySelector('.tiptap').editor.commands[name](...given),
+      command,
+      args,
+    )
+  }
+  await untilEqual(/^Soup\s+heXYllo\s+Bread$/)
+
+  await ben.emulateNetworkConditions({ upload: 150_000, download: 1_000_000, latency: 50 })
+  await write(ben, 'end', ' ')
+  await ben.evaluate(() => {
+    const clipboardData = new DataTransfer()
+    clipboardData.items.add(new File([new Uint8Array(600_000)], 'photo.png', { type: 'image/png' }))
+    document.querySelector('.tiptap').dispatchEvent(new ClipboardEvent('paste', { clipboardData }))
+  })
+  await ben.waitForSelector('.tiptap img[alt]')
+  await ben.keyboard.type('Fresh')
+  await ben.locator('#home').click()
+  await ben.waitForSelector('input[name=title]')
+  assert.equal(await has(anna, '.tiptap img[alt]'), false)
+  await waitFor(
+    async () => (await has(anna, '.tiptap img[alt]')) && (await documentOf(anna)).endsWith('Fresh'),
+  )
+  await ben.emulateNetworkConditions(null)
+  await ben.goto(url)
+
+  await submit(anna, 'version', 'With the photo')
+  await waitFor(async () => (await textOf(ben, '#versions')).includes('With the photo'))
+  await anna.evaluate(() =>
+    document.querySelector('.tiptap').editor.commands.deleteRange({ from: 6, to: 26 }),
+  )
+  await untilEqual(/^Soup\s+sh$/)
+  await anna.locator('#versions ::-p-text(Show)').click()
+  await waitFor(async () => (await textOf(anna, '#versions .tiptap')) === 'SoupheXYlloBread Fresh')
+  await write(ben, 'start', '')
+  const restoring = anna.locator('#versions ::-p-text(Restore)').click()
+  await waitFor(async () => {
+    await ben.keyboard.type('aa', { delay: 20 })
+    return (await documentOf(ben)).includes('Bread')
+  })
+  await restoring
+  await ben.keyboard.type('z')
+  await untilEqual(/^a*zSoup\s+heXYllo\s+Bread Fresh$/)
+  assert.ok(await has(ben, '.tiptap img[alt]'))
+
+  anna.once('dialog', (dialog) => dialog.accept())
+  await anna.click('#remove')
+  await waitFor(async () => (await textOf(ben, 'body')).includes('was deleted'))
+  const { http } = nodes.find((node) => node !== killed)
+  const exists = async () =>
+    (await (await fetch(`http://${http}/rooms`)).text()).includes(url.split('/').at(-1))
+  await waitFor(async () => !(await exists()))
+  await ben.reload()
+  await waitFor(async () => (await textOf(ben, 'body')).includes('could not be found'))
+  const databases = await ben.evaluate(async () => JSON.stringify(await indexedDB.databases()))
+  assert.deepEqual([await exists(), databases.includes(url.split('/').at(-1)), errors], [false, false, []])
 })
 
 test('server actions sign a user out and another one in, and all tabs follow without a page load', async () => {

@@ -25,7 +25,7 @@ export function Note({ id, initial }: { id: string; initial: Details }) {
         Home
       </Link>
       <h1>{details.title}</h1>
-      {caller !== null && <SharedText key={caller} room={room} user={caller} />}
+      {caller !== null && <SharedText key={caller} room={room} user={caller} report={report} />}
       <p role="alert">{problem}</p>
       <form action={(form) => report(note.perform('ask', [String(form.get('prompt'))]))}>
         <input type="text" name="prompt" placeholder="Ask the assistant" required />
@@ -48,7 +48,10 @@ export function Note({ id, initial }: { id: string; initial: Details }) {
       <button id="publish" onClick={() => report(note.perform('setPublic', [!details.isPublic]))}>
         {details.isPublic ? 'Make it private' : 'Publish'}
       </button>{' '}
-      {details.isPublic && <Link href={`/public/${id}`}>The public page</Link>}
+      {details.isPublic && <Link href={`/public/${id}`}>The public page</Link>}{' '}
+      <button id="remove" onClick={() => confirm('Delete this note?') && report(note.perform('remove'))}>
+        Delete
+      </button>
     </main>
   )
 }
