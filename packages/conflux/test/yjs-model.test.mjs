@@ -61,7 +61,7 @@ for (const name of VERSIONS) {
 
   const copyOf = (doc) => receive(new Y.Doc(), Y.encodeStateAsUpdate(doc))
 
-  /** Lets three pages edit through faults. Returns whether plain Yjs has given all copies one order. */
+  /** Lets three pages edit through faults. */
   async function runSeed(t, seed) {
     const random = seededRandom(seed)
     const pick = (list) => list[Math.floor(random() * list.length)]
@@ -69,13 +69,8 @@ for (const name of VERSIONS) {
     const updates = []
     const pages = ['anna', 'ben', 'carl'].slice(0, 1 + (seed % 3)).map((user, nth) => {
       const page = open(user, { doc: Object.assign(new Y.Doc(), { clientID: nth + 1 }) })
-      // This plain copy gets the same updates in the same order.
-      const plain = new Y.Doc()
-      page.doc.on('update', (update, origin) => {
-        if (origin !== page.provider) updates.push(update)
-        receive(plain, update)
-      })
-      return Object.assign(page, { plain, history: historyOf(Y, page.doc) })
+      page.doc.on('update', (update, origin) => origin === page.provider || updates.push(update))
+      return Object.assign(page, { history: historyOf(Y, page.doc) })
     })
 
     let backup
@@ -130,10 +125,7 @@ for (const name of VERSIONS) {
       assert.deepEqual([provider.isSaved(), provider.synced, unexpected], [true, true, []], `seed ${seed}`)
     }
     assert.equal(world.clients.flatMap(({ views }) => Array.from(views)).length, pages.length + 1)
-    const copies = [copyOf(plain), ...pages.map((page) => page.plain), ...pages.map(({ doc }) => copyOf(doc))]
-    const hasOneOrder = copies.every((copy) => contentOf(copy) === contentOf(plain))
-    if (hasOneOrder) for (const doc of docs) assert.equal(contentOf(doc), contentOf(plain), `seed ${seed}`)
-    return hasOneOrder
+    for (const doc of docs) assert.equal(contentOf(doc), contentOf(plain), `seed ${seed}`)
   }
 
   describe(`Yjs ${version}`, () => {
@@ -144,9 +136,7 @@ for (const name of VERSIONS) {
     })
 
     test('generated edits, undos and faults end as they do in plain Yjs', async (t) => {
-      let compared = 0
-      for (let seed = SEEDS[0]; seed < SEEDS[1]; seed++) if (await runSeed(t, seed)) compared += 1
-      assert.ok(compared > 0.8 * (SEEDS[1] - SEEDS[0]), `only ${compared} seeds had one order`)
+      for (let seed = SEEDS[0]; seed < SEEDS[1]; seed++) await runSeed(t, seed)
     })
 
     test('a generated document returns to each of its versions', () => {
@@ -164,6 +154,36 @@ for (const name of VERSIONS) {
           for (const copy of [doc, other]) assert.equal(contentOf(copy), contentOf(wanted), `seed ${seed}`)
         }
       }
+    })
+
+    test("generated undos in one paragraph have the author's order in other copies, unlike in plain Yjs", (t) => {
+      const { open } = worldOf(t)
+      const diverged = { plain: 0, provided: 0 }
+      for (let seed = SEEDS[0]; seed < SEEDS[1] + 1000; seed++) {
+        for (const kind of ['plain', 'provided']) {
+          const random = seededRandom(seed)
+          const below = (count) => Math.floor(random() * count)
+          const [doc, other] = [new Y.Doc(), new Y.Doc()]
+          if (kind === 'provided') open('anna', { doc, connect: false })
+          doc.on('update', (update) => receive(other, update))
+          const tree = doc.getXmlFragment('tree')
+          tree.push([new Y.XmlText('hello world')])
+          const history = historyOf(Y, doc)
+          for (let step = 0; step < 16; step++) {
+            const [text, choice] = [tree.get(0), random()]
+            if (text === undefined || choice < 0.25) history.undo()
+            else if (choice < 0.35) history.redo()
+            else if (choice < 0.5) tree.delete(0, 1)
+            else if (choice < 0.75 || text.length < 4)
+              text.insert(below(text.length + 1), 'XYZ'.slice(below(3)))
+            else text.delete(below(text.length - 3), 3)
+          }
+          if ([other, copyOf(doc)].some((copy) => contentOf(copy) !== contentOf(doc))) diverged[kind] += 1
+        }
+      }
+      t.diagnostic(JSON.stringify(diverged))
+      assert.equal(diverged.provided, 0)
+      assert.ok(diverged.plain > 0, 'Yjs no longer needs undo.js')
     })
 
     test('an undo of a paragraph with a restored word is saved', async (t) => {

@@ -86,10 +86,7 @@ export const contentOf = (doc) =>
     Object.entries(doc.getMap('map').toJSON()).toSorted(),
   ])
 
-/**
- * Returns the id of each character, element and value that a document shows. After some undos, Yjs itself orders two copies differently,
- * and they then still have the same items.
- */
+/** Returns the id of each character, element and value that a document shows. */
 export function itemsOf(Y, doc) {
   const items = []
   for (const [client, structs] of doc.store.clients) {

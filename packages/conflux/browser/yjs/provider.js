@@ -6,6 +6,7 @@ import { invalid } from '../users/errors.js'
 import { Listeners, until } from '../users/listeners.js'
 import { Cursors } from './cursors.js'
 import { Link } from './link.js'
+import { correctOrigins } from './undo.js'
 import { fetchVersion, restoreDocument } from './versions.js'
 
 /** Returns whether Yjs has only removed redundant formats after a remote change. @param {Y.Transaction} transaction */
@@ -64,7 +65,7 @@ export class Provider extends Y.AbstractConnector {
     const user = { id: room.client.caller, hadLostAnother: room.client.hasLostUser() }
     super(doc, awareness)
     this.#owner = { room, doc, origin: this, initial, user, report }
-    doc.on('afterTransaction', this.#onTransaction)
+    doc.on('beforeObserverCalls', this.#onTransaction)
     doc.on('update', this.#onUpdate)
     doc.on('destroy', this.close)
     if (connect) this.connect()
@@ -172,8 +173,9 @@ export class Provider extends Y.AbstractConnector {
     else this.#announce()
   }
 
-  /** This event precedes the collection of the deleted items. @param {Y.Transaction} transaction */
+  /** This event precedes the collection of the deleted items, and the encoding of the update. @param {Y.Transaction} transaction */
   #onTransaction = (transaction) => {
+    correctOrigins(transaction)
     if (this.#active !== null && !this.canWrite() && isCleanup(transaction)) this.#cleanups.add(transaction)
   }
 
@@ -184,7 +186,7 @@ export class Provider extends Y.AbstractConnector {
     this.#link = null
     this.#announce()
     if (this.#state.is !== 'stopped') return
-    this.doc.off('afterTransaction', this.#onTransaction)
+    this.doc.off('beforeObserverCalls', this.#onTransaction)
     this.doc.off('update', this.#onUpdate)
     this.doc.off('destroy', this.close)
   }
