@@ -19,6 +19,9 @@ use crate::tables::sqlite::values;
 /// The approximate limit on the size of an operator's result.
 const RESULT_BYTES_MAX: usize = 64 << 20;
 
+/// A number or a short text counts as this much, which bounds the memory of a result with many cells.
+const CELL_BYTES_MIN: usize = 16;
+
 /// The rows of a statement exceed their limit.
 #[derive(Debug, thiserror::Error)]
 enum ResultTooLarge {
@@ -117,12 +120,15 @@ impl Database {
         let mut rows = Vec::new();
         let mut bytes = 0;
         let add_row = |row: &mut Cells<'_>| {
-            let (values, sizes): (Vec<Value>, Vec<usize>) = row.unzip();
-            bytes += sizes.iter().sum::<usize>() + size_of_val(&*values);
-            rows.push(values);
-            if bytes > RESULT_BYTES_MAX {
-                return Err(ResultTooLarge::Operator { limit_mib: RESULT_BYTES_MAX >> 20 });
+            let mut values = Vec::with_capacity(row.size_hint().0);
+            for (value, text_bytes) in row {
+                bytes += text_bytes.max(CELL_BYTES_MIN);
+                if bytes > RESULT_BYTES_MAX {
+                    return Err(ResultTooLarge::Operator { limit_mib: RESULT_BYTES_MAX >> 20 });
+                }
+                values.push(value);
             }
+            rows.push(values);
             Ok(())
         };
         self.scope.begin(Scope::Operator);
