@@ -117,7 +117,7 @@ pub use handlers::metrics::metrics_text;
 pub use protocol::event_id::{EventId, EventIdError};
 pub use protocol::owner_token::{FoundToken, OwnerToken};
 #[doc(hidden)]
-pub use protocol::repair::{HoldReport, parse_digest};
+pub use protocol::repair::{HoldReport, ListedHold, parse_digest};
 pub use protocol::status::{
     BusiestReport, BusyReport, EditionReport, EffectReport, MemberReport, NodeReport, RoomList, RunsReport,
     SnapshotReport, StatusReport, TrialReport,

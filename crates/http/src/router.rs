@@ -91,6 +91,7 @@ fn routes() -> Vec<Route> {
         ("/rooms", Need::READ, get(read::rooms)),
         ("/rooms/export", Need::READ, post(admin::export_rooms)),
         ("/rooms/hold", Need::ADMIN, post(repair::hold)),
+        ("/rooms/holds", Need::READ, get(repair::holds)),
         ("/rooms/import", Need::ADMIN, post(repair::import)),
         ("/tables", Need::READ, get(tables::describe)),
         ("/tables/export", Need::READ, get(tables::export)),

@@ -29,6 +29,9 @@ impl ScopeOptions {
     pub(crate) fn read(&self) -> Result<Option<RoomScope>, Refusal> {
         let rooms = self.rooms.as_deref().map(read_names).transpose()?.unwrap_or_default();
         let scope = RoomScope::new(self.prefixes.clone(), rooms);
+        if let Some(problem) = scope.problem() {
+            return Err(Refusal::new(problem));
+        }
         Ok((!scope.is_empty()).then_some(scope))
     }
 }

@@ -433,6 +433,9 @@ pub trait JsonUsers: Send + Sync {
 /// The steps of an import of rooms, which `conflux import` takes in order.
 #[doc(hidden)]
 pub trait JsonRepairs: Send + Sync {
+    /// Returns the cluster's present holds, the oldest first.
+    fn holds(&self) -> BoxFuture<'static, Result<Vec<RoomHold>, MemberError>>;
+
     /// Begins or ends a hold. Returns the holds of that scope from before the change.
     fn change_hold(&self, change: HoldChange) -> BoxFuture<'static, Result<Vec<RoomHold>, MemberError>>;
 

@@ -60,6 +60,11 @@ impl<C: Container> Node<C> {
         if change.scope.is_empty() {
             return Err(MemberError::Refused("the scope is empty: name some prefixes or rooms".into()));
         }
+        if change.step == HoldStep::Begin
+            && let Some(problem) = change.scope.problem()
+        {
+            return Err(MemberError::Refused(problem));
+        }
         self.await_latest().await?;
         let holds = self.core().node.published.holds();
         let before = Vec::from_iter(holds.all().iter().filter(|hold| hold.scope == change.scope).cloned());
@@ -173,6 +178,15 @@ fn next_batch<C: Container>(importer: &mut Importer<C>, tested_on: Digest) -> Re
 }
 
 impl<C: Container> JsonRepairs for Node<C> {
+    fn holds(&self) -> BoxFuture<'static, Result<Vec<RoomHold>, MemberError>> {
+        let node = self.clone();
+        async move {
+            node.await_latest().await?;
+            Ok(node.core().node.published.holds().all().to_vec())
+        }
+        .boxed()
+    }
+
     fn change_hold(&self, change: HoldChange) -> BoxFuture<'static, Result<Vec<RoomHold>, MemberError>> {
         let node = self.clone();
         async move { Node::change_hold(&node, change).await }.boxed()

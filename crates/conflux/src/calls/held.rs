@@ -43,6 +43,13 @@ pub(super) struct Turn {
     pub(super) is_postponed: bool,
 }
 
+impl Turn {
+    /// Returns whether the call is ordered with no other.
+    pub(super) fn is_single(&self) -> bool {
+        matches!(self.lane, CallLane::Single(_))
+    }
+}
+
 struct LaneCalls<T> {
     in_flight: usize,
     held: BTreeMap<(u64, u64), (Turn, T)>,

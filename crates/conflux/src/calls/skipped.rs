@@ -2,7 +2,7 @@
 //!
 //! The log records only that the call did not run, so the explanation lists every cause that is possible for the call.
 
-use conflux_core::{Container, RoomName, Store};
+use conflux_core::{Container, Store};
 
 /// The facts about a skipped call that narrow down the causes.
 pub(super) struct SkippedCall {
@@ -13,20 +13,20 @@ pub(super) struct SkippedCall {
     pub(super) has_first_try: bool,
 }
 
-/// Returns the room of a method if an operator holds it.
-pub(crate) type HeldRoom<'a, C> = &'a dyn Fn(&<C as Container>::Method) -> Option<RoomName>;
+/// Returns the reason to refuse a method if an operator holds its room.
+pub(crate) type HeldRoom<'a, C> = &'a dyn Fn(&<C as Container>::Method) -> Option<String>;
 
 /// Returns a [`HeldRoom`] for the present holds of `store`, which it does not borrow.
-pub(crate) fn held_rooms<C: Container>(store: &Store<C>) -> impl Fn(&C::Method) -> Option<RoomName> + use<C> {
+pub(crate) fn held_rooms<C: Container>(store: &Store<C>) -> impl Fn(&C::Method) -> Option<String> + use<C> {
     let held = (!store.holds().all().is_empty()).then(|| (store.container().clone(), store.holds().clone()));
     move |method| {
         let (container, holds) = held.as_ref()?;
-        container.rooms()?.room_of_method(method).filter(|room| holds.contains(room)).cloned()
+        let room = container.rooms()?.room_of_method(method)?;
+        let id = holds.of_room(room)?.id();
+        Some(format!(
+            "an operator holds the room {room:?}, for a repair or a move (hold {id}). Perform the call again once it is released"
+        ))
     }
-}
-
-pub(super) fn reason_of_hold(room: &RoomName) -> String {
-    format!("an operator holds the room {room:?}, for a repair or a move. Perform the call again once it is released")
 }
 
 impl SkippedCall {

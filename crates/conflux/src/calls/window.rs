@@ -18,7 +18,7 @@ use crate::calls::held::{HeldCalls, Turn};
 use crate::calls::outcome::{
     Answers, CallAnswer, Forgotten, Numbers, PerformError, Performed, Prediction, answer, request_id,
 };
-use crate::calls::skipped::{HeldRoom, SkippedCall, held_rooms, reason_of_hold};
+use crate::calls::skipped::{HeldRoom, SkippedCall, held_rooms};
 use crate::calls::trace;
 use crate::message::{Calls, SentCall};
 
@@ -240,8 +240,11 @@ impl<C: Container> Window<C> {
         self.first = number.next();
         self.cursor = self.cursor.max(self.first);
         let may_wait = pending.turn.is_some();
+        let held = if matches!(outcome, Outcome::Void) { pending.method.as_ref().and_then(held_room) } else { None };
         if let Some(mut turn) = pending.turn.take() {
-            let is_refused = matches!(outcome, Outcome::Void) && pending.method.is_some();
+            // A hold may last for good. Only a page's call waits for it, because the page's later calls must not pass it.
+            let has_ended = held.is_some() && turn.is_single();
+            let is_refused = matches!(outcome, Outcome::Void) && pending.method.is_some() && !has_ended;
             // The leader's notice may be lost. Its only other reason to refuse a call without a chosen id is its disk,
             // which may recover before the deadline.
             turn.is_postponed |= is_refused && pending.chosen.is_none();
@@ -258,7 +261,6 @@ impl<C: Container> Window<C> {
             }
             return None;
         };
-        let held = pending.method.as_ref().filter(|_| matches!(outcome, Outcome::Void)).and_then(held_room);
         let call_answer = match (outcome, &pending.chosen) {
             (outcome, _) if outcome.is_forgotten() && !self.is_reconciling => Err(Forgotten),
             // The caller is still waiting, so the void came from the leader and this try had no effect. The result of
@@ -267,13 +269,11 @@ impl<C: Container> Window<C> {
                 Some(time) if time.elapsed() < chosen_forgotten => Err(Forgotten),
                 first_try => {
                     let skipped = SkippedCall { may_wait, has_first_try: first_try.is_some() };
-                    let reason = held.map_or_else(|| skipped.reason(), |room| reason_of_hold(&room));
+                    let reason = held.unwrap_or_else(|| skipped.reason());
                     Ok(Err(PerformError::NeverProposed { reason }))
                 }
             },
-            (Outcome::Void, None) if let Some(room) = &held => {
-                Ok(Err(PerformError::NeverProposed { reason: reason_of_hold(room) }))
-            }
+            (Outcome::Void, None) if let Some(reason) = held => Ok(Err(PerformError::NeverProposed { reason })),
             (outcome, chosen) => Ok(answer(outcome, || request_id(&self.session, number, chosen.as_deref()))),
         };
         trace::answered(pending.span, self.answers.count::<C>(&call_answer));

@@ -114,7 +114,8 @@ impl Repairs {
         let holds = self.node.published.holds();
         let mut notices = Vec::from_iter(holds.all().iter().take(SHOWN_MAX).map(describe));
         if holds.all().len() > SHOWN_MAX {
-            notices.push(format!("{} more scopes are held", holds.all().len() - SHOWN_MAX));
+            notices
+                .push(format!("{} more scopes are held: see `conflux rooms --holds`", holds.all().len() - SHOWN_MAX));
         }
         (!notices.is_empty()).then(|| notices.join(NOTICES))
     }
@@ -170,9 +171,12 @@ impl Repairs {
 fn describe(hold: &RoomHold) -> String {
     let RoomHold { scope, import, since, .. } = hold;
     let since = format_time(since.time_ms);
+    let id = hold.id();
     match import {
-        Some(import) => format!("the import with --tested-on {import} has held the rooms {scope} since {since}"),
-        None => format!("an operator has held the rooms {scope} since {since}"),
+        Some(import) => {
+            format!("the import with --tested-on {import} has held the rooms {scope} since {since} (hold {id})")
+        }
+        None => format!("an operator has held the rooms {scope} since {since} (hold {id})"),
     }
 }
 

@@ -11,7 +11,7 @@ use crate::base::codec::{CodecError, Reader};
 use crate::base::payload_error::PayloadError;
 use crate::base::random::Random;
 
-const NAME_BYTES_MAX: usize = 128;
+pub(crate) const NAME_BYTES_MAX: usize = 128;
 
 /// The first byte of a payload that belongs to a room. Neither JSON nor MessagePack starts with it.
 pub(crate) const ROOM_MARK: u8 = 0xC1;

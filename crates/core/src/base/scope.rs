@@ -6,7 +6,10 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::base::codec::{CodecError, Reader, Writer};
-use crate::base::room::RoomName;
+use crate::base::room::{NAME_BYTES_MAX, RoomName};
+
+/// A scope must fit into the body of a request, which may have 1 MiB.
+const SCOPE_BYTES_MAX: usize = (1 << 20) - 256;
 
 /// The rooms whose names begin with one of some prefixes, or are in a list. It includes rooms that do not exist.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +37,21 @@ impl RoomScope {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.prefixes.is_empty() && self.rooms.is_empty()
+    }
+
+    /// Returns why an operator cannot name this scope, if there is a reason.
+    #[must_use]
+    pub fn problem(&self) -> Option<String> {
+        if let Some(prefix) = self.prefixes().find(|prefix| prefix.len() > NAME_BYTES_MAX) {
+            let bytes = prefix.len();
+            return Some(format!("a prefix has {bytes} bytes, and the name of a room has at most {NAME_BYTES_MAX}"));
+        }
+        let bytes = serde_json::to_string(self).expect("a scope has only texts").len();
+        (bytes > SCOPE_BYTES_MAX).then(|| {
+            format!(
+                "the scope has {bytes} bytes as JSON, and may have {SCOPE_BYTES_MAX}: use prefixes, or divide the list"
+            )
+        })
     }
 
     /// Returns whether some room could be in both scopes.

@@ -28,6 +28,15 @@ pub struct RoomHold {
     pub buffer: Option<Arc<LargeRoom>>,
 }
 
+impl RoomHold {
+    /// Returns the short text by which operators and errors name the hold.
+    #[must_use]
+    pub fn id(&self) -> String {
+        let facts = format!("{} {} {:?}", self.scope, self.import.is_some(), self.since.elapsed);
+        format!("{:08x}", Digest::of_pieces([facts.as_bytes()]).0 as u32)
+    }
+}
+
 /// A change to the holds, which the addendum of a batch carries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HoldChange {

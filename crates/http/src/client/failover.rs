@@ -197,6 +197,12 @@ pub(super) fn may_be_asked_again(_: &Address, why: String) -> Result<String, Cli
     Ok(why)
 }
 
+/// The `lost` handler for a request that changes nothing, but may have exhausted its node. It would end the next node, too.
+pub(super) fn may_have_ended_it(address: &Address, why: String) -> Result<String, ClientError> {
+    let why = format!("{why}. The request may have ended that node, so no other node was asked: see `conflux status`");
+    Err(ClientError::Unreachable { tried: vec![(address.to_string(), why)] })
+}
+
 /// Whether the request should be tried at the next address after this error.
 pub(super) fn should_try_next(error: &ClientError) -> bool {
     match error {

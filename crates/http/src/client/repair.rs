@@ -13,10 +13,10 @@ use serde_json::{Value, json};
 use super::Client;
 use super::address::Address;
 use super::error::ClientError;
-use super::failover::{Need, may_be_asked_again};
+use super::failover::{Need, may_be_asked_again, may_have_ended_it};
 use super::request::RequestTimeouts;
 use super::response::read_good;
-use crate::protocol::repair::{HoldReport, HoldRequest, ImportHead};
+use crate::protocol::repair::{HoldReport, HoldRequest, ImportHead, ListedHold};
 
 /// A node may take this long for a whole file.
 const IMPORT_TIME: Duration = Duration::from_secs(6 * 3600);
@@ -27,6 +27,12 @@ const HOLD_TIME: Duration = Duration::from_secs(60);
 #[doc(hidden)]
 #[allow(clippy::missing_errors_doc, reason = "each fails if no node responds, or the cluster refuses")]
 impl Client {
+    /// Lists the holds, the oldest first.
+    pub fn holds(&self) -> Result<Vec<ListedHold>, ClientError> {
+        let ask = |address: &Address, turn| self.ask(address, "/rooms/holds", turn);
+        self.in_turn_until(Need::Leader, ask, self.read_time, read_good, may_be_asked_again)
+    }
+
     /// Begins or ends a hold.
     pub fn change_hold(&self, change: &HoldChange) -> Result<HoldReport, ClientError> {
         let import = change.import.map(|import| import.to_string());
@@ -47,8 +53,13 @@ impl Client {
         Ok(self.upload::<Value>(&head, file)?["changed"].as_u64().unwrap_or(0))
     }
 
-    /// Sends an export. Both steps may be repeated at the next node.
+    /// Sends an export.
     fn upload<T: DeserializeOwned>(&self, head: &ImportHead, file: &Path) -> Result<T, ClientError> {
+        let writes = head.tested_on.is_some();
+        let lost = |address: &Address, why| match writes {
+            true => Err(ClientError::Lost { address: address.to_string(), why }),
+            false => may_have_ended_it(address, why),
+        };
         let head = format!("{}\n", json!(head));
         let turn = RequestTimeouts { head: IMPORT_TIME, whole: IMPORT_TIME };
         let ask = |address: &Address, _| {
@@ -58,6 +69,6 @@ impl Client {
                 request.content_type("application/jsonl").send(ureq::SendBody::from_reader(&mut lines))
             })
         };
-        self.in_turn_until(Need::Leader, ask, HOLD_TIME, read_good, may_be_asked_again)
+        self.in_turn_until(Need::Leader, ask, HOLD_TIME, read_good, lost)
     }
 }

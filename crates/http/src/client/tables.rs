@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 
 use super::address::Address;
-use super::failover::{Need, may_be_asked_again};
+use super::failover::{Need, may_have_ended_it};
 use super::response::read_good;
 use super::{Client, ClientError, WORK_TIME};
 
@@ -15,7 +15,7 @@ impl Client {
     /// Fails if no node responds, or with the code `bad_sql` if the statement is wrong.
     pub fn sql(&self, sql: &str, params: &serde_json::Map<String, Value>) -> Result<conflux::SqlRows, ClientError> {
         let ask = |address: &Address, turn| self.post(address, "/sql", &json!({"sql": sql, "params": params}), turn);
-        self.in_turn_until(Need::Node, ask, WORK_TIME, read_good, may_be_asked_again)
+        self.in_turn_until(Need::Node, ask, WORK_TIME, read_good, may_have_ended_it)
     }
 
     /// Describes the tables and the selects. The first node that responds answers once its tables have its committed state.

@@ -16,7 +16,7 @@ use crate::context::AppState;
 use crate::context::blocking::blocking;
 use crate::context::body;
 use crate::handlers::admin::not_changed;
-use crate::protocol::repair::{HoldRequest, ImportHead, parse_digest};
+use crate::protocol::repair::{HoldRequest, ImportHead, ListedHold, parse_digest};
 use crate::protocol::response::{self, Refused};
 
 /// The limit of the first line of an import, which names the rooms of its scope.
@@ -28,6 +28,16 @@ fn repairs(app: &AppState) -> Result<&dyn JsonRepairs, Refused> {
 
 fn digest(text: Option<&String>) -> Result<Option<conflux::Digest>, Refused> {
     text.map(|text| parse_digest(text).map_err(|why| Refused::bad("bad_body", why))).transpose()
+}
+
+/// `GET /rooms/holds`: lists the holds.
+pub(crate) async fn holds(State(app): State<Arc<AppState>>) -> Result<Response<Body>, Refused> {
+    match repairs(&app)?.holds().await {
+        Ok(holds) => {
+            Ok(response::value(StatusCode::OK, &json!(Vec::from_iter(holds.into_iter().map(ListedHold::from)))))
+        }
+        Err(error) => not_changed(&error),
+    }
 }
 
 /// `POST /rooms/hold`: begins or ends a hold.

@@ -1,6 +1,6 @@
 //! The requests that hold rooms and import them.
 
-use conflux::repair::ImportOptions;
+use conflux::repair::{ImportOptions, RoomHold};
 use conflux::{Digest, RoomScope};
 use serde::{Deserialize, Serialize};
 
@@ -27,6 +27,27 @@ pub struct HoldReport {
     pub was_held: bool,
     /// The digest of the import that had one.
     pub import: Option<String>,
+}
+
+/// An item of the answer to `GET /rooms/holds`.
+#[doc(hidden)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ListedHold {
+    /// The text by which errors and the status name the hold.
+    pub id: String,
+    /// All of its rooms.
+    pub scope: RoomScope,
+    /// The digest of its import, or `None` for the hold of an operator.
+    pub import: Option<String>,
+    /// When it began, in milliseconds since 1970.
+    pub since_ms: u64,
+}
+
+impl From<RoomHold> for ListedHold {
+    fn from(hold: RoomHold) -> ListedHold {
+        let import = hold.import.map(|import| import.to_string());
+        ListedHold { id: hold.id(), import, since_ms: hold.since.time_ms, scope: hold.scope }
+    }
 }
 
 /// The first line of the body of `POST /rooms/import`.

@@ -334,6 +334,7 @@ async fn responses_match_the_documented_set_exactly() {
         let server = Server::start(Scripted { no_upgrade, ..Scripted::default() }, open_options()).await;
         walk.ask(&server, "post /editions", "/editions", &headers, "{}").await;
         walk.ask(&server, "post /base", "/base", &headers, "{}").await;
+        walk.ask(&server, "get /rooms/holds", "/rooms/holds", &headers, "").await;
         walk.ask(&server, "post /rooms/hold", "/rooms/hold", &headers, r#"{"scope":{"prefixes":["a"]}}"#).await;
         let source =
             json!({"format": 1, "scope": {}, "cluster": "", "code": "", "index": 0, "time_ms": 0, "elapsed_ms": 0});

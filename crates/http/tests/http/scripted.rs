@@ -105,6 +105,12 @@ impl Scripted {
 }
 
 impl JsonRepairs for Scripted {
+    fn holds(&self) -> BoxFuture<'static, Result<Vec<RoomHold>, MemberError>> {
+        let scope = conflux::RoomScope::new(["a".into()], []);
+        let since = Default::default();
+        self.leaders_answer(vec![RoomHold { scope, import: None, since, is_written: false, buffer: None }])
+    }
+
     fn change_hold(&self, _: HoldChange) -> BoxFuture<'static, Result<Vec<RoomHold>, MemberError>> {
         self.leaders_answer(Vec::new())
     }

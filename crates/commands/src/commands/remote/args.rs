@@ -166,6 +166,8 @@ Examples:
   conflux rooms
   conflux rooms --kind table | wc -l
   conflux rooms --prefix acme/ --hold       until the same command with --release
+  conflux rooms --holds
+  conflux rooms --release 5d41402a
 
 A long list is read in parts, so it may miss rooms that are created meanwhile.
 {AT_HELP}
@@ -183,9 +185,12 @@ A long list is read in parts, so it may miss rooms that are created meanwhile.
         /// Hold these rooms instead of listing them: no call, timer or effect runs in them, and none is created
         #[arg(long, group = "change", conflicts_with_all = ["kind", "local"])]
         hold: bool,
-        /// End the hold of exactly these rooms
-        #[arg(long, group = "change", conflicts_with_all = ["kind", "local"])]
-        release: bool,
+        /// End the hold with this id, or without an id, the hold of exactly these rooms
+        #[arg(long, value_name = "ID", group = "change", conflicts_with_all = ["kind", "local"])]
+        release: Option<Option<String>>,
+        /// List the holds instead, each with its id and all of its prefixes and rooms
+        #[arg(long, conflicts_with_all = ["change", "kind", "prefixes", "local"])]
+        holds: bool,
         #[command(flatten)]
         freshness: Freshness,
         #[command(flatten)]

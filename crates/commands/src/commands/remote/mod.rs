@@ -6,6 +6,7 @@ mod exit_status;
 mod export;
 mod freshness;
 mod history;
+mod holds;
 pub(crate) mod import;
 mod log;
 mod member;
@@ -102,11 +103,18 @@ fn ask(name: &str, command: RemoteCommand) -> Result<Exit, RemoteError> {
         RemoteCommand::Diff(options) => options.run(),
         RemoteCommand::Provisional { at } => show_state(&at.client()?.provisional()?),
         RemoteCommand::Watch { from, room, at } => watch(&at.client_in(room.as_ref())?, from.map(Index)),
-        RemoteCommand::Rooms { prefixes, rooms, hold, release, at, .. } if hold || release => {
+        RemoteCommand::Rooms { holds: true, at, .. } => holds::list(&at.client()?),
+        RemoteCommand::Rooms { prefixes, rooms, release: Some(Some(id)), at, .. } => {
+            if !prefixes.is_empty() || rooms.is_some() {
+                return Err(Refusal::new("name the hold either by its id, or by --prefix and --rooms").into());
+            }
+            holds::release(&at.client()?, &id)
+        }
+        RemoteCommand::Rooms { prefixes, rooms, hold, release, at, .. } if hold || release.is_some() => {
             let scope = ScopeOptions::new(prefixes, rooms).read()?;
             let scope = scope.ok_or_else(|| Refusal::new("name the rooms with --prefix or --rooms"))?;
-            let step = if release { HoldStep::Release } else { HoldStep::Begin };
-            change_hold(&at.client()?, &HoldChange { scope, import: None, step })
+            let step = if hold { HoldStep::Begin } else { HoldStep::Release };
+            holds::change(&at.client()?, &HoldChange { scope, import: None, step })
         }
         RemoteCommand::Rooms { prefixes, .. } if prefixes.len() > 1 => {
             Err(Refusal::new("a list has one --prefix: run the command once for each").into())
@@ -205,27 +213,6 @@ fn rooms(client: &Client, prefix: &str, is_kind: bool) -> Result<Exit, RemoteErr
             return Ok(Exit::Good);
         }
     }
-}
-
-fn change_hold(client: &Client, change: &HoldChange) -> Result<Exit, RemoteError> {
-    let before = client.change_hold(change)?;
-    let scope = conflux::text::one_line(&change.scope.to_string()).into_owned();
-    if change.step == HoldStep::Begin {
-        for prefix in change.scope.prefixes() {
-            if client.rooms(prefix, None, 1)?.rooms.is_empty() {
-                tell!("warning: no room begins with {prefix:?}. With kinds of room, a name begins with its kind");
-            }
-        }
-        return print_answer(&format!("the rooms {scope} are held"));
-    }
-    if !before.was_held {
-        tell!("no hold has exactly the rooms {scope}: `conflux status` shows the holds");
-        return Ok(Exit::BadLines);
-    }
-    if let Some(import) = before.import {
-        tell!("warning: the import with --tested-on {import} was unfinished, so the rooms may be half written");
-    }
-    print_answer(&format!("the rooms {scope} are released"))
 }
 
 fn watch(client: &Client, from: Option<Index>) -> Result<Exit, RemoteError> {
