@@ -118,6 +118,7 @@ pub(crate) fn test_generated(root: &Path, first_seed: u64) -> Result<(), Failure
     run(&package, "node --test test/routes.test.mjs", &[("ROUTE_SEEDS", &seeds)])?;
     run(&package, "node --test --test-name-pattern=generated test/yjs-model.test.mjs", &[("YJS_MODEL_SEEDS", &seeds)])?;
     let seeds = format!("{first_seed}..{}", first_seed + 8);
+    run(&package, "node --test test/repair-seeded.test.mjs", &[("REPAIR_SEEDS", &seeds)])?;
     run(&package, "node --test --test-name-pattern=generated test/yjs.test.mjs", &[("YJS_SEEDS", &seeds)])
 }
 

@@ -31,6 +31,9 @@ const TIME_MAX = 1.8e13
 /** An effect is refused if it would wait longer than this, about 20 years. */
 const PATIENCE_MS_MAX = 6.3e11
 
+/** The `until` of an effect that may have run before an import, and must only end. `mutation.rs` has the same value. */
+const UNTIL_OF_REPEAT = 0.5
+
 const ID_LENGTH_MAX = 256
 
 const ATTEMPTS_MAX = 1_000_000
@@ -45,6 +48,7 @@ const RUN_OPTIONS = ['done', 'until', 'attempts', 'progress']
  * @property {string} mutation
  * @property {unknown[]} args
  * @property {number} [minutes] the length of the last pause, if the mutation has failed
+ * @property {true} [isRepeat] an import has put the timer back after it may have run
  */
 
 /**
@@ -300,9 +304,10 @@ function setTimer(schedule, id, { time, ...rest }) {
 
 /** @param {Schedule} schedule @param {string} id @param {string} failure @param {number} now */
 function postponeTimer(schedule, id, failure, now) {
-  const { mutation, args, minutes: last } = schedule.timers[id]
+  const { mutation, args, minutes: last, isRepeat } = schedule.timers[id]
   const minutes = last === undefined ? 1 : min(2 * last, RETRY_MINUTES_MAX)
   setTimer(schedule, id, { time: now + minutes * 60_000, mutation, args, minutes })
+  if (isRepeat) schedule.timers[id].isRepeat = true
   const pause = minutes === 1 ? 'a minute' : `${minutes} minutes`
   schedule.failures[id] =
     `the timer "${id}" has failed in the mutation ${mutation}, and is tried again after ${pause}: ${failure}`
@@ -335,13 +340,19 @@ function applyRequests(draft, requests, now) {
   const first = requests[0]
   const firedId = 'fired' in first ? (first.fired ?? draft.order[0]) : undefined
   const fired = firedId === undefined ? undefined : { id: firedId, time: draft.timers[firedId]?.time }
+  const isRepeat = firedId !== undefined && draft.timers[firedId]?.isRepeat === true
   for (let i = 0; i < requests.length; i++) {
     const request = requests[i]
-    if ('timer' in request) setTimer(draft, request.id, laterThan(fired, request, now))
-    else if ('postpone' in request)
+    if ('timer' in request) {
+      setTimer(draft, request.id, laterThan(fired, request, now))
+      // The next step of a long job has probably run, too.
+      if (isRepeat && request.timer.time <= now) draft.timers[request.id].isRepeat = true
+    } else if ('postpone' in request)
       postponeTimer(draft, request.postpone ?? draft.order[0], request.failure, now)
     else if ('effect' in request) {
-      draft.effects[request.id] = request.effect
+      const { effect } = request
+      draft.effects[request.id] =
+        isRepeat && effect.run !== 'room' ? { ...effect, until: UNTIL_OF_REPEAT } : effect
       draft.effectCount += 1
     } else if ('fired' in request) removeTimer(draft, firedId)
     else if ('closed' in request) removeEffect(draft, request.closed)

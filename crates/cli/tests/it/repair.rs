@@ -142,13 +142,15 @@ fn one_damaged_tenant_is_listed_put_back_and_undone() {
     assert_eq!(site.state("acme/39")["issues"], json!({"1": {"title": "precious"}}));
     assert_eq!(site.rows(), "51");
     assert_eq!(rooms_in(&site.export("after.jsonl", "bolt/")), rooms_in(&others));
+    // The state waits for the reminder, so that runs again.
+    within(|| if site.state("acme/1")["digests"] == 1 { Ok(()) } else { Err("the reminder has not run".to_owned()) });
     let timers = site.state("acme/1")["$conflux"]["order"].take();
     assert_eq!(timers, json!(["digest"]));
     site.node.ask(&["status"]).ended_with(0);
 
     let undo = format!("{file}.undo");
     assert_eq!(rooms_in(&undo), rooms_in(&before));
-    site.import(&file, &[]).ended_with(0).prints(&["already as in the file"]);
+    site.import(&site.export("same.jsonl", "acme/"), &[]).ended_with(0).prints(&["already as in the file"]);
     site.perform("acme/4", "archive", &[]).ended_with(0);
     site.import(&file, &[]).ended_with(2).says(&["is never overwritten"]);
     site.import(&undo, &[]).ended_with(0);
@@ -186,6 +188,52 @@ fn a_moved_tenant_runs_its_timers_and_effects_only_in_the_second_cluster() {
     assert_eq!(first.state("acme/1"), held);
     first.node.ask(&["status"]).ended_with(0).prints(&["an operator has held the rooms \"acme/*\""]);
     first.node.ask(&["rooms", "--prefix", "acme", "--release"]).ended_with(1).says(&["no hold has exactly"]);
+
+    // The way back keeps the mail that the hold has kept from running.
+    let removal = first.place.write("remove.jsonl", first.place.read("acme.jsonl").lines().last().unwrap());
+    first.import(&removal, &[]).ended_with(0);
+    first.import(&format!("{removal}.undo"), &[]).ended_with(0);
+    assert_eq!(first.state("acme/1"), held);
+}
+
+#[test]
+fn a_hold_is_listed_named_by_a_refusal_and_released_by_its_id() {
+    let site = Site::new("repair-hold-id", &[]);
+    let rooms = rooms_of(&["acme"], 5);
+    site.node.ask(&["rooms", "--rooms", &site.place.write("rooms", rooms.join("\n")), "--hold"]).ended_with(0);
+    let listed = site.node.ask(&["rooms", "--holds"]).ended_with(0).stdout;
+    assert_eq!(Vec::from_iter(listed.lines().filter_map(|line| line.strip_prefix("  room "))), rooms);
+    let id = listed.split(' ').next().unwrap();
+    site.node.ask(&["status"]).prints(&[&format!("(hold {id})")]);
+    site.node.ask(&["perform", "archive", "--room", "acme/4", "--timeout", "1s"]).says(&[&format!("(hold {id})")]);
+
+    site.node.ask(&["rooms", "--release", "0"]).ended_with(1).says(&["no hold has the id"]);
+    site.node.ask(&["rooms", "--release", id]).ended_with(0);
+    site.perform("acme/4", "archive", &[]).ended_with(0);
+    site.node.ask(&["rooms", "--holds"]).ended_with(0).says(&["no room is held"]);
+    site.node.ask(&["rooms", "--prefix", &"a".repeat(129), "--hold"]).ended_with(2).says(&["at most 128"]);
+}
+
+#[test]
+fn a_line_is_measured_before_its_state_is_built() {
+    let site = Site::new("repair-measure", &["--room-bytes-max", "20000"]);
+    let last_line = fs::read_to_string(site.export("empty.jsonl", "acme/")).unwrap();
+    let nested = |depth: usize| format!("{}{}", "[".repeat(depth), "]".repeat(depth));
+    for (value, problem) in [
+        (format!("[{}0]", "{},".repeat(10_000)), Some("a room is full at 20000")),
+        (nested(100), Some("nests 101 levels deep")),
+        ("9007199254740993".into(), Some("would change the number 9007199254740993")),
+        (nested(99), None),
+        (format!("[{}\"{}\"]", " ".repeat(30_000), "\\u00e9".repeat(5000)), None),
+    ] {
+        let line =
+            format!(r#"{{"room":"acme/1","version":1,"state":{{"issues":{{}},"members":[],"digests":{value}}}}}"#);
+        let ran = site.node.ask(&["import", &site.place.write("acme.jsonl", line + "\n" + &last_line), "--dry-run"]);
+        match problem {
+            Some(problem) => ran.ended_with(2).says(&["line 1", problem]),
+            None => ran.ended_with(0),
+        };
+    }
 }
 
 #[test]

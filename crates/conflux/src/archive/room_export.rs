@@ -1,5 +1,6 @@
 //! Writes some rooms of one state as lines of JSON.
 
+use std::collections::BTreeMap;
 use std::io::{self, Cursor, Read};
 
 use conflux_core::addressing::kinds;
@@ -32,6 +33,10 @@ pub struct ExportSource {
     /// Whether an unfinished import had written a part of the scope.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_half_written: bool,
+    /// In the way back from an import: the sorted ids of the timers and effects that the import has kept, by their rooms. No other
+    /// timer or effect of the file has run since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub continued: Option<BTreeMap<RoomName, Vec<String>>>,
 }
 
 type RoomLines = Box<dyn Iterator<Item = io::Result<Vec<u8>>> + Send>;
@@ -59,6 +64,7 @@ impl RoomExport {
             time_ms: store.stamps().time_ms,
             elapsed_ms: store.stamps().elapsed.as_millis() as u64,
             is_half_written: store.holds().is_half_written(scope),
+            continued: None,
         };
         let all = store.all_rooms();
         let names = all.names_in(scope)?;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conflux_core::RoomName;
+pub use conflux_core::mutation::ROOM_EFFECT;
 use futures_util::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -15,9 +16,6 @@ use tokio::time::Instant;
 use crate::node::counted_attempts::CountedAttempts;
 use crate::node::effect_error::EffectError;
 use crate::signals::{Publisher, SIGNAL_LIFE_MAX, SignalError};
-
-/// The kind of the built-in effect that performs a method in another room.
-pub const ROOM_EFFECT: &str = "room";
 
 /// The time limit of one attempt, unless its kind has an [`effect_timeout`](crate::NodeBuilder::effect_timeout).
 pub const EFFECT_ATTEMPT_MAX: Duration = Duration::from_secs(30);

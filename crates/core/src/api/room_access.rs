@@ -8,6 +8,7 @@ use serde_json::Value;
 use crate::api::agenda::Agendas;
 use crate::api::room_kind::RoomKind;
 use crate::base::failure::Failure;
+use crate::base::json_size::{JsonSize, SCRIPT_DEPTH_MAX};
 use crate::base::payload_error::PayloadError;
 use crate::base::pieces::LargeRoom;
 use crate::base::room::{ROOM_MARK, RoomName};
@@ -156,12 +157,22 @@ pub trait RoomAccess<S, M, A>: Agendas<S, M> + Send + Sync {
         self.write_room(state, room, text)
     }
 
-    /// Builds a state that has only `room`, from the text of [`export_room`](Self::export_room). By default, a saved room is JSON.
+    /// Builds a state that has only `room`, from the text of [`export_room`](Self::export_room). By default, a saved room is JSON, and
+    /// follows the rules of JavaScript.
     ///
     /// # Errors
     /// Fails if the text is not a state of that room.
     #[doc(hidden)]
     fn state_of_json(&self, like: &S, room: &RoomName, json: &str) -> Result<S, PayloadError> {
+        let JsonSize { depth, inexact, .. } = JsonSize::of(json);
+        if depth > SCRIPT_DEPTH_MAX {
+            return Err(PayloadError::new(format!("it nests {depth} levels deep, and may have {SCRIPT_DEPTH_MAX}")));
+        }
+        if let Some(number) = inexact {
+            return Err(PayloadError::new(format!(
+                "JavaScript would change the number {number}: write it as a string"
+            )));
+        }
         self.state_of(like, &[(room.clone(), json.as_bytes().into())])
     }
 

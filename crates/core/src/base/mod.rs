@@ -10,6 +10,7 @@ pub mod digest;
 pub mod digits;
 pub(crate) mod failure;
 pub mod ids;
+pub(crate) mod json_size;
 pub mod laps;
 pub mod long;
 pub mod mutation;

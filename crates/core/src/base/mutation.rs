@@ -22,6 +22,13 @@ pub const PATCH_LENGTH_MAX: usize = 1 << 20;
 /// The key of a room's state that holds its timers and effects. `schedule.js` describes the value, and has these names, too.
 pub const SCHEDULE: &str = "$conflux";
 
+/// The kind of the built-in effect that performs a method in another room.
+pub const ROOM_EFFECT: &str = "room";
+
+/// The `until` of an effect that may have run before an import, in milliseconds, as in `schedule.js`. It has always passed, so even a
+/// leader that does not know its meaning ends the effect without an attempt.
+pub const UNTIL_OF_REPEAT_MS: f64 = 0.5;
+
 /// The call `(timer)(id, followers)` runs the mutation of a timer, behind which the room has that many others. `(timer)(null)` runs
 /// the earliest timer, if it is due. No method can have this name, so only the leader makes these calls.
 pub const TIMER: &str = "(timer)";

@@ -10,6 +10,8 @@ use serde::{Deserialize, Deserializer};
 use serde_json::{Result, Value};
 
 use crate::base::adapter::Through;
+#[doc(hidden)]
+pub use crate::base::json_size::{JsonSize, SCRIPT_DEPTH_MAX};
 use crate::base::reserved_keys;
 #[doc(hidden)]
 pub use crate::base::reserved_keys::FirstKey;

@@ -8,6 +8,7 @@ pub(crate) use limits::{DEPTH_MAX, LENGTH_MAX, MESSAGE_MAX, RESULT_BYTES_MAX};
 
 pub(crate) const VALUE_WEIGHT: u64 = limits::VALUE_WEIGHT as u64;
 
+const _: () = assert!(DEPTH_MAX == conflux_core::plain_json::SCRIPT_DEPTH_MAX);
 const _: () = assert!(LENGTH_MAX == conflux_core::mutation::PATCH_LENGTH_MAX);
 
 /// Returns the size at which writing the JSON of a value stops, if actions may have `length_max` characters.

@@ -8,12 +8,13 @@ use conflux_core::addressing::{check_room, kinds};
 use conflux_core::bugs::{self, Bug};
 use conflux_core::container::holds;
 use conflux_core::holds::Holds;
+use conflux_core::plain_json::JsonSize;
 use conflux_core::sleep::{AllRooms, has_mutations};
 use conflux_core::{Agenda, Container, Digest, RoomAccess, RoomName, Stamps, agendas_since, on_copy, room_kind};
 use serde::{Deserialize, Serialize};
 
 use super::lines::{ExportLines, ImportError, LineReader, RoomLine};
-use super::schedule::{self, Rule};
+use super::schedule::{self, MergeRules, Rule, WorkReport};
 use crate::archive::room_export::{ExportSource, version_of};
 
 /// The methods by which the kind of `authKind()` is recognized, under any name.
@@ -55,8 +56,7 @@ pub(crate) struct RoomStep<C: Container> {
     pub(crate) room: RoomName,
     pub(super) before: Option<SoleRoom<C>>,
     pub(crate) after: Option<SoleRoom<C>>,
-    /// The timers and effects that will not run.
-    pub(super) dropped: Vec<String>,
+    pub(super) work: WorkReport,
 }
 
 impl<C: Container> RoomStep<C> {
@@ -137,12 +137,8 @@ impl<C: Container> Importer<C> {
             let before = self.take_present(&room)?;
             if !self.has_accounts(&room) {
                 let lost = self.merge("{}", before.as_ref(), &room).map_err(ImportError::Refused)?;
-                return Ok(Some(RoomStep {
-                    room,
-                    before,
-                    after: None,
-                    dropped: lost.map(|it| it.dropped).unwrap_or_default(),
-                }));
+                let work = lost.map(|it| it.work).unwrap_or_default();
+                return Ok(Some(RoomStep { room, before, after: None, work }));
             }
             self.skips_accounts = true;
         }
@@ -184,9 +180,10 @@ impl<C: Container> Importer<C> {
         let container = self.container();
         let room = line.room.clone();
         check_room(container, Some(&room)).map_err(|error| error.to_string())?;
+        self.check_size(JsonSize::of(&line.state).bytes, before.as_ref())?;
         let mut after = self.with_json(self.convert(line)?, &room)?;
 
-        let mut dropped = Vec::new();
+        let mut work = WorkReport::default();
         if let Some(merged) = self.merge(&after.json, before.as_ref(), &room)? {
             let kind = room_kind::find(kinds(container), Some(&room));
             let known = kind.map_or_else(|| container.methods(), |kind| kind.methods.clone());
@@ -196,10 +193,10 @@ impl<C: Container> Importer<C> {
             if let Some(json) = merged.state {
                 after = self.with_json(self.read(container, &room, &json)?, &room)?;
             }
-            dropped = merged.dropped;
+            work = merged.work;
         }
 
-        let step = RoomStep { room, before, after: Some(after), dropped };
+        let step = RoomStep { room, before, after: Some(after), work };
         if step.is_change() {
             self.check(&step)?;
         }
@@ -258,25 +255,35 @@ impl<C: Container> Importer<C> {
         before: Option<&SoleRoom<C>>,
         room: &RoomName,
     ) -> Result<Option<schedule::Merged>, String> {
-        let shift_ms = self.target.now.elapsed.as_millis() as i128 - i128::from(self.options.source.elapsed_ms);
-        let rule = match self.options.release_effects {
-            true => Rule::Release { elapsed_shift_ms: if self.is_foreign() { shift_ms } else { 0 } },
-            false => Rule::Repair { now_ms: self.last_run(room).time_ms },
+        if !has_mutations(self.container()) {
+            return Ok(None);
+        }
+        let source = &self.options.source;
+        let now_ms = self.target.now.elapsed.as_millis();
+        let rule = if self.options.release_effects {
+            let shift_ms = now_ms as i128 - i128::from(source.elapsed_ms);
+            Rule::Release { elapsed_shift_ms: if self.is_foreign() { shift_ms } else { 0 } }
+        } else {
+            let continued = source.continued.as_ref().map(|rooms| rooms.get(room).map_or(&[][..], Vec::as_slice));
+            Rule::Repair { now_ms: self.last_run(room).time_ms, continued }
         };
-        has_mutations(self.container()).then(|| schedule::merge(json, before.map(|it| &*it.json), rule)).transpose()
+        let rules = MergeRules { rule, scope: &source.scope, import_number: now_ms };
+        schedule::merge(json, before.map(|it| &*it.json), rules).map(Some)
+    }
+
+    /// Refuses a state with too many bytes. A repair may shrink a full room without bringing it under the limit.
+    fn check_size(&self, bytes: usize, before: Option<&SoleRoom<C>>) -> Result<(), String> {
+        let bytes_max = self.target.room_bytes_max;
+        if bytes > bytes_max.max(before.map_or(0, |it| it.json.len())) {
+            return Err(format!("it has {bytes} bytes, and a room is full at {bytes_max}: raise `--room-bytes-max`"));
+        }
+        Ok(())
     }
 
     /// Checks a room that is to be put.
     fn check(&self, step: &RoomStep<C>) -> Result<(), String> {
         let after = step.after.as_ref().expect("a line gives its room a state");
-        let bytes_max = self.target.room_bytes_max;
-        // A repair may shrink a full room without bringing it under the limit.
-        if after.json.len() > bytes_max.max(step.before.as_ref().map_or(0, |it| it.json.len())) {
-            return Err(format!(
-                "it has {} bytes, and a room is full at {bytes_max}: raise `--room-bytes-max`",
-                after.json.len()
-            ));
-        }
+        self.check_size(after.json.len(), step.before.as_ref())?;
         let initial = self.with_json(self.container().initial(), &step.room)?;
         if has_mutations(self.container()) && initial.json.starts_with('{') && !after.json.starts_with('{') {
             return Err("`state` must be an object. To remove the room, delete its line".into());
@@ -306,15 +313,19 @@ impl<C: Container> Importer<C> {
         }
 
         let present = step.before.as_ref().and_then(agenda_of).unwrap_or_default();
-        let open = BTreeSet::from_iter(present.effects.iter().flatten().map(|effect| &effect.id));
-        if let Some(effect) = effects.iter().find(|effect| !open.contains(&effect.id)) {
+        let open = present.effects.iter().flatten().map(|effect| &*effect.id);
+        let harmless = BTreeSet::from_iter(open.chain(step.work.effects.iter().map(String::as_str)));
+        if let Some(effect) = effects.iter().find(|effect| !harmless.contains(&*effect.id)) {
             return Err(format!(
                 "it would reopen the effect {:?}: edit the state, or pass --release-effects",
                 effect.id
             ));
         }
         let is_overdue = |wake: &conflux_core::Wake<C::Method>| wake.remaining(now.time_ms, now.elapsed).is_zero();
-        if wake.as_ref().is_some_and(is_overdue) && !present.wake.iter().flatten().any(is_overdue) {
+        if !step.work.has_timers
+            && wake.as_ref().is_some_and(is_overdue)
+            && !present.wake.iter().flatten().any(is_overdue)
+        {
             return Err("its `wake` is overdue, and would run again: edit the state, or pass --release-effects".into());
         }
         Ok(())

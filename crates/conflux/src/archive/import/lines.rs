@@ -44,11 +44,12 @@ enum Line {
 
 const FORM: &str = "it must be a JSON object with exactly `room`, `version` and `state`";
 
-fn parse(text: &str) -> Result<Line, String> {
+/// Parses a line. The state keeps the line's memory, because it may be large.
+fn parse(mut text: String) -> Result<Line, String> {
     if text.starts_with("> ") {
         return Err("npm has printed it: export the rooms with `npm run --silent`".into());
     }
-    let Some(fields) = plain_json::entries(text) else {
+    let Some(fields) = plain_json::entries(&text) else {
         return Err("it is not valid JSON, or is cut short. Keep each room on one line, as `jq -c` does".into());
     };
     let field = |name: &str| fields.iter().find(|(key, _)| key == name).map(|(_, value)| *value);
@@ -63,7 +64,10 @@ fn parse(text: &str) -> Result<Line, String> {
     };
     let room = plain_json::from_str(room).map_err(|error| format!("`room` is wrong: {error}"))?;
     let version = version.parse().map_err(|_| "`version` must be a whole number".to_owned())?;
-    Ok(Line::Room(RoomLine { room, version, state: state.into() }))
+    let range = text.substr_range(state).expect("the fields are parts of the line");
+    text.truncate(range.end);
+    text.drain(..range.start);
+    Ok(Line::Room(RoomLine { room, version, state: text }))
 }
 
 fn parse_source(text: &str) -> Result<ExportSource, String> {
@@ -109,12 +113,13 @@ impl<R: BufRead> LineReader<R> {
             if read.map_err(|error| self.error(format!("it cannot be read: {error}")))? as u64 > LINE_BYTES_MAX {
                 return Err(self.error(format!("it has more than {LINE_BYTES_MAX} bytes")));
             }
-            let text =
+            let mut text =
                 String::from_utf8(bytes).map_err(|_| self.error("it is not UTF-8: save the file in that encoding"))?;
-            let text = text.trim_start_matches('\u{feff}').trim();
+            text.truncate(text.trim_end().len());
+            text.drain(..text.len() - text.trim_start_matches('\u{feff}').trim_start().len());
             if !text.is_empty() {
                 self.digester.update(text.as_bytes());
-                return Ok(Some(text.into()));
+                return Ok(Some(text));
             }
         }
     }
@@ -127,7 +132,7 @@ impl<R: BufRead> LineReader<R> {
         let Some(text) = self.next_text()? else {
             return Err(self.error("the file ends here, without the line `export`. It is cut short: export it again"));
         };
-        match parse(&text).map_err(|problem| self.error(problem))? {
+        match parse(text).map_err(|problem| self.error(problem))? {
             Line::Room(line) => Ok(Some(line)),
             Line::End(_) if self.next_text()?.is_some() => {
                 Err(self.error("it follows the line `export`, which must be the last"))
@@ -164,7 +169,7 @@ pub fn read_source(input: impl BufRead) -> Result<ExportSource, ImportError> {
 pub fn fuzz_export(bytes: &[u8]) {
     let mut lines = LineReader::new(bytes);
     while let Ok(Some(RoomLine { state, .. })) = lines.next_room() {
-        let rule = super::schedule::Rule::Release { elapsed_shift_ms: -1 };
-        let _ = super::schedule::merge(&state, Some(&state), rule);
+        super::schedule::fuzz(&state);
+        let _ = plain_json::JsonSize::of(&state);
     }
 }

@@ -1,6 +1,6 @@
 //! Describes what an import would change.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use conflux_core::change_groups::{ChangeGroup, change_groups};
@@ -56,6 +56,12 @@ pub struct ImportPlan {
     pub changes: Vec<String>,
     /// The timers and effects that will not run.
     pub dropped: Vec<String>,
+    /// The timers and effects that will run, although they may have run since the export.
+    #[serde(default)]
+    pub repeated: Vec<String>,
+    /// The sorted ids of the present timers and effects that stay, by their rooms. Nodes of 0.1.14 do not report them.
+    #[serde(default)]
+    pub continued: Option<BTreeMap<RoomName, Vec<String>>>,
     /// The consequences that an operator may not want.
     pub warnings: Vec<String>,
     /// The things that the dry run has not examined.
@@ -75,10 +81,12 @@ pub(crate) fn plan<C: Container>(mut importer: Importer<C>) -> Result<ImportPlan
     let mut examined = Vec::new();
     let mut examined_bytes = 0;
     let mut unexamined = 0;
+    let mut continued = BTreeMap::new();
     while let Some(step) = importer.next_step()? {
         states.update(step.room.as_bytes());
-        // With this option, the result follows from the file, but has deadlines that move with the time.
-        let result = step.after.as_ref().filter(|_| !importer.options.release_effects);
+        // In these cases, the result follows from the file, but has deadlines or ids that move with the time.
+        let is_steady = !importer.options.release_effects && !step.work.has_new_ids;
+        let result = if is_steady { step.after.as_ref() } else { None };
         for side in [step.before.as_ref(), result] {
             let digest =
                 side.map(|it| it.state.digest()).transpose().map_err(|it| ImportError::Refused(it.to_string()))?;
@@ -91,7 +99,11 @@ pub(crate) fn plan<C: Container>(mut importer: Importer<C>) -> Result<ImportPlan
             (_, None) => plan.rooms.push((step.room.clone(), RoomChange::Removed)),
             _ => plan.rooms.push((step.room.clone(), RoomChange::Replaced)),
         }
-        plan.dropped.extend(step.dropped.iter().map(|dropped| format!("{}: {dropped}", step.room)));
+        plan.dropped.extend(step.work.dropped.iter().map(|dropped| format!("{}: {dropped}", step.room)));
+        plan.repeated.extend(step.work.repeated.iter().map(|repeated| format!("{}: {repeated}", step.room)));
+        if !step.work.continued.is_empty() {
+            continued.insert(step.room.clone(), step.work.continued.clone());
+        }
         let bytes: usize = step.before.iter().chain(&step.after).map(|it| it.json.len()).sum();
         if examined_bytes + bytes <= EXAMINED_BYTES_MAX {
             examined_bytes += bytes;
@@ -115,6 +127,7 @@ pub(crate) fn plan<C: Container>(mut importer: Importer<C>) -> Result<ImportPlan
     plan.tested_on = Digest(importer.input_digest().0 & !half | states.digest().0 & half).to_string();
     let holds = target.holds.all().iter().filter(|hold| hold.scope == source.scope);
     plan.held_by = holds.filter_map(|hold| hold.import).next().map(|import| import.to_string());
+    plan.continued = Some(continued);
     plan.is_own = !importer.is_foreign();
     plan.changes = grouped_changes(&examined);
 

@@ -2,18 +2,28 @@
 
 use std::collections::BTreeMap;
 
-use conflux_core::mutation::SCHEDULE;
-use conflux_core::plain_json;
+use conflux_core::mutation::{ROOM_EFFECT, SCHEDULE, UNTIL_OF_REPEAT_MS};
+use conflux_core::{Digest, Random, RoomScope, plain_json};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 /// How the timers and effects in the file are treated.
 #[derive(Clone, Copy)]
-pub(super) enum Rule {
-    /// Nothing runs again. The timers up to this time may have run already.
-    Repair { now_ms: u64 },
+pub(super) enum Rule<'a> {
+    /// Nothing outside the scope happens again. The timers up to `now_ms` and the effects may have run already. If the file is the
+    /// way back from an import, only those with the ids in `continued` may have.
+    Repair { now_ms: u64, continued: Option<&'a [String]> },
     /// All are kept. The deadlines of effects move by the difference between the two clusters' `elapsed`.
     Release { elapsed_shift_ms: i128 },
+}
+
+/// The settings of [`merge`].
+#[derive(Clone, Copy)]
+pub(super) struct MergeRules<'a> {
+    pub(super) rule: Rule<'a>,
+    pub(super) scope: &'a RoomScope,
+    /// Differs between two imports into one cluster.
+    pub(super) import_number: u128,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -36,12 +46,28 @@ struct Timer {
     args: Vec<serde::de::IgnoredAny>,
 }
 
+/// Describes what an import does to the timers and effects of one room.
+#[derive(Default)]
+pub(super) struct WorkReport {
+    /// A description of each timer or effect of the file or the present room that will not run.
+    pub(super) dropped: Vec<String>,
+    /// A description of each one that runs although it may have run since the export.
+    pub(super) repeated: Vec<String>,
+    /// The ids of the present room's timers and effects that stay.
+    pub(super) continued: Vec<String>,
+    /// The ids of all effects that the room will have.
+    pub(super) effects: Vec<String>,
+    /// Whether it will have timers.
+    pub(super) has_timers: bool,
+    /// Whether the state depends on the [number](MergeRules::import_number) of the import.
+    pub(super) has_new_ids: bool,
+}
+
 /// The result of [`merge`].
 pub(super) struct Merged {
     /// The room's new state, if it differs from the file's.
     pub(super) state: Option<String>,
-    /// A description of each timer or effect of the file or the present room that will not run.
-    pub(super) dropped: Vec<String>,
+    pub(super) work: WorkReport,
     /// The mutations that the kept timers and effects will run.
     pub(super) mutations: Vec<String>,
 }
@@ -61,27 +87,34 @@ fn timer_of(timer: &Value) -> Result<Timer, String> {
     plain_json::from_value(timer.clone()).map_err(wrong)
 }
 
-/// Applies a `rule` to the state of a room in the file, given its `present` state.
-pub(super) fn merge(state: &str, present: Option<&str>, rule: Rule) -> Result<Merged, String> {
+/// Applies `rules` to the state of a room in the file, given its `present` state.
+pub(super) fn merge(state: &str, present: Option<&str>, rules: MergeRules<'_>) -> Result<Merged, String> {
     let mut schedule = schedule_of(state)?;
     let original = serde_json::to_string(&schedule).expect("it was read from JSON");
     let present = present.map(schedule_of).transpose()?.unwrap_or_default();
-    let mut dropped = Vec::new();
-    match rule {
-        Rule::Repair { now_ms } => keep_unsent(&mut schedule, &present, now_ms, &mut dropped)?,
-        Rule::Release { elapsed_shift_ms } => {
-            for until in schedule.effects.values_mut().filter_map(|effect| effect.get_mut("until")) {
-                let ms = until.as_f64().ok_or_else(|| format!("`{SCHEDULE}` is wrong: `until` must be a number"))?;
-                if elapsed_shift_ms != 0 {
-                    *until = u64::try_from((ms as i128).saturating_add(elapsed_shift_ms)).unwrap_or(0).into();
-                }
-            }
-        }
+    let mut work = WorkReport::default();
+    if let Some((id, _)) = schedule.effects.iter().find(|(_, it)| !it["run"].is_string() || !it["method"].is_string()) {
+        return Err(format!("`{SCHEDULE}` is wrong: the effect {id:?} lacks `run` or `method`"));
     }
-    let lost_timers = present.timers.keys().filter(|id| !schedule.timers.contains_key(*id));
-    dropped.extend(lost_timers.map(|id| format!("the present timer {id:?}, which the file lacks")));
-    let lost_effects = present.effects.keys().filter(|id| !schedule.effects.contains_key(*id));
-    dropped.extend(lost_effects.map(|id| format!("the present effect {id:?}, which the file lacks")));
+    match rules.rule {
+        Rule::Repair { now_ms, continued } => {
+            let may_have_run = |id: &String| continued.is_none_or(|ids| ids.binary_search(id).is_ok());
+            repair_timers(&mut schedule, &present, |id, time| time <= now_ms && may_have_run(id), &mut work)?;
+            repair_effects(&mut schedule, &present, rules.scope, may_have_run, &mut work);
+        }
+        Rule::Release { elapsed_shift_ms } => shift_deadlines(&mut schedule, elapsed_shift_ms)?,
+    }
+    for (noun, before, after) in
+        [("timer", &present.timers, &schedule.timers), ("effect", &present.effects, &schedule.effects)]
+    {
+        let (kept, lost): (Vec<_>, Vec<_>) = before.keys().partition(|id| after.contains_key(*id));
+        work.continued.extend(kept.into_iter().cloned());
+        work.dropped.extend(lost.iter().map(|id| format!("the present {noun} {id:?}, which the file lacks")));
+    }
+    work.continued.sort();
+    restart_inner_calls(&mut schedule, rules, &mut work);
+    work.effects.extend(schedule.effects.keys().cloned());
+    work.has_timers = !schedule.timers.is_empty();
 
     // The redundant fields are built again, so that an operator may delete a timer or an effect by itself.
     let mut mutations = Vec::new();
@@ -94,45 +127,109 @@ pub(super) fn merge(state: &str, present: Option<&str>, rule: Rule) -> Result<Me
     schedule.order = order.into_values().collect();
     schedule.failures.retain(|id, _| schedule.timers.contains_key(id));
     schedule.effect_count = schedule.effects.len();
-    for (id, effect) in &schedule.effects {
-        if !effect["run"].is_string() || !effect["method"].is_string() {
-            return Err(format!("`{SCHEDULE}` is wrong: the effect {id:?} lacks `run` or `method`"));
-        }
+    for effect in schedule.effects.values() {
         mutations.extend(["done", "progress"].iter().filter_map(|option| effect[option].as_str()).map(str::to_owned));
     }
 
     let text = serde_json::to_string(&schedule).expect("it was read from JSON");
     let is_empty = schedule.timers.is_empty() && schedule.effects.is_empty();
     let state = (text != original).then(|| with_schedule(state, (!is_empty).then_some(&text)));
-    Ok(Merged { state, dropped, mutations })
+    Ok(Merged { state, work, mutations })
 }
 
-/// Removes from `schedule` whatever may have run since the export.
-fn keep_unsent(
+/// Keeps the timers that may have run since the export, because the state waits for them, but lets them send nothing.
+fn repair_timers(
     schedule: &mut Schedule,
     present: &Schedule,
-    now_ms: u64,
-    dropped: &mut Vec<String>,
+    may_have_run: impl Fn(&String, u64) -> bool,
+    work: &mut WorkReport,
 ) -> Result<(), String> {
-    for (id, timer) in std::mem::take(&mut schedule.timers) {
-        if timer_of(&timer)?.time > now_ms {
-            schedule.timers.insert(id, timer);
-        } else if let Some(next) = present.timers.get(&id) {
-            // A repeating job has set its next run under the same id.
-            schedule.failures.shift_remove(&id);
-            schedule.failures.extend(present.failures.get(&id).map(|failure| (id.clone(), failure.clone())));
-            schedule.timers.insert(id, next.clone());
-        } else {
-            dropped.push(format!("the timer {id:?}, which is overdue"));
+    for (id, timer) in &mut schedule.timers {
+        if !may_have_run(id, timer_of(timer)?.time) {
+            continue;
         }
-    }
-    for (id, _) in std::mem::take(&mut schedule.effects) {
-        match present.effects.get(&id) {
-            Some(open) => drop(schedule.effects.insert(id, open.clone())),
-            None => dropped.push(format!("the effect {id:?}, which is not open any more")),
+        if let Some(next) = present.timers.get(id) {
+            // A repeating job has set its next run under the same id.
+            schedule.failures.shift_remove(id);
+            schedule.failures.extend(present.failures.get(id).map(|failure| (id.clone(), failure.clone())));
+            timer.clone_from(next);
+        } else {
+            let fields = timer.as_object_mut().ok_or_else(|| format!("`{SCHEDULE}` is wrong: a timer is an object"))?;
+            fields.insert("isRepeat".into(), true.into());
+            work.repeated
+                .push(format!("the timer {id:?}, which is overdue. The effects that it starts end with an error"));
         }
     }
     Ok(())
+}
+
+/// Returns the room that an effect calls, if that is in `scope`.
+fn inner_target<'a>(effect: &'a Value, scope: &RoomScope) -> Option<&'a str> {
+    effect["args"]["room"].as_str().filter(|room| effect["run"] == ROOM_EFFECT && scope.contains(room))
+}
+
+/// Ends the effects that may have reached something outside the scope since the export.
+fn repair_effects(
+    schedule: &mut Schedule,
+    present: &Schedule,
+    scope: &RoomScope,
+    may_have_run: impl Fn(&String) -> bool,
+    work: &mut WorkReport,
+) {
+    schedule.effects.retain(|id, effect| {
+        if inner_target(effect, scope).is_some() || !may_have_run(id) {
+            return true;
+        }
+        if let Some(open) = present.effects.get(id) {
+            effect.clone_from(open);
+            return true;
+        }
+        let ended = format!("the effect {id:?} of the kind {}, which is not open any more", effect["run"]);
+        let Some(done) = effect["done"].as_str() else {
+            work.dropped.push(ended);
+            return false;
+        };
+        work.dropped.push(format!("{ended}. The mutation {done} gets an error"));
+        effect["until"] = UNTIL_OF_REPEAT_MS.into();
+        true
+    });
+}
+
+fn shift_deadlines(schedule: &mut Schedule, shift_ms: i128) -> Result<(), String> {
+    for until in schedule.effects.values_mut().filter_map(|effect| effect.get_mut("until")) {
+        let ms = until.as_f64().ok_or_else(|| format!("`{SCHEDULE}` is wrong: `until` must be a number"))?;
+        if shift_ms != 0 && ms > UNTIL_OF_REPEAT_MS {
+            *until = u64::try_from((ms as i128).saturating_add(shift_ms)).unwrap_or(0).into();
+        }
+    }
+    Ok(())
+}
+
+/// Gives new ids to the calls between rooms of the scope. Their targets are put back, too, but the cluster would still remember the
+/// calls as done. A call whose deadline has passed may have been delivered before the export, so none keeps its deadline.
+fn restart_inner_calls(schedule: &mut Schedule, rules: MergeRules<'_>, work: &mut WorkReport) {
+    for (mut id, mut effect) in std::mem::take(&mut schedule.effects) {
+        if let Some(target) = inner_target(&effect, rules.scope) {
+            work.repeated.push(format!("the call of {} in {target}, which was under way", effect["args"]["method"]));
+            work.has_new_ids = true;
+            let seed = Digest::of_pieces([id.as_bytes(), &rules.import_number.to_le_bytes()]);
+            id = Random::new(seed.0 as u64).uuid();
+            if let Some(fields) = effect.as_object_mut() {
+                fields.shift_remove("until");
+            }
+        }
+        schedule.effects.insert(id, effect);
+    }
+}
+
+/// Merges a state with itself and with an empty room, by each rule.
+pub(super) fn fuzz(state: &str) {
+    let scope = &RoomScope::new([String::new()], []);
+    for rule in [Rule::Release { elapsed_shift_ms: -1 }, Rule::Repair { now_ms: 5, continued: None }] {
+        for present in [Some(state), None] {
+            let _ = merge(state, present, MergeRules { rule, scope, import_number: 1 });
+        }
+    }
 }
 
 /// Returns an object with another schedule, or with none.
@@ -167,23 +264,57 @@ mod tests {
         json!({"n": 1, SCHEDULE: schedule}).to_string()
     }
 
+    fn merged(file: &str, present: Option<&str>, rule: Rule<'_>) -> Merged {
+        let scope = &RoomScope::new(["acme/".into()], []);
+        merge(file, present, MergeRules { rule, scope, import_number: 7 }).unwrap()
+    }
+
+    const REPAIR: Rule<'_> = Rule::Repair { now_ms: 100, continued: None };
+
+    fn schedule_in(merged: &Merged) -> Value {
+        plain_json::from_str::<Value>(merged.state.as_ref().unwrap()).unwrap()[SCHEDULE].take()
+    }
+
     #[test]
-    fn a_repair_runs_nothing_again_and_keeps_repeating_jobs() {
+    fn a_repair_sends_nothing_again_and_keeps_all_timers() {
         let file = state(&[("daily", 10), ("once", 20), ("future", 200)], &[("sent", 1), ("open", 1)]);
         let present = state(&[("daily", 300), ("new", 400)], &[("open", 1), ("newer", 1)]);
-        let merged = merge(&file, Some(&present), Rule::Repair { now_ms: 100 }).unwrap();
-        assert_eq!(merged.state, Some(state(&[("daily", 300), ("future", 200)], &[("open", 1)])));
-        assert_eq!(merged.dropped.len(), 4, "{:?}", merged.dropped);
+        let result = merged(&file, Some(&present), REPAIR);
+        let expected = state(&[("daily", 300), ("once", 20), ("future", 200)], &[("open", 1)]);
+        let mut expected = plain_json::from_str::<Value>(&expected).unwrap()[SCHEDULE].take();
+        expected["timers"]["once"]["isRepeat"] = true.into();
+        assert_eq!(schedule_in(&result), expected);
+        assert_eq!((result.work.dropped.len(), result.work.repeated.len()), (3, 1), "{:?}", result.work.dropped);
+        assert_eq!(result.work.continued, ["daily", "open"]);
 
-        let emptied = merge(&state(&[("once", 20)], &[("sent", 1)]), None, Rule::Repair { now_ms: 100 }).unwrap();
-        assert_eq!(emptied.state.as_deref(), Some(r#"{"n":1}"#));
+        assert_eq!(merged(&state(&[], &[("sent", 1)]), None, REPAIR).state.as_deref(), Some(r#"{"n":1}"#));
+    }
+
+    #[test]
+    fn a_repair_restarts_a_call_inside_the_scope_and_ends_one_that_leaves_it() {
+        let call = |room| json!({"run": "room", "method": "m", "done": "d", "until": 5, "args": {"room": room}});
+        let effects = Map::from_iter([("in".into(), call("acme/2")), ("out".into(), call("bolt/2"))]);
+        let file = json!({SCHEDULE: Schedule { effects, effect_count: 2, ..Schedule::default() }}).to_string();
+        let effects = schedule_in(&merged(&file, None, REPAIR))["effects"].take();
+        let (id, inner) = effects.as_object().unwrap().iter().find(|(_, it)| it["args"]["room"] == "acme/2").unwrap();
+        assert_eq!((id.len(), inner.get("until"), &inner["done"]), (36, None, &json!("d")));
+        assert_eq!(effects["out"]["until"], UNTIL_OF_REPEAT_MS);
+    }
+
+    #[test]
+    fn the_way_back_keeps_what_the_import_had_dropped() {
+        let file = state(&[("dropped", 10)], &[("dropped", 1), ("kept", 1)]);
+        let result = merged(&file, None, Rule::Repair { now_ms: 100, continued: Some(&["kept".into()]) });
+        assert_eq!(result.state, Some(state(&[("dropped", 10)], &[("dropped", 1)])));
     }
 
     #[test]
     fn a_release_keeps_everything_and_shifts_deadlines() {
-        let file = state(&[("once", 20)], &[("mail", 5000)]);
-        assert_eq!(merge(&file, None, Rule::Release { elapsed_shift_ms: 0 }).unwrap().state, None);
-        let merged = merge(&file, None, Rule::Release { elapsed_shift_ms: -4000 }).unwrap();
-        assert_eq!(merged.state, Some(state(&[("once", 20)], &[("mail", 1000)])));
+        let file = state(&[("once", 20)], &[("mail", 5000), ("ended", 0)]);
+        assert_eq!(merged(&file, None, Rule::Release { elapsed_shift_ms: 0 }).state, None);
+        for (elapsed_shift_ms, until) in [(-4000, 1000), (4000, 9000)] {
+            let expected = state(&[("once", 20)], &[("mail", until), ("ended", 0)]);
+            assert_eq!(merged(&file, None, Rule::Release { elapsed_shift_ms }).state, Some(expected));
+        }
     }
 }

@@ -216,6 +216,12 @@ impl EffectRunner {
         self.change(|queue| queue.add(call, left.map(|left| self.now() + left), self.now()))
     }
 
+    /// Ends an effect that an import has put back, or that a repeated timer has started.
+    pub(crate) fn add_repeated(&self, call: EffectCall) -> Ticket {
+        let error = "it was not run, because an import has put its room back, and it may have run before that";
+        self.change(|queue| queue.add_ended(call, error, self.now()))
+    }
+
     /// Reports an effect as stuck for the reason `why`, until it is cancelled. It gets no attempts. `known` is its
     /// ticket, if it was reported before.
     pub(crate) fn block(&self, known: Option<Ticket>, call: EffectCall, why: String) -> Ticket {

@@ -127,6 +127,13 @@ impl EffectQueue {
         ticket
     }
 
+    /// Adds an effect that ends with an error, without an attempt.
+    pub(super) fn add_ended(&mut self, call: EffectCall, error: &str, now: Instant) -> Ticket {
+        let ticket = self.add(call, None, now);
+        self.finish(ticket, EffectOutcome::Error(error.into()));
+        ticket
+    }
+
     /// Adds an effect that cannot proceed, so that the metrics and the status show it. It replaces the `known` one.
     pub(super) fn block(&mut self, known: Option<Ticket>, call: EffectCall, why: String, now: Instant) -> Ticket {
         if let Some(ticket) = known {

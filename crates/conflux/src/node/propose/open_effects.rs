@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conflux_core::bugs::{self, Bug};
+use conflux_core::mutation::UNTIL_OF_REPEAT_MS;
 use conflux_core::text::one_line;
 use conflux_core::{Bookmark, Effect, EffectOutcome, Failure, InvalidEffect, Listing, RoomName, panics};
 use tokio::time::Instant;
@@ -266,7 +267,12 @@ impl<M: Send + 'static> OpenEffects<M> {
             self.open.get_mut(&call.id)
             && (&effect.kind, &*effect.arguments, effect.until) == (&call.kind, &*call.arguments, until)
         {
-            *stage = EffectStage::Running(self.runner.add(call, until.map(|until| until.saturating_sub(elapsed))));
+            let ticket = if until == Some(Duration::from_secs_f64(UNTIL_OF_REPEAT_MS / 1000.0)) {
+                self.runner.add_repeated(call)
+            } else {
+                self.runner.add(call, until.map(|until| until.saturating_sub(elapsed)))
+            };
+            *stage = EffectStage::Running(ticket);
         }
     }
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{BufReader, Read};
+use std::io::{BufRead, BufReader, BufWriter, Read, Write};
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
@@ -18,6 +18,7 @@ use conflux::{ExportSource, RoomScope};
 use conflux_core::{Container, Digest};
 use conflux_http::client::{Client, ClientError};
 use conflux_http::parse_digest;
+use serde_json::json;
 
 use crate::args::keep;
 use crate::args::values::path;
@@ -106,6 +107,7 @@ impl PutOptions {
         }
         plan.changes.iter().try_for_each(|change| print_detail("change", change))?;
         plan.dropped.iter().try_for_each(|dropped| print_detail("dropped", dropped))?;
+        plan.repeated.iter().try_for_each(|repeated| print_detail("repeated", repeated))?;
         match &self.from {
             Some(_) if !plan.is_own => {
                 plan.not_checked.push("the later calls, because another cluster has made the export".into())
@@ -241,15 +243,18 @@ impl RoomImport<'_> {
         } else if first.rooms.is_empty() && first.held_by.is_none() {
             print_line(&"the rooms are already as in the file, so nothing was changed")?;
             return Ok(Exit::Good);
+        } else if undo.exists() && first.held_by.is_none() {
+            let message = format!(
+                "{} exists, so this file has been imported already, and nothing was changed now. That way back is never overwritten: \
+                 to import the file a second time, and undo the calls since then, move it away first",
+                undo.display()
+            );
+            return Err(Refusal::new(message).into());
         } else if digest != tested_on {
             return Ok(outdated(&first));
-        } else if undo.exists() && first.held_by.is_some() {
+        } else if undo.exists() {
             self.change_hold(tested_on, HoldStep::Begin)?;
             tell!("taking the place of the unfinished import; {} stays the way back", undo.display());
-        } else if undo.exists() {
-            let message =
-                format!("{} exists, and is never overwritten: move it away first. Nothing was changed", undo.display());
-            return Err(Refusal::new(message).into());
         } else {
             self.change_hold(tested_on, HoldStep::Begin)?;
             let prepared = self.prepare(tested_on, &undo);
@@ -275,11 +280,12 @@ impl RoomImport<'_> {
 
     /// Checks the digest under the hold, and saves the way back. Returns whether the digest is still right.
     fn prepare(&self, tested_on: Digest, undo: &Path) -> Result<bool, RemoteError> {
-        if self.plan()?.tested_on != tested_on.to_string() {
+        let plan = self.plan()?;
+        if plan.tested_on != tested_on.to_string() {
             return Ok(false);
         }
-        let mut export = self.client.export_rooms(&self.options.source.scope)?;
-        waiting("saving the present rooms", || save(&mut export, undo))
+        let export = self.client.export_rooms(&self.options.source.scope)?;
+        waiting("saving the present rooms", || save(export, &plan, undo))
             .map_err(|error| Refusal::of_file(undo, &error))?;
         Ok(true)
     }
@@ -298,11 +304,22 @@ fn outdated(plan: &ImportPlan) -> Exit {
     Exit::Rejected
 }
 
-/// Writes a whole export durably to a new file that only its owner can read.
-fn save(export: &mut impl Read, file: &Path) -> std::io::Result<()> {
+/// Writes a whole export durably to a new file that only its owner can read. Its last line says which work `plan` lets go on.
+fn save(export: impl Read, plan: &ImportPlan, file: &Path) -> std::io::Result<()> {
     let directory = file.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let mut temporary = tempfile::NamedTempFile::new_in(directory)?;
-    std::io::copy(export, &mut temporary)?;
+    let mut output = BufWriter::new(&mut temporary);
+    let mut lines = BufReader::new(export).lines().peekable();
+    while let Some(line) = lines.next().transpose()? {
+        if lines.peek().is_some() {
+            writeln!(output, "{line}")?;
+            continue;
+        }
+        let mut source = read_source(line.as_bytes()).map_err(std::io::Error::other)?;
+        source.continued.clone_from(&plan.continued);
+        writeln!(output, "{}", json!({"export": source}))?;
+    }
+    output.into_inner()?;
     temporary.as_file().sync_all()?;
     read_source(BufReader::new(temporary.reopen()?)).map_err(std::io::Error::other)?;
     git::ignore(file);
