@@ -253,16 +253,16 @@ function replaceBase(call, { seq, time, blob, index, text, derived }) {
   releaseBlob(yjs, earlier.blob)
   for (let compacted = earlier.seq + 1; compacted <= seq; compacted++) {
     const entry = /** @type {Entry} */ (entryAt(yjs.log, compacted))
-    yjs.size -= entry.blob === undefined ? (entry.text?.length ?? 0) : yjs.blobs[entry.blob].size
+    yjs.size -= entry.blob === undefined ? entry.text.length : yjs.blobs[entry.blob].size
     if (entry.blob !== undefined) delete yjs.blobs[entry.blob]
   }
   // A page finds its position by the times of the view's entries. Their updates must go, because they have deleted content.
   const firstKept = Math.min(pageOf(seq + 1), pageOf(yjs.seq) - 1)
   for (let page = firstKept - 1; yjs.log[`p${page}`] !== undefined; page--) delete yjs.log[`p${page}`]
   for (let compacted = Math.max(0, firstKept) * PAGE_ENTRIES + 1; compacted <= seq; compacted++) {
-    const entry = entryAt(yjs.log, compacted)
-    delete entry?.text
-    delete entry?.blob
+    const page = yjs.log[`p${pageOf(compacted)}`]
+    const position = (compacted - 1) % PAGE_ENTRIES
+    page[position] = { time: page[position].time, blob: '' }
   }
   for (const version of Object.values(yjs.versions ?? {}))
     if (version.seq === seq) Object.assign(version, { blob, size: yjs.blobs[blob].size })

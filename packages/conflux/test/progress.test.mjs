@@ -123,7 +123,7 @@ onBothHosts((host) => {
     })
     await site.room('room').perform('ask', [{ progress: 'grew', attempts: 3 }])
     await site.advance(MINUTE)
-    assert.match((await site.room('room').state()).outcomes[0].error, /progress got an Error/)
+    assert.match((await site.room('room').state()).outcomes[0].error, /progress got an instance of Error/)
     assert.equal(attempts, 1)
   })
 

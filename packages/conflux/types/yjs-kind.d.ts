@@ -9,15 +9,10 @@ import type { EffectOutcome, MutationContext, ViewContext } from '../index.js'
 /** The right of a user: to change the document, only to read it, or neither. */
 export type YjsRight = 'write' | 'read' | null
 
-/** One update in the log. An entry that the base includes has only its time. */
-export interface YjsEntry {
-  /** The time of its call. */
-  time: number
-  /** A short update, in base64. */
-  text?: string
-  /** The key of the blob of a long update. */
-  blob?: string
-}
+/** One update in the log, in base64, with the time of its call. A long update is in a blob. Once the base has it, `blob` is empty. */
+export type YjsEntry =
+  | { time: number; text: string; blob?: undefined }
+  | { time: number; blob: string; text?: undefined }
 
 /** A named version of a document, as the view `yjsVersions` lists it. */
 export interface YjsVersion {
