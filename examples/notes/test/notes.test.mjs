@@ -240,13 +240,13 @@ test('a note keeps its edits through undo, a slow paste and a restored version, 
     clipboardData.items.add(new File([new Uint8Array(600_000)], 'photo.png', { type: 'image/png' }))
     document.querySelector('.tiptap').dispatchEvent(new ClipboardEvent('paste', { clipboardData }))
   })
-  await ben.waitForSelector('.tiptap img[alt]')
+  await ben.waitForSelector('.tiptap img[src]')
   await ben.keyboard.type('Fresh')
   await ben.locator('#home').click()
   await ben.waitForSelector('input[name=title]')
-  assert.equal(await has(anna, '.tiptap img[alt]'), false)
+  assert.equal(await has(anna, '.tiptap img[src]'), false)
   await waitFor(
-    async () => (await has(anna, '.tiptap img[alt]')) && (await documentOf(anna)).endsWith('Fresh'),
+    async () => (await has(anna, '.tiptap img[src]')) && (await documentOf(anna)).endsWith('Fresh'),
   )
   await ben.emulateNetworkConditions(null)
   await ben.goto(url)
@@ -268,7 +268,7 @@ test('a note keeps its edits through undo, a slow paste and a restored version, 
   await restoring
   await ben.keyboard.type('z')
   await untilEqual(/^a*zSoup\s+heXYllo\s+Bread Fresh$/)
-  assert.ok(await has(ben, '.tiptap img[alt]'))
+  assert.ok(await has(ben, '.tiptap img[src]'))
 
   anna.once('dialog', (dialog) => dialog.accept())
   await anna.click('#remove')
