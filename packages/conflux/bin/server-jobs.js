@@ -8,6 +8,7 @@ const { once } = require('node:events')
 const fs = require('node:fs')
 const os = require('node:os')
 const vm = require('node:vm')
+const { correctDate, dateCorrection } = require('./server-date')
 
 /** The other server functions wait at most this long for work that is tried in their own process. */
 const QUICK_MS = 50
@@ -47,7 +48,7 @@ class Jobs {
   add(job) {
     const nth = this.#jobs.push(job) - 1
     return (/** @type {unknown} */ input, /** @type {Limits} */ limits) =>
-      this.#runInProcess({ nth, input }, limits)
+      this.#runInProcess({ nth, input, correctionMs: dateCorrection() }, limits)
   }
 
   /** @param {object} request @param {Limits} limits @returns {Promise<any>} */
@@ -91,7 +92,8 @@ class Jobs {
     os.setPriority(Math.max(os.getPriority(), os.constants.priority.PRIORITY_BELOW_NORMAL))
     // If Linux runs out of memory, it then ends this process, and not the node. Other systems lack the file.
     fs.writeFile('/proc/self/oom_score_adj', '1000', () => process.send?.({ job: 'ready' }))
-    const [{ nth, input }] = await once(process, 'message')
+    const [{ nth, input, correctionMs }] = await once(process, 'message')
+    correctDate(correctionMs)
     try {
       process.send?.({ job: 'done', result: await this.#jobs[nth](input) })
     } catch (/** @type {any} */ error) {

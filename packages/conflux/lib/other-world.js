@@ -2,6 +2,7 @@
 // Runs a function as on another machine, by replacing globals until it returns.
 
 const { MESSAGES } = require('../cjs/call-rules')
+const { nowOfDate } = require('./temporal-now')
 
 /** A time and a random number that the application does not have. */
 const LATER = 1_234_567_890_123
@@ -127,30 +128,17 @@ const PLACE = [
   ],
 ]
 
-const instant = () => Temporal.Instant.fromEpochMilliseconds(Date.now())
+const machineZone = globalThis.Temporal?.Now.timeZoneId
 
-/** Returns a `Temporal.Now` with the clock and the zone of the global `Date`, whatever replaces it. @returns {typeof Temporal.Now} */
-function nowOfDate() {
-  const machineZone = Temporal.Now.timeZoneId
-  function timeZoneId() {
-    if (Date !== DistantDate) return machineZone()
-    hasUsedZone = true
-    return zone.name
-  }
-  /** @param {Temporal.TimeZoneLike} timeZone */
-  const zonedDateTimeISO = (timeZone = timeZoneId()) => instant().toZonedDateTimeISO(timeZone)
-  return {
-    timeZoneId,
-    instant,
-    zonedDateTimeISO,
-    plainDateTimeISO: (timeZone) => zonedDateTimeISO(timeZone).toPlainDateTime(),
-    plainDateISO: (timeZone) => zonedDateTimeISO(timeZone).toPlainDate(),
-    plainTimeISO: (timeZone) => zonedDateTimeISO(timeZone).toPlainTime(),
-  }
+/** Returns the time zone of the global `Date`, whatever replaces it. */
+function zoneOfDate() {
+  if (Date !== DistantDate) return machineZone()
+  hasUsedZone = true
+  return zone.name
 }
 
 /** Node can be built without Temporal. @type {Replacement[]} */
-const TEMPORAL = globalThis.Temporal ? [[Temporal, 'Now', nowOfDate()]] : []
+const TEMPORAL = globalThis.Temporal ? [[Temporal, 'Now', nowOfDate(zoneOfDate)]] : []
 
 /**
  * Runs `work` with some globals replaced. Every caller replaces `Date`, so this also makes `Temporal.Now` follow it.

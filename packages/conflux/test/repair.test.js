@@ -12,6 +12,7 @@ const { until } = require('conflux/testing')
 const conflux = require('..')
 
 const PROGRAM = path.join(__dirname, '../bin/conflux.js')
+const SERVER_DATE = path.join(__dirname, '../bin/server-date.js')
 const run = promisify(execFile)
 
 const first = {
@@ -92,7 +93,7 @@ test('a corrected `Date` shifts only the present', async () => {
   const script = `
     const earlier = new Date(5)
     const before = Date.now()
-    require(${JSON.stringify(path.join(__dirname, '../bin/server-date.js'))}).correctDate(-3_600_000)
+    require(${JSON.stringify(SERVER_DATE)}).correctDate(-3_600_000)
     class Day extends Date {}
     const readings = [Date.now(), new Date().getTime(), new Day().getTime(), Date.parse(Date())]
     console.log(JSON.stringify({
@@ -102,4 +103,55 @@ test('a corrected `Date` shifts only the present', async () => {
     }))`
   const { stdout } = await run(process.execPath, ['-e', script])
   assert.deepEqual(JSON.parse(stdout), { hours: [-1, -1, -1, -1], isDate: [true, true, true], fixed: [5, 0] })
+})
+
+test('`Temporal.Now` and `Intl` follow a corrected `Date`', async () => {
+  // The machine's clock is first corrected to noon of 3 February 2001 in UTC, and then found to be right.
+  const script = `
+    const { correctDate } = require(${JSON.stringify(SERVER_DATE)})
+    const { Now } = Temporal
+    const years = new Intl.DateTimeFormat('en', { year: 'numeric' })
+    const machineYear = years.format()
+    correctDate(Date.UTC(2001, 1, 3, 12) - Date.now())
+    const { format } = years
+    const corrected = {
+      instant: Now.instant().toString().slice(0, 13),
+      zoned: [Now.timeZoneId(), Now.zonedDateTimeISO().hour, Now.zonedDateTimeISO('UTC').hour],
+      plain: [Now.plainDateISO(), Now.plainDateTimeISO().year, Now.plainTimeISO().hour],
+      present: [years.format(), format(undefined), years.formatToParts()[0].value, Intl.DateTimeFormat('en').format()],
+      given: [format(0), years.formatToParts(0)[0].value, format(Temporal.PlainDate.from('1999-01-01'))],
+    }
+    correctDate(0)
+    const isRestored = [format(), String(Now.plainDateISO().year)].map((year) => year === machineYear)
+    console.log(JSON.stringify({ ...corrected, isRestored }))`
+  const { stdout } = await run(process.execPath, ['-e', script], {
+    env: { ...process.env, TZ: 'Asia/Tokyo' },
+  })
+  assert.deepEqual(JSON.parse(stdout), {
+    instant: '2001-02-03T12',
+    zoned: ['Asia/Tokyo', 21, 12],
+    plain: ['2001-02-03', 2001, 21],
+    present: ['2001', '2001', '2001', '2/3/2001'],
+    given: ['1970', '1970', '1999'],
+    isRestored: [true, true],
+  })
+})
+
+test('the process of a job gets the corrected `Date`', async (t) => {
+  const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-job-'))
+  t.after(() => fs.rmSync(directory, { recursive: true }))
+  const entry = path.join(directory, 'server.mjs')
+  fs.writeFileSync(
+    entry,
+    `export const year = globalThis[Symbol.for('conflux.jobs')].add(async () => new Date().getFullYear())`,
+  )
+  const script = `
+    const { withJobs } = require(${JSON.stringify(path.join(__dirname, '../bin/server-jobs.js'))})
+    const entry = ${JSON.stringify(entry)}
+    require(${JSON.stringify(SERVER_DATE)}).correctDate(Date.UTC(2001, 1, 3) - Date.now())
+    withJobs(entry, async () => require(entry))
+      .then(({ module }) => module.year(null, { memoryMb: 512, ms: 60_000 }))
+      .then((year) => console.log(JSON.stringify(year)))`
+  const { stdout } = await run(process.execPath, ['-e', script])
+  assert.equal(JSON.parse(stdout), 2001)
 })
