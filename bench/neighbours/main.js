@@ -13,23 +13,32 @@ const SECTIONS = /** @type {const} */ ([
   'tables',
   'backlog',
   'repair',
+  'overload',
 ])
 
 const { chosen, ...run } = parseRun('neighbours', SECTIONS)
 
 // `--check` runs before the dependencies of these modules are installed.
-const [{ drainBacklog }, { LOADS, measureLoad }, { PAYER_LOADS, TIMER_LOADS }, scheduled, tables, repair] =
-  await Promise.all([
-    import('./backlog.js'),
-    import('./loads.js'),
-    import('./payers.js'),
-    import('./scheduled.js'),
-    import('./tables.js'),
-    import('./repair.js'),
-  ])
+const [
+  { drainBacklog },
+  { LOADS, measureLoad },
+  { PAYER_LOADS, TIMER_LOADS },
+  scheduled,
+  tables,
+  repair,
+  overload,
+] = await Promise.all([
+  import('./backlog.js'),
+  import('./loads.js'),
+  import('./payers.js'),
+  import('./scheduled.js'),
+  import('./tables.js'),
+  import('./repair.js'),
+  import('./overload.js'),
+])
 
-/** @type {Record<'loads' | 'tables' | 'backlog' | 'repair', string[][]>} */
-const rows = { loads: [], tables: [], backlog: [], repair: [] }
+/** @type {Record<'loads' | 'tables' | 'backlog' | 'repair' | 'overload', string[][]>} */
+const rows = { loads: [], tables: [], backlog: [], repair: [], overload: [] }
 
 /** A failed measurement leaves the others their figures. @param {string} title @param {() => Promise<unknown>} measure */
 async function attempt(title, measure) {
@@ -75,9 +84,15 @@ for (const tenant of chosen.includes('repair') ? repair.tenantsOf(run.scale) : [
     rows.repair.push(await repair.measureRepair(run, tenant))
   })
 }
+if (chosen.includes('overload')) {
+  await attempt('overload', async () => {
+    rows.overload = await overload.measureOverload(run)
+  })
+}
 
 console.log(`\n${run.conflux}, scale ${run.scale}, rounds ${run.rounds}, ${Math.round(process.uptime())} s`)
 console.log(`${LEGEND}${table(LOAD_HEAD, rows.loads)}${table(BACKLOG_HEAD, rows.backlog)}${reminders}`)
 if (rows.tables.length > 0) console.log(`${tables.TABLE_LEGEND}${table(tables.TABLE_HEAD, rows.tables)}`)
 if (rows.repair.length > 0) console.log(table(repair.REPAIR_HEAD, rows.repair))
+if (rows.overload.length > 0) console.log(table(overload.OVERLOAD_HEAD, rows.overload))
 process.exit()
