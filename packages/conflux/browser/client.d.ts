@@ -14,6 +14,10 @@ export class ConfluxError extends Error {
   code: string
   /** The HTTP status of the node's answer, if there was one. */
   status?: number
+  /** For `never_proposed` and `unknown`: why the cluster does not run the call now, if a node has said so. */
+  reason?: 'held' | 'overloaded'
+  /** With the reason `held`: the id of the hold. */
+  hold?: string
   /** For a rejection: the index of the state that the method saw. */
   index?: number
   /** For an `unknown` outcome: pass it to `outcome`, or to `performWithIndex` to repeat the call safely. */

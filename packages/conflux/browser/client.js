@@ -628,6 +628,8 @@ class Fate {
     const arrived = error instanceof ConfluxError ? error.code === 'unknown' || isSpoiled(error) : !neverLeft(error)
     if (error.code === 'not_visible' || (arrived && this.#known?.code !== 'not_visible')) this.#known = error
     if (!this.#known && !isPassing(error)) throw error
+    // During an overload, a later try can still learn the outcome of an earlier one.
+    if (error.reason === 'held' || (error.reason === 'overloaded' && !this.#known)) throw this.end(error)
   }
 
   /** What the caller is told when it ends with this error. */
@@ -635,6 +637,10 @@ class Fate {
     const known = this.#known
     if (!known) return ended(last)
     if (known.code === 'not_visible') return known
+    if (last.reason === 'held') {
+      const message = `the call may take effect by an earlier try, but now an operator holds a room that it needs (hold ${last.hold})`
+      return new ConfluxError(message, 'unknown', { requestId: this.#requestId, reason: last.reason, hold: last.hold, cause: known })
+    }
     const message = last.code === 'forgotten'
       ? `${reason(known)}, and by now the nodes may have forgotten the call: it may have taken effect`
       : `no answer came (${reason(known)}): it may have taken effect, or may still`

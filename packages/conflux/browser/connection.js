@@ -33,7 +33,10 @@ import { Inbox, features } from './inbox.js'
  * @property {number} number 0 until it is first sent, so that a call that never leaves makes no gap
  * @property {string} since the cluster's time when it was first sent
  * @property {boolean} isDue whether it must be sent again
+ * @property {number} openCopies the number of sent copies that may have run, or may still
  */
+
+/** @typedef {Readonly<{ reason: 'held' | 'overloaded', hold?: string }>} Obstacle the reason that a quick repeat of a call cannot succeed */
 
 // The node's limits. It closes a socket that exceeds one.
 export const CALLS_MAX = 16
@@ -281,10 +284,18 @@ export class Connection {
     else this.queued.delete(call)
   }
 
-  /** Returns the call that an answer ends. Returns nothing if the call was removed, or is to be repeated. @param {{ number: number, outcome: string }} answer */
-  endedBy({ number, outcome }) {
+  /**
+   * Returns the call that an answer ends. Returns nothing if the call was removed, or is to be repeated.
+   * A `retry` ends a call only for an obstacle. The call's `openCopies` then says whether it may take effect.
+   *
+   * @param {{ number: number, outcome: string, reason?: string }} answer
+   */
+  endedBy({ number, outcome, reason }) {
     const call = this.sent.get(number)
     if (call === undefined || outcome !== 'retry') return call
+    // A reason proves that one copy never runs. It says nothing about the earlier copies.
+    if (reason !== undefined) call.openCopies -= 1
+    if (reason === 'held' || (reason === 'overloaded' && call.openCopies === 0)) return call
     call.isDue = true
     this.pauseCalls()
     return undefined
@@ -310,10 +321,9 @@ export class Connection {
     }
   }
 
-  /** Sends no call for a moment. New calls wait as well: the leader would refuse them until the earlier ones are repeated. */
-  pauseCalls() {
-    if (this.isWelcomed && !this.#timers.has('retry'))
-      this.after('retry', jittered(RETRY_MS), () => this.#resume())
+  /** Sends no call for a moment. New calls wait as well: the leader would refuse them until the earlier ones are repeated. @param {number} [ms] */
+  pauseCalls(ms = RETRY_MS) {
+    if (this.isWelcomed && !this.#timers.has('retry')) this.after('retry', jittered(ms), () => this.#resume())
   }
 
   /** Sends the repeats that are due, and then new calls. */
@@ -327,6 +337,7 @@ export class Connection {
   #sendCall(call, oldest) {
     const { number, since, isDue, body } = call
     call.isDue = false
+    call.openCopies += 1
     const taken = this.link?.taken ? `"taken":${this.link.taken},` : ''
     this.send(
       `{"type":"call","number":${number},"oldest":${oldest},"since":${JSON.stringify(since)},"again":${isDue},${taken}${body.slice(1)}`,
@@ -460,6 +471,19 @@ export class Connection {
   }
 }
 
+/** Returns the obstacle that a node's refusal names, or `null`. @param {{ reason?: string, hold?: string }} refusal @returns {Obstacle | null} */
+export function obstacleIn({ reason, hold }) {
+  if (reason === 'held') return { reason, hold }
+  return reason === 'overloaded' ? { reason } : null
+}
+
+/** Returns the end of an error's message: the obstacle, and the next step. @param {Obstacle} obstacle @param {boolean} mayRun whether the call may take effect */
+export function explanationOf({ reason, hold }, mayRun) {
+  const step = mayRun ? 'Check whether the call has taken effect' : 'Perform the call again'
+  if (reason === 'overloaded') return `the cluster is overloaded. ${step} after a pause`
+  return `an operator holds a room that it needs (hold ${hold}). ${step} once the hold is released`
+}
+
 /** Returns the address of a port's socket. @param {URL} url */
 export const socketUrlOf = (url) =>
   `${url.protocol.replace('http', 'ws')}//${url.host}${url.pathname.replace(/\/(socket)?$/, '')}/socket${url.search}`
@@ -497,4 +521,4 @@ export const randomHex = (bytes) =>
   ).join('')
 
 /** Spreads out the pages that lost the same node. @param {number} ms */
-const jittered = (ms) => ms * (0.5 + Math.random() / 2)
+export const jittered = (ms) => ms * (0.5 + Math.random() / 2)

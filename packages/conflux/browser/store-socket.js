@@ -1,6 +1,14 @@
 // The store's transport over the operators' socket. One WebSocket carries the state and up to 16 calls.
 import { ConfluxError } from './client.js'
-import { Connection, ENVELOPE_BYTES, NAME_BYTES_MAX, fits, socketUrlOf } from './connection.js'
+import {
+  Connection,
+  ENVELOPE_BYTES,
+  NAME_BYTES_MAX,
+  explanationOf,
+  fits,
+  obstacleIn,
+  socketUrlOf,
+} from './connection.js'
 import { frozen, patched, reusing } from './patch.js'
 import { copied } from './values.js'
 
@@ -33,6 +41,9 @@ const OUTCOMES = new Set(['rejected', 'conflict', 'failed', 'not_visible', 'unkn
 
 /** The number of calls with an `unknown` outcome that can be repeated without HTTP. */
 const UNKNOWN_MAX = 100
+
+/** The pause between the repeats of a call that may have run, while its room is held. */
+const HELD_MS = 1000
 
 export class SocketTransport {
   isHolding = false
@@ -104,6 +115,7 @@ export class SocketTransport {
               number: 0,
               since: '',
               isDue: false,
+              openCopies: 0,
               call,
               requestId: '',
               waiters: new Set(),
@@ -150,6 +162,11 @@ export class SocketTransport {
     for (const answer of answers) {
       const entry = this.#connection.endedBy(answer)
       if (entry === undefined) continue
+      const obstacle = obstacleIn(answer)
+      if (obstacle !== null) {
+        this.#endByObstacle(entry, obstacle)
+        continue
+      }
       this.#connection.remove(entry)
       this.#progressAt = performance.now()
       entry.answer = answer
@@ -188,13 +205,35 @@ export class SocketTransport {
     entry.waiters.clear()
   }
 
+  /** Ends the performs that an obstacle keeps from running. @param {Entry} entry @param {import('./connection.js').Obstacle} obstacle */
+  #endByObstacle(entry, obstacle) {
+    const why = explanationOf(obstacle, false)
+    if (entry.openCopies === 0) return this.#refuse(entry, `the call has no effect, because ${why}`, obstacle)
+
+    const message = `the call may take effect by an earlier try, but now ${explanationOf(obstacle, true)}`
+    this.#abandon(entry, message, entry.waiters, obstacle)
+    // The cluster must decide this call before the store sends a later one.
+    entry.isDue = true
+    this.#connection.pauseCalls(HELD_MS)
+    for (const later of this.#connection.queued)
+      this.#refuse(later, `it was not sent: an earlier call of this store waits, because ${why}`, obstacle)
+  }
+
+  /** Ends a call of which no copy can run. @param {Entry} entry @param {string} message @param {import('./connection.js').Obstacle} [obstacle] */
+  #refuse(entry, message, obstacle) {
+    this.#connection.remove(entry)
+    this.#unknown.delete(entry.requestId)
+    for (const waiter of entry.waiters)
+      this.#fail(entry, waiter, new ConfluxError(message, 'never_proposed', { ...obstacle, status: 503 }))
+  }
+
   /** Returns the id of a sent call for `GET /outcome`, and for a repeat by `POST /perform`. @param {Entry} entry */
   #requestIdOf({ number }) {
     return this.#requestPrefix + number.toString(16).padStart(16, '0')
   }
 
-  /** Ends performs as `unknown`. @param {Entry} entry @param {string} message @param {Iterable<Waiter>} [waiters] */
-  #abandon(entry, message, waiters = entry.waiters) {
+  /** Ends performs as `unknown`. @param {Entry} entry @param {string} message @param {Iterable<Waiter>} [waiters] @param {object} [more] fields of the error */
+  #abandon(entry, message, waiters = entry.waiters, more = {}) {
     entry.requestId ||= this.#requestIdOf(entry)
     this.#isPageSpent = true
     this.#unknown.set(entry.requestId, entry)
@@ -203,7 +242,7 @@ export class SocketTransport {
       this.#fail(
         entry,
         waiter,
-        new ConfluxError(message, 'unknown', { requestId: entry.requestId, firstTry: entry.since }),
+        new ConfluxError(message, 'unknown', { ...more, requestId: entry.requestId, firstTry: entry.since }),
       )
     }
   }
@@ -223,12 +262,14 @@ export class SocketTransport {
     waiter.timer = setTimeout(() => {
       if (left() > 0) return this.#watch(entry, waiter)
       const connection = this.#connection
-      if (entry.number > 0)
+      if (entry.openCopies > 0)
         this.#abandon(
           entry,
           `no answer arrived within ${timeout} ms: the call may have taken effect, or may still`,
           [waiter],
         )
+      else if (entry.number > 0)
+        this.#refuse(entry, `the call could not run within ${timeout} ms, and has no effect`)
       else {
         connection.remove(entry)
         this.#fail(

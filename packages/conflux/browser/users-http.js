@@ -6,7 +6,7 @@
  *
  * `docs/reference/http.md` describes the two routes.
  */
-import { messageOf, randomHex } from './connection.js'
+import { messageOf, obstacleIn, randomHex } from './connection.js'
 import {
   checkOptions,
   checkedArguments,
@@ -16,7 +16,7 @@ import {
   socketUrl,
 } from './users/checks.js'
 import { ConfluxError } from './users/conflux-error.js'
-import { invalid, kindOf, overLimit, refusalOf } from './users/errors.js'
+import { invalid, kindOf, obstacleError, overLimit, refusalOf } from './users/errors.js'
 import { checkedToken, isSecret } from './users/identity.js'
 
 export { ConfluxError }
@@ -30,7 +30,7 @@ export { ConfluxError }
  * @property {number} [timeout] of performs and queries, in milliseconds
  */
 
-/** @typedef {{ code: string, message?: string, data?: unknown, reason?: string, at?: string }} NodeError */
+/** @typedef {{ code: string, message?: string, data?: unknown, reason?: string, hold?: string, at?: string }} NodeError */
 
 /**
  * The end of one try. Without `answer` and `error`, no node has answered.
@@ -139,6 +139,8 @@ class HttpClient {
     const timeout = checkedTime(options.timeout ?? this.#timeout)
     const { answer, error, why, mayHaveRun } = await this.#ask('perform', body, timeout)
     if (answer) return answer.result
+    const obstacle = obstacleIn(error ?? {})
+    if (obstacle !== null) throw obstacleError(method, obstacle, mayHaveRun)
     // Only the leader knows of earlier tries. A node refuses a token or an unknown method without asking it.
     const isFromLeader =
       error?.code === 'rejected' || (error?.code === 'failed' && error.reason !== 'unknown_method')
@@ -225,7 +227,9 @@ class HttpClient {
       const tried = await send(`${this.#origins[place]}/conflux/${verb}`, headers, body, time)
       mayHaveRun ||= tried.mayHaveRun
       const { answer, error, why } = tried
-      if (answer || (error && !TEMPORARY.has(error.code))) {
+      // During an overload, a later try can still learn the outcome of an earlier one.
+      const isEnded = error?.reason === 'held' || (error?.reason === 'overloaded' && !mayHaveRun)
+      if (answer || isEnded || (error && !TEMPORARY.has(error.code))) {
         lastAnswering.set(list, place)
         return { ...tried, mayHaveRun }
       }

@@ -165,7 +165,7 @@ class Client {
     return ready
   }
 
-  /** Closes the socket at once. Unanswered calls end as `unknown` if they were sent, and otherwise as `closed`. */
+  /** Closes the socket at once. Unanswered calls end as `unknown` if they may take effect, and otherwise as `closed`. */
   close = () => {
     if (this.#session.status !== 'closed')
       this.#session.close(new ConfluxError('the client is closed', 'closed'))
@@ -209,7 +209,7 @@ class Client {
     })
     let view
     try {
-      await Promise.race([this.#session.afterCalls(), late])
+      await Promise.race([this.#session.afterCalls(room), late])
       view = this.#open(room, name, copy, { once: true })
       const value = await Promise.race([view.ready(), late])
       if (caller !== null && caller !== this.caller)

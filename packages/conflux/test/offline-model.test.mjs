@@ -41,6 +41,15 @@ test('generated days of a device keep every promise', async () => {
   if (TO - FROM >= 40) assert.deepEqual(missing, [])
 })
 
+test('generated days with holds and overloads keep every promise', async () => {
+  const seen = new Map()
+  for (let seed = FROM; seed < TO; seed++) {
+    const broken = await run({ connect, offline }, seed, seen, { hasObstacles: true })
+    if (broken !== null) assert.fail(`seed ${seed}: ${broken}`)
+  }
+  if (TO - FROM >= 40) assert.ok(seen.has('obstacle held') && seen.has('obstacle overloaded'))
+})
+
 test('a tab with slow storage does not predict a call that another tab has sent after its check', async () => {
   assert.equal(await run({ connect, offline }, 201), null)
 })

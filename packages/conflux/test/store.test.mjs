@@ -450,6 +450,43 @@ test('pipelined calls show once and in order across a lost socket', async (t) =>
   )
 })
 
+const HELD = { reason: 'held', hold: 'a1b2c3d4' }
+
+/** Answers a call with `retry`, as a node would. */
+function refuse(socket, number, fields) {
+  const update = { type: 'update', answers: [{ number, outcome: 'retry', ...fields }] }
+  setImmediate(() => socket.emit('message', Buffer.from(JSON.stringify(update)), false))
+}
+
+test('a held or overloaded call on the socket fails, and later calls run', async (t) => {
+  const obstacles = { h: HELD, o: { reason: 'overloaded' } }
+  const { store } = await intercepted(t, ({ number, args: [word] }, pass, socket) =>
+    word in obstacles ? refuse(socket, number, obstacles[word]) : pass(),
+  )
+  await Promise.all([
+    assert.rejects(store.perform('append', ['h']), { code: 'never_proposed', message: /a1b2c3d4/, ...HELD }),
+    store.perform('append', ['a']),
+    assert.rejects(store.perform('append', ['o']), { code: 'never_proposed', reason: 'overloaded' }),
+    store.perform('append', ['b']),
+  ])
+  assert.deepEqual(store.getState(), ['a', 'b'])
+})
+
+test('a held call that may have run is unknown, and is decided before later calls', async (t) => {
+  let copies = 0
+  let isHeld = true
+  const { store } = await intercepted(t, ({ number }, pass, socket) => {
+    copies += 1
+    if (isHeld) refuse(socket, number, copies === 1 ? {} : HELD)
+    else pass()
+  })
+  await assert.rejects(store.perform('append', ['a']), { code: 'unknown', ...HELD })
+  await assert.rejects(store.perform('append', ['x']), { code: 'never_proposed', ...HELD })
+  isHeld = false
+  await store.perform('append', ['b'])
+  assert.deepEqual(store.getState(), ['a', 'b'])
+})
+
 test('the request id of an unknown call on the socket works everywhere', async (t) => {
   let release
   const { other, address, store, fetched } = await intercepted(t, ({ args: [word] }, pass) =>

@@ -8,6 +8,7 @@ import { fileURLToPath } from 'node:url'
 import { gzipSync } from 'node:zlib'
 import { buildSync } from 'esbuild'
 import { connect } from 'conflux/users'
+import { keyValue, offline } from 'conflux/users/offline'
 
 const LIMITS = { views: 64, messageBytes: 65_536, argumentBytes: 65_536 }
 const UNAUTHORIZED = { type: 'error', code: 'unauthorized', message: 'no' }
@@ -209,6 +210,162 @@ test('retried calls are repeated in order after a pause, before new ones', async
 })
 
 const WITH_QUERIES = { features: ['views', 'query'] }
+
+const HELD = { reason: 'held', hold: 'a1b2c3d4' }
+const OVERLOADED = { reason: 'overloaded' }
+const SKIPPED = { reason: 'skipped' }
+
+/** @param {number} number @param {object} fields */
+const retry = (number, fields) => ({ number, outcome: 'retry', ...fields })
+
+for (const [obstacle, message] of [
+  [HELD, /no effect.*hold a1b2c3d4.*Perform the call again once the hold is released/],
+  [OVERLOADED, /no effect.*overloaded.*Perform the call again after a pause/],
+]) {
+  test(`a call that is ${obstacle.reason} fails at once, and later calls continue`, async (t) => {
+    const { client, accept } = scripted(t)
+    const socket = await accept()
+    const view = client.view('list')
+    await settle()
+    socket.update({ views: [{ id: socket.take()[0].id, value: [] }] })
+    const [first] = ['a', 'b', 'c'].map((item) => client.perform('add', [item], appending(item)))
+    socket.take()
+    socket.update({ answers: [retry(1, obstacle), retry(2, SKIPPED), retry(3, SKIPPED)] })
+    await assert.rejects(first, { code: 'never_proposed', message, ...obstacle })
+    assert.deepEqual(view.get(), ['b', 'c'])
+    t.mock.timers.tick(50)
+    const sent = socket.take().map(({ number, oldest }) => `${number} from ${oldest}`)
+    assert.deepEqual(sent, ['2 from 2', '3 from 2'])
+    socket.update({ answers: [answer(2), answer(3)] })
+  })
+}
+
+for (const doubt of ['a plain retry', 'a lost socket']) {
+  test(`after ${doubt}, an overload repeats a call and a hold ends it as unknown`, async (t) => {
+    const { client, accept } = scripted(t)
+    let socket = await accept()
+    const call = client.perform('add')
+    if (doubt === 'a lost socket') {
+      socket.close()
+      socket = await accept()
+    } else socket.update({ answers: [answer(1, 'retry')] })
+    t.mock.timers.tick(50)
+    for (const fields of [SKIPPED, OVERLOADED]) {
+      socket.take()
+      socket.update({ answers: [retry(1, fields)] })
+      t.mock.timers.tick(50)
+      assert.deepEqual(numbersOf(socket), [1])
+    }
+    socket.update({ answers: [retry(1, HELD)] })
+    await assert.rejects(call, { code: 'unknown', message: /hold a1b2c3d4/, ...HELD })
+  })
+}
+
+test('a call times out as never_proposed if each copy was skipped', async (t) => {
+  const { client, accept } = scripted(t, { timeout: 60 })
+  const socket = await accept()
+  const calls = [1, 2, 3].map(() => outcomeOf(client.perform('add')))
+  socket.update({ answers: [retry(1, SKIPPED), answer(2, 'retry'), retry(3, SKIPPED)] })
+  t.mock.timers.tick(50)
+  // The second copy of the third call has no answer.
+  socket.update({ answers: [retry(1, SKIPPED), retry(2, SKIPPED)] })
+  t.mock.timers.tick(10)
+  assert.deepEqual(await Promise.all(calls), ['never_proposed', 'unknown', 'unknown'])
+})
+
+/** Returns a client whose outbox has a call in the room `a` with an obstacle, and behind it a call in the room `b`. */
+async function blocked(t, obstacle) {
+  const texts = new Map()
+  const storage = keyValue({
+    getItem: (key) => texts.get(key) ?? null,
+    setItem: (key, text) => void texts.set(key, text),
+    removeItem: (key) => void texts.delete(key),
+  })
+  const { client, accept } = scripted(t, {
+    offline: offline({ storage, user: () => null, methods: { add: {} } }),
+  })
+  const socket = await accept({ ...WITH_QUERIES, outbox: 0 })
+  await client.room('a').enqueue('add')
+  await client.room('b').enqueue('add')
+  const say = async (...answers) => {
+    socket.update({ answers: answers.map((fields) => Object.assign(fields, { outbox: true })) })
+    await settle()
+  }
+  await settle()
+  assert.deepEqual(numbersOf(socket), [1, 2])
+  await say(retry(2, SKIPPED), retry(1, obstacle))
+  return { client, socket, say }
+}
+
+test('an outbox repeats only its held call, with a growing and bounded pause', async (t) => {
+  const { client, socket, say } = await blocked(t, HELD)
+  const { waiting } = client.outbox
+  assert.deepEqual(
+    waiting.map(({ room, obstacle }) => [room, obstacle]),
+    [
+      ['a', HELD],
+      ['b', undefined],
+    ],
+  )
+  for (const pauseMax of [100, 200, 400, 800, 1600, 2000, 2000]) {
+    t.mock.timers.tick(pauseMax / 2 - 1)
+    await settle()
+    assert.deepEqual(socket.take(), [])
+    t.mock.timers.tick(pauseMax / 2 + 1)
+    await settle()
+    assert.deepEqual(numbersOf(socket), [1])
+    await say(retry(1, HELD))
+  }
+  assert.equal(client.outbox.waiting, waiting)
+  t.mock.timers.tick(2000)
+  await settle()
+  await say(answer(1))
+  assert.deepEqual(numbersOf(socket), [1, 2])
+  assert.deepEqual(client.outbox.waiting, [waiting[1]])
+})
+
+for (const obstacle of [HELD, OVERLOADED]) {
+  test(`a perform passes an outbox that is ${obstacle.reason}, but no call of its room`, async (t) => {
+    const { client, socket, say } = await blocked(t, obstacle)
+    const behind = client.room('b').perform('add')
+    const other = client.room('c').perform('add')
+    const refused = assert.rejects(behind, { code: 'never_proposed', message: /outbox/, ...obstacle })
+    await settle()
+    assert.deepEqual(numbersOf(socket), [1])
+    await say(retry(1, obstacle))
+    await refused
+    assert.deepEqual(
+      socket.take().map(({ room }) => room),
+      ['c'],
+    )
+    socket.update({ answers: [answer(1)] })
+    await other
+  })
+
+  test(`a query of a room whose calls are ${obstacle.reason} waits only during an overload`, async (t) => {
+    const { client, socket, say } = await blocked(t, obstacle)
+    const opened = () => socket.take().flatMap(({ open = [] }) => open.map(({ room }) => room))
+    for (const room of ['b', 'c']) void outcomeOf(client.room(room).query('list'))
+    await settle()
+    assert.deepEqual(opened(), ['c'])
+    await say(retry(1, obstacle))
+    assert.deepEqual(opened(), obstacle === HELD ? ['b'] : [])
+  })
+}
+
+test('a perform right after a release runs after the outbox', async (t) => {
+  const { client, socket, say } = await blocked(t, HELD)
+  const call = client.room('a').perform('add')
+  await settle()
+  await say(answer(1))
+  await say(answer(2))
+  assert.deepEqual(
+    socket.take().map(({ outbox = false, room }) => `${outbox} ${room}`),
+    ['true a', 'true b', 'false a'],
+  )
+  socket.update({ answers: [answer(1)] })
+  await call
+})
 
 test('a query runs once, after the earlier calls, and without predictions', async (t) => {
   const { client, accept } = scripted(t)

@@ -293,7 +293,7 @@ export type ArgumentsParameter<Args extends unknown[], More extends unknown[] = 
  * | `rejected` | The method or the view rejected, with `message` and perhaps `data`. |
  * | `failed` | The call has no effect. `reason` names the cause, unless the cause is a bug in the container. |
  * | `unknown` | The call was sent and has no answer. It takes effect before all later calls, or never. |
- * | `never_proposed` | The call was not sent in time, and has no effect. |
+ * | `never_proposed` | The call has no effect. It could not run in time, or its `reason` names an {@link Obstacle}. |
  * | `unauthorized` | The node refused the token or the guest. The call has no effect. |
  * | `closed` | The client or the view is closed. The call has no effect. |
  * | `invalid` | An argument or an option is wrong. Nothing was sent. |
@@ -344,6 +344,14 @@ export type FailureReason =
   | 'behind'
   | 'forgotten'
 
+/** Why the cluster does not run a call now. */
+export interface Obstacle {
+  /** `held`: an operator or an import holds the call's room, or a room that the call reaches. `overloaded`: the call could not have run in time. */
+  readonly reason: 'held' | 'overloaded'
+  /** With the reason `held`: the id of the hold, as `conflux rooms --holds` lists it. */
+  readonly hold?: string
+}
+
 /** Why a call, a view or the connection failed. */
 export class ConfluxError extends Error {
   constructor(message: string, code: ErrorCode, more?: object)
@@ -351,8 +359,10 @@ export class ConfluxError extends Error {
   code: ErrorCode
   /** For a rejection: the data that came with the message. */
   data?: unknown
-  /** For the codes `failed` and `invalid`: the kind of failure. A bug in the container has none. */
-  reason?: FailureReason
+  /** For the codes `failed` and `invalid`: the kind of failure. A bug in the container has none. For `never_proposed` and `unknown`: the obstacle, if there is one. */
+  reason?: FailureReason | Obstacle['reason']
+  /** With the reason `held`: the id of the hold. */
+  hold?: string
   /** In `conflux dev` and with `revealErrors`: the file and line at which the container failed. `message` then has the real error. */
   at?: string
 }
@@ -385,6 +395,8 @@ export interface CallOf<Name extends string = string, Args = readonly any[]> {
   readonly method: Name
   /** The arguments. */
   readonly args: Args
+  /** Why the call waits although a node has got it. Only the first waiting call can have an obstacle, and the others wait behind that call. */
+  readonly obstacle?: Obstacle
 }
 
 /** The call that is listed as `name` or as `kind/name`. */
@@ -727,7 +739,7 @@ export interface Client<App extends Application = any, Waiting = any> {
     name: Name,
     ...more: ViewParameters<App, In, Name, ViewOptions, Given>
   ) => View<ViewValue<ContainerOf<App, In>, Name>>
-  /** Runs a view once, after all earlier calls of this client. It makes no user present, and counts as an open view while it runs. */
+  /** Runs a view once, after all earlier calls of this client, unless an {@link Obstacle} stops those in the outbox. It makes no user present, and counts as an open view while it runs. */
   query: <
     Name extends ViewName<ContainerOf<App>>,
     In extends string = string,
@@ -749,7 +761,7 @@ export interface Client<App extends Application = any, Waiting = any> {
     name: Name,
     ...more: ViewParameters<App, In, Name, ViewOptions, Given>
   ) => ViewSnapshot<ViewValue<ContainerOf<App, In>, Name>> | undefined
-  /** Performs a mutation or a method, after all earlier calls of this client. Resolves once the views include its effect, with a mutation's result. */
+  /** Performs a mutation or a method, after all earlier calls of this client. It passes the outbox's calls in other rooms if an {@link Obstacle} stops them. Resolves once the views include its effect, with a mutation's result. */
   perform: <
     Name extends MethodName<ContainerOf<App>>,
     In extends string = string,

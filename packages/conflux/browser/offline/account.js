@@ -9,11 +9,12 @@ import { Replays } from './replays.js'
 import { Tickets } from './tickets.js'
 import { Values } from './values.js'
 
+/** @typedef {import('../connection.js').Obstacle} Obstacle */
 /** @typedef {import('../users/view.js').View} View */
 /** @typedef {import('./record.js').StoredCall} StoredCall */
 /** @typedef {import('./values.js').Known} Known */
 
-/** @typedef {Readonly<{ id: number, room: string | undefined, method: string, args: readonly any[], error?: ConfluxError }>} ListedCall */
+/** @typedef {Readonly<{ id: number, room: string | undefined, method: string, args: readonly any[], error?: ConfluxError, obstacle?: Obstacle }>} ListedCall */
 
 /** @typedef {import('../users/predictions.js').Predicting & { listed: ListedCall }} ParsedCall */
 
@@ -23,6 +24,7 @@ import { Values } from './values.js'
  * @typedef {object} AccountOwner
  * @property {(record: import('./record.js').OutboxRecord) => void} prepare
  * @property {import('../users/user-check.js').UserCheck} check
+ * @property {() => Obstacle | null} obstacle returns the obstacle of the first waiting call
  * @property {() => void} onChange
  * @property {(error: ConfluxError) => void} onFailure gets the error of a call that this tab has known as waiting
  * @property {(error: unknown) => void} report
@@ -125,17 +127,19 @@ export class Account {
     })
   }
 
-  /** Returns a function that says whether the calls that are waiting now have ended. */
+  /** Returns a function that says whether the calls that are waiting now have ended: all of them, or those that its filter accepts. */
   watchWaiting() {
     const { outbox } = this
     const unstored = [...outbox.unstored]
     let last = outbox.isLoaded ? highest(outbox.record, isWaiting) : null
-    return () => {
+    return (/** @type {(call: ListedCall | undefined) => boolean} */ isCounted = () => true) => {
       if (outbox.isBroken || this.mismatch !== null) return true
       if (!outbox.isLoaded || unstored.some((call) => outbox.unstored.has(call))) return false
       last ??= highest(outbox.record, isWaiting)
       const until = Math.max(last, ...unstored.map(({ number }) => number).filter(Number.isFinite))
-      return !outbox.record?.calls.some((call) => isWaiting(call) && call.number <= until)
+      return !outbox.record?.calls.some(
+        (call) => isWaiting(call) && call.number <= until && isCounted(this.#calls.get(call)?.listed),
+      )
     }
   }
 
@@ -225,6 +229,7 @@ export class Account {
     const before = new Map(Array.from(this.#calls, ([call, its]) => [call.tag, its]))
     const inRecord = new Set(record?.calls.map(({ tag }) => tag))
     const errors = []
+    const first = record?.calls.find(isWaiting)
     this.#calls = new Map()
     for (const call of [
       ...lost.filter(({ tag }) => !inRecord.has(tag)),
@@ -232,6 +237,7 @@ export class Account {
       ...unstored,
     ]) {
       const its = before.get(call.tag) ?? this.#parse(call)
+      its.listed = withObstacle(its.listed, call === first ? this.#owner.obstacle() : null)
       if (call.answer && hasFailed(call) && its.listed.error === undefined) {
         const error = refusalOf(
           `the call of ${its.listed.method}`,
@@ -276,4 +282,11 @@ export class Account {
     }
     return { listed, predict, runs: null }
   }
+}
+
+/** Returns a listed call with this obstacle. That is the same object unless the obstacle differs. @param {ListedCall} listed @param {Obstacle | null} obstacle */
+function withObstacle(listed, obstacle) {
+  if (listed.obstacle?.reason === obstacle?.reason && listed.obstacle?.hold === obstacle?.hold) return listed
+  const { obstacle: _, ...rest } = listed
+  return Object.freeze(obstacle === null ? rest : { ...rest, obstacle: Object.freeze(obstacle) })
 }

@@ -8,6 +8,7 @@ import { keepWelcome, lastWelcome } from './last-welcome.js'
 import { Sender } from './sender.js'
 import { STORAGE_MS_MAX, inTime } from './storage.js'
 
+/** @typedef {import('../connection.js').Obstacle} Obstacle */
 /** @typedef {import('../users/view.js').View} View */
 
 /**
@@ -52,7 +53,7 @@ export class Device {
   #greeted = null
   /** Whether a guest on that socket is the one whose secret the device keeps. */
   #isKeptGuest = false
-  /** The waits for earlier calls, each with the function that says whether it is over. @type {Map<() => void, () => boolean>} */
+  /** The waits for earlier calls. Each has a function that returns its result, or `undefined` until it is over. @type {Map<(result: Obstacle | null) => void, () => Obstacle | null | undefined>} */
   #waits = new Map()
   /** @type {Set<Doubt>} */
   #doubts = new Set()
@@ -295,16 +296,37 @@ export class Device {
     await this.#account?.forget()
   }
 
-  /** Resolves once the calls that are waiting now have ended. Returns `null` if there are none. @returns {Promise<void> | null} */
-  afterCalls() {
+  /**
+   * Resolves once a request may pass the calls that are waiting now, or with the obstacle that ends a `perform`.
+   * Returns `null` if the request may pass at once. `docs/reference/offline.md` has the rules.
+   *
+   * @param {'perform' | 'query'} verb @param {string | undefined} room
+   * @returns {Promise<Obstacle | null> | null}
+   */
+  turnOf(verb, room) {
     if (this.#account === null) this.followUser()
     const account = this.#account
     const haveEnded = account?.watchWaiting()
-    if (!account || !haveEnded || haveEnded()) return null
+    if (!account || !haveEnded) return null
+
+    const known = this.#sender?.obstacle
+    const result = () => {
+      if (account !== this.#account || haveEnded()) return null
+      const obstacle = this.#sender?.isCurrent && this.#sender.obstacle
+      if (!obstacle) return undefined
+      if (haveEnded((call) => call?.room === room)) return null
+      // The known obstacle may be gone, so only a new refusal counts.
+      if (obstacle === known) return undefined
+      if (verb === 'perform') return obstacle
+      // An overload is short, whereas a hold may never end.
+      return obstacle.reason === 'held' ? null : undefined
+    }
+    if (result() === null) return null
+    if (!haveEnded((call) => call?.room === room)) this.#sender?.repeatNow()
     const isLoading = () => !account.outbox.isLoaded && account.outbox.unstored.size === 0
     return new Promise((resolve) => {
-      this.#waits.set(resolve, () => account !== this.#account || haveEnded())
-      if (isLoading()) setTimeout(() => isLoading() && resolve(), STORAGE_MS_MAX)
+      this.#waits.set(resolve, result)
+      if (isLoading()) setTimeout(() => isLoading() && resolve(null), STORAGE_MS_MAX)
     })
   }
 
@@ -329,9 +351,11 @@ export class Device {
 
   /** @param {string | null} name */
   #open(name) {
+    /** @type {Account} */
     const account = new Account(name, this.#settings, {
       prepare: (record) => account === this.#account && this.#sender?.prepare(record),
       check: this.#host.check,
+      obstacle: () => (account === this.#account ? (this.#sender?.obstacle ?? null) : null),
       onChange: () => account === this.#account && this.#onChange(account),
       // The page has another user by the time that a call fails as `never_proposed`. That error has no data of the previous one.
       onFailure: (error) =>
@@ -393,10 +417,11 @@ export class Device {
 
   /** @param {boolean} endsAll */
   #endWaits(endsAll) {
-    for (const [end, isOver] of this.#waits) {
-      if (!endsAll && !isOver()) continue
+    for (const [end, resultOf] of this.#waits) {
+      const result = endsAll ? null : resultOf()
+      if (result === undefined) continue
       this.#waits.delete(end)
-      end()
+      end(result)
     }
   }
 

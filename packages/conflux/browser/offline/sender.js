@@ -1,10 +1,15 @@
 // Sends the calls of an outbox on one socket. Every tab does that, and the cluster drops the repeats.
+import { jittered, obstacleIn } from '../connection.js'
 import { sizeError } from '../users/checks.js'
-import { catchUp, fieldsOf, highest, isDone, isUnsent, settle, windowOf } from './record.js'
+import { catchUp, fieldsOf, highest, isDone, isUnsent, isWaiting, settle, windowOf } from './record.js'
 
 /** @typedef {import('./record.js').OutboxRecord} OutboxRecord */
+/** @typedef {import('../connection.js').Obstacle} Obstacle */
 
 const RETRY_MS = 50
+
+/** The pause doubles up to this limit while a call has an obstacle. */
+const RETRY_MS_MAX = 2000
 
 /** The pause after the storage has failed, or while the socket may be dead. */
 const STALLED_MS = 1000
@@ -30,6 +35,8 @@ export class Sender {
   /** The numbers that this socket has sent, unless they must be sent again. @type {Set<number>} */
   #sent = new Set()
   #isPaused = false
+  /** The last obstacle of a first waiting call, and the pause before that call's repeat. @type {{ number: number, obstacle: Obstacle, pauseMs: number } | null} */
+  #blocked = null
 
   /** Must be called before `hello` is sent. @param {import('../connection.js').Connection<any>} connection @param {import('./account.js').Account} account */
   constructor(connection, { outbox, tickets }) {
@@ -58,6 +65,12 @@ export class Sender {
 
   get isSupported() {
     return this.#decided !== null
+  }
+
+  /** The obstacle of the first waiting call, or `null`. Each refusal of that call makes a new object. */
+  get obstacle() {
+    const blocked = this.#blocked
+    return blocked !== null && this.#isFirst(blocked.number) ? blocked.obstacle : null
   }
 
   /** @param {string} caller @param {number | undefined} last from `welcome` */
@@ -118,7 +131,17 @@ export class Sender {
       if (call.since === undefined || isTooLarge || fieldsOf(call.body) === null)
         return this.#resumeAfter(STALLED_MS, false)
       this.#sendOnce(call, calls[0].number)
+      // The leader would skip the later calls, and they would count against the user's rate limit.
+      if (this.obstacle !== null) return
     }
+  }
+
+  /** Repeats a call that has an obstacle now, without the rest of its pause. */
+  repeatNow() {
+    if (this.obstacle === null || !this.isCurrent) return
+    this.#connection.cancel('outbox')
+    this.#isPaused = false
+    void this.#outbox.tryChange()
   }
 
   /** Continues with the calls whose tickets have passed. */
@@ -130,13 +153,13 @@ export class Sender {
   receive({ outbox = 0, answers = [] }) {
     if (this.#decided === null) return
     this.#decided = Math.max(this.#decided, outbox)
-    for (const { outbox: isOurs, number, outcome, message, data, reason, at } of answers) {
+    for (const { outbox: isOurs, number, outcome, message, data, reason, hold, at } of answers) {
       if (!isOurs) continue
       if (outcome === 'retry') {
-        this.#sent.delete(number)
-        this.#resumeAfter(RETRY_MS)
+        this.#onRetry(number, obstacleIn({ reason, hold }))
         continue
       }
+      if (number === this.#blocked?.number) this.#blocked = null
       const isSettled = number <= highest(this.#outbox.record, isDone)
       if (outcome !== 'unknown' || isSettled) this.#included = Math.max(this.#included, number)
       const apply = (/** @type {OutboxRecord} */ record) => {
@@ -145,6 +168,28 @@ export class Sender {
       // If the outcome cannot be stored, a repeat gets it again.
       void this.#outbox.tryChange({ apply }).then(() => this.#sent.delete(number))
     }
+  }
+
+  /** Schedules the repeat of a call. @param {number} number @param {Obstacle | null} obstacle */
+  #onRetry(number, obstacle) {
+    this.#sent.delete(number)
+    if (obstacle === null || !this.#isFirst(number)) return this.#resumeAfter(RETRY_MS)
+
+    const lastPauseMs = this.#blocked?.number === number ? this.#blocked.pauseMs : RETRY_MS
+    const pauseMs = Math.min(2 * lastPauseMs, RETRY_MS_MAX)
+    this.#blocked = { number, obstacle, pauseMs }
+    // This pause replaces the short one that the answer to a later call may have begun.
+    this.#isPaused = false
+    this.#resumeAfter(jittered(pauseMs))
+    // The page learns of the obstacle with the next reading of the record.
+    void this.#outbox.tryChange()
+  }
+
+  /** Returns whether a call is the first that waits. @param {number} number */
+  #isFirst(number) {
+    const { record } = this.#outbox
+    if (record === null || record.id !== this.id || number <= (this.#decided ?? 0)) return false
+    return record.calls.find(isWaiting)?.number === number
   }
 
   /** @param {import('./record.js').StoredCall} call */

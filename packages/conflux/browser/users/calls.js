@@ -1,9 +1,11 @@
 // The unanswered calls of a page: their deadlines, their answers and their predictions.
+import { explanationOf, obstacleIn } from '../connection.js'
 import { sizeError } from './checks.js'
 import { ConfluxError } from './conflux-error.js'
-import { refusalOf } from './errors.js'
+import { obstacleError, refusalOf } from './errors.js'
 import { predicted } from './predictions.js'
 
+/** @typedef {import('../connection.js').Obstacle} Obstacle */
 /** @typedef {import('./view.js').View} View */
 /** @typedef {import('./identity.js').User} User */
 /** @typedef {import('./predictions.js').Predictions} Predictions */
@@ -56,7 +58,7 @@ export class Calls {
    * Sends a call after all earlier ones.
    *
    * @param {{ user: User, ticket: number }} owner @param {Request} request @param {(result: any) => void} resolve @param {(error: Error) => void} reject
-   * @param {Promise<void> | null} turn resolves when the earlier calls of the outbox have ended
+   * @param {Promise<Obstacle | null> | null} turn resolves when the call may pass the outbox, or with the obstacle that ends the call
    */
   add({ user, ticket }, { method, args, room, predict, timeout, latest }, resolve, reject, turn) {
     // With a turn, a call of the outbox may lie between the two.
@@ -83,6 +85,7 @@ export class Calls {
       number: 0,
       since: '',
       isDue: false,
+      openCopies: 0,
       isHeld: turn !== null,
       predict,
       runs: null,
@@ -95,8 +98,13 @@ export class Calls {
     if (replaced) Object.assign(replaced, { waiters: [], followers: null }).settle()
     if (predict !== null) this.#predicting.add(call)
     this.#connection.add(call)
-    void turn?.then(() => {
+    void turn?.then((obstacle) => {
       call.isHeld = false
+      if (obstacle !== null) {
+        const message = `${method} was not sent: an earlier call waits in the outbox, because ${explanationOf(obstacle, false)}`
+        settle(new ConfluxError(message, 'never_proposed', obstacle))
+        this.#onChange()
+      }
       this.#connection.sendCalls()
     })
   }
@@ -134,9 +142,12 @@ export class Calls {
     for (const answer of answers) {
       if (answer.outbox) continue
       const call = this.#connection.endedBy(answer)
-      if (answer.outcome === 'done') call?.settle(undefined, answer.result)
+      if (call === undefined) continue
+      const obstacle = obstacleIn(answer)
+      if (answer.outcome === 'done') call.settle(undefined, answer.result)
+      else if (obstacle !== null) call.settle(obstacleError(call.method, obstacle, call.openCopies > 0))
       else
-        call?.settle(
+        call.settle(
           refusalOf(`the call of ${call.method}`, answer.outcome, answer, JSON.parse(call.body).args),
         )
     }
@@ -147,11 +158,11 @@ export class Calls {
     return [...this.#connection.sent.values(), ...this.#connection.queued]
   }
 
-  /** Ends calls before their answers. @param {Call[]} calls @param {ConfluxError} unsent the error of those that were not sent @param {string} why */
+  /** Ends calls before their answers. @param {Call[]} calls @param {ConfluxError} unsent the error of those that cannot take effect @param {string} why */
   end(calls, unsent, why) {
     for (const call of calls) {
       call.settle(
-        call.number > 0
+        call.openCopies > 0
           ? new ConfluxError(`${call.method} may or may not take effect: ${why} before its answer`, 'unknown')
           : unsent,
       )
@@ -171,14 +182,15 @@ export class Calls {
     let why = isWelcomed || lastFailure === '' ? '' : ` (${lastFailure})`
     if (isWelcomed && call.isHeld) why = ' (earlier calls are still in the outbox)'
     else if (isWelcomed && !this.#check.hasPassed(call.ticket)) why = ' (the token function has not answered)'
+    const verb = call.number > 0 ? 'run' : 'be sent'
     call.settle(
-      call.number > 0
+      call.openCopies > 0
         ? new ConfluxError(
             `${call.method} got no answer within ${timeout} ms, and may still take effect${why}`,
             'unknown',
           )
         : new ConfluxError(
-            `${call.method} could not be sent within ${timeout} ms, and has no effect${why}`,
+            `${call.method} could not ${verb} within ${timeout} ms, and has no effect${why}`,
             'never_proposed',
           ),
     )

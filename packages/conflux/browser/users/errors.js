@@ -1,4 +1,5 @@
 // The errors of the users' client.
+import { explanationOf } from '../connection.js'
 import { ConfluxError } from './conflux-error.js'
 
 /** @param {string} message */
@@ -9,6 +10,22 @@ export const kindOf = (value) => (value === null ? 'null' : typeof value)
 
 /** @param {string} message */
 export const overLimit = (message) => new ConfluxError(message, 'invalid', { reason: 'limit' })
+
+/**
+ * Returns the error of a call that an obstacle has ended.
+ *
+ * @param {string} method @param {import('../connection.js').Obstacle} obstacle @param {boolean} mayRun whether an earlier copy may take effect
+ */
+export function obstacleError(method, obstacle, mayRun) {
+  const why = explanationOf(obstacle, mayRun)
+  if (mayRun)
+    return new ConfluxError(
+      `${method} may take effect by an earlier try, but now ${why}`,
+      'unknown',
+      obstacle,
+    )
+  return new ConfluxError(`${method} has no effect, because ${why}`, 'never_proposed', obstacle)
+}
 
 /** The message for each `reason` of a failure. @type {Record<string, string | undefined>} */
 const REASONS = {

@@ -206,7 +206,7 @@ export class Session {
     if (this.stopped !== null) return reject(this.stopped)
     this.views.flushBeforeCall()
     const owner = { user: this.#identity.user, ticket }
-    this.#calls.add(owner, request, resolve, reject, this.device?.afterCalls() ?? null)
+    this.#calls.add(owner, request, resolve, reject, this.device?.turnOf('perform', request.room) ?? null)
     if (request.predict !== null) this.#show()
   }
 
@@ -230,12 +230,12 @@ export class Session {
     return { url: this.#connection.url, header: token === null ? `Guest ${guest}` : `Bearer ${token}` }
   }
 
-  /** Resolves once all calls that are unanswered now have ended. */
-  afterCalls() {
+  /** Resolves once a query may run: the unanswered calls have ended, and the outbox lets it pass. @param {string | undefined} room */
+  afterCalls(room) {
     const ends = this.#calls
       .all()
       .map((call) => new Promise((resolve) => void (call.followers ??= []).push(() => resolve(undefined))))
-    return Promise.all([...ends, this.device?.afterCalls()])
+    return Promise.all([...ends, this.device?.turnOf('query', room)])
   }
 
   /** Returns whether the view's snapshot has changed. @param {View} view */

@@ -32,8 +32,11 @@ import { RoomCopy, applyEach, encoded, waitingIn } from './updates.js'
 const PAUSE_MS_MIN = 250
 const PAUSE_MS_MAX = 30_000
 
-/** The errors that only mean that the connection was bad. */
+/** The errors that only mean that the connection was bad, or that the cluster was overloaded. */
 const OF_CONNECTION = new Set(['unknown', 'never_proposed', 'timeout'])
+
+/** Returns whether the application must learn of a step's error. A hold may last for hours. @param {any} error */
+const isReported = (error) => error?.reason === 'held' || !OF_CONNECTION.has(error?.code)
 
 /** Returns the id of the room's document, or `null` if it has none. @param {Tail} tail */
 const idOf = ({ seq, id }) => (seq === 0 ? null : id)
@@ -159,7 +162,7 @@ export class Link {
       } catch (/** @type {any} */ error) {
         const isUnchanged = () => this.#liveTail()?.right === tail.right && this.tail.get().id === tail.id
         // If the view has changed, the status shows the cause.
-        if (isUnchanged() && !OF_CONNECTION.has(error?.code)) {
+        if (isUnchanged() && isReported(error)) {
           this.failure = error
           this.#owner.report(error)
         }

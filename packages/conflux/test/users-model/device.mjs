@@ -17,8 +17,12 @@ const TOKEN_READS = ['at once', 'before the wait', 'after the wait']
 
 const predict = (id) => ({ rows: (value) => ({ ...value, rows: [...value.rows, id] }) })
 
-/** Returns the first broken promise of a seed, or `null`. `seen` counts what happened. */
-export async function run(modules, seed, seen = new Map()) {
+const isBlocked = ({ client }) => client.status() === 'ready' && client.outbox.waiting.length > 0
+
+const OBSTACLES = [{ reason: 'held', hold: 'a1' }, { reason: 'held', hold: 'b2' }, { reason: 'overloaded' }]
+
+/** Returns the first broken promise of a seed, or `null`. `seen` counts what happened. Obstacles are optional, because more events change the story of each seed. */
+export async function run(modules, seed, seen = new Map(), { hasObstacles = false } = {}) {
   const random = seededRandom(seed)
   const clock = new Clock()
   const uninstall = clock.install(random)
@@ -29,6 +33,7 @@ export async function run(modules, seed, seen = new Map()) {
     return timer
   }
   const device = new Device(modules, clock, random, seen)
+  if (hasObstacles) Object.assign(device.EVENTS, device.OBSTACLE_EVENTS)
   try {
     for (let step = 0; step < STEPS && device.broken === null; step++) await device.step()
     if (device.broken === null) await device.finish()
@@ -179,6 +184,37 @@ class Device {
     settle: () => this.settle(),
   }
 
+  OBSTACLE_EVENTS = {
+    'begin an obstacle': () => (this.cluster.obstacle = this.pick(OBSTACLES)),
+    'end the obstacle': () => (this.cluster.obstacle = null),
+    'work in another room during an obstacle': async () => {
+      await this.settle()
+      const obstacle = this.pick(OBSTACLES)
+      this.cluster.obstacle = obstacle
+      this.EVENTS['enqueue in all tabs']()
+      await this.pass(20_000)
+      for (const tab of this.running().filter(isBlocked)) await this.#checkBlocked(tab, obstacle)
+    },
+  }
+
+  /** A tab names the obstacle of its outbox, and still performs in another room. */
+  async #checkBlocked(tab, obstacle) {
+    const { client } = tab
+    const [first, ...later] = client.outbox.waiting
+    this.count(`obstacle ${obstacle.reason}`)
+    if (JSON.stringify(first.obstacle) !== JSON.stringify(obstacle) || later.some((call) => call.obstacle))
+      this.violation(`a tab names the obstacle ${JSON.stringify(first.obstacle)}`)
+    let outcome = 'unanswered'
+    tab.run(() =>
+      client.perform('add', [], { room: 'other' }).then(
+        () => (outcome = 'done'),
+        (error) => (outcome = error.code),
+      ),
+    )
+    await this.pass(1000)
+    if (outcome !== 'done') this.violation(`a call in another room is ${outcome}`)
+  }
+
   /**
    * Changes the device's user, and returns whether it has. No client can notice two changes within one call of its token function, so
    * the model leaves those out.
@@ -315,6 +351,7 @@ class Device {
     Object.assign(this, { fault: null, storageLatency: 2, awaitsBeforeSignIn: null })
     this.cluster.down.clear()
     this.cluster.latency = 5
+    this.cluster.obstacle = null
     for (const tab of this.tabs) tab.trap = null
     await this.pass(2000)
     // A tab that has stopped at a write has notified no other. A tab also reads the record when it becomes visible.

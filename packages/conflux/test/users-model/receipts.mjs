@@ -8,6 +8,8 @@ export class ReceiptsCluster {
   down = new Set()
   latency = 5
   sockets = new Set()
+  /** The fields of the refusal that each new call in the default room gets, or `null`. */
+  obstacle = null
   /** Changes with each restore, which makes earlier times worthless. */
   generation = 1
   /** The rows in the order of their calls, the receipts by user and outbox, and the time of the last displaced receipt. */
@@ -54,6 +56,7 @@ export class ReceiptsCluster {
     if (receipt === undefined && (generation === this.generation ? time : 0) < state.forgotten)
       return 'unknown'
     if (number !== Math.max(last + 1, oldest)) return 'retry'
+    if (this.obstacle !== null) return 'obstacle'
 
     const outcome = method === 'reject' ? 'rejected' : 'done'
     this.observer.decided(id, user)
@@ -122,12 +125,14 @@ export class ReceiptsSocket extends Socket {
   #call(call) {
     const { cluster } = this
     const { number, oldest } = call
+    if (call.room === 'other') return this.update([{ number, outcome: 'done' }])
     if (!call.outbox || this.#outboxId === undefined || number < oldest || number >= oldest + WINDOW)
       return cluster.observer.violation(`a node would refuse the message ${JSON.stringify(call)}`)
     cluster.observer.arrived(call)
     const outcome = cluster.decide(this.user, this.#key, call)
     // The other tabs may see the effect before this one has its answer.
     for (const socket of cluster.sockets) if (socket !== this) socket.update()
-    this.update([{ outbox: true, number, outcome, message: 'no' }])
+    const refusal = outcome === 'obstacle' ? { outcome: 'retry', ...cluster.obstacle } : {}
+    this.update([{ outbox: true, number, outcome, message: 'no', ...refusal }])
   }
 }
