@@ -173,9 +173,10 @@ export class Sender {
   /** Schedules the repeat of a call. @param {number} number @param {Obstacle | null} obstacle */
   #onRetry(number, obstacle) {
     this.#sent.delete(number)
-    if (obstacle === null || !this.#isFirst(number)) return this.#resumeAfter(RETRY_MS)
-
     const lastPauseMs = this.#blocked?.number === number ? this.#blocked.pauseMs : RETRY_MS
+    // A refusal for another cause does not prove that the obstacle has ended.
+    if (obstacle === null || !this.#isFirst(number)) return this.#resumeAfter(lastPauseMs)
+
     const pauseMs = Math.min(2 * lastPauseMs, RETRY_MS_MAX)
     this.#blocked = { number, obstacle, pauseMs }
     // This pause replaces the short one that the answer to a later call may have begun.
