@@ -89,6 +89,14 @@ fn rooms_in(file: &str) -> Vec<String> {
 }
 
 #[test]
+fn a_statement_that_needs_much_memory_fails_alone() {
+    let site = Site::new("sql-memory", &[]);
+    let texts = Vec::from_iter((0..40).map(|nth| format!("hex(zeroblob({})) as t{nth}", 10_000_000 + nth)));
+    site.node.ask(&["sql", &format!("select {}", texts.join(", "))]).says(&["more than 128 MiB of memory"]);
+    site.node.ask(&["sql", "select length(hex(zeroblob(10000000))) as n"]).ended_with(0).prints(&["20000000"]);
+}
+
+#[test]
 fn one_damaged_tenant_is_listed_put_back_and_undone() {
     let site = Site::new("repair-tenant", &["--rooms-awake", "20"]);
     let rooms = rooms_of(&["acme", "bolt", "crux"], 40);

@@ -18,7 +18,7 @@ use crate::tables::schema::{Schema, TableSet};
 use crate::tables::sqlite::checkpoints::Checkpoints;
 use crate::tables::sqlite::guard::StatementGuard;
 use crate::tables::sqlite::scope::SharedScope;
-use crate::tables::sqlite::{dates, functions, math, recording_table, search};
+use crate::tables::sqlite::{dates, functions, math, memory, recording_table, search};
 
 /// The version of the file's layout. A file of another one is rebuilt.
 const LAYOUT: u32 = 3002;
@@ -181,6 +181,7 @@ impl Database {
     }
 
     pub(super) fn connect(path: Option<&Path>) -> Result<Database, TableFault> {
+        memory::install();
         let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
         let mut connection =
             path.map_or_else(Connection::open_in_memory, |path| Connection::open_with_flags(path, flags))?;

@@ -12,6 +12,7 @@ mod guard;
 mod layout;
 mod long_run;
 mod math;
+mod memory;
 mod program;
 mod read;
 mod recorder;

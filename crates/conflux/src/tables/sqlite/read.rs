@@ -14,10 +14,13 @@ use crate::tables::schema::{Integers, SELECT_TIME, Schema, TableSet, positions};
 use crate::tables::sqlite::database::Database;
 use crate::tables::sqlite::program::SqlProgram;
 use crate::tables::sqlite::scope::Scope;
-use crate::tables::sqlite::values;
+use crate::tables::sqlite::{memory, values};
 
 /// The approximate limit on the size of an operator's result.
 const RESULT_BYTES_MAX: usize = 64 << 20;
+
+/// The limit on the memory that SQLite takes for an operator's statement. Large sorts continue in temporary files.
+const STATEMENT_BYTES_MAX: usize = 128 << 20;
 
 /// A number or a short text counts as this much, which bounds the memory of a result with many cells.
 const CELL_BYTES_MIN: usize = 16;
@@ -32,6 +35,13 @@ enum ResultTooLarge {
     #[error("the result exceeds {limit_mib} MiB: add a limit, or query the file of `conflux sql --output`")]
     Operator { limit_mib: usize },
 }
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the statement needs more than {} MiB of memory: let it build fewer or shorter texts, or query the file of `conflux sql --output`",
+    STATEMENT_BYTES_MAX >> 20
+)]
+struct TooMuchMemory;
 
 impl Database {
     /// Interrupts the statements of `work` after `time`, or when the node closes.
@@ -132,13 +142,22 @@ impl Database {
             Ok(())
         };
         self.scope.begin(Scope::Operator);
-        self.within(time, || each_row(&mut compiled.statement, &parameters, schema.integers(), add_row))?;
+        let run = || each_row(&mut compiled.statement, &parameters, schema.integers(), add_row);
+        self.within(time, || {
+            memory::limited(STATEMENT_BYTES_MAX, run).map_err(|_| TableFault::limit(TooMuchMemory))?
+        })?;
         Ok((columns, rows))
     }
 }
 
 /// The values of a row, each with the size of its text.
 type Cells<'a> = dyn Iterator<Item = (Value, usize)> + 'a;
+
+/// Estimates the size of a text in JSON, where a control character takes up to six bytes.
+fn json_bytes(text: &[u8]) -> usize {
+    let is_escaped = |byte: &&u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
+    text.len() + 5 * text.iter().filter(is_escaped).count()
+}
 
 /// Runs a statement, and visits its rows.
 fn each_row(
@@ -152,7 +171,7 @@ fn each_row(
     while let Some(row) = rows.next()? {
         let mut cells = types.iter().enumerate().map(|(nth, declared)| {
             let value = row.get_ref_unwrap(nth);
-            (values::result(value, declared.as_deref(), integers), value.as_bytes().map_or(0, <[u8]>::len))
+            (values::result(value, declared.as_deref(), integers), value.as_bytes().map_or(0, json_bytes))
         });
         visit(&mut cells).map_err(TableFault::limit)?;
     }
