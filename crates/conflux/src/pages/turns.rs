@@ -36,8 +36,7 @@ const PLANNED_MIN: usize = 64;
 /// A view that ran out of time runs again after a pause, which doubles from the first of these to the second.
 const RETRY_PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 
-const POSTPONED: &str =
-    "the views of an address or user take more than its share of the time, so its pages skip states";
+const POSTPONED: &str = "the views of an address or user take more than its share of the time, or too many updates are unread, so its pages skip states";
 
 /// The decision of a task about a page whose turn has come.
 pub(super) enum TurnStart {

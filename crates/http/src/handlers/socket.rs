@@ -25,16 +25,13 @@ use crate::protocol::refusals;
 use crate::protocol::response::Refused;
 use crate::server::Ending;
 use crate::server::resources::{Counted, connections_allowed};
-use crate::socket::debt::{Debt, TIME_SHARES};
+use crate::socket::debt::{Debt, FULL_PAUSE, TIME_SHARES};
 use crate::socket::handshake::{foreign_origin, limited};
 use crate::socket::messages::{Greeting, SocketEnd};
 use crate::socket::session::{self, Visitor, page_key};
 
 /// The maximum number of open views on one socket. Each would add a copy of the state to an update.
 const VIEWS_MAX: usize = 1;
-
-/// How long an update is postponed while the limit of bytes in transit is reached.
-const FULL_PAUSE: Duration = Duration::from_millis(50);
 
 /// The maximum number of sockets that have not sent `hello`. They have shown no token, so they must not take the places
 /// of subscribers.

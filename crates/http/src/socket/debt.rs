@@ -12,6 +12,9 @@ pub(crate) const BURST: Duration = Duration::from_secs(2);
 /// their pages skip states.
 pub(crate) const TIME_SHARES: u32 = 4;
 
+/// How long an update is postponed while a limit of bytes in transit is reached.
+pub(crate) const FULL_PAUSE: Duration = Duration::from_millis(50);
+
 /// A leaky-bucket rate limiter. Each use adds a duration to the debt, which shrinks as real time passes.
 pub(crate) struct Debt(Mutex<Instant>);
 

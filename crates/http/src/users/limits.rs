@@ -14,6 +14,7 @@ use crate::server::peers::network_of;
 use crate::server::resources::{Counted, public_connections_allowed};
 use crate::socket::debt::{BURST, Debt, TIME_SHARES};
 use crate::users::options::UserLimits;
+use crate::users::unsent::{UnsentBytes, UnsentUpdate};
 
 /// A user or an address may send this many times as many signals as other messages.
 const SIGNALS_PER_MESSAGE: u32 = 4;
@@ -32,6 +33,7 @@ pub(super) struct Budget {
     reserve: Debt,
     /// A user's place in the line of its address: the time of its last turn, plus a multiple of what that took.
     turn_at: Mutex<Option<Instant>>,
+    unsent: UnsentBytes,
 }
 
 impl Budget {
@@ -96,6 +98,7 @@ impl<K: Eq + Hash> BudgetTable<K> {
                 views: Debt::new(),
                 reserve: Debt::new(),
                 turn_at: Mutex::default(),
+                unsent: UnsentBytes::default(),
             })
         };
         budgets.entry(key).or_insert_with(new).clone()
@@ -106,6 +109,7 @@ pub(super) struct Quotas {
     sockets: Arc<Semaphore>,
     users: BudgetTable<String>,
     addresses: BudgetTable<IpAddr>,
+    unsent: UnsentBytes,
 }
 
 /// An admitted socket's references to its rate limiters. It counts against the socket limits until it is dropped.
@@ -113,6 +117,7 @@ pub(super) struct Admitted {
     pub(super) address: Arc<Budget>,
     /// A nonzero hash of the address, which is the same on every node.
     pub(super) source: u64,
+    pub(super) unsent: UnsentUpdate,
     _socket: (OwnedSemaphorePermit, Counted),
 }
 
@@ -128,6 +133,7 @@ impl Quotas {
             sockets: Arc::new(Semaphore::new(limits.sockets_max.min(Semaphore::MAX_PERMITS))),
             users: BudgetTable::new(limits.user_sockets_max, limits.user_rate),
             addresses: BudgetTable::new(limits.address_sockets_max, limits.address_rate),
+            unsent: UnsentBytes::default(),
         }
     }
 
@@ -139,7 +145,13 @@ impl Quotas {
             return Err("this address has sent too much");
         }
         let socket = self.sockets.clone().try_acquire_owned().ok().zip(Counted::within(public_connections_allowed()));
-        Ok(Admitted { address, source: source_of(network), _socket: socket.ok_or("this node has too many sockets")? })
+        let unsent = UnsentUpdate::new(address.unsent.clone(), self.unsent.clone());
+        Ok(Admitted {
+            address,
+            source: source_of(network),
+            unsent,
+            _socket: socket.ok_or("this node has too many sockets")?,
+        })
     }
 
     /// Returns the budget of an address, for work that one of its requests has caused.

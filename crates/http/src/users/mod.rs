@@ -24,6 +24,7 @@ mod release;
 mod requests;
 mod routes;
 mod socket;
+mod unsent;
 mod web_key;
 
 use std::net::{Ipv4Addr, SocketAddr};

@@ -15,6 +15,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::functions::Payers;
 use crate::protocol::refusals;
+use crate::socket::debt::FULL_PAUSE;
 use crate::socket::messages::{FromPage, Greeting, SocketEnd};
 use crate::socket::session::{SIGN_IN_TIME, Visitor, outbox_key, page_key};
 use crate::users::limits::{Admitted, Budget, Quotas, source_of};
@@ -173,6 +174,13 @@ impl Budgets {
     fn charge(&self, messages: u32) -> Option<Instant> {
         self.user.get().and_then(|user| user.charge(messages)).max(self.admitted.address.charge(messages))
     }
+
+    /// Charges the address for views. Returns the time until which no more may run, if any.
+    fn charge_work(&self, spent: Duration, is_reserve: bool) -> Option<Instant> {
+        let in_debt = self.admitted.address.charge_views(self.user.get().map(|user| &**user), spent, is_reserve);
+        let while_full = self.admitted.unsent.is_full(is_reserve).then(|| Instant::now() + FULL_PAUSE);
+        in_debt.max(while_full)
+    }
 }
 
 impl Account for Budgets {
@@ -181,11 +189,15 @@ impl Account for Budgets {
     }
 
     fn charge_views(&self, spent: Duration) -> Option<Instant> {
-        self.admitted.address.charge_views(self.user.get().map(|user| &**user), spent, false)
+        self.charge_work(spent, false)
     }
 
     fn charge_reserve(&self, spent: Duration) -> Option<Instant> {
-        self.admitted.address.charge_views(self.user.get().map(|user| &**user), spent, true)
+        self.charge_work(spent, true)
+    }
+
+    fn hold_update(&self, bytes: usize) {
+        self.admitted.unsent.set(bytes);
     }
 
     fn next_turn(&self) -> Option<Instant> {
