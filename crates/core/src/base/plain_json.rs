@@ -78,16 +78,23 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for Literal<T> {
 #[doc(hidden)]
 #[must_use]
 pub fn items(text: &str) -> Option<Vec<&str>> {
-    split(text, ['[', ']'], next_value)
+    split(text, ['[', ']'], usize::MAX, next_value)
 }
 
 /// Splits a JSON object into its keys and the texts of their values.
 #[doc(hidden)]
 #[must_use]
 pub fn entries(text: &str) -> Option<Vec<(Cow<'_, str>, &str)>> {
+    first_entries(text, usize::MAX)
+}
+
+/// Like [`entries`], but ignores all that follows the first `most` keys.
+#[doc(hidden)]
+#[must_use]
+pub fn first_entries(text: &str, most: usize) -> Option<Vec<(Cow<'_, str>, &str)>> {
     #[derive(Deserialize)]
     struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
-    split(text, ['{', '}'], |text| {
+    split(text, ['{', '}'], most, |text| {
         let (key, rest) = next_value(text)?;
         let Key(key) = serde_json::from_str(key).ok()?;
         let (value, rest) = next_value(rest.strip_prefix(':')?)?;
@@ -98,11 +105,12 @@ pub fn entries(text: &str) -> Option<Vec<(Cow<'_, str>, &str)>> {
 fn split<'a, T>(
     text: &'a str,
     [open, close]: [char; 2],
+    most: usize,
     next: impl Fn(&'a str) -> Option<(T, &'a str)>,
 ) -> Option<Vec<T>> {
     let mut rest = text.trim_ascii().strip_prefix(open)?.strip_suffix(close)?.trim_ascii_start();
     let mut parts = Vec::new();
-    while !rest.is_empty() {
+    while !rest.is_empty() && parts.len() < most {
         let (part, after) = next(if parts.is_empty() { rest } else { rest.strip_prefix(',')? })?;
         parts.push(part);
         rest = after;

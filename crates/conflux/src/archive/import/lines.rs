@@ -4,12 +4,15 @@ use std::io::{BufRead, Read};
 
 use conflux_core::sleep::Digester;
 use conflux_core::{Digest, RoomName, plain_json};
-use serde_json::Value;
+use serde::Deserialize;
 
 use crate::archive::room_export::{EXPORT_FORMAT, ExportSource};
 
 /// No line is longer, whatever the limit of a room.
 const LINE_BYTES_MAX: u64 = 200 << 20;
+
+/// The limit of the last line, which is built as a whole.
+const SOURCE_BYTES_MAX: usize = 16 << 20;
 
 /// The text of an export.
 pub type ExportLines = Box<dyn BufRead + Send>;
@@ -42,6 +45,9 @@ enum Line {
     End(ExportSource),
 }
 
+/// A line with this many fields is wrong, so no more are read.
+const FIELDS_MAX: usize = 4;
+
 const FORM: &str = "it must be a JSON object with exactly `room`, `version` and `state`";
 
 /// Parses a line. The state keeps the line's memory, because it may be large.
@@ -49,7 +55,7 @@ fn parse(mut text: String) -> Result<Line, String> {
     if text.starts_with("> ") {
         return Err("npm has printed it: export the rooms with `npm run --silent`".into());
     }
-    let Some(fields) = plain_json::entries(&text) else {
+    let Some(fields) = plain_json::first_entries(&text, FIELDS_MAX) else {
         return Err("it is not valid JSON, or is cut short. Keep each room on one line, as `jq -c` does".into());
     };
     let field = |name: &str| fields.iter().find(|(key, _)| key == name).map(|(_, value)| *value);
@@ -72,14 +78,21 @@ fn parse(mut text: String) -> Result<Line, String> {
 
 fn parse_source(text: &str) -> Result<ExportSource, String> {
     let wrong = |error: serde_json::Error| format!("`export` is wrong: {error}");
+    if text.len() > SOURCE_BYTES_MAX {
+        return Err(format!("`export` has {} bytes, and may have {SOURCE_BYTES_MAX}", text.len()));
+    }
     // A later format may have other fields.
-    let fields: Value = plain_json::from_str(text).map_err(wrong)?;
-    if let Some(format) = fields["format"].as_u64().filter(|format| *format != u64::from(EXPORT_FORMAT)) {
+    #[derive(Deserialize)]
+    struct Head {
+        format: u32,
+    }
+    let Head { format } = plain_json::from_str(text).map_err(wrong)?;
+    if format != EXPORT_FORMAT {
         return Err(format!(
             "the export has format {format}, and this release reads {EXPORT_FORMAT}: install a newer release"
         ));
     }
-    let source: ExportSource = plain_json::from_value(fields).map_err(wrong)?;
+    let source: ExportSource = plain_json::from_str(text).map_err(wrong)?;
     if source.scope.is_empty() { Err("the scope of the export is empty".into()) } else { Ok(source) }
 }
 
