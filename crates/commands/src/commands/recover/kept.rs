@@ -100,7 +100,7 @@ pub(super) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Resu
         carried.filter(|_| factory.is_of_the_data()).map(|edition| CarriedScript::of_edition(&edition)).transpose()?;
     let restored =
         waiting("writing the data directory", || recovery.restore_past(&disk, &past)).map_err(Refusal::in_flags)?;
-    say!("the last restored change is from {}", format_time(past.time_ms()))?;
+    say!("the restored state was still current at {}", format_time(past.time_ms()))?;
     report_restored(&options.place, &restored, script)
 }
 
