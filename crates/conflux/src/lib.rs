@@ -111,7 +111,8 @@ pub mod pages;
 mod raft;
 mod replica;
 mod signals;
-pub mod stop;
+pub mod skip_reason;
+mod stop;
 #[doc(hidden)]
 pub mod tables;
 pub mod timeline;
@@ -181,6 +182,7 @@ pub use replica::subscription::{Change, Event, Guard, Subscription};
 #[doc(hidden)]
 pub use signals::{Board, fuzz_signals};
 pub use signals::{Publisher, SIGNAL_LIFE, SIGNAL_LIFE_MAX, SignalError};
+pub use skip_reason::SkipReason;
 pub use status::{Role, Status, StatusWatch};
 pub use stop::Stop;
 pub use tables::{SqlError, SqlRows};

@@ -173,11 +173,20 @@ pub(crate) struct DecidedCalls {
     pub(crate) places: Vec<Option<Index>>,
 }
 
-/// Reports that the next batch logs calls as void only because their room must wait for its turn.
+/// Names some calls of a session, as [`kind::POSTPONED`] or [`kind::WITHDRAWN`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Postponed {
+pub(crate) struct NamedCalls {
     pub(crate) session: SessionId,
     pub(crate) numbers: Vec<CallNumber>,
+}
+
+/// Reports that the next batch logs calls as void, because they need a held room.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct HeldNotice {
+    pub(crate) calls: NamedCalls,
+    pub(crate) room: RoomName,
+    /// The id of the hold.
+    pub(crate) hold: String,
 }
 
 /// The leader's decision on one call, sent before the commit.
@@ -671,7 +680,22 @@ impl Message for Expect {
     }
 }
 
-impl Message for Postponed {
+impl Message for HeldNotice {
+    fn write(&self, bytes: &mut Vec<u8>) {
+        self.calls.write(bytes);
+        bytes.put_bytes(self.room.as_bytes());
+        bytes.put_bytes(self.hold.as_bytes());
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
+        let calls = NamedCalls::read(reader)?;
+        let room = RoomName::new(reader.text("a held room", 1024)?);
+        let room = room.map_err(|error| CodecError::invalid("a held room", error))?;
+        Ok(HeldNotice { calls, room, hold: reader.text("the id of a hold", 64)?.into() })
+    }
+}
+
+impl Message for NamedCalls {
     fn write(&self, bytes: &mut Vec<u8>) {
         bytes.put_session_id(&self.session);
         bytes.put_varint(self.numbers.len() as u64);
@@ -682,8 +706,8 @@ impl Message for Postponed {
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
         let session = reader.session_id()?;
-        let numbers = (0..reader.count("the postponed calls", 1)?).map(|_| reader.varint("a call's number"));
-        Ok(Postponed { session, numbers: numbers.map(|number| number.map(CallNumber)).collect::<Result<_, _>>()? })
+        let numbers = (0..reader.count("the named calls", 1)?).map(|_| reader.varint("a call's number"));
+        Ok(NamedCalls { session, numbers: numbers.map(|number| number.map(CallNumber)).collect::<Result<_, _>>()? })
     }
 }
 
@@ -803,7 +827,7 @@ mod tests {
             let _ = Standing::decode(&bytes);
             let _ = Calls::decode(&bytes);
             let _ = Expect::decode(&bytes);
-            let _ = Postponed::decode(&bytes);
+            let _ = (NamedCalls::decode(&bytes), HeldNotice::decode(&bytes));
             let _ = Predicted::decode(&bytes);
             let _ = DecidedCalls::decode(&bytes);
             let _ = HandOver::decode(&bytes);

@@ -36,7 +36,9 @@ use crate::node::membership::reconfigure::MemberStatus;
 use crate::node::purge::Purge;
 use crate::node::read::ReadError;
 use crate::node::upgrade::UpgradeError;
+use crate::replica::pending::{PendingPart, PendingQuery};
 use crate::signals::Board;
+use crate::skip_reason::SkipReason;
 use crate::tables::{EarlierRun, Reading, RecordedRun, Tables};
 use crate::timeline::Timeline;
 use conflux_core::runtime::Reader;
@@ -73,7 +75,7 @@ pub enum JsonOutcome {
     /// The method or reducer failed.
     Failed(Failure),
     /// The call did not take effect and never will.
-    NeverProposed(String),
+    NeverProposed(SkipReason),
     /// The call may or may not take effect. Query its outcome by the request id.
     Unknown {
         /// The id for querying the outcome.

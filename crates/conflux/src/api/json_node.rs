@@ -32,7 +32,7 @@ use crate::base::json::{json, write_json};
 use crate::calls::call_queue::Sender;
 use crate::calls::cluster_time::ClusterTime;
 use crate::calls::held::Group;
-use crate::calls::outcome::{CallAnswer, Done, Forgotten, PerformError, Performed, Prediction};
+use crate::calls::outcome::{CallAnswer, Done, NotRun, PerformError, Performed, Prediction};
 use crate::node::clocks::TimeReset;
 use crate::node::export::{CompactError, Compacted, TakeError};
 use crate::node::health::metrics::Metrics;
@@ -45,6 +45,7 @@ use crate::node::read::ReadError;
 use crate::node::upgrade::UpgradeError;
 use crate::replica::rooms::{changes_room, method_in, room_text, rooms_sleep};
 use crate::replica::subscription::Next;
+use crate::skip_reason::SkipReason;
 use crate::timeline::Timeline;
 use crate::timeline::sleepers::room_at;
 
@@ -57,7 +58,7 @@ impl<A: Payload, R: Payload + Debug + Display> From<Result<Done<A>, PerformError
                 JsonOutcome::Rejected { index, message: rejection.to_string(), rejection: json(&*rejection) }
             }
             Err(PerformError::Failed { failure, .. }) => JsonOutcome::Failed((*failure).clone()),
-            Err(PerformError::NeverProposed { reason }) => JsonOutcome::NeverProposed(reason),
+            Err(PerformError::NeverProposed { reason }) => JsonOutcome::NeverProposed(SkipReason::Other(reason)),
             Err(PerformError::Unknown { request_id }) => JsonOutcome::Unknown { request_id: request_id.to_string() },
             Err(PerformError::NotVisible { request_id, index }) => {
                 JsonOutcome::NotVisible { request_id: request_id.to_string(), index }
@@ -95,7 +96,11 @@ pub(super) fn to_outcome_without_action<C: Container>(answer: CallAnswer<C>) -> 
 }
 
 pub(super) fn to_json_outcome<C: Container>(answer: CallAnswer<C>) -> JsonOutcome {
-    answer.map_or_else(|Forgotten| JsonOutcome::Forgotten, JsonOutcome::from)
+    match answer {
+        Ok(performed) => performed.into(),
+        Err(NotRun::Forgotten(_)) => JsonOutcome::Forgotten,
+        Err(NotRun::Skipped(reason)) => JsonOutcome::NeverProposed(reason),
+    }
 }
 
 fn prediction<C: Container>(prediction: Prediction<C>) -> JsonPrediction {

@@ -22,27 +22,29 @@ use crate::api::node::Node;
 use crate::base::activity::Activity;
 use crate::calls::call_queue::Sender;
 use crate::calls::held::Group;
+use crate::calls::outcome::{CallAnswer, NotRun, PerformError};
 use crate::node::files::FileSource;
 use crate::node::handle::Handle;
 use crate::replica::rooms::{invalid_method, method_in};
 use crate::signals::Board;
+use crate::skip_reason::SkipReason;
 use crate::tables::{Reading, Tables};
 use crate::wire::kind;
 
-/// Corrects the outcomes that mean something else for the call of an outbox.
-fn outcome_for_outbox<C: Container>(node: &Node<C>, order: PageOrder, outcome: JsonOutcome) -> JsonOutcome {
+/// Corrects the answers that mean something else for the call of an outbox.
+fn answer_for_outbox<C: Container>(node: &Node<C>, order: PageOrder, answer: CallAnswer<C>) -> CallAnswer<C> {
     let is_undecided = || {
         let first_try = order.first_try.seen_from(node.core().node.cluster()).elapsed();
         node.local().store().sessions().is_undecided(&order.call.id_in(order.series), first_try)
     };
-    match outcome {
+    match answer {
         // The leader has skipped a call that is older than the request ids. Its receipt can still prove that it has not run.
-        JsonOutcome::Forgotten if is_undecided() => {
-            JsonOutcome::NeverProposed("the leader has skipped the call".into())
+        Err(NotRun::Forgotten(reason)) if is_undecided() => {
+            Err(NotRun::Skipped(reason.unwrap_or_else(|| SkipReason::Other("the leader has skipped the call".into()))))
         }
         // Another copy has been decided. It may be the same call, as other code has encoded it.
-        JsonOutcome::Conflict { .. } => JsonOutcome::Forgotten,
-        outcome => outcome,
+        Ok(Err(PerformError::Conflict { .. })) => Err(NotRun::Forgotten(None)),
+        answer => answer,
     }
 }
 
@@ -88,13 +90,11 @@ impl<C: Container> JsonUsers for Node<C> {
         if let Some(PageOrder { call, series, first_try, .. }) = order {
             perform = perform.request_id(call.id_in(series)).first_tried(first_try);
         }
-        let outcome = perform.start().into_answer().map(move |answer| match wants_action {
-            true => to_json_outcome::<C>(answer),
-            false => to_outcome_without_action::<C>(answer),
-        });
-        let Some(order) = of_outbox else { return Ok(outcome.boxed()) };
+        let answer = perform.start().into_answer();
+        let to_outcome = if wants_action { to_json_outcome::<C> } else { to_outcome_without_action::<C> };
+        let Some(order) = of_outbox else { return Ok(answer.map(to_outcome).boxed()) };
         let node = self.clone();
-        Ok(outcome.map(move |outcome| outcome_for_outbox(&node, order, outcome)).boxed())
+        Ok(answer.map(move |answer| to_outcome(answer_for_outbox(&node, order, answer))).boxed())
     }
 
     fn last_of_outbox(&self, key: u128) -> Option<u64> {

@@ -2,7 +2,7 @@
 
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -15,7 +15,10 @@ use tokio::time::Instant;
 use crate::api::thread_handle::ThreadHandle;
 use crate::calls::call_queue::Sender;
 use crate::calls::cluster_time::ClusterTime;
-use crate::calls::outcome::{CallAnswer, Done, Forgotten, Numbers, PerformError, Performed, Prediction};
+use crate::calls::outcome::{CallAnswer, Done, NotRun, Numbers, PerformError, Performed, Prediction};
+use crate::calls::pace::Patience;
+use crate::replica::local::Local;
+use crate::skip_reason::SkipReason;
 
 /// A future that performs a method.
 ///
@@ -144,7 +147,7 @@ impl<C: Container> Perform<C> {
                     Err(PerformError::Failed { failure, .. }) => Prediction::Failed(failure.clone()),
                     Err(error) => return Err(error.clone()),
                 };
-                started.answer = answered::<C>(done);
+                started.answer = answered::<C>(Ok(done));
                 Ok((prediction, started))
             }
         }
@@ -164,7 +167,7 @@ fn fingerprint<C: Container>(node: &ThreadHandle<C>, method: &C::Method) -> Resu
 /// Validates a call and queues it.
 fn begin<C: Container>(request: CallRequest<C>, predict: Option<oneshot::Sender<Prediction<C>>>) -> PerformHandle<C> {
     let CallRequest { node, method, timeout, request_id, first_try, user } = request;
-    let refuse = |reason: String| PerformHandle::refused(PerformError::NeverProposed { reason });
+    let refuse = |reason: String| PerformHandle::refused(Ok(Err(PerformError::NeverProposed { reason })));
     if user.is_some() && node.core.node.published.news_now().level.is_some_and(|level| level < USERS_LEVEL) {
         return refuse(USERS_NEED_LEVEL.into());
     }
@@ -189,18 +192,26 @@ fn begin<C: Container>(request: CallRequest<C>, predict: Option<oneshot::Sender<
     let chosen = chosen.zip(call).map(|(id, call)| Box::new(ChosenId { id, call }));
     // The deadline must pass before the call's session can expire.
     let longest = node.core.node.options.retention.session / 4;
-    let deadline = Instant::now() + timeout.unwrap_or(node.core.node.options.deadline).min(longest);
+    let begun = Instant::now();
+    let deadline = begun + timeout.unwrap_or(node.core.node.options.deadline).min(longest);
     let id = chosen.as_ref().map(|chosen| chosen.id.clone());
     // The request may have waited for a frozen process, while its caller retried elsewhere.
     let before_stall = || node.core.node.stalls.time_before_stall(node.core.node.machine_time());
     let first_try = if first_try.is_none() && chosen.is_some() { before_stall() } else { first_try };
-    match node.calls.begin(method, chosen, first_try, user, deadline, predict) {
-        Ok((numbers, answer)) => {
-            let numbers = id.is_none().then_some((node, numbers));
-            let request_id = id.map_or_else(OnceLock::new, |id| RequestId::Chosen(id).into());
-            PerformHandle { request_id, numbers, answer }
+    let queued = node.calls.begin(method, chosen, first_try, user, Patience { begun, deadline }, predict);
+    let (numbers, answer) = match queued {
+        Ok((numbers, answer)) => (Some(numbers), answer),
+        Err(refusal) => (None, answered::<C>(refusal)),
+    };
+    match id {
+        Some(id) => {
+            let local = Arc::downgrade(&node.local);
+            PerformHandle { request_id: RequestId::Chosen(id).into(), numbers: None, local, answer }
         }
-        Err(error) => PerformHandle::refused(error),
+        None => {
+            let numbers = numbers.map(|numbers| (node, numbers));
+            PerformHandle { request_id: OnceLock::new(), numbers, local: Weak::new(), answer }
+        }
     }
 }
 
@@ -232,19 +243,21 @@ pub struct PerformHandle<C: Container> {
     /// updates the reference count of the node's name, which all threads share.
     request_id: OnceLock<RequestId>,
     numbers: Option<(ThreadHandle<C>, Numbers)>,
+    /// The replica that may know a chosen id.
+    local: Weak<Local<C>>,
     answer: oneshot::Receiver<CallAnswer<C>>,
 }
 
-fn answered<C: Container>(performed: Performed<C>) -> oneshot::Receiver<CallAnswer<C>> {
-    let (sender, answer) = oneshot::channel();
-    let _ = sender.send(Ok(performed));
-    answer
+fn answered<C: Container>(answer: CallAnswer<C>) -> oneshot::Receiver<CallAnswer<C>> {
+    let (sender, receiver) = oneshot::channel();
+    let _ = sender.send(answer);
+    receiver
 }
 
 impl<C: Container> PerformHandle<C> {
     /// Returns the handle of a call that was never queued.
-    fn refused(error: PerformError<C::Rejection>) -> Self {
-        PerformHandle { request_id: OnceLock::new(), numbers: None, answer: answered::<C>(Err(error)) }
+    fn refused(answer: CallAnswer<C>) -> Self {
+        PerformHandle { request_id: OnceLock::new(), numbers: None, local: Weak::new(), answer: answered::<C>(answer) }
     }
 
     /// Returns the id for querying the call's outcome, or `None` if the call was never queued.
@@ -261,9 +274,21 @@ impl<C: Container> PerformHandle<C> {
     }
 
     fn poll_answer(&mut self, context: &mut Context<'_>) -> Poll<CallAnswer<C>> {
-        Pin::new(&mut self.answer).poll(context).map(|answer| {
-            answer.unwrap_or_else(|_| Ok(Err(PerformError::Closed { request_id: self.request_id().cloned() })))
+        Pin::new(&mut self.answer).poll(context).map(|answer| match answer {
+            // No leader may have seen this try, so it could repeat a call that has taken effect.
+            Ok(Err(NotRun::Skipped(SkipReason::Overloaded))) if let Some(request_id) = self.remembered_id() => {
+                Ok(Err(PerformError::Unknown { request_id }))
+            }
+            Ok(answer) => answer,
+            Err(_) => Ok(Err(PerformError::Closed { request_id: self.request_id().cloned() })),
         })
+    }
+
+    /// Returns the chosen request id, if this node knows of a decided call that has it.
+    fn remembered_id(&self) -> Option<RequestId> {
+        let request_id @ RequestId::Chosen(id) = self.request_id.get()? else { return None };
+        self.local.upgrade()?.store().sessions().find_chosen(id)?;
+        Some(request_id.clone())
     }
 
     /// Waits for the outcome. Unlike awaiting the handle, this distinguishes `Forgotten` from `Unknown`.
@@ -277,9 +302,12 @@ impl<C: Container> Future for PerformHandle<C> {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Performed<C>> {
         self.poll_answer(context).map(|answer| {
-            answer.unwrap_or_else(|Forgotten| {
-                let request_id = self.request_id().cloned().expect("only an id that was chosen can be forgotten");
-                Err(PerformError::Unknown { request_id })
+            answer.unwrap_or_else(|not_run| match not_run {
+                NotRun::Forgotten(_) => {
+                    let request_id = self.request_id().cloned().expect("only an id that was chosen can be forgotten");
+                    Err(PerformError::Unknown { request_id })
+                }
+                NotRun::Skipped(reason) => Err(PerformError::NeverProposed { reason: reason.to_string() }),
             })
         })
     }

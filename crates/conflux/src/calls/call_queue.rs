@@ -17,11 +17,12 @@ use tokio::time::Instant;
 
 use crate::calls::cluster_time::ClusterTime;
 use crate::calls::held::Group;
-use crate::calls::outcome::{Answers, CallAnswer, Numbers, PerformError, Prediction, prediction, request_id};
-use crate::calls::skipped::HeldRoom;
+use crate::calls::outcome::{Answers, CallAnswer, NotRun, Numbers, PerformError, Prediction, prediction, request_id};
+use crate::calls::pace::Patience;
 use crate::calls::trace;
 use crate::calls::window::{MethodEncodingError, PendingCall, Window, send};
-use crate::message::Calls;
+use crate::message::{Calls, HeldNotice, NamedCalls};
+use crate::skip_reason::SkipReason;
 
 const MESSAGE_CALLS_MAX: usize = 256;
 
@@ -63,7 +64,13 @@ pub(crate) trait AnyCalls: Send + Sync {
     fn decided(&self, session: &SessionId, first: CallNumber, places: &[Option<Index>]);
 
     /// Records the leader's report that it logs calls as void because their room must wait. They are then sent again.
-    fn postponed(&self, session: &SessionId, numbers: &[CallNumber]);
+    fn postponed(&self, calls: &NamedCalls);
+
+    /// Records the leader's report that it logs calls as void because of a hold. Their callers then learn of that hold.
+    fn held(&self, notice: &HeldNotice);
+
+    /// Returns the calls that the leader is to log as void, if the list is to be sent again.
+    fn take_withdrawn(&self) -> Option<NamedCalls>;
 
     /// Refuses new calls, and fails the pending ones with `Closed`.
     fn close(&self);
@@ -132,19 +139,27 @@ impl<C: Container> CallQueue<C> {
         chosen: Option<Box<ChosenId>>,
         first_try: Option<ClusterTime>,
         from: Option<Box<Sender>>,
-        deadline: Instant,
+        patience: Patience,
         predict: Option<oneshot::Sender<Prediction<C>>>,
-    ) -> Result<QueuedCall<C>, PerformError<C::Rejection>> {
+    ) -> Result<QueuedCall<C>, CallAnswer<C>> {
         let (sender, receiver) = oneshot::channel();
         let mut guard = self.lock();
         let Queued { window, earliest, closed, wake_at } = &mut *guard;
         if *closed {
-            return Err(PerformError::Closed { request_id: None });
+            return Err(Ok(Err(PerformError::Closed { request_id: None })));
         }
         if window.pending.len() + window.held.len() >= self.in_flight_max {
             window.answers.never_proposed += 1;
             let reason = format!("this node is overloaded: {} calls are in flight", self.in_flight_max);
-            return Err(PerformError::NeverProposed { reason });
+            return Err(Ok(Err(PerformError::NeverProposed { reason })));
+        }
+        if window.shed_if_stalled(patience) {
+            self.wake.notify_one();
+        }
+        let group = from.as_ref().and_then(|from| from.turn.as_ref()).map(|(group, _)| group);
+        if !patience.admits(window.wait_of_new(group, patience)) {
+            window.answers.never_proposed += 1;
+            return Err(Err(NotRun::Skipped(SkipReason::Overloaded)));
         }
         let number = window.end();
         let span = trace::perform(&self.node, || request_id(&window.session, number, chosen.as_deref()));
@@ -157,7 +172,8 @@ impl<C: Container> CallQueue<C> {
             user,
             answer: Some(sender),
             predict,
-            deadline,
+            patience,
+            skip: None,
             left: false,
             decided: None,
             span,
@@ -172,6 +188,7 @@ impl<C: Container> CallQueue<C> {
         } else {
             window.pending.push_back(call);
         }
+        let deadline = patience.deadline;
         let sooner = earliest.is_none_or(|earliest| deadline < earliest);
         if sooner {
             *earliest = Some(deadline);
@@ -190,12 +207,7 @@ impl<C: Container> CallQueue<C> {
 
     /// Answers the waiting callers with `outcomes`, which must be in call order. The cluster may have forgotten
     /// caller-chosen request ids that were decided up to the time `chosen_forgotten`.
-    pub(crate) fn resolve(
-        &self,
-        outcomes: Vec<(CallNumber, Outcome<C>)>,
-        chosen_forgotten: Duration,
-        held_room: HeldRoom<'_, C>,
-    ) {
+    pub(crate) fn resolve(&self, outcomes: Vec<(CallNumber, Outcome<C>)>, chosen_forgotten: Duration) {
         if outcomes.is_empty() {
             return;
         }
@@ -204,16 +216,18 @@ impl<C: Container> CallQueue<C> {
         if queued.closed {
             return;
         }
+        let now = Instant::now();
         let mut answers = Vec::with_capacity(outcomes.len());
         answers.extend(
             outcomes
                 .into_iter()
-                .filter_map(|(number, outcome)| queued.window.resolve(number, outcome, chosen_forgotten, held_room)),
+                .filter_map(|(number, outcome)| queued.window.resolve(number, outcome, chosen_forgotten, now)),
         );
+        let has_withdrawn = queued.window.shed(now);
         let has_released = queued.window.release();
         // Unlock first: a woken caller often performs again, which takes the lock.
         drop(queued);
-        if has_released {
+        if has_released || has_withdrawn {
             self.wake.notify_one();
         }
         answers.into_iter().for_each(send::<C>);
@@ -380,7 +394,8 @@ impl<C: Container> AnyCalls for CallQueue<C> {
                 answer: pending.answer.take(),
                 predict: pending.predict.take(),
                 span: pending.span.take(),
-                deadline: pending.deadline,
+                patience: pending.patience,
+                skip: None,
                 left: false,
                 decided: None,
                 is_named: false,
@@ -403,16 +418,23 @@ impl<C: Container> AnyCalls for CallQueue<C> {
         }
     }
 
-    fn postponed(&self, session: &SessionId, numbers: &[CallNumber]) {
-        let window = &mut self.lock().window;
-        if window.session != *session {
-            return;
-        }
-        for number in numbers {
-            if let Some(turn) = window.call(*number).and_then(|pending| pending.turn.as_mut()) {
+    fn postponed(&self, calls: &NamedCalls) {
+        self.lock().window.for_each_named(calls, |pending| {
+            if let Some(turn) = &mut pending.turn {
                 turn.is_postponed = true;
             }
-        }
+        });
+    }
+
+    fn held(&self, HeldNotice { calls, room, hold }: &HeldNotice) {
+        let reason = SkipReason::Held { room: room.clone(), hold: hold.clone() };
+        self.lock().window.for_each_named(calls, |pending| pending.skip = Some(Box::new(reason.clone())));
+    }
+
+    fn take_withdrawn(&self) -> Option<NamedCalls> {
+        let window = &mut self.lock().window;
+        let numbers = std::mem::take(&mut window.withdrawn);
+        (!numbers.is_empty()).then(|| NamedCalls { session: window.session.clone(), numbers })
     }
 
     fn close(&self) {
@@ -434,17 +456,74 @@ fn encode(method: &impl Payload) -> Result<Bytes, MethodEncodingError> {
 
 #[cfg(test)]
 mod tests {
+    use conflux_core::RoomName;
     use futures_util::FutureExt;
 
     use super::*;
     use crate::api::node::tests::Idle;
 
+    const STEP: Duration = Duration::from_millis(40);
+
+    /// Makes `arrivals(step)` calls in each step of 30 s, while a leader runs one call in each. Returns the counts of the answers, and
+    /// how many refusals came at once.
+    async fn answers_under_load(rooms: u64, arrivals: impl Fn(u64) -> u64) -> (Answers, u64) {
+        let calls: CallQueue<Idle> = CallQueue::new("a".into(), Incarnation(1), 1, 65_536, Arc::default());
+        let mut receivers = Vec::new();
+        let mut withdrawn = Vec::new();
+        let mut refused_at_once = 0;
+        for step in 0..1100 {
+            for _ in 0..if step < 750 { arrivals(step) } else { 0 } {
+                let room = RoomName::new(&(receivers.len() as u64 % rooms).to_string()).unwrap();
+                let sender = Sender { user: UserCall::default(), turn: Some((Group::Room(room), None)) };
+                let begun = Instant::now();
+                let patience = Patience { begun, deadline: begun + Duration::from_secs(10) };
+                match calls.begin(1, None, None, Some(sender.into()), patience, None) {
+                    Ok(queued) => receivers.push(queued),
+                    Err(_) => refused_at_once += 1,
+                }
+            }
+            calls.take_local(usize::MAX, Duration::ZERO, 1);
+            withdrawn.extend(calls.take_withdrawn().into_iter().flat_map(|named| named.numbers));
+            tokio::time::advance(STEP).await;
+            let mut outcomes = Vec::new();
+            let end = calls.lock().window.end();
+            for number in (calls.first().0..end.0).map(CallNumber) {
+                if !withdrawn.contains(&number) {
+                    outcomes.push((number, Outcome::Nothing { index: Index(0) }));
+                    break;
+                }
+                outcomes.push((number, Outcome::Void));
+            }
+            calls.resolve(outcomes, Duration::ZERO);
+            calls.expire(Instant::now(), &String::new);
+        }
+        (calls.metrics().0, refused_at_once)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_overload_is_refused_at_once_and_the_rest_is_done() {
+        for rooms in [1, 50] {
+            let (answers, at_once) = answers_under_load(rooms, |step| 2 + step % 2).await;
+            assert!(answers.nothing >= 750 && answers.unknown == 0, "{answers:?}");
+            assert!(at_once * 10 >= answers.never_proposed * 9, "{at_once} of {answers:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_burst_loses_only_the_calls_that_would_be_late() {
+        let (answers, _) = answers_under_load(50, |step| if step == 0 { 2000 } else { 0 }).await;
+        assert!(answers.nothing >= 200 && answers.unknown == 0, "{answers:?}");
+        let (answers, _) = answers_under_load(50, |step| if step == 0 { 200 } else { 0 }).await;
+        assert_eq!(answers, Answers { nothing: 200, ..Answers::default() });
+    }
+
     #[tokio::test]
     async fn the_first_call_after_each_take_notifies() {
         let wake = Arc::new(Notify::new());
         let calls: CallQueue<Idle> = CallQueue::new("a".into(), Incarnation(1), 1, 100, wake.clone());
-        let deadline = Instant::now() + Duration::from_secs(60);
-        let call = || drop(calls.begin(1, None, None, None, deadline, None));
+        let begun = Instant::now();
+        let patience = Patience { begun, deadline: begun + Duration::from_secs(60) };
+        let call = || drop(calls.begin(1, None, None, None, patience, None));
         let has_rung = || wake.notified().now_or_never().is_some();
         let taken = || calls.take_local(100, Duration::ZERO, 1).map_or(0, |taken| taken.calls.len());
 

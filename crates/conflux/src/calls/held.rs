@@ -9,8 +9,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use conflux_core::RoomName;
+use tokio::time::Instant;
+
+use crate::calls::pace::{Pace, Patience};
 
 /// A window grows by one call after this many decided ones.
 const GROWTH: usize = 4;
@@ -43,13 +47,6 @@ pub(super) struct Turn {
     pub(super) is_postponed: bool,
 }
 
-impl Turn {
-    /// Returns whether the call is ordered with no other.
-    pub(super) fn is_single(&self) -> bool {
-        matches!(self.lane, CallLane::Single(_))
-    }
-}
-
 struct LaneCalls<T> {
     in_flight: usize,
     held: BTreeMap<(u64, u64), (Turn, T)>,
@@ -66,11 +63,31 @@ struct GroupCalls {
     window: Option<usize>,
     /// The lanes whose next call is in this group. They take turns.
     queue: VecDeque<CallLane>,
+    /// The number of its calls that are held.
+    held: usize,
+    pace: Pace,
 }
 
 impl GroupCalls {
     fn is_full(&self) -> bool {
         self.window.is_some_and(|window| self.in_flight >= window / GROWTH)
+    }
+}
+
+/// The place of a held call in its group.
+pub(super) struct Place<'a> {
+    group: &'a GroupCalls,
+    /// The number of the group's held calls that go first.
+    ahead: usize,
+}
+
+impl Place<'_> {
+    /// Returns how long a call in this place waits for its decision. `round` is the time for all of the node's calls in flight.
+    pub(super) fn wait(&self, round: Duration, patience: Patience) -> Duration {
+        let calls = self.group.in_flight + self.ahead;
+        let rounds = self.group.window.map_or(0, |window| calls * GROWTH / window);
+        // The other groups of the node may be quicker than this one, and its own speed may not be known yet.
+        round.saturating_mul(rounds as u32 + 1).max(self.group.pace.time_for(calls, patience))
     }
 }
 
@@ -117,7 +134,18 @@ impl<T> HeldCalls<T> {
 
     fn hold(&mut self, turn: Turn, call: T) {
         self.held += 1;
+        self.groups.entry(turn.group.clone()).or_default().held += 1;
         self.lanes.get_mut(&turn.lane).expect("a call has a lane").held.insert(turn.position, (turn, call));
+    }
+
+    /// Returns how long a new call of `group` would wait. See [`Place::wait`].
+    pub(super) fn wait_of_new(&self, group: &Group, round: Duration, patience: Patience) -> Duration {
+        self.groups.get(group).map_or(round, |group| Place { group, ahead: group.held }.wait(round, patience))
+    }
+
+    /// Records the decision of a call in flight, and returns whether that has given a new estimate of its group's speed.
+    pub(super) fn observe(&mut self, turn: &Turn, patience: Patience, now: Instant) -> bool {
+        self.groups.get_mut(&turn.group).is_some_and(|group| group.pace.observe(patience, now))
     }
 
     /// Returns whether a call that was logged as void must be sent again.
@@ -175,11 +203,12 @@ impl<T> HeldCalls<T> {
                 lane.queued_in = None;
                 lane.in_flight += 1;
                 group.in_flight += 1;
+                group.held -= 1;
                 self.held -= 1;
                 self.enqueue(id);
                 return Some(released);
             }
-            if self.groups.get(name).is_some_and(|group| group.in_flight == 0) {
+            if self.groups.get(name).is_some_and(|group| group.in_flight == 0 && group.held == 0) {
                 self.groups.remove(name);
             }
             self.changed.pop();
@@ -188,15 +217,25 @@ impl<T> HeldCalls<T> {
     }
 
     /// Drops the held calls for which `keep` returns `false`.
-    pub(super) fn retain(&mut self, mut keep: impl FnMut(&mut T) -> bool) {
-        let mut shortened = Vec::new();
-        for (id, lane) in &mut self.lanes {
-            let before = lane.held.len();
-            lane.held.retain(|_, (_, call)| keep(call));
-            self.held -= before - lane.held.len();
-            shortened.extend((lane.held.len() < before).then_some(*id));
+    pub(super) fn retain(&mut self, mut keep: impl FnMut(&mut T, Place<'_>) -> bool) {
+        let mut kept = BTreeMap::<Group, usize>::new();
+        let mut dropped = Vec::new();
+        for lane in self.lanes.values_mut() {
+            lane.held.retain(|_, (turn, call)| {
+                let ahead = kept.entry(turn.group.clone()).or_default();
+                let is_kept = keep(call, Place { group: &self.groups[&turn.group], ahead: *ahead });
+                if is_kept {
+                    *ahead += 1;
+                } else {
+                    dropped.push((turn.lane, turn.group.clone()));
+                }
+                is_kept
+            });
         }
-        for id in shortened {
+        for (id, group) in dropped {
+            self.held -= 1;
+            self.groups.get_mut(&group).expect("a group with a held call is known").held -= 1;
+            self.changed.push(group);
             self.enqueue(id);
         }
     }
@@ -288,7 +327,7 @@ mod tests {
         world.make(2, 0);
         world.make(2, 1);
         assert_eq!(world.held.len(), 2);
-        world.held.retain(|(.., room)| *room != 0);
+        world.held.retain(|(.., room), _| *room != 0);
         assert_eq!(world.held.release().map(|(_, call)| call), Some((2, 2, 1)));
         assert_eq!(world.held.len(), 0);
     }

@@ -7,6 +7,8 @@ use conflux_core::{
     CallNumber, ChosenId, Container, Failure, Incarnation, Index, Outcome, RequestId, SessionId, SharedAction, Verdict,
 };
 
+use crate::skip_reason::SkipReason;
+
 /// A method call that succeeded: it is committed, durable, and visible on this node.
 #[derive(Debug)]
 pub struct Done<A> {
@@ -105,11 +107,15 @@ impl<R: fmt::Debug + fmt::Display> Clone for PerformError<R> {
 /// The result of performing a method of container `C`.
 pub type Performed<C> = Result<Done<<C as Container>::Action>, PerformError<<C as Container>::Rejection>>;
 
-/// The answer to a retry that came so late that the cluster may have forgotten the first try. The retry had no effect.
-pub(crate) struct Forgotten;
+/// An answer that [`PerformError`] cannot tell from others of its kind.
+pub(crate) enum NotRun {
+    /// The retry came so late that the cluster may have forgotten the first try. The retry was skipped, perhaps for a known reason.
+    Forgotten(Option<SkipReason>),
+    Skipped(SkipReason),
+}
 
-/// The answer delivered to a caller: the call's result, or `Forgotten` for a retry that came too late.
-pub(crate) type CallAnswer<C> = Result<Performed<C>, Forgotten>;
+/// The answer delivered to a caller.
+pub(crate) type CallAnswer<C> = Result<Performed<C>, NotRun>;
 
 /// Counts of the calls that were made on a node and answered, by outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -138,7 +144,8 @@ impl Answers {
     /// Counts an answer, and returns its label for tracing.
     pub(super) fn count<C: Container>(&mut self, answer: &CallAnswer<C>) -> &'static str {
         let (count, word) = match answer {
-            Err(Forgotten) => (&mut self.unknown, "forgotten"),
+            Err(NotRun::Forgotten(_)) => (&mut self.unknown, "forgotten"),
+            Err(NotRun::Skipped(_)) => (&mut self.never_proposed, "never_proposed"),
             Ok(Ok(done)) if done.action.is_some() => (&mut self.committed, "committed"),
             Ok(Ok(_)) => (&mut self.nothing, "nothing"),
             Ok(Err(PerformError::Rejected { .. })) => (&mut self.rejected, "rejected"),
@@ -171,7 +178,7 @@ pub(crate) fn answer<C: Container>(outcome: Outcome<C>, request_id: impl FnOnce(
         Outcome::Rejected { index, rejection } => Err(PerformError::Rejected { rejection, index }),
         Outcome::Failed { index, failure } => Err(PerformError::Failed { failure, index }),
         Outcome::Void => Err(PerformError::NeverProposed {
-            reason: "it was abandoned, or the leader could not take it, as in a held room: see `conflux status`".into(),
+            reason: "it was abandoned, or the leader could not take it: see `conflux status`".into(),
         }),
         Outcome::Conflict => Err(PerformError::Conflict { request_id: request_id() }),
     }

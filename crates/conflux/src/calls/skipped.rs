@@ -1,8 +1,6 @@
-//! Explains why the leader has skipped a call with a caller-chosen request id.
+//! Explains why the leader has skipped a call with a caller-chosen request id, if its own report has not arrived.
 //!
 //! The log records only that the call did not run, so the explanation lists every cause that is possible for the call.
-
-use conflux_core::{Container, Store};
 
 /// The facts about a skipped call that narrow down the causes.
 pub(super) struct SkippedCall {
@@ -13,25 +11,9 @@ pub(super) struct SkippedCall {
     pub(super) has_first_try: bool,
 }
 
-/// Returns the reason to refuse a method if an operator holds its room.
-pub(crate) type HeldRoom<'a, C> = &'a dyn Fn(&<C as Container>::Method) -> Option<String>;
-
-/// Returns a [`HeldRoom`] for the present holds of `store`, which it does not borrow.
-pub(crate) fn held_rooms<C: Container>(store: &Store<C>) -> impl Fn(&C::Method) -> Option<String> + use<C> {
-    let held = (!store.holds().all().is_empty()).then(|| (store.container().clone(), store.holds().clone()));
-    move |method| {
-        let (container, holds) = held.as_ref()?;
-        let room = container.rooms()?.room_of_method(method)?;
-        let id = holds.of_room(room)?.id();
-        Some(format!(
-            "an operator holds the room {room:?}, for a repair or a move (hold {id}). Perform the call again once it is released"
-        ))
-    }
-}
-
 impl SkippedCall {
     pub(super) fn reason(&self) -> String {
-        let mut causes = vec!["an operator holds a room that it reaches"];
+        let mut causes = vec!["an operator holds a room that it needs"];
         if self.may_wait {
             causes.push("its room is busy");
             causes.push("an earlier call of its page is not decided yet");

@@ -14,13 +14,15 @@ use tokio::time::Instant;
 use tracing::Span;
 
 use crate::calls::cluster_time::ClusterTime;
-use crate::calls::held::{HeldCalls, Turn};
+use crate::calls::held::{Group, HeldCalls, Turn};
 use crate::calls::outcome::{
-    Answers, CallAnswer, Forgotten, Numbers, PerformError, Performed, Prediction, answer, request_id,
+    Answers, CallAnswer, NotRun, Numbers, PerformError, Performed, Prediction, answer, request_id,
 };
-use crate::calls::skipped::{HeldRoom, SkippedCall, held_rooms};
+use crate::calls::pace::{Pace, Patience};
+use crate::calls::skipped::SkippedCall;
 use crate::calls::trace;
-use crate::message::{Calls, SentCall};
+use crate::message::{Calls, NamedCalls, SentCall};
+use crate::skip_reason::SkipReason;
 
 /// Maximum number of outcomes that are kept for `Node::outcome` because they arrived after the caller's deadline.
 const LATE_MAX: usize = 4096;
@@ -61,6 +63,16 @@ pub(super) struct Window<C: Container> {
     cursor: CallNumber,
     pub(super) late: BTreeMap<CallNumber, Outcome<C>>,
     pub(super) answers: Answers,
+    /// The speed of the calls that have a number.
+    pace: Pace,
+    /// The number of those calls that were to run when they were last judged. Later ones do not count against a new call, because
+    /// they may be a burst of quick calls.
+    backlog: usize,
+    /// Whether an estimate of a speed has changed since the waiting calls were last judged.
+    has_new_pace: bool,
+    judged_at: Option<Instant>,
+    /// The calls that the leader has yet to be asked to log as void, because they would not run in time.
+    pub(super) withdrawn: Vec<CallNumber>,
 }
 
 pub(super) struct PendingCall<C: Container> {
@@ -72,7 +84,9 @@ pub(super) struct PendingCall<C: Container> {
     pub(super) user: Option<Box<UserCall>>,
     pub(super) answer: Option<oneshot::Sender<CallAnswer<C>>>,
     pub(super) predict: Option<oneshot::Sender<Prediction<C>>>,
-    pub(super) deadline: Instant,
+    pub(super) patience: Patience,
+    /// Why the call is expected to be logged as void. Its caller then gets this reason, and the call is not sent again.
+    pub(super) skip: Option<Box<SkipReason>>,
     /// Whether the call was sent to a leader. After that, only the log determines whether it takes effect.
     pub(super) left: bool,
     /// The index at which a leader reports the call as committed, while this node's log is still behind.
@@ -104,8 +118,11 @@ impl<C: Container> PendingCall<C> {
 
     /// Answers the caller, unless it already has an answer.
     pub(super) fn answer_caller(&mut self, answers: &mut Answers, performed: Performed<C>) {
+        self.answer_with(answers, Ok(performed));
+    }
+
+    fn answer_with(&mut self, answers: &mut Answers, answer: CallAnswer<C>) {
         if let Some(sender) = self.answer.take() {
-            let answer = Ok(performed);
             trace::answered(self.span.take(), answers.count::<C>(&answer));
             send::<C>((sender, answer));
         }
@@ -130,6 +147,11 @@ impl<C: Container> Window<C> {
             cursor: CallNumber::FIRST,
             late: BTreeMap::new(),
             answers: Answers::default(),
+            pace: Pace::default(),
+            backlog: 0,
+            has_new_pace: false,
+            judged_at: None,
+            withdrawn: Vec::new(),
         }
     }
 
@@ -158,6 +180,69 @@ impl<C: Container> Window<C> {
 
     pub(super) fn call(&mut self, number: CallNumber) -> Option<&mut PendingCall<C>> {
         self.position(number).map(|at| &mut self.pending[at])
+    }
+
+    pub(super) fn for_each_named(&mut self, calls: &NamedCalls, mut visit: impl FnMut(&mut PendingCall<C>)) {
+        if calls.session != self.session {
+            return;
+        }
+        for number in &calls.numbers {
+            self.call(*number).map(&mut visit);
+        }
+    }
+
+    /// Returns how long a new call in `group` would wait for its decision, as far as a backlog shows that.
+    pub(super) fn wait_of_new(&self, group: Option<&Group>, patience: Patience) -> Duration {
+        let round = self.pace.time_for(self.pending.len().min(self.backlog), patience);
+        group.map_or(round, |group| self.held.wait_of_new(group, round, patience))
+    }
+
+    /// Judges the waiting calls again when one arrives, if no decision has come for some time, as while the leader serves other
+    /// nodes. Returns whether there is something to send.
+    pub(super) fn shed_if_stalled(&mut self, patience: Patience) -> bool {
+        let is_stalled = self.pace.stall(patience.begun) >= patience.period();
+        if !is_stalled || self.judged_at.is_some_and(|at| patience.begun < at + patience.period()) {
+            return false;
+        }
+        self.has_new_pace = true;
+        self.shed(patience.begun) | self.release()
+    }
+
+    /// Gives up the calls that will not be decided in time, if an estimate has changed. A burst may have been admitted before its
+    /// speed was known. Returns whether the leader must be notified.
+    pub(super) fn shed(&mut self, now: Instant) -> bool {
+        if self.pending.is_empty() {
+            self.pace.reset();
+        }
+        if !std::mem::take(&mut self.has_new_pace) {
+            return false;
+        }
+        self.judged_at = Some(now);
+        let stall = self.pace.stall(now);
+        // A call with a number may have reached the leader, so only the log can refuse it.
+        self.withdrawn.clear();
+        let mut kept = 0;
+        for (number, pending) in (self.first.0..).map(CallNumber).zip(&mut self.pending) {
+            let wait = self.pace.time_for(kept + 1, pending.patience);
+            if !wait.is_zero() && !pending.patience.keeps(wait + stall, now) {
+                pending.skip.get_or_insert_with(|| Box::new(SkipReason::Overloaded));
+            }
+            if pending.method.is_none() || pending.skip.as_deref() == Some(&SkipReason::Overloaded) {
+                self.withdrawn.push(number);
+            } else {
+                kept += 1;
+            }
+        }
+        self.backlog = kept;
+        self.held.retain(|held, place| {
+            let wait = place.wait(self.pace.time_for(kept, held.patience), held.patience);
+            let is_kept = wait.is_zero() || held.patience.keeps(wait + stall, now);
+            if !is_kept {
+                held.answer_with(&mut self.answers, Err(NotRun::Skipped(SkipReason::Overloaded)));
+            }
+            is_kept
+        });
+        !self.withdrawn.is_empty()
     }
 
     /// Finds a call by the numbers under which it was first queued, and returns it with its current number.
@@ -228,7 +313,7 @@ impl<C: Container> Window<C> {
         number: CallNumber,
         outcome: Outcome<C>,
         chosen_forgotten: Duration,
-        held_room: HeldRoom<'_, C>,
+        now: Instant,
     ) -> Option<PendingAnswer<C>> {
         if number != self.first {
             // A lower number was already answered from a snapshot. A higher one is impossible, because the log decides
@@ -240,11 +325,16 @@ impl<C: Container> Window<C> {
         self.first = number.next();
         self.cursor = self.cursor.max(self.first);
         let may_wait = pending.turn.is_some();
-        let held = if matches!(outcome, Outcome::Void) { pending.method.as_ref().and_then(held_room) } else { None };
+        let is_void = matches!(outcome, Outcome::Void);
+        let skip = if is_void { pending.skip.take().map(|skip| *skip) } else { None };
+        if !is_void {
+            self.has_new_pace |= self.pace.observe(pending.patience, now);
+        }
         if let Some(mut turn) = pending.turn.take() {
-            // A hold may last for good. Only a page's call waits for it, because the page's later calls must not pass it.
-            let has_ended = held.is_some() && turn.is_single();
-            let is_refused = matches!(outcome, Outcome::Void) && pending.method.is_some() && !has_ended;
+            if !is_void {
+                self.has_new_pace |= self.held.observe(&turn, pending.patience, now);
+            }
+            let is_refused = is_void && pending.method.is_some() && skip.is_none();
             // The leader's notice may be lost. Its only other reason to refuse a call without a chosen id is its disk,
             // which may recover before the deadline.
             turn.is_postponed |= is_refused && pending.chosen.is_none();
@@ -262,18 +352,17 @@ impl<C: Container> Window<C> {
             return None;
         };
         let call_answer = match (outcome, &pending.chosen) {
-            (outcome, _) if outcome.is_forgotten() && !self.is_reconciling => Err(Forgotten),
+            (outcome, _) if outcome.is_forgotten() && !self.is_reconciling => Err(NotRun::Forgotten(None)),
             // The caller is still waiting, so the void came from the leader and this try had no effect. The result of
             // any earlier try is known, unless the id may have been forgotten.
             (Outcome::Void, Some(_)) => match pending.first_try.as_deref() {
-                Some(time) if time.elapsed() < chosen_forgotten => Err(Forgotten),
+                Some(time) if time.elapsed() < chosen_forgotten => Err(NotRun::Forgotten(skip)),
                 first_try => {
                     let skipped = SkippedCall { may_wait, has_first_try: first_try.is_some() };
-                    let reason = held.unwrap_or_else(|| skipped.reason());
-                    Ok(Err(PerformError::NeverProposed { reason }))
+                    Err(NotRun::Skipped(skip.unwrap_or_else(|| SkipReason::Other(skipped.reason()))))
                 }
             },
-            (Outcome::Void, None) if let Some(reason) = held => Ok(Err(PerformError::NeverProposed { reason })),
+            (Outcome::Void, None) if let Some(skip) = skip => Err(NotRun::Skipped(skip)),
             (outcome, chosen) => Ok(answer(outcome, || request_id(&self.session, number, chosen.as_deref()))),
         };
         trace::answered(pending.span, self.answers.count::<C>(&call_answer));
@@ -302,7 +391,7 @@ impl<C: Container> Window<C> {
         while self.first < session.next() && !self.pending.is_empty() {
             // Unreachable: an outcome is dropped only after a later call from this node has acknowledged it.
             let Found::Decided(outcome) = session.find(self.first) else { break };
-            if let Some(answer) = self.resolve(self.first, outcome, sessions.chosen_forgotten(), &held_rooms(store)) {
+            if let Some(answer) = self.resolve(self.first, outcome, sessions.chosen_forgotten(), Instant::now()) {
                 send::<C>(answer);
             }
         }
@@ -316,7 +405,7 @@ impl<C: Container> Window<C> {
     /// of the session's outcomes, so every pending call qualifies. After a snapshot, only unsent calls qualify, and
     /// calls whose chosen id would still be remembered.
     ///
-    /// The other calls fail with `Unknown`. [`Forgotten`] would wrongly claim that this try had no effect.
+    /// The other calls fail with `Unknown`. [`NotRun::Forgotten`] would wrongly claim that this try had no effect.
     ///
     /// Moving a call changes its generated id. A caller that knows the old id would find it forgotten and might perform
     /// the call again, so such a call fails instead of moving.
@@ -333,6 +422,7 @@ impl<C: Container> Window<C> {
             } else if pending.method.is_some() {
                 // Abandoned calls are dropped, because the new session needs no void for them.
                 pending.left = false;
+                pending.skip = None;
                 let incarnation = self.session.incarnation;
                 let session = self.session.number;
                 pending.first_numbers.get_or_insert_with(|| Numbers { incarnation, session, number }.into());
@@ -344,6 +434,7 @@ impl<C: Container> Window<C> {
             }
         }
         self.late.clear();
+        self.withdrawn.clear();
         self.session.number += 1;
         self.opened = false;
         self.asked = None;
@@ -356,8 +447,9 @@ impl<C: Container> Window<C> {
         let mut earliest: Option<Instant> = None;
         let numbers = (self.first.0..).map(CallNumber);
         for (number, pending) in numbers.zip(&mut self.pending).filter(|(_, pending)| pending.answer.is_some()) {
-            if pending.deadline > now {
-                earliest = Some(earliest.map_or(pending.deadline, |earliest| earliest.min(pending.deadline)));
+            let deadline = pending.patience.deadline;
+            if deadline > now {
+                earliest = Some(earliest.map_or(deadline, |earliest| earliest.min(deadline)));
                 continue;
             }
             let request_id = || request_id(&self.session, number, pending.chosen.as_deref());
@@ -374,9 +466,10 @@ impl<C: Container> Window<C> {
             pending.predict = None;
             pending.answer_caller(&mut self.answers, Err(error));
         }
-        self.held.retain(|held| {
-            if held.deadline > now {
-                earliest = Some(earliest.map_or(held.deadline, |earliest| earliest.min(held.deadline)));
+        self.held.retain(|held, _| {
+            let deadline = held.patience.deadline;
+            if deadline > now {
+                earliest = Some(earliest.map_or(deadline, |earliest| earliest.min(deadline)));
                 return true;
             }
             let reason =
@@ -398,7 +491,7 @@ impl<C: Container> Window<C> {
             let request_id = pending.left.then(|| request_id(&self.session, number, pending.chosen.as_deref()));
             pending.answer_caller(&mut self.answers, Err(PerformError::Closed { request_id }));
         }
-        std::mem::take(&mut self.held).retain(|held| {
+        std::mem::take(&mut self.held).retain(|held, _| {
             held.answer_caller(&mut self.answers, Err(PerformError::Closed { request_id: None }));
             false
         });

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::base::process;
 use crate::base::responder_pool::ResponderPool;
 use crate::channel::Inbox;
-use crate::message::{Calls, Compared, DecidedCalls, Expect, Message, Postponed, Predicted, StateWanted};
+use crate::message::{Calls, Compared, DecidedCalls, Expect, HeldNotice, Message, NamedCalls, Predicted, StateWanted};
 use crate::node::cold_store;
 use crate::node::core::Core;
 use crate::node::keep::NoBackup;
@@ -123,8 +123,20 @@ impl Core {
                 }
             }
             kind::POSTPONED => {
-                if let Ok(Postponed { session, numbers }) = Postponed::decode(&arrival.body) {
-                    self.node.calls.postponed(&session, &numbers);
+                if let Ok(calls) = NamedCalls::decode(&arrival.body) {
+                    self.node.calls.postponed(&calls);
+                }
+            }
+            kind::HELD => {
+                if let Ok(notice) = HeldNotice::decode(&arrival.body) {
+                    self.node.calls.held(&notice);
+                }
+            }
+            kind::WITHDRAWN => {
+                if let Ok(calls) = NamedCalls::decode(&arrival.body)
+                    && calls.session.node == arrival.from
+                {
+                    self.mailbox.inbound.push_withdrawn(calls);
                 }
             }
             kind::PREDICTED => {

@@ -6,6 +6,7 @@ use conflux_core::{CallError, Failure, ViewError};
 use serde_json::{Value, json};
 
 use crate::api::json::JsonOutcome;
+use crate::skip_reason::SkipReason;
 
 pub(super) const CONFLICT: &str = "the page used one number for two calls";
 
@@ -143,8 +144,13 @@ pub(super) fn answer_of(number: u64, mut outcome: JsonOutcome, audience: Audienc
         },
         JsonOutcome::Conflict { .. } => json!({"outcome": "failed", "code": "conflict", "message": CONFLICT}),
         JsonOutcome::Forgotten => return answer(number, "unknown"),
-        JsonOutcome::NeverProposed(_)
-        | JsonOutcome::Unknown { .. }
+        JsonOutcome::NeverProposed(SkipReason::Other(_)) => json!({"outcome": "retry", "reason": "skipped"}),
+        JsonOutcome::NeverProposed(reason) => {
+            let mut fields = reason.fields();
+            fields["outcome"] = "retry".into();
+            fields
+        }
+        JsonOutcome::Unknown { .. }
         | JsonOutcome::NotVisible { .. }
         | JsonOutcome::Undecided { .. }
         | JsonOutcome::Closed { .. } => return answer(number, "retry"),

@@ -14,6 +14,7 @@ use crate::api::json::{JsonNode, JsonOutcome, JsonPerform};
 use crate::pages::account::Account;
 use crate::pages::answer::{explained, misplacement, refusal, with_rejection};
 use crate::pages::tab::Query;
+use crate::skip_reason::SkipReason;
 
 /// The name and the arguments of a method or a view, and who asks for it.
 pub struct SingleRequest {
@@ -38,6 +39,10 @@ pub enum SingleError {
     Conflict,
     /// The call has no effect, and another node may be able to serve it.
     Unavailable,
+    /// The call has no effect, because the hold with this id includes a room that it needs.
+    Held(String),
+    /// The call has no effect, because it could not have run before its deadline.
+    Overloaded,
     /// The call may still take effect.
     Unknown,
     /// The cluster no longer knows the outcome of the call with this request id.
@@ -100,6 +105,8 @@ impl SingleRequest {
                 SingleError::Conflict
             }
             JsonOutcome::Forgotten => SingleError::Forgotten,
+            JsonOutcome::NeverProposed(SkipReason::Held { hold, .. }) => SingleError::Held(hold),
+            JsonOutcome::NeverProposed(SkipReason::Overloaded) => SingleError::Overloaded,
             JsonOutcome::NeverProposed(_) | JsonOutcome::Closed { request_id: None } => SingleError::Unavailable,
             JsonOutcome::Unknown { .. }
             | JsonOutcome::NotVisible { .. }

@@ -22,7 +22,6 @@ use tokio::time::Instant;
 use crate::base::offload::Offload;
 use crate::base::process;
 use crate::calls::call_queue::CallQueue;
-use crate::calls::skipped::held_rooms;
 use crate::calls::trace;
 use crate::disk::history::ForgetHistoryError;
 use crate::message::{Checkpoint, Source};
@@ -447,10 +446,9 @@ impl<C: Container> Local<C> {
         self.published.publish_running(&store, is_upgraded);
         self.published.publish(StateInfo::of(&store), is_upgraded);
         let chosen_forgotten = store.sessions().chosen_forgotten();
-        let held_room = held_rooms(&store);
         drop(store);
         // Answer only after publishing, so that a caller sees its own change in the state.
-        self.calls.resolve(resolved, chosen_forgotten, &held_room);
+        self.calls.resolve(resolved, chosen_forgotten);
         self.published.applied.notify_one();
         // Dropping a large state is slow, and would delay the next batch.
         if let Some(state) = left
@@ -535,7 +533,7 @@ impl<C: Container> Local<C> {
             // Resolve the old session's calls first. The same run may decide its last calls and expire it, which
             // restarts the numbering.
             let resolved = std::mem::take(&mut run.resolved);
-            self.calls.resolve(resolved, store.sessions().chosen_forgotten(), &held_rooms(store));
+            self.calls.resolve(resolved, store.sessions().chosen_forgotten());
             self.calls.reconcile(store, false);
         }
         Ok(EntryResult::Applied)

@@ -41,6 +41,10 @@ pub(crate) const PREDICTED: Kind = Kind(35);
 pub(crate) const DECIDED: Kind = Kind(36);
 /// Names calls that the leader logs as void, and that their node must send again. Older conflux releases ignore it.
 pub(crate) const POSTPONED: Kind = Kind(37);
+/// Names calls that the leader logs as void, each with the hold that is the cause. Older conflux releases ignore it.
+pub(crate) const HELD: Kind = Kind(38);
+/// Asks the leader to log calls as void instead of running them. Older conflux releases ignore it.
+pub(crate) const WITHDRAWN: Kind = Kind(39);
 pub(crate) const PRESENCE: Kind = Kind(40);
 /// Asks a node for the whole list of its present users.
 pub(crate) const PRESENCE_WANTED: Kind = Kind(41);
@@ -98,6 +102,8 @@ pub(crate) fn name(kind: Kind) -> &'static str {
         PREDICTED => "predicted",
         DECIDED => "decided",
         POSTPONED => "postponed",
+        HELD => "held",
+        WITHDRAWN => "withdrawn",
         PRESENCE => "presence",
         PRESENCE_WANTED => "presence wanted",
         FILES => "files",

@@ -285,13 +285,20 @@ async fn a_held_call_that_expires_has_a_truthful_outcome() {
             // A held call with a chosen id may repeat one that has taken effect. One that expires between its turn and the next
             // batch ends like every call that has not left its node.
             JsonOutcome::NeverProposed(why) => {
-                assert!(!took_effect && (number % 2 == 0 || !why.contains("of its room")), "{number}: {why}");
+                assert!(
+                    !took_effect && (number % 2 == 0 || !why.to_string().contains("of its room")),
+                    "{number}: {why}"
+                );
             }
             JsonOutcome::Unknown { request_id } => assert!(number % 2 == 0 || *request_id == format!("id {number}")),
             other => panic!("{other:?}"),
         }
     }
-    let was_held = |outcome: &_| matches!(outcome, JsonOutcome::NeverProposed(why) if why.contains("of its room"));
+    let was_held = |outcome: &_| match outcome {
+        JsonOutcome::NeverProposed(conflux::SkipReason::Overloaded) => true,
+        JsonOutcome::NeverProposed(why) => why.to_string().contains("of its room"),
+        _ => false,
+    };
     assert!(outcomes.iter().any(was_held), "{outcomes:?}");
     close(&nodes).await;
 }

@@ -409,7 +409,12 @@ fn answer_of(mut outcome: JsonOutcome) -> String {
         JsonOutcome::Committed { .. } => result.map_or_else(|| "{}".into(), |result| value(&result.to_string())),
         JsonOutcome::Rejected { message, rejection, .. } => rejected(&message, rejection.get("data")),
         JsonOutcome::Failed(error) => failed(&error, Reason::of_logged(&error.message)),
-        JsonOutcome::NeverProposed(why) => failure("never_proposed", &format!("the call was not performed: {why}")),
+        JsonOutcome::NeverProposed(why) => {
+            let mut answer = why.fields();
+            answer["code"] = "never_proposed".into();
+            answer["message"] = format!("the call was not performed: {why}").into();
+            answer.to_string()
+        }
         JsonOutcome::Conflict { .. } => failure("conflict", "the request id was already used for a different call"),
         JsonOutcome::Forgotten => {
             failure("forgotten", "this request id was used before, and its outcome is no longer known")

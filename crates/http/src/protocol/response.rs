@@ -5,6 +5,7 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTIC
 use axum::http::{HeaderValue, Response, StatusCode};
 use axum::response::IntoResponse;
 use bytes::Bytes;
+use conflux::SkipReason;
 use conflux::room_access::NEEDS_ROOM;
 use conflux::timeline::TimelineError;
 use conflux::{CallError, JsonOutcome, JsonPrediction, JsonProposal, ReadError};
@@ -135,7 +136,14 @@ pub(crate) fn outcome(mut outcome: JsonOutcome) -> (&'static str, Response<Body>
             let refused = Refused::new(StatusCode::INTERNAL_SERVER_ERROR, "failed", failure.message);
             refused.with("at", failure.at)
         }
-        JsonOutcome::NeverProposed(reason) => Refused::new(StatusCode::SERVICE_UNAVAILABLE, "never_proposed", reason),
+        JsonOutcome::NeverProposed(reason) => {
+            let refused = Refused::new(StatusCode::SERVICE_UNAVAILABLE, "never_proposed", reason.to_string());
+            match reason {
+                SkipReason::Held { hold, .. } => refused.with("reason", "held").with("hold", hold),
+                SkipReason::Overloaded => refused.with("reason", "overloaded"),
+                _ => refused,
+            }
+        }
         JsonOutcome::Unknown { request_id } => unknown("no answer arrived before the deadline", request_id),
         JsonOutcome::Closed { request_id: Some(request_id) } => {
             unknown("the node was closed while the call was in flight", request_id)

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use axum::extract::Request;
 use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use conflux::SkipReason;
 use conflux::pages::single::{self, SingleError, SingleRequest};
 use conflux::{Caller, RoomName};
 use serde::Deserialize;
@@ -231,6 +232,18 @@ fn error_response(verb: Verb, error: SingleError) -> Response {
             "never_proposed",
             "the call was not performed: ask another node",
         ),
+        (SingleError::Held(hold), _) => {
+            let message = format!(
+                "an operator holds a room that the call needs (hold {hold}): perform it again once that is released"
+            );
+            Refused::new(StatusCode::SERVICE_UNAVAILABLE, "never_proposed", message)
+                .with("reason", "held")
+                .with("hold", hold)
+        }
+        (SingleError::Overloaded, _) => {
+            Refused::new(StatusCode::SERVICE_UNAVAILABLE, "never_proposed", SkipReason::Overloaded.to_string())
+                .with("reason", "overloaded")
+        }
         (SingleError::Conflict, _) => Refused::new(
             StatusCode::CONFLICT,
             "conflict",

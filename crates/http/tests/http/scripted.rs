@@ -57,7 +57,7 @@ fn outcome(name: &str) -> Option<JsonOutcome> {
             JsonOutcome::Rejected { index: Index(3), message: "no".into(), rejection: json!({"message": "no"}) }
         }
         "failed" => JsonOutcome::Failed(Failure { message: "x is not defined".into(), at: Some("a.js:1".into()) }),
-        "never_proposed" => JsonOutcome::NeverProposed("there was no leader".into()),
+        "never_proposed" => JsonOutcome::NeverProposed(conflux::SkipReason::Other("there was no leader".into())),
         "unknown" => JsonOutcome::Unknown { request_id },
         "not_visible" => JsonOutcome::NotVisible { request_id, index: Index(3) },
         "undecided" => JsonOutcome::Undecided { request_id },

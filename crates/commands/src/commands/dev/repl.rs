@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
+use conflux::SkipReason;
 use conflux::json::Principal;
 use conflux::json::{JsonNode, JsonOutcome, JsonPerform, JsonUsers, JsonViews};
 use conflux::status::Role;
@@ -345,10 +346,11 @@ fn view(
 /// waiting to form a cluster, when it is waiting to rejoin one.
 async fn reword_timeout(node: Arc<dyn JsonNode>, outcome: BoxFuture<'static, JsonOutcome>) -> JsonOutcome {
     match outcome.await {
-        JsonOutcome::NeverProposed(reason)
+        JsonOutcome::NeverProposed(SkipReason::Other(reason))
             if reason.starts_with("the deadline passed") && node.status().role == Role::Waiting =>
         {
-            JsonOutcome::NeverProposed(format!("the deadline passed while node {} waited {TO_REJOIN}", node.id()))
+            let reason = format!("the deadline passed while node {} waited {TO_REJOIN}", node.id());
+            JsonOutcome::NeverProposed(SkipReason::Other(reason))
         }
         outcome => outcome,
     }

@@ -101,7 +101,7 @@ fn outcome_value(key: &str, of: &str, mut outcome: JsonOutcome) -> Value {
             value
         }
         JsonOutcome::Failed(failure) => json!({key: of, "failed": failure.message, "at": failure.at}),
-        JsonOutcome::NeverProposed(why) => json!({key: of, "never_proposed": why}),
+        JsonOutcome::NeverProposed(why) => json!({key: of, "never_proposed": why.to_string()}),
         JsonOutcome::Unknown { request_id } => json!({key: of, "unknown": request_id}),
         JsonOutcome::NotVisible { request_id, index } => {
             json!({key: of, "index": index, "not_visible": request_id})
@@ -145,7 +145,11 @@ mod tests {
                 false,
             ),
             (JsonOutcome::Failed(failure), r#""failed":"x is not defined","at":"words.js:3""#, true),
-            (JsonOutcome::NeverProposed("no leader".into()), r#""never_proposed":"no leader""#, true),
+            (
+                JsonOutcome::NeverProposed(conflux::SkipReason::Other("no leader".into())),
+                r#""never_proposed":"no leader""#,
+                true,
+            ),
             (JsonOutcome::Unknown { request_id: request_id.clone() }, r#""unknown":"a/1/1/9""#, true),
             (JsonOutcome::NotVisible { request_id, index }, r#""index":7,"not_visible":"a/1/1/9""#, true),
             (JsonOutcome::Closed { request_id: None }, r#""error":"the node was closed before it could answer""#, true),

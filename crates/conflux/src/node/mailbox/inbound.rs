@@ -1,12 +1,12 @@
 //! The queue of calls from other nodes that wait for this leader to decide them.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use conflux_core::RosterChange;
+use conflux_core::{NodeName, RosterChange};
 use tokio::sync::Notify;
 
-use crate::message::{Calls, SentCall};
+use crate::message::{Calls, NamedCalls, SentCall};
 
 /// Maximum size of the queued calls. Further messages are dropped, and their senders resend them.
 const WAITING_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -26,6 +26,8 @@ struct InboundQueue {
     dropped: u64,
     /// Membership changes to write to the log. The requester checks whether they took effect, and retries.
     changes: Vec<RosterChange>,
+    /// The last list of withdrawn calls from each node. It must not wait behind those calls.
+    withdrawn: BTreeMap<NodeName, NamedCalls>,
 }
 
 impl Inbound {
@@ -58,6 +60,14 @@ impl Inbound {
         }
         drop(waiting);
         self.wake.notify_one();
+    }
+
+    pub(crate) fn push_withdrawn(&self, calls: NamedCalls) {
+        self.lock().withdrawn.insert(calls.session.node.clone(), calls);
+    }
+
+    pub(crate) fn take_withdrawn(&self) -> impl Iterator<Item = NamedCalls> + use<> {
+        std::mem::take(&mut self.lock().withdrawn).into_values()
     }
 
     pub(crate) fn has_any(&self) -> bool {

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use crate::calls::trace;
 use crate::member::Member;
+use crate::message::Message;
 use crate::node::propose::Proposer;
 use crate::wire::kind;
 
@@ -115,6 +116,9 @@ impl Proposer {
             let message = calls.encode();
             sent_bytes += message.len();
             self.node.post(&leader.name, kind::CALLS, message);
+        }
+        if let Some(withdrawn) = self.node.calls.take_withdrawn() {
+            self.node.post(&leader.name, kind::WITHDRAWN, withdrawn.encode());
         }
         sent_bytes
     }

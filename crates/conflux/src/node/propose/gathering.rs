@@ -7,7 +7,8 @@ use conflux_core::payload::decode_foreign;
 use conflux_core::{CallNumber, Container, Index, Request, SessionId, SessionKey};
 use tokio::time::Instant;
 
-use crate::message::{Calls, DecidedCalls, Message};
+use crate::calls::call_queue::AnyCalls;
+use crate::message::{Calls, DecidedCalls, Message, NamedCalls};
 use crate::node::propose::intake::{Selected, WAITING_MAX};
 use crate::node::propose::leadership::{BATCH_CALLS_MAX, QUICK_COMMIT};
 use crate::node::propose::serving::Serving;
@@ -67,6 +68,7 @@ impl<C: Container> Serving<'_, C> {
     pub(super) async fn gather(&mut self) -> Result<bool, Stop> {
         let waiting_max = self.waiting_max();
         self.gather_roster_changes();
+        self.gather_withdrawn();
         if self.are_remote_first {
             self.gather_remote(waiting_max).await?;
             self.gather_local(waiting_max).await?;
@@ -87,6 +89,20 @@ impl<C: Container> Serving<'_, C> {
         let has_delayed_calls = self.voided > 0 || intake.has_waited();
         let new_calls_max = if has_delayed_calls { BATCH_CALLS_MAX } else { self.leadership.batch_calls_max };
         (intake.requests.len() + new_calls_max).min(WAITING_MAX)
+    }
+
+    fn gather_withdrawn(&mut self) {
+        let own = self.leadership.calls.take_withdrawn();
+        for NamedCalls { session, numbers } in self.proposer.mailbox.inbound.take_withdrawn().chain(own) {
+            if let Some(key) = self.leadership.store().sessions().key(&session) {
+                self.term.intake.withdrawn.insert(key, BTreeSet::from_iter(numbers));
+            }
+        }
+        let fork = &self.leadership.fork;
+        let has_undecided = |key: &SessionKey, numbers: &mut BTreeSet<CallNumber>| {
+            fork.next(*key).zip(numbers.last()).is_some_and(|(next, last)| next <= *last)
+        };
+        self.term.intake.withdrawn.retain(has_undecided);
     }
 
     fn gather_roster_changes(&mut self) {

@@ -89,11 +89,13 @@ pub(super) struct Selected<C: Container> {
     pub(super) voided: usize,
     /// Those of them that their nodes are to send again.
     pub(super) postponed: BTreeMap<SessionKey, Vec<CallNumber>>,
+    /// Those of them that need a held room, by that room.
+    pub(super) held: BTreeMap<(SessionKey, RoomName), Vec<CallNumber>>,
 }
 
 impl<C: Container> Selected<C> {
     pub(super) fn of(requests: Vec<Request<C>>) -> Self {
-        Selected { requests, voided: 0, postponed: BTreeMap::new() }
+        Selected { requests, voided: 0, postponed: BTreeMap::new(), held: BTreeMap::new() }
     }
 }
 
@@ -116,6 +118,8 @@ pub(super) struct Intake<C: Container> {
     pub(super) first_tries: FirstTries,
     /// The calls whose callers want the leader's decision before the commit.
     pub(super) wanted: Vec<(SessionId, CallNumber)>,
+    /// The calls that their nodes have given up. They may not have arrived yet.
+    pub(super) withdrawn: BTreeMap<SessionKey, BTreeSet<CallNumber>>,
     /// Whether the last batch had no space for requests that could have run.
     pub(super) has_more: bool,
 }
@@ -128,6 +132,7 @@ impl<C: Container> Default for Intake<C> {
             user_calls: UserCalls::new(),
             first_tries: FirstTries::new(),
             wanted: Vec::new(),
+            withdrawn: BTreeMap::new(),
             has_more: false,
         }
     }
@@ -193,6 +198,12 @@ impl<C: Container> Intake<C> {
         self.user(request).and_then(|user| user.trial.as_ref()).map_or(&[], |trial| &trial.rooms)
     }
 
+    /// Returns a held room that a call is known to need.
+    fn held_room<'a>(&'a self, store: &Store<C>, request: &'a Request<C>) -> Option<&'a RoomName> {
+        let mut rooms = room_of(&**store.container(), request).into_iter().chain(self.reached(request));
+        rooms.find(|room| store.holds().contains(room))
+    }
+
     /// Gives each call that has just arrived the trial that `unpark` returns for it.
     pub(super) fn attach_trials(
         &mut self,
@@ -221,7 +232,7 @@ impl<C: Container> Intake<C> {
     ) -> Vec<Ask<'a>> {
         let container = &**store.container();
         let is_awake = |room| container.rooms().is_some_and(|rooms| rooms.contains(store.state(), room));
-        let is_held = |room: &RoomName| store.holds().contains(room);
+        let is_withdrawn = |(key, number): CallKey| self.withdrawn.get(&key).is_some_and(|it| it.contains(&number));
         let mut asks = Vec::with_capacity(self.requests.len());
         for (position, request) in self.requests.iter().enumerate() {
             let (method, chosen, user) = match request {
@@ -250,7 +261,8 @@ impl<C: Container> Intake<C> {
                 is_import: import_id.zip(chosen).is_some_and(|(id, chosen)| id == *chosen.id),
                 has_id: chosen.is_some(),
                 may_wait: user.is_some_and(UserCall::may_wait),
-                is_held: room_of(container, request).into_iter().chain(self.reached(request)).any(is_held),
+                is_held: self.held_room(store, request).is_some(),
+                is_withdrawn: key_of(request).is_some_and(is_withdrawn),
             });
         }
         asks
@@ -266,7 +278,13 @@ impl<C: Container> Intake<C> {
     /// Takes the requests that do not stay on the leader. `count` is called once for each call that a limit delays.
     ///
     /// A call that fails or waits elsewhere goes into the batch with a refusal, because its number must still be decided.
-    pub(super) fn select(&mut self, schedule: Schedule, now: Instant, mut count: impl FnMut(Delay)) -> Selected<C> {
+    pub(super) fn select(
+        &mut self,
+        store: &Store<C>,
+        schedule: Schedule,
+        now: Instant,
+        mut count: impl FnMut(Delay),
+    ) -> Selected<C> {
         assert_eq!(schedule.rulings.len(), self.requests.len(), "each request has one ruling");
         self.has_more = schedule.has_more;
         self.waits.resize(self.requests.len(), Wait { since: now, is_counted: false });
@@ -301,6 +319,8 @@ impl<C: Container> Intake<C> {
                     selected.voided += 1;
                     if place == WaitAt::Node {
                         selected.postponed.entry(session).or_default().push(number);
+                    } else if let Some(room) = self.held_room(store, &request) {
+                        selected.held.entry((session, room.clone())).or_default().push(number);
                     }
                     self.refuse((session, number), Refusal::Later);
                 }

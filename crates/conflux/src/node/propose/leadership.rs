@@ -26,9 +26,9 @@ use tokio::time::Instant;
 use crate::base::stopwatch::StallStopwatch;
 use crate::calls::call_queue::{AnyCalls, CallQueue};
 use crate::calls::trace;
-use crate::message::{Expect, Message, Postponed, Predicted};
+use crate::message::{Expect, HeldNotice, Message, NamedCalls, Predicted};
 use crate::node::handle::OWN_SESSION;
-use crate::node::mailbox::marks::Mark;
+use crate::node::mailbox::marks::{Mark, MarkTime};
 use crate::node::propose::Proposer;
 use crate::node::propose::meter::Unpaid;
 use crate::node::propose::plan::Now;
@@ -465,12 +465,24 @@ impl<'a, C: Container> Leadership<'a, C> {
     /// Notifies a session's node of the calls that it must send again. If that message is lost, their callers learn that
     /// the calls were not accepted.
     pub(super) fn notify_postponed(&self, key: SessionKey, numbers: Vec<CallNumber>) {
-        let Some(session) = self.store().sessions().get(key).map(conflux_core::Session::id) else { return };
-        if session.node == self.proposer.node.me().name {
-            self.calls.postponed(session, &numbers);
+        let Some(session) = self.store().sessions().get(key) else { return };
+        let calls = NamedCalls { session: session.id().clone(), numbers };
+        if calls.session.node == self.proposer.node.me().name {
+            self.calls.postponed(&calls);
         } else {
-            let message = Postponed { session: session.clone(), numbers };
-            self.proposer.node.post(&session.node, kind::POSTPONED, message.encode());
+            self.proposer.node.post(&calls.session.node, kind::POSTPONED, calls.encode());
+        }
+    }
+
+    /// Notifies a session's node of the calls that need the held `room`.
+    pub(super) fn notify_held(&self, key: SessionKey, numbers: Vec<CallNumber>, room: RoomName) {
+        let store = self.store();
+        let Some((session, hold)) = store.sessions().get(key).zip(store.holds().of_room(&room)) else { return };
+        let notice = HeldNotice { calls: NamedCalls { session: session.id().clone(), numbers }, room, hold: hold.id() };
+        if session.id().node == self.proposer.node.me().name {
+            self.calls.held(&notice);
+        } else {
+            self.proposer.node.post(&session.id().node, kind::HELD, notice.encode());
         }
     }
 

@@ -27,7 +27,7 @@ impl<C: Container> Term<C> {
         leadership: &mut Leadership<'_, C>,
         selected: Selected<C>,
     ) -> Result<bool, Stop> {
-        let Selected { mut requests, voided, postponed } = selected;
+        let Selected { mut requests, voided, postponed, held } = selected;
         let calls = requests.len();
         let last_calls = last_calls(&requests);
         // No node would resend a request without a number, so the leader must keep it across a discarded run.
@@ -98,6 +98,9 @@ impl<C: Container> Term<C> {
             // A node must learn of its postponed calls before it applies the batch, or it would report them as not accepted.
             for (session, numbers) in postponed {
                 leadership.notify_postponed(session, numbers);
+            }
+            for ((session, room), numbers) in held {
+                leadership.notify_held(session, numbers, room);
             }
             leadership.adapt_batch_size(calls - voided, decided.times.took);
             let has_ended_early = self.ask_for_undecided(leadership, &last_calls);

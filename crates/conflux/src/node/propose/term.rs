@@ -120,7 +120,8 @@ impl<C: Container> Term<C> {
 
         // Usually no limit is near, and the scheduler need not see the calls.
         let rooms_of_effects = self.intake.rooms_of_effects(container);
-        let are_plain = rooms_of_effects.is_empty() && store.holds().all().is_empty() && !self.intake.has_waited();
+        let may_skip_calls = !store.holds().all().is_empty() || !self.intake.withdrawn.is_empty();
+        let are_plain = rooms_of_effects.is_empty() && !may_skip_calls && !self.intake.has_waited();
         if waiting == 0 {
             return self.intake.select_all();
         }
@@ -145,7 +146,7 @@ impl<C: Container> Term<C> {
         self.has_reached |= !schedule.measured.is_empty();
         self.sleep.read_called(&schedule.reads, store, self.scheduler.rooms_mut(), leadership.now());
         let delays = &leadership.proposer.meters.delays;
-        self.intake.select(schedule, now, |delay| delays.record(&node.me().name, delay, now))
+        self.intake.select(store, schedule, now, |delay| delays.record(&node.me().name, delay, now))
     }
 
     /// Returns, for each waiting call, the other rooms that it needs and that are not in the state. The list is empty while no

@@ -32,6 +32,8 @@ pub(crate) struct Ask<'a> {
     pub(crate) may_wait: bool,
     /// Whether an operator holds its room, or another one that it is known to need.
     pub(crate) is_held: bool,
+    /// Whether its node has found that it would not be decided in time.
+    pub(crate) is_withdrawn: bool,
 }
 
 /// The room to which a call is addressed.

@@ -50,9 +50,10 @@ impl CallFinding {
     /// Returns whether the later calls of the session must wait behind the call `ask`, which has this finding.
     pub(super) fn blocks_session(&self, ask: &Ask<'_>) -> bool {
         match self {
-            // A call that waits for the disk or a hold blocks no other. Those may last, so that call returns to its
-            // caller even if it keeps an order.
-            CallFinding::Delayed(delay) => !ask.may_wait && !matches!(delay, Delay::Disk | Delay::Hold),
+            // These causes may last, so the call returns to its caller even if it keeps an order.
+            CallFinding::Delayed(delay) => {
+                !ask.may_wait && !matches!(delay, Delay::Disk | Delay::Hold | Delay::Overload)
+            }
             CallFinding::BeginsReads => true,
             _ => false,
         }
@@ -110,6 +111,10 @@ impl<'a> Examination<'_, 'a> {
     pub(super) fn examine(&mut self, ask: &Ask<'a>) -> CallFinding {
         if ask.is_held {
             return CallFinding::Delayed(Delay::Hold);
+        }
+        // A call that has had a trial must end with the random numbers of that trial.
+        if ask.is_withdrawn && ask.trial.is_none() {
+            return CallFinding::Delayed(Delay::Overload);
         }
         if let Some(finding) = self.examine_payer(ask) {
             return finding;

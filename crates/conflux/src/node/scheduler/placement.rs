@@ -151,8 +151,10 @@ fn where_to_wait(ask: &Ask<'_>, position: usize, delay: Delay, passers: Passers,
         Delay::Read if may_stay(passers.last_impatient) => WaitAt::Leader,
         Delay::Flush | Delay::Payer if may_stay(passers.last) => WaitAt::Leader,
         // These delays may last, so the caller decides whether to try again.
-        Delay::Disk | Delay::Hold => WaitAt::Caller,
+        Delay::Disk | Delay::Hold | Delay::Overload => WaitAt::Caller,
         Delay::Rejections if ask.has_id => WaitAt::Caller,
+        // Its node could not send it again without changing the order of its calls.
+        _ if !ask.may_wait => WaitAt::Leader,
         // A page that could drop a call after its trial would get a second draw of the random numbers.
         _ if ask.trial.is_some_and(|trial| trial.misses > 0) => WaitAt::Node,
         // The page's repeats count against its rate limit, whereas its node would repeat the call for free.

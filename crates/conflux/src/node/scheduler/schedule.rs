@@ -47,10 +47,11 @@ pub(crate) enum Delay {
     Disk,
     Size,
     Hold,
+    Overload,
 }
 
 impl Delay {
-    pub(crate) const ALL: [Delay; 8] = [
+    pub(crate) const ALL: [Delay; 9] = [
         Delay::Read,
         Delay::Turn,
         Delay::Payer,
@@ -59,6 +60,7 @@ impl Delay {
         Delay::Disk,
         Delay::Size,
         Delay::Hold,
+        Delay::Overload,
     ];
 
     /// Returns the label for the metrics.
@@ -72,6 +74,7 @@ impl Delay {
             Delay::Disk => "disk",
             Delay::Size => "size",
             Delay::Hold => "hold",
+            Delay::Overload => "overload",
         }
     }
 
@@ -88,6 +91,7 @@ impl Delay {
             Delay::Flush => "rooms go to sleep faster than the disk takes them: raise `--rooms-awake`",
             Delay::Disk => "the file of sleeping rooms cannot be read or written: see `conflux status`",
             Delay::Size => "their rooms are full or must be measured first",
+            Delay::Overload => "more arrive than the cluster can decide: `conflux status` lists the busiest rooms",
             Delay::Hold => "an operator or an import holds their rooms: see `conflux status`",
         }
     }

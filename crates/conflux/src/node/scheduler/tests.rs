@@ -51,6 +51,7 @@ fn ask(room: &RoomName, is_awake: bool, (address, user): (u64, u64), since: Inst
         page: None,
         is_import: false,
         is_held: false,
+        is_withdrawn: false,
         has_id: false,
         may_wait: true,
     }

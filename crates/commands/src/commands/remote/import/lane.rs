@@ -260,6 +260,12 @@ impl<'a> ImportLane<'a> {
                     self.was_sent = again;
                     return Err(LaneError::Permanent(answer["message"].as_str().unwrap_or_default().to_owned()));
                 }
+                if let Some(hold) = answer["hold"].as_str() {
+                    let why = format!(
+                        "an operator holds a room that a line needs (hold {hold}): run the command again once that is released"
+                    );
+                    return Err(LaneError::Permanent(why));
+                }
                 let number = answer["number"].as_u64().unwrap_or(0);
                 if awaited.remove(&number) && answer["outcome"] != "retry" {
                     self.answered.extend(self.open.remove(&number).map(|call| (call, answer)));
