@@ -93,6 +93,8 @@ fn routes() -> Vec<Route> {
         ("/rooms/hold", Need::ADMIN, post(repair::hold)),
         ("/rooms/holds", Need::READ, get(repair::holds)),
         ("/rooms/import", Need::ADMIN, post(repair::import)),
+        ("/pending", Need::READ, post(repair::pending)),
+        ("/pending/change", Need::ADMIN, post(repair::change_pending)),
         ("/tables", Need::READ, get(tables::describe)),
         ("/tables/export", Need::READ, get(tables::export)),
         ("/sql", Need::READ, post(tables::sql)),

@@ -18,6 +18,7 @@ const TIMER = '(timer)'
 const ATTEMPT = '(attempt)'
 const OUTCOME = '(outcome)'
 const RESCHEDULE = '(reschedule)'
+const REPEAT = '(repeat)'
 
 /** A timer whose mutation has failed runs again after a minute. The pause doubles with each failure, up to an hour. */
 const RETRY_MINUTES_MAX = 60
@@ -42,13 +43,24 @@ const ATTEMPTS_MAX = 1_000_000
 const RUN_OPTIONS = ['done', 'until', 'attempts', 'progress']
 
 /**
+ * Marks work that an import has put back after it may have run. The work that follows from it inherits the mark.
+ *
+ * @typedef {object} Repeat
+ * @property {number} ms how long that work may have gone on before the import
+ * @property {{ prefixes?: string[], rooms?: string[] }} scope the rooms that were put back
+ * @property {string[]} [unrun] the ids of the timers that this room still had before the import. They have not run
+ * @property {number} [from] the time at which the work began again
+ */
+
+/**
  * @typedef {object} Timer
  * @property {number} time
  * @property {number} turn orders the timers of one time
  * @property {string} mutation
  * @property {unknown[]} args
  * @property {number} [minutes] the length of the last pause, if the mutation has failed
- * @property {true} [isRepeat] an import has put the timer back after it may have run
+ * @property {number} [since] the time at which it was set. It is in the future if the time has been set back since then
+ * @property {Repeat} [repeat]
  */
 
 /**
@@ -60,6 +72,7 @@ const RUN_OPTIONS = ['done', 'until', 'attempts', 'progress']
  * @property {number} [until]
  * @property {number} [attempts]
  * @property {string} [progress]
+ * @property {Repeat} [repeat] only a `room` effect has it
  * @property {number} [attempt] the number of the last attempt that has begun. Only an effect with `attempts` or `progress` has it
  * @property {number} [steps] counts the calls of those attempts. Each accepted call therefore has an action, unlike a refused one
  */
@@ -76,11 +89,13 @@ const RUN_OPTIONS = ['done', 'until', 'attempts', 'progress']
 /**
  * A change to a schedule. A timer may have the id of an effect, so the leader's own calls end only one of the two. In their requests,
  * the id `null` stands for the earliest timer. `rejection` is the message with which the mutation has rejected, and `error` that of an
- * effect without `done`.
+ * effect without `done`. `repeat` is the mark of the work that the call belongs to. `retime` corrects the timers that were set under
+ * a wrong time.
  *
  * @typedef {{ id: string, timer: Omit<Timer, 'turn'> } | { id: string, effect: Effect } | { cancel: string }
  *   | { fired: string | null, rejection?: string } | { closed: string, rejection?: string, error?: unknown }
- *   | { postpone: string | null, failure: string } | { advanced: string, attempt: number }} Request
+ *   | { postpone: string | null, failure: string } | { advanced: string, attempt: number }
+ *   | { retime: 'move' | 'keep', ids: string[] } | { repeat: Repeat }} Request
  */
 
 /**
@@ -304,10 +319,10 @@ function setTimer(schedule, id, { time, ...rest }) {
 
 /** @param {Schedule} schedule @param {string} id @param {string} failure @param {number} now */
 function postponeTimer(schedule, id, failure, now) {
-  const { mutation, args, minutes: last, isRepeat } = schedule.timers[id]
+  const { mutation, args, minutes: last, repeat } = schedule.timers[id]
   const minutes = last === undefined ? 1 : min(2 * last, RETRY_MINUTES_MAX)
-  setTimer(schedule, id, { time: now + minutes * 60_000, mutation, args, minutes })
-  if (isRepeat) schedule.timers[id].isRepeat = true
+  setTimer(schedule, id, { time: now + minutes * 60_000, mutation, args, minutes, since: now })
+  if (repeat !== undefined) schedule.timers[id].repeat = { ...repeat }
   const pause = minutes === 1 ? 'a minute' : `${minutes} minutes`
   schedule.failures[id] =
     `the timer "${id}" has failed in the mutation ${mutation}, and is tried again after ${pause}: ${failure}`
@@ -322,6 +337,76 @@ function postponeTimer(schedule, id, failure, now) {
 function laterThan(fired, { id, timer }, now) {
   if (fired?.id !== id || timer.time > fired.time) return timer
   return { time: max(now, fired.time) + 1, mutation: timer.mutation, args: timer.args }
+}
+
+/**
+ * Corrects timers that were set under a time that is still in the future. A moved timer keeps its delay, which now begins again.
+ *
+ * @param {Schedule} schedule @param {{ retime: 'move' | 'keep', ids: string[] }} request @param {number} now
+ */
+function retimeTimers(schedule, { retime, ids }, now) {
+  for (const id of ids) {
+    if (!hasOwn(schedule.timers, id)) continue
+    const { time, since = 0, turn: _, ...rest } = schedule.timers[id]
+    // The timer has been set again since the operator's list.
+    if (since <= now || time < since) continue
+    if (retime === 'keep') schedule.timers[id].since = now
+    else setTimer(schedule, id, { ...rest, time: now + (time - since), since: now })
+  }
+}
+
+/** Returns whether an import has put a room back. @param {Repeat} repeat @param {string} room */
+function isPutBack({ scope: { prefixes = [], rooms = [] } }, room) {
+  return rooms.includes(room) || prefixes.some((prefix) => room.startsWith(prefix))
+}
+
+/** Returns a mark without the part that is about its own room. @param {Repeat} repeat @returns {Repeat} */
+function forOtherRoom(repeat) {
+  const { unrun: _, ...rest } = repeat
+  return rest
+}
+
+/**
+ * Returns the mark that the new timers and effects of a call inherit, or `undefined` if they are new work.
+ *
+ * @param {Request} first @param {number} now
+ * @returns {Repeat & { from: number } | undefined}
+ */
+function repeatOf(first, now) {
+  if (!('repeat' in first)) return undefined
+  const { ms, from = now } = first.repeat
+  return now <= from + ms ? { ...first.repeat, from } : undefined
+}
+
+/**
+ * Returns an effect that repeated work has started. It runs only if its target was put back, too.
+ *
+ * @param {Effect} effect @param {Repeat} repeat
+ * @returns {Effect}
+ */
+function repeatedEffect(effect, repeat) {
+  const call = /** @type {any} */ (effect.args)
+  if (effect.run === 'room' && isPutBack(repeat, call.room)) return { ...effect, repeat }
+  return { ...effect, until: UNTIL_OF_REPEAT }
+}
+
+/**
+ * Sets the timer of a request.
+ *
+ * @param {Schedule} schedule
+ * @param {{ id: string, timer: Omit<Timer, 'turn'> }} request
+ * @param {{ fired?: { id: string, time: number }, repeat?: Repeat & { from: number }, now: number }} call
+ */
+function setRequestedTimer(schedule, request, { fired, repeat, now }) {
+  const { id } = request
+  const timer = laterThan(fired, request, now)
+  // A call that sets the same timer again must still be able to change nothing.
+  const isKept = hasOwn(schedule.timers, id) && schedule.timers[id].time === timer.time
+  const since = isKept ? (schedule.timers[id].since ?? now) : now
+  setTimer(schedule, id, { ...timer, since })
+
+  const mayHaveRun = repeat !== undefined && timer.time <= repeat.from + repeat.ms && !repeat.unrun?.includes(id)
+  if (mayHaveRun) schedule.timers[id].repeat = repeat
 }
 
 /**
@@ -340,24 +425,21 @@ function applyRequests(draft, requests, now) {
   const first = requests[0]
   const firedId = 'fired' in first ? (first.fired ?? draft.order[0]) : undefined
   const fired = firedId === undefined ? undefined : { id: firedId, time: draft.timers[firedId]?.time }
-  const isRepeat = firedId !== undefined && draft.timers[firedId]?.isRepeat === true
+  const repeat = repeatOf(first, now)
   for (let i = 0; i < requests.length; i++) {
     const request = requests[i]
-    if ('timer' in request) {
-      setTimer(draft, request.id, laterThan(fired, request, now))
-      // The next step of a long job has probably run, too.
-      if (isRepeat && request.timer.time <= now) draft.timers[request.id].isRepeat = true
-    } else if ('postpone' in request)
+    if ('timer' in request) setRequestedTimer(draft, request, { fired, repeat, now })
+    else if ('postpone' in request)
       postponeTimer(draft, request.postpone ?? draft.order[0], request.failure, now)
+    else if ('retime' in request) retimeTimers(draft, request, now)
     else if ('effect' in request) {
       const { effect } = request
-      draft.effects[request.id] =
-        isRepeat && effect.run !== 'room' ? { ...effect, until: UNTIL_OF_REPEAT } : effect
+      draft.effects[request.id] = repeat === undefined ? effect : repeatedEffect(effect, repeat)
       draft.effectCount += 1
     } else if ('fired' in request) removeTimer(draft, firedId)
     else if ('closed' in request) removeEffect(draft, request.closed)
     else if ('advanced' in request) advanceEffect(draft.effects[request.advanced], request.attempt)
-    else {
+    else if ('cancel' in request) {
       removeTimer(draft, request.cancel)
       removeEffect(draft, request.cancel)
     }
@@ -373,15 +455,16 @@ function applyRequests(draft, requests, now) {
  * @param {Request} request
  * @returns {{ problem: string } | undefined}
  */
-function problemOf({ timers, order, effects }, request) {
+function problemOf(schedule, request) {
   if ('fired' in request && request.rejection !== undefined) {
+    const { timers, order } = schedule
     const id = request.fired ?? order[0]
     return {
       problem: `the timer "${id}" was removed, because its mutation ${timers[id].mutation} has rejected: ${request.rejection}`,
     }
   }
   if (!('closed' in request)) return undefined
-  const { run, done } = effects[request.closed]
+  const { run, done } = schedule.effects[request.closed]
   const effect = `the effect ${stringify(run.slice(0, 80).toWellFormed())}`
   if (request.rejection !== undefined)
     return {
@@ -394,12 +477,15 @@ function problemOf({ timers, order, effects }, request) {
 module.exports = {
   ATTEMPT,
   OUTCOME,
+  REPEAT,
   RESCHEDULE,
   SCHEDULE,
   TIMER,
   applyRequests,
   cancelRequest,
   effectRequest,
+  forOtherRoom,
+  isPutBack,
   pendingIn,
   problemOf,
   timerRequest,

@@ -45,6 +45,7 @@ const WATCHED_CALLS = 64
  * @property {Reach} reach
  * @property {any} [schedule] the timers and effects of the room
  * @property {import('../cjs/schedule').Request} [request] for a scheduled call: the change to the schedule that precedes its own
+ * @property {import('../cjs/schedule').Repeat} [repeat] set if the call repeats work from before an import
  * @property {boolean} [dropsResult] whether no caller gets the result, as for a queued mutation
  */
 

@@ -13,7 +13,7 @@ const { textOf } = require('./error')
 const { Rejected, unlessRejected } = require('./rejection')
 const { CALL, boundedCopy, keptCopy, namedCopy, withinGrowth } = require('./weight')
 
-const { ATTEMPT, OUTCOME, RESCHEDULE, SCHEDULE, TIMER, problemOf } = scheduling
+const { ATTEMPT, OUTCOME, REPEAT, RESCHEDULE, SCHEDULE, TIMER, problemOf } = scheduling
 
 /** @typedef {import('../cjs/patch').Change} Change */
 /** @typedef {import('../cjs/schedule').Request} Request */
@@ -326,7 +326,8 @@ function scheduledCall(schedule, name, [first, ...more], now) {
   if (schedule === undefined || id === undefined) return undefined
   if (!Object.hasOwn(name === TIMER ? schedule.timers : schedule.effects, id)) return undefined
   if (name === ATTEMPT) return attemptCall(id, schedule.effects[id], more[0], more[1])
-  const request = ending(name, id)
+  const { repeat } = (name === TIMER ? schedule.timers : schedule.effects)[id]
+  const request = { ...ending(name, id), ...(repeat && { repeat: structuredClone(repeat) }) }
   if (name === TIMER) {
     const { time, mutation, args } = schedule.timers[id]
     return first === null && time > now ? undefined : { mutation, args: structuredClone(args), request }
@@ -335,6 +336,19 @@ function scheduledCall(schedule, name, [first, ...more], now) {
   const [outcome] = more
   if (done === undefined) return { request: { closed: id, error: outcome.error } }
   return { mutation: done, args: [outcome, structuredClone(args)], request }
+}
+
+/**
+ * Returns the call that a call of `REPEAT` stands for, with its mark. Returns any other call unchanged.
+ *
+ * @template {{ name: string | null, args: any[], user: unknown }} Call
+ * @param {Call} call
+ * @returns {Call & { repeat?: import('../cjs/schedule').Repeat }}
+ */
+function withoutWrapper(call) {
+  if (call.name !== REPEAT || call.user !== null) return call
+  const [repeat, name, args] = call.args
+  return { ...call, name, args, repeat: scheduling.forOtherRoom(repeat) }
 }
 
 /**
@@ -383,4 +397,5 @@ module.exports = {
   withPatch,
   withSchedule,
   withoutSchedule,
+  withoutWrapper,
 }

@@ -3,7 +3,7 @@
 
 const { performance } = require('node:perf_hooks')
 const { LENGTH_MAX, MESSAGES } = require('../cjs/call-rules')
-const { OUTCOME, RESCHEDULE, TIMER } = require('../cjs/schedule')
+const { OUTCOME, RESCHEDULE, TIMER, forOtherRoom, isPutBack } = require('../cjs/schedule')
 const { Unfit, copies } = require('../cjs/values')
 const { agendaOf, hasEnded, unlessOpen } = require('./agenda')
 const { changeHashOf, patchBetween } = require('./changes')
@@ -12,7 +12,7 @@ const { withConsole } = require('./console')
 const { Broken, violationOf } = require('./container')
 const { NOTHING, REMOVAL, failed, isChange, isRefusal, lineOf, lineOfParts } = require('./decision')
 const { Kinds } = require('./kinds')
-const { isScheduled, replacementOf, scheduledCall, withoutSchedule } = require('./mutations')
+const { isScheduled, replacementOf, scheduledCall, withoutSchedule, withoutWrapper } = require('./mutations')
 const { WAY_FORWARD, warnOnce } = require('./options')
 const { atTime, withoutClock } = require('./other-world')
 const { positionOf } = require('./random')
@@ -331,7 +331,8 @@ class Replica {
       const args = calls[4 * nth + 3]
       const requester = requesters[nth] ?? null
       const reach = room === null ? withoutRooms : new Reach(edition, moment.state, room)
-      const call = { origin, room, name, args, user: typeof requester === 'string' ? null : requester, reach }
+      const user = typeof requester === 'string' ? null : requester
+      const call = withoutWrapper({ origin, room, name, args, user, reach })
       const [drawn, position] =
         kept[nth] === undefined ? [batch, nth] : [{ ...batch, seed: kept[nth][0] }, kept[nth][1]]
       const turn = { check, edition, index, batch, nth, drawn, position, whole: moment.state }
@@ -465,11 +466,15 @@ class Replica {
     if (isRefusal(own)) return { decision: own }
     /** @type {[Room, Change][]} */
     const parts = []
+    const repeat = call.repeat ?? this.#scheduledRepeat(turn, call)
     // The methods can extend the queue.
     for (const [at, queued] of call.reach.queue.entries()) {
+      // A room that the import has not put back has had its part of the work.
+      if (repeat !== undefined && !isPutBack(repeat, queued.room)) continue
+      const queuedCall = { ...call, ...queued, repeat: repeat && forOtherRoom(repeat), dropsResult: true }
       const decision =
         this.#withoutMethod(turn, queued) ??
-        this.#decided(turn, { ...call, ...queued, dropsResult: true }, positionOf(turn.position, at + 1))
+        this.#decided(turn, queuedCall, positionOf(turn.position, at + 1))
       if (decision.kind === 'failed')
         return {
           decision: { ...decision, message: `room ${JSON.stringify(queued.room)}: ${decision.message}` },
@@ -487,6 +492,14 @@ class Replica {
     const length = parts.reduce((sum, [, { json }]) => sum + json.length, 0)
     if (length <= LENGTH_MAX) return { decision: own, parts }
     return { decision: failed(`the methods of ${call.name} ${MESSAGES.longActions(length, LENGTH_MAX)}`) }
+  }
+
+  /** Returns the mark of the timer or the effect that a call is for, if it has one. @param {Turn} turn @param {Call} call */
+  #scheduledRepeat({ edition, whole, drawn }, call) {
+    if (!isScheduled(call)) return undefined
+    const schedule = edition.in(call.room).scheduleIn(stateIn(whole, call.room))
+    const request = scheduledCall(schedule, call.name, call.args, drawn.time)?.request
+    return request !== undefined && 'repeat' in request ? request.repeat : undefined
   }
 
   /**
@@ -540,6 +553,8 @@ class Replica {
       if (mutation !== undefined && !container.isMutation(mutation))
         return failed(MESSAGES.noMutation(mutation))
       call = { ...call, name: mutation ?? call.name, args, request, dropsResult: true }
+    } else if (call.repeat !== undefined && container.isMutation(call.name)) {
+      call = { ...call, request: { repeat: call.repeat } }
     }
     const judge = () => container.judge(state, call, index, batch, position)
     // In production, the host's clock is that of the call.

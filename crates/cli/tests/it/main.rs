@@ -31,3 +31,4 @@ mod slow;
 mod time;
 mod tls;
 mod users;
+mod wrong_timers;

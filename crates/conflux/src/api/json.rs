@@ -17,6 +17,7 @@ use futures_core::future::BoxFuture;
 use futures_core::stream::BoxStream;
 use serde_json::Value;
 
+use crate::api::pending::{PendingChange, PendingReport};
 use crate::api::upgrade::{NewEdition, UpgradeTrial};
 use crate::archive::backup::{Backup, BackupReader};
 use crate::archive::import::{ExportLines, ImportError, ImportOptions, ImportPlan};
@@ -432,7 +433,7 @@ pub trait JsonUsers: Send + Sync {
     fn changes(&self) -> BoxStream<'static, ()>;
 }
 
-/// The steps of an import of rooms, which `conflux import` takes in order.
+/// The repairs of an operator: holds, timers and effects, and the steps that `conflux import` takes in order.
 #[doc(hidden)]
 pub trait JsonRepairs: Send + Sync {
     /// Returns the cluster's present holds, the oldest first.
@@ -440,6 +441,12 @@ pub trait JsonRepairs: Send + Sync {
 
     /// Begins or ends a hold. Returns the holds of that scope from before the change.
     fn change_hold(&self, change: HoldChange) -> BoxFuture<'static, Result<Vec<RoomHold>, MemberError>>;
+
+    /// Returns one part of the list of timers and effects.
+    fn pending(&self, query: PendingQuery) -> BoxFuture<'static, Result<PendingPart, MemberError>>;
+
+    /// Cancels or corrects timers and effects.
+    fn change_pending(&self, change: PendingChange) -> BoxFuture<'static, Result<PendingReport, MemberError>>;
 
     /// Checks the lines of an export, and describes what putting them would change.
     fn plan_import(

@@ -8,6 +8,7 @@ pub(crate) mod json_node;
 mod json_users;
 mod json_views;
 pub(crate) mod node;
+pub(crate) mod pending;
 pub(crate) mod perform;
 pub mod regression;
 mod repair;

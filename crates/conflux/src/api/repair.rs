@@ -13,12 +13,14 @@ use tokio::time::{Instant, sleep};
 
 use crate::api::json::JsonRepairs;
 use crate::api::node::Node;
+use crate::api::pending::{PendingChange, PendingReport};
 use crate::archive::import::{
     ExportLines, ImportError, ImportOptions, ImportPlan, Importer, SoleRoom, TargetCluster, is_same_input, plan,
 };
 use crate::base::process;
 use crate::message::PutRooms;
 use crate::node::leader_requests::MemberError;
+use crate::replica::pending::{PendingPart, PendingQuery};
 
 /// A batch puts at most this many rooms, and takes no further one once it has the size of a piece. Other calls wait behind it.
 const BATCH_ROOMS: usize = 64;
@@ -48,7 +50,7 @@ impl<C: Container> Node<C> {
         Ok(!before.is_empty())
     }
 
-    async fn await_latest(&self) -> Result<(), MemberError> {
+    pub(super) async fn await_latest(&self) -> Result<(), MemberError> {
         let deadline = self.core().node.options.deadline;
         self.linearizable_index().await.map(drop).map_err(|error| MemberError::Deadline(deadline, error.to_string()))
     }
@@ -190,6 +192,16 @@ impl<C: Container> JsonRepairs for Node<C> {
     fn change_hold(&self, change: HoldChange) -> BoxFuture<'static, Result<Vec<RoomHold>, MemberError>> {
         let node = self.clone();
         async move { Node::change_hold(&node, change).await }.boxed()
+    }
+
+    fn pending(&self, query: PendingQuery) -> BoxFuture<'static, Result<PendingPart, MemberError>> {
+        let node = self.clone();
+        async move { Node::pending(&node, query).await }.boxed()
+    }
+
+    fn change_pending(&self, change: PendingChange) -> BoxFuture<'static, Result<PendingReport, MemberError>> {
+        let node = self.clone();
+        async move { Node::change_pending(&node, change).await }.boxed()
     }
 
     fn plan_import(

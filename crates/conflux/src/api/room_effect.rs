@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
+use conflux_core::mutation::REPEAT;
 use conflux_core::reason::Reason;
 use conflux_core::{CallSource, Container, Failure, RoomName, UserCall};
 use futures_util::FutureExt;
@@ -17,7 +18,7 @@ use crate::calls::held::Group;
 use crate::calls::outcome::PerformError;
 use crate::node::effect_call::{EffectCall, ROOM_EFFECT};
 use crate::node::effect_error::EffectError;
-use crate::replica::rooms::{method_in, too_many_rooms};
+use crate::replica::rooms::{leader_method, method_in, too_many_rooms};
 
 /// An effect has at most this many request ids at once. Its attempts repeat the last failure until one of them has expired.
 const IDS_MAX: usize = 16;
@@ -37,13 +38,15 @@ struct RoomCall {
     method: String,
     #[serde(default)]
     args: Vec<Value>,
+    /// The mark of a call that an import has put back.
+    repeat: Option<Value>,
 }
 
 /// Performs the call that the effect `room` describes, as an operator. `node` is `None` once the node was dropped.
 fn run<C: Container>(node: Option<Node<C>>, call: &EffectCall) -> BoxFuture<'static, Result<Value, EffectError>> {
     let start = || {
         let node = node.ok_or_else(|| EffectError::retry("the node is closed"))?;
-        let RoomCall { room, method, args } = call.arguments().map_err(EffectError::permanent)?;
+        let RoomCall { room, method, args, repeat } = call.arguments().map_err(EffectError::permanent)?;
         let room = RoomName::new(&room).map_err(EffectError::permanent)?;
         // The leader checks this, too, but that costs a batch.
         let rooms_max = node.core().node.options.settings.rooms_max();
@@ -53,7 +56,8 @@ fn run<C: Container>(node: Option<Node<C>>, call: &EffectCall) -> BoxFuture<'sta
             return Err(EffectError::permanent(too_many_rooms(rooms_max)));
         }
         let container = node.container();
-        let method = method_in(&*container, Some(&room), &method, args).map_err(|error| {
+        let repeat = repeat.map(|mark| vec![mark, method.as_str().into(), args.clone().into()]);
+        let mut method = method_in(&*container, Some(&room), &method, args).map_err(|error| {
             // A user may have chosen a room of the wrong kind, but only the code can name a method that no kind has.
             let names = container.methods();
             if names.is_empty() || names.contains(&method) {
@@ -62,6 +66,9 @@ fn run<C: Container>(node: Option<Node<C>>, call: &EffectCall) -> BoxFuture<'sta
                 stuck(&node, call.room(), error)
             }
         })?;
+        if let Some(arguments) = repeat {
+            method = leader_method(&*container, Some(&room), REPEAT, arguments).map_err(EffectError::permanent)?;
+        }
         let user = UserCall { source: CallSource::RoomEffect, ..UserCall::default() };
         let perform = node.perform(method).sender(Sender { user, turn: Some((Group::Room(room), None)) });
         Ok((perform.request_id(request_id(&node, call)).start(), node.downgrade()))

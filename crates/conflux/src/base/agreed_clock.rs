@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use crate::base::clock::WallClock;
 
 /// Clocks agree if they differ by at most this many milliseconds.
-const TOLERANCE_MS: i64 = 2000;
+pub(crate) const TOLERANCE_MS: i64 = 2000;
 
 /// An older answer does not count towards a majority.
 const ANSWER_AGE_MAX_MS: i64 = 3000;

@@ -1,4 +1,4 @@
-//! Compares the voters' clocks, reports those that differ, and sets the cluster's time back on request.
+//! Compares the voters' clocks, reports those that differ, and sets the cluster's time back once they are corrected.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use conflux_core::level::{REPAIR_LEVEL, needs_repair_level};
 use conflux_core::{Index, NodeName, Stamps};
-use futures_util::future::{BoxFuture, join};
+use futures_util::future::{BoxFuture, join4};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use serde::{Deserialize, Serialize};
@@ -15,12 +15,13 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use crate::base::agreed_clock::Deviation;
 use crate::base::clock::about;
 use crate::base::notice::Notice;
+use crate::base::process;
 use crate::calls::stalls::TICK;
 use crate::message::Message;
 use crate::node::handle::Handle;
 use crate::node::leader_requests::{LeaderReply, LeaderRequests, LeaderService, MemberError};
 use crate::node::mailbox::Mailbox;
-use crate::node::mailbox::marks::Mark;
+use crate::node::mailbox::marks::{Mark, MarkTime};
 use crate::replica::published::StateInfo;
 use crate::wire::{Arrival, Kind, kind};
 
@@ -29,6 +30,12 @@ const ROUND_TIME: Duration = Duration::from_secs(1);
 
 /// A condition is reported once this many consecutive rounds have seen it. One answer may have been delayed.
 const ROUNDS_BEFORE_REPORT: u32 = 4;
+
+/// The time goes back by itself once this many consecutive rounds have seen the corrected clocks.
+const ROUNDS_BEFORE_RESET: u32 = 3;
+
+/// After a search for wrong timers, the leader rests this many times as long as that took.
+const SCAN_RESTS: u32 = 10;
 
 /// The cluster's time counts as standing still if it is this far ahead of the agreed time.
 const AHEAD_MIN: Duration = Duration::from_secs(10);
@@ -54,13 +61,16 @@ pub(crate) struct Clocks {
     requests: Arc<LeaderRequests>,
     /// Set while a clock differs, or the cluster's time stands still.
     pub(crate) trouble: Notice,
+    /// Set while this leader knows of timers that were set under a wrong time.
+    pub(crate) timer_trouble: Notice,
     /// Set while this leader deletes nothing by age, or does so late.
     pub(crate) deletion_notice: Notice,
 }
 
 impl Clocks {
     pub(super) fn new(node: Arc<Handle>, mailbox: Arc<Mailbox>, requests: Arc<LeaderRequests>) -> Clocks {
-        Clocks { node, mailbox, requests, trouble: Notice::default(), deletion_notice: Notice::default() }
+        let [trouble, timer_trouble, deletion_notice] = Default::default();
+        Clocks { node, mailbox, requests, trouble, timer_trouble, deletion_notice }
     }
 
     /// The task that watches the voters' clocks, and this process for stalls.
@@ -85,7 +95,68 @@ impl Clocks {
                 self.deletion_notice.set(lasting(self.deletion_delay(), &mut rounds_with_delay));
             }
         };
-        join(ticks, rounds).await;
+        join4(ticks, rounds, self.undo_wrong_jumps(), self.watch_timers()).await;
+    }
+
+    /// Sets the time back as the leader, if the clocks have returned from a recent jump. Any other step back needs an operator,
+    /// because it could be a boot in 1970, which would revive expired invitations.
+    async fn undo_wrong_jumps(&self) {
+        let Handle { clock, engine, published, .. } = &*self.node;
+        let mut rounds = 0;
+        loop {
+            sleep(ROUND_TIME).await;
+            let ahead = self.ahead();
+            let is_wrong = ahead >= AHEAD_MIN && engine.leading().is_some() && clock.is_agreed() && {
+                let elapsed = published.clock().read(Instant::now());
+                published.time_jumps().explain(Stamps { time_ms: clock.now_ms(), elapsed })
+            };
+            rounds = if is_wrong { rounds + 1 } else { 0 };
+            if rounds >= ROUNDS_BEFORE_RESET && self.commit_reset().await {
+                let node = &*self.node.me().name;
+                let first = self.first_wrong_index().unwrap_or_default();
+                tracing::warn!(
+                    node,
+                    "the clocks were corrected, so the cluster's time was set back by {}. Any actions from {first} to {} have the \
+                     wrong time",
+                    about(ahead),
+                    published.index()
+                );
+            }
+        }
+    }
+
+    /// Reports the timers that were set under a wrong time, as the leader. It reads all rooms once after each reset, and then for as
+    /// long as it finds such timers.
+    async fn watch_timers(&self) {
+        let mut clean_since = Duration::ZERO;
+        loop {
+            sleep(ROUND_TIME).await;
+            let reset_at = self.node.published.time_jumps().reset_at();
+            if reset_at == clean_since || self.node.engine.leading().is_none() {
+                self.timer_trouble.set(None);
+                continue;
+            }
+            let replica = self.node.replica.clone();
+            let clock_ms = self.node.clock.now_ms();
+            let begun = Instant::now();
+            // The trouble `rooms` reports rooms that cannot be read.
+            if let Ok(Ok(count)) = process::off_task(move || replica.count_wrong_timers(clock_ms)).await {
+                self.timer_trouble.set((count > 0).then(|| wrong_timers(count)));
+                if count == 0 {
+                    clean_since = reset_at;
+                }
+            }
+            sleep(begun.elapsed() * SCAN_RESTS).await;
+        }
+    }
+
+    /// Commits a batch with the agreed time, as the leader. Returns whether that has succeeded.
+    async fn commit_reset(&self) -> bool {
+        let Some(term) = self.node.engine.leading() else { return false };
+        let mark = Mark { time: Some(MarkTime::Agreed), ..Mark::default() };
+        let patience = self.node.options.timing.election_timeout_max * 2;
+        self.node.published.news_now().level >= Some(REPAIR_LEVEL)
+            && self.mailbox.commit_mark(term, mark, patience).await
     }
 
     /// Asks the other voters for their clocks. Returns when all have answered, the time is up, or the answers `suffice`.
@@ -193,9 +264,16 @@ impl Clocks {
         })
     }
 
+    /// Returns the first index after the jump from which the clocks have returned.
+    fn first_wrong_index(&self) -> Option<Index> {
+        let jumps = self.node.published.time_jumps();
+        let jump = jumps.forward().iter().rfind(|jump| jump.expected.time_ms <= self.node.clock.now_ms());
+        jump.map(|jump| jump.index.next())
+    }
+
     /// Asks the leader to set the cluster's time back to the agreed time.
     pub(crate) async fn reset_time(&self) -> Result<TimeReset, MemberError> {
-        let Handle { options, published, clock, .. } = &*self.node;
+        let Handle { options, published, .. } = &*self.node;
         let before = published.news_now();
         let ahead = self.ahead();
         if ahead < AHEAD_MIN {
@@ -204,14 +282,17 @@ impl Clocks {
         if before.level < Some(REPAIR_LEVEL) {
             return Err(MemberError::Refused(needs_repair_level("setting the time back")));
         }
-        let jumps = published.time_jumps();
-        let jump = jumps.forward().iter().rfind(|jump| jump.expected.time_ms <= clock.now_ms());
-        let first_index = jump.map(|jump| jump.index.next());
+        let first_index = self.first_wrong_index();
         let answer_time = options.timing.election_timeout_max * 4;
         let deadline = Instant::now() + options.deadline;
         self.requests.ask(self, kind::RESET_TIME, Bytes::new(), deadline, options.deadline, answer_time).await?;
         Ok(TimeReset { ahead_ms: ahead.as_millis() as u64, first_index, last_index: published.index() })
     }
+}
+
+fn wrong_timers(count: usize) -> String {
+    let timers = if count == 1 { "1 timer was".into() } else { format!("{count} timers were") };
+    format!("{timers} set while the cluster's time was ahead, and may run late")
 }
 
 /// Returns `condition` once it has been present in enough consecutive `rounds`.
@@ -224,7 +305,9 @@ impl LeaderService for Clocks {
     fn answer<'a>(&'a self, _: Kind, _: &'a [u8]) -> BoxFuture<'a, LeaderReply> {
         async move {
             let not_done = || LeaderReply::NotLeading("the leader could not commit the time".into());
-            let Some(term) = self.node.engine.leading() else { return not_done() };
+            if self.node.engine.leading().is_none() {
+                return not_done();
+            }
             self.ask_voters(|| false).await;
             if !self.node.clock.is_agreed() {
                 return LeaderReply::Refused(
@@ -234,9 +317,7 @@ impl LeaderService for Clocks {
             if self.ahead() < AHEAD_MIN {
                 return LeaderReply::Done;
             }
-            let mark = Mark { resets_time: true, ..Mark::default() };
-            let patience = self.node.options.timing.election_timeout_max * 2;
-            if self.mailbox.commit_mark(term, mark, patience).await { LeaderReply::Done } else { not_done() }
+            if self.commit_reset().await { LeaderReply::Done } else { not_done() }
         }
         .boxed()
     }

@@ -24,6 +24,7 @@ impl Core {
         let notices = [
             self.health.obstacle(),
             self.clocks.trouble.get(),
+            self.clocks.timer_trouble.get(),
             self.clocks.deletion_notice.get(),
             self.proposer.waking_notice.get(),
             self.proposer.limit_notice.get(),
@@ -60,6 +61,7 @@ impl Core {
             (TroubleKind::Diverged, repaired),
             (TroubleKind::Disk, cold.as_ref().and_then(|cold| cold.failure.get())),
             (TroubleKind::Clock, self.clocks.trouble.get()),
+            (TroubleKind::WrongTimers, self.clocks.timer_trouble.get()),
             (TroubleKind::Tables, tables.problem()),
             (
                 TroubleKind::Rooms,
@@ -118,6 +120,7 @@ impl Core {
         let mut notices = vec![
             self.node.stopped.subscribe(),
             self.clocks.trouble.watch(),
+            self.clocks.timer_trouble.watch(),
             self.clocks.deletion_notice.watch(),
             self.upgrades.notice.watch(),
             self.proposer.waking_notice.watch(),

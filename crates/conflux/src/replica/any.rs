@@ -46,6 +46,9 @@ pub(crate) trait AnyReplica: Send + Sync {
     /// Does the slow part of putting a large room ahead of time. Blocks, but holds no lock.
     fn prepare_put(&self, room: &LargeRoom);
 
+    /// Counts the timers that were set at a later time than the present one. `clock_ms` is the agreed time. Blocks.
+    fn count_wrong_timers(&self, clock_ms: u64) -> Result<usize, RoomError>;
+
     fn settled_files(&self) -> SettledFiles;
 
     /// Returns the wall-clock time of an encoded batch.

@@ -28,6 +28,7 @@ use crate::message::{Checkpoint, Source};
 use crate::raft::{EntryResult, Ignored, IgnoredActions, Install, Proposal, Replica, Saved};
 use crate::replica::any::{AnyReplica, Frozen, SampleDigest};
 use crate::replica::fit;
+use crate::replica::pending::PendingWork;
 use crate::replica::published::{Published, StateInfo};
 use crate::replica::recent_calls::RecentCalls;
 use crate::replica::recorder::{Recorder, place_of};
@@ -695,6 +696,11 @@ impl<C: Container> AnyReplica for Local<C> {
         if let Some(rooms) = container.rooms() {
             rooms.prepare_put(room);
         }
+    }
+
+    fn count_wrong_timers(&self, clock_ms: u64) -> Result<usize, conflux_core::RoomError> {
+        let work = PendingWork::of(&self.store(), clock_ms);
+        work.count_wrong_timers()
     }
 
     fn settled_files(&self) -> SettledFiles {

@@ -7,6 +7,7 @@ pub(crate) mod elapsed;
 pub(crate) mod examination;
 pub(crate) mod fit;
 pub(crate) mod local;
+pub(crate) mod pending;
 pub(crate) mod published;
 pub(crate) mod recent_calls;
 pub(crate) mod recorder;

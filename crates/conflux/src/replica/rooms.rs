@@ -6,6 +6,20 @@ use conflux_core::room_access::{changed_rooms, only_moves};
 use conflux_core::{CallError, Container, Payload, PayloadError, RoomName};
 use serde_json::Value;
 
+/// Builds one of the [calls](conflux_core::mutation) that a container with mutations has besides its own methods.
+pub(crate) fn leader_method<C: Container>(
+    container: &C,
+    room: Option<&RoomName>,
+    name: &str,
+    arguments: Vec<Value>,
+) -> Result<C::Method, CallError> {
+    let method = C::Method::from_call(name, arguments)?;
+    Ok(match container.rooms().zip(room) {
+        Some((rooms, room)) => rooms.in_room(room, method),
+        None => method,
+    })
+}
+
 /// Builds a user's call that [`method_in`] has refused because its method is unknown or its room is missing. Returns
 /// `None` unless the container's type of methods can express it, and the leader is certain to fail it.
 pub(crate) fn invalid_method<C: Container>(

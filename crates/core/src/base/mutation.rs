@@ -43,6 +43,9 @@ pub const ATTEMPT: &str = "(attempt)";
 /// The call `(reschedule)(request)` changes only the schedule. It replaces a scheduled call that had no effect.
 pub const RESCHEDULE: &str = "(reschedule)";
 
+/// The call `(repeat)(mark, name, args)` runs a method for a `room` effect that an import has put back. `schedule.js` describes the mark.
+pub const REPEAT: &str = "(repeat)";
+
 /// The result of a call that has ended a timer or an effect with an error. The call has no caller, so the leader reports it.
 #[derive(Clone, Debug, serde::Deserialize)]
 pub struct ScheduleProblem {

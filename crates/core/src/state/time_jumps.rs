@@ -12,8 +12,10 @@ use crate::base::ids::Index;
 /// Deletion by age ignores a step forward for at most this long.
 pub const JUMP_DOUBT_MAX: Duration = Duration::from_secs(86_400);
 
-/// The smallest step that is recorded, and the number of steps that are kept.
-const JUMP_MS_MIN: u64 = 10_000;
+/// The smallest step that is recorded.
+pub const JUMP_MS_MIN: u64 = 10_000;
+
+/// The number of steps that are kept.
 const JUMPS_MAX: usize = 32;
 
 /// One step forward.
@@ -41,10 +43,21 @@ impl TimeJumps {
         &self.forward
     }
 
-    /// Returns the elapsed time at which an operator has last set the time back, or zero.
+    /// Returns the elapsed time at which the time was last set back, or zero.
     #[must_use]
     pub fn reset_at(&self) -> Duration {
         self.reset_at
+    }
+
+    /// Returns whether a step forward that is still doubted explains why the clocks are behind the cluster's time. `clocks` has their
+    /// time, and the present elapsed time.
+    #[must_use]
+    pub fn explain(&self, clocks: Stamps) -> bool {
+        self.forward.iter().any(|TimeJump { expected, .. }| {
+            let age = clocks.elapsed.saturating_sub(expected.elapsed);
+            let without_it_ms = expected.time_ms.saturating_add(age.as_millis() as u64);
+            age < JUMP_DOUBT_MAX && without_it_ms <= clocks.time_ms.saturating_add(JUMP_MS_MIN)
+        })
     }
 
     /// Takes in the stamps of two consecutive batches. `index` is the last one before the second batch.

@@ -1,4 +1,4 @@
-//! The steps of an import of rooms.
+//! Holds, timers and effects, and the steps of an import of rooms.
 
 use std::fs::File;
 use std::io::Read;
@@ -6,7 +6,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use conflux::Digest;
-use conflux::repair::{HoldChange, HoldStep, ImportOptions, ImportPlan};
+use conflux::repair::{
+    HoldChange, HoldStep, ImportOptions, ImportPlan, PendingChange, PendingPart, PendingQuery, PendingReport,
+};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -20,6 +22,9 @@ use crate::protocol::repair::{HoldReport, HoldRequest, ImportHead, ListedHold};
 
 /// A node may take this long for a whole file.
 const IMPORT_TIME: Duration = Duration::from_secs(6 * 3600);
+
+/// A node may take this long for the timers of some thousand rooms, which it may have to load.
+const PENDING_TIME: Duration = Duration::from_secs(600);
 
 /// A node may take this long for a hold.
 const HOLD_TIME: Duration = Duration::from_secs(60);
@@ -40,6 +45,18 @@ impl Client {
         let body = json!(HoldRequest { scope: change.scope.clone(), release, unless_written, import });
         let ask = |address: &Address, turn| self.post(address, "/rooms/hold", &body, turn);
         self.in_turn_until(Need::Leader, ask, HOLD_TIME, read_good, may_be_asked_again)
+    }
+
+    /// Returns one part of the list of timers and effects.
+    pub fn pending(&self, query: &PendingQuery) -> Result<PendingPart, ClientError> {
+        let ask = |address: &Address, turn| self.post(address, "/pending", &json!(query), turn);
+        self.in_turn_until(Need::Leader, ask, PENDING_TIME, read_good, may_be_asked_again)
+    }
+
+    /// Cancels or corrects timers and effects.
+    pub fn change_pending(&self, change: &PendingChange) -> Result<PendingReport, ClientError> {
+        let ask = |address: &Address, turn| self.post(address, "/pending/change", &json!(change), turn);
+        self.in_turn_until(Need::Leader, ask, PENDING_TIME, read_good, may_be_asked_again)
     }
 
     /// Checks the export in `file`, and returns what it would change.

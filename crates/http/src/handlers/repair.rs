@@ -1,4 +1,4 @@
-//! Handlers that hold rooms, and import those of an export.
+//! Handlers that hold rooms, list and change their timers and effects, and import those of an export.
 
 use std::io::{self, BufRead, BufReader, Read};
 use std::sync::Arc;
@@ -36,6 +36,28 @@ pub(crate) async fn holds(State(app): State<Arc<AppState>>) -> Result<Response<B
         Ok(holds) => {
             Ok(response::value(StatusCode::OK, &json!(Vec::from_iter(holds.into_iter().map(ListedHold::from)))))
         }
+        Err(error) => not_changed(&error),
+    }
+}
+
+/// `POST /pending`: lists timers and effects.
+pub(crate) async fn pending(State(app): State<Arc<AppState>>, request: Request) -> Result<Response<Body>, Refused> {
+    let form = "the optional fields `prefix`, `room`, `after`, `mutation`, `since_ms`, `until_ms` and `wrong_time`";
+    let query = body::read(request, &app.options.limits, form).await?;
+    match repairs(&app)?.pending(query).await {
+        Ok(part) => Ok(response::value(StatusCode::OK, &json!(part))),
+        Err(error) => not_changed(&error),
+    }
+}
+
+/// `POST /pending/change`: cancels or corrects timers and effects.
+pub(crate) async fn change_pending(
+    State(app): State<Arc<AppState>>,
+    request: Request,
+) -> Result<Response<Body>, Refused> {
+    let change = body::read(request, &app.options.limits, "one of the fields `cancel`, `move` and `keep`").await?;
+    match repairs(&app)?.change_pending(change).await {
+        Ok(report) => Ok(response::value(StatusCode::OK, &json!(report))),
         Err(error) => not_changed(&error),
     }
 }

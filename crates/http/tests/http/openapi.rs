@@ -334,6 +334,8 @@ async fn responses_match_the_documented_set_exactly() {
         let server = Server::start(Scripted { no_upgrade, ..Scripted::default() }, open_options()).await;
         walk.ask(&server, "post /editions", "/editions", &headers, "{}").await;
         walk.ask(&server, "post /base", "/base", &headers, "{}").await;
+        walk.ask(&server, "post /pending", "/pending", &headers, "{}").await;
+        walk.ask(&server, "post /pending/change", "/pending/change", &headers, r#"{"move":{}}"#).await;
         walk.ask(&server, "get /rooms/holds", "/rooms/holds", &headers, "").await;
         walk.ask(&server, "post /rooms/hold", "/rooms/hold", &headers, r#"{"scope":{"prefixes":["a"]}}"#).await;
         let source =

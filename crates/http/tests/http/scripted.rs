@@ -2,7 +2,10 @@
 //! on a real node.
 
 use conflux::incident::RecordError;
-use conflux::repair::{ExportLines, HoldChange, ImportError, ImportOptions, ImportPlan, JsonRepairs, RoomHold};
+use conflux::repair::{
+    ExportLines, HoldChange, ImportError, ImportOptions, ImportPlan, JsonRepairs, PendingChange, PendingPart,
+    PendingQuery, PendingReport, RoomHold,
+};
 use conflux::{
     Backup, CallError, ClusterTime, CompactError, Compacted, Digest, Edition, Failure, Incarnation, Incident, Index,
     JsonChange, JsonNews, JsonNode, JsonOutcome, JsonPerform, JsonPrediction, JsonProposal, MemberError, MemberStatus,
@@ -113,6 +116,14 @@ impl JsonRepairs for Scripted {
 
     fn change_hold(&self, _: HoldChange) -> BoxFuture<'static, Result<Vec<RoomHold>, MemberError>> {
         self.leaders_answer(Vec::new())
+    }
+
+    fn pending(&self, _: PendingQuery) -> BoxFuture<'static, Result<PendingPart, MemberError>> {
+        self.leaders_answer(PendingPart::default())
+    }
+
+    fn change_pending(&self, _: PendingChange) -> BoxFuture<'static, Result<PendingReport, MemberError>> {
+        self.leaders_answer(PendingReport::default())
     }
 
     fn plan_import(&self, _: ImportOptions, _: ExportLines) -> BoxFuture<'static, Result<ImportPlan, ImportError>> {

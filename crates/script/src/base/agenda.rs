@@ -82,10 +82,14 @@ impl<'a> EffectReader<'a> {
             let takes_parts = text("progress").is_some();
             AttemptCount { last, max: number("attempts"), takes_parts, method: Arc::new(method) }
         });
+        let arguments = match (field("repeat"), field("args").strip_prefix('{')) {
+            (mark, Some(call)) if mark != "null" && method == OUTCOME => format!(r#"{{"repeat":{mark},{call}"#),
+            _ => field("args").to_owned(),
+        };
         self.effects.push(Effect {
             id: id.clone(),
             kind,
-            arguments: field("args").to_owned(),
+            arguments,
             until: until.map(|ms| Duration::try_from_secs_f64(ms.max(0.0) / 1_000.0).unwrap_or(Duration::MAX)),
             method: Box::new(move |outcome| recording(&method, &id, outcome).with_room(room.as_ref())),
             count,

@@ -58,6 +58,8 @@ pub(crate) struct BatchRunner<'js, 'a> {
     reaching: &'a Reaching,
     /// Whether the leader is to learn of the rooms that calls reach.
     reports_rooms: bool,
+    /// Set while the running call repeats work from before an import.
+    repeat: Option<schedule::Repeat>,
     seal_text: Function<'js>,
     /// The state after the calls and actions so far. While a reducer or `migrate` runs in a room, it is that room's.
     pub(crate) state: Tree,
@@ -102,6 +104,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
             randomness: parts.randomness,
             reaching: parts.reaching,
             reports_rooms,
+            repeat: None,
             drafts: parts.drafts,
             is_limited,
             may_refuse: is_limited,
@@ -190,9 +193,11 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         }
         self.reaching.begin(Reacher::Call(self.reports_rooms.then_some(nth)), &self.state, room);
         let position = PartPosition { nth, part: 0 };
+        let repeated;
+        (repeated, self.repeat) = schedule::repeated_call(&call.method).unzip();
         let (own, written) = match self.script.has_mutations && schedule::is_scheduled(&call.method) {
             true => self.run_scheduled(call, position, place, length_max)?,
-            false => self.run_method(call, &call.method, position, place, length_max)?,
+            false => self.run_method(call, repeated.as_ref().unwrap_or(&call.method), position, place, length_max)?,
         };
         let decided = self.run_queued(call, own, written, nth, place, length_max)?;
         self.reaching.end(&self.ctx, self.drafts)?;
@@ -214,6 +219,9 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         let mut methods = 0;
         while let (Decision::Action(_) | Decision::Nothing, Some(method)) = (&own, self.reaching.next_call()) {
             methods += 1;
+            if self.repeat.as_ref().zip(method.room()).is_some_and(|(repeat, room)| !repeat.scope.contains(room)) {
+                continue;
+            }
             self.select(self.script.kind(method.room()))?;
             match self.run_method(call, &method, PartPosition { nth, part: methods }, place, length_max)? {
                 (Decision::Action(action), length) => {

@@ -4,11 +4,11 @@ use std::cmp::Ordering;
 
 use conflux_core::bugs::{self, Bug};
 use conflux_core::tables::Entries;
-use conflux_core::{Decision, Failure, Payload, Reject, RoomName, Wake};
+use conflux_core::{Decision, Failure, Payload, Reject, RoomName, RoomScope, Wake, plain_json};
 use serde_json::{Value, json};
 
 use crate::base::call::{Action, Method};
-use crate::base::mutation::{ATTEMPT, OUTCOME, RESCHEDULE, TIMER};
+use crate::base::mutation::{ATTEMPT, OUTCOME, REPEAT, RESCHEDULE, TIMER};
 use crate::base::rules::MESSAGE_MAX;
 use crate::runtime::exports::Script;
 use crate::tree::{self, Tree};
@@ -21,6 +21,41 @@ pub(super) struct ScheduledCall {
     pub(super) request: String,
     /// Whether the call runs whichever timer follows those that the batch has run.
     pub(super) is_follower: bool,
+    pub(super) repeat: Option<Repeat>,
+}
+
+/// The mark of a call that repeats work from before an import.
+pub(super) struct Repeat {
+    mark: Value,
+    /// The rooms that the import has put back. All others have had their part of the work.
+    pub(super) scope: RoomScope,
+}
+
+impl Repeat {
+    fn of(mark: &Tree) -> Option<Repeat> {
+        let mark = mark.to_value();
+        let scope = plain_json::from_value(mark.get("scope")?.clone()).ok()?;
+        Some(Repeat { mark, scope })
+    }
+
+    /// Returns the JSON of the request with which the call's mutations in other rooms begin.
+    pub(super) fn request(&self) -> String {
+        let mut mark = self.mark.clone();
+        if let Some(fields) = mark.as_object_mut() {
+            fields.shift_remove("unrun");
+        }
+        json!({"repeat": mark}).to_string()
+    }
+}
+
+/// Returns the method that a call of [`REPEAT`] runs, and its mark. Returns `None` for any other call.
+pub(super) fn repeated_call(call: &Method) -> Option<(Method, Repeat)> {
+    if call.name() != REPEAT || call.requester().caller().is_some() {
+        return None;
+    }
+    let arguments = tree::read(call.arguments()).ok()?;
+    let method = Method::of_text(arguments.item(1)?.as_str()?, &text(arguments.item(2)?), call.room().cloned());
+    Some((method, Repeat::of(arguments.item(0)?)?))
 }
 
 impl Script {
@@ -48,6 +83,9 @@ impl Script {
 
     /// Returns the name of the method or mutation that a call runs in `state`, which has all rooms.
     pub(super) fn name_of_call(&self, state: &Tree, call: &Method) -> String {
+        if let Some((repeated, _)) = repeated_call(call) {
+            return repeated.name().into();
+        }
         let own = self.state_of(state, call.room());
         let scheduled = if is_scheduled(call) { self.scheduled_call(own, call, |_| true) } else { None };
         scheduled.and_then(|scheduled| scheduled.mutation).as_ref().unwrap_or(call).name().into()
@@ -64,7 +102,7 @@ impl Script {
         let arguments = tree::read(call.arguments()).ok()?;
         let first = arguments.item(0)?;
         if call.name() == RESCHEDULE {
-            return Some(ScheduledCall { mutation: None, request: text(first), is_follower: false });
+            return Some(ScheduledCall { mutation: None, request: text(first), is_follower: false, repeat: None });
         }
         let is_follower = matches!(first, Tree::Null);
         let id = if is_follower { self.scheduled(own, "order")?.item(0)? } else { first }.as_str()?;
@@ -85,7 +123,7 @@ impl Script {
             let arguments = Tree::list([tree::read(&progress).ok()?, effect.field("args")?.clone()]);
             let mutation = effect.field("progress").and_then(|progress| method(progress, &arguments));
             let request = json!({"advanced": id, "attempt": attempt}).to_string();
-            return Some(ScheduledCall { mutation, request, is_follower });
+            return Some(ScheduledCall { mutation, request, is_follower, repeat: None });
         }
         let mut request = ending(call, id.into());
         let mutation = if call.name() == TIMER {
@@ -103,7 +141,12 @@ impl Script {
             let arguments = Tree::list([outcome.clone(), effect.field("args")?.clone()]);
             effect.field("done").and_then(|done| method(done, &arguments))
         };
-        Some(ScheduledCall { mutation, request: request.to_string(), is_follower })
+        let entry = self.scheduled(own, if call.name() == TIMER { "timers" } else { "effects" })?.field(id)?;
+        let repeat = entry.field("repeat").and_then(Repeat::of);
+        if let Some(repeat) = &repeat {
+            request["repeat"] = repeat.mark.clone();
+        }
+        Some(ScheduledCall { mutation, request: request.to_string(), is_follower, repeat })
     }
 }
 
@@ -128,7 +171,7 @@ pub(super) fn is_scheduled(call: &Method) -> bool {
 /// A rejection removes the timer, or closes the effect. A failure postpones the timer. An effect whose mutation fails stays open,
 /// and the leader reports it as stuck.
 pub(super) fn replacement(call: &Method, decision: &Decision<Action, Reject>) -> Option<Method> {
-    let id = || conflux_core::plain_json::from_str::<Vec<Value>>(call.arguments()).ok()?.into_iter().next();
+    let id = || plain_json::from_str::<Vec<Value>>(call.arguments()).ok()?.into_iter().next();
     match (call.name(), decision) {
         (_, Decision::Action(_) | Decision::Nothing) => None,
         _ if !is_scheduled(call) => None,

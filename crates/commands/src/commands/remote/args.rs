@@ -9,6 +9,7 @@ use super::freshness::Freshness;
 use super::history::DiffOptions;
 use super::import::ImportOptions;
 use super::log::LogOptions;
+use super::pending::PendingOptions;
 use super::perform::PerformArguments;
 use super::sql::SqlOptions;
 use crate::args::keep::{ReadOptions, past_time};
@@ -196,6 +197,18 @@ A long list is read in parts, so it may miss rooms that are created meanwhile.
         #[command(flatten)]
         at: At,
     },
+    /// List the timers and open effects of all rooms, cancel one, or correct timers after a wrong clock
+    #[command(after_help = format!("\
+Examples:
+  conflux pending --mutation remind --until 2d
+  conflux pending --room acme/1 --cancel reminder
+  conflux pending --wrong-time
+  conflux pending --move
+
+The list has the open effects first, and then the timers by their time. A cancelled effect ends with an error, which its `done` gets.
+{AT_HELP}
+{STATUS_HELP}"))]
+    Pending(PendingOptions),
     /// Show the nodes' status, and compare their states
     #[command(after_help = format!("\
 Examples:

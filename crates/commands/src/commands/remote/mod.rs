@@ -10,6 +10,7 @@ mod holds;
 pub(crate) mod import;
 mod log;
 mod member;
+mod pending;
 mod perform;
 mod progress;
 mod sql;
@@ -123,6 +124,7 @@ fn ask(name: &str, command: RemoteCommand) -> Result<Exit, RemoteError> {
             let prefix = kind.as_ref().or(prefixes.first()).map_or("", String::as_str);
             freshness.read(at.client()?, |client| rooms(client, prefix, kind.is_some()))
         }
+        RemoteCommand::Pending(options) => options.run(),
         RemoteCommand::Status { json, watch, at } => status::run(&at.client()?, json, watch),
         RemoteCommand::Member { command } => member::run(command),
         RemoteCommand::Leader { command: LeaderCommand::Transfer { to, at } } => {
@@ -296,7 +298,7 @@ fn reset_time(client: &Client) -> Result<Exit, RemoteError> {
         None => format!("the actions up to {last_index} may have"),
     };
     print_answer(&format!(
-        "{indexes} the wrong time. The timers that they have set keep their dates: see `conflux log`"
+        "{indexes} the wrong time. List the timers that they have set with `conflux pending --wrong-time`"
     ))
 }
 

@@ -259,15 +259,15 @@ impl<C: Container> Importer<C> {
             return Ok(None);
         }
         let source = &self.options.source;
-        let now_ms = self.target.now.elapsed.as_millis();
+        let elapsed_ms = self.target.now.elapsed.as_millis();
         let rule = if self.options.release_effects {
-            let shift_ms = now_ms as i128 - i128::from(source.elapsed_ms);
+            let shift_ms = elapsed_ms as i128 - i128::from(source.elapsed_ms);
             Rule::Release { elapsed_shift_ms: if self.is_foreign() { shift_ms } else { 0 } }
         } else {
             let continued = source.continued.as_ref().map(|rooms| rooms.get(room).map_or(&[][..], Vec::as_slice));
-            Rule::Repair { now_ms: self.last_run(room).time_ms, continued }
+            Rule::Repair { export_ms: source.time_ms, now_ms: self.last_run(room).time_ms, continued }
         };
-        let rules = MergeRules { rule, scope: &source.scope, import_number: now_ms };
+        let rules = MergeRules { rule, scope: &source.scope, import_number: elapsed_ms };
         schedule::merge(json, before.map(|it| &*it.json), rules).map(Some)
     }
 

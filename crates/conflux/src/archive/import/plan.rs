@@ -84,8 +84,8 @@ pub(crate) fn plan<C: Container>(mut importer: Importer<C>) -> Result<ImportPlan
     let mut continued = BTreeMap::new();
     while let Some(step) = importer.next_step()? {
         states.update(step.room.as_bytes());
-        // In these cases, the result follows from the file, but has deadlines or ids that move with the time.
-        let is_steady = !importer.options.release_effects && !step.work.has_new_ids;
+        // In these cases, the result follows from the file, but has deadlines, ids or marks that move with the time.
+        let is_steady = !importer.options.release_effects && !step.work.depends_on_moment;
         let result = if is_steady { step.after.as_ref() } else { None };
         for side in [step.before.as_ref(), result] {
             let digest =

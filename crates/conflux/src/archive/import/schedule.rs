@@ -1,18 +1,24 @@
 //! Decides which timers and effects of mutations an imported room keeps. `schedule.js` describes their form.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use conflux_core::mutation::{ROOM_EFFECT, SCHEDULE, UNTIL_OF_REPEAT_MS};
 use conflux_core::{Digest, Random, RoomScope, plain_json};
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
+
+use crate::base::clock::about;
+
+/// The mark of repeated work names at most this many single rooms of the scope, and as many timers.
+const MARKED_NAMES_MAX: usize = 256;
 
 /// How the timers and effects in the file are treated.
 #[derive(Clone, Copy)]
 pub(super) enum Rule<'a> {
-    /// Nothing outside the scope happens again. The timers up to `now_ms` and the effects may have run already. If the file is the
+    /// Nothing outside the scope happens again. The timers up to `now_ms`, and the effects since `export_ms`, may have run already. If the file is the
     /// way back from an import, only those with the ids in `continued` may have.
-    Repair { now_ms: u64, continued: Option<&'a [String]> },
+    Repair { export_ms: u64, now_ms: u64, continued: Option<&'a [String]> },
     /// All are kept. The deadlines of effects move by the difference between the two clusters' `elapsed`.
     Release { elapsed_shift_ms: i128 },
 }
@@ -59,8 +65,8 @@ pub(super) struct WorkReport {
     pub(super) effects: Vec<String>,
     /// Whether it will have timers.
     pub(super) has_timers: bool,
-    /// Whether the state depends on the [number](MergeRules::import_number) of the import.
-    pub(super) has_new_ids: bool,
+    /// Whether the state has new ids or marks, which differ between the dry run and the import.
+    pub(super) depends_on_moment: bool,
 }
 
 /// The result of [`merge`].
@@ -97,10 +103,15 @@ pub(super) fn merge(state: &str, present: Option<&str>, rules: MergeRules<'_>) -
         return Err(format!("`{SCHEDULE}` is wrong: the effect {id:?} lacks `run` or `method`"));
     }
     match rules.rule {
-        Rule::Repair { now_ms, continued } => {
+        Rule::Repair { export_ms, now_ms, continued } => {
             let may_have_run = |id: &String| continued.is_none_or(|ids| ids.binary_search(id).is_ok());
-            repair_timers(&mut schedule, &present, |id, time| time <= now_ms && may_have_run(id), &mut work)?;
-            repair_effects(&mut schedule, &present, rules.scope, may_have_run, &mut work);
+            let unrun = present.timers.keys().filter(|id| !schedule.timers.contains_key(*id));
+            let unrun = Vec::from_iter(unrun.take(MARKED_NAMES_MAX).cloned());
+            let mark_since = |time_ms| repeat_mark(rules.scope, &unrun, now_ms.saturating_sub(time_ms));
+            let timer_mark = |id: &String, time| (time <= now_ms && may_have_run(id)).then(|| mark_since(time));
+            repair_timers(&mut schedule, &present, timer_mark, &mut work)?;
+            let effect_mark = |id: &String| may_have_run(id).then(|| mark_since(export_ms));
+            repair_effects(&mut schedule, &present, rules.scope, effect_mark, &mut work);
         }
         Rule::Release { elapsed_shift_ms } => shift_deadlines(&mut schedule, elapsed_shift_ms)?,
     }
@@ -137,27 +148,37 @@ pub(super) fn merge(state: &str, present: Option<&str>, rules: MergeRules<'_>) -
     Ok(Merged { state, work, mutations })
 }
 
-/// Keeps the timers that may have run since the export, because the state waits for them, but lets them send nothing.
+/// Returns the mark of work that may have gone on for `ms`. `schedule.js` passes it on, and lets such work send nothing.
+fn repeat_mark(scope: &RoomScope, unrun: &[String], ms: u64) -> Value {
+    // Each marked timer has a copy of the scope. A room that the copy lacks is not called again.
+    let rooms = scope.rooms().take(MARKED_NAMES_MAX).cloned();
+    json!({"ms": ms, "unrun": unrun, "scope": RoomScope::new(scope.prefixes().map(str::to_owned), rooms)})
+}
+
+/// Keeps the timers that may have run since the export, because the state waits for them. `mark_of` returns the mark of such a timer.
 fn repair_timers(
     schedule: &mut Schedule,
     present: &Schedule,
-    may_have_run: impl Fn(&String, u64) -> bool,
+    mark_of: impl Fn(&String, u64) -> Option<Value>,
     work: &mut WorkReport,
 ) -> Result<(), String> {
     for (id, timer) in &mut schedule.timers {
-        if !may_have_run(id, timer_of(timer)?.time) {
-            continue;
-        }
+        let Some(mark) = mark_of(id, timer_of(timer)?.time) else { continue };
         if let Some(next) = present.timers.get(id) {
             // A repeating job has set its next run under the same id.
             schedule.failures.shift_remove(id);
             schedule.failures.extend(present.failures.get(id).map(|failure| (id.clone(), failure.clone())));
+            if timer["time"] != next["time"] {
+                work.dropped.push(format!("the timer {id:?}, which has run. Its present successor takes its place"));
+            }
             timer.clone_from(next);
         } else {
             let fields = timer.as_object_mut().ok_or_else(|| format!("`{SCHEDULE}` is wrong: a timer is an object"))?;
-            fields.insert("isRepeat".into(), true.into());
-            work.repeated
-                .push(format!("the timer {id:?}, which is overdue. The effects that it starts end with an error"));
+            let overdue = about(Duration::from_millis(mark["ms"].as_u64().unwrap_or(0)));
+            fields.insert("repeat".into(), mark);
+            work.depends_on_moment = true;
+            work.repeated.push(format!("the timer {id:?}, which is overdue by {overdue}. For that long, the work that follows from it sends no effect out of the scope, and \
+                 changes no other room"));
         }
     }
     Ok(())
@@ -173,11 +194,13 @@ fn repair_effects(
     schedule: &mut Schedule,
     present: &Schedule,
     scope: &RoomScope,
-    may_have_run: impl Fn(&String) -> bool,
+    mark_of: impl Fn(&String) -> Option<Value>,
     work: &mut WorkReport,
 ) {
     schedule.effects.retain(|id, effect| {
-        if inner_target(effect, scope).is_some() || !may_have_run(id) {
+        let Some(mark) = mark_of(id) else { return true };
+        if inner_target(effect, scope).is_some() {
+            effect["repeat"] = mark;
             return true;
         }
         if let Some(open) = present.effects.get(id) {
@@ -211,7 +234,7 @@ fn restart_inner_calls(schedule: &mut Schedule, rules: MergeRules<'_>, work: &mu
     for (mut id, mut effect) in std::mem::take(&mut schedule.effects) {
         if let Some(target) = inner_target(&effect, rules.scope) {
             work.repeated.push(format!("the call of {} in {target}, which was under way", effect["args"]["method"]));
-            work.has_new_ids = true;
+            work.depends_on_moment = true;
             let seed = Digest::of_pieces([id.as_bytes(), &rules.import_number.to_le_bytes()]);
             id = Random::new(seed.0 as u64).uuid();
             if let Some(fields) = effect.as_object_mut() {
@@ -225,7 +248,7 @@ fn restart_inner_calls(schedule: &mut Schedule, rules: MergeRules<'_>, work: &mu
 /// Merges a state with itself and with an empty room, by each rule.
 pub(super) fn fuzz(state: &str) {
     let scope = &RoomScope::new([String::new()], []);
-    for rule in [Rule::Release { elapsed_shift_ms: -1 }, Rule::Repair { now_ms: 5, continued: None }] {
+    for rule in [Rule::Release { elapsed_shift_ms: -1 }, Rule::Repair { export_ms: 1, now_ms: 5, continued: None }] {
         for present in [Some(state), None] {
             let _ = merge(state, present, MergeRules { rule, scope, import_number: 1 });
         }
@@ -244,8 +267,6 @@ fn with_schedule(state: &str, schedule: Option<&String>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     fn state(timers: &[(&str, u64)], effects: &[(&str, u64)]) -> String {
@@ -269,7 +290,7 @@ mod tests {
         merge(file, present, MergeRules { rule, scope, import_number: 7 }).unwrap()
     }
 
-    const REPAIR: Rule<'_> = Rule::Repair { now_ms: 100, continued: None };
+    const REPAIR: Rule<'_> = Rule::Repair { export_ms: 0, now_ms: 100, continued: None };
 
     fn schedule_in(merged: &Merged) -> Value {
         plain_json::from_str::<Value>(merged.state.as_ref().unwrap()).unwrap()[SCHEDULE].take()
@@ -282,9 +303,9 @@ mod tests {
         let result = merged(&file, Some(&present), REPAIR);
         let expected = state(&[("daily", 300), ("once", 20), ("future", 200)], &[("open", 1)]);
         let mut expected = plain_json::from_str::<Value>(&expected).unwrap()[SCHEDULE].take();
-        expected["timers"]["once"]["isRepeat"] = true.into();
+        expected["timers"]["once"]["repeat"] = json!({"ms": 80, "unrun": ["new"], "scope": {"prefixes": ["acme/"]}});
         assert_eq!(schedule_in(&result), expected);
-        assert_eq!((result.work.dropped.len(), result.work.repeated.len()), (3, 1), "{:?}", result.work.dropped);
+        assert_eq!((result.work.dropped.len(), result.work.repeated.len()), (4, 1), "{:?}", result.work.dropped);
         assert_eq!(result.work.continued, ["daily", "open"]);
 
         assert_eq!(merged(&state(&[], &[("sent", 1)]), None, REPAIR).state.as_deref(), Some(r#"{"n":1}"#));
@@ -304,7 +325,7 @@ mod tests {
     #[test]
     fn the_way_back_keeps_what_the_import_had_dropped() {
         let file = state(&[("dropped", 10)], &[("dropped", 1), ("kept", 1)]);
-        let result = merged(&file, None, Rule::Repair { now_ms: 100, continued: Some(&["kept".into()]) });
+        let result = merged(&file, None, Rule::Repair { export_ms: 0, now_ms: 100, continued: Some(&["kept".into()]) });
         assert_eq!(result.state, Some(state(&[("dropped", 10)], &[("dropped", 1)])));
     }
 

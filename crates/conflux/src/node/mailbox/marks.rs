@@ -10,6 +10,15 @@ use tokio::sync::{Notify, oneshot};
 
 use crate::message::PutRooms;
 
+/// The time of a batch that does not follow the last one's.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum MarkTime {
+    /// The agreed time, when the batch is made.
+    Agreed,
+    /// This many milliseconds since 1970.
+    At(u64),
+}
+
 /// The contents of a batch without calls, apart from the time.
 #[derive(Clone, Default)]
 pub(crate) struct Mark {
@@ -22,8 +31,8 @@ pub(crate) struct Mark {
     pub(crate) piece: Option<ImportPiece>,
     /// The rooms that the batch puts. Such a batch carries nothing else.
     pub(crate) put: Option<Arc<PutRooms>>,
-    /// Whether the batch has the agreed time even if that is before the last stamp.
-    pub(crate) resets_time: bool,
+    /// The time of the batch, even if that is before the last stamp.
+    pub(crate) time: Option<MarkTime>,
     /// Whether the batch makes all nodes forget the earlier ones.
     pub(crate) purges: bool,
     /// A time before which all nodes are to forget, if the batch does not make them forget everything.

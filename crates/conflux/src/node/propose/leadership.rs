@@ -14,6 +14,7 @@ use conflux_core::fork::UserCalls;
 use conflux_core::laps;
 use conflux_core::level::USERS_LEVEL;
 use conflux_core::sleep::{BatchAttempt, Ran, Transition, TrialState, Tried};
+use conflux_core::time_jumps::{JUMP_DOUBT_MAX, JUMP_MS_MIN};
 use conflux_core::{
     Addendum, Batch, CallNumber, Container, FirstTries, Fork, Halt, Index, RandomKey, Record, Request, Requester,
     RoomName, SessionId, SessionKey, Stamps, Store, audit,
@@ -23,6 +24,7 @@ use futures_util::stream::FuturesOrdered;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use crate::base::agreed_clock::TOLERANCE_MS;
 use crate::base::stopwatch::StallStopwatch;
 use crate::calls::call_queue::{AnyCalls, CallQueue};
 use crate::calls::trace;
@@ -217,7 +219,20 @@ impl<'a, C: Container> Leadership<'a, C> {
     }
 
     pub(super) fn now(&self) -> Now {
-        Now { instant: self.proposer.node.now(), stamps: self.stamps() }
+        self.now_with(self.stamps())
+    }
+
+    /// Returns the present for a batch with these `stamps`. No timer is due before the voters' clocks have reached its time.
+    pub(super) fn now_with(&self, mut stamps: Stamps) -> Now {
+        let node = &self.proposer.node;
+        // The time of a batch is that of the clock, unless it stands still.
+        let may_be_ahead = stamps.time_ms == self.store().stamps().time_ms && node.options.test_clock.is_none();
+        let clock_ms = if may_be_ahead { node.clock.now_ms() } else { stamps.time_ms };
+        let is_time_ahead = stamps.time_ms > clock_ms.saturating_add_signed(TOLERANCE_MS);
+        if is_time_ahead {
+            stamps.time_ms = clock_ms;
+        }
+        Now { instant: node.now(), stamps, is_time_ahead }
     }
 
     /// Gives the next batch its `Addendum`: the secret for its calls' random numbers, and the scripts that must no
@@ -249,12 +264,28 @@ impl<'a, C: Container> Leadership<'a, C> {
         self.fork.attach(Some(addendum));
     }
 
+    /// Gives a new cluster a first batch with the time from before a jump of the clocks, so that its store records that jump.
+    pub(super) async fn record_early_jump(&mut self) -> Result<(), Stop> {
+        let node = &self.proposer.node;
+        if self.store().stamps().time_ms > 0 || node.options.test_clock.is_some() {
+            return Ok(());
+        }
+        match node.clock.deletion_time_ms(JUMP_DOUBT_MAX) {
+            Some(before_ms) if before_ms + JUMP_MS_MIN <= node.clock.now_ms() => {
+                self.mark(Mark { time: Some(MarkTime::At(before_ms)), ..Mark::default() }, None).await
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Proposes a batch without calls that carries `mark`. `done` is notified once that batch is applied.
     pub(super) async fn mark(&mut self, mut mark: Mark, done: Option<oneshot::Sender<()>>) -> Result<(), Stop> {
         let (counter, seed, mut key) = self.proposer.node.next_empty_batch();
         let mut stamps = self.stamps();
-        if mark.resets_time {
-            stamps.time_ms = self.proposer.node.clock.now_ms();
+        match mark.time {
+            Some(MarkTime::Agreed) => stamps.time_ms = self.proposer.node.clock.now_ms(),
+            Some(MarkTime::At(time_ms)) => stamps.time_ms = time_ms,
+            None => {}
         }
         if mark.purges {
             // The time must separate the earlier batches from the later ones, even if the clock has not advanced.

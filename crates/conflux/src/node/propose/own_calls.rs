@@ -110,7 +110,7 @@ impl<C: Container> Term<C> {
                 return Ok(None);
             }
             let reached = self.plan_for_calls(leadership, &called);
-            let now = Now { instant: leadership.proposer.node.now(), stamps };
+            let now = leadership.now_with(stamps);
             let firm_hold = |scheduler: &Scheduler, room: &Room| {
                 let caller = room.as_ref().and_then(|room| *callers.get(room)?);
                 let after_hurry = || scheduler.hold(room.as_ref().filter(|_| hurried_for > HURRY_MAX)?, now.instant);

@@ -54,7 +54,10 @@ pub(super) fn alarms<M>(wake: Option<&Wake<M>>, presence: Option<&Presence<M>>) 
 #[derive(Clone, Copy)]
 pub(super) struct Now {
     pub(super) instant: Instant,
+    /// The times by which timers are due.
     pub(super) stamps: Stamps,
+    /// Whether batches get a later time than that, because wrong clocks have moved the cluster's time ahead.
+    pub(super) is_time_ahead: bool,
 }
 
 /// The purpose of a call that the leader makes by itself.

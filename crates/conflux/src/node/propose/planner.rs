@@ -594,7 +594,9 @@ impl<M: Payload + Clone> Planner<M> {
         let Some(plan) = self.plans.get(room) else { return Vec::new() };
         if let Some(wake) = plan.due_timer(now) {
             let first = (OwnCallJob::Timer(key(wake)), Ok(wake.method.clone()));
-            let following = plan.following_timers(wake, most.saturating_sub(1)).into_iter();
+            // A following timer compares its time with that of its batch.
+            let followers_max = if now.is_time_ahead { 0 } else { most.saturating_sub(1) };
+            let following = plan.following_timers(wake, followers_max).into_iter();
             return [first]
                 .into_iter()
                 .chain(following.map(|method| (OwnCallJob::FollowingTimer, Ok(method))))

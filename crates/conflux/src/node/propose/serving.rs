@@ -110,6 +110,7 @@ impl<'a, C: Container> Serving<'a, C> {
             if self.leadership.follow_flushes() {
                 self.term.scheduler.observe_flush();
             }
+            self.leadership.record_early_jump().await?;
             // Upgrades and marks go first, because a busy leader never runs out of calls.
             self.propose_upgrade_and_marks().await?;
             let lull = self.propose_calls().await?;

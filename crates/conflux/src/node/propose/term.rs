@@ -12,7 +12,6 @@ use conflux_core::{Batch, Container, Record, Request, RoomName, Stamps, Store, V
 use crate::node::propose::Proposer;
 use crate::node::propose::intake::{Intake, Selected, WAITING_MAX, call_of, encoded_length, payer_of, room_of};
 use crate::node::propose::leadership::{DecidedBatch, Draw, Leadership, Work};
-use crate::node::propose::plan::Now;
 use crate::node::propose::planner::{Planner, Room};
 use crate::node::propose::room_sizes::Measuring;
 use crate::node::propose::sleep::{Sleep, is_disk_full};
@@ -181,7 +180,7 @@ impl<C: Container> Term<C> {
         let is_timed = self.call_timer.begin(&**leadership.store().container(), &requests, must_time);
 
         // The fork asks for a review only if a call has reached another room.
-        let now = Now { instant: proposer.node.now(), stamps };
+        let now = leadership.now_with(stamps);
         let review = Review { scheduler: &self.scheduler, planner: &self.planner, user_calls, loads, origin, now };
         let mut reviewed = Vec::new();
         let accepts = &mut |store: &Store<C>, ran: &[Ran]| {

@@ -121,6 +121,25 @@ async fn a_lone_voter_follows_a_jump_but_deletes_on_its_old_course() {
     assert!(!site.has_first_call());
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_time_follows_a_corrected_clock_but_no_boot_in_1970() {
+    for has_earlier_call in [true, false] {
+        let site = Site::new(&[0]).await;
+        pass_ms(2000).await;
+        if has_earlier_call {
+            site.stamp_error().await;
+        }
+        site.set(&["a"], YEAR_MS);
+        assert_eq!(site.stamp_error().await, YEAR_MS / 1000);
+        site.set(&["a"], -(START_MS as i64));
+        pass_ms(10_000).await;
+        assert!(site.stamp_error().await > YEAR_MS / 1000 - 20);
+        site.set(&["a"], 0);
+        pass_ms(5000).await;
+        assert_eq!(site.stamp_error().await, 0);
+    }
+}
+
 /// All clocks are a year ahead for a call and a purge. Returns the error of a stamp after a reset and another purge.
 async fn stamp_error_after_a_reset() -> (Site, i64) {
     let site = Site::new(&[0, 0, 0]).await;
@@ -140,9 +159,12 @@ async fn stamp_error_after_a_reset() -> (Site, i64) {
     pass_ms(2000).await;
     assert!(matches!(b.reset_time().await, Err(MemberError::Refused(why)) if why.contains("no majority")));
 
-    site.set(&["b", "c"], 0);
+    // The time does not follow by itself to before its jump.
+    site.set(&["a", "b", "c"], -HOUR_MS);
     pass_ms(10_000).await;
     assert!(site.clock_trouble("a").unwrap().contains("conflux leader reset-time"));
+    site.set(&["a", "b", "c"], 0);
+    pass_ms(1100).await;
     let reset = b.reset_time().await.unwrap();
     assert_eq!((reset.first_index, reset.last_index), (Some(Index(2)), Index(3)));
     assert_eq!(site.stamp_error().await, 0);

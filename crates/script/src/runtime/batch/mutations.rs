@@ -21,7 +21,7 @@ use crate::runtime::console::muted;
 use crate::runtime::exports::{Hook, function, message, placed, thrown};
 use crate::runtime::host::PartPosition;
 use crate::runtime::rooms::key;
-use crate::runtime::schedule::ScheduledCall;
+use crate::runtime::schedule::{Repeat, ScheduledCall};
 use crate::tree::patch::PatchError;
 use crate::tree::{Edit, ObjectBuilder, Tree};
 use crate::world::watchdog::Turn;
@@ -66,11 +66,12 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         let room = call.method.room();
         let own = self.script.state_of(&self.state, room).clone();
         let is_due = |time_ms| time_ms <= self.lent.time_ms;
-        let Some(ScheduledCall { mutation, request, is_follower }) =
+        let Some(ScheduledCall { mutation, request, is_follower, repeat }) =
             self.script.scheduled_call(&own, &call.method, is_due)
         else {
             return Ok((Decision::Nothing, 0));
         };
+        self.repeat = repeat;
         // An earlier timer of the batch may have ended the room.
         if is_follower && self.has_ended(&own)? {
             return Ok((Decision::Nothing, 0));
@@ -109,7 +110,9 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         length_max: usize,
     ) -> rquickjs::Result<(ScriptDecision, usize)> {
         let keeps_result = position.part == 0;
-        self.run_mutation(&MutationRun { called, method, position, keeps_result, request: None, length_max })
+        let request = self.repeat.as_ref().map(Repeat::request);
+        let request = request.as_deref();
+        self.run_mutation(&MutationRun { called, method, position, keeps_result, request, length_max })
     }
 
     /// Runs a mutation, whose context is filled. Returns its decision, and the length of that decision's text.
