@@ -15,10 +15,10 @@ use crate::actors::callers;
 use crate::actors::nemesis;
 use crate::actors::operator;
 use crate::actors::pages;
-use crate::actors::purger;
 use crate::actors::receivers;
 use crate::actors::restorer;
 use crate::actors::subscribers;
+use crate::actors::{purger, repairer};
 use crate::base::display;
 use crate::base::error::SeedError;
 use crate::base::names::{name, number};
@@ -255,6 +255,7 @@ async fn live(world: &Arc<World>, looked: Looked, has_purges: bool) -> Result<()
     tokio::spawn(operator::raise_level(world.clone()));
     let purger = tokio::spawn(purger::purge_all(world.clone(), has_purges));
     let operator = tokio::spawn(operator::operate(world.clone()));
+    let repairer = tokio::spawn(repairer::repair_all(world.clone()));
     tokio::select! {
         biased;
         () = world.alarm.notified() => return Ok(()),
@@ -263,7 +264,7 @@ async fn live(world: &Arc<World>, looked: Looked, has_purges: bool) -> Result<()
     tokio::select! {
         biased;
         () = world.alarm.notified() => Ok(()),
-        recovered = recover(world, callers, operator, purger) => recovered,
+        recovered = recover(world, callers, operator, repairer, purger) => recovered,
     }
 }
 
@@ -272,6 +273,7 @@ async fn recover(
     world: &Arc<World>,
     callers: JoinHandle<()>,
     operator: JoinHandle<()>,
+    repairer: JoinHandle<()>,
     purger: JoinHandle<Option<conflux::BatchId>>,
 ) -> Result<(), Wrong> {
     world.log_line(TraceLane::World, format_args!("the faults end"));
@@ -309,6 +311,10 @@ async fn recover(
             let what = format!("{} does not become a voter again", name(node));
             return Err(stuck(&what, WITHIN, &how_they_are(world)));
         }
+    }
+    // An operator's request may wait for a minute.
+    if timeout(BACK_WITHIN + Duration::from_secs(60), repairer).await.is_err() {
+        return Err(stuck("a hold cannot be released", BACK_WITHIN, &how_they_are(world)));
     }
     let lively = Instant::now();
     for node in world.open_nodes() {

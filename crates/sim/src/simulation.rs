@@ -273,6 +273,13 @@ impl<C: Container> Simulation<C> {
         self
     }
 
+    /// Lets an operator hold rooms, put them back and set the time back.
+    #[cfg(test)]
+    pub(crate) fn with_repairs(mut self) -> Self {
+        self.subject.has_repairs = true;
+        self
+    }
+
     /// Gives the nodes a continuous backup, in a bucket that fails.
     #[cfg(test)]
     pub(crate) fn with_bucket(mut self) -> Self {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use conflux::process::Process;
 use conflux::{
     ClusterTime, Container, Found, PastOutcome, PerformHandle, Performed, Prediction, Random, RequestId, Role,
-    room_kind,
+    SkipReason, room_kind,
 };
 use futures_util::FutureExt;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -226,6 +226,8 @@ impl CallAttempt {
                 ),
             may_be_doubted: is_before(by_snapshots),
             may_meet_damage: self.world.subject.rooms_awake.is_some() && one.began < known.damaged_until,
+            is_remembered: self.chosen.as_deref().is_some_and(|id| store.sessions().find_chosen(id).is_some()),
+            may_meet_hold: self.world.subject.has_repairs,
             session_is_over,
             // A node tells its callers that it is stopping before its status shows it.
             node_ended: dead
@@ -262,6 +264,9 @@ impl CallAttempt {
         }
         if given.may_meet_damage && matches!(claim, Claim::NeverProposed { .. }) && given.after < given.patience {
             self.world.count("refused during damage");
+        }
+        if matches!(&claim, Claim::NeverProposed { reason } if *reason == SkipReason::Overloaded.to_string()) {
+            self.world.count(if self.patience < Duration::from_secs(1) { "hasty call shed" } else { "call shed" });
         }
         if self.follows_stall && matches!(claim, Claim::Unknown { .. }) && given.after < given.patience {
             self.world.count("unknown after a stall");

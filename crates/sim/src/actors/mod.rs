@@ -6,5 +6,6 @@ pub(crate) mod operator;
 pub(crate) mod pages;
 pub(crate) mod purger;
 pub(crate) mod receivers;
+pub(crate) mod repairer;
 pub(crate) mod restorer;
 pub(crate) mod subscribers;

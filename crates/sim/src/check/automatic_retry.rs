@@ -34,6 +34,10 @@ pub(crate) struct Given {
     /// Whether rooms sleep, and a node has had damaged files since the call began. A leader refuses a call whose room it
     /// cannot read.
     pub(crate) may_meet_damage: bool,
+    /// Whether the cluster has decided a call with the chosen request id. An overloaded node does not call its retry never proposed.
+    pub(crate) is_remembered: bool,
+    /// Whether an operator holds rooms in this run.
+    pub(crate) may_meet_hold: bool,
     /// Whether the node's session (the numbered sequence of its calls) may have expired since it sent the call. If the
     /// answer was "unknown", also requires that the node has loaded a snapshot.
     pub(crate) session_is_over: bool,
@@ -45,8 +49,9 @@ pub(crate) struct Given {
 /// ids needs no such constant, because a run never reaches it.
 const OVERLOADED: &str = "this node is overloaded";
 
-/// Parts of the errors for a call that the leader has skipped, with and without a caller-chosen request id.
-const SKIPPED: [&str; 2] = ["the leader did not accept the call", "the leader could not take it"];
+/// Parts of the errors for a call that the leader has skipped: with and without a caller-chosen request id, and for a hold.
+const SKIPPED: [&str; 3] =
+    ["the leader did not accept the call", "the leader could not take it", "an operator holds the room"];
 
 /// Checks that an unknown outcome or a refusal is only reported at the deadline, or earlier for a valid reason.
 pub(crate) fn waited_out(number: usize, claim: &Claim, given: Given) -> Checked {
@@ -57,11 +62,14 @@ pub(crate) fn waited_out(number: usize, claim: &Claim, given: Given) -> Checked 
         Claim::NeverProposed { reason } => {
             let session_over = given.session_is_over && reason.contains("its session expired");
             let is_skipped = SKIPPED.iter().any(|text| reason.contains(text));
-            let may_be_skipped = given.may_be_doubted || given.may_meet_damage;
+            let may_be_skipped = given.may_be_doubted || given.may_meet_damage || given.may_meet_hold;
             in_time || session_over || (is_skipped && may_be_skipped) || reason.starts_with(OVERLOADED)
         }
         // The outcome of a sent call is unknown if its session has since expired.
-        Claim::Unknown { .. } => in_time || given.session_is_over || given.may_be_forgotten,
+        Claim::Unknown { .. } => {
+            let may_be_shed = given.is_remembered && (after.is_zero() || after >= patience / 2);
+            in_time || given.session_is_over || given.may_be_forgotten || may_be_shed
+        }
         Claim::NotVisible { .. } => in_time,
         Claim::Conflict => given.chosen,
         Claim::Closed { .. } => given.node_ended,

@@ -409,6 +409,8 @@ fn unanswered_and_prematurely_abandoned_performs_are_found() {
         may_be_forgotten: false,
         may_be_doubted: false,
         may_meet_damage: false,
+        may_meet_hold: false,
+        is_remembered: false,
         session_is_over: false,
         node_ended: false,
     };

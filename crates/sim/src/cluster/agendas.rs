@@ -62,7 +62,10 @@ impl AgendaChecks {
             Some(OwnCallPurpose::Sleep) => {
                 may_sleep(room.as_ref(), self.ended.contains(room), self.effects.open_in(room))
             }
-            Some(OwnCallPurpose::Timer(_) | OwnCallPurpose::RoomEffect | OwnCallPurpose::Load) | None => Ok(()),
+            Some(
+                OwnCallPurpose::Timer(_) | OwnCallPurpose::RoomEffect | OwnCallPurpose::Load | OwnCallPurpose::Put,
+            )
+            | None => Ok(()),
         }
     }
 

@@ -10,7 +10,7 @@ use conflux::container::holds;
 use conflux::disk::EntryId;
 use conflux::level::{PARTS_NEED_LEVEL, SettledFiles};
 use conflux::reason::Reason;
-use conflux::room_access::changed_rooms;
+use conflux::room_access::{changed_rooms, only_moves};
 use conflux::runtime::Liveness;
 use conflux::runtime::Submission;
 use conflux::sleep::Totals;
@@ -583,12 +583,12 @@ impl CommittedHistory {
             let Tagged { tag, seen, .. } = &*change.action;
             let there = state.trail;
             let index = change.index;
-            let is_transition = self.is_transition(&change.action);
-            if !is_transition {
+            if !self.is_transition(&change.action) {
                 judged_on(index, *seen, there)?;
             }
+            let only_moves = Erased::rooms(&inner).is_some_and(|rooms| only_moves(rooms, &change.action.value));
             let action = display::action(&*change.action);
-            let whole = self.whole.as_mut().filter(|_| !is_transition).map(Arc::make_mut);
+            let whole = self.whole.as_mut().filter(|_| !only_moves).map(Arc::make_mut);
             if let Err(failure) =
                 [&mut state].into_iter().chain(whole).try_for_each(|it| change.reduce(&self.container, it))
             {
@@ -607,7 +607,10 @@ impl CommittedHistory {
             self.news.push(format!("{index} is call {tag}: {action}"));
             let rooms = self.rooms_of(&change.action.value);
             digests.changed_only(&inner, &state.state, &rooms, index.0)?;
-            self.agendas.allows(&room, purpose.as_ref())?;
+            // A held room may sleep with work, because it is loaded after its release.
+            if room.as_ref().is_none_or(|room| !self.store.holds().contains(room)) {
+                self.agendas.allows(&room, purpose.as_ref())?;
+            }
             if let Some(room) = room.as_ref().filter(|_| purpose == Some(OwnCallPurpose::Load)) {
                 self.loads += 1;
                 is_same_room(
@@ -618,7 +621,10 @@ impl CommittedHistory {
                     &format!("when it is loaded at {index}"),
                 )?;
             }
-            let changed = if is_transition { Vec::new() } else { rooms };
+            let changed = if only_moves { Vec::new() } else { rooms };
+            let held = changed.iter().flatten().find(|room| self.store.holds().contains(room));
+            let is_put = purpose == Some(OwnCallPurpose::Put);
+            hold!(Rooms, held.is_some() == is_put, "the action at {index} is {action}, and its held room is {held:?}")?;
             for room in &changed {
                 self.agendas.list(&inner, &state.state, room, index.0, change.stamps().elapsed)?;
             }

@@ -60,6 +60,8 @@ pub(crate) enum OwnCallPurpose {
     Removal,
     /// The call that the effect `room` makes.
     RoomEffect,
+    /// The action with which an import replaces or removes a room.
+    Put,
     /// The actions that put a room to sleep and load it. No method runs for them.
     Sleep,
     Load,

@@ -44,6 +44,8 @@ pub(crate) struct Subject {
     pub(crate) has_upgrades: bool,
     /// Whether an operator purges the cluster, in one of five runs.
     pub(crate) has_purges: bool,
+    /// Whether an operator holds rooms, puts them back and sets the time back.
+    pub(crate) has_repairs: bool,
     /// Whether the nodes keep a continuous backup.
     pub(crate) has_bucket: bool,
     /// The number of rooms above which the others sleep.
@@ -65,6 +67,7 @@ impl Subject {
             fatal: None,
             has_upgrades: false,
             has_purges: true,
+            has_repairs: false,
             has_bucket: false,
             rooms_awake: None,
             room_bytes_max: None,

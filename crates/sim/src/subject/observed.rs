@@ -8,7 +8,7 @@ use std::time::Duration;
 use conflux::RoomKind;
 use conflux::laps::{self, Lap};
 use conflux::runtime::{Derived, Judgement, Liveness, Runtime, RuntimeRef, Submission};
-use conflux::sleep::{Row, Transition};
+use conflux::sleep::{PutState, Row, Transition};
 use conflux::{
     Agenda, Agendas, BatchContext, Bookmark, Call, CallError, Container, Context, Decided, Decision, Digest, Effect,
     Failure, Payload, PayloadError, Presence, Reduction, Reject, RoomAccess, RoomName, Shape, Users, ViewError, Wake,
@@ -90,12 +90,16 @@ impl Observed {
         }
     }
 
-    /// Returns the action that the user's container gets in place of `action`, if that loads a room.
+    /// Returns the action that the user's container gets in place of `action`, if that loads or puts a room.
     fn inner_load(&self, action: &AnyAction) -> Result<Option<AnyAction>, PayloadError> {
         let Some(rooms) = Erased::rooms(&self.inner) else { return Ok(None) };
         let loaded = rooms.transition_of(action).and_then(Transition::loaded);
         let Some((room, bytes)) = rooms.room_of_action(action).zip(loaded) else { return Ok(None) };
-        let row = Row { bytes: self.without_version(bytes)?, alarms: Default::default() };
+        let bytes = self.without_version(bytes)?;
+        if rooms.transition_of(action).is_some_and(Transition::is_put) {
+            return Ok(Some(rooms.transition(room, Transition::Put { state: PutState::Saved(bytes), replaced: None })));
+        }
+        let row = Row { bytes, alarms: Default::default() };
         Ok(Some(rooms.transition(room, Transition::Load { row, converted: None })))
     }
 
@@ -241,12 +245,25 @@ impl RoomAccess<Marked<AnyState>, Tagged<AnyMethod>, Tagged<AnyAction>> for Obse
         Ok(Marked { state: self.inner_rooms().state_of(&like.state, &rooms)?, trail: like.trail })
     }
 
+    fn state_of_json(
+        &self,
+        like: &Marked<AnyState>,
+        room: &RoomName,
+        json: &str,
+    ) -> Result<Marked<AnyState>, PayloadError> {
+        Ok(Marked { state: self.inner_rooms().state_of_json(&like.state, room, json)?, trail: like.trail })
+    }
+
     fn merged(&self, state: &Marked<AnyState>, more: &Marked<AnyState>) -> Marked<AnyState> {
         Marked { state: self.inner_rooms().merged(&state.state, &more.state), trail: state.trail }
     }
 
     fn transition(&self, room: &RoomName, transition: Transition) -> Tagged<AnyAction> {
-        let purpose = if transition.loaded().is_some() { OwnCallPurpose::Load } else { OwnCallPurpose::Sleep };
+        let purpose = match transition {
+            Transition::Sleep(_) => OwnCallPurpose::Sleep,
+            Transition::Load { .. } => OwnCallPurpose::Load,
+            Transition::Put { .. } => OwnCallPurpose::Put,
+        };
         self.decided.own(Some(room), purpose, self.inner_rooms().transition(room, transition))
     }
 

@@ -275,6 +275,10 @@ impl<C: Container> RoomAccess<AnyState, AnyMethod, AnyAction> for Typed<C> {
         self.inner_rooms().state_of(like.get(), rooms).map(AnyState::new)
     }
 
+    fn state_of_json(&self, like: &AnyState, room: &RoomName, json: &str) -> Result<AnyState, PayloadError> {
+        self.inner_rooms().state_of_json(like.get(), room, json).map(AnyState::new)
+    }
+
     fn merged(&self, state: &AnyState, more: &AnyState) -> AnyState {
         AnyState::new(self.inner_rooms().merged(state.get(), more.get()))
     }
