@@ -10,7 +10,9 @@ use conflux_core::container::holds;
 use conflux_core::holds::Holds;
 use conflux_core::plain_json::JsonSize;
 use conflux_core::sleep::{AllRooms, has_mutations};
-use conflux_core::{Agenda, Container, Digest, RoomAccess, RoomName, Stamps, agendas_since, on_copy, room_kind};
+use conflux_core::{
+    Agenda, Container, Digest, Payload, RoomAccess, RoomName, Stamps, agendas_since, on_copy, room_kind,
+};
 use serde::{Deserialize, Serialize};
 
 use super::lines::{ExportLines, ImportError, LineReader, RoomLine};
@@ -321,11 +323,11 @@ impl<C: Container> Importer<C> {
                 effect.id
             ));
         }
-        let is_overdue = |wake: &conflux_core::Wake<C::Method>| wake.remaining(now.time_ms, now.elapsed).is_zero();
-        if !step.work.has_timers
-            && wake.as_ref().is_some_and(is_overdue)
-            && !present.wake.iter().flatten().any(is_overdue)
-        {
+        // The timers of `schedule` have been merged.
+        let is_overdue = |wake: &conflux_core::Wake<C::Method>| {
+            wake.method.following_timers().is_none() && wake.remaining(now.time_ms, now.elapsed).is_zero()
+        };
+        if wake.as_ref().is_some_and(is_overdue) && !present.wake.iter().flatten().any(is_overdue) {
             return Err("its `wake` is overdue, and would run again: edit the state, or pass --release-effects".into());
         }
         Ok(())

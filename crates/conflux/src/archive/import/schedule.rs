@@ -63,8 +63,6 @@ pub(super) struct WorkReport {
     pub(super) continued: Vec<String>,
     /// The ids of all effects that the room will have.
     pub(super) effects: Vec<String>,
-    /// Whether it will have timers.
-    pub(super) has_timers: bool,
     /// Whether the state has new ids or marks, which differ between the dry run and the import.
     pub(super) depends_on_moment: bool,
 }
@@ -125,7 +123,6 @@ pub(super) fn merge(state: &str, present: Option<&str>, rules: MergeRules<'_>) -
     work.continued.sort();
     restart_inner_calls(&mut schedule, rules, &mut work);
     work.effects.extend(schedule.effects.keys().cloned());
-    work.has_timers = !schedule.timers.is_empty();
 
     // The redundant fields are built again, so that an operator may delete a timer or an effect by itself.
     let mut mutations = Vec::new();
