@@ -517,6 +517,17 @@ mod tests {
         assert_eq!(answers, Answers { nothing: 200, ..Answers::default() });
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn a_burst_is_not_refused_by_the_speed_of_earlier_calls() {
+        let arrivals = |step| match step {
+            0 => 80,
+            70 => 2000,
+            _ => 0,
+        };
+        let (_, at_once) = answers_under_load(50, arrivals).await;
+        assert_eq!(at_once, 0);
+    }
+
     #[tokio::test]
     async fn the_first_call_after_each_take_notifies() {
         let wake = Arc::new(Notify::new());

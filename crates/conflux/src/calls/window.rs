@@ -187,7 +187,9 @@ impl<C: Container> Window<C> {
             return;
         }
         for number in &calls.numbers {
-            self.call(*number).map(&mut visit);
+            if let Some(pending) = self.call(*number) {
+                visit(pending);
+            }
         }
     }
 
