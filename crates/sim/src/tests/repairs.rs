@@ -11,11 +11,24 @@ fn selected_seeds_pass() {
 }
 
 mod full {
+    use conflux::Rooms;
+
     use super::*;
+    use crate::tests::game::Game;
+    use crate::{FaultKind, Simulation};
+
+    fn with_wrong_clocks() -> Simulation<Rooms<Game>> {
+        sleeping_games(2).with_repairs().with_bucket().faults([FaultKind::ClockJump, FaultKind::Transfer])
+    }
+
+    #[test]
+    fn selected_seeds_pass_with_wrong_clocks() {
+        run_selected_seeds(with_wrong_clocks());
+    }
 
     #[test]
     fn seeds_cover_every_event() {
-        let simulation = sleeping_games(2).with_repairs().seeds(0..40);
+        let simulation = with_wrong_clocks().seeds(0..20);
         let passed = simulation.try_run().unwrap_or_else(|failed| panic!("{failed}"));
         println!("{passed}");
         for what in ["rooms held", "room put back", "time set back"] {
