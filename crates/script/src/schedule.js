@@ -405,7 +405,8 @@ function setRequestedTimer(schedule, request, { fired, repeat, now }) {
   const since = isKept ? (schedule.timers[id].since ?? now) : now
   setTimer(schedule, id, { ...timer, since })
 
-  const mayHaveRun = repeat !== undefined && timer.time <= repeat.from + repeat.ms && !repeat.unrun?.includes(id)
+  const mayHaveRun =
+    repeat !== undefined && timer.time <= repeat.from + repeat.ms && !repeat.unrun?.includes(id)
   if (mayHaveRun) schedule.timers[id].repeat = repeat
 }
 

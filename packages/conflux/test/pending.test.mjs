@@ -128,7 +128,10 @@ for (const runtime of ['a script', 'Node']) {
     assert.deepEqual(site.mails().toSorted(), [...sent, 'survey'])
     for (const room of sent.slice(0, 4))
       assert.deepEqual(site.state(room), { balance: 10, ended: [[room, room.startsWith('bolt')]] })
-    assert.deepEqual(site.state('acme/1').ended.toSorted(), [['receipt', false], ['survey', true]])
+    assert.deepEqual(site.state('acme/1').ended.toSorted(), [
+      ['receipt', false],
+      ['survey', true],
+    ])
 
     site.perform('acme/2', 'mail', 'new')
     await site.programs.until(() => site.mails().includes('new'))

@@ -532,7 +532,11 @@ for (const [position, id] of ['a', 'b'].entries()) {
     const node = firm.nodes[position]
     assertRooms(await roomsOf(node), AHEAD.state, 'ahead')
     const [actions] = /actions \d+ to \d+/.exec(EXPECTED.reset)
-    await sample.until(async () => (await firm.try(['leader', 'reset-time'], [node])).log.includes(actions))
+    // The leader may set the time back by itself before the command does.
+    await sample.until(async () => {
+      const command = await firm.try(['leader', 'reset-time'], [node])
+      return [command, ...firm.nodes.map(({ program }) => program)].some(({ log }) => log.includes(actions))
+    })
     await assertTimeIsRight(stampOf(firm))
   })
 }

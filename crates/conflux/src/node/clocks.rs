@@ -116,8 +116,8 @@ impl Clocks {
                 let first = self.first_wrong_index().unwrap_or_default();
                 tracing::warn!(
                     node,
-                    "the clocks were corrected, so the cluster's time was set back by {}. Any actions from {first} to {} have the \
-                     wrong time",
+                    "the clocks were corrected, so the cluster's time was set back by {}. Any of the actions {first} to {} may have \
+                     the wrong time",
                     about(ahead),
                     published.index()
                 );

@@ -14,7 +14,7 @@ use crate::base::room::RoomName;
 /// The two clocks of a batch, fixed before its methods run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stamps {
-    /// Milliseconds since 1970 on the leader's wall clock, never less than in the previous batch. Intended for display.
+    /// Milliseconds since 1970 on the leader's wall clock. It decreases only after wrong clocks. Intended for display.
     pub time_ms: u64,
     /// How long the cluster has had a leader in total, measured by the leaders' monotonic clocks. Only this clock may
     /// be used for expiry, so that a wall clock set a year ahead expires nothing.
