@@ -200,3 +200,24 @@ test('a script has its limits, and an error in it is explained', async (t) => {
   await assert.rejects(start('app.ts', { server: 'server.ts' }), /must be a module/)
   await assert.rejects(start({}), /"methods" is required/)
 })
+
+test('a call waits for its effects, also if listing them is slow', async (t) => {
+  const cluster = await start({
+    rooms: true,
+    initialState: {},
+    mutations: {
+      mail({ run }) {
+        run('mail')
+      },
+    },
+    ended() {
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 10)
+      return false
+    },
+  })
+  t.after(cluster.close)
+  for (let count = 1; count <= 5; count++) {
+    await cluster.room('a').perform('mail')
+    assert.equal(cluster.effects('mail').length, count)
+  }
+})

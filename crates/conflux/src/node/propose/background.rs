@@ -116,7 +116,9 @@ impl<C: Container> Term<C> {
         let next = next.into_iter().chain(self.until_due(leadership)).min();
         let has_work =
             !leadership.in_flight.is_empty() || !self.sleep.reads.is_empty() || !self.intake.requests.is_empty();
-        let is_busy = next == Some(Duration::ZERO) || has_work || leadership.fork.is_due(clock.moved());
+        // The pause before a listing depends on the speed of the machine, so a test must not see it.
+        let is_due = next == Some(Duration::ZERO) || self.planner.has_unlisted();
+        let is_busy = is_due || has_work || leadership.fork.is_due(clock.moved());
         if is_busy || runner.idle().is_none_or(|after| after.running_effects != running_effects) {
             return true;
         }

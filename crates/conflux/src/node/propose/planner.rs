@@ -174,6 +174,11 @@ impl<M: Payload + Clone> Planner<M> {
         !self.plans.is_empty() || !self.unplanned.is_empty() || !self.changed.is_empty()
     }
 
+    /// Returns whether the lists of a changed room are still to be read, after the pause that follows a long or slow listing.
+    pub(super) fn has_unlisted(&self) -> bool {
+        !self.deferred.is_empty() || !self.unfinished.is_empty()
+    }
+
     pub(super) fn awaits_elapsed(&self) -> bool {
         self.awaiting_elapsed > 0
     }
