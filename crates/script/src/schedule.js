@@ -35,6 +35,9 @@ const PATIENCE_MS_MAX = 6.3e11
 /** The `until` of an effect that may have run before an import, and must only end. `mutation.rs` has the same value. */
 const UNTIL_OF_REPEAT = 0.5
 
+/** Repeated work that is later than this was held up, as by a downtime. The original work did not wait that long. */
+const STEP_MS_MAX = 1000
+
 const ID_LENGTH_MAX = 256
 
 const ATTEMPTS_MAX = 1_000_000
@@ -46,10 +49,10 @@ const RUN_OPTIONS = ['done', 'until', 'attempts', 'progress']
  * Marks work that an import has put back after it may have run. The work that follows from it inherits the mark.
  *
  * @typedef {object} Repeat
- * @property {number} ms how long that work may have gone on before the import
+ * @property {number} ms how long that work may have gone on from this step, before the import
  * @property {{ prefixes?: string[], rooms?: string[] }} scope the rooms that were put back
  * @property {string[]} [unrun] the ids of the timers that this room still had before the import. They have not run
- * @property {number} [from] the time at which the work began again
+ * @property {number} [due] the time at which this step was due. The first step has none
  */
 
 /**
@@ -367,15 +370,16 @@ function forOtherRoom(repeat) {
 }
 
 /**
- * Returns the mark that the new timers and effects of a call inherit, or `undefined` if they are new work.
+ * Returns the mark of a call, less the time that its step has taken. Returns `undefined` if the call is new work.
  *
  * @param {Request} first @param {number} now
- * @returns {Repeat & { from: number } | undefined}
+ * @returns {Repeat | undefined}
  */
 function repeatOf(first, now) {
   if (!('repeat' in first)) return undefined
-  const { ms, from = now } = first.repeat
-  return now <= from + ms ? { ...first.repeat, from } : undefined
+  const { ms, due = now } = first.repeat
+  const stepMs = min(max(0, now - due), STEP_MS_MAX)
+  return { ...first.repeat, ms: ms - stepMs, due: now }
 }
 
 /**
@@ -386,8 +390,9 @@ function repeatOf(first, now) {
  */
 function repeatedEffect(effect, repeat) {
   const call = /** @type {any} */ (effect.args)
-  if (effect.run === 'room' && isPutBack(repeat, call.room)) return { ...effect, repeat }
-  return { ...effect, until: UNTIL_OF_REPEAT }
+  const staysInScope = effect.run === 'room' && isPutBack(repeat, call.room)
+  if (!staysInScope) return { ...effect, until: UNTIL_OF_REPEAT }
+  return repeat.ms < 0 ? effect : { ...effect, repeat }
 }
 
 /**
@@ -395,7 +400,7 @@ function repeatedEffect(effect, repeat) {
  *
  * @param {Schedule} schedule
  * @param {{ id: string, timer: Omit<Timer, 'turn'> }} request
- * @param {{ fired?: { id: string, time: number }, repeat?: Repeat & { from: number }, now: number }} call
+ * @param {{ fired?: { id: string, time: number }, repeat?: Repeat, now: number }} call
  */
 function setRequestedTimer(schedule, request, { fired, repeat, now }) {
   const { id } = request
@@ -405,9 +410,10 @@ function setRequestedTimer(schedule, request, { fired, repeat, now }) {
   const since = isKept ? (schedule.timers[id].since ?? now) : now
   setTimer(schedule, id, { ...timer, since })
 
-  const mayHaveRun =
-    repeat !== undefined && timer.time <= repeat.from + repeat.ms && !repeat.unrun?.includes(id)
-  if (mayHaveRun) schedule.timers[id].repeat = repeat
+  if (repeat === undefined || repeat.unrun?.includes(id)) return
+  const due = max(timer.time, now)
+  const ms = repeat.ms - (due - now)
+  if (ms >= 0) schedule.timers[id].repeat = { ...repeat, ms, due }
 }
 
 /**
