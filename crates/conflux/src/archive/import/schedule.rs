@@ -10,14 +10,14 @@ use serde_json::{Map, Value, json};
 
 use crate::base::clock::about;
 
-/// The mark of repeated work names at most this many single rooms of the scope, and as many timers.
+/// The mark of repeated work names at most this many single rooms of the scope, and as many timers. Each marked timer has a copy.
 const MARKED_NAMES_MAX: usize = 256;
 
 /// How the timers and effects in the file are treated.
 #[derive(Clone, Copy)]
 pub(super) enum Rule<'a> {
-    /// Nothing outside the scope happens again. The timers up to `now_ms`, and the effects since `export_ms`, may have run already. If the file is the
-    /// way back from an import, only those with the ids in `continued` may have.
+    /// Nothing outside the scope happens again. The timers up to `now_ms`, and the effects since `export_ms`, may have run
+    /// already. If the file is the way back from an import, only those with the ids in `continued` may have.
     Repair { export_ms: u64, now_ms: u64, continued: Option<&'a [String]> },
     /// All are kept. The deadlines of effects move by the difference between the two clusters' `elapsed`.
     Release { elapsed_shift_ms: i128 },
@@ -110,6 +110,7 @@ pub(super) fn merge(state: &str, present: Option<&str>, rules: MergeRules<'_>) -
             repair_timers(&mut schedule, &present, timer_mark, &mut work)?;
             let effect_mark = |id: &String| may_have_run(id).then(|| mark_since(export_ms));
             repair_effects(&mut schedule, &present, rules.scope, effect_mark, &mut work);
+            check_markable(rules.scope, &schedule)?;
         }
         Rule::Release { elapsed_shift_ms } => shift_deadlines(&mut schedule, elapsed_shift_ms)?,
     }
@@ -147,9 +148,20 @@ pub(super) fn merge(state: &str, present: Option<&str>, rules: MergeRules<'_>) -
 
 /// Returns the mark of work that may have gone on for `ms`. `schedule.js` passes it on, and lets such work send nothing.
 fn repeat_mark(scope: &RoomScope, unrun: &[String], ms: u64) -> Value {
-    // Each marked timer has a copy of the scope. A room that the copy lacks is not called again.
-    let rooms = scope.rooms().take(MARKED_NAMES_MAX).cloned();
-    json!({"ms": ms, "unrun": unrun, "scope": RoomScope::new(scope.prefixes().map(str::to_owned), rooms)})
+    json!({"ms": ms, "unrun": unrun, "scope": scope})
+}
+
+/// Refuses to repeat work in a scope that its marks cannot name. Such work would leave out rooms that need it.
+fn check_markable(scope: &RoomScope, schedule: &Schedule) -> Result<(), String> {
+    let count = scope.rooms().count();
+    let mut all_work = schedule.timers.values().chain(schedule.effects.values());
+    if count > MARKED_NAMES_MAX && all_work.any(|work| work.get("repeat").is_some()) {
+        return Err(format!(
+            "it has a timer or a call that must run again, which is possible in a scope of at most {MARKED_NAMES_MAX} single \
+             rooms. This scope has {count}: export the rooms with `--prefix`, or in smaller groups"
+        ));
+    }
+    Ok(())
 }
 
 /// Keeps the timers that may have run since the export, because the state waits for them. `mark_of` returns the mark of such a timer.
@@ -174,8 +186,10 @@ fn repair_timers(
             let overdue = about(Duration::from_millis(mark["ms"].as_u64().unwrap_or(0)));
             fields.insert("repeat".into(), mark);
             work.depends_on_moment = true;
-            work.repeated.push(format!("the timer {id:?}, which is overdue by {overdue}. For that long, the work that follows from it sends no effect out of the scope, and \
-                 changes no other room"));
+            work.repeated.push(format!(
+                "the timer {id:?}, which is overdue by {overdue}. For that long, the work that follows from it sends no \
+                 effect out of the scope, and changes no other room"
+            ));
         }
     }
     Ok(())
@@ -317,6 +331,15 @@ mod tests {
         let (id, inner) = effects.as_object().unwrap().iter().find(|(_, it)| it["args"]["room"] == "acme/2").unwrap();
         assert_eq!((id.len(), inner.get("until"), &inner["done"]), (36, None, &json!("d")));
         assert_eq!(effects["out"]["until"], UNTIL_OF_REPEAT_MS);
+    }
+
+    #[test]
+    fn work_is_not_repeated_in_a_scope_of_too_many_names() {
+        let scope = &RoomScope::new([], (0..=MARKED_NAMES_MAX).map(|nth| nth.to_string().parse().unwrap()));
+        let merge_timer =
+            |time| merge(&state(&[("once", time)], &[]), None, MergeRules { rule: REPAIR, scope, import_number: 7 });
+        assert!(merge_timer(20).err().unwrap().contains("This scope has 257"));
+        assert!(merge_timer(200).is_ok());
     }
 
     #[test]
