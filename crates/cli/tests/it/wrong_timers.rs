@@ -69,12 +69,31 @@ async fn no_timer_runs_early_and_wrong_ones_are_reported_and_moved() {
     let listed = async || Vec::from_iter(timers().await.iter().map(|timer| (days_of(timer), timer.wrong_time)));
     assert_eq!(listed().await, [(1, false), (1, false), (30, false), (4, true), (10, true)]);
 
-    let reminders = PendingQuery { mutation: Some("remind".into()), ..PendingQuery::default() };
-    for (change, count) in [(PendingChange::Keep(reminders), 1), (PendingChange::Move(PendingQuery::default()), 1)] {
+    let refusal = JsonRepairs::change_pending(&node, PendingChange::Move(PendingQuery::default())).await.unwrap_err();
+    assert!(refusal.to_string().contains("--mutation NAME"), "{refusal}");
+    let of = |mutation: &str| PendingQuery { mutation: Some(mutation.into()), ..PendingQuery::default() };
+    for (change, count) in [(PendingChange::Move(of("tick")), 1), (PendingChange::Keep(of("remind")), 1)] {
         let report = JsonRepairs::change_pending(&node, change).await.unwrap();
         assert_eq!((report.count, report.problems), (count, Vec::new()));
     }
     assert_eq!(listed().await, [(1, false), (1, false), (30, false), (1, false), (10, false)]);
     until("the trouble ends", async || !has_trouble()).await;
+    node.close().await;
+}
+
+#[tokio::test]
+async fn a_list_names_the_rooms_whose_work_cannot_be_read() {
+    let app = "
+    export const rooms = true
+    export const initialState = { isBroken: false }
+    export const mutations = { spoil({ state }) { state.isBroken = true } }
+    export function wake(state) { if (state.isBroken) throw new TypeError('no date'); return null }";
+    let builder = Node::builder(ScriptContainer::from_source("app.js", app).unwrap(), "a").cluster_size(1);
+    let node = builder.channel(MemoryChannel::new()).open().await.unwrap();
+    let room = JsonNode::in_room(&node, &RoomName::new("r").unwrap()).unwrap();
+    room.perform("spoil", Vec::new(), JsonPerform::default()).unwrap().await;
+
+    let problems = JsonRepairs::pending(&node, PendingQuery::default()).await.unwrap().problems;
+    assert!(matches!(&problems[..], [problem] if problem.contains("no date")), "{problems:?}");
     node.close().await;
 }

@@ -18,6 +18,9 @@ use crate::replica::rooms::leader_method;
 /// The error with which a cancelled effect ends.
 const CANCELLED: &str = "an operator has cancelled it. An earlier attempt may have succeeded";
 
+const MOVE_NEEDS_MUTATION: &str = "timers are moved for one mutation at a time, because a move makes a date early that a user has \
+    chosen. List them with `conflux pending --wrong-time`, and pass `--mutation NAME` for those whose dates came from `time`";
+
 /// The timers of this many rooms are corrected at a time. Each room may have to be loaded.
 const CONCURRENT_ROOMS: usize = 16;
 
@@ -35,7 +38,8 @@ pub enum PendingChange {
         /// The id.
         id: String,
     },
-    /// Lets the delays of the timers that were set under a wrong time begin again, in one part of a list.
+    /// Lets the delays of the timers that were set under a wrong time begin again, in one part of a list. The query must name
+    /// their mutation.
     Move(PendingQuery),
     /// Accepts the dates of those timers.
     Keep(PendingQuery),
@@ -81,6 +85,7 @@ impl<C: Container> Node<C> {
     pub(super) async fn change_pending(&self, change: PendingChange) -> Result<PendingReport, MemberError> {
         match change {
             PendingChange::Cancel { room, id } => self.cancel_pending(room, id).await,
+            PendingChange::Move(PendingQuery { mutation: None, .. }) => Err(refused(MOVE_NEEDS_MUTATION)),
             PendingChange::Move(query) => self.retime("move", query).await,
             PendingChange::Keep(query) => self.retime("keep", query).await,
         }
@@ -122,12 +127,14 @@ impl<C: Container> Node<C> {
     }
 
     async fn retime(&self, how: &str, query: PendingQuery) -> Result<PendingReport, MemberError> {
-        let PendingPart { items, next, .. } = self.pending(PendingQuery { wrong_time: true, ..query }).await?;
+        let PendingPart { items, next, problems, .. } =
+            self.pending(PendingQuery { wrong_time: true, ..query }).await?;
         let by_room = items.chunk_by(|one, other| one.room == other.room);
         let corrections = Vec::from_iter(by_room.map(|timers| self.retime_room(how, timers)));
         let reports: Vec<_> = stream::iter(corrections).buffered(CONCURRENT_ROOMS).collect().await;
         let count = reports.iter().map(|report| report.count).sum();
-        Ok(PendingReport { count, problems: reports.into_iter().flat_map(|report| report.problems).collect(), next })
+        let failures = reports.into_iter().flat_map(|report| report.problems);
+        Ok(PendingReport { count, problems: problems.into_iter().chain(failures).collect(), next })
     }
 
     /// Corrects the `timers` of one room.

@@ -63,6 +63,8 @@ pub struct PendingItem {
 pub struct PendingPart {
     /// The selected timers and effects.
     pub items: Vec<PendingItem>,
+    /// The timers and effects that cannot be listed, because the container's code fails or has made them invalid.
+    pub problems: Vec<String>,
     /// The number of rooms that this part covers.
     pub rooms: usize,
     /// The last of those rooms, if others follow.
@@ -115,10 +117,10 @@ impl<C: Container> PendingWork<C> {
         };
         let mut part = PendingPart::default();
         for room in &rooms {
-            let items = self.items_of(room.as_ref())?;
+            let items = self.items_of(room.as_ref(), &mut part.problems)?;
             part.items.extend(items.into_iter().filter(|item| self.is_selected(item, query)));
             part.rooms += 1;
-            if part.items.len() >= PART_MAX {
+            if part.items.len() + part.problems.len() >= PART_MAX {
                 break;
             }
         }
@@ -154,8 +156,8 @@ impl<C: Container> PendingWork<C> {
         is_in_time && is_named && (item.wrong_time || !query.wrong_time)
     }
 
-    /// Returns the timers and effects of one room.
-    fn items_of(&self, room: Option<&RoomName>) -> Result<Vec<PendingItem>, RoomError> {
+    /// Returns the timers and effects of one room, and adds to `problems` what it cannot list.
+    fn items_of(&self, room: Option<&RoomName>, problems: &mut Vec<String>) -> Result<Vec<PendingItem>, RoomError> {
         // A sleeping room has an alarm if it has a timer or an effect.
         if let Some(room) = room
             && !self.all.is_awake(room)
@@ -164,12 +166,16 @@ impl<C: Container> PendingWork<C> {
             return Ok(Vec::new());
         }
         let state = self.all.state_with(room)?;
-        let Agenda { wake, effects, .. } = self.agenda(&state, room);
-        let wake = wake.unwrap_or_default();
-        let effects = effects.unwrap_or_default();
-        if wake.is_none() && effects.is_empty() {
+        let agenda = self.agenda(&state, room);
+        let own_problems = problems_of(&agenda);
+        let wake = agenda.wake.unwrap_or_default();
+        let effects = agenda.effects.unwrap_or_default();
+        // The agenda of an ended room leaves out its timers.
+        if wake.is_none() && effects.is_empty() && own_problems.is_empty() && agenda.is_ended == Ok(false) {
             return Ok(Vec::new());
         }
+        let place = room.map(|room| format!("room {room:?}: ")).unwrap_or_default();
+        problems.extend(own_problems.iter().map(|problem| format!("{place}{problem}")));
 
         let schedule = self.schedule(&state, room).map_err(|why| RoomError(format!("room {room:?}: {why}")))?;
         let blank = PendingItem {
@@ -240,6 +246,20 @@ impl<C: Container> PendingWork<C> {
         let Some((_, text)) = fields.iter().find(|(key, _)| key == SCHEDULE) else { return Ok(Schedule::default()) };
         Ok(plain_json::from_str(text)?)
     }
+}
+
+fn problems_of<M>(agenda: &Agenda<M>) -> Vec<String> {
+    let mut problems = Vec::new();
+    if let Err(failure) = &agenda.wake {
+        problems.push(format!("the timer cannot be read: {failure}"));
+    }
+    if let Err(failure) = &agenda.effects {
+        problems.push(format!("the effects cannot be read: {failure}"));
+    }
+    for effect in &agenda.listing.invalid {
+        problems.push(format!("the effect {:?} cannot run: {}", effect.id, effect.failure));
+    }
+    problems
 }
 
 fn shortened(mut json: String) -> String {

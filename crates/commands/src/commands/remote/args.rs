@@ -203,7 +203,7 @@ Examples:
   conflux pending --mutation remind --until 2d
   conflux pending --room acme/1 --cancel reminder
   conflux pending --wrong-time
-  conflux pending --move
+  conflux pending --move --mutation remind
 
 The list has the open effects first, and then the timers by their time. A cancelled effect ends with an error, which its `done` gets.
 {AT_HELP}

@@ -47,7 +47,7 @@ pub(crate) struct PendingOptions {
     /// Cancel the timer or the effect with this id, in the room of --room
     #[arg(long, value_name = "ID", group = "change", conflicts_with_all = ["prefix", "mutation", "since", "until", "wrong_time"])]
     cancel: Option<String>,
-    /// Move the timers that were set while the time was ahead: each keeps its delay, which begins again now
+    /// Move the timers of --mutation that were set while the time was ahead: each keeps its delay, which begins again now
     #[arg(long = "move", group = "change")]
     moves: bool,
     /// Accept the dates of those timers, as for dates that users have chosen
@@ -91,28 +91,33 @@ impl PendingOptions {
         } else if self.keep {
             correct(client, query, PendingChange::Keep, "kept")
         } else if self.json {
-            each_item(client, query, |item| Ok(print_line(&json!(item))?))?;
-            Ok(Exit::Good)
+            each_item(client, query, |item| Ok(print_line(&json!(item))?))
         } else {
             list(client, query, self.limit)
         }
     }
 }
 
+/// Visits the selected items, and reports those that cannot be listed.
 fn each_item(
     client: &Client,
     mut query: PendingQuery,
     mut visit: impl FnMut(PendingItem) -> Result<(), RemoteError>,
-) -> Result<(), RemoteError> {
+) -> Result<Exit, RemoteError> {
     let mut progress = ProgressDisplay::new(None, "rooms", true);
+    let mut exit = Exit::Good;
     loop {
         let part = client.pending(&query)?;
         progress.advance(part.rooms as u64, 0);
         part.items.into_iter().try_for_each(&mut visit)?;
+        for problem in &part.problems {
+            tell!("warning: {}", one_line(problem));
+            exit = Exit::BadLines;
+        }
         query.after = part.next;
         if query.after.is_none() {
             progress.finish();
-            return Ok(());
+            return Ok(exit);
         }
     }
 }
@@ -131,7 +136,7 @@ fn list(client: &Client, query: PendingQuery, limit: usize) -> Result<Exit, Remo
     let mut counts = BTreeMap::<String, usize>::new();
     let mut earliest = BTreeMap::new();
     let mut total = 0;
-    each_item(client, query, |item| {
+    let exit = each_item(client, query, |item| {
         *counts.entry(work_of(&item)).or_default() += 1;
         earliest.insert((item.time_ms, total), item);
         total += 1;
@@ -141,8 +146,8 @@ fn list(client: &Client, query: PendingQuery, limit: usize) -> Result<Exit, Remo
         Ok(())
     })?;
     if total == 0 {
-        tell!("there are no such timers or effects");
-        return Ok(Exit::Good);
+        tell!("no such timers or effects were found");
+        return Ok(exit);
     }
 
     let mut table = vec![["time", "room", "id", "runs", "arguments"].map(str::to_owned).to_vec()];
@@ -159,7 +164,7 @@ fn list(client: &Client, query: PendingQuery, limit: usize) -> Result<Exit, Remo
     if total > limit {
         tell!("the list has the first {limit} of {total}: raise --limit, or use --json");
     }
-    Ok(Exit::Good)
+    Ok(exit)
 }
 
 fn cancel(client: &Client, room: Option<RoomName>, id: String) -> Result<Exit, RemoteError> {

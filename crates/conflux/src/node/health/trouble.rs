@@ -67,7 +67,7 @@ kinds! {
     /// A node's clock differs from the voters' clocks, or the cluster's time is ahead of them.
     Clock "clock": "Synchronize the clocks of all machines, unless the reason names another step.",
     /// Timers were set under a wrong time.
-    WrongTimers "wrong_timers": "List them with `conflux pending --wrong-time`, and run `conflux pending --move`, or `--keep` if their dates are right.",
+    WrongTimers "wrong_timers": "List them with `conflux pending --wrong-time`, and run `conflux pending --move --mutation NAME`, or `--keep` if their dates are right.",
     /// Timers, presence or the end of rooms fail.
     Timers "timers": "Fix the function that fails, and deploy it. If a migration has damaged the state, restore the time before it: `conflux restore --time`.",
     /// Effects have been stuck for a minute.
