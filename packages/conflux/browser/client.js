@@ -341,14 +341,11 @@ class Client {
 
   /** Sends a request about the node's history. */
   async #inspect(path, request) {
-    const tooOld = () => new ConfluxError('the node runs an earlier release of conflux, which has no history: upgrade it', 'no_such_path')
     const answer = await this.#read(path, undefined, request).catch((error) => {
       if (error.history) error.history = inCamelCase(error.history)
-      throw error.code === 'no_such_path' ? tooOld() : error
+      throw error
     })
     if (path === 'inspect/history') return inCamelCase(answer)
-    // An earlier release may ignore the index, and return its committed state.
-    if (answer.history === undefined) throw tooOld()
     return { ...answer, history: inCamelCase(answer.history) }
   }
 
@@ -402,12 +399,11 @@ class Client {
     const left = () => timeout - watch.waited
     const backoff = new Backoff()
     const fate = new Fate(call.request_id)
-    let isTimeRead = true
     // If fresh times do not help, a purge has erased the outcome.
     let freshTimes = 3
     for (;;) {
       // A node judges by it whether the call may have been forgotten: the clocks here may stop in sleep, and be set back.
-      const firstTry = earlierTry ?? (isTimeRead ? await this.#firstTry(left) : undefined)
+      const firstTry = earlierTry ?? (await this.#firstTry(left))
       const rest = () => Math.min(left(), firstTry === undefined ? UNDER_WAY_MS - fate.underWay : TOLD_MS_MAX)
       const describe = (told) => {
         fate.begin()
@@ -425,9 +421,8 @@ class Client {
       } catch (error) {
         if (error.code === 'unknown') error.firstTry = firstTry
         if (fate.mayHaveArrived || firstTry === undefined || earlierTry !== undefined) throw error
-        // No try was performed. An older node has no such field, and of the others only the time is too old.
-        if (error.code === 'bad_body') isTimeRead = false
-        else if (error.code !== 'forgotten' || freshTimes-- === 0 || !(await backoff.pause(left()))) throw error
+        // No try was performed. Only the time is too old.
+        if (error.code !== 'forgotten' || freshTimes-- === 0 || !(await backoff.pause(left()))) throw error
         this.#told = null
       }
     }
@@ -473,8 +468,7 @@ class Client {
         else if (await this.#isUnreadable(error, left - watch.waited)) isHidden = true
         else if (!(error instanceof ConfluxError) || PASSING.has(error.code)) last = telling(last, error)
         else {
-          // An older node has no such path, and what stands in front of one may answer that by itself. Whatever else is wrong, the
-          // perform says.
+          // What stands in front of a node may answer that by itself. Whatever else is wrong, the perform says.
           this.#told = { time: undefined, watch }
           return undefined
         }

@@ -23,7 +23,7 @@ import { Inbox, features } from './inbox.js'
  * @property {boolean} isOpened
  * @property {boolean} isWelcomed
  * @property {number} heardAt when the last message arrived, by `Date.now`: other clocks and timers stop while a device sleeps
- * @property {number | null} taken the number of updates so far, if the node wants it in calls
+ * @property {number} taken the number of updates so far, which each call reports
  * @property {number} timerSetAt when the timer for silence was last set
  */
 
@@ -155,7 +155,7 @@ export class Connection {
       isOpened: false,
       isWelcomed: false,
       heardAt: 0,
-      taken: null,
+      taken: 0,
       timerSetAt: 0,
     })
     globalThis.addEventListener?.('pagehide', this.#onPageHide)
@@ -400,7 +400,7 @@ export class Connection {
     }
     switch (message.type) {
       case 'update':
-        if (link.taken !== null) link.taken += 1
+        link.taken += 1
         this.failures = 0
         return this.#owner.onUpdate(message)
       case 'welcome':
@@ -416,10 +416,9 @@ export class Connection {
     }
   }
 
-  /** @param {Link} link @param {{ time: string, limits?: object, features?: string[] }} welcome */
+  /** @param {Link} link @param {{ time: string, limits?: object }} welcome */
   #welcome(link, welcome) {
     this.#time = welcome.time
-    if (welcome.features?.includes('taken')) link.taken ??= 0
     this.limits = { ...this.limits, ...welcome.limits }
     // Views go first, so that they include every call that is answered.
     if (!this.#owner.onWelcome(welcome, link.isWelcomed) || link.isWelcomed) return

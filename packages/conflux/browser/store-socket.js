@@ -341,7 +341,7 @@ export class SocketTransport {
       return
     }
     this.#losses += 1
-    // A browser cannot tell an earlier release or a proxy without upgrades from a node that is down.
+    // A browser cannot tell a proxy without upgrades from a node that is down.
     if (this.#index < 0 && this.#losses >= nodes) return this.#leave()
     if (this.#refusedUpgrades === null) {
       if (this.#losses >= 2 * nodes) this.#probe(wasOpened)

@@ -247,6 +247,6 @@ export async function reportHealth({ machines, reachable, project: { keep } }) {
   }
 }
 
-/** The leader of conflux 0.1.12 does not read back, and lacks the field for that. @param {any} backup from the status of a node */
+/** @param {any} backup from the status of a node */
 const isUpToDate = (backup) =>
   Boolean(backup?.base_ms) && backup.lag_ms < 5000 && backup.read_back_ms !== null

@@ -100,6 +100,9 @@ const answer = (number, outcome = 'done') => ({ number, outcome })
 /** @param {any} socket */
 const numbersOf = (socket) => socket.take().map((/** @type {any} */ { number }) => number)
 
+/** Returns the views that a socket has opened and the calls that it has sent since the last time. @param {any} socket */
+const requestsOf = (socket) => socket.take().flatMap((/** @type {any} */ message) => message.open ?? message)
+
 /** @param {unknown} item */
 const appending = (item) => ({ predict: { list: (/** @type {unknown[]} */ list) => [...list, item] } })
 
@@ -156,7 +159,7 @@ test('a drag on a slow link is never more than two round trips behind', async (t
   const socket = await accept()
   const view = client.view('place', [])
   await settle()
-  socket.update({ views: [{ id: socket.take()[0].id, value: 0 }] })
+  socket.update({ views: [{ id: socket.take()[0].open[0].id, value: 0 }] })
   // The page moves once in each step, and a round trip takes 24 steps.
   const underWay = []
   const calls = []
@@ -209,8 +212,6 @@ test('retried calls are repeated in order after a pause, before new ones', async
   ])
 })
 
-const WITH_QUERIES = { features: ['views', 'query'] }
-
 const HELD = { reason: 'held', hold: 'a1b2c3d4' }
 const OVERLOADED = { reason: 'overloaded' }
 const SKIPPED = { reason: 'skipped' }
@@ -227,7 +228,7 @@ for (const [obstacle, message] of [
     const socket = await accept()
     const view = client.view('list')
     await settle()
-    socket.update({ views: [{ id: socket.take()[0].id, value: [] }] })
+    socket.update({ views: [{ id: socket.take()[0].open[0].id, value: [] }] })
     const [first] = ['a', 'b', 'c'].map((item) => client.perform('add', [item], appending(item)))
     socket.take()
     socket.update({ answers: [retry(1, obstacle), retry(2, SKIPPED), retry(3, SKIPPED)] })
@@ -284,7 +285,7 @@ async function blocked(t, obstacle) {
   const { client, accept } = scripted(t, {
     offline: offline({ storage, user: () => null, methods: { add: {} } }),
   })
-  const socket = await accept({ ...WITH_QUERIES, outbox: 0 })
+  const socket = await accept({ outbox: 0 })
   await client.room('a').enqueue('add')
   await client.room('b').enqueue('add')
   const say = async (...answers) => {
@@ -376,7 +377,7 @@ test('a perform right after a release runs after the outbox', async (t) => {
 
 test('a query runs once, after the earlier calls, and without predictions', async (t) => {
   const { client, accept } = scripted(t)
-  const socket = await accept(WITH_QUERIES)
+  const socket = await accept()
   const first = outcomeOf(client.perform('add'))
   const found = client.room('a').query('list', [1])
   outcomeOf(client.room('a').perform('add', [], appending('predicted')))
@@ -401,11 +402,11 @@ test('a query runs once, after the earlier calls, and without predictions', asyn
 
 test('a query survives a reconnect, and ends by a rejection or its timeout', async (t) => {
   const { client, accept } = scripted(t)
-  let socket = await accept(WITH_QUERIES)
+  let socket = await accept()
   const [rejected, late] = [client.query('list'), client.query('list', [], { timeout: 9000 })].map(outcomeOf)
   await settle()
   socket.close()
-  socket = await accept(WITH_QUERIES)
+  socket = await accept()
   await settle()
   assert.deepEqual(
     socket.take()[0].open.map(({ id, once }) => [id, once]),
@@ -418,14 +419,6 @@ test('a query survives a reconnect, and ends by a rejection or its timeout', asy
   assert.equal(await rejected, 'rejected')
   t.mock.timers.tick(9000)
   assert.equal(await late, 'timeout')
-})
-
-test('a node of an earlier release gets no query and no view without presence', async (t) => {
-  const { client, accept } = scripted(t)
-  const view = client.view('list', [], { presence: false })
-  const socket = await accept()
-  assert.equal(await outcomeOf(client.query('list')), 'invalid')
-  assert.deepEqual([stateOf(view), socket.take()], [['refused', undefined, 'invalid'], []])
 })
 
 test('each final answer settles its call', async (t) => {
@@ -474,7 +467,10 @@ test('a silent socket is replaced at the next address, with its views and calls'
   const second = await accept({ time: 't-9' })
   assert.deepEqual([first.url, second.url], ['ws://a/socket', 'wss://b/shop/socket'])
   assert.deepEqual(second.hello, { ...first.hello, sent: 1 })
-  assert.deepEqual(second.take(), [first.sent[0], { ...first.sent[1], again: true }])
+  // Each socket counts its own updates.
+  const [views, { taken, ...call }] = first.sent
+  assert.equal(taken, 1)
+  assert.deepEqual(second.take(), [views, { ...call, again: true }])
 })
 
 test('reconnects back off, and an outage is reported once', async (t) => {
@@ -618,15 +614,16 @@ test('equal views share an id until the last one closes', async (t) => {
   await settle()
   const again = client.view('list', [{ a: 1 }])
   socket.update({ views: [{ id: 1, value: 2 }] })
+  assert.equal(again.status(), 'loading')
+  await settle()
+  const changes = socket.take()
   assert.deepEqual(
-    [again.status(), socket.take().map((/** @type {any} */ { type, id }) => [type, id])],
-    [
-      'loading',
-      [
-        ['close', 1],
-        ['view', 2],
-      ],
-    ],
+    changes.flatMap(({ close }) => close),
+    [1],
+  )
+  assert.deepEqual(
+    changes.flatMap(({ open }) => open.map(({ id }) => id)),
+    [2],
   )
 })
 
@@ -636,18 +633,13 @@ test('the 65th view is refused until another one closes', async (t) => {
   const views = Array.from({ length: 64 }, (_, i) => client.view('item', [i]))
   const last = client.view('item', [64])
   await assert.rejects(last.ready(), { code: 'invalid', message: /64 views/ })
+  assert.equal(requestsOf(socket).length, 64)
   views[0].close()
   await settle()
-  assert.deepEqual(
-    [
-      last.status(),
-      ...socket
-        .take()
-        .slice(64)
-        .map(({ type }) => type),
-    ],
-    ['loading', 'close', 'view'],
-  )
+  assert.equal(last.status(), 'loading')
+  assert.deepEqual(socket.take(), [
+    { type: 'views', close: [1], open: [{ id: 65, name: 'item', args: [64] }] },
+  ])
   views[1].close()
   assert.equal(client.view('item', [65]).status(), 'loading')
 })
@@ -666,7 +658,9 @@ test('quick changes of views are merged, and go out before a call', async (t) =>
   // The node allows 200, and 100 more for each second.
   assert.ok(socket.sent.length < 400, `${socket.sent.length} messages in 5 s`)
   assert.deepEqual(
-    socket.sent.slice(-4).map(({ args }) => args),
+    requestsOf(socket)
+      .slice(-4)
+      .map(({ args }) => args),
     [[1, 299], [2, 299], [3, 299], []],
   )
 })
@@ -681,7 +675,7 @@ test('views and calls that wait for a welcome get its limits', async (t) => {
     ['invalid', undefined, undefined, 'invalid'],
   )
   assert.deepEqual(
-    socket.take().map((/** @type {any} */ { args }) => args),
+    requestsOf(socket).map(({ args }) => args),
     [[1], [2], ['x']],
   )
   socket.update({ answers: [answer(1)] })
@@ -695,8 +689,8 @@ test('each room has its own views and predictions', async (t) => {
   socket.update({ views: [1, 2].map((id) => ({ id, value: [] })) })
   outcomeOf(client.room('b').perform('add', [], appending('x')))
   assert.deepEqual(
-    socket.take().map((/** @type {any} */ { type, room }) => `${type} ${room}`),
-    ['view a', 'view b', 'call b'],
+    requestsOf(socket).map(({ name, method, room }) => `${name ?? method} ${room}`),
+    ['list a', 'list b', 'add b'],
   )
   assert.deepEqual(
     [...views.map((view) => view.get()), client.peek('list', [], { room: 'b' })?.value],

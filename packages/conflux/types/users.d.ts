@@ -720,7 +720,7 @@ export interface Client<App extends Application = any, Waiting = any> {
   hasLostUser: () => boolean
   /**
    * Returns the time by the node's wall clock, in milliseconds since 1970. Compare it with a `time` that a method has stored. It lags by the
-   * network's delay. Until a node has signed the user in, and with nodes of 0.1.11 or earlier, it is the device's own time.
+   * network's delay. Until a node has signed the user in, it is the device's own time.
    */
   now: () => number
   /** Calls `listener` whenever the status, the caller, `isOutdated` or `hasLostUser` has changed. Returns a function that unsubscribes. */

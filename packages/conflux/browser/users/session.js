@@ -328,9 +328,9 @@ export class Session {
     this.#show()
   }
 
-  /** @param {{ caller: string, expires: number | null, now?: number, features?: string[], overlay?: boolean }} welcome @param {boolean} isRenewal */
+  /** @param {{ caller: string, expires: number | null, now?: number, overlay?: boolean }} welcome @param {boolean} isRenewal */
   #onWelcome(welcome, isRenewal) {
-    const { caller, expires, now, features = [] } = welcome
+    const { caller, expires, now } = welcome
     if (now !== undefined) this.clockOffset = now - Date.now()
     if (welcome.overlay) loadOverlay(this.#connection.url)
     const identity = this.#identity
@@ -353,8 +353,8 @@ export class Session {
     else {
       this.#enter('welcome')
       this.check.attach(this.#helloTicket)
-      this.views.attach(features)
-      this.signals.attach(features)
+      this.views.attach()
+      this.signals.attach()
     }
     return true
   }

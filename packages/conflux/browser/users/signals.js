@@ -1,6 +1,6 @@
 // The signals that a page sends. Only the latest of each room and name counts, so they wait here and replace each other.
 import { sizeError } from './checks.js'
-import { invalid, refusalOf } from './errors.js'
+import { refusalOf } from './errors.js'
 
 /** A page sends one signal in this many milliseconds. */
 const PAUSE_MS = 25
@@ -18,8 +18,8 @@ export class Signals {
   #waiting = new Map()
   /** The signals that wait for a check of the user, in order. @type {{ key: string, ticket: number, signal: Signal, end: number }[]} */
   #unchecked = []
-  /** Whether the node of the current socket has signals, or `null` without a socket. @type {boolean | null} */
-  #isSupported = null
+  /** Whether a socket carries signals. */
+  #isLive = false
   #isPaused = false
   /** The last error, which a moving cursor would otherwise repeat. */
   #reported = { text: '', until: 0 }
@@ -57,16 +57,16 @@ export class Signals {
     this.#sendNext()
   }
 
-  /** Starts to use a new socket. @param {string[]} features those of its node */
-  attach(features) {
-    this.#isSupported = features.includes('signals')
+  /** Starts to use a new socket. */
+  attach() {
+    this.#isLive = true
     this.#isPaused = false
     // The socket takes messages once `welcome` is handled.
     queueMicrotask(() => this.resume())
   }
 
   detach() {
-    this.#isSupported = null
+    this.#isLive = false
   }
 
   /** Drops the signals of a user who may have left. */
@@ -91,17 +91,10 @@ export class Signals {
 
   #sendNext() {
     for (const [key, [signal, end]] of this.#waiting) {
-      if (this.#isPaused || this.#isSupported === null) return
+      if (this.#isPaused || !this.#isLive) return
       this.#waiting.delete(key)
       const ttl = Math.min(end - Date.now(), signal.ttl)
-      if (!this.#isSupported)
-        this.#fail(
-          signal.name,
-          invalid(
-            `the signal ${signal.name} was not sent: the node runs a release of conflux without signals`,
-          ),
-        )
-      else if (ttl > 0) {
+      if (ttl > 0) {
         this.#connection.send({ type: 'signal', ...signal, ttl })
         this.#isPaused = true
         this.#connection.after('signals', PAUSE_MS, () => {

@@ -2,7 +2,7 @@
 import { ENVELOPE_BYTES, bytesOf } from '../connection.js'
 import { frozen } from '../patch.js'
 import { sizeError } from './checks.js'
-import { invalid, overLimit } from './errors.js'
+import { overLimit } from './errors.js'
 import { View, keyOf } from './view.js'
 
 /** @typedef {{ views?: any[], answers?: any[], last?: number, outbox?: number }} Update */
@@ -34,11 +34,6 @@ export class Views {
   #byKey = new Map()
   /** Whether a socket carries views. */
   #isLive = false
-  /** Whether its node takes many changes in one message. */
-  #takesLists = false
-  /** Whether its node knows queries and views without presence. */
-  #takesModes = false
-  #takesSignals = false
   #isFlushDue = false
   /** The size of the messages that the node has not answered, and the last view in them. More would delay calls on a slow link. */
   #unanswered = { bytes: 0, id: 0 }
@@ -122,11 +117,8 @@ export class Views {
     })
   }
 
-  /** Opens all views on a new socket. @param {string[]} features those of its node */
-  attach(features) {
-    this.#takesLists = features.includes('views')
-    this.#takesModes = features.includes('query')
-    this.#takesSignals = features.includes('signals')
+  /** Opens all views on a new socket. */
+  attach() {
     this.#unanswered.bytes = 0
     this.#isLive = true
     this.#credit = CREDIT_MAX
@@ -197,17 +189,12 @@ export class Views {
       }
       if (excess === null) opened.push(this.#open(view))
     }
-    if (this.#takesLists) this.#sendLists(closed, opened)
-    else {
-      for (const id of closed) this.#send({ type: 'close', id }, 1)
-      for (const view of opened) this.#send({ type: 'view', ...view }, 1)
-    }
+    this.#sendLists(closed, opened)
     if (hasChanged) queueMicrotask(this.#onChange)
   }
 
   #sendWithCredit() {
     if (!this.#hasCredit || this.#isFlushDue) return
-    if (!this.#takesLists) return this.#flush()
     this.#isFlushDue = true
     queueMicrotask(() => {
       this.#isFlushDue = false
@@ -281,17 +268,7 @@ export class Views {
   }
 
   /** If the node would not accept a view beside the open ones, returns a function that creates the error. @param {View} view */
-  #excessOf({ name, key, bytes, mode }) {
-    if ((mode.once || mode.presence === false) && this.#isLive && !this.#takesModes) {
-      return () =>
-        invalid(
-          `the view ${name} cannot be opened: the node runs a release of conflux without queries and the option presence`,
-        )
-    }
-    if (mode.signals && this.#isLive && !this.#takesSignals) {
-      return () =>
-        invalid(`the signal ${name} cannot be received: the node runs a release of conflux without signals`)
-    }
+  #excessOf({ name, key, bytes }) {
     const { views, argumentBytes, messageBytes } = this.#connection.limits
     const total = this.#sentBytes + bytes
     if (this.#sent.size >= views)

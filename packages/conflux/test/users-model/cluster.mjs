@@ -33,11 +33,6 @@ class UsersSocket extends Socket {
   #views = new Set()
   #heardAt = 0
 
-  /** Node b runs a release without lists of views and without parts. */
-  get #isOld() {
-    return this.host === 'b'
-  }
-
   send(text) {
     const message = JSON.parse(text)
     if (message.type === 'hello') this.cluster.observer.hello(message)
@@ -56,9 +51,7 @@ class UsersSocket extends Socket {
     if (this.#user === null) return observer.violation(`${message.type} was sent before the welcome`)
     if (message.type === 'call') return this.#call(message)
     if (message.type === 'signal') return observer.signalled(message.args[0], this.#user.caller)
-    if (message.type === 'views' && this.#isOld) observer.violation('an old node got a list of views')
-    const { close = [], open = [] } =
-      { views: message, view: { open: [message] }, close: { close: [message.id] } }[message.type] ?? {}
+    const { close = [], open = [] } = message.type === 'views' ? message : {}
     for (const id of close) this.#views.delete(id)
     for (const { id } of open) {
       if (this.#views.has(id) || this.#views.size >= VIEWS_MAX)
@@ -76,10 +69,8 @@ class UsersSocket extends Socket {
     if (type === 'token' && user.caller !== this.#user.caller) return this.end('other_user')
     this.#user = user
     const limits = { views: VIEWS_MAX, messageBytes: 65_536, argumentBytes: 65_536 }
-    const features = this.#isOld ? undefined : ['views', 'query', 'signals']
     this.say({
       type: 'welcome',
-      features,
       caller: user.caller,
       time: String(now),
       expires: token === undefined ? null : user.expiresAt - now,
@@ -127,7 +118,8 @@ class UsersSocket extends Socket {
   #update(answers) {
     const value = { user: this.#user.caller, at: this.clock.now, calls: this.cluster.log.length }
     const update = { type: 'update', views: [...this.#views].map((id) => ({ id, value })), answers }
-    if (this.#isOld || answers === undefined) return this.say(update)
+    // Node b sends its answers whole, and the others send them in parts.
+    if (this.host === 'b' || answers === undefined) return this.say(update)
     for (const text of JSON.stringify(update).match(/.{1,200}/g)) this.say({ type: 'part', text })
     this.say({ type: 'end' })
   }

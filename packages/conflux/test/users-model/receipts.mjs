@@ -109,7 +109,7 @@ export class ReceiptsSocket extends Socket {
     this.user = token
     this.#outboxId = outboxId
     const limits = { views: 100, messageBytes: 65_536, argumentBytes: 65_536 }
-    const fields = { features: ['views'], expires: null, limits, outbox: this.#last }
+    const fields = { expires: null, limits, outbox: this.#last }
     this.say({ type: 'welcome', caller: this.user, time: this.#time, ...fields })
     this.#ping()
   }
