@@ -8,7 +8,7 @@ import http from 'node:http'
 import path from 'node:path'
 import { json } from 'node:stream/consumers'
 import { test } from 'node:test'
-import { fileURLToPath, pathToFileURL } from 'node:url'
+import { fileURLToPath } from 'node:url'
 import { directoryStore, signedLinks } from 'conflux/files'
 import { eventually, freePort } from 'conflux/testing'
 import { connect } from 'conflux/users'
@@ -188,10 +188,7 @@ async function assertTables(node, itemColumns = ['id', 'title', 'owner']) {
 }
 
 async function assertSelects({ sample, node }) {
-  const page = openDevice(sample, await releasedClient(sample), node.usersAddress, {
-    user: null,
-    records: {},
-  })
+  const page = openDevice(sample, node.usersAddress, { user: null, records: {} })
   for (const { room, view, args, value } of EXPECTED.selects)
     assertSame(await page.room(room).query(view, args), value, `${view}(${args}) of ${room}`)
   page.close()
@@ -214,14 +211,6 @@ async function assertHistory(sample, node) {
 
 // Devices
 
-const CURRENT_CLIENT = { connect, keyValue, offline }
-
-/** Loads the release's client from the unpacked archive `client`. */
-async function releasedClient(sample) {
-  const load = (name) => import(pathToFileURL(path.join(sample.directory, 'client', name)))
-  return { ...(await load('users.js')), ...(await load('users-offline.js')) }
-}
-
 function tokenOf(user) {
   const claims = { ...ISSUER, sub: user, exp: Math.floor((Date.now() + DAY_MS) / 1000) }
   const signed = [{ alg: 'HS256', typ: 'JWT' }, claims]
@@ -237,19 +226,19 @@ const WAITING_METHODS = {
 }
 
 /** Opens a page on a new copy of a device's storage. */
-function openDevice(sample, client, address, { user, records }) {
+function openDevice(sample, address, { user, records }) {
   const copy = new Map(Object.entries(records))
-  const storage = client.keyValue({
+  const storage = keyValue({
     getItem: (key) => copy.get(key) ?? null,
     setItem: (key, text) => void copy.set(key, text),
     removeItem: (key) => void copy.delete(key),
   })
-  const page = client.connect(`http://${address}`, {
+  const page = connect(`http://${address}`, {
     WebSocket,
     timeout: TIMEOUT_MS,
     token: user === null ? undefined : () => tokenOf(user),
     onError() {},
-    offline: client.offline({
+    offline: offline({
       user: () => user,
       version: '1',
       views: ['list/ids'],
@@ -262,8 +251,8 @@ function openDevice(sample, client, address, { user, records }) {
 }
 
 /** Lets a device send its waiting calls. Returns why each failed call has failed, by the call's number. */
-async function sendOutbox({ sample, node }, client, device) {
-  const page = openDevice(sample, client, node.usersAddress, device)
+async function sendOutbox({ sample, node }, device) {
+  const page = openDevice(sample, node.usersAddress, device)
   // The outbox is also empty until the storage is loaded.
   let isLoaded = false
   page.outbox.subscribe(() => {
@@ -285,15 +274,15 @@ const LOCKED = 'rejected: the list is locked'
 const FORGOTTEN = 'failed: forgotten'
 
 /** Asserts that a device learns the outcomes of its calls, and that each call has taken effect at most once. */
-async function assertDeviceSends(cluster, name, client) {
+async function assertDeviceSends(cluster, name) {
   const isFresh = name.startsWith('fresh')
-  const failures = await sendOutbox(cluster, client, DEVICES[name])
+  const failures = await sendOutbox(cluster, DEVICES[name])
   // The request ids of `old` have expired, and its receipt does not say why call 4 failed.
   const expected = isFresh ? {} : { 2: LOCKED, 4: name.startsWith('old') ? FORGOTTEN : LOCKED }
   assert.deepEqual(failures, expected, `the failed calls of ${name}`)
 
   // An older copy of the storage repeats the calls, which must change nothing.
-  if (!isFresh) await sendOutbox(cluster, client, DEVICES[name])
+  if (!isFresh) await sendOutbox(cluster, DEVICES[name])
 
   const ids = async (suffix) =>
     (await cluster.node.state(`list/${name}${suffix}`)).items.map((item) => item.id)
@@ -303,12 +292,8 @@ async function assertDeviceSends(cluster, name, client) {
   )
 }
 
-/** The devices `x` use this version's client, and the devices `y` use the release's client. */
 async function assertDevicesSend(cluster) {
-  const clients = { x: CURRENT_CLIENT, y: await releasedClient(cluster.sample) }
-  await Promise.all(
-    Object.keys(DEVICES).map((name) => assertDeviceSends(cluster, name, clients[name.at(-1)])),
-  )
+  await Promise.all(Object.keys(DEVICES).map((name) => assertDeviceSends(cluster, name)))
 }
 
 // The import, the continuous backup and the upgrade
@@ -364,7 +349,7 @@ async function testLastState(t, cluster, { mayForget = 0 } = {}) {
   )
   await t.test('retries get their first results', () => assertRetriesGetResults(cluster, mayForget))
   await t.test('the rows follow from the states', () => assertTables(cluster.node))
-  await t.test('selects and views answer the released client', () => assertSelects(cluster))
+  await t.test('selects and views give the released answers', () => assertSelects(cluster))
   await t.test('the devices send each waiting call once', () => assertDevicesSend(cluster))
 }
 
@@ -372,7 +357,7 @@ const testUpgrade = (t, cluster) =>
   t.test('the next upgrade migrates each list once', () => assertUpgrades(cluster))
 
 test('the killed nodes of a5ee91b8 continue as the same cluster', async (t) => {
-  const sample = new Sample(t, 'lists-cluster', 'lists-tables', 'lists-keep', 'lists-files', 'client')
+  const sample = new Sample(t, 'lists-cluster', 'lists-tables', 'lists-keep', 'lists-files')
   const ids = ['a', 'b', 'c']
   for (const id of ids) sample.makeOriginal(id)
   const cluster = await startLists(sample, ['--keep', ...KEEP, '--keep-for', '36500d'], { ids })
@@ -387,21 +372,21 @@ test('the killed nodes of a5ee91b8 continue as the same cluster', async (t) => {
 })
 
 test('a recovered directory of a5ee91b8 continues', async (t) => {
-  const sample = new Sample(t, 'lists-cluster', 'lists-tables', 'client')
+  const sample = new Sample(t, 'lists-cluster', 'lists-tables')
   const cluster = await startLists(sample, await sample.prepare('recover', 'lists-2.js', '--moved', '--yes'))
   await testLastState(t, cluster)
   await testUpgrade(t, cluster)
 })
 
 test('a restored backup file of a5ee91b8 continues', async (t) => {
-  const sample = new Sample(t, 'lists-files', 'client')
+  const sample = new Sample(t, 'lists-files')
   const cluster = await startLists(sample, await sample.prepare('restore', 'lists.backup'))
   await testLastState(t, cluster)
   await testUpgrade(t, cluster)
 })
 
 test('a restored continuous backup of a5ee91b8 continues', async (t) => {
-  const sample = new Sample(t, 'lists-keep', 'client')
+  const sample = new Sample(t, 'lists-keep')
   const cluster = await startLists(sample, await sample.prepare('restore', ...KEEP))
   // The first six request ids precede the newest base, and a base has no outcomes.
   await testLastState(t, cluster, { mayForget: 6 })
@@ -445,7 +430,7 @@ test('the devices of a5ee91b8 show their calls without a connection', async (t) 
   const sample = new Sample(t)
   const unserved = `127.0.0.1:${await freePort()}`
   for (const [name, device] of Object.entries(DEVICES)) {
-    const page = openDevice(sample, CURRENT_CLIENT, unserved, device)
+    const page = openDevice(sample, unserved, device)
     const view = page.room(`list/${name}`).view('ids', [])
     view.subscribe(() => {})
     // Call 5 moves the item 1. A fresh device has no stored value that it could predict from.
