@@ -21,7 +21,7 @@ import {
 
 /**
  * @typedef {object} DraftOptions
- * @property {(state: any, recipe: (draft: any) => any) => any} [produce] Immer's function of this name, for a reducer that uses Immer
+ * @property {(state: any, recipe: (draft: any) => any) => any} [reducedByImmer] is tried first for a recipe, and returns `undefined` if it fails
  * @property {() => void} [onStored] is called after a run that has stored a plain object or array
  * @property {(before: object, after: object, keys: Map<string, boolean>, path: string) => void} [onChange] is called for each object that was changed
  *   in place, with the keys that may differ. The value of a key says whether it was appended. An array has its first and last changed index
@@ -595,13 +595,8 @@ export function reduced(state, reduce, options = {}) {
     // The next run throws again if the frozen state was not the cause.
     if (error instanceof Unfit || error instanceof TooHeavy) throw error
   }
-  try {
-    // Earlier releases have committed actions with the results of Immer's own draft, so that goes first.
-    if (options.produce) return returnedState(options.produce(state, reduce), state)
-  } catch (error) {
-    if (error instanceof Unfit || error instanceof TooHeavy) throw error
-  }
-  return mutatedState(state, reduce, options)
+  const next = options.reducedByImmer?.(state, reduce)
+  return next === undefined ? mutatedState(state, reduce, options) : next
 }
 
 /**

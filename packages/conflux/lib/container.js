@@ -2,9 +2,8 @@
 // The application's functions: methods validate calls, and the reducer applies actions.
 
 const { types } = require('node:util')
-const { produce } = require('immer')
 const { LENGTH_MAX, MESSAGES } = require('../cjs/call-rules')
-const { ChangeIsLost, reduced, returnedState } = require('../cjs/draft')
+const { ChangeIsLost, reduced } = require('../cjs/draft')
 const { partsOf, writesOf } = require('../cjs/exports')
 const { TooHeavy, Unfit, isObject, settled } = require('../cjs/values')
 const { noteChange } = require('./changes')
@@ -15,9 +14,10 @@ const { Misuse, actionJson, mutated, problemOf, schedulingKind } = require('./mu
 const { warnOnce } = require('./options')
 const { DECIDE, REDUCE, randomOf } = require('./random')
 const { Rejected, reject, unlessRejected } = require('./rejection')
+const { countsInternal, firstCodeOf, reducedByImmer } = require('./stored-rules')
 const { Overgrown, boundedCopy, namedCopy } = require('./weight')
 
-const DRAFT_OPTIONS = { produce, onChange: noteChange }
+const DRAFT_OPTIONS = { reducedByImmer, onChange: noteChange }
 
 /** A mutation is watched for this many calls. Each of them that stores an object runs twice, which shows a changed constant. */
 const WATCHED_CALLS = 64
@@ -140,7 +140,7 @@ class Container {
   /** A text that stands for the functions, and must be the same on all nodes. Indentation and line ends do not count. */
   code
   /** The same as the package's first release wrote it. */
-  legacyCode
+  firstCode
   version
   initial
   /** The names of the views, the signals and the methods that users may not call, as `Rules` in Rust reads them. */
@@ -221,22 +221,15 @@ class Container {
       undefined,
       'initialState',
     )
-    this.legacyCode = String(
-      code ??
-        Object.entries(methods)
-          .map(([name, method]) => `${name}: ${method}`)
-          .concat(String(reduce))
-          .join('\n'),
-    )
+    this.firstCode = firstCodeOf(code, methods, reduce)
     // Internal methods count like public ones. Views and the hooks of the agenda do not count: they do not affect what the log means.
-    // Version 2.1.0 ignored internal methods without views or effects, and the code of its data must stay the same.
-    const hasCounted = obstacle === undefined || hooks.effects !== undefined || this.hasMutations
+    const hasCounted = countsInternal(this)
     const more = Object.entries((code === undefined || code === null) && hasCounted ? internal : {}).map(
       ([name, method]) => `internal ${name}: ${method}`,
     )
     // No node of an earlier release may have the same code, even if that is given as an option.
     const marks = `${this.hasMutations ? `mutations ${mutations.join(' ')}, ` : ''}${this.hasRooms ? 'rooms, ' : ''}`
-    this.code = `${marks}drafts, version ${version}\n${[this.legacyCode, ...more].join('\n').replace(/\s*\n\s*/g, '\n')}`
+    this.code = `${marks}drafts, version ${version}\n${[this.firstCode, ...more].join('\n').replace(/\s*\n\s*/g, '\n')}`
   }
 
   get hasWake() {
@@ -508,11 +501,15 @@ class Container {
    * Returns the state to which an action leads. Throws `Broken` if there is none.
    *
    * @param {any} state @param {any} action @param {string} origin @param {number} index @param {Batch} batch @param {number} nth
-   * @param {boolean} isLegacy
+   * @param {import('./stored-rules').StoredRules} [storedRules] replace the present rules
    */
-  next(state, action, origin, index, batch, nth, isLegacy) {
+  next(state, action, origin, index, batch, nth, storedRules) {
     try {
-      if (isLegacy) return this.#legacyNext(state, action, reducerContext(origin, index, batch, nth))
+      if (storedRules !== undefined) {
+        // A second run continues the random numbers of the first.
+        const context = reducerContext(origin, index, batch, nth)
+        return storedRules.reduced(state, (given) => this.#reduce(given, action, context))
+      }
       if (isObject(action)) freezeAll(action)
       return reduced(
         state,
@@ -522,27 +519,6 @@ class Container {
     } catch (error) {
       throw broken('reduce', error)
     }
-  }
-
-  /**
-   * Reduces as the package's first release did, for its logs: on the frozen state, and if a write to that throws, on a draft of Immer.
-   * The second run continues the random numbers of the first.
-   *
-   * @param {any} state @param {any} action @param {object} context
-   */
-  #legacyNext(state, action, context) {
-    let returned
-    try {
-      returned = this.#reduce(state, action, context)
-    } catch (error) {
-      if (
-        !isObject(state) ||
-        !/read.only|not extensible|Cannot delete property/.test(textOf(error, 'message'))
-      )
-        throw error
-      returned = produce(state, (/** @type {any} */ draft) => this.#reduce(draft, action, context))
-    }
-    return returned === undefined && isObject(state) ? state : returnedState(returned, state)
   }
 
   /** Returns the state that `migrate` makes of one of another version. Throws `Broken` if it fails. @param {any} state @param {number} version */

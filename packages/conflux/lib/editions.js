@@ -12,6 +12,7 @@ const { Kinds } = require('./kinds')
 const { wrong } = require('./error')
 const { Misuse, scheduleOf, withSchedule, withoutSchedule } = require('./mutations')
 const { kindOf, roomMismatch } = require('./rooms')
+const { storedRulesOf } = require('./stored-rules')
 
 /** The limits of the editions with fewer keys: their number, and the total length of their initial states. */
 const VARIANTS_MAX = 256
@@ -20,6 +21,7 @@ const SUFFIXES_MAX = 32
 
 /** @typedef {import('./container').Batch} Batch */
 /** @typedef {import('./rooms').Room} Room */
+/** @typedef {import('./stored-rules').StoredRules} StoredRules */
 
 const NO_BATCH = { time: 0, elapsed: 0, seed: '0'.repeat(32) }
 
@@ -30,14 +32,14 @@ class Edition {
   /**
    * @param {InstanceType<typeof Container>} container
    * @param {string[]} missing top-level keys of the container's initial state that the states of this edition lack
-   * @param {boolean} isLegacy
+   * @param {StoredRules} [storedRules] the rules of an earlier release, if the edition continues its log
    * @param {boolean} [hasSchedule] whether states reserve a key for timers and effects, as they do if any kind has mutations
    */
-  constructor(container, missing, isLegacy, hasSchedule = container.hasMutations) {
+  constructor(container, missing, storedRules, hasSchedule = container.hasMutations) {
     this.hasSchedule = hasSchedule
     this.container = container
     this.missing = missing
-    this.isLegacy = isLegacy
+    this.storedRules = storedRules
     this.initial = without(container.initial, missing)
   }
 
@@ -104,9 +106,9 @@ class Edition {
   /** @type {Edition['next']} */
   #next(state, action, origin, index, batch, nth, changeHash) {
     if (this.missing.length === 0)
-      return this.container.next(state, action, origin, index, batch, nth, this.isLegacy)
+      return this.container.next(state, action, origin, index, batch, nth, this.storedRules)
     const run = (/** @type {any} */ given) =>
-      this.container.next(given, action, origin, index, batch, nth, this.isLegacy)
+      this.container.next(given, action, origin, index, batch, nth, this.storedRules)
     const absent = isRecord(state) ? this.missing.filter((key) => !Object.hasOwn(state, key)) : []
     if (absent.length === 0) return run(state)
     let plain
@@ -135,7 +137,7 @@ class Edition {
   #filledKeys() {
     if (this.#filled !== null) return this.#filled
     try {
-      const state = this.container.next(this.initial, { type: '@@conflux/INIT' }, '', 0, NO_BATCH, 0, false)
+      const state = this.container.next(this.initial, { type: '@@conflux/INIT' }, '', 0, NO_BATCH, 0)
       return (this.#filled = this.missing.filter((key) => Object.hasOwn(state, key)))
     } catch {
       return (this.#filled = [])
@@ -145,7 +147,7 @@ class Edition {
 
 /** An edition with kinds of room. A new top-level key of a kind needs a new version, so no keys are missing. */
 class KindsEdition {
-  isLegacy = false
+  storedRules = undefined
   #byKind
 
   /** @param {InstanceType<typeof Kinds>} container */
@@ -154,7 +156,7 @@ class KindsEdition {
     this.#byKind = new Map(
       [...container.kinds].map(([name, kind]) => [
         name,
-        new Edition(kind, [], false, container.hasMutations),
+        new Edition(kind, [], undefined, container.hasMutations),
       ]),
     )
     this.parts = [...this.#byKind.values()]
@@ -168,9 +170,6 @@ class KindsEdition {
     return edition
   }
 }
-
-/** Returns the values of `isLegacy` for a container. The first release had no rooms and no mutations. @param {{ hasRooms: boolean, hasMutations: boolean }} container */
-const rulesOf = ({ hasRooms, hasMutations }) => (hasRooms || hasMutations ? [false] : [false, true])
 
 /** @param {any} options @param {(text: string) => void} refuse takes a mistake that no call would reveal */
 const containerOf = (options, refuse) =>
@@ -220,6 +219,12 @@ function* newKeys(initial) {
   }
 }
 
+/** Returns a container's edition under the present rules, and then those under earlier rules. @param {InstanceType<typeof Container>} container @param {string[]} missing */
+function editionsOf(container, missing) {
+  const earlier = storedRulesOf(container).map((rules) => new Edition(container, missing, rules))
+  return [new Edition(container, missing), ...earlier]
+}
+
 class Editions {
   /** The application's own edition is first. @type {(Edition | KindsEdition)[]} */
   all = []
@@ -230,7 +235,7 @@ class Editions {
     /** @type {Function | undefined} */
     this.invariantOfAll = typeof options.invariantOfAll === 'function' ? options.invariantOfAll : undefined
     if (this.invariantOfAll !== undefined && !this.own.hasRooms) refuseCode(MESSAGES.invariantNeedsRooms())
-    this.all.push(this.own instanceof Kinds ? new KindsEdition(this.own) : new Edition(this.own, [], false))
+    this.all.push(this.own instanceof Kinds ? new KindsEdition(this.own) : new Edition(this.own, []))
     if (isOwnOnly) return
     const containers = [this.own]
     for (let { previous } = options; previous !== undefined; previous = previous.previous) {
@@ -249,9 +254,7 @@ class Editions {
       /** @returns {(Edition | KindsEdition)[]} */ (container) =>
         container instanceof Kinds
           ? [new KindsEdition(container)]
-          : [...newKeys(container.initial)].flatMap((missing) =>
-              rulesOf(container).map((isLegacy) => new Edition(container, missing, isLegacy)),
-            ),
+          : [...newKeys(container.initial)].flatMap((missing) => editionsOf(container, missing)),
     )
   }
 
@@ -270,8 +273,9 @@ class Editions {
   describe() {
     /** @type {string[]} */
     const functions = []
-    const editions = this.all.map(({ container, parts, initial, isLegacy }) => {
-      const text = isLegacy && container instanceof Container ? container.legacyCode : container.code
+    const editions = this.all.map(({ container, parts, initial, storedRules }) => {
+      const text =
+        container instanceof Container && storedRules ? storedRules.codeOf(container) : container.code
       if (!functions.includes(text)) functions.push(text)
       const all = parts.map((part) => part.container)
       const named = container instanceof Kinds ? [...container.kinds] : []
@@ -279,7 +283,7 @@ class Editions {
         version: container.version,
         functions: functions.indexOf(text),
         initial: JSON.stringify(initial),
-        isLegacy,
+        isLegacy: storedRules !== undefined,
         hasWake: all.some(({ hasWake }) => hasWake),
         hasAgenda: all.some(({ hasAgenda }) => hasAgenda),
         hasMutations: container.hasMutations,

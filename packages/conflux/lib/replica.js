@@ -451,7 +451,9 @@ class Replica {
         ? reduce()
         : check.reducer(own, before, reduce, `after an action${describeAction(action, room)}`)
     step.state = withState(step.state, room, next)
-    return { kind: 'reduce', room, action, changeHash: edition.isLegacy ? -1 : changeHashOf(before, next) }
+    // Stored rules record no change hashes.
+    const changeHash = edition.storedRules ? -1 : changeHashOf(before, next)
+    return { kind: 'reduce', room, action, changeHash }
   }
 
   /**
@@ -648,7 +650,7 @@ class Replica {
         for (const part of partsOf(step))
           if (part.changeHash >= 0)
             this.#verify(moment, changeHashIn(edition, part.room, moment.state, step.state), part, step)
-      } else if (edition.isLegacy && this.#storedTypes?.get(typeOf(action)) !== true)
+      } else if (edition.storedRules && this.#storedTypes?.get(typeOf(action)) !== true)
         this.#storedTypes?.set(typeOf(action), step.state !== moment.state)
       moment = this.#after(moment, edition, step)
     }

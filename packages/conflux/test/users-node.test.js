@@ -170,7 +170,7 @@ test('views and internal methods in another form are ignored with a warning', as
 test('internal methods count as code, and views do not', async () => {
   const [before, now] = [withoutUsers, seats].map((container) => new Editions(container).own)
   assert.notEqual(now.code, before.code)
-  assert.equal(now.legacyCode, before.legacyCode)
+  assert.equal(now.firstCode, before.firstCode)
   const place = {
     id: 'a',
     clusterSize: 1,
