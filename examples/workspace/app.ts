@@ -3,14 +3,8 @@
 import * as account from './kinds/account.ts'
 import { login } from './kinds/login.ts'
 import * as workspace from './kinds/workspace.ts'
-import { accountUpgrade, workspaceUpgrade } from './upgrade.ts'
 
-// A new application has no old data to upgrade, and exports `{ account, login, workspace }`.
-export const rooms = {
-  account: { ...account, ...accountUpgrade },
-  login,
-  workspace: { ...workspace, ...workspaceUpgrade },
-}
+export const rooms = { account, login, workspace }
 
 declare module 'conflux' {
   interface Register {

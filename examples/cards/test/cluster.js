@@ -13,8 +13,8 @@ export const CONFLUX = path.join(
 )
 export const ROOT = path.join(import.meta.dirname, '..')
 
-/** @param {{ hook: string, secret: string, app?: string }} options the webhook's address and secret, and the container */
-export async function createCluster({ hook, secret, app = 'app.ts' }) {
+/** @param {{ hook: string, secret: string }} options the webhook's address and secret */
+export async function createCluster({ hook, secret }) {
   const directory = mkdtempSync(path.join(tmpdir(), 'cards-'))
   const addresses = await Promise.all(Array.from({ length: 9 }, async () => `127.0.0.1:${await freePort()}`))
   const peers = ['a', 'b', 'c'].map((id, i) => `${id}=${addresses[i]}`).join(',')
@@ -32,7 +32,7 @@ export async function createCluster({ hook, secret, app = 'app.ts' }) {
     async function start() {
       const args = [
         'node',
-        app,
+        'app.ts',
         '--id',
         id,
         '--peers',

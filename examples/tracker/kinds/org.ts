@@ -175,7 +175,5 @@ const search: Select<Found, [words: string]> = {
 
 export const selects = { mine, search }
 
-// The invitations of version 1 never expired, and a former admin may know them. A new application needs neither `version` nor `migrate`.
+// A version must never fall, so it stays at the one that running copies have. A new application does not need it.
 export const version = 2
-export const migrate = (state: State, from: number): State =>
-  from === 1 ? { ...state, invitations: {} } : state

@@ -250,11 +250,5 @@ const totals: Select<{ status: Status; total: number }, [filter: Filter]> = {
 
 export const selects = { column, totals }
 
-// Version 1 listed the files to erase in `outbox`. A new application needs neither `version` nor `migrate`.
+// A version must never fall, so it stays at the one that running copies have. A new application does not need it.
 export const version = 2
-
-export function migrate({ outbox = {}, ...state }: State & { outbox?: object }): State {
-  // A migration cannot start effects, so these files would stay for ever. The error cancels the upgrade.
-  if (Object.keys(outbox).length > 0) throw new Error('Files are still being erased. Upgrade again later.')
-  return state
-}

@@ -8,9 +8,9 @@ import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { freePort, launch, until } from 'conflux/testing'
 
-export const CONFLUX = fileURLToPath(new URL('bin/conflux.js', import.meta.resolve('conflux/package.json')))
+const CONFLUX = fileURLToPath(new URL('bin/conflux.js', import.meta.resolve('conflux/package.json')))
 export const ROOT = path.join(import.meta.dirname, '..')
-export const SECRETS = {
+const SECRETS = {
   BETTER_AUTH_SECRET: 'only for tests: 5d0c7a91e3b84f26a1c3',
   LINK_SECRET: 'only for tests: 9b2e64f0c1a7d5836e40',
 }

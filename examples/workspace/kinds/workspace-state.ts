@@ -57,7 +57,7 @@ export type State = {
 }
 
 export type Question = { id: number; question: string }
-export type Digest = {
+type Digest = {
   to: string
   workspace: string
   slug: string

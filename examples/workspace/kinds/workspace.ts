@@ -41,7 +41,7 @@ import {
 } from './workspace-state.ts'
 
 export { initialState } from './workspace-state.ts'
-// The highest version among the kinds must never fall, and a kind of the previous example had version 3.
+// A version must never fall, so it stays at the one that running copies have. A new application does not need it.
 export const version = 4
 
 type Viewer = ViewContext<State>

@@ -46,7 +46,7 @@ async function checkSignUp(records: DBAdapter, { name, email, image }: Record<st
     throw refusal('An account has no image, and an address has up to 254 characters.')
   if (!isUserName(String(name)))
     throw refusal('A name has 2 to 20 Latin letters, digits or underscores, and is not “bot”.')
-  // A user who has not confirmed an address within a day may have taken another person's. The users of version 0.1.11 have no such date.
+  // A user who has not confirmed an address within a day may have taken another person's.
   await records.deleteMany({
     model: 'user',
     where: [
