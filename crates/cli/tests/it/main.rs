@@ -22,6 +22,7 @@ mod prompt;
 mod regression;
 mod relay;
 mod released;
+mod released_in_place;
 mod released_rooms;
 mod released_tables;
 mod repair;

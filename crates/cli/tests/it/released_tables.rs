@@ -73,7 +73,7 @@ fn generation(prepared: &Ran) -> &str {
 }
 
 /// Returns the JSON with which the node answers an HTTP request, or else the whole response.
-fn ask_http(node: &Node, target: &str, body: &str) -> Result<Value, String> {
+pub(crate) fn ask_http(node: &Node, target: &str, body: &str) -> Result<Value, String> {
     let (status, response) = request(&node.at, target, "", body);
     match response.split_once("\r\n\r\n") {
         Some((_, body)) if status == 200 => Ok(serde_json::from_str(body).expect("the body is JSON")),
