@@ -410,8 +410,8 @@ impl<Old: Container, New: Container> Runtime<Self> for After<Old, New> {
         None
     }
 
-    fn newer_features(&self) -> Vec<&'static str> {
-        Vec::new()
+    fn has_mutations(&self) -> bool {
+        false
     }
 
     fn rows(

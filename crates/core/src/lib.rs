@@ -131,7 +131,7 @@ pub mod sleep {
 #[doc(hidden)]
 pub mod tables {
     pub use crate::api::table_rows::{Entries, Replacement, Replacements, Row, replacements};
-    pub use crate::api::tables::{Column, Declared, TABLES};
+    pub use crate::api::tables::{Column, Declared};
 }
 
 pub use after::After;

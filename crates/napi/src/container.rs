@@ -486,8 +486,8 @@ impl Runtime<Self> for JsContainer {
         None
     }
 
-    fn newer_features(&self) -> Vec<&'static str> {
-        Vec::from_iter(self.about().has_mutations.then_some(conflux::mutation::MUTATIONS))
+    fn has_mutations(&self) -> bool {
+        self.about().has_mutations
     }
 
     fn rows(

@@ -6,11 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use conflux_core::edition::EDITION_BYTES_MAX;
-use conflux_core::mutation::MUTATIONS;
-use conflux_core::reach::ALSO;
 use conflux_core::room_access::{ROOMS_CHANGED, mark_saved, without_mark};
 use conflux_core::runtime::{Derived, Judgement, Runtime, RuntimeRef, Submission};
-use conflux_core::tables::{Replacements, TABLES, replacements};
+use conflux_core::tables::{Replacements, replacements};
 use conflux_core::{
     Agenda, Agendas, BatchContext, Bookmark, Call, CallError, Container, Context, Decided, Decision, Digest, Effects,
     Failure, Origin, Payload, PayloadError, Presence, Random, Reduction, Reject, RoomAccess, RoomName, Shape, Table,
@@ -398,12 +396,8 @@ impl Runtime<Self> for ScriptContainer {
         self.engine.script.kinds[0].ignored_version
     }
 
-    fn newer_features(&self) -> Vec<&'static str> {
-        let mut declared = self.engine.script.kinds.iter().map(|kind| &kind.declared);
-        let has_tables = declared.any(|it| !it.tables.is_empty() || !it.selects.is_empty());
-        let exported =
-            has_tables.then_some(TABLES).into_iter().chain(self.engine.script.has_mutations.then_some(MUTATIONS));
-        self.sources.newer_features().iter().copied().chain(exported).collect()
+    fn has_mutations(&self) -> bool {
+        self.engine.script.has_mutations
     }
 
     fn rows(
@@ -591,7 +585,7 @@ impl Container for ScriptContainer {
         let script = &self.engine.script;
         let sample = |room: Option<&RoomName>, random: &mut Random| {
             // An internal method may then be half of a change, and a room often belongs to one user.
-            let uses_also = room.is_some() && self.sources.newer_features().contains(&ALSO);
+            let uses_also = room.is_some() && self.sources.call_also();
             let method = self.engine.sample(script.kind(room), !uses_also, random).map_err(|it| it.to_string())?;
             let of_user = room.filter(|_| uses_also && !script.named_kinds.is_empty() && random.below(2) == 0);
             let of_user = of_user.and_then(|room| format!("{}/u{}", room.kind(), 1 + random.below(3)).parse().ok());

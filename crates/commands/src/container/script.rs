@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
 use conflux::Node;
-use conflux_core::level::needed_level;
 use conflux_core::{Container, Digest};
 use conflux_script::{Mistake, Options, ScriptContainer};
 
@@ -144,11 +143,6 @@ impl ScriptFactory {
     /// Returns the script's files as the JSON that nodes store, if `with_editions` has enabled that.
     pub(crate) fn edition(&self) -> Option<Arc<[u8]>> {
         self.first.edition()
-    }
-
-    /// Returns the format level of the earliest release that can run the script.
-    pub(crate) fn needed_level(&self) -> u8 {
-        needed_level(&self.first.runtime().newer_features())
     }
 
     /// Returns the digest that identifies the code.

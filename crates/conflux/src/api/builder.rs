@@ -329,11 +329,10 @@ impl<C: Container> NodeBuilder<C> {
         self
     }
 
-    /// Makes a newly founded cluster use the oldest supported disk and message formats, as earlier releases do. For
-    /// tests.
+    /// Makes a newly founded cluster use the formats of the previous release. For tests.
     #[doc(hidden)]
     pub fn lowest_format_level(self) -> Self {
-        self.first_format_level(conflux_core::level::FORMAT_LEVEL_MIN)
+        self.first_format_level(conflux_core::level::LEADER_LEVEL_MIN)
     }
 
     /// Declares that the program upgrades its cluster whenever its files change, as `conflux dev --watch` does. The node then neither
@@ -344,7 +343,8 @@ impl<C: Container> NodeBuilder<C> {
         self
     }
 
-    /// Makes a newly founded cluster start at a format level. For tests.
+    /// Makes this node lead at a format level from 3 on, unless its cluster has a higher one. Tests use that to write the
+    /// data of earlier releases.
     #[doc(hidden)]
     pub fn first_format_level(mut self, level: u8) -> Self {
         self.options.first_level = Some(level);

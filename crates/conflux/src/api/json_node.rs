@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conflux_core::json_patch::patch_between_texts;
-use conflux_core::level::USERS_LEVEL;
 use conflux_core::sleep::{AllRooms, Transition};
 use conflux_core::{
     CallError, CallSource, Caller, Committed, Container, Digest, Edition, Index, NodeName, Payload, RequestId,
@@ -298,8 +297,7 @@ impl<C: Container> JsonNode for Node<C> {
 
     fn unordered(&self, address: Option<u64>) -> Option<Arc<dyn JsonNode>> {
         let has_group = self.room.is_some() || address.is_some() || self.caller.is_some();
-        // A leader of a lower level may not understand the call's sender.
-        if !has_group || self.core().node.published.news_now().level < Some(USERS_LEVEL) {
+        if !has_group {
             return None;
         }
         let mut node = self.clone();

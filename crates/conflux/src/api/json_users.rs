@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conflux_core::ids::PageSeries;
-use conflux_core::level::{RECEIPTS_LEVEL, USERS_LEVEL, USERS_NEED_LEVEL};
+use conflux_core::level::RECEIPTS_LEVEL;
 use conflux_core::room_access::{changed_rooms, only_moves};
 use conflux_core::sleep::AllRooms;
 use conflux_core::{CallError, CallSource, Container, Digest, Failure, NodeName, Owed, Requester, RoomName, UserCall};
@@ -53,7 +53,7 @@ impl<C: Container> JsonUsers for Node<C> {
         if self.container().users().views_and_selects().next().is_none() {
             return Some("the cluster's container has no views, so it admits no users".into());
         }
-        self.format_level().is_some_and(|level| level < USERS_LEVEL).then(|| USERS_NEED_LEVEL.into())
+        None
     }
 
     fn perform_as(
@@ -102,7 +102,7 @@ impl<C: Container> JsonUsers for Node<C> {
     }
 
     fn has_all_series(&self) -> bool {
-        // A new cluster gets its level from its first batch. If that is a lower one, the leader skips such calls.
+        // A leader of the previous release may still write a lower level, and then skips such calls.
         self.format_level().is_none_or(|level| level >= RECEIPTS_LEVEL)
     }
 

@@ -7,7 +7,6 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use conflux_core::ids::REQUEST_ID_BYTES_MAX;
-use conflux_core::level::{USERS_LEVEL, USERS_NEED_LEVEL};
 use conflux_core::{Caller, ChosenId, Container, Digest, Payload, PayloadError, RequestId, Requester, UserCall};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -168,9 +167,6 @@ fn fingerprint<C: Container>(node: &ThreadHandle<C>, method: &C::Method) -> Resu
 fn begin<C: Container>(request: CallRequest<C>, predict: Option<oneshot::Sender<Prediction<C>>>) -> PerformHandle<C> {
     let CallRequest { node, method, timeout, request_id, first_try, user } = request;
     let refuse = |reason: String| PerformHandle::refused(Ok(Err(PerformError::NeverProposed { reason })));
-    if user.is_some() && node.core.node.published.news_now().level.is_some_and(|level| level < USERS_LEVEL) {
-        return refuse(USERS_NEED_LEVEL.into());
-    }
     let chosen = match request_id {
         Some(id) if id.len() > REQUEST_ID_BYTES_MAX => {
             let bytes = id.len();

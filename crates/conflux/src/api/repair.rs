@@ -36,7 +36,7 @@ impl<C: Container> Node<C> {
     /// presence of those rooms wait, and their views continue.
     ///
     /// # Errors
-    /// Fails if the container has no rooms, if the format level is below 7, or if no leader answers in time.
+    /// Fails if the container has no rooms, or if no leader answers in time.
     pub async fn hold_rooms(&self, scope: RoomScope) -> Result<(), MemberError> {
         self.change_hold(HoldChange { scope, import: None, step: HoldStep::Begin }).await.map(drop)
     }

@@ -92,7 +92,7 @@ impl NewEdition {
     }
 
     /// Upgrades without waiting for these members; a majority of the voters must remain. An excluded member whose
-    /// release of conflux does not support upgrades stops when it reaches the upgrade in its log.
+    /// program cannot run the new code stops when it reaches the upgrade in its log.
     #[must_use]
     pub fn without(mut self, members: impl IntoIterator<Item = NodeName>) -> NewEdition {
         self.without = members.into_iter().collect();
@@ -154,8 +154,6 @@ pub struct UpgradeTrial {
     passing: Vec<String>,
     /// Those of `warnings` that the comparison of contracts has found.
     contract_warnings: Vec<String>,
-    /// The features that the upgrade would introduce, and that nodes of format level 2 lack.
-    newer_features: Vec<&'static str>,
 }
 
 impl UpgradeTrial {
@@ -231,13 +229,9 @@ impl<C: Container> Node<C> {
         let bytes = code.clone();
         let loaded = process::off_task(move || {
             let new = load::<C>(&container, &bytes)?;
-            Ok::<_, CodeLoadError>((
-                Source { version: new.version(), code: new.code() },
-                fit::added_features(&*container, &new),
-            ))
+            Ok::<_, CodeLoadError>(Source { version: new.version(), code: new.code() })
         });
-        let (to, features) = loaded.await.map_err(|_| UpgradeError::Closed)?.map_err(refused)?;
-        self.core().upgrades.check_for_earlier_leader(&features, &without).await.map_err(refused)?;
+        let to = loaded.await.map_err(|_| UpgradeError::Closed)?.map_err(refused)?;
         let from = Source { code: tested_on.unwrap_or(running.source.code), ..running.source };
         let id = self.core().node.next_batch().1;
         let since = since.unwrap_or_else(|| running.since());
@@ -258,7 +252,7 @@ impl<C: Container> Node<C> {
         let tried = process::off_task(move || node.tried(&code, DRY_RUN_TIME)).await;
         let trial = tried.map_err(|_| UpgradeError::Closed)?.map_err(refused)?;
         let to = Source { version: trial.version, code: trial.code };
-        let obstacle = self.core().upgrades.upgrade_obstacle(to, &trial.newer_features, &edition.without).await;
+        let obstacle = self.core().upgrades.upgrade_obstacle(to, &edition.without).await;
         Ok(UpgradeTrial { obstacle, ..trial })
     }
 
@@ -284,8 +278,7 @@ impl<C: Container> Node<C> {
     /// Switches the cluster to this release's disk and message formats, [`FORMAT_LEVEL`](crate::FORMAT_LEVEL), now.
     /// Earlier releases of conflux cannot run the cluster after that.
     ///
-    /// A new cluster starts at that level. An older cluster reaches it a day after all members run this release. While some
-    /// run an earlier release, the level rises only as far as that allows.
+    /// A new cluster starts at that level. An older cluster reaches it a day after all members run this release.
     ///
     /// # Errors
     /// Fails if a member is down or supports no higher level, or no leader answers in time.
@@ -396,7 +389,6 @@ impl<C: Container> Node<C> {
             warnings: warnings.into_iter().chain(found.views.warnings).chain(passing.clone()).collect(),
             passing,
             contract_warnings: contracts.warnings,
-            newer_features: fit::added_features(&**running, &new),
         })
     }
 }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use conflux_core::level::{REPAIR_LEVEL, needs_repair_level};
 use conflux_core::{Index, NodeName, Stamps};
 use futures_util::future::{BoxFuture, join4};
 use futures_util::stream::FuturesUnordered;
@@ -155,8 +154,7 @@ impl Clocks {
         let Some(term) = self.node.engine.leading() else { return false };
         let mark = Mark { time: Some(MarkTime::Agreed), ..Mark::default() };
         let patience = self.node.options.timing.election_timeout_max * 2;
-        self.node.published.news_now().level >= Some(REPAIR_LEVEL)
-            && self.mailbox.commit_mark(term, mark, patience).await
+        self.mailbox.commit_mark(term, mark, patience).await
     }
 
     /// Asks the other voters for their clocks. Returns when all have answered, the time is up, or the answers `suffice`.
@@ -197,14 +195,13 @@ impl Clocks {
         }
     }
 
-    /// Waits until a new leader knows enough clocks to stamp a batch of a cluster with this format `level`.
-    pub(super) async fn prepare_stamps(&self, level: u8) {
+    /// Waits until a new leader knows enough clocks to stamp a batch.
+    pub(super) async fn prepare_stamps(&self) {
         let Handle { clock, options, .. } = &*self.node;
         loop {
             let round = self.ask_voters(|| clock.is_agreed());
             let has_ended = timeout(options.timing.election_timeout_min, round).await.is_ok();
-            // Below this level, the other voters may run a release that never answers.
-            if clock.knows_majority() || level < REPAIR_LEVEL {
+            if clock.knows_majority() {
                 return;
             }
             if has_ended {
@@ -249,10 +246,7 @@ impl Clocks {
         engine.leading()?;
         let period = options.forget_after.max(options.keep.as_ref().map(|backup| backup.period))?;
         let Some(deletion_ms) = clock.deletion_time_ms(period) else {
-            return Some(
-                "nothing is deleted by age until a majority of the voters runs this release and agrees on the time"
-                    .into(),
-            );
+            return Some("nothing is deleted by age until a majority of the voters agrees on the time".into());
         };
         let delay = Duration::from_millis(clock.now_ms().saturating_sub(deletion_ms));
         (delay >= DELAY_MIN).then(|| {
@@ -278,9 +272,6 @@ impl Clocks {
         let ahead = self.ahead();
         if ahead < AHEAD_MIN {
             return Ok(TimeReset { ahead_ms: 0, first_index: None, last_index: before.index });
-        }
-        if before.level < Some(REPAIR_LEVEL) {
-            return Err(MemberError::Refused(needs_repair_level("setting the time back")));
         }
         let first_index = self.first_wrong_index();
         let answer_time = options.timing.election_timeout_max * 4;

@@ -9,7 +9,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use conflux_core::bugs::{self, Bug};
 use conflux_core::codec::{CodecError, Reader, Writer};
-use conflux_core::level::SLEEP_LEVEL;
 use conflux_core::sleep::{Clock, Due, Gap, Patch, Sleeping, after, entries};
 use conflux_core::{Index, NodeName};
 use futures_util::future::join_all;
@@ -311,7 +310,8 @@ pub(super) async fn scan_and_repair(node: Arc<Handle>) {
     };
     let scan = async {
         loop {
-            while node.published.news_now().level < Some(SLEEP_LEVEL) {
+            // A cluster has no rooms before its first batch.
+            while node.published.news_now().level.is_none() {
                 sleep(SCAN_PAUSE).await;
             }
             let mut place = Some(ScanPosition::Rows(String::new()));

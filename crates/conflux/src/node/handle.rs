@@ -69,7 +69,7 @@ pub(crate) struct Options {
     pub(crate) test_clock: Option<Arc<TestClock>>,
     /// Whether the random numbers for methods derive from a test's seed instead of the operating system's randomness.
     pub(crate) is_seeded: bool,
-    /// The format level at which a new cluster starts, if a test has fixed that.
+    /// The lowest format level that this node writes as a leader, if a test has fixed that.
     pub(crate) first_level: Option<u8>,
     /// See [`NodeBuilder::upgrades_itself`](crate::NodeBuilder::upgrades_itself).
     pub(crate) upgrades_itself: bool,

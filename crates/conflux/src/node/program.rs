@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use conflux_core::level::needed_level;
 use conflux_core::{Container, Digest};
 
 use crate::identity::{Identity, follows};
@@ -22,8 +21,6 @@ pub(crate) struct StartedProgram {
     pub(crate) codes: Vec<Digest>,
     /// The code itself, if it can be replicated; `None` if it is compiled into the program.
     pub(crate) edition: Option<Arc<[u8]>>,
-    /// The format level of the earliest release that can run the code.
-    pub(crate) needed_level: u8,
     /// Set if the program includes earlier versions of its container. Returns whether a version and code digest belong
     /// to one of them.
     pub(crate) is_earlier: Option<Box<dyn Fn(Source) -> bool + Send + Sync>>,
@@ -47,7 +44,6 @@ impl StartedProgram {
             code,
             codes,
             edition: container.edition(),
-            needed_level: needed_level(&container.runtime().newer_features()),
             is_earlier,
         }
     }

@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conflux_core::NodeName;
-use conflux_core::level::USERS_LEVEL;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use serde::{Deserialize, Serialize};
@@ -34,8 +33,6 @@ use crate::wire::{Arrival, Kind, kind};
 
 /// The lowest [`forget_after`](crate::NodeBuilder::forget_after).
 pub const FORGET_AFTER_MIN: Duration = Duration::from_secs(10);
-
-const NEEDS_LEVEL: &str = "a purge needs format level 3: raise it with `conflux upgrade --format-level`";
 
 /// A node that could not purge tries again after this long.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
@@ -158,9 +155,6 @@ impl Purges {
             let age = self.node.options.forget_after.filter(|_| self.node.engine.leading().is_some())?;
             let news = self.node.published.news_now();
             let ahead = Duration::from_millis(news.time_ms.saturating_sub(self.node.clock.now_ms()));
-            if news.level? < USERS_LEVEL {
-                return Some(format!("--forget-after has no effect, because {NEEDS_LEVEL}"));
-            }
             (ahead > age / 4).then(|| {
                 "--forget-after is late, because the cluster's time is ahead of this clock: run `conflux leader reset-time`".into()
             })
@@ -252,7 +246,7 @@ impl Purges {
                 }
                 Some(_) => heard = Instant::now(),
                 None if heard.elapsed() > patience * 3 => {
-                    break (Some("it is down, unreachable, or runs an earlier release of conflux".into()), Vec::new());
+                    break (Some("it is down or unreachable".into()), Vec::new());
                 }
                 None => {}
             }
@@ -309,7 +303,11 @@ impl Purges {
         self.node.activity.forget_before(before_ms);
         let is_due =
             before_ms >= news.purged_before + age_ms / 8 && self.node.published.content_ms() >= news.purged_before;
-        if let Some(term) = self.node.engine.leading().filter(|_| is_due && news.level >= Some(USERS_LEVEL)) {
+        let has_batches = news.level.is_some();
+        if is_due
+            && has_batches
+            && let Some(term) = self.node.engine.leading()
+        {
             let mark = Mark { purge: Some(before_ms), ..Mark::default() };
             self.mailbox.commit_mark(term, mark, self.node.options.deadline).await;
         }
@@ -355,15 +353,6 @@ impl LeaderService for Purges {
             let not_done = || LeaderReply::NotLeading("the leader could not commit the purge".into());
             let Some(term) = self.node.engine.leading() else { return not_done() };
             let patience = self.node.options.timing.election_timeout_max * 2;
-            // The first batch decides the format level.
-            if self.node.published.news_now().level.is_none()
-                && !self.mailbox.commit_mark(term, Mark::default(), patience).await
-            {
-                return not_done();
-            }
-            if self.node.published.news_now().level < Some(USERS_LEVEL) {
-                return LeaderReply::Refused(NEEDS_LEVEL.into());
-            }
             match self.mailbox.commit_mark(term, Mark { purges: true, ..Mark::default() }, patience).await {
                 true => LeaderReply::Done,
                 false => not_done(),

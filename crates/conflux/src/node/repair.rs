@@ -6,7 +6,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use conflux_core::codec::{CodecError, Reader};
 use conflux_core::holds::{HOLDS_MAX, HoldChange, HoldStep, ImportPiece, RoomHold};
-use conflux_core::level::{REPAIR_LEVEL, needs_repair_level};
 use conflux_core::sleep::{LargeRoom, PutState};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -102,10 +101,6 @@ impl Repairs {
     }
 
     async fn ask(&self, kind: Kind, body: Bytes) -> Result<(), MemberError> {
-        // A leader of an earlier release would not answer.
-        if self.node.published.news_now().level.is_some_and(|level| level < REPAIR_LEVEL) {
-            return Err(MemberError::Refused(needs_repair_level("holding rooms")));
-        }
         self.requests.ask(self, kind, body, Instant::now() + PATIENCE, PATIENCE, PATIENCE / 2).await
     }
 
@@ -185,15 +180,6 @@ impl LeaderService for Repairs {
         async move {
             let not_done = || LeaderReply::NotLeading("the leader could not commit the change".into());
             let Some(term) = self.node.engine.leading() else { return not_done() };
-            // The first batch decides the format level.
-            if self.node.published.news_now().level.is_none()
-                && !self.mailbox.commit_mark(term, Mark::default(), PATIENCE).await
-            {
-                return not_done();
-            }
-            if self.node.published.news_now().level < Some(REPAIR_LEVEL) {
-                return LeaderReply::Refused(needs_repair_level("holding rooms"));
-            }
             let mark = match self.mark_for(kind, body).await {
                 Ok(mark) => mark,
                 Err(why) => return LeaderReply::Refused(why),

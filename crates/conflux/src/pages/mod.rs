@@ -177,7 +177,7 @@ impl Pages {
         if !bugs::is(Bug::PageWithoutCatchUp) {
             self.node.serves(CATCH_UP_TIME).await.map_err(|_| NO_LEADER)?;
         }
-        // End users need a container with views, and a format level that supports users. Operators need neither.
+        // End users need a container with views. Operators do not.
         if let Some(why) = principal.user().and_then(|_| users.obstacle()) {
             account.log("user_unavailable", &why);
             return Err("this cluster admits no users now");

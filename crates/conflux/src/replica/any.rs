@@ -36,9 +36,7 @@ pub(crate) trait AnyReplica: Send + Sync {
     fn begin_as(&self, source: Source) -> bool;
 
     /// Loads the code of an upgrade in advance, so that calls need not wait for it. Slow.
-    ///
-    /// Returns the features that the upgrade would introduce, and that nodes of format level 2 lack.
-    fn load(&self, upgrade: &Upgrade) -> Result<Vec<&'static str>, String>;
+    fn load(&self, upgrade: &Upgrade) -> Result<(), String>;
 
     /// Returns the rooms that sleep now.
     fn sleeping(&self) -> Arc<Sleeping>;

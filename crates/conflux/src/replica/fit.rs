@@ -13,7 +13,6 @@ use conflux_core::{hints, room_kind};
 use serde_json::Value;
 
 use crate::replica::rooms::state_text;
-use crate::tables::changes_sql;
 
 pub(super) fn text_of(state: &impl Payload) -> String {
     let mut text = Vec::new();
@@ -210,22 +209,6 @@ impl AskedWork {
         }
         work
     }
-}
-
-/// The name of a feature that some nodes of format level 3 lack, too.
-pub(crate) const KINDS: &str = "kinds of room";
-
-/// Release 0.1.12 has format level 5, but refuses some SQL that is valid now. Only that release could tell which.
-pub(crate) const NEWER_SQL: &str = "changed tables or selects";
-
-/// Names the features that earlier releases lack, and that only the `new` container uses.
-pub(crate) fn added_features<C: Container>(running: &C, new: &C) -> Vec<&'static str> {
-    let known = running.runtime().newer_features();
-    let added = new.runtime().newer_features().into_iter().filter(|feature| !known.contains(feature));
-    added
-        .chain(sorts_rooms(running, new).then_some(KINDS))
-        .chain(changes_sql(running, new).then_some(NEWER_SQL))
-        .collect()
 }
 
 /// Describes how `version` and `migrate` contradict each other, if they do.

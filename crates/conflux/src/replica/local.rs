@@ -680,11 +680,11 @@ impl<C: Container> AnyReplica for Local<C> {
         true
     }
 
-    fn load(&self, upgrade: &Upgrade) -> Result<Vec<&'static str>, String> {
+    fn load(&self, upgrade: &Upgrade) -> Result<(), String> {
         let running = self.container();
         let new = upgrade.container(&*running)?;
         crate::tables::check(&*new)?;
-        Ok(fit::added_features(&*running, &*new))
+        Ok(())
     }
 
     fn sleeping(&self) -> Arc<Sleeping> {

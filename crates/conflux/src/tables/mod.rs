@@ -43,7 +43,6 @@ pub use results::{SqlError, SqlRows};
 #[doc(hidden)]
 pub use run::{EarlierRun, RecordedRun};
 pub(crate) use run::{SelectLife, SelectRequest};
-pub(crate) use scratch::changes_sql;
 pub use scratch::{Scratch, check};
 pub(crate) use shared::{FollowedPage, WriterProgress};
 pub use shared::{Reading, SqlLane, Tables};

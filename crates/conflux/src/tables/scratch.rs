@@ -24,14 +24,6 @@ pub fn check<C: Container>(container: &C) -> Result<Vec<String>, String> {
     Ok(schema.warnings)
 }
 
-/// Returns whether `new` has tables or selects, and they differ from those of `running`.
-pub(crate) fn changes_sql<C: Container>(running: &C, new: &C) -> bool {
-    let Declarations { tables, selects, .. } = Declarations::of(new);
-    let before = Declarations::of(running);
-    let has_any = !tables.is_empty() || !selects.is_empty();
-    has_any && (tables != before.tables || selects != before.selects)
-}
-
 /// The tables of one state at a time, all of whose rooms are awake.
 pub struct Scratch {
     database: Database,

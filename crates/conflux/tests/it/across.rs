@@ -278,18 +278,6 @@ async fn the_limits_of_rooms_hold_for_targets() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_of_several_rooms_needs_and_raises_the_format_level() {
-    let nodes = three(|builder| builder.first_format_level(3)).await;
-    perform(&nodes[0], None, "members", share("anna", &[])).await.unwrap();
-    assert!(nodes[0].view_in(Some(&room("list/a")), "words", &Caller::new("anna").unwrap(), &[]).is_ok());
-    assert!(perform(&nodes[0], None, "a", share("tea", &["b"])).await.unwrap_err().contains("format level 5"));
-    assert_eq!(nodes[0].state().len(), 1);
-    sleep(Duration::from_secs(10)).await;
-    perform(&nodes[0], None, "a", share("tea", &["b"])).await.unwrap();
-    close(&nodes).await;
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_name_from_the_index_does_not_hold_up_other_calls() {
     let nodes = three(|builder| builder.rooms_awake(2)).await;
     perform(&nodes[0], None, "a", share("tea", &[])).await.unwrap();

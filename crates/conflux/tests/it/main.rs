@@ -16,6 +16,7 @@ mod incident;
 mod keep;
 mod killed;
 mod kinds;
+mod levels;
 mod members;
 mod metrics;
 mod notices;

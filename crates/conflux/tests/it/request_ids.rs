@@ -22,7 +22,7 @@ async fn greet(node: &Tables, user: Option<&str>, id: &str) -> u64 {
 
 #[tokio::test(start_paused = true)]
 async fn equal_ids_of_different_callers_are_different_calls() {
-    let node = open(5).await;
+    let node = open(conflux::FORMAT_LEVEL).await;
     let longest = "x".repeat(256);
     let calls = [(Some("anna"), "id"), (Some("ben"), "id"), (None, "id"), (None, "id\0e"), (Some("anna"), &longest)];
     for _ in 0..2 {
@@ -54,9 +54,9 @@ mod full {
 
     #[tokio::test(start_paused = true)]
     async fn a_room_effect_whose_outcome_was_displaced_or_purged_does_not_run_again() {
-        for (level, purges) in [(3, false), (5, false), (3, true), (5, true)] {
+        for purges in [false, true] {
             let channel = MemoryChannel::new();
-            let nodes = three(&channel, |builder| builder.first_format_level(level)).await;
+            let nodes = three(&channel, |builder| builder).await;
             // The sender rejects the effect's result until it is no longer stubborn.
             perform(&nodes[0], "from", say("stubborn")).await.unwrap();
             let credit = json!({"room": "to", "method": "say", "args": ["c".repeat(200)]});

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use conflux::{Backup, MemoryChannel, MemoryDisk, Node, Random, Recovery, Role};
-use tokio::time::{advance, sleep};
+use tokio::time::sleep;
 
-use crate::common::adding::{Adding, FEWER_METHODS, LOSES, NEWER, RELEASED, STRICT, to};
+use crate::common::adding::{Adding, FEWER_METHODS, LOSES, RELEASED, STRICT, to};
 use crate::common::{close, runs, serving, wait_for_notice};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -35,7 +35,6 @@ impl Machines {
 
     async fn start(&self, name: &str, disk: MemoryDisk, files: u8) -> Node<Adding> {
         let builder = Node::builder(Adding(files), name).founders(NAMES).channel(self.channel.clone());
-        let builder = if files == RELEASED { builder.lowest_format_level() } else { builder };
         builder.disk(disk).open().await.expect("it opens")
     }
 
@@ -143,31 +142,22 @@ async fn a_lossy_deploy_waits_for_a_command() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_last_release_can_read_the_first_batch() {
-    let mut machines = Machines::founded_by(RELEASED).await;
-    machines.restart([0], 1).await;
-    machines.nodes[0].transfer_leadership(Some("a")).await.expect("it has caught up");
-    machines.nodes[1].perform(1).await.expect("the last release reads the batch");
-    wait_for_notice(&machines.nodes[0], "not on this release: b, c").await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn rollback_stays_possible_for_a_day() {
+async fn a_history_without_its_script_gets_it_once_all_members_answer() {
     let mut machines = Machines::founded_by(RELEASED).await;
     machines.nodes[0].perform(1).await.expect("it serves");
-    machines.restart(0..3, 1).await;
-    machines.all_report("ends in about 24 h").await;
-    advance(Duration::from_secs(600)).await;
-    machines.restart(0..3, RELEASED).await;
-    machines.restart(0..3, 1).await;
-    machines.all_report("ends in about 24 h").await;
+    close(machines.nodes.drain(..)).await;
+    for at in [0, 1] {
+        let node = machines.start(NAMES[at], machines.disks[at].clone(), 1).await;
+        machines.nodes.push(node);
+    }
+    machines.all_report("c: no answer").await;
 
     // New files have to wait: no node could give this one the script that runs.
     let early = machines.start("d", MemoryDisk::new(), 2).await;
     wait_for_notice(&early, "do not contain its script").await;
     assert_eq!(early.status().role, Role::Waiting);
 
-    advance(Duration::from_secs(24 * 3600)).await;
+    let _last = machines.start("c", machines.disks[2].clone(), 1).await;
     runs(&early, 1).await;
     assert_eq!((early.editions().len(), &*early.state()), (2, &(1, vec![])));
 }
@@ -180,28 +170,6 @@ async fn an_irreversible_deploy_waits_for_a_command() {
     machines.restart(0..3, LOSES).await;
     machines.all_report("there is no way back").await;
     machines.stay_with(1).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn newer_features_wait_for_the_format_level() {
-    let channel = MemoryChannel::new();
-    let mut machines = Machines { channel, disks: NAMES.map(|_| MemoryDisk::new()), nodes: Vec::new() };
-    for (name, disk) in NAMES.into_iter().zip(machines.disks.clone()) {
-        let builder = Node::builder(Adding(1), name).founders(NAMES).channel(machines.channel.clone());
-        machines.nodes.push(builder.lowest_format_level().disk(disk).open().await.expect("it opens"));
-    }
-    serving(&machines.nodes).await;
-    machines.nodes[0].perform(1).await.expect("it serves");
-    let partly = || to(NEWER).without(["c".into()]);
-    let obstacle = machines.nodes[0].try_upgrade(partly()).await.expect("it loads").obstacle;
-    let refusal = machines.nodes[0].upgrade(partly()).await.expect_err("c may run an earlier release").to_string();
-    assert!(refusal.contains("uses `uuid()`") && obstacle.as_ref() == Some(&refusal), "{refusal}");
-    machines.restart(0..3, NEWER).await;
-    machines.all_report("uses `uuid()`").await;
-    machines.stay_with(1).await;
-    machines.nodes[0].raise_format_level().await.expect("all run this release");
-    sleep(LONG * 6).await;
-    machines.stay_with(NEWER).await;
 }
 
 mod full {

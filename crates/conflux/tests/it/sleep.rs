@@ -101,22 +101,18 @@ async fn put_to_sleep(node: &Tables, name: &str) {
 #[tokio::test(start_paused = true)]
 async fn sleep_is_turned_on_and_off_by_rolling_restarts() {
     let place = Place::new();
-    let plain = async |at| place.builder(Rooms::new(Table), at).first_format_level(3).open().await.unwrap();
+    let plain = async |at| place.builder(Rooms::new(Table), at).open().await.unwrap();
     let mut nodes = vec![plain(0).await, plain(1).await, plain(2).await];
     for nth in 0..30 {
         perform(&nodes[0], &format!("r{nth}"), say(&format!("r{nth}"))).await.unwrap();
     }
-    assert_eq!(nodes[0].format_level(), Some(3));
     for at in 0..3 {
         nodes[at].close().await;
         nodes[at] = place.open(at).await;
         serving(&nodes).await;
     }
     until(&nodes[0], |rooms| rooms.len() == 2).await;
-    assert_eq!(
-        (nodes[0].format_level(), nodes[0].metrics().rooms, nodes[0].metrics().rooms_asleep),
-        (Some(4), Some(30), 28)
-    );
+    assert_eq!((nodes[0].metrics().rooms, nodes[0].metrics().rooms_asleep), (Some(30), 28));
     serving(&nodes).await;
     compact(&nodes).await;
 
@@ -138,25 +134,6 @@ async fn sleep_is_turned_on_and_off_by_rolling_restarts() {
     }
     until(&nodes[0], |rooms| rooms.len() == 30).await;
     assert_filled(&nodes[0], 30);
-    close(&nodes).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn no_room_sleeps_until_all_members_support_it() {
-    let place = Place::new();
-    let plain = async |at| place.builder(Rooms::new(Table), at).first_format_level(3).open().await.unwrap();
-    let old = [plain(0).await, plain(1).await, plain(2).await];
-    perform(&old[0], "r0", say("hello")).await.unwrap();
-    serving(&old).await;
-    close(&old).await;
-    let mut nodes = vec![place.open(0).await, place.open(1).await];
-    for nth in 0..10 {
-        perform(&nodes[0], &format!("r{nth}"), say("hello")).await.unwrap();
-    }
-    wait_for_notice(&nodes[leading(&nodes)], "(down, or not on this release: c)").await;
-    assert_eq!((nodes[0].format_level(), nodes[0].state().len()), (Some(3), 10));
-    nodes.push(place.open(2).await);
-    eventually("the rooms sleep", || nodes[0].state().len() == 2).await;
     close(&nodes).await;
 }
 

@@ -214,20 +214,3 @@ async fn a_quiet_cluster_keeps_its_time_across_leaders() {
     assert!((7_900..8_200).contains(&start.elapsed().as_millis()), "{:?}", start.elapsed());
     close(&nodes).await;
 }
-
-#[tokio::test(start_paused = true)]
-async fn the_level_rises_only_when_all_members_answer() {
-    let channel = MemoryChannel::new();
-    let builder = |name: &str| Node::builder(Reminders, name).cluster_size(3).channel(channel.clone());
-    let nodes = open_each(&["a", "b", "c"], |name| builder(name).lowest_format_level()).await;
-    nodes[0].perform(remind(60_000, "later")).await.expect("it serves");
-    assert_eq!(nodes[0].format_level(), Some(2));
-    nodes[2].close().await;
-    let refused = nodes[0].raise_format_level().await.expect_err("c is down").to_string();
-    assert!(refused.contains("earlier release of conflux: c."), "{refused}");
-    nodes[0].remove_member("c").await.expect("two are left");
-    tokio::time::sleep(Duration::from_secs(2)).await;
-    nodes[1].raise_format_level().await.expect("all are there");
-    assert_eq!(nodes[1].format_level(), Some(conflux::FORMAT_LEVEL));
-    close(&nodes).await;
-}

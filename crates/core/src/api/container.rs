@@ -421,8 +421,8 @@ pub trait Runtime<C: Container>: Agendas<C::State, C::Method> {
     /// Returns the version that the user's code declares, if the container ignores it and reports another.
     fn ignored_version(&self) -> Option<u32>;
 
-    /// Names the features that the code appears to use, and that earlier releases lack.
-    fn newer_features(&self) -> Vec<&'static str>;
+    /// Returns whether the code has [mutations](crate::mutation).
+    fn has_mutations(&self) -> bool;
 
     /// Returns how the rows of `tables` in `rooms` differ from those of an earlier state. Each room exists in `state`. A
     /// runtime may ignore `earlier`, and replace all rows.
@@ -536,8 +536,8 @@ impl<C: Container> Runtime<C> for Derived<'_, C> {
         None
     }
 
-    fn newer_features(&self) -> Vec<&'static str> {
-        Vec::new()
+    fn has_mutations(&self) -> bool {
+        false
     }
 
     fn rows(

@@ -3,9 +3,6 @@
 use serde_json::{Map, Value};
 use smol_str::SmolStr;
 
-/// The name of the feature, for the checks before an upgrade.
-pub const TABLES: &str = "tables or selects";
-
 /// The type of a [`Table`]'s column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]

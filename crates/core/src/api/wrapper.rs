@@ -219,8 +219,8 @@ macro_rules! forward_runtime {
                 $inner(self).runtime().ignored_version()
             }
 
-            fn newer_features(&self) -> Vec<&'static str> {
-                $inner(self).runtime().newer_features()
+            fn has_mutations(&self) -> bool {
+                $inner(self).runtime().has_mutations()
             }
 
             fn rows(

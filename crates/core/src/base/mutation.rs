@@ -3,9 +3,6 @@
 //! A mutation is a method whose action is a patch of the state. Nodes apply the patch without running the container's code, so
 //! it fits only a state of the shape that the mutation saw.
 
-/// The name under which a runtime reports that its code has mutations, which need a format level.
-pub const MUTATIONS: &str = "mutations";
-
 /// Ends the error message for an ordinary action in a container that has only mutations.
 pub const NO_REDUCER: &str = "there is no `reduce` for this action, which a method has returned";
 

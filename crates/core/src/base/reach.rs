@@ -18,9 +18,6 @@ pub const ROOMS_MAX: usize = 16;
 /// The error message for `read` or `also` in a container without rooms.
 pub const NEEDS_ROOMS: &str = "the container has no rooms";
 
-/// The name under which a runtime reports that its code uses `also`, which needs a format level.
-pub const ALSO: &str = "`also`";
-
 /// The rooms that one call or view has reached.
 #[derive(Debug)]
 pub struct Reach {

@@ -26,7 +26,7 @@ use crate::base::room::RoomName;
 use crate::base::{panics, random};
 use crate::leader::depth_guard::{LEVELS_MAX, Nesting};
 use crate::log::batch::{Audit, Batch, ChosenId, ELAPSED_MAX, Header, Record, Verdict};
-use crate::log::level::{Addendum, USERS_NEED_LEVEL};
+use crate::log::level::Addendum;
 use crate::log::roster::{Roster, RosterChange};
 use crate::log::shared_action::{SharedAction, Together};
 use crate::reflect::call::CallError;
@@ -624,9 +624,6 @@ impl<C: Container> Fork<C> {
         method: &C::Method,
         refusal: Option<&Refusal>,
     ) -> Result<(), Failure> {
-        if self.addendum.is_none() {
-            return Err(Failure { message: USERS_NEED_LEVEL.into(), at: None });
-        }
         // This comes before the refusal, whose reason would tell an internal method from one that does not exist.
         if let Some(users) = users.filter(|_| !bugs::is(Bug::LeaderAdmitsInternal)) {
             users.as_ref().map_err(Failure::clone)?.allows(method).map_err(|refused| {

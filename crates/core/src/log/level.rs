@@ -9,24 +9,25 @@
 //! | 6 | the patches of mutations, whose request ids keep only the result; the receipts of outboxes; the wide window of imports |
 //! | 7 | a time that is set back; holds; rooms that an import puts; the tables that an upgrade keeps |
 //!
-//! A cluster's level never decreases, and a release of conflux cannot read data above its own level. A leader therefore
-//! raises the level only if all members support the new one.
+//! A cluster's level never decreases, and a release of conflux cannot read data above its own level. A leader raises
+//! older data to [`LEADER_LEVEL_MIN`] at once, and goes further only if all members support the new level.
 
 use std::sync::Arc;
 
 use smol_str::SmolStr;
 
-use crate::api::tables::TABLES;
 use crate::base::codec::{CodecError, Reader, Writer};
 use crate::base::digest::Digest;
-use crate::base::mutation::MUTATIONS;
 use crate::base::random::RandomKey;
-use crate::base::reach::ALSO;
 use crate::log::holds::{HoldChange, ImportPiece};
 use crate::log::kept_tables::{put_table_names, read_table_names};
 
 /// The highest version of the log and snapshot formats that this release of conflux supports. Every cluster reaches it.
 pub const FORMAT_LEVEL: u8 = 7;
+
+/// The lowest format level that a leader writes. It is the highest level of the previous release, which is the only other
+/// release that may be a member. Batches and snapshots of lower levels are still applied and saved.
+pub const LEADER_LEVEL_MIN: u8 = 7;
 
 /// The lowest format level at which rooms can sleep.
 pub const SLEEP_LEVEL: u8 = 4;
@@ -37,14 +38,6 @@ pub const USERS_LEVEL: u8 = 3;
 /// The lowest format level at which request ids belong to their callers, and a purge has a field of its own.
 pub(crate) const OWNERS_LEVEL: u8 = 5;
 
-/// The lowest format level at which one action can change several rooms.
-#[doc(hidden)]
-pub const PARTS_LEVEL: u8 = 5;
-
-/// The lowest format level at which an action can be the patch of a mutation.
-#[doc(hidden)]
-pub const PATCH_LEVEL: u8 = 6;
-
 /// The lowest format level at which the calls of an outbox get receipts, and those of an import have a wide window.
 #[doc(hidden)]
 pub const RECEIPTS_LEVEL: u8 = 6;
@@ -53,44 +46,14 @@ pub const RECEIPTS_LEVEL: u8 = 6;
 #[doc(hidden)]
 pub const REPAIR_LEVEL: u8 = 7;
 
-/// Returns the error message for a `task` that needs [`REPAIR_LEVEL`].
-#[doc(hidden)]
-#[must_use]
-pub fn needs_repair_level(task: &str) -> String {
-    format!("{task} needs format level {REPAIR_LEVEL}: raise it with `conflux upgrade --format-level`")
-}
-
 /// The format level of a cluster whose level has never been raised.
 pub const FORMAT_LEVEL_MIN: u8 = 2;
-
-/// The error message for an end user's call while the cluster's data format is below level 3. Such a cluster may have
-/// nodes of an earlier release, which does not support users.
-#[doc(hidden)]
-pub const USERS_NEED_LEVEL: &str = "users need format level 3: raise it with `conflux upgrade --format-level`";
-
-/// The error message for a call that would change several rooms below [`PARTS_LEVEL`].
-#[doc(hidden)]
-pub const PARTS_NEED_LEVEL: &str = "`also` needs format level 5, which the cluster reaches once all members are up and run this release: see `conflux status`";
 
 /// The maximum number of code digests in `SettledFiles`. The oldest are forgotten first.
 const SETTLED_MAX: usize = 256;
 
 /// Below level 5, a purge is encoded as a settled digest with this upper half. Its lower half is the purge's time.
 const PURGE: u128 = u64::from_be_bytes(*b"\0purged\0") as u128;
-
-/// Returns the format level that only the releases with all of `features` support. Features that need no more than
-/// [`USERS_LEVEL`] are checked elsewhere, and do not count.
-#[doc(hidden)]
-#[must_use]
-pub fn needed_level(features: &[&str]) -> u8 {
-    if features.contains(&MUTATIONS) {
-        PATCH_LEVEL
-    } else if features.contains(&ALSO) || features.contains(&TABLES) {
-        PARTS_LEVEL
-    } else {
-        FORMAT_LEVEL_MIN
-    }
-}
 
 /// Extra metadata in the last record of each batch, from format level 3 on. Applying the batch raises the cluster's
 /// format level to `level`.

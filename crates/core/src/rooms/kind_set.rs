@@ -225,8 +225,8 @@ impl<R: Payload + Debug + Display> Runtime<Self> for KindSet<R> {
         None
     }
 
-    fn newer_features(&self) -> Vec<&'static str> {
-        Vec::new()
+    fn has_mutations(&self) -> bool {
+        false
     }
 
     fn rows(

@@ -366,8 +366,8 @@ impl<C: Container> Runtime<Self> for Rooms<C> {
         self.inner.runtime().ignored_version()
     }
 
-    fn newer_features(&self) -> Vec<&'static str> {
-        self.inner.runtime().newer_features()
+    fn has_mutations(&self) -> bool {
+        self.inner.runtime().has_mutations()
     }
 
     fn rows(

@@ -10,7 +10,6 @@ use crate::api::room_kind;
 use crate::base::bugs::{self, Bug};
 use crate::base::failure::Failure;
 use crate::base::ids::Index;
-use crate::base::mutation::MUTATIONS;
 use crate::base::room::RoomName;
 use crate::base::scope::RoomScope;
 use crate::base::transition::Transition;
@@ -49,7 +48,7 @@ pub fn has_same_versions<C: Container>(before: &C, next: &C) -> bool {
 
 /// Returns whether a container has [mutations](crate::mutation).
 pub fn has_mutations<C: Container>(container: &C) -> bool {
-    container.runtime().newer_features().contains(&MUTATIONS)
+    container.runtime().has_mutations()
 }
 
 /// The error for a `migrate` that changes rooms although no version changes, while rooms sleep.

@@ -9,7 +9,6 @@ use axum::extract::{State, WebSocketUpgrade};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
 use conflux::ids::PageSeries;
-use conflux::level::USERS_LEVEL;
 use conflux::pages::{Account, Call, Hello, Page, Pages, Principal};
 use conflux::{JsonNode, RoomName};
 use serde_json::{Value, json};
@@ -201,12 +200,7 @@ impl Visitor for OperatorSocket {
         let account = Arc::new(Subscriber { app, sockets, unsent: Mutex::default(), _permit: permit });
         self.key = page_key(None, &page);
         let hello = Hello { key: self.key, principal: Principal::Operator, sent, source: 0, account };
-        let page = self.sockets.pages.open(hello).await.map_err(SocketEnd::unavailable)?;
-        // The node has caught up now, so it knows the level.
-        if self.app.node.metrics().format_level.is_some_and(|level| level < USERS_LEVEL) {
-            return Err(unsupported("the socket needs format level 3 (`conflux upgrade --format-level`)"));
-        }
-        Ok(page)
+        self.sockets.pages.open(hello).await.map_err(SocketEnd::unavailable)
     }
 
     async fn renew(&mut self, _: &mut Page, token: String) -> Result<(), SocketEnd> {

@@ -1,10 +1,10 @@
 //! Resolves and reads a script's files. Each is read once and cached, so that other heaps load identical sources.
 
+mod also_scan;
 mod error;
 pub(crate) mod getter_scan;
 pub(crate) mod globals_lint;
 pub(crate) mod mistake_lint;
-mod newer_features;
 pub(crate) mod pow_lint;
 pub(crate) mod semantics_version;
 pub(crate) mod spread;
@@ -44,7 +44,7 @@ pub(crate) struct Sources {
     /// The same for mutations.
     has_mutations: AtomicBool,
     lines: OnceLock<Option<LineTable>>,
-    newer_features: OnceLock<Vec<&'static str>>,
+    call_also: OnceLock<bool>,
 }
 
 /// A script's files, in the form in which a cluster stores and replicates them.
@@ -113,7 +113,7 @@ impl Sources {
             has_rooms: AtomicBool::new(false),
             has_mutations: AtomicBool::new(false),
             lines: OnceLock::new(),
-            newer_features: OnceLock::new(),
+            call_also: OnceLock::new(),
         }
     }
 
@@ -128,7 +128,7 @@ impl Sources {
             has_rooms: AtomicBool::new(false),
             has_mutations: AtomicBool::new(false),
             lines: OnceLock::new(),
-            newer_features: OnceLock::new(),
+            call_also: OnceLock::new(),
         }
     }
 
@@ -315,13 +315,9 @@ impl Sources {
         self.texts().values().any(|text| text.runs.contains("immer-state") && !text.runs.contains("modified_"))
     }
 
-    /// Names the features that the files use, and that earlier releases lack. The script must have loaded.
-    pub(crate) fn newer_features(&self) -> &[&'static str] {
-        self.newer_features.get_or_init(|| {
-            let texts = self.texts();
-            let found = texts.values().flat_map(|text| newer_features::used_by(&text.runs));
-            std::collections::BTreeSet::from_iter(found).into_iter().collect()
-        })
+    /// Returns whether the files appear to call `also`. The script must have loaded.
+    pub(crate) fn call_also(&self) -> bool {
+        *self.call_also.get_or_init(|| self.texts().values().any(|text| also_scan::is_called_in(&text.runs)))
     }
 
     /// Returns the `file:line` of the first `**` with a fractional operand, whose result may differ between machines.

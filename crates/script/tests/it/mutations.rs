@@ -209,7 +209,7 @@ fn exports_of_an_earlier_program_keep_their_meaning() {
         export const reduce = (state, { type }) => mutations[type](state)";
     let app = app_with(own, patient());
     assert_eq!(action(decide(&app, &mut app.initial(), "add", &json!([]))), r#"{"type":"add"}"#);
-    assert!(app.runtime().newer_features().is_empty());
+    assert!(!app.runtime().has_mutations());
 
     for (text, problem) in [
         ("export const initialState = [], mutations = { a() {} }", "an \"initialState\" that is an object"),

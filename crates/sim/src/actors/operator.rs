@@ -50,16 +50,15 @@ pub(crate) async fn operate(world: Arc<World>) {
         let deployed = world.known().deployed;
         match deployed {
             NodeProgram::Rust { first, last, .. } => operator.next_program(first, last).await,
-            NodeProgram::Released => operator.next_release(number).await,
             _ => operator.next_script(number).await,
         }
     }
 }
 
-/// Raises the version of the disk and wire formats at a random time, if the cluster was founded with the lowest one.
+/// Raises the version of the disk and wire formats at a random time, if the cluster was founded with the previous one.
 pub(crate) async fn raise_level(world: Arc<World>) {
     let mut random = world.random(DRAWN_AS + 1);
-    while world.starts_low() && world.founded_by() != NodeProgram::Released && world.is_going() {
+    while world.starts_low() && world.is_going() {
         sleep(Duration::from_millis(random.below(20_000))).await;
         let open = world.open_nodes();
         let Some(at) = (!open.is_empty() && world.is_going()).then(|| pick(&mut random, &open)) else { continue };
@@ -76,8 +75,7 @@ impl UpgradeOperator {
     }
 
     async fn next_script(&mut self, number: EditionNumber) {
-        let is_carried = self.world.founded_by() != NodeProgram::Released || self.runs().is_some();
-        self.is_script_saved |= is_carried && self.have_all_saved();
+        self.is_script_saved |= self.have_all_saved();
         match self.random.below(10) {
             0..3 if self.is_script_saved => {
                 let before = self.runs();
@@ -108,22 +106,6 @@ impl UpgradeOperator {
             }
         }
         self.settle().await;
-    }
-
-    async fn next_release(&mut self, number: EditionNumber) {
-        if chance(&mut self.random, 30) {
-            // Upgrade too early, while some nodes still run the previous release.
-            self.roll(NodeProgram::Script(0), 2).await;
-            self.ask_for(number).await;
-            self.roll(NodeProgram::Script(0), usize::MAX).await;
-        } else if self.deploy(NodeProgram::Script(0)).await {
-            self.world.count("new release deployed");
-            self.pause(4_000).await;
-            if chance(&mut self.random, 40) {
-                self.roll(NodeProgram::Released, usize::MAX).await;
-                self.world.count("back to the last release");
-            }
-        }
     }
 
     async fn next_program(&mut self, first: EditionNumber, last: EditionNumber) {

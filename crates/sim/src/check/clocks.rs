@@ -2,8 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use conflux::level::REPAIR_LEVEL;
-
 use crate::base::violation::{Checked, hold};
 
 /// The true time at the start of a run, in milliseconds since 1970.
@@ -32,14 +30,13 @@ impl ClockChecks {
         self.wrong.is_empty()
     }
 
-    /// Checks the stamp of a batch that a cluster with these `voters` and this format `level` has committed by `now_ms`.
-    pub(crate) fn stamped(&mut self, time_ms: u64, now_ms: u64, voters: usize, level: u8) -> Checked {
+    /// Checks the stamp of a batch that a cluster with these `voters` has committed by `now_ms`.
+    pub(crate) fn stamped(&mut self, time_ms: u64, now_ms: u64, voters: usize) -> Checked {
         // The log has no batch yet.
         if time_ms == 0 {
             return Ok(());
         }
-        // Below that level, a leader does not wait for answers, because an earlier release would never give one.
-        let is_outvoted = 2 * self.wrong.len() < voters && level >= REPAIR_LEVEL;
+        let is_outvoted = 2 * self.wrong.len() < voters;
         self.is_excused |= !(self.wrong.is_empty() || is_outvoted);
         let ahead_ms = time_ms.saturating_sub(now_ms);
         hold!(Clocks, self.is_excused || ahead_ms < AHEAD_MAX_MS, "a batch is stamped {ahead_ms} ms ahead")
@@ -59,8 +56,8 @@ mod tests {
     fn only_a_wrong_majority_excuses_an_early_stamp_or_deletion() {
         let mut checks = ClockChecks::default();
         checks.note_wrong(0);
-        assert!(checks.stamped(6000, 0, 3, REPAIR_LEVEL).is_err() && checks.kept(Some("base")).is_err());
+        assert!(checks.stamped(6000, 0, 3).is_err() && checks.kept(Some("base")).is_err());
         checks.note_wrong(1);
-        assert!(checks.stamped(6000, 0, 3, REPAIR_LEVEL).is_ok() && checks.kept(Some("base")).is_ok());
+        assert!(checks.stamped(6000, 0, 3).is_ok() && checks.kept(Some("base")).is_ok());
     }
 }

@@ -61,14 +61,4 @@ impl EditionChecks {
         self.refused.insert(edition);
         hold!(Upgrades, !self.ran(edition), "edition {edition} took effect, and an operator was told: {why}")
     }
-
-    /// Called when a node writes a snapshot that the previous release, which founded the cluster, cannot read. This is
-    /// only allowed after an upgrade.
-    pub(crate) fn new_layout(&self, name: &str) -> Checked {
-        hold!(
-            Upgrades,
-            self.last().is_some(),
-            "{name} wrote a snapshot that the previous release cannot read, before any upgrade"
-        )
-    }
 }

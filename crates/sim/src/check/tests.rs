@@ -529,11 +529,10 @@ fn a_wrong_final_state_or_role_is_found() {
 #[test]
 fn early_repeated_and_misreported_upgrades_are_found() {
     let mut editions = EditionChecks::default();
-    assert_breaks(Promise::Upgrades, editions.new_layout("a"));
     editions.started("a", 1);
     assert_breaks(Promise::Upgrades, editions.by_itself(1, ["a", "b"].into_iter()));
     assert_eq!((editions.by_itself(1, ["a"].into_iter()), editions.committed(7, 1)), (Ok(()), Ok(())));
-    assert_eq!((editions.reported_done(7, 1), editions.new_layout("a")), (Ok(()), Ok(())));
+    assert_eq!(editions.reported_done(7, 1), Ok(()));
     assert_breaks(Promise::Upgrades, editions.reported_done(8, 1));
     assert_breaks(Promise::Upgrades, editions.committed(8, 1));
     assert_breaks(Promise::Upgrades, editions.by_itself(1, ["a"].into_iter()));

@@ -56,12 +56,7 @@ impl Journal for WatchedJournal {
 
     fn draft(&self, head: SnapshotHead) -> Result<Box<dyn Draft>, DiskError> {
         let taken = Taken::of(&head);
-        Ok(Box::new(WatchedDraft {
-            inner: Some(self.inner.draft(head)?),
-            taken,
-            is_begun: false,
-            watch: self.watch.clone(),
-        }))
+        Ok(Box::new(WatchedDraft { inner: Some(self.inner.draft(head)?), taken, watch: self.watch.clone() }))
     }
 
     fn snapshot(&self) -> Option<KeptSnapshot> {
@@ -101,15 +96,11 @@ struct WatchedDraft {
     /// The wrapped snapshot writer, or `None` once the snapshot is finished.
     inner: Option<Box<dyn Draft>>,
     taken: Taken,
-    is_begun: bool,
     watch: Arc<DiskWatch>,
 }
 
 impl Draft for WatchedDraft {
     fn write(&mut self, bytes: &[u8]) -> Result<(), DiskError> {
-        if !std::mem::replace(&mut self.is_begun, true) && conflux::snapshot::carries_code(bytes) {
-            self.watch.writes_code();
-        }
         self.inner.as_mut().expect("it is finished once").write(bytes)
     }
 

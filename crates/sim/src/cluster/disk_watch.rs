@@ -9,7 +9,6 @@ use crate::base::names::name;
 use crate::check::{kept, reopened};
 use crate::cluster::World;
 use crate::record::disk_logs::{DiskNumber, Log, Noted, Taken};
-use crate::subject::program::NodeProgram;
 use crate::trace::lane::TraceLane;
 
 /// Records the activity of one disk in the simulation, and runs the checks on it.
@@ -95,15 +94,6 @@ impl DiskWatch {
                 None => Ok(()),
             }
         };
-        world.check(checked);
-    }
-
-    /// Called when a node writes a snapshot that includes its code.
-    pub(crate) fn writes_code(&self) {
-        let Some(world) = self.world.upgrade().filter(|world| world.founded_by() == NodeProgram::Released) else {
-            return;
-        };
-        let checked = world.known().history.editions.new_layout(name(self.node));
         world.check(checked);
     }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use conflux::ViewError;
 use conflux::container::holds;
 use conflux::disk::EntryId;
-use conflux::level::{PARTS_NEED_LEVEL, SettledFiles};
+use conflux::level::SettledFiles;
 use conflux::reason::Reason;
 use conflux::room_access::{changed_rooms, only_moves};
 use conflux::runtime::Liveness;
@@ -675,7 +675,7 @@ impl CommittedHistory {
 
 /// Returns whether the leader has failed a call because of one of its limits. That is no result of the container.
 fn is_refusal(failure: &Failure) -> bool {
-    failure.message == PARTS_NEED_LEVEL || Reason::of_logged(&failure.message) == Some(Reason::RoomFull)
+    Reason::of_logged(&failure.message) == Some(Reason::RoomFull)
 }
 
 fn outcome_kind(outcome: &Outcome<Observed>) -> Option<(OutcomeKind, u64)> {

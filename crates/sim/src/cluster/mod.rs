@@ -133,10 +133,9 @@ impl World {
         self.subject.founded_by(self.schedule.seed)
     }
 
-    /// Returns whether the cluster is founded with the oldest disk and wire formats, as by an earlier release. Those
-    /// formats admit no users.
+    /// Returns whether the cluster is founded with the disk and wire formats of the previous release.
     pub(crate) fn starts_low(&self) -> bool {
-        self.founded_by() == NodeProgram::Released || (self.schedule.seed % 3 == 2 && !self.has_views)
+        self.schedule.seed % 3 == 2 && !self.has_views
     }
 
     /// Returns whether the cluster's code is upgraded during this run.
@@ -611,7 +610,7 @@ impl WorldState {
                 self.history.follow(&line, |tag| Self::order(tried, tries, tag))?;
                 let store = self.history.store();
                 let now_ms = START_MS + self.begun.elapsed().as_millis() as u64;
-                self.clocks.stamped(store.stamps().time_ms, now_ms, self.history.voter_count(), store.level())?;
+                self.clocks.stamped(store.stamps().time_ms, now_ms, self.history.voter_count())?;
                 self.logs.commit(line, term);
             }
         }

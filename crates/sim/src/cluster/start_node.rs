@@ -197,7 +197,7 @@ impl World {
         if self.starts_low() {
             builder = builder.lowest_format_level();
         } else if has_turns {
-            // Users are refused until the level has risen, which the checkers would take for a fault.
+            // A founder may be unreachable, and the operator's imports should not have to wait for it.
             builder = builder.highest_format_level();
         }
         if let Some(rooms) = self.subject.rooms_awake {

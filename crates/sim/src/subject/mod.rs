@@ -77,12 +77,7 @@ impl Subject {
 
     /// Returns the program that the first nodes are started with in the run of `seed`.
     pub(crate) fn founded_by(&self, seed: u64) -> NodeProgram {
-        match NodeProgram::of_seed(seed) {
-            _ if !self.has_upgrades => NodeProgram::Fixed,
-            // That release has no rooms.
-            NodeProgram::Released if self.rooms_awake.is_some() => NodeProgram::rust(0, 0),
-            program => program,
-        }
+        if self.has_upgrades { NodeProgram::of_seed(seed) } else { NodeProgram::Fixed }
     }
 
     pub(crate) fn is_stopped(&self) -> bool {

@@ -361,8 +361,8 @@ impl Runtime<Self> for Observed {
         None
     }
 
-    fn newer_features(&self) -> Vec<&'static str> {
-        Vec::new()
+    fn has_mutations(&self) -> bool {
+        false
     }
 
     fn rows(
@@ -413,8 +413,7 @@ impl Container for Observed {
     }
 
     fn earlier_codes(&self) -> Vec<Digest> {
-        let released = self.program.earlier_code().map(|code| Digest(self.inner.code().0 ^ code));
-        self.inner.earlier_codes().into_iter().chain(released).collect()
+        self.inner.earlier_codes()
     }
 
     fn edition(&self) -> Option<Arc<[u8]>> {

@@ -9,9 +9,6 @@ pub(crate) type EditionNumber = u8;
 /// The number of the script version whose `migrate` always fails.
 pub(crate) const BROKEN: EditionNumber = EditionNumber::MAX;
 
-/// XORed into the first script's code digest, to simulate the different digest that the previous release computed.
-const RELEASED_CODE: u128 = 1 << 64;
-
 /// The gap between the container versions of successive Rust programs. No cluster runs the versions in between, so the
 /// `OtherVersion` fault can use them as incompatible ones.
 const VERSION_STEP: u32 = 2;
@@ -21,8 +18,6 @@ const VERSION_STEP: u32 = 2;
 pub(crate) enum NodeProgram {
     /// A program that does not support upgrades, and is never replaced.
     Fixed,
-    /// The first script, on an earlier release of conflux that does not support upgrades.
-    Released,
     /// A script with this version number. The node runs the script stored in the cluster's history, even if that is
     /// another one.
     Script(EditionNumber),
@@ -37,8 +32,7 @@ impl NodeProgram {
         // 9 is coprime to the 4 kinds of settings, so all combinations occur.
         match seed % 9 {
             0 | 3 | 6 => NodeProgram::Script(0),
-            1 | 4 => NodeProgram::rust(0, 0),
-            7 => NodeProgram::Released,
+            1 | 4 | 7 => NodeProgram::rust(0, 0),
             _ => NodeProgram::Fixed,
         }
     }
@@ -50,7 +44,6 @@ impl NodeProgram {
     /// Returns the program with which the checkers can replay any history of a cluster that was founded with `self`.
     pub(crate) fn of_checker(self) -> NodeProgram {
         match self {
-            NodeProgram::Released => NodeProgram::Script(0),
             NodeProgram::Rust { first, runs, .. } => NodeProgram::Rust { first, last: EditionNumber::MAX, runs },
             NodeProgram::Fixed | NodeProgram::Script(_) => self,
         }
@@ -58,7 +51,7 @@ impl NodeProgram {
 
     pub(crate) fn runs(self) -> EditionNumber {
         match self {
-            NodeProgram::Fixed | NodeProgram::Released => 0,
+            NodeProgram::Fixed => 0,
             NodeProgram::Script(runs) | NodeProgram::Rust { runs, .. } => runs,
         }
     }
@@ -66,7 +59,7 @@ impl NodeProgram {
     /// Returns whether a node with this program can continue after an upgrade to the code version `edition`.
     pub(crate) fn follows_to(self, edition: EditionNumber) -> bool {
         match self {
-            NodeProgram::Fixed | NodeProgram::Released => false,
+            NodeProgram::Fixed => false,
             NodeProgram::Script(_) => true,
             NodeProgram::Rust { first, last, .. } => (first..=last).contains(&edition),
         }
@@ -84,14 +77,9 @@ impl NodeProgram {
     /// digest.
     pub(crate) fn code(self) -> u128 {
         match self {
-            NodeProgram::Released => RELEASED_CODE,
             NodeProgram::Script(runs) => runs.into(),
             NodeProgram::Fixed | NodeProgram::Rust { .. } => 0,
         }
-    }
-
-    pub(crate) fn earlier_code(self) -> Option<u128> {
-        (self == NodeProgram::Script(0)).then_some(RELEASED_CODE)
     }
 
     pub(crate) fn edition(self, base: u32) -> Option<Arc<[u8]>> {

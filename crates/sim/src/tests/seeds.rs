@@ -33,7 +33,7 @@ const THAT_FAILED: [u64; 39] = [
 ];
 
 /// The events, besides faults, that the seeds must exercise.
-const WANTED: [&str; 39] = [
+const WANTED: [&str; 37] = [
     "another version at the door",
     "another version on data of this one",
     "answer: closed",
@@ -46,7 +46,6 @@ const WANTED: [&str; 39] = [
     "answer: unknown",
     "asked again: decided",
     "asked again: forgotten",
-    "back to the last release",
     "batch skipped",
     "call dropped",
     "damage found",
@@ -56,7 +55,6 @@ const WANTED: [&str; 39] = [
     "id tried again",
     "leader change",
     "linearizable read",
-    "new release deployed",
     "old version dropped",
     "predicted",
     "provisional: a tail",

@@ -10,7 +10,6 @@ use clap::builder::NonEmptyStringValueParser;
 use conflux::UPGRADE_IN_PROGRESS;
 use conflux::status::NOTICES;
 use conflux::text::one_line;
-use conflux_core::level::PARTS_LEVEL;
 use conflux_core::{Digest, Index};
 use conflux_http::EditionReport;
 use conflux_http::client::{ClientError, Upgrade};
@@ -85,7 +84,7 @@ pub(crate) struct UpgradeFlags {
     /// The reason for the upgrade, shown by --list
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     note: String,
-    /// Do not wait for these members. Use it for members that are down or run an earlier release of conflux
+    /// Do not wait for these members. Use it for members that are down
     #[arg(long, value_name = "ID,...", value_delimiter = ',')]
     without: Vec<String>,
     #[command(flatten)]
@@ -109,18 +108,12 @@ struct NewScript {
     name: String,
     code: Digest,
     edition: Option<Arc<[u8]>>,
-    needed_level: u8,
 }
 
 #[cfg(feature = "scripts")]
 fn loaded(app: &Path) -> Result<NewScript, Refusal> {
     let factory = ScriptFactory::load(app, false)?.with_editions()?;
-    Ok(NewScript {
-        name: factory.name(),
-        code: factory.code(),
-        edition: factory.edition(),
-        needed_level: factory.needed_level(),
-    })
+    Ok(NewScript { name: factory.name(), code: factory.code(), edition: factory.edition() })
 }
 
 fn ask(
@@ -174,22 +167,7 @@ fn ask(
     let begun = Instant::now();
     let elapsed =
         || Some(format!("still trying, after more than {} s", 1u64 << begun.elapsed().as_secs().max(1).ilog2()));
-    let mut details = with_progress(elapsed, || client.try_upgrade_in_detail(&upgrade))?;
-    // Only a node of this release reports `changes`. An earlier one may not know what the script needs.
-    if details.changes.is_none()
-        && script.is_some_and(|script| script.needed_level == PARTS_LEVEL && !is_repeated)
-        && client.report()?.format_level.is_some_and(|level| level < PARTS_LEVEL)
-    {
-        let why = format!(
-            "the new code uses `also` or tables, which need format level {PARTS_LEVEL}: start all nodes with this release of \
-             conflux, and run `conflux upgrade --format-level`"
-        );
-        if !flags.dry_run {
-            tell!("not upgraded: {why}");
-            return Ok(Exit::BadLines);
-        }
-        details.report.obstacle.get_or_insert(why);
-    }
+    let details = with_progress(elapsed, || client.try_upgrade_in_detail(&upgrade))?;
     let warnings = trial::warnings(&details);
     if flags.dry_run {
         print_line(&trial::shown(&details, &what))?;

@@ -37,8 +37,7 @@ pub(crate) struct Mark {
     pub(crate) purges: bool,
     /// A time before which all nodes are to forget, if the batch does not make them forget everything.
     pub(crate) purge: Option<u64>,
-    /// The digests of scripts that must no longer trigger an automatic upgrade when nodes restart with them. Ignored
-    /// while the cluster's formats are older than version 3.
+    /// The digests of scripts that must no longer trigger an automatic upgrade when nodes restart with them.
     pub(crate) settled: Vec<Digest>,
     /// For an upgrade, the tables in which its trial has found no changed row.
     pub(crate) kept_tables: Vec<SmolStr>,

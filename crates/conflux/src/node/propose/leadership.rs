@@ -12,7 +12,7 @@ use bytes::Bytes;
 use conflux_core::bugs::{self, Bug};
 use conflux_core::fork::UserCalls;
 use conflux_core::laps;
-use conflux_core::level::USERS_LEVEL;
+use conflux_core::level::LEADER_LEVEL_MIN;
 use conflux_core::sleep::{BatchAttempt, Ran, Transition, TrialState, Tried};
 use conflux_core::time_jumps::{JUMP_DOUBT_MAX, JUMP_MS_MIN};
 use conflux_core::{
@@ -66,7 +66,7 @@ impl BatchLog for Engine {
 /// The source of the random numbers of a batch's calls. A batch that is decided again uses the same.
 pub(super) struct Draw {
     seed: u64,
-    /// The secret of a cluster from format level 3 on. It is drawn when it is first needed.
+    /// The secret of the batch. It is drawn when it is first needed.
     key: Option<RandomKey>,
 }
 
@@ -119,7 +119,7 @@ pub(super) struct Leadership<'a, C: Container> {
     since: Instant,
     /// The time that the cluster served between the last batch and the creation of `fork`.
     idle: Duration,
-    /// The format level of a new cluster's first batch, or 0.
+    /// The lowest format level of the batches on `fork`.
     pub(super) first_level: u8,
     /// The results of the proposed batches, in order.
     pub(super) in_flight: FuturesOrdered<Ticket>,
@@ -177,7 +177,7 @@ impl<'a, C: Container> Leadership<'a, C> {
             resets,
             since,
             idle,
-            first_level: 0,
+            first_level: LEADER_LEVEL_MIN,
             in_flight: FuturesOrdered::new(),
             compare_after,
             compared: None,
@@ -236,7 +236,7 @@ impl<'a, C: Container> Leadership<'a, C> {
     }
 
     /// Gives the next batch its `Addendum`: the secret for its calls' random numbers, and the scripts that must no
-    /// longer trigger an automatic upgrade. Only a cluster that has or is reaching format level 3 gets one.
+    /// longer trigger an automatic upgrade.
     pub(super) fn attach(&mut self, mark: Mark) {
         self.attach_with(mark, &mut None);
     }
@@ -246,10 +246,6 @@ impl<'a, C: Container> Leadership<'a, C> {
         let Mark { level, ends_sweep, purge, hold, piece, mut settled, kept_tables, .. } = mark;
         let store = self.fork.store();
         let level = level.max(self.first_level).max(store.level());
-        if level < USERS_LEVEL {
-            self.fork.attach(None);
-            return;
-        }
         if store.settled_files().is_pending() {
             settled.push(self.proposer.node.program.code);
         }

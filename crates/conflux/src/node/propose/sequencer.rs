@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use conflux_core::level::needed_level;
 use conflux_core::{BatchId, Container};
 
 use crate::calls::call_queue::{AnyCalls, CallQueue};
 use crate::node::clocks::Clocks;
+use crate::node::mailbox::marks::Mark;
 use crate::node::propose::Proposer;
 use crate::node::propose::leadership::Leadership;
 use crate::node::propose::serving::{AfterFork, Serving};
@@ -106,13 +106,13 @@ impl<C: Container> Sequencer<C> {
         }
 
         let is_new_cluster = self.local.store().head() == BatchId::ROOT;
-        let needed = || needed_level(&self.local.store().container().runtime().newer_features());
-        let first_level = if is_new_cluster { self.proposer.upgrades.first_level(needed()).await } else { 0 };
+        let stored_level = self.local.store().level();
+        let first_level = self.proposer.upgrades.first_level(is_new_cluster).await;
+        let unrecorded_codes = self.proposer.upgrades.unrecorded_codes(stored_level).await;
         if inherited.term.is_none() {
-            let level = node.published.news_now().level.unwrap_or(first_level);
             tokio::select! {
                 biased;
-                () = self.clocks.prepare_stamps(level) => {}
+                () = self.clocks.prepare_stamps() => {}
                 changed = watcher.changed() => return Ok(AfterFork::of_change(changed)),
             }
         }
@@ -138,6 +138,11 @@ impl<C: Container> Sequencer<C> {
         self.proposer.mailbox.inbound.clear();
         self.calls.rewind(None, None);
         node.broadcast(kind::LEADING, Bytes::new());
+
+        // Older data rises in a batch of its own, so that every call is decided by the present rules.
+        if !is_new_cluster && stored_level < first_level {
+            leadership.mark(Mark { settled: unrecorded_codes, ..Mark::default() }, None).await?;
+        }
 
         let mut serving = Serving::new(leadership, term);
         let after = serving.serve(watcher).await;

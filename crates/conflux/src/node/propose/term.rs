@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use conflux_core::level::PARTS_NEED_LEVEL;
 use conflux_core::room_access::changed_rooms;
 use conflux_core::sleep::{Ran, Transition, TrialState, Tried, json_length};
 use conflux_core::{Batch, Container, Record, Request, RoomName, Stamps, Store, Verdict};
@@ -16,7 +15,7 @@ use crate::node::propose::planner::{Planner, Room};
 use crate::node::propose::room_sizes::Measuring;
 use crate::node::propose::sleep::{Sleep, is_disk_full};
 use crate::node::propose::timing::{self, CallTimer};
-use crate::node::propose::trials::{CallOrigin, Objection, Review, Reviewed, Trials, is_awake, remember};
+use crate::node::propose::trials::{CallOrigin, Review, Reviewed, Trials, is_awake, remember};
 use crate::node::scheduler::{Facts, Payer, Receipt, Scheduler};
 use crate::stop::Stop;
 
@@ -201,9 +200,6 @@ impl<C: Container> Term<C> {
 
         if matches!(decided.tried, Tried::Discarded(_)) {
             for call in &reviewed {
-                if matches!(&call.objection, Some(Objection::Fails(message)) if message == PARTS_NEED_LEVEL) {
-                    proposer.upgrades.hasten_level();
-                }
                 remember(self.intake.user_calls.entry(call.ran.call).or_default(), call);
             }
             return Ok((decided, reviewed));

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use conflux_core::bugs::{self, Bug};
 use conflux_core::fork::UserCalls;
-use conflux_core::level::{PARTS_LEVEL, PARTS_NEED_LEVEL};
 use conflux_core::payload::digest_foreign;
 use conflux_core::reach::Trial;
 use conflux_core::sleep::{Ran, Resize, Transition};
@@ -175,9 +174,6 @@ impl<M: Payload + Clone> Review<'_, M> {
             return Some(room_too_large(room, rooms.bytes_max()));
         }
         for room in call.changed.iter().filter(|room| call.reached.contains(room)) {
-            if store.level() < PARTS_LEVEL {
-                return Some(PARTS_NEED_LEVEL.into());
-            }
             if is_limited && rooms.is_too_large(room) {
                 return Some(room_too_large(room, rooms.bytes_max()));
             }

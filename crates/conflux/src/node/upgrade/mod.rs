@@ -17,8 +17,8 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use conflux_core::level::{FORMAT_LEVEL, FORMAT_LEVEL_MIN, USERS_LEVEL, needed_level};
-use conflux_core::{Edition, Index, NodeName, Upgrade};
+use conflux_core::level::{FORMAT_LEVEL, FORMAT_LEVEL_MIN};
+use conflux_core::{Digest, Edition, Index, NodeName, Upgrade};
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -40,7 +40,6 @@ use crate::node::upgrade::obstacle::UpgradeObstacle;
 use crate::node::upgrade::request::{DeployNews, Offer, UpgradeWanted};
 use crate::node::upgrade::running_trials::RunningTrials;
 use crate::raft::View;
-use crate::replica::fit::{KINDS, NEWER_SQL};
 use crate::wire::{Arrival, Kind, kind};
 
 /// The time that an upgrade may take to load the new code and convert the state, excluding message delays.
@@ -54,12 +53,11 @@ const PROGRESS_PAUSE: Duration = Duration::from_millis(250);
 /// How many refused upgrade requests a leader remembers, so that it also refuses their duplicates.
 const REFUSALS_MAX: usize = 64;
 
-/// The features that have no format level of their own, oldest first.
-const ASKED_FEATURES: [&str; 2] = [KINDS, NEWER_SQL];
+/// The request for an [`Offer`], which names the highest format level of the asking node.
+const OFFER_REQUEST: [u8; 1] = [FORMAT_LEVEL];
 
-/// The request for an [`Offer`]: the format level, and a 1 for each of `ASKED_FEATURES`. A release ignores the bytes of the
-/// features that it does not know.
-const OFFER_REQUEST: [u8; 1 + ASKED_FEATURES.len()] = [FORMAT_LEVEL, 1, 1];
+/// The number of feature bytes in the request of a leader of 0.1.14.
+const FEATURE_BYTES_MAX: usize = 2;
 
 /// An error from an upgrade that failed or is not complete yet.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -87,8 +85,8 @@ impl From<MemberError> for UpgradeError {
     }
 }
 
-/// The other members, each with its report of the code that it can run. The report is `None` if the member is down or
-/// its release does not support upgrades.
+/// The other members, each with its report of the code that it can run. The report is `None` if the member has not
+/// answered.
 type Offers = Vec<(Member, Option<Offer>)>;
 
 /// Why a leader upgrades.
@@ -107,12 +105,6 @@ fn not_done() -> LeaderReply {
     LeaderReply::NotLeading("the leader could not commit the upgrade".into())
 }
 
-/// Returns the members that are down or run an earlier release.
-fn behind(offers: &Offers) -> Vec<&str> {
-    let behind = offers.iter().filter(|(_, offer)| offer.as_ref().is_none_or(|offer| offer.level < USERS_LEVEL));
-    behind.map(|(member, _)| &*member.name).collect()
-}
-
 pub(crate) struct Upgrades {
     node: Arc<Handle>,
     health: Arc<Health>,
@@ -129,8 +121,8 @@ pub(crate) struct Upgrades {
     examiner: OnceLock<Examiner>,
     /// The latest progress report of a rolling deploy from another node, and when it arrived.
     latest_report: Mutex<Option<(DeployNews, Instant)>>,
-    /// Whether this node started the cluster with older formats only because a member did not answer, or has failed a call
-    /// for the lack of newer ones. The switch to the newest formats then skips the usual waiting time.
+    /// Whether this node started the cluster with older formats only because a member did not answer. The switch to the
+    /// newest formats then skips the usual waiting time.
     is_level_overdue: AtomicBool,
     /// The status text about a rolling deploy or a format switch in progress.
     pub(crate) notice: Notice,
@@ -271,8 +263,8 @@ impl Upgrades {
         let is_careful = cause == Cause::Deploy && self.node.program.follows;
         let upgrade = Upgrade::new(wanted.code[..].into(), &wanted.by, &wanted.note);
         let replica = self.node.replica.clone();
-        let load = move || replica.load(&upgrade).map(|features| (upgrade, features));
-        let (upgrade, features) = match process::off_task(load).await {
+        let load = move || replica.load(&upgrade).map(|()| upgrade);
+        let upgrade = match process::off_task(load).await {
             Ok(Ok(loaded)) => loaded,
             Ok(Err(why)) => return LeaderReply::Refused(why),
             Err(_) => return not_done(),
@@ -286,17 +278,9 @@ impl Upgrades {
                 (Ok(()), Cause::Deploy) if !self.missing(&offers).is_empty() => return not_done(),
                 (Ok(()), _) => {}
             }
-            let raises_level = cause == Cause::Command && wanted.without.is_empty() && behind(&offers).is_empty();
-            if let Err(why) = self.check_features(&features, raises_level, &offers) {
-                return LeaderReply::Refused(why.to_string());
-            }
             let (answer, answered) = oneshot::channel();
-            let others = offers.iter().filter_map(|(_, offer)| Some(offer.as_ref()?.source.code));
-            let mark = Mark {
-                level: if raises_level { USERS_LEVEL } else { 0 },
-                settled: others.chain([self.node.program.code]).filter(|_| cause == Cause::Command).collect(),
-                ..Mark::default()
-            };
+            let settled = if cause == Cause::Command { self.started_codes(&offers) } else { Vec::new() };
+            let mark = Mark { settled, ..Mark::default() };
             self.mailbox.put_upgrade(ReadyUpgrade { term, from, since, upgrade, is_careful, mark, answer });
             let mut watcher = self.node.engine.watch();
             let deposed =
@@ -317,49 +301,16 @@ impl Upgrades {
 
     /// Returns why a leader would refuse to upgrade to `to` on account of the members, such as one that cannot run that
     /// code. Returns `None` if this node sees no such reason.
-    pub(crate) async fn upgrade_obstacle(&self, to: Source, features: &[&str], without: &[NodeName]) -> Option<String> {
+    pub(crate) async fn upgrade_obstacle(&self, to: Source, without: &[NodeName]) -> Option<String> {
         let offers = self.offers(without).await;
-        let raises_level = without.is_empty() && behind(&offers).is_empty();
         let checked = self.check_without(without).and_then(|()| self.can_all_follow(to, &offers));
-        checked.and_then(|()| self.check_features(features, raises_level, &offers)).err().map(|why| why.to_string())
+        checked.err().map(|why| why.to_string())
     }
 
-    /// Makes the leader's check of `features` on this node, because a leader of an earlier release does not know all of them.
-    pub(crate) async fn check_for_earlier_leader(
-        &self,
-        features: &[&str],
-        without: &[NodeName],
-    ) -> Result<(), UpgradeObstacle> {
-        if features.is_empty() || self.node.engine.leading().is_some() {
-            return Ok(());
-        }
-        let offers = self.offers(without).await;
-        let raises_level = without.is_empty() && behind(&offers).is_empty();
-        self.check_features(features, raises_level, &offers)
-    }
-
-    /// Checks that an upgrade introduces no `features` while nodes that lack them may serve, now or after a rollback.
-    fn check_features(&self, features: &[&str], raises_level: bool, offers: &Offers) -> Result<(), UpgradeObstacle> {
-        for (nth, feature) in ASKED_FEATURES.into_iter().enumerate().filter(|(_, feature)| features.contains(feature)) {
-            let lacking = offers.iter().filter(|(_, offer)| offer.as_ref().is_some_and(|offer| offer.features <= nth));
-            let members = Vec::from_iter(lacking.map(|(member, _)| member.name.clone()));
-            if !members.is_empty() {
-                return Err(UpgradeObstacle::LacksFeature { feature, members });
-            }
-        }
-        // Changed SQL concerns only the members that serve now, and needs no format level.
-        let features = &Vec::from_iter(features.iter().copied().filter(|feature| *feature != NEWER_SQL));
-        let behind = behind(offers);
-        let level = self.node.published.news_now().level;
-        let has_users = raises_level || level.map_or(behind.is_empty(), |level| level >= USERS_LEVEL);
-        let is_too_low = level.is_some_and(|level| level < needed_level(features));
-        if features.is_empty() || (has_users && !is_too_low) {
-            return Ok(());
-        }
-        Err(UpgradeObstacle::LevelTooLow {
-            features: features.iter().copied().map(String::from).collect(),
-            behind: behind.into_iter().map(String::from).collect(),
-        })
+    /// Returns the digests of the code that this node and the answering members were started with.
+    fn started_codes(&self, offers: &Offers) -> Vec<Digest> {
+        let others = offers.iter().filter_map(|(_, offer)| Some(offer.as_ref()?.source.code));
+        others.chain([self.node.program.code]).collect()
     }
 
     fn check_without(&self, without: &[NodeName]) -> Result<(), UpgradeObstacle> {
@@ -448,9 +399,8 @@ impl Upgrades {
             let follows = self.node.program.follows;
             let methods = if follows && running.carried.is_some() { running.methods.clone() } else { Vec::new() };
             let level = arrival.body.first().map_or(FORMAT_LEVEL_MIN, |asked| FORMAT_LEVEL.min(*asked));
-            let features = arrival.body.len().saturating_sub(1).min(ASKED_FEATURES.len());
-            // A leader upgrades by itself once all voters have fresh code, and an earlier release would not check this level.
-            let is_fresh = self.is_fresh() && level >= self.node.program.needed_level;
+            let features = arrival.body.len().saturating_sub(1).min(FEATURE_BYTES_MAX);
+            let is_fresh = self.is_fresh();
             reply.send(
                 Offer { source: self.node.program.own_source(), follows, is_fresh, methods, level, features }.encode(),
             );

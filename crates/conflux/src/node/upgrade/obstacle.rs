@@ -10,20 +10,6 @@ pub(crate) enum UpgradeObstacle {
     /// `--without` has an unknown name.
     #[error("--without names {name:?}, which is not a member; the members are {}", .members.join(", "))]
     NotAMember { name: NodeName, members: Vec<NodeName> },
-    /// The release of some members lacks a feature of the new code.
-    #[error(
-        "the new code has {feature}, which earlier releases of conflux may be unable to run: start {} with this release",
-        .members.join(", ")
-    )]
-    LacksFeature { feature: &'static str, members: Vec<NodeName> },
-    /// The format level still admits releases that lack the `features`. The members in `behind` prevent a higher level.
-    #[error(
-        "the new code uses {}, which earlier releases of conflux cannot run, and the cluster still admits them: \
-         {}raise the format level with `conflux upgrade --format-level`",
-        .features.join(" and "),
-        advice_to_restart(.behind)
-    )]
-    LevelTooLow { features: Vec<String>, behind: Vec<String> },
     /// A member cannot run the scripts that the log carries.
     #[error("{member} can only run its own code ({code}): start it with `conflux node`")]
     CannotFollow { member: NodeName, code: Source },
@@ -38,15 +24,10 @@ pub(crate) enum UpgradeObstacle {
     NoMajority { able: usize, voters: usize },
     /// Some members have not said which code they can run.
     #[error(
-        "{}: no answer. A node that is down, or runs a release of conflux without upgrade support, could not \
-         continue after the upgrade. Start it with this release, or upgrade without it (--without {}): then it \
-         needs this release when it comes back",
+        "{}: no answer. A node that is down may be unable to continue after the upgrade. Start it, or upgrade without \
+         it (--without {})",
         .members.join(", "),
         .members.join(",")
     )]
     NoAnswer { members: Vec<NodeName> },
-}
-
-fn advice_to_restart(behind: &[String]) -> String {
-    if behind.is_empty() { String::new() } else { format!("start {} with this release, and ", behind.join(", ")) }
 }

@@ -18,7 +18,7 @@ const NAME_BYTES_MAX: usize = 256;
 const NEWS_BYTES_MAX: usize = 4096;
 
 /// A node's report of the code that it was started with and can run: the answer to
-/// [`kind::EDITION`](crate::wire::kind::EDITION). Releases without upgrade support do not answer.
+/// [`kind::EDITION`](crate::wire::kind::EDITION).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Offer {
     /// The container version and code digest that the node was started with.
@@ -30,10 +30,11 @@ pub(crate) struct Offer {
     pub(crate) is_fresh: bool,
     /// The methods of the script that the node's cluster replicates; empty if it replicates none.
     pub(crate) methods: Vec<String>,
-    /// The highest version of the disk and message formats that both nodes support. The lowest version is not sent,
-    /// because earlier releases would reject the field.
+    /// The highest version of the disk and message formats that both nodes support. It is sent only if the request
+    /// names a version.
     pub(crate) level: u8,
-    /// The number of requested features that the node can run. They are the first ones in the request.
+    /// The number of feature bytes that the answer repeats from the request. A leader of 0.1.14 asks for two, and
+    /// refuses new kinds of room and changed tables or selects unless every member confirms them.
     pub(crate) features: usize,
 }
 

@@ -7,8 +7,8 @@ use tokio::time::Instant;
 /// How long all members must run this release before the cluster leaves the earlier formats.
 const TRIAL_TIME: Duration = Duration::from_secs(24 * 3600);
 
-/// Silence of this length may mean that a member runs the earlier release, which does not answer. A shorter silence is
-/// a lost message or a restart.
+/// Silence of this length may mean that a member runs the earlier release. A shorter silence is a lost message or a
+/// restart.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 /// Tracks how much longer the cluster keeps an earlier release's formats, which allow a rollback to that release. Every

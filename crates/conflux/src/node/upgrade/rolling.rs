@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conflux_core::Edition;
-use conflux_core::level::USERS_LEVEL;
 use tokio::time::{Instant, sleep};
 
 use crate::base::process;
@@ -57,7 +56,6 @@ struct DeployProgress {
     /// Since when this node runs other code than it was started with.
     differs_since: Option<Instant>,
     way_back: WayBack,
-    level: WayBack,
 }
 
 impl Upgrades {
@@ -71,11 +69,7 @@ impl Upgrades {
             let mut notice = self.poll_deploy(&mut seen).await;
             let trouble = self.judge_code(&mut seen).filter(|_| notice.is_some());
             *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = trouble;
-            // A history that does not carry its script yet has its own notice, and gets the level together with the
-            // script.
-            if (!self.node.program.follows || self.node.published.running().carried.is_some())
-                && let Some(level) = self.check_level(&mut seen.level).await
-            {
+            if let Some(level) = self.check_level(&mut seen.way_back).await {
                 notice = Some(notice.map_or_else(|| level.clone(), |deploy| format!("{deploy}{NOTICES}{level}")));
             }
             if self.notice.set(notice.clone())
@@ -149,7 +143,7 @@ impl Upgrades {
         }
         let running = self.node.published.running();
         if self.node.program.follows && running.carried.is_none() {
-            return self.check_release(running.source, &mut seen.way_back).await;
+            return self.store_script(running.source).await;
         }
         if running.source == self.node.program.own_source() || self.node.options.upgrades_itself {
             return None;
@@ -210,10 +204,7 @@ impl Upgrades {
             }
         }
         let (Objection { text, is_passing }, _) = seen.refused.as_ref()?;
-        if !is_passing
-            && self.node.published.news_now().level >= Some(USERS_LEVEL)
-            && !self.node.replica.settled_files().contains(self.node.program.code)
-        {
+        if !is_passing && !self.node.replica.settled_files().contains(self.node.program.code) {
             // Persist the refusal. Its cause, such as recent actions that the new code ignores, may be gone after a
             // restart.
             let mark = Mark { settled: vec![self.node.program.code], ..Mark::default() };
@@ -240,27 +231,18 @@ impl Upgrades {
         }
     }
 
-    /// Handles a cluster founded by a release that did not replicate scripts. Once all members have run this release
-    /// for a day, upgrades the cluster to the script that it already runs. Returns a status text until then.
-    async fn check_release(&self, from: Source, way_back: &mut WayBack) -> Option<String> {
-        let open = "the cluster still uses the formats of the earlier release of conflux, so that release can be started \
-             again";
+    /// Upgrades a cluster whose history names its script only by a digest to that same script, so that the history
+    /// carries it. Returns a status text while a member prevents that.
+    async fn store_script(&self, from: Source) -> Option<String> {
         let offers = self.offers(&[]).await;
-        let others = offers.iter().filter(|(_, offer)| !offer.as_ref().is_some_and(|offer| offer.follows));
-        let names: Vec<&str> = others.map(|(member, _)| &*member.name).collect();
-        if !names.is_empty() {
-            way_back.one_is_silent(Instant::now());
-            return Some(format!("{open} (down, or not on this release: {})", names.join(", ")));
+        if let Err(why) = self.can_all_follow(self.node.program.own_source(), &offers) {
+            return Some(format!("the cluster's data do not contain its script yet: {why}"));
         }
-        let left = way_back.all_follow(Instant::now());
-        if left.is_zero() || self.node.published.news_now().level >= Some(USERS_LEVEL) {
-            let wanted = self.own_upgrade(from, "all nodes ran a new release of conflux for a day")?;
-            if let LeaderReply::Done = self.lead_upgrade(&wanted, Cause::Command).await {
-                return None;
-            }
+        let wanted = self.own_upgrade(from, "stores the script")?;
+        match self.lead_upgrade(&wanted, Cause::Command).await {
+            LeaderReply::Refused(why) => Some(format!("the cluster cannot store its script: {why}")),
+            _ => None,
         }
-        let hours = left.as_secs().div_ceil(3600);
-        Some(format!("{open}. That ends in about {hours} h, or with `conflux upgrade`"))
     }
 
     /// Builds the request to upgrade to the code that this node was started with.

@@ -56,8 +56,8 @@ impl Runtime<Self> for Adding {
         None
     }
 
-    fn newer_features(&self) -> Vec<&'static str> {
-        if self.0 == NEWER { vec!["`uuid()`"] } else { vec![] }
+    fn has_mutations(&self) -> bool {
+        false
     }
 
     fn rows(
@@ -163,9 +163,6 @@ pub(crate) const STRICT: u8 = 102;
 
 /// Edition 1 on a release of conflux that knows no editions.
 pub(crate) const RELEASED: u8 = 103;
-
-/// The edition that nodes of format level 2 cannot run.
-pub(crate) const NEWER: u8 = 104;
 
 /// The edition whose `migrate` takes longer than a node serves pages without a leader.
 pub(crate) const SLOW_MIGRATION: u8 = 105;

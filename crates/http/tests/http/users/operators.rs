@@ -2,12 +2,11 @@
 
 use std::net::SocketAddr;
 
-use conflux::{MemoryChannel, Node};
 use conflux_http::{Access, Limits, Options};
 use serde_json::{Value, json};
 
 use super::support::Page;
-use crate::world::{PERFORM, READ, Server, Words, World, open_options, with_tokens};
+use crate::world::{PERFORM, READ, World, open_options, with_tokens};
 
 /// Says `hello`, and returns the page with the node's reply.
 async fn greet(port: SocketAddr, token: Option<&str>) -> (Page, Value) {
@@ -79,14 +78,7 @@ async fn tokens_origins_and_the_subscriber_limit_apply() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn old_formats_and_embedded_routers_have_no_socket() {
+async fn embedded_routers_have_no_socket() {
     let world = World::open(1, Options { access: Access::Application, ..open_options() }).await;
     assert_eq!(greet(world.server().address, None).await.1["code"], "unsupported");
-
-    let builder = Node::builder(Words, "a").cluster_size(1).channel(MemoryChannel::new());
-    let node = builder.lowest_format_level().open().await.unwrap();
-    node.linearizable_state().await.unwrap();
-    let server = Server::start(node, open_options()).await;
-    server.perform(json!({"method": "append", "args": ["foo"]})).await.json(200);
-    assert_eq!(greet(server.address, None).await.1["code"], "unsupported");
 }

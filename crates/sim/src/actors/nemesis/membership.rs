@@ -171,7 +171,7 @@ pub(super) async fn wipe(world: Arc<World>, fault: Fault, comes_back: bool) -> b
     // The new incarnation now has the seat. Put the old incarnation's disk back for a while.
     let life = seize_when_free(&world, fault.node).await;
     excuse(&world, fault.node, Excuse::Removed);
-    if matches!(world.founded_by(), NodeProgram::Rust { .. } | NodeProgram::Released) {
+    if matches!(world.founded_by(), NodeProgram::Rust { .. }) {
         excuse(&world, fault.node, Excuse::Edition);
     }
     kill(&world, fault.node, &life, Keep::Everything);
