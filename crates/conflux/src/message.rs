@@ -578,20 +578,10 @@ const VOID: u8 = 1;
 const HAS_ID: u8 = 2;
 const PREDICT: u8 = 4;
 const HAS_FIRST_TRY: u8 = 8;
-/// The flag that marks an encoded call as an end user's. A leader of an earlier release rejects a message with this
-/// flag, so it never mistakes a user for an operator.
+/// The flag that marks an encoded call as an end user's.
 const HAS_USER: u8 = 16;
 
 impl Calls {
-    /// Removes `first_try` from every call. A leader of the previous release rejects a whole message that contains one.
-    pub(crate) fn leave_out_first_tries(&mut self) {
-        for call in &mut self.calls {
-            if let SentCall::Run { first_try, .. } = call {
-                *first_try = None;
-            }
-        }
-    }
-
     pub(crate) fn encode(&self) -> Bytes {
         let mut bytes = Vec::with_capacity(64 + self.calls.len() * 48);
         bytes.put_session_id(&self.session);
@@ -757,7 +747,7 @@ mod tests {
     #[test]
     fn calls_round_trip() {
         let session = SessionId { node: "a".into(), incarnation: Incarnation(3), number: 1 };
-        let mut calls = Calls {
+        let calls = Calls {
             session,
             open: Some(Duration::from_secs(3)),
             floor: CallNumber(4),
@@ -787,9 +777,6 @@ mod tests {
         };
         let bytes = calls.encode();
         assert_eq!(Calls::decode(&bytes).as_ref(), Ok(&calls));
-        // The previous release has neither the time nor its flag.
-        calls.leave_out_first_tries();
-        assert_eq!(calls.encode().len(), bytes.len() - 8);
     }
 
     fn is_read_back<M: Message + fmt::Debug + PartialEq>(message: M) {

@@ -26,8 +26,6 @@ pub(super) struct RestartGate {
     pub(super) callers: Mutex<LiteMap<NodeName, Instant>>,
     /// The candidates whose requests for a vote this restarted node rejected before it rejoined Raft.
     pub(super) candidates: Mutex<BTreeSet<NodeName>>,
-    /// Peers that run a conflux release too old to confirm that this node's data is complete.
-    pub(super) strangers: Mutex<BTreeSet<NodeName>>,
     /// Restrictions on this node's votes, learned from its peers. They apply in addition to Raft's own rules.
     known: Mutex<VoteLimits>,
 }
@@ -48,7 +46,6 @@ impl RestartGate {
             stands: watch::channel(is_open).0,
             callers: Mutex::default(),
             candidates: Mutex::default(),
-            strangers: Mutex::default(),
             known: Mutex::default(),
         }
     }
@@ -86,9 +83,6 @@ impl RestartGate {
     }
 
     pub(super) fn turn_away(&self, from: &NodeName, head: Head) {
-        if head.is_of_before() {
-            self.strangers.lock().unwrap_or_else(PoisonError::into_inner).insert(from.clone());
-        }
         if matches!(head.kind, kind::APPEND | kind::SNAPSHOT) {
             let mut callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
             callers.entry(from.clone()).or_insert_with(Instant::now);
@@ -113,20 +107,5 @@ impl RestartGate {
             }
             _ => Ok(()),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_older_node_without_pre_vote_is_not_awaited() {
-        let gate = RestartGate::new(false);
-        let head = |group| Head { kind: kind::PRE_VOTE, group, cluster: 1 };
-        gate.turn_away(&"old".into(), head(0));
-        gate.turn_away(&"new".into(), head(1));
-        let strangers = gate.strangers.lock().expect("nobody panicked");
-        assert_eq!(*strangers, BTreeSet::from(["old".into()]));
     }
 }

@@ -78,11 +78,6 @@ impl Engine {
         self.restart_gate.candidates.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Returns the peers that run a conflux release too old to confirm that this restarted node's data is complete.
-    pub(crate) fn strangers(&self) -> BTreeSet<NodeName> {
-        self.restart_gate.strangers.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
     /// Returns whether the nodes selected by `has` are a majority of the voters. During a membership change, they must
     /// be a majority of both the old and the new voters.
     pub(crate) fn is_majority(&self, has: impl Fn(&NodeName) -> bool) -> bool {

@@ -54,13 +54,6 @@ pub struct Head {
     pub cluster: u64,
 }
 
-impl Head {
-    /// Whether the sender runs an older conflux release, which leaves `group` at 0.
-    pub(crate) fn is_of_before(self) -> bool {
-        self.group == 0
-    }
-}
-
 /// The role of a message in a request-response exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Role {

@@ -21,52 +21,52 @@ pub(crate) const HAND_OVER: Kind = Kind(21);
 pub(crate) const RESUME: Kind = Kind(22);
 pub(crate) const SHAPE: Kind = Kind(23);
 pub(crate) const OLDER: Kind = Kind(24);
-/// Asks which version of the application code a node was started with. Older conflux releases do not answer.
+/// Asks which version of the application code a node was started with.
 pub(crate) const EDITION: Kind = Kind(25);
 pub(crate) const UPGRADE: Kind = Kind(26);
 /// Reports to all nodes how far the rollout of new application code has progressed.
 pub(crate) const DEPLOY: Kind = Kind(27);
 /// Asks the leader to switch the cluster to a newer version of the disk and message formats.
 pub(crate) const LEVEL: Kind = Kind(28);
-/// Asks the leader to commit a purge. Older conflux releases do not answer.
+/// Asks the leader to commit a purge.
 pub(crate) const PURGE: Kind = Kind(29);
-/// Asks a node how far it has carried out purges. Older conflux releases do not answer.
+/// Asks a node how far it has carried out purges.
 pub(crate) const PURGED: Kind = Kind(30);
-/// Asks the leader for a new base of the continuous backup. Older conflux releases do not answer.
+/// Asks the leader for a new base of the continuous backup.
 pub(crate) const BASE: Kind = Kind(31);
 pub(crate) const CALLS: Kind = Kind(32);
 pub(crate) const EXPECT: Kind = Kind(33);
 pub(crate) const LEADING: Kind = Kind(34);
 pub(crate) const PREDICTED: Kind = Kind(35);
 pub(crate) const DECIDED: Kind = Kind(36);
-/// Names calls that the leader logs as void, and that their node must send again. Older conflux releases ignore it.
+/// Names calls that the leader logs as void, and that their node must send again.
 pub(crate) const POSTPONED: Kind = Kind(37);
-/// Names calls that the leader logs as void, each with the hold that is the cause. Older conflux releases ignore it.
+/// Names calls that the leader logs as void, each with the hold that is the cause. Release 0.1.14 ignores it.
 pub(crate) const HELD: Kind = Kind(38);
-/// Asks the leader to log calls as void instead of running them. Older conflux releases ignore it.
+/// Asks the leader to log calls as void instead of running them. Release 0.1.14 ignores it.
 pub(crate) const WITHDRAWN: Kind = Kind(39);
 pub(crate) const PRESENCE: Kind = Kind(40);
 /// Asks a node for the whole list of its present users.
 pub(crate) const PRESENCE_WANTED: Kind = Kind(41);
-/// Asks a node for the static files that it serves to users. Older conflux releases do not answer.
+/// Asks a node for the static files that it serves to users.
 pub(crate) const FILES: Kind = Kind(42);
-/// Carries subscriptions to signals, and their values. Older conflux releases ignore it.
+/// Carries subscriptions to signals, and their values.
 pub(crate) const SIGNALS: Kind = Kind(43);
 pub(crate) const COMPARED: Kind = Kind(48);
 pub(crate) const DIGEST_AT: Kind = Kind(49);
 pub(crate) const STATE_WANTED: Kind = Kind(50);
 pub(crate) const RESHAPED: Kind = Kind(51);
-/// Asks a node for the sleeping rooms in a range of names. Older conflux releases do not answer.
+/// Asks a node for the sleeping rooms in a range of names.
 pub(crate) const ROWS: Kind = Kind(52);
-/// Asks a node for its own wall clock. Older conflux releases do not answer.
+/// Asks a node for its own wall clock.
 pub(crate) const CLOCK: Kind = Kind(53);
-/// Asks the leader to set the cluster's time back. Older conflux releases do not answer.
+/// Asks the leader to set the cluster's time back.
 pub(crate) const RESET_TIME: Kind = Kind(54);
-/// Asks the leader to hold or release rooms. Older conflux releases do not answer.
+/// Asks the leader to hold or release rooms.
 pub(crate) const HOLD: Kind = Kind(55);
-/// Asks the leader to put the rooms of an import. Older conflux releases do not answer.
+/// Asks the leader to put the rooms of an import.
 pub(crate) const PUT: Kind = Kind(56);
-/// Asks the leader to log a piece of a large room. Older conflux releases do not answer.
+/// Asks the leader to log a piece of a large room.
 pub(crate) const PIECE: Kind = Kind(57);
 
 /// The human-readable name of a kind.

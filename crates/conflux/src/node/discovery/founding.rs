@@ -481,7 +481,6 @@ impl Discovery {
             if hello.leads {
                 discovered.leader = Some(arrival.from.clone());
                 discovered.leader_source = Some(hello.source);
-                discovered.earlier_leader = arrival.head.is_of_before().then(|| arrival.from.clone());
             }
         } else if mine == 0 {
             self.meeting.refuse(

@@ -85,8 +85,6 @@ pub(crate) struct Discovered {
     /// The id, leader, and container version and code digest of a cluster that runs different code than this node was
     /// started with.
     pub(crate) other_edition: Option<(u64, NodeName, Source)>,
-    /// The leader's name, if it runs an earlier release of conflux.
-    pub(crate) earlier_leader: Option<NodeName>,
     /// The founders that have accepted this node's own proposal to found a cluster.
     pub(crate) pledges: BTreeSet<Member>,
     /// The id of the cluster that this node agreed to found, once a message from that cluster has arrived.
@@ -106,7 +104,6 @@ impl Meeting {
             leader: None,
             leader_source: None,
             other_edition: None,
-            earlier_leader: None,
             pledges: BTreeSet::new(),
             welcomed: None,
             listening_since: None,
@@ -118,11 +115,6 @@ impl Meeting {
 
     pub(crate) fn lock(&self) -> std::sync::MutexGuard<'_, Discovered> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Returns whether `leader` runs an earlier release of conflux, according to its last `Hello` message.
-    pub(crate) fn is_of_before(&self, leader: &NodeName) -> bool {
-        self.lock().earlier_leader.as_ref() == Some(leader)
     }
 
     /// Returns the leader of another cluster on the channel, if it sent a hello within `patience`.

@@ -72,7 +72,7 @@ impl Shapes {
     /// Returns whether a frame comes from a program with the same container types. Unknown types count as the same.
     pub(crate) fn is_like(&self, head: Head) -> bool {
         let mut marks = self.other.iter().chain([&self.mine]).map(|it| it.mark);
-        head.is_of_before() || head.group == UNKNOWN || marks.any(|mark| mark == head.group || mark == UNKNOWN)
+        head.group == UNKNOWN || marks.any(|mark| mark == head.group || mark == UNKNOWN)
     }
 
     fn unlike(&self) -> MutexGuard<'_, LiteMap<NodeName, Unlike>> {

@@ -81,9 +81,7 @@ impl Membership {
                     }
                 }
             }
-            let strangers = self.node.engine.strangers();
-            let has_answered =
-                |name: &NodeName| *name == me.name || answered.contains_key(name) || strangers.contains(name);
+            let has_answered = |name: &NodeName| *name == me.name || answered.contains_key(name);
             let is_late = begun.elapsed() >= patience;
             let has_majority = self.node.engine.is_majority(has_answered);
             // The voters may have changed, and a leader of an earlier version does not answer.

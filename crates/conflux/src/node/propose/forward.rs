@@ -108,10 +108,7 @@ impl Proposer {
     fn send_calls(&self, leader: &Member) -> usize {
         let as_of = self.node.published.news_now().elapsed;
         let mut sent_bytes = 0;
-        while let Some(mut calls) = self.node.calls.take_remote(as_of, self.node.cluster()) {
-            if self.discovery.meeting.is_of_before(&leader.name) {
-                calls.leave_out_first_tries();
-            }
+        while let Some(calls) = self.node.calls.take_remote(as_of, self.node.cluster()) {
             trace::sent(&self.node.me().name, &leader.name, &calls);
             let message = calls.encode();
             sent_bytes += message.len();
