@@ -136,29 +136,6 @@ impl ClientError {
         }
         self
     }
-
-    /// Whether the node lacks the routes of the history, or calls as a user. Earlier releases have no code for that.
-    pub(super) fn is_of_earlier_release(&self) -> bool {
-        let ClientError::Refused { refusal, .. } = self else { return false };
-        match refusal.code.as_str() {
-            "no_such_path" => true,
-            "bad_query" => refusal.message.starts_with("there is no parameter \"index\""),
-            "bad_body" => refusal.message.contains("unknown field `caller`"),
-            _ => false,
-        }
-    }
-
-    /// Rewords the refusal of a node that [lacks the feature](Self::is_of_earlier_release).
-    pub(super) fn explain_release(mut self) -> ClientError {
-        if self.is_of_earlier_release()
-            && let ClientError::Refused { refusal, .. } = &mut self
-        {
-            refusal.message = "the node has no log, past states, dry runs or calls as a user: upgrade it to this \
-                release of conflux, or check that the address is that of its --http"
-                .into();
-        }
-        self
-    }
 }
 
 /// Whether the error is the call's final outcome, regardless of attempts at other nodes.

@@ -57,8 +57,7 @@ impl Client {
                         hidden = hidden.or(Some(FirstTry { time: Err(explain_unsupported(address, error)), turn }));
                         continue;
                     }
-                    // Older nodes lack this path, and a gateway may answer it itself. The call will report any other
-                    // problem.
+                    // A gateway may hide this path, or answer it itself. The call will report any other problem.
                     Err(error) => Err(explain_unsupported(address, error)),
                 };
                 let first_try = FirstTry { time, turn };
@@ -81,12 +80,10 @@ impl Client {
 
 /// If `error` shows that the node does not support `first_try`, rewrites it to explain that a retry would be unsafe.
 /// Returns other errors unchanged.
-pub(super) fn explain_unsupported(address: &Address, error: ClientError) -> ClientError {
+fn explain_unsupported(address: &Address, error: ClientError) -> ClientError {
     let why = match error {
         ClientError::BadAnswer { problem, .. } => problem,
-        ClientError::Refused { refusal, .. } if matches!(refusal.code.as_str(), "no_such_path" | "bad_body") => {
-            refusal.message
-        }
+        ClientError::Refused { refusal, .. } if refusal.code == "no_such_path" => refusal.message,
         error => return error,
     };
     let problem = format!(

@@ -21,7 +21,7 @@ impl Client {
     /// # Errors
     /// Fails if no node responds successfully.
     pub fn history(&self) -> Result<Reach, ClientError> {
-        self.get("/inspect/history").map_err(ClientError::explain_release)
+        self.get("/inspect/history")
     }
 
     /// Returns the calls that `query` selects. Its room defaults to this client's. The node decides by the token's role
@@ -57,7 +57,7 @@ impl Client {
         let read = |address: &Address, answer: &CompleteResponse| {
             read_log(address, answer).map(|it| (it, address.to_string()))
         };
-        self.get_current(&path, read).map_err(ClientError::explain_release)
+        self.get_current(&path, read)
     }
 
     /// Returns the state at `index`, and how far back the history of the first node that holds it reaches.
@@ -71,7 +71,7 @@ impl Client {
             history: Reach,
         }
         let past = self.get(&self.with_room(&format!("/state?index={index}")));
-        past.map(|Past { state, history }| (state, history)).map_err(ClientError::explain_release)
+        past.map(|Past { state, history }| (state, history))
     }
 
     /// Returns the differences between the states at two indexes.
@@ -79,7 +79,7 @@ impl Client {
     /// # Errors
     /// As [`state_at`](Self::state_at).
     pub fn diff(&self, from: Index, to: Index) -> Result<StateDiff, ClientError> {
-        self.get(&self.with_room(&format!("/inspect/diff?from={from}&to={to}"))).map_err(ClientError::explain_release)
+        self.get(&self.with_room(&format!("/inspect/diff?from={from}&to={to}")))
     }
 
     /// Returns what a method would answer, without committing anything. The room and the caller of `query` default to
@@ -101,7 +101,6 @@ impl Client {
         let body = json!(query);
         let ask = |address: &Address, turn| self.post(address, "/inspect/dry-run", &body, turn);
         self.in_turn_until(need, ask, self.read_time, read_good, may_be_asked_again)
-            .map_err(ClientError::explain_release)
     }
 
     fn room_or_own(&self, room: Option<&str>) -> Option<String> {

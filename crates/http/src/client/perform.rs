@@ -15,7 +15,6 @@ use super::call_state::CallState;
 use super::cluster_clock::FirstTry;
 use super::error::{ClientError, Refusal, is_outcome};
 use super::failover::{SHARE_MIN, share, should_try_next};
-use super::first_try::explain_unsupported;
 use super::outcome::Performed;
 use super::request::RequestTimeouts;
 use super::response::{Miss, answer_of};
@@ -196,7 +195,6 @@ impl Client {
     /// Builds the request body that all attempts of a call share.
     fn body_of(&self, method: &str, args: Vec<Value>, request_id: &str) -> Value {
         let mut body = json!({"method": method, "args": args, "request_id": request_id});
-        // Earlier releases refuse these fields, even if they are null.
         if let Some(caller) = &self.caller {
             body["caller"] = caller.id().into();
             body["claims"] = caller.claims().clone().into();
@@ -213,8 +211,7 @@ impl Client {
     }
 
     /// Sends the call to each address in turn, with retries, until it has a result or time runs out. Also returns the
-    /// first-attempt time that was last sent. It differs from `begun` if the nodes rejected that as too old or
-    /// unsupported.
+    /// first-attempt time that was last sent. It differs from `begun` if the nodes rejected that as too old.
     fn perform_from(
         &self,
         mut begun: FirstTry,
@@ -224,7 +221,7 @@ impl Client {
     ) -> (FirstTry, Result<Performed, ClientError>) {
         let mut backoff = Backoff::default();
         let mut fresh_times = 0;
-        'rounds: loop {
+        loop {
             let mut tried = Vec::new();
             let mut refused = None;
             // Whether a node waited its whole timeout for a leader.
@@ -271,16 +268,6 @@ impl Client {
                         Some("forgotten") if run != SubmissionOrder::Later => {
                             refused = Some(error);
                             break;
-                        }
-                        Some("bad_body") if error.is_of_earlier_release() => {
-                            return (begun, Err(error.explain_release()));
-                        }
-                        // The node that returned the time was replaced by an older release that lacks this field.
-                        Some("bad_body") if is_judged && run != SubmissionOrder::Later => {
-                            self.cached_time.forget();
-                            begun.time = Err(explain_unsupported(address, error));
-                            body.as_object_mut().expect("it was made as one").remove("first_try");
-                            continue 'rounds;
                         }
                         _ if !should_try_next(&error) => return (begun, Err(error)),
                         code => {

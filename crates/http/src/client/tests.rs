@@ -272,9 +272,8 @@ fn a_missing_cluster_time_does_not_block_a_perform() {
 /// Otherwise a later attempt would be mistaken for the first and performed again.
 #[test]
 fn a_repeatable_call_requires_the_cluster_time() {
-    let older = error(404, "no_such_path");
-    for (time, message) in [(answer(502, "No!"), done()), (older, done()), (time(), error(422, "bad_body"))] {
-        let server = node_at(time, move |_| Some(message.clone()));
+    for time in [answer(502, "No!"), error(404, "no_such_path")] {
+        let server = node_at(time, |_| Some(done()));
         let mut first_try = None;
         let error = client([&server]).perform_again("pay", vec![], &within(SECOND), &mut first_try);
         let error = error.expect_err("there is no time");
@@ -303,14 +302,6 @@ fn a_failed_retry_leaves_the_outcome_unknown() {
         assert!(error.to_string().contains(message), "{error}");
         assert_eq!(first_try.as_deref(), Some("1-1"));
     }
-}
-
-#[test]
-fn a_perform_succeeds_after_a_node_is_downgraded() {
-    let server = node(|asked| Some(if asked.nth == 0 { error(422, "bad_body") } else { done() }));
-    perform(&client([&server]), SECOND).expect("it is sent without the field");
-    let first_tries: Vec<Value> = server.performs().iter().map(|body| body["first_try"].clone()).collect();
-    assert_eq!(first_tries, [json!("1-1"), Value::Null]);
 }
 
 /// Simulates a client machine that sleeps between the first two attempts.

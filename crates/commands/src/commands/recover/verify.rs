@@ -61,9 +61,7 @@ impl Cluster {
 
     /// Returns the index that the backup must reach.
     fn uploaded_index(&self) -> Option<Index> {
-        let backup = self.report.backup.as_ref()?;
-        // A leader of an earlier release reports only its lag.
-        backup.uploaded_index.or((backup.lag_ms == Some(0)).then_some(self.report.status.index))
+        self.report.backup.as_ref()?.uploaded_index
     }
 
     /// Makes the leader look for the damage that this command has found, so that its status shows it.

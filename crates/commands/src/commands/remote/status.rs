@@ -134,11 +134,7 @@ impl Rows {
         if self.is_split() || self.clusters().len() > 1 {
             return Ok(Exit::Diverged);
         }
-        // Earlier releases report only these three troubles.
-        let has_earlier = |report: &NodeReport| report.wake_failing || report.presence_failing || report.rooms_damaged;
-        if self.reports().any(|report| !report.troubles.is_empty() || has_earlier(report))
-            || self.leader_without_backup().is_some()
-        {
+        if self.reports().any(|report| !report.troubles.is_empty()) || self.leader_without_backup().is_some() {
             return Ok(Exit::BadLines);
         }
         let count = self.rows.len();

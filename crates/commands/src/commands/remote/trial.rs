@@ -2,7 +2,6 @@
 
 use conflux::StateChange;
 use conflux::text::one_line;
-use conflux_core::difference::LISTED_MAX;
 use conflux_http::TrialReport;
 use conflux_http::client::TrialDetails;
 
@@ -56,16 +55,12 @@ fn changes(details: &TrialDetails) -> Vec<String> {
     if let Some(changes) = details.changes.as_ref().filter(|changes| !changes.is_empty()) {
         return changes.iter().map(change_line).collect();
     }
-    // A node of an earlier release does not group the changes, and no node groups those of rooms that get other names.
+    // A node does not group the changes of rooms that get other names.
     let differences = &details.report.differences;
     let mut lines =
         Vec::from_iter(differences.iter().map(|[path, before, after]| format!("state{path}: {before} | {after}")));
     if lines.is_empty() {
         lines.push("the state stays as it is".into());
-    } else if lines.len() >= LISTED_MAX {
-        lines.push(format!(
-            "not checked: the changes after the first {LISTED_MAX}, because the node runs an earlier release"
-        ));
     }
     lines
 }
