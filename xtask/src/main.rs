@@ -68,7 +68,7 @@ Search for bugs, and measure:
           kill, pause, partition, wipe, upgrade and restore real nodes while clients use real applications;
           see `cargo xtask chaos --help`
   soak [--only PART,...] [--minutes N] [--from SEED]
-          many seeds, long chaos, earlier releases and other platforms; see `cargo xtask soak --help`
+          many seeds, long chaos, the previous release and other platforms; see `cargo xtask soak --help`
   bench [compare|transfer|users|cards|neighbours|large|writes|sleep|scale|server|tables|texts|keep|devtools|alone]
           benchmark conflux against its peers, the machine's limits and databases, and alone; see `cargo xtask bench --help`
 

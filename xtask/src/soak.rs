@@ -78,7 +78,7 @@ const PARTS: &[Part] = &[
     },
     Part {
         name: "releases",
-        about: "chaos among nodes of each earlier release, which are built from the git history",
+        about: "chaos among nodes of the previous release, which is built from the git history",
         work: |root, _| chaos_runs(root, &RELEASES),
     },
 ];
@@ -89,16 +89,8 @@ const APPLICATIONS: [&str; 3] = [
     "--apps ledger,cards --nodes 4 --learners 3",
 ];
 
-const RELEASES: [&str; 8] = [
-    "--old --apps ledger,chat,jobs",
-    "--release 47574abc --apps ledger,cards,bank",
-    "--old --apps rooms --rooms-awake 20 --size 200",
-    "--release 7f9c41fe --apps ledger,cards",
-    "--release 7f9c41fe --apps rooms --rooms-awake 20 --size 200",
-    "--release fa43cd89 --apps ledger,cards",
-    "--release b5819b3",
-    "--release d724e57",
-];
+const RELEASES: [&str; 2] =
+    ["--old --apps ledger,chat,jobs,cards,bank", "--old --apps rooms --rooms-awake 20 --size 200"];
 
 const NETWORKS: [&str; 5] = [
     "--apps ledger --weather far --faults kill,partition,wipe",

@@ -5,7 +5,6 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::record::UPGRADER;
-use super::released::Release;
 use crate::examples::read;
 use crate::steps::{Failure, typed};
 
@@ -91,17 +90,10 @@ impl Application {
         }
     }
 
-    /// Returns the script, in a form that `release` can run if its nodes take part.
-    pub(super) fn source(self, root: &Path, release: Option<Release>) -> Result<String, Failure> {
-        let has_users = release.is_none_or(|release| release >= Release::Third);
-        let has_kinds = release.is_none_or(|release| release >= Release::Fourth);
-        let has_mutations = release.is_none_or(|release| release >= Release::Sixth);
+    /// Returns the script.
+    pub(super) fn source(self, root: &Path) -> Result<String, Failure> {
         match self {
-            Application::Ledger if has_users => Ok(LEDGER.to_owned()),
-            Application::Ledger => {
-                Ok(LEDGER.split_once("// For users.").expect("the ledger has this comment").0.into())
-            }
-            Application::Cards if !has_kinds => bundled(root, "examples/cards/test/version-1/app.ts"),
+            Application::Ledger => Ok(LEDGER.to_owned()),
             Application::Cards => bundled(root, "examples/cards/app.ts"),
             // The quiet user posts more often than a person may.
             Application::Chat => bundled(root, "examples/workspace/app.ts")
@@ -110,8 +102,7 @@ impl Application {
             Application::Jobs => Ok(include_str!("jobs.js").into()),
             Application::Users | Application::Rooms | Application::Effects => {
                 let page = format!("docs/guide/{}.md", self.word());
-                // Today's guides use mutations.
-                let text = if has_mutations { read(&root.join(&page))? } else { Release::Fifth.file(root, &page)? };
+                let text = read(&root.join(&page))?;
                 container_in(&text).map(str::to_owned).ok_or_else(|| format!("{page} has no container in a js block"))
             }
         }

@@ -77,7 +77,7 @@ struct Node {
     /// The port for connections from other nodes.
     port: u16,
     http_port: u16,
-    /// `None` if the release or the application serves no users.
+    /// `None` if the application serves no users.
     users_port: Option<u16>,
 }
 
@@ -110,7 +110,7 @@ impl Cluster {
         write(users::KEY_FILE, users::KEY)?;
         let mut nodes = Vec::new();
         for _ in 0..=options.members() {
-            let users_port = (options.has_level_3() && application.has_users()).then(free_port);
+            let users_port = application.has_users().then(free_port);
             nodes.push(Node { process: None, port: free_port(), http_port: free_port(), users_port });
         }
         let server = Server { process: None, port: free_port() };
@@ -249,7 +249,7 @@ impl Cluster {
                 command.args(["--listen", &format!("127.0.0.1:{}", node.port)]);
                 // Advertise an unused port. With the real one, peers could bypass a cut link.
                 command.args(["--advertise", "127.0.0.1:1"]);
-                // The releases before 0.2 cannot prove a key.
+                // Release 0.1.14 cannot prove a key.
                 command.args(self.programs.has_release().then_some("--insecure"));
             }
             Medium::Redis | Medium::Relay => {

@@ -410,7 +410,7 @@ impl Faults<'_> {
         self.settle()?;
         self.restart_each()?;
         let client = &self.cluster.world.slots[self.cluster.world.members()[0]].client;
-        if client.status().is_some_and(|status| status["format_level"].as_u64() >= Some(5)) {
+        if client.status().is_some_and(|status| status["format_level"].as_u64() > Some(super::released::FORMAT_LEVEL)) {
             return Err(Halt::Failed("the format level rose without a request, which prevents a rollback".into()));
         }
         self.ask_members("/format-level", &json!({}), "raising the format level").map(drop)

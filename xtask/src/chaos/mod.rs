@@ -85,8 +85,8 @@ fn one(root: &Path, options: &Options, interrupted: &Arc<AtomicBool>) -> Result<
     if *medium == Medium::Redis && !tools::on_path("redis-server") {
         return Err("--channel redis needs redis-server: `sudo apt-get install redis-server`".to_owned());
     }
-    let released = options.release.map(|release| release.program(root)).transpose()?;
-    let source = application.source(root, options.release)?;
+    let released = if options.old { Some(released::program(root)?) } else { None };
+    let source = application.source(root)?;
     println!(
         "\n     {}, seed {seed}: {nodes} nodes over {}, weather {}, faults for at least {}",
         application.word(),
@@ -144,13 +144,13 @@ fn again(options: &Options) -> String {
     let faults = faults.join(",");
     let application = options.application.word();
     let weather = options.weather.word();
-    let release = options.release.map(|release| format!(" --release {}", release.word())).unwrap_or_default();
+    let old = if options.old { " --old" } else { "" };
     let learners = options.learners;
     let awake = options.rooms_awake.map(|rooms| format!(" --rooms-awake {rooms}")).unwrap_or_default();
     let program = options.program.as_ref().map(|file| format!(" --program {}", file.display())).unwrap_or_default();
     format!(
         "--apps {application} --size {size} --minutes {minutes} --seed {seed} --nodes {nodes} --callers {callers} \
-         --channel {medium} --weather {weather} --learners {learners} --faults {faults}{awake}{release}{program}"
+         --channel {medium} --weather {weather} --learners {learners} --faults {faults}{awake}{old}{program}"
     )
 }
 

@@ -6,7 +6,6 @@ use std::time::Duration;
 use super::application::Application;
 use super::kind::Kind;
 use super::medium::Medium;
-use super::released::Release;
 use super::weather::Weather;
 
 pub(crate) const HELP: &str = "\
@@ -31,7 +30,7 @@ and grown again.
 Usage: cargo xtask chaos [--apps NAME,...] [--size N] [--minutes N] [--seed N] [--nodes N] [--callers N]
                          [--channel tcp|redis|relay] [--weather calm|far|slow|one-way] [--faults KIND,...]
                          [--learners N] [--rooms-awake N]
-                         [--old | --release COMMIT] [--program FILE] [--keep] [--plan]
+                         [--old] [--program FILE] [--keep] [--plan]
 
   --apps NAME,... run only these applications [all to which the other options apply]
   --size N        how far the collections grow [2000]
@@ -65,18 +64,9 @@ Usage: cargo xtask chaos [--apps NAME,...] [--size N] [--minutes N] [--seed N] [
                   damage     bits flip in the file of sleeping rooms of all nodes but one. For rooms and chat only, with
                              rooms that sleep
                   server     the redis-server or the relay is killed
-  --release COMMIT
-                  found the cluster with that release, and restart nodes with the release or the current build. A release
-                  is built from the git history, and needs --channel tcp. Each also has the limits of the later ones:
-                  a5ee91b8   has no restore
-                  47574abc   has no chat. It lacks mutations, so it runs the containers of its own guides
-                  7f9c41fe   has no bank or damage
-                  fa43cd89   has no learners, sleeping rooms or purges. --size is at most 12, because that release aborts
-                             on a large object that was emptied
-                  b5819b3    runs only the ledger, without users or upgrades. Afterwards all nodes restart with the
-                             current build, the format level is raised, and the faults are repeated
-                  d724e57    runs no stores, and the format level is not raised
-  --old           the same as --release with the newest release
+  --old           found the cluster with release 0.1.14, and restart nodes with that release or the current build. The
+                  release is built from the git history, and needs --channel tcp. No backup is restored. The ledger then
+                  restarts all nodes with the current build, raises the format level, and repeats the faults
   --program FILE  test this program instead of target/debug/conflux
   --keep          keep the run's directory even if the run passes
   --plan          print the fault plan and exit
@@ -100,8 +90,8 @@ pub(crate) struct Options {
     pub(crate) weather: Weather,
     /// Not empty, and without duplicates.
     pub(crate) faults: Vec<Kind>,
-    /// The release that founds the cluster.
-    pub(crate) release: Option<Release>,
+    /// Whether the previous release founds the cluster.
+    pub(crate) old: bool,
     pub(crate) program: Option<PathBuf>,
     pub(crate) keep: bool,
     pub(crate) plan: bool,
@@ -112,9 +102,6 @@ const CALLERS_MAX: usize = 64;
 const MINUTES_MAX: f64 = 24.0 * 60.0;
 const SIZE: usize = 2_000;
 const SIZE_MAX: usize = 50_000;
-
-/// The third release aborts when an object that had 17 keys is emptied and gets a new key.
-const RELEASED_SIZE_MAX: usize = 12;
 
 /// The default of `--rooms-awake` for the bank and the chat.
 const ROOMS_AWAKE: usize = 16;
@@ -138,7 +125,7 @@ impl Options {
             medium: Medium::Tcp,
             weather: Weather::Calm,
             faults: Vec::new(),
-            release: None,
+            old: false,
             program: None,
             keep: false,
             plan: false,
@@ -160,8 +147,7 @@ impl Options {
             match name {
                 "--keep" if inline.is_none() => options.keep = true,
                 "--plan" if inline.is_none() => options.plan = true,
-                "--old" if inline.is_none() => options.release = Some(Release::NEWEST),
-                "--release" => options.release = Some(Release::parse(value()?)?),
+                "--old" if inline.is_none() => options.old = true,
                 "--apps" => applications = Some(value()?.split(',').map(Application::parse).collect::<Result<_, _>>()?),
                 "--size" => size = Some(value()?),
                 "--minutes" => options.length = minutes(value()?)?,
@@ -186,8 +172,8 @@ impl Options {
                 options.medium.word()
             ));
         }
-        if let Some(release) = options.release.filter(|_| options.medium != Medium::Tcp) {
-            return Err(format!("the release {} needs --channel tcp", release.word()));
+        if options.old && options.medium != Medium::Tcp {
+            return Err("--old needs --channel tcp".to_owned());
         }
         if options.members() > NODES_MAX {
             return Err(format!(
@@ -201,12 +187,7 @@ impl Options {
                 options.nodes, options.learners
             ));
         }
-        let needs_level_4 = options.learners > 0 || options.rooms_awake.is_some();
-        if let Some(release) = options.release.filter(|_| needs_level_4 && !options.has_level_4()) {
-            return Err(format!("the release {} has neither --learners nor --rooms-awake", release.word()));
-        }
-        let size_max = if options.has_level_4() { SIZE_MAX } else { RELEASED_SIZE_MAX };
-        options.size = size.map_or(Ok(SIZE.min(size_max)), |size| count("--size", size, 4, size_max))?;
+        options.size = size.map_or(Ok(SIZE), |size| count("--size", size, 4, SIZE_MAX))?;
         let faults = faults.map(|words| words.split(',').map(|word| Kind::parse(word, options.medium)).collect());
         let faults: Option<Vec<Kind>> = faults.transpose()?;
         options.runs(applications, faults.as_deref())
@@ -219,32 +200,19 @@ impl Options {
             let mut run = Options { application, ..self.clone() };
             let reaches_rooms = matches!(application, Application::Bank | Application::Chat);
             run.rooms_awake = run.rooms_awake.or(reaches_rooms.then_some(ROOMS_AWAKE));
-            let is_known = match application {
-                // `also` needs format level 5.
-                Application::Bank => run.has_level_5(),
-                // Mutations need format level 6.
-                Application::Chat => run.has_features_of(Release::Sixth),
-                _ => true,
-            };
             run.faults = run.applicable(faults);
-            let can_sleep = run.rooms_awake.is_none() || (application.has_rooms() && run.has_level_4());
-            if !run.faults.is_empty()
-                && can_sleep
-                && is_known
-                && (application == Application::Ledger || run.has_level_3())
-            {
+            let can_sleep = run.rooms_awake.is_none() || application.has_rooms();
+            if !run.faults.is_empty() && can_sleep {
                 runs.push(run);
             } else if named.is_some() {
                 return Err(format!(
-                    "--apps {} cannot run with these faults, --rooms-awake, or this release",
+                    "--apps {} cannot run with these faults, --rooms-awake or --old",
                     application.word()
                 ));
             }
         }
         match faults.into_iter().flatten().find(|kind| !runs.iter().any(|run| run.faults.contains(kind))) {
-            Some(kind) => {
-                Err(format!("--faults {} does not apply to these applications, or this release", kind.word()))
-            }
+            Some(kind) => Err(format!("--faults {} does not apply to these applications, or to --old", kind.word())),
             None => Ok(runs),
         }
     }
@@ -257,14 +225,11 @@ impl Options {
         let applies = |kind: &Kind| match kind {
             // The players know only the founders.
             Kind::Members => is_ledger && self.learners == 0,
-            // An upgrade would raise the format level.
-            Kind::Upgrade => self.has_level_3(),
             // The ledger's checks need one history. A restored cluster has the current build's format level.
-            Kind::Restore => !is_ledger && self.release.is_none(),
-            Kind::Purge => self.has_level_4(),
+            Kind::Restore => !is_ledger && !self.old,
             Kind::Damage => {
                 let has_key = matches!(self.application, Application::Rooms | Application::Chat);
-                has_key && self.rooms_awake.is_some() && self.has_level_5()
+                has_key && self.rooms_awake.is_some()
             }
             _ => true,
         };
@@ -274,26 +239,6 @@ impl Options {
     /// Returns the number of nodes that start together.
     pub(super) fn members(&self) -> usize {
         self.nodes + self.learners
-    }
-
-    /// Returns whether the cluster starts at format level 3, which sockets, users and rooms need.
-    pub(super) fn has_level_3(&self) -> bool {
-        self.has_features_of(Release::Third)
-    }
-
-    /// Returns whether all nodes support format level 4, and the features that were released with it.
-    pub(super) fn has_level_4(&self) -> bool {
-        self.has_features_of(Release::Fourth)
-    }
-
-    /// Returns whether all nodes support format level 5, and the features that were released with it.
-    fn has_level_5(&self) -> bool {
-        self.has_features_of(Release::Fifth)
-    }
-
-    /// Returns whether no node runs a release before `oldest`.
-    fn has_features_of(&self, oldest: Release) -> bool {
-        self.release.is_none_or(|release| release >= oldest)
     }
 }
 
@@ -341,19 +286,9 @@ mod tests {
         assert_eq!(all[7], ("chat", APPLICATION_FAULTS.into()));
         let some = runs(&["--apps", "ledger,cards", "--faults", "members,restore"]);
         assert_eq!(some, [("ledger", vec![Kind::Members]), ("cards", vec![Kind::Restore])]);
-        assert_eq!(runs(&["--release", "b5819b3", "--faults", "kill"]), [("ledger", vec![Kind::Kill])]);
         let old = runs(&["--old"]);
         assert_eq!((old.len(), &old[0]), (8, &all[0]));
         assert!(old[1..7].iter().all(|(_, faults)| *faults == APPLICATION_FAULTS[..4]), "{old:?}");
-        assert_eq!(runs(&["--release", "47574abc"]), old[..7]);
-    }
-
-    #[test]
-    fn a_commit_or_its_prefix_selects_a_release() {
-        let release = |words: &[&str]| Options::parse(words).expect("they are good").remove(0).release;
-        assert_eq!(release(&["--old"]), release(&["--release", "a5ee91b8"]));
-        assert_eq!(release(&["--release=7f9c41f"]), Some(Release::Fourth));
-        assert_eq!(release(&["--release", "d724e57d594006e521a7da01641f633ee0bb0aa0"]), Some(Release::First));
     }
 
     #[test]
@@ -370,11 +305,6 @@ mod tests {
         assert!(error(&["--channel", "relay", "--weather", "one-way"]).contains("--channel tcp"));
         assert!(error(&["--apps", "chess"]).contains("ledger, effects"));
         assert!(error(&["--apps", "ledger", "--faults", "kill,restore"]).contains("--faults restore does not apply"));
-        assert!(error(&["--apps", "cards", "--release", "d724e57"]).contains("--apps cards cannot run"));
-        assert!(error(&["--apps", "chat", "--release", "7f9c41fe"]).contains("--apps chat cannot run"));
-        assert!(error(&["--release=b5819b3", "--faults", "upgrade"]).contains("--faults upgrade does not apply"));
-        assert!(error(&["--size", "100", "--release", "fa43cd89"]).contains("from 4 to 12"));
-        assert!(error(&["--release", "4757"]).contains("one of the released commits d724e57, b5819b3"));
         assert_eq!(error(&["--keep=1"]), "unknown option \"--keep=1\"");
     }
 }

@@ -8,7 +8,6 @@ use super::faults::Tally;
 use super::options::Options;
 use super::proxy::Counts;
 use super::record::{Call, Claim, PageOutcome, Read, ReadKind, Received, Record, STORES, seconds};
-use super::released::Release;
 
 /// A shorter run may end before a page has moved, slept and renewed its token.
 const USERS_LENGTH_MIN: Duration = Duration::from_secs(10);
@@ -54,11 +53,9 @@ pub(super) fn table(options: &Options, tally: &Tally, record: &Record, links: Co
     let shown = record.stores.shown.len();
     let updates = record.stores.socket_updates;
     writeln!(text, "{shown:>6} states that stores showed; {updates} updates on a socket").expect("writing to memory");
-    if options.has_level_3() {
-        let users = &record.users;
-        line(&mut text, "performs of users", users.calls.len(), users.calls.iter().map(|call| call.outcome.word()));
-        line(&mut text, "events of pages", users.events.len(), users.events.iter().map(String::as_str));
-    }
+    let users = &record.users;
+    line(&mut text, "performs of users", users.calls.len(), users.calls.iter().map(|call| call.outcome.word()));
+    line(&mut text, "events of pages", users.events.len(), users.events.iter().map(String::as_str));
     let Record { leaders, agreed, snapshots, log, .. } = record;
     let actions = log.whole_to();
     let terms = leaders.len();
@@ -109,10 +106,10 @@ pub(super) fn never_happened(options: &Options, tally: &Tally, record: &Record) 
     if !record.calls.iter().any(|call| done(&call)) {
         missing.push("no perform was answered".to_owned());
     }
-    if options.release != Some(Release::First) && record.stores.last_editions.len() < STORES.len() {
+    if record.stores.last_editions.len() < STORES.len() {
         missing.push("a store did not report its last state".to_owned());
     }
-    if options.has_level_3() && options.length >= USERS_LENGTH_MIN {
+    if options.length >= USERS_LENGTH_MIN {
         if record.stores.socket_updates == 0 {
             missing.push("no store used its socket".to_owned());
         }

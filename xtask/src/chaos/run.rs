@@ -14,7 +14,6 @@ use super::options::Options;
 use super::plan::Plan;
 use super::readers::Watched;
 use super::record::{Call, Log, Read, Received, Record, State, Tag, UPGRADER, seconds};
-use super::released::Release;
 use super::world::{POLL_INTERVAL, World};
 use super::{check, readers, report, stores, users};
 use crate::steps::Failure;
@@ -61,15 +60,10 @@ impl<'a> Run<'a> {
         self.cluster.found()?;
         self.faults().settle().map_err(|halt| halt.failure("the cluster was not founded"))?;
         let clients = Clients::start(&self.world, self.options.callers);
-        let release = self.options.release;
-        let has_level_3 = self.options.has_level_3();
-        // The first release has no `/follow`.
-        let stores =
-            (release != Some(Release::First)).then(|| stores::start(self.directory, &self.world, !has_level_3));
-        let stores = stores.transpose()?;
-        let users = has_level_3.then(|| users::start(self.directory, &self.cluster.users_ports())).transpose()?;
+        let stores = stores::start(self.directory, &self.world)?;
+        let users = users::start(self.directory, &self.cluster.users_ports())?;
         let mut broke = self.break_things();
-        if broke.is_ok() && release == Some(Release::Second) {
+        if broke.is_ok() && self.options.old {
             println!("     {:>7}  raises the format level", seconds(self.world.begun.elapsed()));
             broke = self.faults().raise_level().and_then(|()| self.break_things());
         }
@@ -79,7 +73,7 @@ impl<'a> Run<'a> {
         println!("     {:>7}  heals", seconds(self.world.begun.elapsed()));
         let healed = self.faults().settle();
         // The scripts would never finish if the cluster does not serve.
-        let scripts = [stores, users].map(|script| script.filter(|_| healed.is_ok()));
+        let scripts = [stores, users].map(|script| healed.is_ok().then_some(script));
         scripts.iter().flatten().for_each(Script::end);
         let [of_stores, of_users] = scripts.map(|script| script.map(Script::output).transpose());
         self.world.finish();

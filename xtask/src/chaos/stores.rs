@@ -8,14 +8,12 @@ use super::javascript::Script;
 use super::record::{Answer, Call, Claim, Entry, Record, STORES, State, Tag};
 use super::world::World;
 
-/// Starts the stores. The seed selects the one that uses a socket; the other uses HTTP. With `old`, the nodes refuse
-/// the socket, so that store must change to HTTP.
-pub(super) fn start(directory: &Path, world: &World, old: bool) -> Result<Script, String> {
+/// Starts the stores. The seed selects the one that uses a socket; the other uses HTTP.
+pub(super) fn start(directory: &Path, world: &World) -> Result<Script, String> {
     let callers = STORES.map(|caller| caller.to_string()).join(",");
     let addresses: Vec<&str> = world.slots.iter().map(|slot| slot.client.address()).collect();
     let on_socket = STORES[(world.seed % 2) as usize].to_string();
-    let nodes = if old { "released" } else { "current" };
-    Script::start(directory, "stores", &[callers, addresses.join(","), on_socket, nodes.to_owned()])
+    Script::start(directory, "stores", &[callers, addresses.join(","), on_socket, "current".to_owned()])
 }
 
 /// Adds the output of the stores to a record.
