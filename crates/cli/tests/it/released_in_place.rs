@@ -82,7 +82,7 @@ impl Sample {
         })
     }
 
-    /// Asserts that the cluster has its state, serves at a current format level, and keeps both across a restart.
+    /// Asserts that the cluster has its state, serves at format level 7, and keeps both across a restart.
     /// Returns the restarted nodes.
     fn assert_continues(&self) -> [Node; 3] {
         let expected = self.expected();
@@ -217,8 +217,22 @@ fn cluster_of_b5819b3_continues() {
 }
 
 #[test]
-fn cluster_of_fa43cd89_continues() {
-    BANK.assert_continues();
+fn cluster_of_fa43cd89_continues_and_imports_only_at_level_8() {
+    let nodes = BANK.assert_continues();
+    let export = nodes[0].ask(&["state", "--prefix", "later"]).ended_with(0).stdout;
+    let export = TestDir::new("released-in-place-export").write("later.jsonl", export);
+    let import = ["import", &export, "--dry-run"];
+    let cancel = ["pending", "--cancel", "none", "--room", "later"];
+    for command in [&import[..], &cancel[..]] {
+        nodes[0].ask(command).says(&["needs format level 8"]);
+    }
+
+    within(|| {
+        let raised = nodes[0].ask(&["upgrade", "--format-level"]);
+        if raised.status == 0 { Ok(()) } else { Err(raised.stderr) }
+    });
+    assert_eq!(format_level(&nodes[0]), 8);
+    nodes[0].ask(&import).ended_with(0);
 }
 
 mod slow {

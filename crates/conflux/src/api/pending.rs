@@ -83,6 +83,9 @@ impl<C: Container> Node<C> {
     }
 
     pub(super) async fn change_pending(&self, change: PendingChange) -> Result<PendingReport, MemberError> {
+        self.await_latest().await?;
+        // A leader of 0.1.14 would ignore the requests of `reschedule`.
+        self.require_format_level("changing timers and effects")?;
         match change {
             PendingChange::Cancel { room, id } => self.cancel_pending(room, id).await,
             PendingChange::Move(PendingQuery { mutation: None, .. }) => Err(refused(MOVE_NEEDS_MUTATION)),
@@ -148,7 +151,7 @@ impl<C: Container> Node<C> {
                     report.count += part.len();
                     continue;
                 }
-                Ok(false) => "its timers have changed meanwhile, or the leader runs an earlier release".into(),
+                Ok(false) => "its timers have changed meanwhile".into(),
                 Err(error) => error.to_string(),
             };
             report.problems.push(room.map_or(problem.clone(), |room| format!("room {room:?}: {problem}")));

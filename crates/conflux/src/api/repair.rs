@@ -4,9 +4,10 @@ use std::future::Future;
 use std::sync::OnceLock;
 
 use conflux_core::holds::{HoldChange, HoldStep, ImportPiece, RoomHold};
+use conflux_core::level::needs_format_level;
 use conflux_core::room_access::HAS_NO_ROOMS;
 use conflux_core::sleep::{PIECE_BYTES, Piece, PutState, save_room};
-use conflux_core::{Container, Digest, RoomScope, Stamps};
+use conflux_core::{Container, Digest, FORMAT_LEVEL, RoomScope, Stamps};
 use futures_core::future::BoxFuture;
 use futures_util::FutureExt;
 use tokio::time::{Instant, sleep};
@@ -24,6 +25,9 @@ use crate::replica::pending::{PendingPart, PendingQuery};
 
 /// A batch puts at most this many rooms, and takes no further one once it has the size of a piece. Other calls wait behind it.
 const BATCH_ROOMS: usize = 64;
+
+/// Names an import in a refusal. A leader of 0.1.14 would ignore its marks on the work that it repeats.
+const IMPORT: &str = "an import of rooms";
 
 fn refused(why: impl ToString) -> ImportError {
     ImportError::Refused(why.to_string())
@@ -55,6 +59,15 @@ impl<C: Container> Node<C> {
         self.linearizable_index().await.map(drop).map_err(|error| MemberError::Deadline(deadline, error.to_string()))
     }
 
+    /// Refuses a `task` while a node of the previous release may lead. This node must have caught up.
+    pub(super) fn require_format_level(&self, task: &str) -> Result<(), MemberError> {
+        match self.format_level() {
+            Some(level) if level < FORMAT_LEVEL => Err(MemberError::Refused(needs_format_level(task))),
+            // A new cluster has no level before its first batch.
+            _ => Ok(()),
+        }
+    }
+
     async fn change_hold(&self, change: HoldChange) -> Result<Vec<RoomHold>, MemberError> {
         if self.container().rooms().is_none() {
             return Err(MemberError::Refused(HAS_NO_ROOMS.into()));
@@ -68,6 +81,9 @@ impl<C: Container> Node<C> {
             return Err(MemberError::Refused(problem));
         }
         self.await_latest().await?;
+        if change.import.is_some() && change.step == HoldStep::Begin {
+            self.require_format_level(IMPORT)?;
+        }
         let holds = self.core().node.published.holds();
         let before = Vec::from_iter(holds.all().iter().filter(|hold| hold.scope == change.scope).cloned());
         self.core().repairs.change_hold(&change).await?;
@@ -79,6 +95,7 @@ impl<C: Container> Node<C> {
     /// Starts to read an export against the present state.
     async fn importer(&self, options: ImportOptions, lines: ExportLines) -> Result<Importer<C>, ImportError> {
         self.await_latest().await.map_err(refused)?;
+        self.require_format_level(IMPORT).map_err(refused)?;
         let node = &self.core().node;
         let target = {
             let store = self.local().store();

@@ -85,8 +85,10 @@ impl Upgrades {
     /// then, returns a status text that explains the wait.
     pub(crate) async fn check_level(&self, way_back: &mut WayBack) -> Option<String> {
         let level = self.node.published.news_now().level.filter(|level| *level < FORMAT_LEVEL)?;
-        let open =
-            format!("the cluster keeps format level {level}, so the earlier release of conflux can be started again");
+        let open = format!(
+            "the cluster keeps format level {level}, so the earlier release of conflux can be started again. Importing \
+             rooms and changing timers need level {FORMAT_LEVEL}"
+        );
         let offers = self.offers(&[]).await;
         let behind = lacking(&offers).join(", ");
         if !behind.is_empty() {
