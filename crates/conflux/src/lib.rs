@@ -135,11 +135,7 @@ pub use node::health::{metrics, status};
 pub use conflux_core::*;
 
 pub use api::builder::{NodeBuilder, OpenError};
-#[allow(deprecated)]
-pub use api::node::Asked;
 pub use api::node::{Node, PastOutcome};
-#[allow(deprecated)]
-pub use api::perform::Started;
 pub use api::perform::{Perform, PerformHandle};
 pub use api::snapshot::{Snapshot, StateWatch};
 pub use api::upgrade::{NewEdition, UpgradeTrial};

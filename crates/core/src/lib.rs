@@ -102,13 +102,6 @@ pub use value::difference;
 pub use value::json_patch;
 pub use value::payload;
 
-/// Compatibility module for the former name of `SharedAction`.
-pub mod held {
-    /// Deprecated alias of `SharedAction`.
-    #[deprecated(note = "it is called `SharedAction`")]
-    pub type Held<A> = crate::log::shared_action::SharedAction<A>;
-}
-
 /// The parts of sleeping rooms that nodes and runtimes share.
 #[doc(hidden)]
 pub mod sleep {
@@ -160,8 +153,6 @@ pub use base::laps;
 pub use base::random::RandomKey;
 pub use base::room::{RoomName, RoomNameError};
 pub use base::scope::RoomScope;
-#[allow(deprecated)]
-pub use held::Held;
 pub use leader::fork::{FirstTries, Fork, Request, Retention};
 pub use leader::next_wake::next_wake;
 #[doc(hidden)]

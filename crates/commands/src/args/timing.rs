@@ -19,7 +19,7 @@ pub(crate) struct Timing {
     #[arg(long, value_name = "TIME", allow_negative_numbers = true, value_parser = duration)]
     pub(crate) election_timeout_max: Option<Duration>,
     /// How often the leader sends heartbeats to the other nodes [default: 50ms]
-    #[arg(long, alias = "heartbeat", value_name = "TIME", allow_negative_numbers = true, value_parser = duration)]
+    #[arg(long, value_name = "TIME", allow_negative_numbers = true, value_parser = duration)]
     pub(crate) heartbeat_interval: Option<Duration>,
     /// How long a call is retried before it times out [default: 10s]
     #[arg(long, value_name = "TIME", allow_negative_numbers = true, value_parser = duration)]

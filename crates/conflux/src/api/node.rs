@@ -614,10 +614,6 @@ impl<C: Container> Node<C> {
     }
 }
 
-/// Deprecated alias of `PastOutcome`.
-#[deprecated(note = "it is called `PastOutcome`")]
-pub type Asked<C> = PastOutcome<C>;
-
 #[cfg(test)]
 pub(crate) mod tests {
     use conflux_core::{Context, Never};

@@ -310,7 +310,3 @@ impl<C: Container> Future for PerformHandle<C> {
 }
 
 impl<C: Container> Unpin for PerformHandle<C> {}
-
-/// Deprecated alias of `PerformHandle`.
-#[deprecated(note = "it is called `PerformHandle`")]
-pub type Started<C> = PerformHandle<C>;

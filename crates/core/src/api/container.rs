@@ -350,7 +350,6 @@ pub trait Container: Send + Sync + 'static {
     /// Returns whether the container's functions may run for a long time, as a script's can until it reaches a limit.
     /// If so, the runtime does not let other work wait for the thread that runs them.
     #[doc(hidden)]
-    #[deprecated(note = "a hint for the runtime; applications need not call it")]
     fn may_take_long(&self) -> bool {
         false
     }
@@ -358,7 +357,6 @@ pub trait Container: Send + Sync + 'static {
     /// Returns whether the container calls [`long::goes_on`](crate::base::long::goes_on) when a batch turns out to be
     /// slow. If so, the runtime need not move other tasks off the thread before every batch.
     #[doc(hidden)]
-    #[deprecated(note = "a hint for the runtime; applications need not call it")]
     fn tells_when_long(&self) -> bool {
         false
     }
@@ -366,7 +364,6 @@ pub trait Container: Send + Sync + 'static {
     /// Returns whether cloning the state takes constant time and shares unchanged parts. If so, the leader reuses its
     /// provisional state as the committed state instead of reducing each action twice.
     #[doc(hidden)]
-    #[deprecated(note = "a hint for the runtime; applications need not call it")]
     fn copies_at_once(&self) -> bool {
         false
     }
@@ -374,7 +371,6 @@ pub trait Container: Send + Sync + 'static {
     /// Returns whether the container may have its own [`migrate`](Self::migrate). If so, an upgrade to a new version is
     /// assumed to change the state's schema, which rules out a rollback.
     #[doc(hidden)]
-    #[deprecated(note = "a hint for the runtime; applications need not call it")]
     fn migrates(&self) -> bool {
         true
     }
@@ -382,7 +378,6 @@ pub trait Container: Send + Sync + 'static {
     /// Returns whether `state` contains everything in `earlier`, so that code written for `earlier` can continue with
     /// it.
     #[doc(hidden)]
-    #[deprecated(note = "a hint for the runtime; applications need not call it")]
     fn extends(&self, earlier: &Self::State, state: &Self::State) -> bool {
         let _ = (earlier, state);
         false

@@ -1,9 +1,7 @@
 //! Reads the hints that a container gives to the runtime. They are documented on the [`Container`] methods of the same
 //! names.
-//!
-//! Those methods were once listed in the documentation, so they are deprecated rather than only hidden.
 
-#![allow(deprecated, missing_docs)]
+#![allow(missing_docs)]
 
 use crate::api::container::Container;
 
