@@ -60,7 +60,7 @@ impl Identity {
     /// Fails if the container's version or code differs from what the node joined with. As leader, such a node would
     /// write batches that stop all other nodes.
     pub(crate) fn check_source<C: Container>(&self, container: &C) -> Result<(), Halt> {
-        match self.source.filter(|_| self.cluster != 0 && !(self.is_carried && follows(container))) {
+        match self.source.filter(|_| self.cluster != 0 && !(self.is_carried && replicates_code(container))) {
             Some(joined) => Halt::maker(container, joined.version, joined.code).map(drop),
             None => Ok(()),
         }
@@ -114,7 +114,7 @@ impl Identity {
 
 /// Returns whether the container can switch to whichever script the cluster replicates. A Rust program can only run its
 /// compiled-in versions.
-pub(crate) fn follows<C: Container>(container: &C) -> bool {
+pub(crate) fn replicates_code<C: Container>(container: &C) -> bool {
     container.edition().is_some() && container.other_version().is_none()
 }
 

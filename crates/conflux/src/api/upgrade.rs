@@ -323,7 +323,7 @@ impl<C: Container> Node<C> {
         let users = running.users();
         if users.views_and_selects().next().is_none() {
             ContractFindings::default()
-        } else if self.core().node.program.follows {
+        } else if self.core().node.program.replicates_code {
             contract::compare(users.contract(), new.users().contract())
         } else {
             ContractFindings::without_script()

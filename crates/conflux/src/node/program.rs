@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use conflux_core::{Container, Digest};
 
-use crate::identity::{Identity, follows};
+use crate::identity::{Identity, replicates_code};
 use crate::message::Source;
 
 /// Properties of the container that the node was started with. They are cached because every `Hello` message needs
@@ -13,7 +13,7 @@ pub(crate) struct StartedProgram {
     /// The container version and code digest by which the other members know this code.
     pub(crate) source: Source,
     /// Whether the container can switch to whichever script the cluster replicates.
-    pub(crate) follows: bool,
+    pub(crate) replicates_code: bool,
     pub(crate) methods: Vec<String>,
     /// The digest that this release of conflux computes for the code.
     pub(crate) code: Digest,
@@ -39,7 +39,7 @@ impl StartedProgram {
         });
         StartedProgram {
             source: Source { version: container.version(), code: joined.unwrap_or(code) },
-            follows: follows(&**container),
+            replicates_code: replicates_code(&**container),
             methods: container.methods(),
             code,
             codes,

@@ -372,7 +372,7 @@ impl Discovery {
     /// Returns whether a cluster that runs `source` replicates its script along with the state. A cluster that knows
     /// the script by an earlier release's digest does not.
     fn is_carried(&self, source: Source) -> bool {
-        self.node.program.follows
+        self.node.program.replicates_code
             && (source.code == self.node.program.code || !self.node.program.codes.contains(&source.code))
     }
 
@@ -442,7 +442,7 @@ impl Discovery {
             && !has_version
         {
             let mut discovered = self.meeting.lock();
-            if !self.node.program.follows
+            if !self.node.program.replicates_code
                 || (self.node.cluster() == 0 && !(hello.cluster != 0 && discovered.may_be(hello.cluster)))
             {
                 drop(discovered);

@@ -251,7 +251,7 @@ impl<'a> Upkeep<'a> {
             return true;
         };
         // Unless the log has the code, a restore has only the present program, which may differ after each start.
-        let has_code_in_log = node.program.follows && node.published.running().carried.is_some();
+        let has_code_in_log = node.program.replicates_code && node.published.running().carried.is_some();
         let lacks_code = !has_code_in_log && *self.based_code != Some(self.running_code());
         let is_ordered =
             self.begun.as_ref().is_some_and(|it| it.order.request != BaseRequest::IfDamaged && !it.has_base);

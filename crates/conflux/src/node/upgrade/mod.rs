@@ -260,7 +260,7 @@ impl Upgrades {
             return LeaderReply::Refused(why.to_string());
         }
         // A Rust program with two versions was written to convert the state.
-        let is_careful = cause == Cause::Deploy && self.node.program.follows;
+        let is_careful = cause == Cause::Deploy && self.node.program.replicates_code;
         let upgrade = Upgrade::new(wanted.code[..].into(), &wanted.by, &wanted.note);
         let replica = self.node.replica.clone();
         let load = move || replica.load(&upgrade).map(|()| upgrade);
@@ -358,7 +358,7 @@ impl Upgrades {
     /// Returns whether the code that this node was started with counts towards a rolling deploy. A script does not
     /// count if the cluster was upgraded after this node's start, because it would undo that upgrade.
     fn is_fresh(&self) -> bool {
-        !self.node.program.follows || self.started_after.get() == Some(&self.node.published.running().since())
+        !self.node.program.replicates_code || self.started_after.get() == Some(&self.node.published.running().since())
     }
 
     /// Checks that every member's program can run the code `to`. A member that cannot would stop.
@@ -367,8 +367,8 @@ impl Upgrades {
         let mut silent = Vec::new();
         for (member, started) in offers {
             match started {
-                Some(started) if started.follows || started.source == to => {}
-                Some(started) if self.node.program.follows => {
+                Some(started) if started.replicates_code || started.source == to => {}
+                Some(started) if self.node.program.replicates_code => {
                     return Err(UpgradeObstacle::CannotFollow { member: member.name.clone(), code: started.source });
                 }
                 Some(started) => {
@@ -396,13 +396,15 @@ impl Upgrades {
     pub(crate) fn answer_edition(&self, arrival: Arrival) {
         if let Some(reply) = arrival.reply {
             let running = self.node.published.running();
-            let follows = self.node.program.follows;
-            let methods = if follows && running.carried.is_some() { running.methods.clone() } else { Vec::new() };
+            let replicates_code = self.node.program.replicates_code;
+            let methods =
+                if replicates_code && running.carried.is_some() { running.methods.clone() } else { Vec::new() };
             let level = arrival.body.first().map_or(FORMAT_LEVEL_MIN, |asked| FORMAT_LEVEL.min(*asked));
             let features = arrival.body.len().saturating_sub(1).min(FEATURE_BYTES_MAX);
             let is_fresh = self.is_fresh();
             reply.send(
-                Offer { source: self.node.program.own_source(), follows, is_fresh, methods, level, features }.encode(),
+                Offer { source: self.node.program.own_source(), replicates_code, is_fresh, methods, level, features }
+                    .encode(),
             );
         }
     }

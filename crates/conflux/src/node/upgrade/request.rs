@@ -24,7 +24,7 @@ pub(crate) struct Offer {
     /// The container version and code digest that the node was started with.
     pub(crate) source: Source,
     /// Whether the node can switch to whichever script the cluster replicates.
-    pub(crate) follows: bool,
+    pub(crate) replicates_code: bool,
     /// Whether the code that the node was started with may trigger an automatic upgrade. A script may not if the
     /// cluster was upgraded after the node's start.
     pub(crate) is_fresh: bool,
@@ -84,7 +84,7 @@ fn cut(text: &str, bytes_max: usize) -> &[u8] {
 impl Message for Offer {
     fn write(&self, bytes: &mut Vec<u8>) {
         self.source.write(bytes);
-        bytes.put_u8(u8::from(self.follows));
+        bytes.put_u8(u8::from(self.replicates_code));
         bytes.put_u8(u8::from(self.is_fresh));
         bytes.put_varint(self.methods.len().min(NAMES_MAX) as u64);
         for method in self.methods.iter().take(NAMES_MAX) {
@@ -98,7 +98,7 @@ impl Message for Offer {
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
         let source = Source::read(reader)?;
-        let follows = reader.flag("whether it follows the history")?;
+        let replicates_code = reader.flag("whether it follows the history")?;
         let is_fresh = reader.flag("whether its start counts")?;
         let count = reader.count("the methods of a node", 1)?;
         if count > NAMES_MAX {
@@ -111,7 +111,7 @@ impl Message for Offer {
         while reader.left() > 0 && reader.flag("whether it can run a feature")? {
             features += 1;
         }
-        Ok(Offer { source, follows, is_fresh, methods, level, features })
+        Ok(Offer { source, replicates_code, is_fresh, methods, level, features })
     }
 }
 
@@ -160,7 +160,7 @@ mod tests {
         let long = "ä".repeat(NAME_BYTES_MAX);
         let mut offer = Offer {
             source,
-            follows: true,
+            replicates_code: true,
             is_fresh: false,
             methods: vec!["add".to_owned(), long],
             level: 3,

@@ -90,7 +90,7 @@ impl Upgrades {
     pub(crate) fn runs_own_code(&self) -> bool {
         let program = &self.node.program;
         let running = self.node.source();
-        running == program.own_source() || (program.follows && program.codes.contains(&running.code))
+        running == program.own_source() || (program.replicates_code && program.codes.contains(&running.code))
     }
 
     /// Decides whether it needs a person that this node was started with other code than the cluster runs.
@@ -142,7 +142,7 @@ impl Upgrades {
             self.started_after.get_or_init(|| self.node.published.running().since());
         }
         let running = self.node.published.running();
-        if self.node.program.follows && running.carried.is_none() {
+        if self.node.program.replicates_code && running.carried.is_none() {
             return self.store_script(running.source).await;
         }
         if running.source == self.node.program.own_source() || self.node.options.upgrades_itself {
@@ -150,14 +150,14 @@ impl Upgrades {
         }
         // These are the same files under an earlier release's rules. Only a deploy or a command changes their
         // semantics.
-        if self.node.program.follows && self.node.program.codes.contains(&running.source.code) {
+        if self.node.program.replicates_code && self.node.program.codes.contains(&running.source.code) {
             return self.reported_deploy();
         }
         if self.has_earlier_files() || !self.is_fresh() {
             let own = if self.has_earlier_files() { EARLIER_FILES } else { OVERTAKEN_FILES };
             return self.reported_deploy().or_else(|| Some(own.into()));
         }
-        if self.node.program.follows
+        if self.node.program.replicates_code
             && seen.refused.as_ref().is_none_or(|(objection, _)| objection.is_passing)
             && self.node.replica.settled_files().contains(self.node.program.code)
         {
@@ -171,7 +171,7 @@ impl Upgrades {
 
     /// Advances a deploy of this node's new code. Returns what prevents the upgrade, as far as this node knows.
     async fn advance_deploy(&self, from: Source, seen: &mut DeployProgress) -> Option<String> {
-        let (what, command) = match self.node.program.follows {
+        let (what, command) = match self.node.program.replicates_code {
             true => ("new files", ", or now with `conflux upgrade APP.js`"),
             false => ("a new program", "; `conflux upgrade --without ID` does not wait for a node that is gone"),
         };
@@ -216,7 +216,7 @@ impl Upgrades {
 
     /// Upgrades as the leader, unless the dry run of a script finds anything. Returns why the upgrade was refused.
     async fn deploy(&self, wanted: &UpgradeWanted) -> Option<Objection> {
-        let is_script = self.node.program.follows;
+        let is_script = self.node.program.replicates_code;
         if is_script {
             let examiner = self.examiner.get()?.clone();
             let code = wanted.code.clone();
