@@ -76,7 +76,7 @@ fn invalid_arguments_are_refused_and_leave_no_files() {
     let key = tls.write("ca-key.pem", "no key");
     #[cfg(unix)]
     fs::set_permissions(&key, std::os::unix::fs::PermissionsExt::from_mode(0o600)).expect("it is ours");
-    init(&tls, "a").refused_with(&["ca-key.pem: there is no -----BEGIN PRIVATE KEY----- in it"]);
+    init(&tls, "a").refused_with(&["ca-key.pem: no line in it begins with -----BEGIN PRIVATE KEY-----"]);
 
     // The key of another authority.
     let one = TestDir::new("tls-one");

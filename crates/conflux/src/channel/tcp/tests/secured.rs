@@ -261,7 +261,11 @@ async fn bad_files_are_named() {
         ),
         (TlsFiles { key: empty.clone(), ..good.clone() }, "empty.pem: cannot be used as key: ", "BEGIN PRIVATE KEY"),
         (TlsFiles { ca: empty, ..good.clone() }, "empty.pem: cannot be used as certificate of an authority: ", "BEGIN"),
-        (TlsFiles { cert: broken, ..good.clone() }, "broken.pem: cannot be used as certificate: ", "line 1 is damaged"),
+        (
+            TlsFiles { cert: broken, ..good.clone() },
+            "broken.pem: cannot be used as certificate: ",
+            "a section is damaged",
+        ),
         (TlsFiles { key: other.key, ..good.clone() }, "not the key of the certificate in", "a matching key"),
         (TlsFiles { ca: stranger, ..good }, "signed by an authority that this node does not know", "stranger.pem"),
     ];
