@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use percent_encoding::percent_decode_str;
-use xmlparser::{ElementEnd, Token, Tokenizer};
+use quick_xml::Reader;
+use quick_xml::escape::resolve_xml_entity;
+use quick_xml::events::Event;
 
 /// The texts of an element's children, by their names.
 pub(super) type Fields = BTreeMap<String, String>;
@@ -21,22 +23,29 @@ pub(super) struct Document {
 impl Document {
     /// Returns `None` unless the bytes are a complete document.
     pub(super) fn parse(bytes: &[u8]) -> Option<Document> {
+        let mut reader = Reader::from_str(str::from_utf8(bytes).ok()?);
+        reader.config_mut().expand_empty_elements = true;
         let mut document = Document::default();
-        let mut open = Vec::new();
+        let mut depth = 0_usize;
         let mut text = String::new();
         let mut record = Fields::new();
-        for token in Tokenizer::from(str::from_utf8(bytes).ok()?) {
-            match token.ok()? {
-                Token::ElementStart { local, .. } => {
-                    open.push(local.as_str());
+        loop {
+            match reader.read_event().ok()? {
+                Event::Start(_) => {
+                    depth += 1;
                     text.clear();
                 }
-                Token::Text { text: escaped } => text.push_str(&unescaped(&escaped)?),
-                Token::Cdata { text: plain, .. } => text.push_str(&plain),
-                Token::ElementEnd { end: ElementEnd::Close(..) | ElementEnd::Empty, .. } => {
-                    let name = open.pop()?.to_owned();
+                Event::Text(part) => text.push_str(&part),
+                Event::CData(part) => text.push_str(&part),
+                Event::GeneralRef(reference) => match reference.resolve_char_ref().ok()? {
+                    Some(character) => text.push(character),
+                    None => text.push_str(resolve_xml_entity(&reference)?),
+                },
+                Event::End(end) => {
+                    depth = depth.checked_sub(1)?;
+                    let name = end.local_name().into_inner().to_owned();
                     let text = std::mem::take(&mut text);
-                    match open.len() {
+                    match depth {
                         0 => return Some(Document { root: name, ..document }),
                         1 if record.is_empty() => drop(document.fields.insert(name, text)),
                         1 => document.records.push((name, std::mem::take(&mut record))),
@@ -44,10 +53,10 @@ impl Document {
                         _ => {}
                     }
                 }
+                Event::Eof => return None,
                 _ => {}
             }
         }
-        None
     }
 
     /// Returns the text of a child of the root, unless it is missing or empty.
@@ -62,27 +71,6 @@ impl Document {
             _ => key.into(),
         }
     }
-}
-
-fn unescaped(text: &str) -> Option<String> {
-    let mut parts = text.split('&');
-    let mut plain = parts.next()?.to_owned();
-    for part in parts {
-        let (entity, rest) = part.split_once(';')?;
-        plain.push(match entity {
-            "amp" => '&',
-            "lt" => '<',
-            "gt" => '>',
-            "quot" => '"',
-            "apos" => '\'',
-            _ => match entity.strip_prefix("#x") {
-                Some(digits) => char::from_u32(u32::from_str_radix(digits, 16).ok()?)?,
-                None => char::from_u32(entity.strip_prefix('#')?.parse().ok()?)?,
-            },
-        });
-        plain.push_str(rest);
-    }
-    Some(plain)
 }
 
 /// Fuzzing hook: reads the bytes as an answer of a bucket.
