@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::num::NonZeroUsize;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use conflux::Digest;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures_util::stream;
+use http_range_header::parse_range_header_with_max_ranges;
 
 use crate::www::names::{is_hashed, is_shared};
 
@@ -185,18 +187,11 @@ fn accepts_gzip(list: &str) -> bool {
 /// Returns the bytes that a `Range` asks for, which are none if it cannot be satisfied. Returns `None` for a header that
 /// is ignored: one that is malformed, or has another unit or several ranges.
 fn parse_range(text: &str, length: u64) -> Option<Range<u64>> {
-    let (_, range) = text.split_once('=').filter(|(unit, _)| unit.eq_ignore_ascii_case("bytes") && length > 0)?;
-    let number = |digits: &str| {
-        (!digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit()))
-            .then(|| digits.parse().unwrap_or(u64::MAX))
-    };
-    match range.trim().split_once('-')? {
-        ("", count) => Some(length.saturating_sub(number(count)?)..length),
-        (first, "") => Some(number(first)?..length),
-        (first, last) => {
-            let first = number(first)?;
-            let last = number(last)?;
-            (first <= last).then(|| first..last.saturating_add(1).min(length))
-        }
+    let ranges = parse_range_header_with_max_ranges(text, NonZeroUsize::MIN).ok()?;
+    match ranges.validate(length) {
+        Ok(ranges) => ranges.first().map(|range| *range.start()..range.end() + 1),
+        // An empty file is always served whole.
+        Err(_) if length == 0 => None,
+        Err(_) => Some(length..length),
     }
 }
