@@ -18,6 +18,9 @@ pub(crate) type Names = &'static [Name];
 /// The number of characters of an unknown name that errors show.
 const NAME_SHOWN_CHARS: usize = 80;
 
+/// The number of characters of an unknown name that are compared with the known names. It bounds the work for a long name.
+const NAME_COMPARED_CHARS: usize = 256;
+
 /// A name and arguments that do not form a valid method.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
@@ -45,9 +48,10 @@ impl CallError {
     /// Creates the error for a name that is not in `methods`.
     #[must_use]
     pub fn unknown_method(name: &str, methods: Vec<String>) -> CallError {
+        let compared: String = name.to_lowercase().chars().take(NAME_COMPARED_CHARS).collect();
         let mut near: Vec<(usize, &String)> = methods
             .iter()
-            .map(|method| (edits(name, method), method))
+            .map(|method| (strsim::levenshtein(&compared, &method.to_lowercase()), method))
             .filter(|(edits, method)| *edits <= 1 + method.len().min(name.len()) / 3 || method.contains(name))
             .collect();
         near.sort();
@@ -64,21 +68,6 @@ fn hint(near: &[String], methods: &[String]) -> String {
         ([], methods) => format!("the methods are {}", methods.join(", ")),
         (near, _) => format!("did you mean {}?", near.join(" or ")),
     }
-}
-
-/// Returns the case-insensitive Levenshtein distance between two names.
-fn edits(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.to_lowercase().chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.to_lowercase().chars().take(256).enumerate() {
-        let mut diagonal = std::mem::replace(&mut row[0], i + 1);
-        for (j, y) in b.iter().enumerate() {
-            let change = diagonal + usize::from(x != *y);
-            diagonal = row[j + 1];
-            row[j + 1] = change.min(diagonal + 1).min(row[j] + 1);
-        }
-    }
-    row[b.len()]
 }
 
 /// The variant names of an enum, as serde writes them.
@@ -258,16 +247,6 @@ mod tests {
 
     #[test]
     fn similar_names_are_suggested() {
-        for (a, b, apart) in [
-            ("kitten", "sitting", 3),
-            ("flaw", "lawn", 2),
-            ("Ab", "aB", 0),
-            ("", "abc", 3),
-            ("abc", "", 3),
-            ("ab", "ba", 2),
-        ] {
-            assert_eq!(edits(a, b), apart, "{a} {b}");
-        }
         let methods = || ["append", "prepend", "swap", "swat", "swan", "swam"].map(str::to_owned).to_vec();
         let near = |name| match CallError::unknown_method(name, methods()) {
             CallError::UnknownMethod { near, .. } => near.join(" "),
@@ -275,6 +254,7 @@ mod tests {
         };
         // One edit is always allowed, plus one per three letters. Any substring of a name also matches.
         assert_eq!(near("apnd"), "append");
+        assert_eq!(near("APND"), "append");
         assert_eq!(near("xxxend"), "append");
         assert_eq!(near("xxxxnd"), "");
         assert_eq!(near("pen"), "append prepend");
