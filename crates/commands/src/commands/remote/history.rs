@@ -1,6 +1,7 @@
 //! `conflux state --index` and `conflux diff`, and the note on how far back a node's history reaches.
 
 use clap::Args;
+use conflux::keep::format_time;
 use conflux::text::one_line;
 use conflux::timeline::{PathChange, Reach};
 use conflux_core::{Index, RoomName};
@@ -12,7 +13,7 @@ use crate::commands::remote::exit_status::{RemoteError, print_line};
 use crate::commands::remote::target::At;
 use crate::ui::exit::Exit;
 use crate::ui::json::state_text;
-use crate::ui::output::{tell, timestamp_of_ms};
+use crate::ui::output::tell;
 use crate::ui::progress::waiting;
 
 /// The arguments of `diff`.
@@ -73,7 +74,7 @@ pub(super) fn print_reach(reach: &Reach) {
     let gaps: Vec<String> = reach.gaps.iter().map(|(first, last)| format!("{first} to {last}")).collect();
     let gaps = if gaps.is_empty() { String::new() } else { format!(" (except {})", gaps.join(", ")) };
     let calls = match reach.first_time_ms {
-        Some(time_ms) => format!("calls since index {calls_first} ({})", timestamp_of_ms(time_ms)),
+        Some(time_ms) => format!("calls since index {calls_first} ({})", format_time(time_ms)),
         None => "no calls".to_owned(),
     };
     let is_whole = *first == Index(0) && *calls_first == Index(0) && gaps.is_empty();

@@ -1,5 +1,6 @@
 //! `conflux rooms` for holds: begins, lists and ends them.
 
+use conflux::keep::format_time;
 use conflux::repair::{HoldChange, HoldStep};
 use conflux::text::one_line;
 use conflux_http::client::Client;
@@ -7,7 +8,7 @@ use conflux_http::{ListedHold, parse_digest};
 
 use crate::commands::remote::exit_status::{RemoteError, print_answer, print_line};
 use crate::ui::exit::{Exit, Refusal};
-use crate::ui::output::{tell, timestamp_of_ms};
+use crate::ui::output::tell;
 
 const LIST_HINT: &str = "`conflux rooms --holds` lists the holds, and `conflux rooms --release ID` ends one";
 
@@ -15,7 +16,7 @@ pub(super) fn list(client: &Client) -> Result<Exit, RemoteError> {
     let holds = client.holds()?;
     for ListedHold { id, scope, import, since_ms } in &holds {
         let holder = import.as_ref().map_or("an operator".into(), |it| format!("the import with --tested-on {it}"));
-        print_line(&format!("{id}  since {}, by {holder}", timestamp_of_ms(*since_ms)))?;
+        print_line(&format!("{id}  since {}, by {holder}", format_time(*since_ms)))?;
         scope.prefixes().try_for_each(|prefix| print_line(&format!("  prefix {}", one_line(prefix))))?;
         scope.rooms().try_for_each(|room| print_line(&format!("  room {}", one_line(room))))?;
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
-use conflux::keep::parse_time;
+use conflux::keep::{format_time, parse_time};
 use conflux::repair::{PendingChange, PendingItem, PendingQuery};
 use conflux::text::one_line;
 use conflux_core::RoomName;
@@ -15,7 +15,7 @@ use crate::commands::remote::exit_status::{RemoteError, print_answer, print_line
 use crate::commands::remote::target::At;
 use crate::ui::columns::aligned;
 use crate::ui::exit::Exit;
-use crate::ui::output::{tell, timestamp_of_ms};
+use crate::ui::output::tell;
 use crate::ui::progress::ProgressDisplay;
 
 #[derive(Debug, Args)]
@@ -152,7 +152,7 @@ fn list(client: &Client, query: PendingQuery, limit: usize) -> Result<Exit, Remo
 
     let mut table = vec![["time", "room", "id", "runs", "arguments"].map(str::to_owned).to_vec()];
     for item in earliest.into_values() {
-        let time = item.time_ms.map_or("open".into(), timestamp_of_ms);
+        let time = item.time_ms.map_or("open".into(), format_time);
         let room = item.room.as_deref().unwrap_or("-").to_owned();
         let work = work_of(&item);
         table.push(vec![time, room, item.id.unwrap_or("-".into()), work, item.args]);

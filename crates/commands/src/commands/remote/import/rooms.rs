@@ -10,7 +10,7 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use conflux::keep::BackupPoint;
+use conflux::keep::{BackupPoint, format_time};
 use conflux::repair::{HoldChange, HoldStep, ImportOptions, ImportPlan, RoomChange, is_same_input, read_source};
 use conflux::text::one_line;
 use conflux::timeline::{LogQuery, LoggedCall};
@@ -25,7 +25,7 @@ use crate::args::values::path;
 use crate::commands::remote::exit_status::{RemoteError, print_line};
 use crate::process::git;
 use crate::ui::exit::{Exit, Refusal};
-use crate::ui::output::{tell, timestamp_of_ms};
+use crate::ui::output::tell;
 use crate::ui::progress::waiting;
 
 /// The number of bytes at the start of a file by which an export is recognized.
@@ -97,7 +97,7 @@ impl PutOptions {
         let mut plan = import.plan()?;
         let ExportSource { scope, index, time_ms, .. } = &import.options.source;
         let origin = if plan.is_own { "" } else { " of another cluster" };
-        let time = timestamp_of_ms(*time_ms);
+        let time = format_time(*time_ms);
         print_line(&one_line(&format!(
             "nothing has changed yet. The rooms {scope} would be as at index {index}{origin} ({time})"
         )))?;
@@ -196,7 +196,7 @@ fn describe(call: &LoggedCall) -> String {
     format!(
         "{}  {}  {}  {name}{caller}",
         call.index,
-        timestamp_of_ms(call.time_ms),
+        format_time(call.time_ms),
         call.room.as_deref().unwrap_or_default()
     )
 }

@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use conflux::keep::format_time;
 use conflux::text::one_line;
 use conflux::timeline::{CallOutcome, CallSource, LogPage, LoggedCall};
 use conflux_core::Index;
@@ -9,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::commands::remote::exit_status::print_line;
 use crate::ui::exit::Refusal;
-use crate::ui::output::{tell, timestamp_of_ms};
+use crate::ui::output::tell;
 use crate::ui::text::shortened;
 
 /// The number of columns before the result: index, time, node, room, caller and call.
@@ -121,7 +122,7 @@ fn cells(call: &LoggedCall) -> [String; COLUMNS] {
         (Some(method), Some(args)) => args.iter().fold(method.clone(), |text, value| format!("{text} {value}")),
     };
     let index = call.index.to_string();
-    let time = timestamp_of_ms(call.time_ms);
+    let time = format_time(call.time_ms);
     let room = call.room.as_deref().unwrap_or_default();
     let request = call.from.as_ref().map_or(request.clone(), |from| format!("from {from} {request}").trim_end().into());
     // An upgrade has its author in place of a node.
