@@ -204,8 +204,8 @@ test('a reducer that fails on a copy does not affect the node', async (t) => {
 
 test('an invalid history is refused', async () => {
   assert.throws(() => single({ history: '7d' }), /needs a data directory/)
-  await assert.rejects(single({ history: '7 weeks', disk: path.join(root, 'invalid') }).ready(), {
+  await assert.rejects(single({ history: '7 years', disk: path.join(root, 'invalid') }).ready(), {
     code: 'invalid',
-    message: /history: .*7 weeks/,
+    message: /history: .*7 years/,
   })
 })

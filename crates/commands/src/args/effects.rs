@@ -135,7 +135,7 @@ impl EffectArguments {
             let wrong = |why: &str| Refusal::new(format!("--effect-timeout {text:?}: {why}"));
             let (kind, time) = text.split_once('=').ok_or_else(|| wrong("it must be NAME=TIME, as in mail=2m"))?;
             let kind = kind.trim();
-            let time = duration(time.trim()).map_err(|why| wrong(&why))?;
+            let time = duration(time).map_err(|why| wrong(&why.to_string()))?;
             if time.is_zero() || time > EFFECT_TIMEOUT_MAX {
                 return Err(wrong("the time must be above zero and at most 24h"));
             }

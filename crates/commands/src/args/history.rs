@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
+use conflux::duration::parse_duration;
 use conflux::timeline::HistoryLimit;
 use conflux::{FORGET_AFTER_MIN, NodeBuilder};
 use conflux_core::Container;
@@ -32,7 +33,7 @@ pub(crate) struct HistoryOptions {
 
 /// Parses the value of `--forget-after`.
 pub(crate) fn age(text: &str) -> Result<Duration, String> {
-    let age = text.parse::<HistoryLimit>().ok().and_then(HistoryLimit::only_age).filter(|age| *age >= FORGET_AFTER_MIN);
+    let age = parse_duration(text).ok().filter(|age| *age >= FORGET_AFTER_MIN);
     age.ok_or_else(|| "it must be an age of at least 10s, as in 90s, 12h or 30d".into())
 }
 

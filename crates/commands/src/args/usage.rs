@@ -84,7 +84,7 @@ mod tests {
             ),
             ("dev a.js --data x --seed 1", ["cannot be used with", ""]),
             ("dev a.js --deadline 5", ["'5' for '--deadline <TIME>'", ": times are written with their unit"]),
-            ("dev a.js --heartbeat-interval 5d", ["'5d'", "which is ms, s, m or h, as in 300ms, 1.5s or 2m"]),
+            ("dev a.js --heartbeat-interval 5y", ["'5y'", "which is ms, s, m, h or d, as in 300ms, 1.5s or 1d12h"]),
             ("dev a.js --node 3", ["'--node' found tip:", "a similar argument exists: '--nodes'"]),
             ("dev", ["the following required arguments were not provided: <APP.js>", " (see `conflux dev --help`)"]),
             (

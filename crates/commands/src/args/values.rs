@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use conflux::address::{self, Address, AddressError, shown};
+use conflux::duration::{NotADuration, parse_duration};
 use conflux::text::trimmed;
 
 pub(crate) use crate::args::paths::path;
@@ -93,21 +94,10 @@ pub(crate) fn index(text: &str) -> Result<u64, String> {
     text.parse().map_err(|_| "an index must be a whole number, 0 or more".to_owned())
 }
 
-/// Parses `300ms`, `1.5s`, `2m` or `1h`. A bare number is rejected, because its unit would be ambiguous.
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    let digits = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
-    let scale = match unit {
-        "ms" => 0.001,
-        "s" => 1.0,
-        "m" => 60.0,
-        "h" => 3_600.0,
-        _ => f64::NAN,
-    };
-    let is_decimal = !number.split('.').any(str::is_empty);
-    let time = number.parse().ok().and_then(|number: f64| Duration::try_from_secs_f64(number * scale).ok());
-    time.filter(|time| is_decimal && *time < TIME_MAX)
-        .ok_or_else(|| "times are written with their unit, which is ms, s, m or h, as in 300ms, 1.5s or 2m".to_owned())
+/// Parses a duration that can be added to the time of a clock.
+pub(crate) fn duration(text: &str) -> Result<Duration, NotADuration> {
+    let time = parse_duration(text)?;
+    if time < TIME_MAX { Ok(time) } else { Err(NotADuration) }
 }
 
 #[cfg(any(feature = "bench", feature = "sim"))]
@@ -156,15 +146,10 @@ mod tests {
     }
 
     #[test]
-    fn durations_are_parsed_with_units() {
-        assert_eq!(duration("300ms"), Ok(Duration::from_millis(300)));
-        assert!(duration("5").is_err() && duration("0").is_err());
-        assert_eq!(duration("2m"), Ok(Duration::from_secs(120)));
-        assert_eq!(duration("1h"), Ok(Duration::from_secs(3600)));
-        assert_eq!(duration("1.5s"), Ok(Duration::from_millis(1500)));
-        assert_eq!(duration("0.1h"), Ok(Duration::from_secs(360)));
-        assert!(["1.s", ".5s", "1.2.3s", "1.-5s", "1e3s", "s"].iter().all(|text| duration(text).is_err()));
-        assert!(duration("").is_err() && duration("-1s").is_err() && duration("99999999999999999999s").is_err());
+    fn durations_that_could_overflow_a_clock_are_refused() {
+        assert_eq!(duration("5d"), Ok(Duration::from_secs(432_000)));
+        assert_eq!(duration("999999d"), Err(NotADuration));
+        assert_eq!(duration("99999999999999999999s"), Err(NotADuration));
     }
 
     #[cfg(any(feature = "bench", feature = "sim"))]

@@ -6,6 +6,7 @@ pub(crate) mod agreed_clock;
 pub(crate) mod clock;
 #[cfg(feature = "tls")]
 pub(crate) mod crypto;
+pub mod duration;
 pub(crate) mod fair;
 pub(crate) mod histogram;
 pub(crate) mod inline_task;

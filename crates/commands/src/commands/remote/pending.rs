@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
+use conflux::duration::parse_duration;
 use conflux::keep::{format_time, parse_time};
 use conflux::repair::{PendingChange, PendingItem, PendingQuery};
 use conflux::text::one_line;
@@ -59,16 +60,13 @@ pub(crate) struct PendingOptions {
 
 /// Parses a time, or a duration from now on, into milliseconds since 1970.
 fn any_time(text: &str) -> Result<u64, String> {
-    const FAR_MS: u64 = 1 << 47;
-    let parsed = parse_time(text, FAR_MS).map_err(
-        |_| "write a time with its zone, as in 2026-12-28T14:00Z, or a duration from now on, as in 90m or 2d",
-    )?;
-    // A duration is subtracted from the time that is passed, so only its result depends on that time.
-    if parse_time(text, FAR_MS - 1) == Ok(parsed) {
-        return Ok(parsed);
+    if let Ok(delay) = parse_duration(text) {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        return Ok((now + delay).as_millis() as u64);
     }
-    let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
-    Ok(now_ms + (FAR_MS - parsed))
+    parse_time(text, u64::MAX).map_err(|_| {
+        "write a time with its zone, as in 2026-12-28T14:00Z, or a duration from now on, as in 90m or 2d".to_owned()
+    })
 }
 
 impl PendingOptions {

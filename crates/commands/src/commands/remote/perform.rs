@@ -70,7 +70,7 @@ fn claims(text: &str) -> Result<Map<String, Value>, String> {
 }
 
 fn timeout(text: &str) -> Result<Duration, String> {
-    match duration(text)? {
+    match duration(text).map_err(|error| error.to_string())? {
         Duration::ZERO => Err("the timeout must be at least 1ms".to_owned()),
         time => Ok(time),
     }

@@ -8,7 +8,7 @@ use conflux_core::{BatchError, Halt, Index, RestoreError};
 use jiff::Timestamp;
 
 use crate::archive::keep::bucket::BucketError;
-use crate::disk::history::limit::HistoryLimit;
+use crate::base::duration::parse_duration;
 
 /// An error from reading a continuous backup. Times are in milliseconds since 1970.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -159,7 +159,7 @@ pub fn format_time(time_ms: u64) -> String {
 /// Fails if the text is neither, or the time is after `now_ms`.
 pub fn parse_time(text: &str, now_ms: u64) -> Result<u64, String> {
     let of_age = |age: Duration| now_ms.saturating_sub(u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
-    let age = text.parse::<HistoryLimit>().ok().and_then(HistoryLimit::only_age).map(of_age);
+    let age = parse_duration(text).ok().map(of_age);
     match age.or_else(|| u64::try_from(text.parse::<Timestamp>().ok()?.as_millisecond()).ok()) {
         Some(time_ms) if time_ms <= now_ms => Ok(time_ms),
         Some(_) => Err(format!("it is in the future, because the time is now {}", format_time(now_ms))),
@@ -191,9 +191,16 @@ mod tests {
         for text in ["2026-12-28T14:00Z", "2026-12-28 15:00:00+01:00", "24h", "1d", &format_time(time_ms)] {
             assert_eq!(parse_time(text, now_ms), Ok(time_ms), "{text}");
         }
-        for text in
-            ["2026-12-28T14:00", "2026-12-28", "1798466400", "2GB", "", "1969-01-01T00:00Z", "2027-01-01T00:00Z"]
-        {
+        for text in [
+            "2026-12-28T14:00",
+            "2026-12-28",
+            "14:00:00",
+            "1798466400",
+            "2GB",
+            "",
+            "1969-01-01T00:00Z",
+            "2027-01-01T00:00Z",
+        ] {
             assert!(parse_time(text, now_ms).is_err(), "{text}");
         }
     }

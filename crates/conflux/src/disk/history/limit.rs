@@ -4,6 +4,8 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use crate::base::duration::parse_duration;
+
 const AGES: [(&str, u64); 4] = [("d", 86_400), ("h", 3600), ("m", 60), ("s", 1)];
 const SIZES: [(&str, u64); 7] = [
     ("TB", 1_000_000_000_000),
@@ -32,13 +34,6 @@ pub struct HistoryLimit {
 }
 
 impl HistoryLimit {
-    /// Returns the age, unless the limit also has a size.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn only_age(self) -> Option<std::time::Duration> {
-        self.age_s.filter(|_| self.bytes.is_none()).map(std::time::Duration::from_secs)
-    }
-
     /// Keeps at least the calls and states of this period, in whole seconds.
     #[must_use]
     pub fn age(age: Duration) -> HistoryLimit {
@@ -63,18 +58,24 @@ impl FromStr for HistoryLimit {
         };
         let mut limit = HistoryLimit { age_s: None, bytes: None };
         for part in text.split(',').map(str::trim) {
-            let (number, unit) = part.split_at(part.find(|c: char| !c.is_ascii_digit()).ok_or_else(invalid)?);
-            // `500M` could mean minutes or megabytes, so only sizes ignore case.
-            let age = AGES.iter().find(|(name, _)| *name == unit.trim());
-            let size = SIZES.iter().find(|(name, _)| name.eq_ignore_ascii_case(unit.trim()));
-            let field = if age.is_some() { &mut limit.age_s } else { &mut limit.bytes };
-            let value = age.or(size).and_then(|(_, factor)| number.parse::<u64>().ok()?.checked_mul(*factor));
-            if field.replace(value.filter(|value| *value > 0).ok_or_else(invalid)?).is_some() {
+            let (field, value) = match parse_duration(part) {
+                Ok(age) if age.subsec_nanos() == 0 => (&mut limit.age_s, age.as_secs()),
+                _ => (&mut limit.bytes, parse_size(part).ok_or_else(invalid)?),
+            };
+            if value == 0 || field.is_some() {
                 return Err(invalid());
             }
+            *field = Some(value);
         }
         Ok(limit)
     }
+}
+
+/// Parses a size such as `500MB` into bytes.
+fn parse_size(text: &str) -> Option<u64> {
+    let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
+    let (_, factor) = SIZES.iter().find(|(name, _)| name.eq_ignore_ascii_case(unit.trim()))?;
+    number.parse::<u64>().ok()?.checked_mul(*factor)
 }
 
 impl fmt::Display for HistoryLimit {
@@ -88,5 +89,20 @@ impl fmt::Display for HistoryLimit {
         };
         let parts: Vec<String> = write(self.age_s, &AGES).into_iter().chain(write(self.bytes, &SIZES)).collect();
         f.write_str(&parts.join(","))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_limit_has_one_age_and_one_size_at_most() {
+        for (text, shown) in [("1.5h", "90m"), ("1d12h, 500mb", "36h,500MB"), ("1GiB", "1GiB")] {
+            assert_eq!(text.parse::<HistoryLimit>().map(|limit| limit.to_string()), Ok(shown.to_owned()));
+        }
+        for text in ["", "0s", "0B", "500ms", "500M", "1d,2h", "1GB,2GB", "1,5h"] {
+            assert!(text.parse::<HistoryLimit>().is_err(), "{text}");
+        }
     }
 }

@@ -105,7 +105,7 @@ fn errors_name_the_invalid_option() {
     assert!(error(&[], "id = \"a”\n").contains("” is a typographic quote"));
     assert!(error(&[], "idd = \"“a\u{a0}b”\"\n").starts_with("line 1: unknown field `idd`"));
     assert!(error(&[], "peers = \"b=h:1\"").contains("a table, as in [peers] with a line b ="));
-    assert!(error(&[], "deadline = \"5d\"").contains("\"5d\" is not a duration"));
+    assert!(error(&[], "deadline = \"5y\"").contains("\"5y\" is not a duration"));
     assert_eq!(error(&[], "id = 7"), "line 1: a quoted string is expected, got integer 7");
     let size = error(&[], "id = \"a\"\ncluster-size = \"x\"");
     assert_eq!(size, "line 2: a whole number is expected, got string \"x\"");
