@@ -70,7 +70,7 @@ pub(crate) fn write<F: Factory>(
         say!("wrote {}", kept.display())?;
     }
     say!("wrote {}: {} after index {}", test.display(), actions(&regression), regression.begin())?;
-    let uncommitted = incident.batches().filter(|(id, _)| Some(*id) > incident.committed.max(incident.applied)).count();
+    let uncommitted = incident.uncommitted_count();
     if uncommitted > 0 && !options.uncommitted && options.to.is_none() {
         tell!(
             "batches left out because they were not known to be committed: {uncommitted}; --uncommitted includes them"

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use conflux::disk::EntryId;
-use conflux::incident::{Incident, IncidentError, ReplayError};
+use conflux::incident::{Extent, Incident, IncidentError, ReplayError};
 use conflux::json::JsonChange;
 use conflux::sleep::AllRooms;
 use conflux_core::container::holds;
@@ -129,7 +129,6 @@ fn replay<F: Factory>(
              the incident"
         )));
     }
-    let committed = incident.committed.max(incident.applied);
     let bytes: u64 = incident.batches().map(|(_, bytes)| bytes.len() as u64).sum();
     let mut walk = IncidentReplay {
         factory,
@@ -137,7 +136,6 @@ fn replay<F: Factory>(
         options,
         interrupt,
         code,
-        committed,
         store,
         output: BufWriter::with_capacity(BUFFER_BYTES, std::io::stdout().lock()),
         progress: ProgressDisplay::new(Some(bytes), "actions", !options.state),
@@ -215,7 +213,6 @@ struct IncidentReplay<'a, F: Factory, W: Write> {
     options: &'a ReplayOptions,
     interrupt: &'a Interrupt,
     code: Code,
-    committed: Option<EntryId>,
     store: Store<CheckedContainer<F>>,
     output: W,
     progress: ProgressDisplay,
@@ -287,42 +284,35 @@ struct FailedReduction<C: Container> {
 
 impl<F: Factory, W: Write> IncidentReplay<'_, F, W> {
     fn go(&mut self) -> Result<ReplayEnd<F>, Refusal> {
-        for (id, bytes) in self.incident.batches() {
-            let is_committed = Some(id) <= self.committed;
-            if !is_committed && !self.options.uncommitted {
-                break;
-            }
+        let extent = if self.options.uncommitted { Extent::Logged } else { Extent::Committed };
+        for step in self.incident.steps::<CheckedContainer<F>>(extent) {
             if self.interrupt.exit().is_some() {
                 return Ok(self.here(Why::Interrupted));
             }
             if self.options.to.is_some_and(|to| self.store.index().0 >= to) {
                 return Ok(self.here(Why::Asked));
             }
-            if Some(id) > self.incident.applied {
+            if Some(step.id) > self.incident.applied {
                 self.compare_here();
             }
             let before = self.store.index();
-            let batch = match Batch::<CheckedContainer<F>>::decode(bytes) {
-                Ok(batch) => batch,
-                Err(error) => {
-                    let error = ReplayError::Batch { id, error: error.to_string() };
-                    return Ok(self.here(Why::Stopped(format!("stopped after index {before}: {error}"))));
-                }
-            };
-            if batch.header.prev == self.store.head()
+            if let Ok(batch) = step.batch()
+                && batch.header.prev == self.store.head()
                 && let Some(to) = self.options.to.filter(|to| *to < before.0.saturating_add(batch.actions()))
             {
-                return self.part(id, &batch, Index(to), is_committed);
+                return self.part(step.id, batch, Index(to), step.is_committed);
             }
-            let applied = self.store.apply_by(&batch, self.code, |_, _, _| {});
-            self.note(id);
+            let applied = step.apply(&mut self.store, self.code);
+            self.note(step.id);
             match applied {
                 Ok(Applied::Skipped) => self.skipped += 1,
-                Ok(Applied::Changes(changes)) => self.show(&changes.iter().collect::<Vec<_>>(), is_committed)?,
-                Err(Halt::Reducer { failure, .. }) => return self.broken(id, before, &failure, is_committed),
-                Err(halt) => return Ok(self.halted(id, before, halt)),
+                Ok(Applied::Changes(changes)) => self.show(&changes.iter().collect::<Vec<_>>(), step.is_committed)?,
+                Err(ReplayError::Halt { halt: Halt::Reducer { failure, .. }, .. }) => {
+                    return self.broken(step.id, before, &failure, step.is_committed);
+                }
+                Err(error) => return Ok(self.stopped(before, &error)),
             }
-            self.progress.advance(self.store.index().0 - before.0, bytes.len() as u64);
+            self.progress.advance(self.store.index().0 - before.0, step.bytes);
         }
         Ok(self.here(Why::Through))
     }
@@ -332,10 +322,10 @@ impl<F: Factory, W: Write> IncidentReplay<'_, F, W> {
         ReplayEnd { index: self.store.index(), state: Some(self.store.state().clone()), why }
     }
 
-    /// Returns the replay's result when the state machine refused the batch in log entry `id`. Its index may have
-    /// advanced past `before`, but the state is unchanged.
-    fn halted(&self, id: EntryId, before: Index, halt: Halt) -> ReplayEnd<F> {
-        let why = Why::Stopped(format!("stopped after index {before}: {}", ReplayError::Halt { id, halt }));
+    /// Returns the replay's result when a batch cannot be read or applied. The store's index may have advanced past
+    /// `before`, but the state is unchanged.
+    fn stopped(&self, before: Index, error: &ReplayError) -> ReplayEnd<F> {
+        let why = Why::Stopped(format!("stopped after index {before}: {error}"));
         ReplayEnd { index: before, state: Some(self.store.state().clone()), why }
     }
 
@@ -358,7 +348,7 @@ impl<F: Factory, W: Write> IncidentReplay<'_, F, W> {
         let actions = is_allowed.and_then(|()| Ok(self.store.actions_in(batch)?));
         let actions: Vec<_> = match actions {
             Ok(actions) => actions.into_iter().take_while(|action| action.index <= to).collect(),
-            Err(halt) => return Ok(self.halted(id, before, halt)),
+            Err(halt) => return Ok(self.stopped(before, &ReplayError::Halt { id, halt })),
         };
         let reduced = through(&self.store, actions);
         self.note(id);
@@ -393,15 +383,14 @@ impl<F: Factory, W: Write> IncidentReplay<'_, F, W> {
     fn again(&self, at: EntryId) -> Option<Box<FailedReduction<CheckedContainer<F>>>> {
         let container = Arc::new(self.factory.make().ok()?);
         let mut store = self.incident.store_by(container, self.code).ok()?;
-        for (id, bytes) in self.incident.batches() {
-            let batch = Batch::decode(bytes).ok()?;
-            if id == at {
-                return through(&store, store.actions_in(&batch).ok()?).err();
+        for step in self.incident.steps::<CheckedContainer<F>>(Extent::Logged) {
+            if step.id == at {
+                return through(&store, step.actions(&store).ok()?).err();
             }
             if self.interrupt.exit().is_some() {
                 return None;
             }
-            store.apply_by(&batch, self.code, |_, _, _| {}).ok()?;
+            step.apply(&mut store, self.code).ok()?;
         }
         None
     }
@@ -553,7 +542,7 @@ impl<F: Factory, W: Write> IncidentReplay<'_, F, W> {
         if let Why::Stopped(why) = &end.why {
             tell!("{why}{}", if self.options.state { "" } else { ". --state shows the state before it" });
         }
-        let left = self.incident.batches().filter(|(id, _)| Some(*id) > self.committed).count();
+        let left = self.incident.uncommitted_count();
         if left > 0 && !self.options.uncommitted && matches!(end.why, Why::Through) {
             let follow =
                 if left == 1 { "1 batch follows that was" } else { &format!("{left} batches follow that were") };

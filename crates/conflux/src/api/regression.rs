@@ -48,13 +48,12 @@ use std::sync::Arc;
 
 use conflux_core::container::holds;
 use conflux_core::difference::paths_that_differ;
-use conflux_core::{Batch, Code, Committed, Container, Digest, Failure, Index, Payload, Store};
+use conflux_core::{Code, Committed, Container, Digest, Failure, Index, Payload, Store};
 use serde_json::{Map, Value};
 
 use crate::api::json::JsonChange;
-use crate::archive::incident::{Incident, ReplayError};
+use crate::archive::incident::{Extent, Incident, ReplayError};
 use crate::base::text_file;
-use crate::disk::EntryId;
 
 const TEST_BYTES_MAX: u64 = 4 << 30;
 
@@ -236,8 +235,7 @@ impl Regression {
             Some(_) => Expected::bare(start, None),
             None => Expected::of(start, None, &**store.state())?,
         };
-        let committed = incident.committed.max(incident.applied);
-        let in_scope = |id| scope.uncommitted || Some(id) <= committed;
+        let extent = if scope.uncommitted { Extent::Logged } else { Extent::Committed };
         let recorded = match (scope.code, incident.digest) {
             (Code::Same, Some(digest)) => Some((incident.index, digest)),
             _ => None,
@@ -271,7 +269,7 @@ impl Regression {
             steps.push(expected);
             Ok(())
         };
-        let ended = walk(incident, store, scope.code, in_scope, |next| match scope.to {
+        let ended = walk(incident, store, scope.code, extent, |next| match scope.to {
             Some(to) if next.action.index > to => ControlFlow::Break(Ok(())),
             _ => match step(next) {
                 Ok(()) => ControlFlow::Continue(()),
@@ -379,32 +377,26 @@ impl Regression {
         }
         self.begin.judge(&**container, &last).map_err(|what| unmet(0, &self.begin, what))?;
         let mut left = (1..).zip(&self.steps).peekable();
-        let ended = walk(
-            &self.incident,
-            store,
-            Code::Changed,
-            |_| true,
-            |step| {
-                let Some((nth, expected)) = left.next() else { return ControlFlow::Break(Ok(())) };
-                let JsonChange { index, action, .. } = JsonChange::of(step.action);
-                let judged = if index != expected.index || Some(&action) != expected.action.as_ref() {
-                    Err(Wrong::Action(Some(action)))
-                } else {
-                    match step.reduced {
-                        Ok(state) => expected.judge(&**container, state).map(|()| state),
-                        Err(failure) => Err(Wrong::Reducer(failure.clone())),
-                    }
-                };
-                match judged {
-                    Ok(state) if left.peek().is_none() => {
-                        last = state.clone();
-                        ControlFlow::Break(Ok(()))
-                    }
-                    Ok(_) => ControlFlow::Continue(()),
-                    Err(what) => ControlFlow::Break(Err(unmet(nth, expected, what))),
+        let ended = walk(&self.incident, store, Code::Changed, Extent::Logged, |step| {
+            let Some((nth, expected)) = left.next() else { return ControlFlow::Break(Ok(())) };
+            let JsonChange { index, action, .. } = JsonChange::of(step.action);
+            let judged = if index != expected.index || Some(&action) != expected.action.as_ref() {
+                Err(Wrong::Action(Some(action)))
+            } else {
+                match step.reduced {
+                    Ok(state) => expected.judge(&**container, state).map(|()| state),
+                    Err(failure) => Err(Wrong::Reducer(failure.clone())),
                 }
-            },
-        );
+            };
+            match judged {
+                Ok(state) if left.peek().is_none() => {
+                    last = state.clone();
+                    ControlFlow::Break(Ok(()))
+                }
+                Ok(_) => ControlFlow::Continue(()),
+                Err(what) => ControlFlow::Break(Err(unmet(nth, expected, what))),
+            }
+        });
         match ended {
             Ok(Some(ended)) => ended?,
             Ok(None) => {}
@@ -522,13 +514,11 @@ fn walk<C: Container, B>(
     incident: &Incident,
     mut store: Store<C>,
     code: Code,
-    in_scope: impl Fn(EntryId) -> bool,
+    extent: Extent,
     mut see: impl FnMut(ReplayedAction<'_, C>) -> ControlFlow<B>,
 ) -> Result<Option<B>, ReplayError> {
-    for (id, bytes) in incident.batches().take_while(|(id, _)| in_scope(*id)) {
-        let batch = Batch::decode(bytes).map_err(|error| ReplayError::Batch { id, error: error.to_string() })?;
-        let halted = |halt| ReplayError::Halt { id, halt };
-        let actions = store.actions_in(&batch).map_err(|corrupt| halted(corrupt.into()))?;
+    for step in incident.steps::<C>(extent) {
+        let actions = step.actions(&store)?;
         let mut state = (**store.state()).clone();
         for action in &actions {
             let reduced = action.reduce(store.container(), &mut state);
@@ -540,7 +530,7 @@ fn walk<C: Container, B>(
                 return Ok(None);
             }
         }
-        store.apply_by(&batch, code, |_, _, _| {}).map_err(halted)?;
+        step.apply(&mut store, code)?;
     }
     Ok(None)
 }

@@ -29,7 +29,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use conflux_core::codec::{CodecError, Reader, Writer};
-use conflux_core::{Batch, Code, Container, Digest, Halt, Incarnation, Index, NodeName, RestoreError, Store};
+use conflux_core::{
+    Applied, Batch, BatchError, Code, Committed, Container, Digest, Halt, Incarnation, Index, NodeName, RestoreError,
+    Store,
+};
 
 use crate::archive::{BACKUP, INCIDENT};
 use crate::disk::{DiskError, EntryId, LogEntry};
@@ -346,6 +349,35 @@ impl Incident {
         behind.filter(|entry| is_batch(entry)).map(|entry| (entry.id, &entry.bytes))
     }
 
+    /// Returns the steps that lead from [`store`](Self::store) to the end of `extent`, one for each batch.
+    #[doc(hidden)]
+    pub fn steps<C: Container>(&self, extent: Extent) -> impl Iterator<Item = Step<C>> {
+        let committed = self.last_committed();
+        let batches = self.batches().take_while(move |(id, _)| match extent {
+            Extent::Applied => Some(*id) <= self.applied,
+            Extent::Committed => Some(*id) <= committed,
+            Extent::Logged => true,
+        });
+        batches.map(move |(id, bytes)| Step {
+            id,
+            is_committed: Some(id) <= committed,
+            bytes: bytes.len() as u64,
+            batch: Batch::decode(bytes),
+        })
+    }
+
+    /// Returns the number of batches that were not known to be committed.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn uncommitted_count(&self) -> usize {
+        self.batches().filter(|(id, _)| Some(*id) > self.last_committed()).count()
+    }
+
+    /// Returns the last entry that is known to be committed. Every applied entry is committed.
+    fn last_committed(&self) -> Option<EntryId> {
+        self.committed.max(self.applied)
+    }
+
     /// Replays the batches up to [`applied`](Self::applied) and returns the resulting store. Its index and digest
     /// should equal those of the incident.
     ///
@@ -353,11 +385,63 @@ impl Incident {
     /// Fails if the snapshot cannot be used, or if a batch cannot be decoded or applied. A batch error names its entry.
     pub fn replay<C: Container>(&self, container: Arc<C>) -> Result<Store<C>, ReplayError> {
         let mut store = self.store(container)?;
-        for (id, bytes) in self.batches().take_while(|(id, _)| self.applied.is_some_and(|last| *id <= last)) {
-            let batch = Batch::decode(bytes).map_err(|error| ReplayError::Batch { id, error: error.to_string() })?;
-            store.apply(&batch, |_, _, _| {}).map_err(|halt| ReplayError::Halt { id, halt })?;
+        for step in self.steps::<C>(Extent::Applied) {
+            step.apply(&mut store, Code::Same)?;
         }
         Ok(store)
+    }
+}
+
+/// The part of an incident's log that a replay covers.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Extent {
+    /// The batches that the node had applied.
+    Applied,
+    /// The batches that the node knew to be committed.
+    Committed,
+    /// All batches, including those that may have been discarded.
+    Logged,
+}
+
+/// One batch of an incident's log. Apply the steps in order to the incident's store.
+#[doc(hidden)]
+pub struct Step<C: Container> {
+    /// The entry that contains the batch.
+    pub id: EntryId,
+    /// Whether the node knew the batch to be committed.
+    pub is_committed: bool,
+    /// The size of the encoded batch.
+    pub bytes: u64,
+    /// A batch that cannot be decoded fails only when it is used, so that a replay can end before it.
+    batch: Result<Batch<C>, BatchError>,
+}
+
+impl<C: Container> Step<C> {
+    /// Returns the batch.
+    ///
+    /// # Errors
+    /// Fails if the batch cannot be decoded.
+    pub fn batch(&self) -> Result<&Batch<C>, ReplayError> {
+        self.batch.as_ref().map_err(|error| ReplayError::Batch { id: self.id, error: error.to_string() })
+    }
+
+    /// Returns the actions that this step would apply to `store`, without applying them.
+    ///
+    /// # Errors
+    /// Fails if the batch cannot be decoded, or contradicts the store.
+    pub fn actions(&self, store: &Store<C>) -> Result<Vec<Committed<C>>, ReplayError> {
+        let batch = self.batch()?;
+        store.actions_in(batch).map_err(|corrupt| ReplayError::Halt { id: self.id, halt: corrupt.into() })
+    }
+
+    /// Applies this step to `store`.
+    ///
+    /// # Errors
+    /// Fails if the batch cannot be decoded or applied. No further step may then be applied to the store.
+    pub fn apply(&self, store: &mut Store<C>, code: Code) -> Result<Applied<C>, ReplayError> {
+        let batch = self.batch()?;
+        store.apply_by(batch, code, |_, _, _| {}).map_err(|halt| ReplayError::Halt { id: self.id, halt })
     }
 }
 
