@@ -4,9 +4,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::examples::built;
-use crate::packing::{self, UNOPTIMIZED, VERSION};
+use crate::examples::{built, target};
+use crate::packing::{self, PACKAGE, VERSION};
 use crate::steps::{Failure, execute, run, typed};
+
+/// The file whose presence marks a package as unoptimized. `lib/native.js` looks for it.
+const UNOPTIMIZED: &str = "native/UNOPTIMIZED";
 
 /// Writes the application of `conflux init` into `directory`.
 pub(crate) fn write(root: &Path, directory: &Path) -> Result<(), Failure> {
@@ -15,9 +18,7 @@ pub(crate) fn write(root: &Path, directory: &Path) -> Result<(), Failure> {
     let file = pack(root)?;
     execute(Command::new(built(root, "conflux")).args(["init", "--web"]).arg(directory).env("CONFLUX_TGZ", &file))?;
     println!("\nthe project uses {}, which is not optimized", file.display());
-    println!(
-        "before you deploy, build the optimized package with `cargo xtask npm --scripts`, and install it in the project"
-    );
+    println!("before you deploy, build the optimized package with `cargo xtask npm`, and install it in the project");
     Ok(())
 }
 
@@ -25,10 +26,12 @@ pub(crate) fn write(root: &Path, directory: &Path) -> Result<(), Failure> {
 fn pack(root: &Path) -> Result<PathBuf, Failure> {
     let binaries = packing::place_built(root, "debug")?;
     packing::strip(&binaries)?;
-    let mark = "This package was built without optimization, for a first try.\n";
-    let packed = packing::pack_marked(root, UNOPTIMIZED, mark)?;
+    let mark = root.join(PACKAGE).join(UNOPTIMIZED);
+    packing::write(&mark, "This package was built without optimization, for a first try.\n")?;
+    let packed = packing::pack_placed(root, &target(root));
+    fs::remove_file(&mark).map_err(|error| format!("cannot remove {}: {error}", mark.display()))?;
     let file = root.join(format!("conflux-{VERSION}-unoptimized.tgz"));
-    packing::copy(&packed, &file)?;
+    packing::copy(&packed?, &file)?;
     Ok(file)
 }
 

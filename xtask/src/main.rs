@@ -56,9 +56,7 @@ Check a change:
 Build:
   init DIR
           write a project into DIR, with an unoptimized package to try it; it reuses the build of `cargo run`
-  npm [--scripts]
-          build the optimized npm package for this platform, as a .tgz for `npm install`. With --scripts, the build
-          takes about half as long, and the package cannot run nodes inside Node
+  npm     build the optimized npm package for this platform, as a .tgz for `npm install`
   release [PLATFORM,...]
           build the npm packages and archives for Linux, macOS and Windows; see `cargo xtask release --help`
   bless   regenerate the expected output of the examples, the command reference and the JavaScript reference
@@ -104,7 +102,6 @@ fn main() -> ExitCode {
         ["documents"] => report(documents::check(&root())),
         ["site"] => report(site::build(&root())),
         ["npm"] => report(npm::pack(&root())),
-        ["npm", "--scripts"] => report(npm::pack_for_scripts(&root())),
         ["npm", "--check"] => report(npm::check(&root())),
         ["release", "--help" | "-h"] => {
             println!("{}", release::HELP);

@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use crate::examples::read;
 use crate::packing::{
-    PACKAGE, SCRIPTS_ONLY, VERSION, copy, create_directory, machine, pack_at, pack_marked, pack_placed, place_built,
-    place_program, strip, write, write_licenses,
+    PACKAGE, create_directory, machine, pack_at, pack_placed, place_built, strip, write, write_licenses,
 };
 use crate::steps::{Failure, feed, run};
 
@@ -17,28 +16,15 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Builds the package for this machine: a `.tgz` in the directory of the workspace.
 pub(crate) fn pack(root: &Path) -> Result<(), Failure> {
-    run(root, "cargo build --profile dist -p conflux-napi -p conflux-cli", &[])?;
-    place_built(root, "dist")?;
-    print_next_steps(&pack_placed(root, root)?);
-    Ok(())
-}
-
-/// Like [`pack`], in about half the time: the package lacks the addon for nodes inside Node, and is optimized less.
-pub(crate) fn pack_for_scripts(root: &Path) -> Result<(), Failure> {
-    run(root, "cargo build --profile scripts -p conflux-cli", &[])?;
-    place_program(root, "scripts")?;
-    let mark = "This package lacks the addon, so it cannot run nodes inside Node.\n";
-    let packed = pack_marked(root, SCRIPTS_ONLY, mark)?;
-    let file = root.join(format!("conflux-{VERSION}-scripts.tgz"));
-    copy(&packed, &file)?;
-    print_next_steps(&file);
-    Ok(())
-}
-
-fn print_next_steps(file: &Path) {
+    // One command compiles the shared crates once. The addon keeps the system's allocator, because only the program's
+    // `main.rs` selects mimalloc.
+    run(root, "cargo build --profile npm -p conflux-cli -p conflux-napi", &[])?;
+    place_built(root, "npm")?;
+    let file = pack_placed(root, root)?;
     let file = file.display();
     println!("\nbuilt {file}\nto start an application: npx --package {file} conflux init my-app");
     println!("to install it in a project: npm install {file}");
+    Ok(())
 }
 
 /// Runs the type checker, linter and tests. Then installs the package in a temporary directory and runs the

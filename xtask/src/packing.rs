@@ -13,44 +13,16 @@ pub(crate) const PACKAGE: &str = "packages/conflux";
 /// The version in `package.json`.
 pub(crate) const VERSION: &str = "3.0.0";
 
-/// The file whose presence marks a package as unoptimized. `lib/native.js` looks for it.
-pub(crate) const UNOPTIMIZED: &str = "native/UNOPTIMIZED";
-
-/// The file whose presence marks a package without the addon.
-pub(crate) const SCRIPTS_ONLY: &str = "native/SCRIPTS_ONLY";
-
 /// Builds the package's JavaScript, and copies a profile's binaries into the package. Returns their new directory.
 pub(crate) fn place_built(root: &Path, profile: &str) -> Result<PathBuf, Failure> {
-    let directory = prepare_package(root)?;
-    copy_binaries(&machine()?, &target(root).join(profile), &directory)?;
-    Ok(directory)
-}
-
-/// Like [`place_built`], without the addon.
-pub(crate) fn place_program(root: &Path, profile: &str) -> Result<(), Failure> {
-    let directory = prepare_package(root)?;
-    let [(program, _), _] = binaries(&machine()?);
-    copy(&target(root).join(profile).join(program), &directory.join(program))
-}
-
-/// Builds the package's JavaScript, and returns the empty directory for this machine's binaries.
-fn prepare_package(root: &Path) -> Result<PathBuf, Failure> {
     build_javascript(root)?;
     let native = root.join(PACKAGE).join("native");
-    // An earlier build may have left an addon, or a mark if it was interrupted.
+    // An earlier build may have left a mark if it was interrupted.
     let _ = fs::remove_dir_all(&native);
-    let directory = native.join(machine()?);
-    create_directory(&directory)?;
+    let platform = machine()?;
+    let directory = native.join(&platform);
+    copy_binaries(&platform, &target(root).join(profile), &directory)?;
     Ok(directory)
-}
-
-/// Packs the placed files together with the file `mark`, which has `text`. Returns the archive.
-pub(crate) fn pack_marked(root: &Path, mark: &str, text: &str) -> Result<PathBuf, Failure> {
-    let mark = root.join(PACKAGE).join(mark);
-    write(&mark, text)?;
-    let packed = pack_placed(root, &target(root));
-    fs::remove_file(&mark).map_err(|error| format!("cannot remove {}: {error}", mark.display()))?;
-    packed
 }
 
 /// Removes the symbols, which are a third of unoptimized binaries. It does so only on Linux, because the tools of other systems differ.

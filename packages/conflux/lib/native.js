@@ -42,11 +42,8 @@ const target = `${process.platform}-${process.arch}${libc()}`
 /** Returns whether `cargo xtask init` has built this package, for a first try. */
 const isUnoptimized = () => fs.existsSync(path.join(__dirname, '..', 'native', 'UNOPTIMIZED'))
 
-/** @param {string} command */
-const adviceToBuild = (command) =>
-  `Run \`${command}\` in the repository of conflux, and then \`npm install FILE.tgz\` in this project, with the file that it names.`
-
-const OPTIMIZE = adviceToBuild('cargo xtask npm --scripts')
+const OPTIMIZE =
+  'Run `cargo xtask npm` in the repository of conflux, and then `npm install FILE.tgz` in this project, with the file that it names.'
 
 let hasWarned = false
 
@@ -85,8 +82,6 @@ function whyMissing(file) {
   const { name, version, optionalDependencies = {} } = manifest()
   const offered = Object.keys(optionalDependencies).map((part) => part.replace(`${name}-`, ''))
   const folder = path.join(__dirname, '..', 'native')
-  if (file === 'conflux.node' && fs.existsSync(path.join(folder, 'SCRIPTS_ONLY')))
-    return `this package was built by \`cargo xtask npm --scripts\`, so it cannot run nodes inside Node. ${adviceToBuild('cargo xtask npm')}`
   if (fs.existsSync(path.join(folder, target)))
     return `the file ${path.join(folder, target, file)} is missing. Install the package again, and copy all of its files.`
   if (offered.includes(target)) {

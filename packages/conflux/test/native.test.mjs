@@ -74,7 +74,7 @@ test('an unoptimized package warns once when its program or its addon starts', (
     ['-e', loadTwice],
   ]) {
     const { status, stderr } = runUnoptimized(t, ...args)
-    assert.match(stderr, /^conflux: this package is not optimized[^\n]*`cargo xtask npm --scripts`[^\n]*\n$/)
+    assert.match(stderr, /^conflux: this package is not optimized[^\n]*`cargo xtask npm`[^\n]*\n$/)
     assert.equal(status, 0)
   }
 })
