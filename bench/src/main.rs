@@ -2,9 +2,7 @@
 
 mod accounts;
 mod across;
-mod alone;
 mod compare;
-mod counter;
 mod figures;
 // Both count in the same way, so that it costs all the same.
 #[path = "../../crates/commands/src/commands/bench/latencies.rs"]
@@ -27,9 +25,8 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 use tokio::runtime::Runtime;
 
-use self::alone::Section;
 use self::load::Length;
-use self::options::{AloneOptions, CompareOptions, LoadOptions};
+use self::options::{CompareOptions, LoadOptions};
 use self::peer::Peer;
 
 /// Benchmarks conflux against its peers on one machine
@@ -51,13 +48,6 @@ enum Command {
         #[command(flatten)]
         load: LoadOptions,
     },
-    /// Measure conflux alone: all sections, or only the named one
-    Alone {
-        #[arg(value_enum)]
-        section: Option<Section>,
-        #[command(flatten)]
-        options: AloneOptions,
-    },
     /// Measure money transfers in conflux and PostgreSQL, and write a results page with a plot
     Transfer(transfer::subject::Options),
     /// Measure money transfers for one store and one number of callers, and print a JSON line
@@ -74,10 +64,6 @@ fn main() -> ExitCode {
     let done = match arguments.command {
         Command::Compare(options) => compare::compare(&options),
         Command::Peer { peer, load } => measure(peer, &load),
-        Command::Alone { section: None, options } => alone::all(&options),
-        Command::Alone { section: Some(section), options } => {
-            runtime().and_then(|runtime| runtime.block_on(section.measure(&options))).map(|piece| print!("{piece}"))
-        }
         Command::Transfer(options) => match options.only {
             Some(transfer::subject::Section::Stores) => transfer::compare(&options),
             Some(transfer::subject::Section::Rooms) => across::compare(&options),

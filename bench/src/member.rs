@@ -1,15 +1,9 @@
-//! A node in a process of its own, which can be killed. It is told what to do by lines, and answers each with one.
+//! A follower in a process of its own. It reads commands from its standard input, and answers each with one line.
 //!
 //! ```text
 //! <- listens at 127.0.0.1:40123
 //! -> dial b=127.0.0.1:40124
 //! <- dialed
-//! -> perform
-//! <- performed                what was asked for is committed and synced
-//! -> leads?
-//! <- a                        whom this node takes for the leader, or -
-//! -> has caught up
-//! <- has caught up            with everything that was committed when it was asked
 //! ```
 
 use std::io::{BufRead, BufReader, Write};
@@ -20,8 +14,7 @@ use clap::{Args, ValueEnum};
 use conflux::channel::tcp::{TcpChannel, TcpOptions};
 use conflux::{Container, FileDisk, Node};
 
-use crate::accounts::{Accounts, Transfer, script, script_method};
-use crate::counter::Counter;
+use crate::accounts::{Accounts, script};
 use crate::launcher::Server;
 
 const LISTENS: &str = "listens at ";
@@ -29,7 +22,6 @@ const LISTENS: &str = "listens at ";
 /// Which container a member has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Kind {
-    Counter,
     Accounts,
     Script,
 }
@@ -38,7 +30,7 @@ pub(crate) enum Kind {
 pub(crate) struct Options {
     #[arg(value_enum)]
     kind: Kind,
-    /// How many accounts there are, where the container has any.
+    /// The number of accounts.
     accounts: u32,
     name: String,
     directory: PathBuf,
@@ -46,7 +38,7 @@ pub(crate) struct Options {
 
 /// Another process, which ends with its handle.
 pub(crate) struct Member {
-    pub(crate) name: &'static str,
+    name: &'static str,
     pub(crate) address: String,
     process: Server,
     input: ChildStdin,
@@ -69,13 +61,8 @@ impl Member {
         Ok(member)
     }
 
-    /// Says a line, and does not wait for the answer.
-    pub(crate) fn send_line(&mut self, line: &str) -> Result<(), String> {
-        writeln!(self.input, "{line}").map_err(|error| format!("node {}: {error}", self.name))
-    }
-
     /// The next answer.
-    pub(crate) fn answer(&mut self) -> Result<String, String> {
+    fn answer(&mut self) -> Result<String, String> {
         let mut line = String::new();
         self.output.read_line(&mut line).map_err(|error| format!("node {}: {error}", self.name))?;
         match line.strip_suffix('\n') {
@@ -85,7 +72,7 @@ impl Member {
     }
 
     pub(crate) fn ask(&mut self, line: &str) -> Result<String, String> {
-        self.send_line(line)?;
+        writeln!(self.input, "{line}").map_err(|error| format!("node {}: {error}", self.name))?;
         self.answer()
     }
 
@@ -94,43 +81,26 @@ impl Member {
     }
 }
 
-/// Is one, until the input ends.
+/// Runs a member until its input ends.
 pub(crate) async fn run(options: &Options) -> Result<(), String> {
-    let transfer = Transfer { from: 0, to: 1, amount: 1 };
     match options.kind {
-        Kind::Counter => serve(Counter, 1, options).await,
-        Kind::Accounts => serve(Accounts { count: options.accounts }, transfer, options).await,
-        Kind::Script => serve(script(options.accounts)?, script_method(&transfer), options).await,
+        Kind::Accounts => serve(Accounts { count: options.accounts }, options).await,
+        Kind::Script => serve(script(options.accounts)?, options).await,
     }
 }
 
-/// Runs a node that performs `method` when it is told to perform.
-async fn serve<C: Container>(container: C, method: C::Method, options: &Options) -> Result<(), String> {
+async fn serve<C: Container>(container: C, options: &Options) -> Result<(), String> {
     let channel = TcpChannel::bind(TcpOptions::new("127.0.0.1:0")).await.map_err(|error| error.to_string())?;
     println!("{LISTENS}{}", channel.local_address());
     let builder = Node::builder(container, &*options.name).founders(["a", "b", "c"]);
     let builder = builder.disk(FileDisk::new(&options.directory));
-    let node = builder.channel(channel.clone()).open().await.map_err(|error| error.to_string())?;
+    let _node = builder.channel(channel.clone()).open().await.map_err(|error| error.to_string())?;
     // Lines come seldom, and nothing else is done by this thread.
     for line in std::io::stdin().lock().lines().map_while(Result::ok) {
-        let answer = match line.split_once(' ') {
-            Some(("dial", peer)) => {
-                let (name, address) = peer.split_once('=').ok_or("expected a peer as NAME=ADDRESS")?;
-                channel.set_peer(name, address).map_err(|error| error.to_string())?;
-                "dialed".to_owned()
-            }
-            _ if line == "perform" => match node.perform(method.clone()).await {
-                Ok(_) => "performed".to_owned(),
-                Err(error) => format!("not performed: {error}"),
-            },
-            _ if line == "leads?" => node.status().leader.map_or_else(|| "-".to_owned(), |leader| leader.to_string()),
-            _ if line == "has caught up" => match node.linearizable_index().await {
-                Ok(_) => line,
-                Err(error) => format!("has not caught up: {error}"),
-            },
-            _ => return Err(format!("unknown command {line:?}")),
-        };
-        println!("{answer}");
+        let peer = line.strip_prefix("dial ").ok_or_else(|| format!("unknown command {line:?}"))?;
+        let (name, address) = peer.split_once('=').ok_or("expected a peer as NAME=ADDRESS")?;
+        channel.set_peer(name, address).map_err(|error| error.to_string())?;
+        println!("dialed");
     }
     Ok(())
 }

@@ -30,28 +30,6 @@ pub(crate) struct LoadOptions {
     pub(super) seconds: Duration,
 }
 
-#[derive(Args)]
-pub(crate) struct AloneOptions {
-    /// A release build of the `conflux` program
-    #[arg(long, value_name = "FILE")]
-    pub(super) conflux: PathBuf,
-    /// The output directory for the page, which is written only if all sections run
-    #[arg(long, value_name = "DIR", default_value = ".")]
-    pub(super) out: PathBuf,
-    /// The duration of each measurement
-    #[arg(long, value_name = "SECONDS", default_value = "1", value_parser = seconds)]
-    pub(super) seconds: Duration,
-    /// The number of leader kills
-    #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=10_000))]
-    pub(super) kills: u32,
-    /// The largest state
-    #[arg(long, value_name = "BYTES", default_value_t = 1_000_000_000)]
-    pub(super) state_max: usize,
-    /// The longest history
-    #[arg(long, value_name = "ACTIONS", default_value_t = 10_000_000)]
-    pub(super) history_max: u64,
-}
-
 pub(crate) fn seconds(word: &str) -> Result<Duration, String> {
     let parsed: Option<f64> = word.parse().ok();
     let sound = parsed.filter(|seconds| *seconds > 0.0 && *seconds <= 3600.0);

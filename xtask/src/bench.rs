@@ -9,7 +9,7 @@ use crate::steps::{Failure, run};
 use crate::tools::{on_path, package};
 
 pub(crate) const HELP: &str = "\
-Benchmarks conflux on this machine. Without a command, it runs `compare`, `transfer`, `users` and `alone`.
+Benchmarks conflux on this machine. Without a command, it runs `compare`, `transfer` and `users`.
 
 Commands:
   compare   against plain openraft and etcd; writes target/bench/RESULTS.md and its plot
@@ -27,7 +27,6 @@ Commands:
   texts     a keystroke in a Yjs document, against Hocuspocus, and a large paste, against plain Yjs; prints tables
   keep      the cost of the continuous backup, what a lost machine loses, an outage of the bucket, and restores; prints a table
   devtools  the devtools page in Chromium under load, with a long history and with large states; prints a table
-  alone     histories, states, clusters, actions, reads, subscribers, failover, catch-up, scripts and memory; writes target/bench/ALONE.md
 
 Usage: cargo xtask bench [OPTIONS]
        cargo xtask bench compare [--rounds N] [--seconds S] [--callers N,...]
@@ -44,10 +43,9 @@ Usage: cargo xtask bench [OPTIONS]
        cargo xtask bench texts [--only keystrokes,paste] [--rounds N] [--scale FACTOR] [--conflux PATH]
        cargo xtask bench keep [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
        cargo xtask bench devtools [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
-       cargo xtask bench alone [--seconds S] [--kills N] [--state-max BYTES] [--history-max ACTIONS]
 
 Options:
-  --seconds S            the duration of each measurement (default: 2; alone: 1; users: 4; cards: 5)
+  --seconds S            the duration of each measurement (default: 2; users: 4; cards: 5)
   --rounds N             the number of measurements per row; ratios are medians over rounds (default: 5; users, neighbours, large, writes, sleep, scale, server, tables, texts, keep and devtools: 3)
   --callers N,...        the numbers of concurrent callers, one row each (default: 1,16,64,256,1024,4096; transfer: 1,16,64,256)
   --accounts N           the number of accounts (default: 100000)
@@ -63,9 +61,6 @@ Options:
   --rooms N              the number of rooms for cost, size and failover; timers and webhooks use a tenth (default: 100000)
   --scale FACTOR         multiplies the rates, sizes and durations of neighbours, large, writes, sleep, scale, server, tables, texts, keep and devtools (default: 1)
   --conflux PATH         the program that transfer (between rooms), neighbours, large, writes, sleep, scale, server, tables, texts, keep and devtools measure (default: target/dist/conflux, which is built first)
-  --kills N              the number of leader kills (default: 100)
-  --state-max BYTES      the largest state; five copies must fit in memory (default: 1000000000)
-  --history-max ACTIONS  the longest history (default: 10000000)
 
 When run as root, this installs missing peers from Debian's packages. Otherwise it skips them and prints how to install them.
 npm installs the dependencies of the servers in Node. Keep the machine otherwise idle. The defaults take about an hour, and
@@ -75,8 +70,7 @@ Examples:
   cargo xtask bench
   cargo xtask bench compare --rounds 1 --seconds 1 --callers 1,64
   cargo xtask bench transfer --rounds 1 --callers 64
-  cargo xtask bench cards --only load --subjects colyseus,rust --connections 3000 --rounds 1
-  cargo xtask bench alone --kills 10 --state-max 100000000";
+  cargo xtask bench cards --only load --subjects colyseus,rust --connections 3000 --rounds 1";
 
 /// A `conflux-bench` command, which writes one results page.
 struct Part {
@@ -91,7 +85,7 @@ struct Part {
 /// Builds the `conflux` program, and the server with the benchmarks' Rust containers.
 const BUILD_SERVERS: &str = "cargo build --profile dist -p conflux-cli --bin conflux --example bench_server";
 
-const PARTS: [Part; 4] = [
+const PARTS: [Part; 3] = [
     Part {
         name: "compare",
         out: "target/bench",
@@ -114,12 +108,6 @@ const PARTS: [Part; 4] = [
         out: "bench",
         options: &["--rounds", "--seconds", "--only", "--subjects", "--sockets"],
         packages: &[("postgresql", "/usr/bin/pg_ctlcluster")],
-    },
-    Part {
-        name: "alone",
-        out: "target/bench",
-        options: &["--seconds", "--kills", "--state-max", "--history-max"],
-        packages: &[],
     },
 ];
 

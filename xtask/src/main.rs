@@ -67,8 +67,8 @@ Search for bugs, and measure:
           see `cargo xtask chaos --help`
   soak [--only PART,...] [--minutes N] [--from SEED]
           many seeds, long chaos, the previous release and other platforms; see `cargo xtask soak --help`
-  bench [compare|transfer|users|cards|neighbours|large|writes|sleep|scale|server|tables|texts|keep|devtools|alone]
-          benchmark conflux against its peers, the machine's limits and databases, and alone; see `cargo xtask bench --help`
+  bench [compare|transfer|users|cards|neighbours|large|writes|sleep|scale|server|tables|texts|keep|devtools]
+          benchmark conflux against its peers, the machine's limits and databases; see `cargo xtask bench --help`
 
 Repeat one step:
   imports       check that files import downward only
