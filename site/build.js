@@ -8,6 +8,7 @@ import { INDEX } from './contents.js'
 import { checkLinks } from './links.js'
 import { collectPages, llmsText, unlistedPages } from './pages.js'
 import { checkReference } from './reference.js'
+import { checkRoutes } from './routes.js'
 
 const [SOURCE, SITE] = ['site/pages', 'target/site'].map((folder) => path.join(ROOT, folder))
 
@@ -23,6 +24,7 @@ const problems = unlistedPages().map(
   (file) => `${file} is not listed: add a line to ${INDEX}, or for a decision record to the README beside it`,
 )
 await checkReference(problems)
+checkRoutes(problems)
 const pages = collectPages(problems)
 for (const folder of [SOURCE, SITE]) fs.rmSync(folder, { recursive: true, force: true })
 writeFiles(SOURCE, pages)

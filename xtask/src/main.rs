@@ -59,7 +59,7 @@ Build:
   npm     build the optimized npm package for this platform, as a .tgz for `npm install`
   release [PLATFORM,...]
           build the npm packages and archives for Linux, macOS and Windows; see `cargo xtask release --help`
-  bless   regenerate the expected output of the examples, the command reference and the JavaScript reference
+  bless   regenerate the expected output of the examples, and the references of commands, JavaScript and HTTP routes
 
 Search for bugs, and measure:
   chaos [--apps NAME,...] [--minutes N] [--seed N] [--channel tcp|redis|relay] [--faults KIND,...]
@@ -194,7 +194,7 @@ fn bless(root: &Path) -> bool {
     steps.step("build", workspace::build);
     steps.step("examples", |root| examples::all(root, Compare::Write));
     steps.step("command reference", |root| reference::commands(root, Compare::Write));
-    steps.step("JavaScript reference", site::write_reference);
+    steps.step("JavaScript reference and HTTP routes", site::write_reference);
     println!("\nLook at what changed in examples and docs/reference of {} before you keep it.", steps.root().display());
     steps.finish()
 }
