@@ -15,7 +15,7 @@ use crate::steps::{Failure, feed};
 const PROGRAM: &str = "cargo run -- ";
 
 /// The folders whose pages are checked.
-const FOLDERS: [&str; 21] = [
+const FOLDERS: [&str; 20] = [
     "",
     "docs",
     "docs/guide",
@@ -30,7 +30,6 @@ const FOLDERS: [&str; 21] = [
     "bench/keep",
     "bench/large",
     "bench/neighbours",
-    "bench/npm",
     "bench/scale",
     "bench/server",
     "bench/sleep",
