@@ -69,6 +69,8 @@ pub use base::ids;
 pub use base::long;
 #[doc(hidden)]
 pub use base::on_copy;
+#[doc(hidden)]
+pub use base::overrun;
 pub use base::panics;
 pub use base::plain_json;
 pub use base::text;

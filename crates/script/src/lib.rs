@@ -73,7 +73,6 @@ pub use base::finding::{Finding, Report};
 pub use base::options::Options;
 pub use conflux_core::difference::{Difference, paths_that_differ};
 pub use container::ScriptContainer;
-pub use runtime::exports::went_over_a_limit;
 #[doc(hidden)]
 pub use source::mistake_lint::Mistake;
 pub use state::ScriptState;

@@ -14,7 +14,6 @@ use serde_json::Value;
 
 use crate::base::call::{Action, Method};
 use crate::migration;
-use crate::runtime::exports::went_over_a_limit;
 use crate::runtime::rooms::read_room;
 use crate::runtime::shared_heap::SharedHeap;
 use crate::state::ScriptState;
@@ -157,14 +156,16 @@ impl Agendas<ScriptState, Method> for SharedHeap {
             Some(self.agenda(own, room, is_whole, since.get(nth)))
         };
         let mut agendas = Vec::with_capacity(rooms.len());
+        let stops_before = self.hook_stop_count();
         for (nth, room) in rooms.iter().enumerate() {
             let agenda = agenda(nth, room).unwrap_or_else(|| {
                 // The leader assigns the laps to the rooms by their order, so each room needs one.
                 laps::record(Lap::Wake, Duration::ZERO);
                 Agenda::default()
             });
-            let was_stopped = agenda.failure().is_some_and(went_over_a_limit);
             agendas.push(agenda);
+            // A hook that has exceeded a limit may be just as slow in each of the remaining rooms.
+            let was_stopped = self.hook_stop_count() != stops_before;
             if was_stopped || laps::is_over() {
                 break;
             }

@@ -7,6 +7,7 @@
 
 use crate::api::room_access::{HAS_NO_ROOMS, NEEDS_ROOM};
 use crate::api::room_kind::NO_KIND;
+use crate::base::failure::Failure;
 
 /// Begins the failure of a call that would create one room too many.
 pub const TOO_MANY_ROOMS: &str = "users may create at most";
@@ -25,6 +26,12 @@ pub const INTERNAL: &str = "this method is internal, so it cannot be performed w
 /// The failure of a repeated call whose receipt says only that it had no effect.
 pub const REASON_FORGOTTEN: &str = "the call had no effect, and the cluster no longer remembers why";
 const NO_METHOD: &str = "there is no method \"";
+
+/// Returns whether a logged failure is that of a script that hit its limit of time or memory. Such a call is slow to repeat.
+#[must_use]
+pub fn was_stopped(failure: &Failure) -> bool {
+    failure.message.ends_with(STOPPED)
+}
 
 /// The kind of a failure. It is serialized as the `reason` that pages and server functions get.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]

@@ -15,6 +15,7 @@ pub mod laps;
 pub mod long;
 pub mod mutation;
 pub mod on_copy;
+pub mod overrun;
 pub mod panics;
 pub mod parts;
 pub(crate) mod payload_error;

@@ -70,10 +70,6 @@ pub(crate) fn shortened(text: &str, chars_max: usize) -> String {
     }
 }
 
-/// The words by which a message says that code was stopped at its time limit, while it ran or while it loaded.
-#[doc(hidden)]
-pub const TIME_LIMIT_WORDS: [&str; 2] = ["ran longer than", "did not finish loading"];
-
 /// Identifies a compression format from a file's first bytes.
 #[must_use]
 pub fn compression(bytes: &[u8]) -> Option<&'static str> {

@@ -38,7 +38,7 @@ impl SharedHeap {
     ) -> Agenda<Method> {
         let kind = self.script.kind(room);
         let found = match (kind.has_hooks[Hook::Effects as usize], self.script.scheduled(state, "effects")) {
-            (true, _) => self.enter().effects(kind, state).map_err(|cut| cut.into_failure("effects", &self.options)),
+            (true, _) => self.enter().effects(kind, state).map_err(|cut| self.hook_failure(Hook::Effects, cut)),
             (false, Some(effects)) => Ok(ReturnedEffects::Stored(effects.clone())),
             (false, None) => return Agenda::default(),
         };

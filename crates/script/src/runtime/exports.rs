@@ -5,7 +5,7 @@ use std::time::Duration;
 use conflux_core::reason::{Reason, STOPPED};
 use conflux_core::runtime::Reader;
 use conflux_core::tables::Declared;
-use conflux_core::{Failure, RoomKind};
+use conflux_core::{Failure, RoomKind, overrun};
 use rquickjs::function::IntoArgs;
 use rquickjs::{Ctx, Exception, Function, Object, Value};
 
@@ -128,16 +128,16 @@ impl ScriptKind {
     }
 }
 
-/// Message fragments for code that was stopped by the time or memory limit.
-const RAN_LONGER: &str = conflux_core::text::TIME_LIMIT_WORDS[0];
-
-const NEEDED_MORE: &str = "needed more than";
-
-/// Describes the limit that was exceeded.
+/// Describes the limit that was exceeded, and notes an [`overrun`] if that is the time limit.
+///
+/// The watchdog does not note it, because a call that was stopped after others runs again alone, and may then succeed.
 pub(crate) fn over(limit: ResourceLimit, options: &Options, time: Duration) -> String {
     match limit {
-        ResourceLimit::Time => format!("{RAN_LONGER} {time:?} {STOPPED}"),
-        ResourceLimit::Memory => format!("{NEEDED_MORE} {} MiB of memory {STOPPED}", options.memory_bytes >> 20),
+        ResourceLimit::Time => {
+            overrun::note();
+            format!("ran longer than {time:?} {STOPPED}")
+        }
+        ResourceLimit::Memory => format!("needed more than {} MiB of memory {STOPPED}", options.memory_bytes >> 20),
         ResourceLimit::Stack => format!(
             "recursed deeper than its {} KiB of stack; how deep it gets differs between machines, so catching the \
              error does not help",
@@ -190,13 +190,6 @@ pub(crate) fn function<'js>(ctx: &Ctx<'js>, name: &str) -> rquickjs::Result<Func
 /// Returns the text of this name in `MESSAGES` of `call-rules.js`.
 pub(crate) fn message<'js>(ctx: &Ctx<'js>, name: &str, args: impl IntoArgs<'js>) -> rquickjs::Result<String> {
     world(ctx)?.get::<_, Object<'js>>("MESSAGES")?.get::<_, Function<'js>>(name)?.call(args)
-}
-
-/// Returns whether a call failed by exceeding its time or memory limit. Such calls are slow to repeat.
-#[must_use]
-pub fn went_over_a_limit(failure: &Failure) -> bool {
-    let is_limit = [RAN_LONGER, NEEDED_MORE].iter().any(|message| failure.message.contains(message));
-    is_limit && failure.message.ends_with("and was stopped")
 }
 
 /// The reason why code was stopped.

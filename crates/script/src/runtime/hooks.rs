@@ -1,15 +1,17 @@
 //! Calls the exports through which a state asks the leader for work: `wake`, `effects`, `present` and `ended`.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use conflux_core::laps::{self, Lap};
+use conflux_core::reason::Reason;
 use conflux_core::{Agenda, Bookmark, Failure, Payload, RoomName, Wake};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::base::agenda::presence;
 use crate::base::call::Method;
-use crate::runtime::exports::{Hook, ScriptKind, failure, placed};
+use crate::runtime::exports::{Cut, Hook, ScriptKind, failure, placed};
 use crate::runtime::shared_heap::SharedHeap;
 use crate::tree::Tree;
 
@@ -35,6 +37,19 @@ impl SharedHeap {
             effects.listing.failed_timer = self.stranded(kind, state).or_else(|| self.script.failed_timer(state));
         }
         Agenda { wake, presence, is_ended: ended.map(|ended| ended.is_some()), ..effects }
+    }
+
+    /// Returns how often the limit of time or memory has stopped a hook.
+    pub(crate) fn hook_stop_count(&self) -> usize {
+        self.hook_stops.load(Ordering::Relaxed)
+    }
+
+    /// Returns the failure of a hook that was stopped.
+    pub(super) fn hook_failure(&self, hook: Hook, cut: Cut) -> Failure {
+        if cut.reason() == Some(Reason::Limit) {
+            self.hook_stops.fetch_add(1, Ordering::Relaxed);
+        }
+        cut.into_failure(hook.name(), &self.options)
     }
 
     /// Returns a failure if an upgrade has added `wake` or `effects` to a room that still has timers or effects of mutations.
@@ -106,8 +121,7 @@ impl SharedHeap {
         if !kind.has_hooks[hook as usize] {
             return Ok(None);
         }
-        let returned =
-            self.enter().consult(kind, hook, state, id).map_err(|cut| cut.into_failure(hook.name(), &self.options));
+        let returned = self.enter().consult(kind, hook, state, id).map_err(|cut| self.hook_failure(hook, cut));
         let answer = returned.and_then(|returned| match returned.strip_prefix('S') {
             Some(json) => read(json).map(Some),
             None if returned.is_empty() => Ok(None),

@@ -267,11 +267,8 @@ fn load_error(
     let at = shown(&at.unwrap_or_else(|| sources.entry().to_owned()));
     match hit.map(|hit| hit.limit) {
         Some(ResourceLimit::Time) => {
-            let message = format!(
-                "it {} within {:?}: an endless loop?",
-                conflux_core::text::TIME_LIMIT_WORDS[1],
-                options.load_time
-            );
+            conflux_core::overrun::note();
+            let message = format!("it did not finish loading within {:?}: an endless loop?", options.load_time);
             return ScriptError::Limit { at, message };
         }
         Some(ResourceLimit::Memory) => {

@@ -2,6 +2,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "a batch has a limit of real time")]
 
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::{Duration, Instant};
 
@@ -57,6 +58,8 @@ pub(crate) struct SharedHeap {
     /// The digest of `sources`.
     pub(crate) code: Digest,
     purpose: HeapPurpose,
+    /// How often the limit of time or memory has stopped a hook.
+    pub(super) hook_stops: AtomicUsize,
 }
 
 impl SharedHeap {
@@ -75,6 +78,7 @@ impl SharedHeap {
             script,
             code: sources.digest(),
             purpose,
+            hook_stops: AtomicUsize::new(0),
         })
     }
 

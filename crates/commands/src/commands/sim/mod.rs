@@ -14,7 +14,7 @@ use clap::Args;
 use conflux_core::addressing::method_in;
 use conflux_core::{Caller, Container, Failure};
 #[cfg(feature = "scripts")]
-use conflux_script::{Options, went_over_a_limit};
+use conflux_script::Options;
 use conflux_sim::{Broken, Failed, FaultKind, Kept, Looked, Passed, Promise, Run, Simulation, check_each};
 use serde_json::{Map, Value};
 
@@ -186,7 +186,7 @@ fn part(text: &str) -> Result<Kept, String> {
 pub(crate) fn run_script(app: &Path, options: SimOptions, again: &str) -> Result<Exit, Refusal> {
     let factory = ScriptFactory::load_with(app, Options { count_steps: true, ..Options::default() })?.of_new_code()?;
     // Exceeding a limit is fatal, because that call would be just as slow every time.
-    run(factory, options, Some(app), went_over_a_limit, again)
+    run(factory, options, Some(app), conflux_core::reason::was_stopped, again)
 }
 
 /// Runs the simulation. `app` is the container's file, if any, and `is_fatal` selects the call failures that end a run.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::common::{action, batch, call, decide, failure, go, script, script_with};
-use conflux_core::{Container, Decision, Payload};
+use conflux_core::{Container, Decision, Payload, overrun, reason};
 use conflux_script::{Action, Options, ScriptContainer};
 use serde_json::json;
 
@@ -95,8 +95,17 @@ fn a_step_limit_stops_a_call_deterministically() {
     }
     assert!((0..5).all(|_| ends(fits) && !ends(does_not)), "{fits} to {does_not}");
     let container = script_with("() => { for (;;) {} }", "(s, a) => s", options.clone());
-    let failure = failure(go(&container));
-    assert!(conflux_script::went_over_a_limit(&failure), "{failure}");
+    let (failure, has_overrun) = overrun::during(|| failure(go(&container)));
+    assert!(has_overrun && reason::was_stopped(&failure), "{failure}");
+}
+
+#[test]
+fn only_a_load_that_exceeds_its_time_is_an_overrun() {
+    let options = Options { load_time: Duration::from_secs(1), count_steps: true, ..Options::default() };
+    for (text, is_overrun) in [("for (;;) {}", true), ("throw new Error('it ran longer than ever')", false)] {
+        let load = || ScriptContainer::from_sources("t.js", [("t.js", text)], options.clone()).is_err();
+        assert_eq!(overrun::during(load), (true, is_overrun), "{text}");
+    }
 }
 
 #[test]
@@ -146,7 +155,7 @@ fn the_heap_survives_a_method_exceeding_its_memory() {
             "{hog}: {failure}"
         );
         let is_limit = failure.message.contains("of memory");
-        assert_eq!(conflux_script::went_over_a_limit(failure), is_limit, "{hog}: {failure}");
+        assert_eq!(reason::was_stopped(failure), is_limit, "{hog}: {failure}");
         assert_eq!(&*state.json().unwrap(), r#"{"n":4}"#, "{hog}");
     }
 }
