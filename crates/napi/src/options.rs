@@ -11,6 +11,7 @@ use conflux::channel::shared::ClusterKey;
 use conflux::channel::tcp::{TcpChannel, TcpOptions, TlsFiles};
 use conflux::channel::websocket::{WebsocketChannel, WebsocketOptions};
 use conflux::keep::ContinuousBackup;
+use conflux::metrics::TroubleKind;
 use conflux::settings::{Needs, SETTINGS, Setting};
 use conflux::timeline::HistoryLimit;
 use conflux::{Container, Digest, FileDisk, MemoryChannel, Node, NodeBuilder, OpenError};
@@ -325,7 +326,7 @@ pub(crate) async fn open(
 
 fn is_about_to_upgrade(node: &Node<JsContainer>, version: u32, code: Digest) -> bool {
     let status = node.status();
-    let is_refused = status.notice.is_some_and(|notice| notice.contains("all voters were started with"));
+    let is_refused = node.metrics().troubles.iter().any(|trouble| trouble.kind == TroubleKind::Deploy.name());
     let runs_earlier = node.editions().last().is_some_and(|edition| (edition.version, edition.code) != (version, code));
     // The list is empty for a moment after opening.
     let is_alone = status.voters.iter().all(|voter| *voter == status.id);

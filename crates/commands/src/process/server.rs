@@ -64,6 +64,18 @@ pub(crate) struct ServerProgram {
     functions: Arc<Mutex<BTreeMap<String, Arc<Functions>>>>,
 }
 
+/// Returns whether SIGABRT has ended a process. Node aborts when its heap is full.
+#[cfg(unix)]
+fn has_aborted(status: std::process::ExitStatus) -> bool {
+    const SIGABRT: i32 = 6;
+    std::os::unix::process::ExitStatusExt::signal(&status) == Some(SIGABRT)
+}
+
+#[cfg(not(unix))]
+fn has_aborted(_: std::process::ExitStatus) -> bool {
+    false
+}
+
 /// The process of one node. Dropping this ends it.
 pub(crate) struct ServerProcess(#[expect(dead_code, reason = "it aborts its task")] JoinSet<()>);
 
@@ -190,7 +202,7 @@ impl ServerProgram {
         let _ = timeout(EXIT_TIME, output.join_all()).await;
         Ok(match ended {
             Ok(status) if self.watches && status.code() == Some(EDITED) => None,
-            Ok(status) if status.to_string().contains("SIGABRT") => Some(format!(
+            Ok(status) if has_aborted(status) => Some(format!(
                 "it ended with {status}. If its heap was full, raise --server-memory, which is {}",
                 self.memory_mb
             )),

@@ -183,4 +183,6 @@ pub struct EffectMetrics {
     pub given_up: u64,
     /// Why effects are stuck, if any are.
     pub problem: Option<String>,
+    /// Whether the effects wait only because this node has no function or webhook for them.
+    pub lacks_receiver: bool,
 }

@@ -113,7 +113,7 @@ export class Session {
       onOtherUser: (answer) => this.#onOtherUser(answer),
       onNoToken: () => {
         this.#suspectSignOut()
-        this.#onUnusableToken(NO_TOKEN)
+        this.#onUnusableToken()
       },
       onUnknownUser: () => {
         this.#suspectSignOut()
@@ -306,7 +306,7 @@ export class Session {
       // A client that has given up tries a refused token again, because the node may have lacked its key.
       if (refusal?.token === token && (token === null || this.status !== 'refused'))
         this.#onUnusableToken(refusal.message)
-      else if (identity.isMissing(token)) this.#onUnusableToken(refusal?.message ?? NO_TOKEN)
+      else if (identity.isMissing(token)) this.#onUnusableToken(refusal?.message)
       else this.#adopt(token)
     }
     if (this.device && isCurrent()) await this.device.prepare(token === null)
@@ -397,16 +397,20 @@ export class Session {
     this.check.notifyOtherTabs()
   }
 
-  /** Asks for a token again after a pause, also once the status is `refused`. @param {string} message */
+  /**
+   * Asks for a token again after a pause, also once the status is `refused`.
+   *
+   * @param {string} [message] Why the token is unusable. Without a message, the token is missing.
+   */
   #onUnusableToken(message) {
     const identity = this.#identity
     const failures = ++this.#tokenFailures
     const kind = identity.refusal?.token === null ? 'guest' : identity.confirmed === null ? 'new' : 'signedIn'
     this.#connection.disconnect()
-    this.#connection.lastFailure = message
+    this.#connection.lastFailure = message ?? NO_TOKEN
     if (this.status !== 'refused' && (failures >= TOKEN_FAILURES_MAX[kind] || !identity.canChange)) {
       const error = new ConfluxError(
-        message === NO_TOKEN ? `${message}; call reconnect() to continue as a guest` : message,
+        message ?? `${NO_TOKEN}; call reconnect() to continue as a guest`,
         'unauthorized',
       )
       this.#report(error)

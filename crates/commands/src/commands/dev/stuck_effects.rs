@@ -43,9 +43,9 @@ impl StuckEffects {
             if !self.reported.insert(kind.clone()) {
                 continue;
             }
-            let why = match can_run(&kind) || !problem.contains("`--effect`") {
-                true => problem,
-                false => format!("to send them, restart `dev` with --effect {}", quoted(&format!("{kind}=URL"))),
+            let why = match effects.lacks_receiver && !can_run(&kind) {
+                true => format!("to send them, restart `dev` with --effect {}", quoted(&format!("{kind}=URL"))),
+                false => problem,
             };
             messages.push(format!("effects of the kind {kind:?} are stuck: {}", one_line(&why)));
         }

@@ -110,9 +110,9 @@ pub(super) fn error_message(error: &ClientError) -> String {
         ClientError::Lost { address, why } => format!(
             "unknown: {address}: {why}; the change may or may not be applied. Check `status`, `member list` or `upgrade --list`"
         ),
-        ClientError::Unreachable { .. } => {
+        ClientError::Unreachable { tried } => {
             let configured = ConfiguredPort::read(Path::new("")).ok().and_then(|port| port.http);
-            let source = match configured.filter(|address| !error.to_string().contains(address)) {
+            let source = match configured.filter(|address| tried.iter().all(|(other, _)| other != address)) {
                 Some(address) => format!("conflux.toml has {address}"),
                 None => "conflux node ... --http HOST:PORT".into(),
             };

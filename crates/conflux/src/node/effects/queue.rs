@@ -350,6 +350,7 @@ impl EffectQueue {
     pub(super) fn metrics(&self, now: Instant) -> Vec<EffectMetrics> {
         let metrics = |(name, kind): (&Arc<str>, &KindQueue)| {
             let obstacle = self.obstacle(name).filter(|_| kind.open.len() > kind.blocked.len());
+            let lacks_receiver = obstacle.is_some() && !is_held(self.held, name);
             let blocked = || self.entries[kind.blocked.first()?].last_error.clone();
             let stuck = if obstacle.is_some() { kind.open.len() } else { kind.metrics.stuck };
             let failure = || Some(format!("the last attempt failed: {}", kind.metrics.problem.as_ref()?));
@@ -360,6 +361,7 @@ impl EffectQueue {
                 stuck,
                 oldest: kind.open.first().map_or(Duration::ZERO, |ticket| now - self.entries[ticket].opened),
                 problem: obstacle.or_else(blocked).or_else(failure).filter(|_| stuck > 0),
+                lacks_receiver,
                 ..kind.metrics
             }
         };
