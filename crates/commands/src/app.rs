@@ -126,7 +126,7 @@ pub(crate) enum ProgramCommand {
     /// Commands that contact running nodes over HTTP
     #[command(flatten)]
     Remote(RemoteCommand),
-    /// List an application's methods and views, and check it for nondeterminism
+    /// List an application's calls and views, and check it for nondeterminism
     #[command(after_help = CHECK_EXAMPLES)]
     Check {
         /// The application's code: a JavaScript file, or with the npm package a TypeScript file
@@ -179,7 +179,7 @@ pub(crate) enum ProgramCommand {
         /// written in Rust]
         #[arg(value_name = "APP.js", requires = "call")]
         app: Option<PathBuf>,
-        /// The call to measure, as a method and its JSON arguments: 'append "foo"'
+        /// The call to measure, as a name and its JSON arguments: 'append "foo"'
         #[arg(long, value_name = "LINE", requires = "app")]
         call: Option<String>,
         #[command(flatten)]
@@ -252,7 +252,7 @@ pub(crate) enum OwnCommand {
     /// Commands that contact running nodes over HTTP
     #[command(flatten)]
     Remote(RemoteCommand),
-    /// Check the application's methods and reducer for nondeterminism
+    /// Check the application's code for nondeterminism
     Check {
         #[command(flatten)]
         options: CheckOptions,
@@ -267,7 +267,7 @@ pub(crate) enum OwnCommand {
     #[cfg(feature = "bench")]
     /// Measure throughput, latency and memory
     Bench {
-        /// The call to measure, as a method and its JSON arguments: 'append "foo"'
+        /// The call to measure, as a name and its JSON arguments: 'append "foo"'
         #[arg(long, value_name = "LINE")]
         call: String,
         #[command(flatten)]
@@ -276,8 +276,8 @@ pub(crate) enum OwnCommand {
 }
 
 const DEV_EXAMPLES: &str = "\
-Lines are METHOD [JSON ARGUMENT]... ; `@b METHOD ...` performs at node b; `:help` lists the commands.
-`as u1 METHOD ...` performs as a user, and `:view u1 NAME ...` shows a view as that user sees it.
+Lines are CALL [JSON ARGUMENT]... ; `@b CALL ...` performs at node b; `:help` lists the commands.
+`as u1 CALL ...` performs as a user, and `:view u1 NAME ...` shows a view as that user sees it.
 In a container with rooms, `:room NAME` selects the room for later lines, and `:rooms` lists the rooms.
 
 Examples:
@@ -408,7 +408,7 @@ Examples:
 /// Options of `check`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct CheckOptions {
-    /// Files of calls, one [as USER] METHOD [JSON ARGUMENT]... per line (- is standard input), or tests that
+    /// Files of calls, one [as USER] CALL [JSON ARGUMENT]... per line (- is standard input), or tests that
     /// `replay --test` wrote; each is checked separately
     #[arg(value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,

@@ -92,7 +92,7 @@ export function mount(root) {
   const method = input({
     type: 'search',
     placeholder: 'Name',
-    'aria-label': 'Only this mutation or method',
+    'aria-label': 'Only calls of this name',
     oninput: typed,
   })
   const caller = input({

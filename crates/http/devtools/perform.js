@@ -105,8 +105,7 @@ export function mount(root) {
 
   /** @returns {Draft} @throws an error whose `cause` is the field at fault */
   function read() {
-    if (method.value === '')
-      throw new Error('Call: the container has no mutation or method to choose from.', { cause: method })
+    if (method.value === '') throw new Error('Call: the container has nothing to call.', { cause: method })
     return {
       method: method.value,
       args: checked(args, () => parseArguments(args.value)),
@@ -263,7 +262,7 @@ export function mount(root) {
       },
     },
     () => submit(false),
-    h('div', { class: 'pair' }, field('Mutation or method', method), nodeField),
+    h('div', { class: 'pair' }, field('What to call', method), nodeField),
     field('Arguments', args, 'Between commas. Quotes are optional.'),
     roomField,
     h('div', { class: 'pair' }, field('Caller', caller), claimsField),

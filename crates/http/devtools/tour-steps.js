@@ -106,7 +106,7 @@ export const STEPS = [
     text: () => [
       'Each node has a copy of the state, like a Redux store. To change it, you ',
       term('perform'),
-      ' a mutation or a method. One node, the ',
+      ' a call. One node, the ',
       term('leader'),
       ', runs it and appends the resulting action to a log. The action is ',
       term('committed'),
@@ -121,7 +121,7 @@ export const STEPS = [
     tab: 'actions',
     wants: ['rejected'],
     text: () => [
-      'A mutation or a method can refuse a call: it looks at the newest state and calls ',
+      'Your code can refuse a call: it looks at the newest state and calls ',
       code('reject'),
       '. The leader runs one call at a time, so two callers never both get the last seat. A ',
       term('rejected'),

@@ -67,7 +67,7 @@ export function mountOffer(root) {
                 `The link replaces ${plural(app.offered.length, 'action')}, which the page has not applied. `,
               ),
               may('admin')
-                ? 'The node would run its reducer on this input, on a copy.'
+                ? 'The node would apply this input to a copy.'
                 : ['That needs the role ', code('admin'), '.'],
             ),
             may('admin') && button('Apply the link’s edits', () => answer(app.offered)),
@@ -142,7 +142,7 @@ export function mount(root) {
       h(
         'span',
         { class: 'muted' },
-        'Only a copy changes. Later actions are reduced again, but their methods do not run.',
+        'Only a copy changes. Later actions are applied again, but their calls do not run.',
       ),
     )
   })

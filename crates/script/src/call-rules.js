@@ -59,7 +59,7 @@ const MESSAGES = {
   /** @param {number} length @param {number} lengthMax @param {string} path */
   longPatch: (length, lengthMax, path) =>
     `made a patch of at least ${tooLong(length, lengthMax)}. Most of it changes state${path}: ` +
-    'change fewer items in each call, or use a method and a reducer',
+    'change fewer items in each call',
   /** @param {number} bytes */
   longResult: (bytes) => `returned ${bytes} bytes of JSON; at most ${RESULT_BYTES_MAX} are allowed`,
   endlessResult: () =>
@@ -74,7 +74,7 @@ const MESSAGES = {
     'returned its whole state, which the user would get. Return nothing, as in => { state.list = [] }, or name the fields ' +
     'that the user may see',
   losesChange: () =>
-    'returned a changed copy of its state, as a reducer does, but a result is never stored. Change the properties instead, ' +
+    'returned a changed copy of its state, but a result is never stored. Change the properties instead, ' +
     'as in state.list = [], or give the fields of the result other names',
   wrongPatch: () => 'made a patch that does not lead to the state that it left; this is a bug in conflux',
   reservedKey: () => 'set state.$conflux, which conflux reserves for timers and effects: use another key',
@@ -88,9 +88,9 @@ const MESSAGES = {
   wrongRoom: (shown) => `takes the name of a room, not ${shown}`,
   /** @param {string} method @param {string} args */
   wrongAlso: (method, args) =>
-    `takes a room, the name of a method and an array of arguments, not ${method} and ${args}`,
-  keptContext: () => 'it works only while its method or view runs',
-  clockInView: () => 'in a view: it runs only when the state changes; let a method store the value',
+    `takes a room, a name to call and an array of arguments, not ${method} and ${args}`,
+  keptContext: () => 'it works only while its call or view runs',
+  clockInView: () => 'in a view: it runs only when the state changes; let a call store the value',
 
   // These are whole messages.
   invariantNeedsRooms: () => '"invariantOfAll" would never run: it needs "rooms"',
@@ -98,8 +98,8 @@ const MESSAGES = {
   invariantInKind: (kind) => `"invariantOfAll" of the kind "${kind}" would never run: move it beside "rooms"`,
   noRoom: () => 'the request names no room',
   emptyViolation: () => 'it is an Error without a message',
-  /** @param {string} name @param {string} names */
-  noMethod: (name, names) => `there is no method ${stringify(name)}; the methods are ${names}`,
+  /** The log stores this beginning, and `reason.rs` rewords it for the reader. @param {string} name @param {string} names */
+  noMethod: (name, names) => `there is no method ${stringify(name)}; choose one of ${names}`,
   /** @param {string} name */
   noMutation: (name) =>
     `there is no mutation ${stringify(name)}: keep it until its timers and effects are over`,

@@ -335,7 +335,7 @@ function partsOf(source, { mutations, internalMutations }, host) {
     : []
   for (const name of revealing) {
     if (!hasOwn(methods, name) && !hasOwn(internal, name))
-      host.warn(`"revealing" names "${name}", which is not a method`)
+      host.warn(`"revealing" names "${name}", which cannot be called`)
   }
   return {
     views,

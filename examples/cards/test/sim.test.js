@@ -21,7 +21,7 @@ test('the simulation finds no leak in the game', () => {
   assert.equal(status, 0, output)
   assert.match(output, /leak check compared [1-9]/)
   // One seed is too short for every method to succeed.
-  assert.doesNotMatch(output, /WARNING: (?!these methods accepted no call)/)
+  assert.doesNotMatch(output, /WARNING: (?!these functions accepted no call)/)
 })
 
 test('the simulation finds a view that shows all hands', (t) => {

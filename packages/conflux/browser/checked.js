@@ -38,7 +38,7 @@ function described({ path: [position, ...keys], message }, count) {
 export function checked(schemas, run) {
   if (!Array.isArray(schemas))
     throw new TypeError(
-      'checked takes an array with a schema for each argument, as in checked([v.string()], method)',
+      'checked takes an array with a schema for each argument, as in checked([v.string()], fn)',
     )
   const wrong = schemas.findIndex((schema) => typeof schema?.['~standard']?.validate !== 'function')
   if (wrong !== -1)

@@ -581,7 +581,7 @@ function actionIn(room, action) {
 /** @param {string} name @param {any[]} args @param {number | CallOptions | null} given @returns {CallOptions} */
 function checkedCall(name, args, given) {
   if (typeof name !== 'string')
-    throw new ConfluxError("perform takes the name of a method, as in perform('append', ['foo'])", 'invalid')
+    throw new ConfluxError("perform takes the name to call, as in perform('append', ['foo'])", 'invalid')
   if (!Array.isArray(args)) throw new TypeError('conflux: the arguments of a perform are an array')
   const unfit = complaint(args, 'args')
   if (unfit !== null) throw new ConfluxError(`${name} cannot be called with ${unfit}`, 'invalid')

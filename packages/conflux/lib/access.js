@@ -224,7 +224,7 @@ class AccessTable {
 
 /** @param {unknown} open @param {Names[]} kinds */
 function checkOpen(open, kinds) {
-  if (!Array.isArray(open)) return wrong('open', 'must be a list of the names of methods and views')
+  if (!Array.isArray(open)) return wrong('open', 'must be a list of the names of calls and views')
   const known = new Set(
     kinds.flatMap(({ kind, methods, views }) =>
       [...methods, ...views].flatMap((name) => (kind === null ? [name] : [name, `${kind}.${name}`])),
@@ -232,7 +232,7 @@ function checkOpen(open, kinds) {
   )
   const unknown = open.find((name) => !known.has(name))
   if (unknown !== undefined)
-    wrong('open', `has ${JSON.stringify(unknown)}, which is not the name of a method or a view`)
+    wrong('open', `has ${JSON.stringify(unknown)}, which is not the name of a call or a view`)
 }
 
 module.exports = { AccessTable }

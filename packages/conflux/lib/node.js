@@ -30,6 +30,9 @@ const TIMEOUT_MS = 10_000
 
 const TIMEOUT_MS_MAX = 2 ** 32 - 1
 
+/** @param {unknown} name */
+const noCall = (name) => `there is no call named ${JSON.stringify(name)}`
+
 class ConfluxNode {
   /** @readonly */
   id
@@ -262,10 +265,9 @@ class ConfluxNode {
     const { timeout, requestId } = options
     const user = userOfCall(options)
     if (typeof name !== 'string')
-      throw failure('invalid', "perform takes the name of a method, as in perform('append', ['foo'])")
+      throw failure('invalid', "perform takes the name to call, as in perform('append', ['foo'])")
     const { own } = this.#replica.editions
-    if (!own.has(name))
-      throw failure('unknown_method', `${name} is not a registered method`, { methods: own.names })
+    if (!own.has(name)) throw failure('unknown_method', noCall(name), { methods: own.names })
     const call = JSON.stringify([name, ...checkedArguments('perform', name, args)])
     const isDefault = timeout === undefined || timeout === null || typeof timeout === 'function'
     if (!isDefault && !(typeof timeout === 'number' && timeout > 0 && timeout <= TIMEOUT_MS_MAX)) {
@@ -283,7 +285,7 @@ class ConfluxNode {
     room ??= checkedRoom(own, options.room)
     const kind = this.#replica.editions.all[0].in(room).container
     if (!kind.has(name))
-      throw failure('unknown_method', `${name} is not a method of the room ${JSON.stringify(room)}`, {
+      throw failure('unknown_method', `${noCall(name)} in the room ${JSON.stringify(room)}`, {
         methods: kind.names,
       })
     const more =
@@ -456,8 +458,8 @@ class ConfluxNode {
   async dryRun(name, args, options = {}) {
     checkOptions('dryRun', options, ['caller', 'claims', 'room'])
     const { own } = this.#replica.editions
-    if (!own.has(text('dryRun', 'the name of a method', name)))
-      throw failure('unknown_method', `${name} is not a registered method`, { methods: own.names })
+    if (!own.has(text('dryRun', 'the name to call', name)))
+      throw failure('unknown_method', noCall(name), { methods: own.names })
     const at = { room: checkedRoom(own, options.room) }
     return this.#inspect({
       dryRun: {
@@ -733,10 +735,12 @@ class ConfluxNode {
   #explained(code, message) {
     if (code === 'rejected') return message
     if (code !== 'failed') return named(message) + this.#becauseStopped()
+    // The log stores only the text of a leader's failure, and that leader may run the last release.
     const [, name] = /^(.+) is not a registered method$/.exec(message) ?? []
-    return name !== undefined && this.#replica.editions.own.has(name)
+    if (name === undefined) return withoutFlags(message)
+    return this.#replica.editions.own.has(name)
       ? `${name} is not available until all voters run the new code`
-      : withoutFlags(message)
+      : noCall(name)
   }
 
   /**

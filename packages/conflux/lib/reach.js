@@ -60,7 +60,7 @@ class Reach {
       return `a call or a view may reach ${ROOMS_MAX} rooms, and ${JSON.stringify(room)} would be one more`
     }
     if (isCalled && (room === this.#own || this.queue.some((queued) => queued.room === room))) {
-      return `a call runs at most one method in each room, and ${JSON.stringify(room)} has one already`
+      return `a call runs at most one function in each room, and ${JSON.stringify(room)} has one already`
     }
     return roomMismatch(this.#edition.container, room)
   }

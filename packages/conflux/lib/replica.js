@@ -493,7 +493,7 @@ class Replica {
     }
     const length = parts.reduce((sum, [, { json }]) => sum + json.length, 0)
     if (length <= LENGTH_MAX) return { decision: own, parts }
-    return { decision: failed(`the methods of ${call.name} ${MESSAGES.longActions(length, LENGTH_MAX)}`) }
+    return { decision: failed(`the parts of ${call.name} ${MESSAGES.longActions(length, LENGTH_MAX)}`) }
   }
 
   /** Returns the mark of the timer or the effect that a call is for, if it has one. @param {Turn} turn @param {Call} call */

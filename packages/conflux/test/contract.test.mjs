@@ -274,7 +274,7 @@ test('the command says why it writes no contract', (t) => {
   for (const [file, reason] of [
     ['missing.ts', /there is no such file/],
     ['broken.ts', /broken\.ts has a syntax error/],
-    ['empty.ts', /no mutation, method or view/],
+    ['empty.ts', /no call or view/],
   ]) {
     const { status, output } = conflux('contract', file)
     assert.equal(status, 2)

@@ -144,7 +144,7 @@ test('an unsuccessful perform reports the reason', async () => {
   await assert.rejects(node.perform('refuses'), { code: 'rejected', message: 'no', data: { left: 3 } })
   await assert.rejects(node.perform('nix'), {
     code: 'unknown_method',
-    message: 'nix is not a registered method',
+    message: 'there is no call named "nix"',
     methods: ['date', 'promise', 'nan', 'cycle', 'bug', 'refuses', 'nothing', 'breaks', 'forgets'],
   })
   await assert.rejects(node.perform('nothing', [() => 1]), {

@@ -526,7 +526,7 @@ test('wrong options name the mistake', async () => {
   assert.throws(() => offline({ user, contract, views: ['notes'] }), /notes needs the option version/)
   assert.throws(() => offline({ user, contract, version: '1', views: ['nots'] }), /has no view nots/)
   assert.throws(() => offline({ user, contract: {} }), /that this release of `conflux contract` writes/)
-  assert.throws(() => offline({ user, methods: ['add'] }), /an object for each method/)
+  assert.throws(() => offline({ user, methods: ['add'] }), /an object for each call/)
   assert.throws(
     () => offline({ user, methods: { add: { predict: {} } } }),
     /functions of the call's arguments/,

@@ -24,7 +24,7 @@ fn history_outlives_a_restart_and_an_upgrade() {
     let cleared = json!({"type": "clear", "patch": [{"op": "remove", "path": "/todos/0"}]});
     assert_eq!((&dry[0]["index"], &dry[0]["action"]), (&json!(2), &cleared));
     node.ask(&["perform", "done", "7", "--dry-run"]).ended_with(3).prints(&["there is no todo 7"]);
-    node.ask(&["perform", "undo", "--dry-run"]).ended_with(2).says(&["there is no method \"undo\""]);
+    node.ask(&["perform", "undo", "--dry-run"]).ended_with(2).says(&["there is no call named \"undo\""]);
 
     // A restart does not replay the calls before a snapshot, so the dry run must read them from the history on disk.
     assert_eq!(node.ask(&["snapshot"]).ended_with(0).answers()[0]["index"], 2);

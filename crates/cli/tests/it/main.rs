@@ -32,4 +32,5 @@ mod slow;
 mod time;
 mod tls;
 mod users;
+mod wording;
 mod wrong_timers;

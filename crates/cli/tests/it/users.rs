@@ -235,7 +235,7 @@ fn other_commands_never_drop_the_user() {
         "seats.js: methods: book\n",
         "seats.js: internal methods: clear\n",
         "seats.js: views: mine, owner\n",
-        "line 3: clear: this method is internal",
+        "line 3: clear: this call is internal",
         "2 actions, 0 with nothing to do, 1 rejections, 0 failed, 1 bad lines; no difference",
     ]);
     conflux(&["sim", &app, "--calls", &lines], "").ended_with(2).says(&["lines.txt:1: calls cannot name a user"]);
@@ -308,7 +308,7 @@ fn dev_logs_and_lists_each_invalid_call_of_a_page() {
     let at = dev.log.value_after("serves http://");
     let mut page = Page::open(&dev.log.value_after("serves users at http://"), "old");
     let calls = [
-        ("typing", json!("r"), "there is no method \"typing\""),
+        ("typing", json!("r"), "there is no call named \"typing\""),
         ("book", Value::Null, "room"),
         ("clear", json!("r"), "is internal"),
     ];

@@ -16,7 +16,7 @@ use crate::ui::text::shortened;
 
 pub(crate) const LINE_BYTES_MAX: usize = 16 << 20;
 
-pub(crate) const AS_USAGE: &str = "as USER METHOD [JSON]...";
+pub(crate) const AS_USAGE: &str = "as USER CALL [JSON]...";
 
 /// The next step after a call or view without a room.
 pub(crate) const ROOM_HINT: &str = "enter `:room NAME` first";
@@ -50,7 +50,7 @@ const COMMA_HINT: &str = "; arguments are separated by spaces, and decimals have
 pub(crate) enum LineError {
     #[error("no node follows \"@\"; write a node's name right after it, as in: @b {rest}")]
     NoNode { rest: String },
-    #[error("nothing follows \"@{node}\"; write a method after it, as in: @{node} append \"foo\"")]
+    #[error("nothing follows \"@{node}\"; write a call after it, as in: @{node} append \"foo\"")]
     NothingAt { node: String },
     #[error("{}: argument {nth} is not JSON at column {column}: {reason}{}", shortened(method, 40), hint.as_deref().unwrap_or_default())]
     Argument { method: String, nth: usize, column: usize, reason: String, hint: Option<String> },
@@ -60,7 +60,7 @@ pub(crate) enum LineError {
     Touching { method: String, nth: usize, column: usize },
     #[error("{}: a semicolon follows argument {nth} at column {column}; leave it out", shortened(method, 40))]
     Semicolon { method: String, nth: usize, column: usize },
-    #[error("arguments follow the method without parentheses or commas, as in: {} \"foo\" 1", shortened(method, 40))]
+    #[error("arguments follow the name without parentheses or commas, as in: {} \"foo\" 1", shortened(method, 40))]
     Parentheses { method: String },
     #[error(transparent)]
     Command(#[from] CommandError),
@@ -143,9 +143,9 @@ impl Line {
                 return Err(LineError::NothingAt { node: shortened(node, 40) });
             }
             (_, None) => match MethodCall::parse(text, body) {
-                // A method may be named `as`. Its arguments are all JSON, and the METHOD after a USER is not.
+                // A method may be named `as`. Its arguments are all JSON, and the CALL after a USER is not.
                 Err(_) if first == "as" => {
-                    let (caller, call) = split_user_call(rest, "method", AS_USAGE)?;
+                    let (caller, call) = split_user_call(rest, "call", AS_USAGE)?;
                     (Some(caller), Body::Request(MethodCall::parse(text, call)?))
                 }
                 request => (None, Body::Request(request?)),
@@ -181,7 +181,7 @@ fn split_user_call<'a>(text: &'a str, what: &str, usage: &'static str) -> Result
 pub(crate) fn invalid_call(error: &CallError) -> String {
     match error {
         CallError::UnknownMethod { name, .. } if name == "as" => {
-            format!("a user and a method must follow `as`; usage: {AS_USAGE}")
+            format!("a user and a call must follow `as`; usage: {AS_USAGE}")
         }
         CallError::Arguments { message, .. } if message == NEEDS_ROOM => format!("{error}: {ROOM_HINT}"),
         error => error.to_string(),
@@ -478,14 +478,14 @@ mod tests {
     #[test]
     fn errors_in_lines_with_users_name_the_problem() {
         for (line, beginning) in [
-            ("as u1", "a method must follow the user \"u1\"; usage: as USER METHOD"),
+            ("as u1", "a call must follow the user \"u1\"; usage: as USER CALL"),
             ("as {} book", "the user is missing"),
             ("as \"\" book", "a caller's id must have 1 to 512 bytes"),
             ("as 'u1' book", "the user \"'u1'\" is not a word"),
             ("as \"u1 book", "the user is not a JSON string"),
             ("as u1 {role: 1} book", "the claims are not a JSON object: key must be a string; usage"),
             ("as u1 @b book", "the node must come first"),
-            ("as u1 :state", "expected the name of a method, got :state"),
+            ("as u1 :state", "expected the name of a call, got :state"),
             ("as u1 book x", "book: argument 1 is not JSON at column 12"),
             (":view", "the user is missing; usage: :view USER NAME"),
             (":view mine", "a view must follow the user \"mine\""),
@@ -562,7 +562,7 @@ mod tests {
             assert!(message.starts_with(beginning) && message.ends_with(end), "{line}: {message}");
         }
         for call in ["append(\"foo\")", "append(\"foo\", 1);", "append()"] {
-            let message = "arguments follow the method without parentheses or commas, as in: append \"foo\" 1";
+            let message = "arguments follow the name without parentheses or commas, as in: append \"foo\" 1";
             assert_eq!(error(call), message);
         }
         for open in ["append \"c", "append {\"a", "append [\"x", "append [1", "append {\"a\": 1"] {

@@ -1,4 +1,4 @@
-//! Parses the user in `as USER METHOD` and `:view USER NAME`.
+//! Parses the user in `as USER CALL` and `:view USER NAME`.
 
 use conflux::digits::too_long;
 use conflux_core::{Caller, CallerError};

@@ -39,9 +39,9 @@ pub(super) type PendingAnswer<C> = (oneshot::Sender<CallAnswer<C>>, CallAnswer<C
 /// Why a call's method cannot be sent to the leader.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum MethodEncodingError {
-    #[error("the method cannot be serialized: {0}")]
+    #[error("the call cannot be serialized: {0}")]
     Unserializable(#[from] PayloadError),
-    #[error("the method has {bytes} bytes, more than the {ACTION_BYTES_MAX} allowed")]
+    #[error("the call has {bytes} bytes, more than the {ACTION_BYTES_MAX} allowed")]
     TooLarge { bytes: usize },
 }
 

@@ -53,13 +53,13 @@ impl Watchdog {
         let news = self.notice.set_while(self.is_late(patience), || {
             format!(
                 "applying the batch after index {} has taken more than {patience:?}; later changes are not visible \
-                 on this node until the reducer returns",
+                 on this node until it ends",
                 index()
             )
         });
         match news {
             Some(Some(notice)) => tracing::warn!(node, "{notice}"),
-            Some(None) => tracing::info!(node, "the reducer returned"),
+            Some(None) => tracing::info!(node, "the slow batch was applied"),
             None => {}
         }
     }

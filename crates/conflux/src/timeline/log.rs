@@ -58,7 +58,7 @@ impl CallResult {
     }
 
     pub(super) fn failed(failure: &Failure) -> CallResult {
-        CallResult::new(CallOutcome::Failed, Some(failure.to_string()))
+        CallResult::new(CallOutcome::Failed, Some(conflux_core::reason::shown(failure).to_string()))
     }
 
     pub(super) fn rejected(rejection: &(impl Payload + fmt::Display)) -> CallResult {

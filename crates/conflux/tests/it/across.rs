@@ -221,7 +221,7 @@ async fn sleeping_rooms_are_loaded_only_for_an_action() {
     for own in ["a", "x", "new"] {
         assert!(perform(node, anna, own, share("tea", &["none", "b"])).await.unwrap_err().contains("it has that word"));
     }
-    assert!(perform(node, anna, "x", share("milk", &["b", "b"])).await.unwrap_err().contains("at most one method"));
+    assert!(perform(node, anna, "x", share("milk", &["b", "b"])).await.unwrap_err().contains("at most one function"));
     assert_eq!(node.state().index(), index);
 
     perform(node, anna, "x", share("milk", &["a", "b", "?"])).await.unwrap();

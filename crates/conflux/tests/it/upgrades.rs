@@ -144,7 +144,7 @@ async fn a_node_of_another_application_is_refused() {
     let nodes = opened(&channel, &["a", "b", "c"], 1).await;
     serving(&nodes).await;
     let other = opened(&channel, &["d"], OTHER_APPLICATION).await.remove(0);
-    let is_reported = |notice: &str| notice.contains("they have no method in common");
+    let is_reported = |notice: &str| notice.contains("they have no call in common");
     other.watch_status().find(|status| status.notice.as_deref().is_some_and(is_reported).then_some(())).await;
     assert_eq!((other.status().role, nodes[0].status().learners.len()), (Role::Waiting, 0));
     let like = opened(&channel, &["e"], 2).await.remove(0);

@@ -86,7 +86,7 @@ pub(crate) enum ReachError {
     #[error("a call or a view may reach {ROOMS_MAX} rooms, and {room:?} would be one more")]
     TooManyRooms { room: RoomName },
     /// The call already has a method in the room.
-    #[error("a call runs at most one method in each room, and {room:?} has one already")]
+    #[error("a call runs at most one function in each room, and {room:?} has one already")]
     SecondMethod { room: RoomName },
     /// The room's state does not have the requested type.
     #[error("the state is not a `{expected}`")]

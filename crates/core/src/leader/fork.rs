@@ -9,6 +9,7 @@ use crate::api::addressing::{kinds, method_in};
 use crate::api::calls::Submission;
 use crate::api::container::{BatchContext, Container, Decided, Decision};
 use crate::api::hints;
+use crate::api::reason;
 use crate::api::room_access::changed_rooms;
 use crate::api::room_kind;
 use crate::api::users::Users;
@@ -631,7 +632,7 @@ impl<C: Container> Fork<C> {
                 let container = &*self.store.container;
                 let room = container.rooms().and_then(|rooms| rooms.room_of_method(method));
                 let rebuild = || method.to_call().map(|(name, arguments)| method_in(container, room, &name, arguments));
-                match panics::caught("writing it", rebuild) {
+                let failure = match panics::caught("writing it", rebuild) {
                     Ok(Ok(Err(error @ CallError::UnknownMethod { .. }))) => {
                         Failure { message: error.to_string(), at: None }
                     }
@@ -641,7 +642,8 @@ impl<C: Container> Fork<C> {
                         Failure { message, at: None }
                     }
                     _ => refused,
-                }
+                };
+                reason::stored(failure)
             })?;
         }
         if let Some(Refusal::Failed(failure)) = refusal { Err(failure.clone()) } else { Ok(()) }

@@ -25,7 +25,7 @@ const NAME_COMPARED_CHARS: usize = 256;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     /// There is no such method.
-    #[error("there is no method {name:?}; {}", hint(near, methods))]
+    #[error("there is no call named {name:?}; {}", hint(near, methods))]
     UnknownMethod {
         /// The requested name, truncated.
         name: String,
@@ -65,7 +65,7 @@ impl CallError {
 fn hint(near: &[String], methods: &[String]) -> String {
     match (near, methods) {
         (_, []) => "the container has none".into(),
-        ([], methods) => format!("the methods are {}", methods.join(", ")),
+        ([], methods) => format!("choose one of {}", methods.join(", ")),
         (near, _) => format!("did you mean {}?", near.join(" or ")),
     }
 }
@@ -264,8 +264,8 @@ mod tests {
     #[test]
     fn errors_name_the_invalid_part() {
         let text = |name, arguments| call(name, arguments).unwrap_err().to_string();
-        assert_eq!(text("apend", json!([])), "there is no method \"apend\"; did you mean append?");
-        assert_eq!(text("x", json!([])), "there is no method \"x\"; the methods are clear, append, swap, move");
+        assert_eq!(text("apend", json!([])), "there is no call named \"apend\"; did you mean append?");
+        assert_eq!(text("x", json!([])), "there is no call named \"x\"; choose one of clear, append, swap, move");
         assert_eq!(text("append", json!([])), "append: takes 1 argument, but got 0");
         assert_eq!(text("append", json!([1])), "append: invalid type: integer `1`, expected a string");
         assert_eq!(text("clear", json!([1])), "clear: takes 0 arguments, but got 1");

@@ -137,7 +137,7 @@ pub enum Halt {
     },
     /// The state's digest differs from the expected one.
     #[error(
-        "at index {index} the state here has digest {is}, but it should be {came}: a reducer is not deterministic, or \
+        "at index {index} the state here has digest {is}, but it should be {came}: the container is not deterministic, or \
          memory is damaged"
     )]
     Diverged {
@@ -151,7 +151,7 @@ pub enum Halt {
     /// The voters' states differ, and none has a majority.
     #[error(
         "at index {index} the state here has digest {is}, the other voters' digests differ, and no digest has a \
-         majority: a reducer is not deterministic, or there is a HashSet in the state. Start a new cluster from the \
+         majority: the container is not deterministic, or there is a HashSet in the state. Start a new cluster from the \
          correct state with `conflux recover`"
     )]
     Divided {

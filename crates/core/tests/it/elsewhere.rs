@@ -127,7 +127,7 @@ fn custom_payloads_get_working_default_methods() {
     assert!(Handle::read(&mut &output[1..]).is_err(), "it is cut");
     Handle(7).write(&mut &mut [0; 7][..]).expect_err("there is no room for it");
     let error = Handle::from_call("add", vec![]).expect_err("it is no enum").to_string();
-    assert_eq!(error, "there is no method \"add\"; the container has none");
+    assert_eq!(error, "there is no call named \"add\"; the container has none");
     Handle::sample(&mut Random::new(1)).expect_err("it does not say how");
 }
 

@@ -95,7 +95,7 @@ fn render_node(out: &mut Exposition, metrics: &Metrics) {
     out.counter("conflux_node_parted_total", help, metrics.parted);
     let help = "The format level of the history; 0 before its first batch.";
     out.gauge("conflux_node_format_level", help, metrics.format_level.unwrap_or(0));
-    let help = "Whether the node leads and no timer fires, because wake or its call fails.";
+    let help = "Whether the node leads and no timer fires, because finding or running the next one fails.";
     out.gauge("conflux_node_wake_failing", help, u8::from(metrics.is_wake_failing));
     let help = "Whether the node leads and cannot record presence or remove an ended room.";
     out.gauge("conflux_node_presence_failing", help, u8::from(metrics.is_presence_failing));
@@ -208,7 +208,7 @@ fn render_load(out: &mut Exposition, metrics: &Metrics) {
     let help = "Batches of this node's sequencer that are in flight in the log.";
     out.gauge("conflux_batches_in_flight", help, metrics.batches_in_flight);
     out.histogram("conflux_batch_calls", "Calls in each batch that was proposed here.", &metrics.batch_calls, 1.0);
-    let help = "How long the methods and reducers of each batch took.";
+    let help = "How long the container's code took for each batch.";
     out.histogram("conflux_batch_decide_seconds", help, &metrics.batch_decide_us, MICROS);
     let help = "How long each batch took from being decided until it was committed and applied here.";
     out.histogram("conflux_batch_commit_seconds", help, &metrics.batch_commit_us, MICROS);

@@ -142,7 +142,7 @@ impl Payload for Method {
             return Ok(Method::removal(room));
         }
         // Keep the arguments as text: parsing and printing numbers could change their last digit.
-        let not_a_call = || PayloadError::new("a call is a JSON array whose first item is the name of a method");
+        let not_a_call = || PayloadError::new("a call is a JSON array whose first item is its name");
         let inside = json::text(bytes)?.trim().strip_prefix('[').ok_or_else(not_a_call)?;
         let mut items = serde_json::Deserializer::from_str(inside).into_iter::<String>();
         let name = items.next().and_then(Result::ok).ok_or_else(not_a_call)?;

@@ -29,7 +29,7 @@ const ABSENT: &[(&str, &str)] = &[
     ("fetch", FETCH),
     ("localStorage", "what is to be kept goes into the state"),
     ("module", COMMONJS),
-    ("process", "it belongs to Node.js and would differ between nodes; pass what is needed as arguments of the method"),
+    ("process", "it belongs to Node.js and would differ between nodes; pass what is needed as arguments of the call"),
     ("queueMicrotask", ASYNC),
     ("requestAnimationFrame", ASYNC),
     ("require", COMMONJS),
@@ -41,15 +41,15 @@ const ABSENT: &[(&str, &str)] = &[
 ];
 
 const ASYNC: &str = "a container's functions are synchronous, nothing runs after they return; to act later, call \
-                     `schedule` in a mutation, or export `wake`";
+                     `schedule` in a mutation";
 const FETCH: &str = "a container cannot ask the outside world: fetch first, then perform with the result, or \
                      request an effect";
 pub(crate) const BUNDLED: &str = "the npm package adds it to a script that uses it: run `npx conflux`";
 const COLLECTED: &str = "when it lets go of a value differs between nodes; hold the value itself";
 const COMMONJS: &str = "this file is an ES module: use import and export";
-const FILES: &str = "a container cannot read files; pass what is needed as arguments of the method";
+const FILES: &str = "a container cannot read files; pass what is needed as arguments of the call";
 
-const FROZEN: &str = "only a mutation or reduce can change the state. Actions, initialState, globals and `this` are \
+const FROZEN: &str = "this code cannot change the state, or the value is not part of it. Actions, initialState, globals and `this` are \
                       frozen: store a structuredClone of a value that is to change";
 
 /// Returns the names of the browser and Node.js globals that scripts must not see, to delete from the global object.
@@ -94,9 +94,7 @@ mod tests {
     fn known_messages_are_explained() {
         assert!(explain("append: ReferenceError: setTimeout is not defined").contains("synchronous"));
         assert!(explain("append: ReferenceError: 'fetch' is not defined").contains("fetch first"));
-        assert!(
-            explain("reduce: TypeError: 'x' is read-only").contains("only a mutation or reduce can change the state")
-        );
+        assert!(explain("reduce: TypeError: 'x' is read-only").contains("this code cannot change the state"));
         assert_eq!(explain("x is not defined"), "x is not defined");
         assert!(absent().is_sorted());
     }

@@ -68,10 +68,7 @@ impl Advice {
         seen.walked_at = None;
         let Some(at) = seen.copy_changed_at.take().filter(|_| did_nothing) else { return };
         if seen.reported.insert(at.clone()) {
-            seen.warn(format!(
-                "a copy was changed, {at}, so the state is as it was: change the state in place. Only reduce may \
-                 return a copy instead"
-            ));
+            seen.warn(format!("a copy was changed, {at}, so the state is as it was: change the state in place"));
         }
     }
 

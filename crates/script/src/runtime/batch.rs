@@ -246,7 +246,7 @@ impl<'js, 'a> BatchRunner<'js, 'a> {
         }
         let length = || parts.iter().map(|part| part.json().encode_utf16().count()).sum::<usize>();
         if written > length_max && length() > length_max {
-            let subject = format!("the methods of {}", call.method.name());
+            let subject = format!("the parts of {}", call.method.name());
             return Ok((Decision::Failed(self.failure(&subject, "longActions", (length(), length_max))?), 0));
         }
         Ok((Decision::Action(Action::of_parts(room, parts)), written))

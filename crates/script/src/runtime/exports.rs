@@ -111,6 +111,7 @@ impl ScriptKind {
         let who = match turn {
             Turn::Method => method.to_owned(),
             Turn::Reducer => format!("reduce, for the action of {method},"),
+            Turn::Invariant | Turn::Unknown if self.has_mutation(method) => method.to_owned(),
             Turn::Invariant | Turn::Unknown => format!("{method}, or reduce for its action,"),
         };
         let place = if turn == Turn::Reducer { &self.reducer_place } else { self.place_of(method) };

@@ -66,7 +66,7 @@ pub(crate) enum ResolveError {
     /// The module is a part of the npm package that needs Node.js.
     #[error(
         "{base} imports the package conflux: it opens nodes itself, so run it with node. To run its \
-         container here, put initialState, methods and reduce into a file of their own, and export them"
+         container here, put its initialState and its functions into a file of their own, and export them"
     )]
     NeedsNode { base: String },
     /// The specifier names a package or an absolute path.

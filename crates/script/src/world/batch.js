@@ -122,7 +122,7 @@ function invent() {
     }
     if (!apply(ArrayPrototype_includes, names, [call[0]])) {
       return failed(
-        'sample returned a call of ' + show(call[0]) + ', and there is no such method; the methods are ' + join(names, ', '),
+        'sample returned a call of ' + show(call[0]) + ', which does not exist; choose one of ' + join(names, ', '),
       );
     }
     const text = host.text(call, 'the call');

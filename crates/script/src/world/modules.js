@@ -4,7 +4,9 @@ const modules = own(new Map(), Map.prototype, 'get', 'set');
 
 function requireFrom(base) {
   return function require(specifier) {
-    if (host.turn() !== LOADING) throw new TypeError('require(' + show(specifier) + ') in a method or reducer: require at the top of the file');
+    // A reducer may have stored this text in the state, so its wording stays.
+    const where = host.turn() === REDUCER ? 'a method or reducer' : 'a function';
+    if (host.turn() !== LOADING) throw new TypeError('require(' + show(specifier) + ') in ' + where + ': require at the top of the file');
     if (typeof specifier !== 'string') throw new TypeError('require takes a string, but got ' + show(specifier));
     return run(host.resolve(base, specifier));
   };

@@ -19,7 +19,7 @@ function clockError(what, instead) {
   const where = isReducer ? 'a reducer' : 'code that runs at load';
   const advice = isReducer
     ? 'the third argument of reduce has ' + instead + ', the same on every node; or let the method put it into the action'
-    : 'a method\'s context has ' + instead;
+    : 'a call\'s context has ' + instead;
   return new TypeError(what + ' in ' + where + ' would differ between nodes: ' + advice);
 }
 

@@ -395,11 +395,7 @@ fn large_copies_for_small_changes_are_reported() {
             "reduce copied state.accounts (2000 entries) to change nothing, t.js:14; write: state.accounts[key] = value; reduce copied \
              state.words (1000 entries) to change 1, t.js:14; write: state.words[index] = item",
         ),
-        (
-            "lost",
-            "a copy was changed, t.js:11, so the state is as it was: change the state in place. Only reduce may return a copy \
-             instead",
-        ),
+        ("lost", "a copy was changed, t.js:11, so the state is as it was: change the state in place"),
         ("looked", ""),
     ] {
         let options = Options { check: true, ..crate::common::patient() };

@@ -95,7 +95,7 @@ fn decide_and_reduce_work_outside_a_batch() {
     let long = words.method("append", vec![json!("x".repeat(81))]).unwrap();
     assert_eq!(words.decide(&state, long, &context).unwrap_err().message, "too long");
     let error = words.method("apend", vec![]).unwrap_err().to_string();
-    assert_eq!(error, "there is no method \"apend\"; did you mean append?");
+    assert_eq!(error, "there is no call named \"apend\"; did you mean append?");
 }
 
 #[test]

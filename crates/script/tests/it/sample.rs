@@ -98,7 +98,7 @@ fn errors_in_a_sample_export_are_reported() {
         ("return [7]", "sample returned an array that begins with 7; it returns [name"),
         (
             "return ['ad']",
-            "sample returned a call of \"ad\", and there is no such method; the methods are add, take at app.js:4",
+            "sample returned a call of \"ad\", which does not exist; choose one of add, take at app.js:4",
         ),
         ("return ['add', { a: [() => 1] }]", "sample returned a function at call[1].a[0] at app.js:4"),
         ("return ['add', undefined]", "sample returned undefined (use null) at call[1]"),

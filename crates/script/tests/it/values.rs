@@ -289,7 +289,7 @@ fn the_context_passed_to_methods_is_frozen() {
             failed.message.starts_with("go: TypeError: ") && failed.message.contains("`this` are frozen"),
             "{failed}"
         );
-        assert!(failed.message.contains("only a mutation or reduce can change the state"), "{failed}");
+        assert!(failed.message.contains("this code cannot change the state"), "{failed}");
     }
     for method in ["(c) => { c.x = 1 }", "({ random }) => { random.x = 1 }", "({ reject }) => { reject.x = 1 }"] {
         assert!(failure(go(&script(method, "s => s"))).message.contains("are frozen"), "{method}");

@@ -93,7 +93,7 @@ impl fmt::Display for Promise {
             Promise::Upgrades => "the rules of upgrades",
             Promise::Timers => "the rule that timers are late by at most the time without a leader",
             Promise::NoLeaks => "the rule that users learn no secrets",
-            Promise::Callers => "the rule that a method runs for its caller, and never an internal one for a user",
+            Promise::Callers => "the rule that a call runs for its caller, and never an internal one for a user",
             Promise::PageOrder => "the rule that a page's calls take effect once and in order",
             Promise::Views => "the rule that a page's views show one committed state, and never an older one",
             Promise::ViewsBeforeAnswers => "the rule that a page's views include its answered calls",

@@ -13,5 +13,5 @@ pub(crate) fn ran_for(words: &str, called_by: Option<&Caller>, ran_for: Option<&
 
 /// Checks that users may make the call `words`, which ran for a user.
 pub(crate) fn is_public(words: &str, is_allowed: bool) -> Checked {
-    hold!(Callers, is_allowed, "the leader ran `{words}`, although the method is internal")
+    hold!(Callers, is_allowed, "the leader ran `{words}`, although the call is internal")
 }

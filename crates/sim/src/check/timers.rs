@@ -17,7 +17,7 @@ pub(crate) fn kept_pace(served: Duration, counted: Duration) -> Checked {
 /// Checks that a timer requested by `Container::wake` is not too far overdue. Applies to an idle leader that reports no
 /// problem with its timers.
 pub(crate) fn is_on_time(late: Duration) -> Checked {
-    hold!(Timers, late <= SLACK * 2, "a call that `wake` asks for has been due for {late:?}")
+    hold!(Timers, late <= SLACK * 2, "a timer has been due for {late:?}")
 }
 
 #[cfg(test)]

@@ -30,7 +30,7 @@ impl Leak<'_> {
         let (subject, fix) = match self.probe {
             Probe::View { name, .. } => (format!("the view {name:?}"), "Change the view"),
             Probe::Signal { name, .. } => (format!("the signal {name:?}"), "Change the signal or the audience"),
-            Probe::Call { .. } => ("the outcome of a call".to_owned(), "Change the method, or list it as `revealing`"),
+            Probe::Call { .. } => ("the outcome of a call".to_owned(), "Change its code, or list it as `revealing`"),
         };
         let mut text = format!("{subject} depends on something that {id} must not know");
         let container = self.history.container;

@@ -118,7 +118,7 @@ impl LeakCoverage {
         let refused = Vec::from_iter(self.refused_methods()).join(", ");
         if !refused.is_empty() {
             lines.push(format!(
-                "WARNING: these methods accepted no call in the leak check, so the secrets that they create were not tested: \
+                "WARNING: these functions accepted no call in the leak check, so the secrets that they create were not tested: \
                  {refused}. Raise --seconds or --seeds, or generate calls that they accept"
             ));
         }

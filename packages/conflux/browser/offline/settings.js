@@ -38,9 +38,9 @@ export class Settings {
     this.#contract = contract
     for (const name of views) this.#checkStoredView(name, version)
     if (!isObject(methods) || Array.isArray(methods))
-      throw invalid('the option methods must have an object for each method, as in { add: {} }')
+      throw invalid('the option `methods` must have an object for each call, as in { add: {} }')
     for (const [name, its] of Object.entries(methods)) {
-      checkOptions(`the method ${name} in offline`, its, ['predict', 'predictIn'])
+      checkOptions(`${name} in offline`, its, ['predict', 'predictIn'])
       if (Object.values(its).some((run) => run !== undefined && typeof run !== 'function'))
         throw invalid(`predict and predictIn of ${name} must be functions of the call's arguments`)
     }
@@ -119,7 +119,9 @@ export class Settings {
     if (room === undefined && [...this.#methods.keys()].some((name) => name.endsWith(`/${method}`)))
       throw invalid(`${method} needs a room: write client.room(name).enqueue`)
     const listed = [...this.#methods.keys()].join(', ') || 'none'
-    throw invalid(`${method} may not wait: add it to the methods of offline (${listed}), or use perform`)
+    throw invalid(
+      `${method} may not wait: add it to the option \`methods\` of offline (${listed}), or use perform`,
+    )
   }
 
   /** @param {string | undefined} room @param {string} method @param {any[]} args */

@@ -91,7 +91,7 @@ export function reduce(state, { type }) { type === 'PUSH' ? state.items.push(1) 
     run(&[&call[..], &["remove", "--json"]].concat()).refused_with(&[
         "--fill",
         "it is empty",
-        "must eventually return null",
+        "must eventually have nothing to do",
     ]);
     run(&["--fill", "fill 12"]).refused_with(&["--call"]);
 }

@@ -24,7 +24,7 @@ fn problems_are_reported_with_their_line() {
     check("hidden.js", &"add\n".repeat(100)).ended_with(1).prints(&["hidden.js", "total"]);
     check("words.js", "append foo\nappendd foo\ncrash\nappend \"a\"\n").ended_with(1).prints(&[
         "line 1: append: argument 1 is not JSON",
-        "line 2: there is no method \"appendd\"; did you mean append?",
+        "line 2: there is no call named \"appendd\"; did you mean append?",
         "line 3: crash: failed:",
     ]);
     let ran = check("invariant.js", "mend\nboom\nboom\nmend\n").ended_with(1);

@@ -51,7 +51,7 @@ fn a_wrong_command_line_performs_nothing() {
     let node = with(&[], &[]);
     let elsewhere = format!("http://{}/foo", node.at);
     for (arguments, parts) in [
-        (&["perform", "apend", "\"foo\""][..], &["there is no method \"apend\"", "did you mean append?"][..]),
+        (&["perform", "apend", "\"foo\""][..], &["there is no call named \"apend\"", "did you mean append?"][..]),
         (&["perform", "append", "foo"], &["argument 1, foo, is not JSON", "\"foo\" inside the shell's"]),
         (&["perform", "append", "\"a\"", "--timeout", "5y"], &["times are written with their unit"]),
         (&["perform", "append", "\"a\"", "--request-id", ""], &["request_id cannot be used: it is empty"]),

@@ -81,7 +81,7 @@ fn a_cluster_upgrades_to_another_script() {
     assert_eq!(node.ask(&["state"]).answers(), [state]);
     let done = node.ask(&["perform", "append", "\"last\""]).ended_with(0);
     assert_eq!(done.answers()[0]["action"]["type"], "APPENDED");
-    node.ask(&["perform", "clear"]).ended_with(2).says(&["there is no method \"clear\""]);
+    node.ask(&["perform", "clear"]).ended_with(2).says(&["there is no call named \"clear\""]);
     node.ask(&["upgrade", &after]).ended_with(0).prints(&["already runs it, since index 3"]);
     node.ask(&["upgrade", "--list"]).ended_with(0).prints(&["the beginning", "counts"]);
 
@@ -141,7 +141,7 @@ fn backups_and_incidents_include_their_script() {
     assert!(output.contains("conflux upgrade"), "{output}");
     node.ask(&["status"]).ended_with(1);
     node.ask(&["upgrade", "--force"]).ended_with(0);
-    node.ask(&["perform", "clear"]).ended_with(2).says(&["there is no method \"clear\""]);
+    node.ask(&["perform", "clear"]).ended_with(2).says(&["there is no call named \"clear\""]);
     drop(node);
 
     let named = place.path("named");

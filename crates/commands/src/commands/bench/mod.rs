@@ -49,7 +49,7 @@ fn parse<C: Container>(container: &C, flag: &str, line: &str) -> Result<C::Metho
             let method = method_in(container, room.as_ref(), &request.method, request.arguments);
             method.map_err(|error| Refusal::new(format!("{flag}: {error}")))
         }
-        _ => Err(Refusal::new(format!("{flag}: expected a method and its arguments, as in: append \"foo\""))),
+        _ => Err(Refusal::new(format!("{flag}: expected a name and its arguments, as in: append \"foo\""))),
     }
 }
 
@@ -121,14 +121,14 @@ async fn fill<C: Container>(node: &Node<C>, method: &C::Method) -> Result<(), Re
     for actions in 0_u64.. {
         let done = node.perform(method.clone()).await.map_err(|error| {
             Refusal::new(format!(
-                "--fill: after {actions} actions: {error}; the fill method must eventually return null"
+                "--fill: after {actions} actions: {error}; that call must eventually have nothing to do"
             ))
         })?;
         if done.action.is_none() {
             break;
         }
         if begun.elapsed() > report_after {
-            tell!("--fill: {actions} actions so far; continuing until the method returns null");
+            tell!("--fill: {actions} actions so far; continuing until the call has nothing to do");
             report_after *= 2;
         }
     }

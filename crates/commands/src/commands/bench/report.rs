@@ -85,7 +85,7 @@ impl Figures {
         let each = |times: &Histogram<u64>| format!("{} ns", times.value_at_quantile(0.5) / Baselines::TIMES);
         let encode = each(&limits.encode);
         let decode = each(&limits.decode);
-        say!("{:<36}  {encode:>10}  {decode:>10}", "method encode, decode")?;
+        say!("{:<36}  {encode:>10}  {decode:>10}", "call encode, decode")?;
         let Some(row) = self.rows.iter().find(|row| row.callers == 1) else { return Ok(()) };
         let [p50, ..] = quantiles(&row.latency);
         let floor = limits.floor();

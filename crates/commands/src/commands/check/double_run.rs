@@ -412,7 +412,7 @@ impl fmt::Display for CheckProblem {
             ),
             CheckProblemKind::Decision { first, again } => write!(
                 f,
-                "the method produced {first}, but {again} when run again: it depends on something other than its \
+                "the call produced {first}, but {again} when run again: it depends on something other than its \
                  state and arguments (a variable that it changes?)"
             ),
             CheckProblemKind::State { action, paths } => write!(
@@ -422,7 +422,7 @@ impl fmt::Display for CheckProblem {
                 paths.join(", ")
             ),
             CheckProblemKind::Changed { paths } => {
-                write!(f, "the method produced no action, but changed the state, at {}", paths.join(", "))
+                write!(f, "the call produced no action, but changed the state, at {}", paths.join(", "))
             }
             CheckProblemKind::Failed(failure) => {
                 write!(f, "the call succeeded the first time, but failed when run again: {failure}")

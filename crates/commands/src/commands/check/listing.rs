@@ -44,7 +44,7 @@ fn lines<C: Container>(container: &C, room: Option<&RoomName>, methods: Vec<Stri
     }
     let mut lines = vec![line(&nouns, &public), line(&format!("internal {nouns}"), &internal)];
     if !unknown.is_empty() {
-        lines.push(line("methods that may be public or internal (no arguments could be generated)", &unknown));
+        lines.push(line("calls that may be public or internal (no arguments could be generated)", &unknown));
     }
     lines.push(line("views", views));
     lines

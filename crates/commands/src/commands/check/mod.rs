@@ -59,7 +59,7 @@ fn check_files<F: Factory>(factory: &F, files: &[PathBuf]) -> Result<Exit, Refus
     }
     if files.is_empty() {
         tell!(
-            "no methods were called, so determinism was not checked: pass a file with one METHOD [JSON ARGUMENT]... \
+            "nothing was called, so determinism was not checked: pass a file with one CALL [JSON ARGUMENT]... \
              per line, or a test written by `replay --test`"
         );
     }
@@ -251,7 +251,7 @@ impl std::fmt::Display for CheckCounts {
             differences => write!(f, "{differences} differences")?,
         }
         if *failed_agendas > 0 {
-            f.write_str("; `wake`, `effects`, `present` or `ended` failed")?;
+            f.write_str("; the code for timers, effects, presence or the end of a room failed")?;
         }
         match broken {
             0 => Ok(()),

@@ -143,8 +143,8 @@ impl fmt::Display for MetaReport {
             MetaReport::Quit => f.write_str("the end"),
             MetaReport::Help => {
                 let performs = [
-                    ("METHOD [JSON]...", "performs a method, as in: append \"foo\""),
-                    ("@b METHOD ...", "performs it at node b; commands take @b as well"),
+                    ("CALL [JSON]...", "performs a call, as in: append \"foo\""),
+                    ("@b CALL ...", "performs it at node b; commands take @b as well"),
                     (AS_USAGE, "performs it as a user; claims may follow USER: as u1 {\"role\":\"admin\"} book 12"),
                 ];
                 let width = performs.iter().chain(&COMMANDS).map(|(usage, _)| usage.len()).max().unwrap_or(0);

@@ -53,7 +53,7 @@ pub(crate) struct DevOptions {
     /// The number of nodes, which are named a, b, c and so on
     #[arg(long, value_name = "N", default_value_t = 3, allow_negative_numbers = true, value_parser = nodes)]
     pub(crate) nodes: usize,
-    /// The seed for election timeouts, nodes' internal ids and the random values of methods. Nodes still use real
+    /// The seed for election timeouts, nodes' internal ids and the random values of calls. Nodes still use real
     /// threads and clocks, so with several nodes the leader, and which call gets which random value, may differ between
     /// runs
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = seed)]

@@ -118,7 +118,7 @@ impl Vocabulary {
             [node] => format!("node {node}"),
             nodes => format!("nodes {}", nodes.join(", ")),
         };
-        let method = self.methods.first().map_or("METHOD", String::as_str);
+        let method = self.methods.first().map_or("CALL", String::as_str);
         let at = self.nodes.last().map_or("a", String::as_str);
         let kinds = Vec::from_iter(self.kinds.iter().map(|kind| format!("`:room {}/NAME`", kind.name)));
         let noun = self.call_noun;

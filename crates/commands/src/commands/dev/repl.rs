@@ -324,8 +324,7 @@ fn no_rooms() -> Refusal {
 }
 
 fn users_of(node: &dyn JsonNode) -> Result<&dyn JsonUsers, Refusal> {
-    node.users()
-        .ok_or_else(|| Refusal::new(format!("node {} cannot run views or call methods as an end user", node.id())))
+    node.users().ok_or_else(|| Refusal::new(format!("node {} cannot run views or calls as an end user", node.id())))
 }
 
 fn view(

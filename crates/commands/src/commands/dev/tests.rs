@@ -57,7 +57,7 @@ async fn bad_lines_are_numbered_and_input_continues() {
     assert_eq!(answers[1], appended(1, "a"));
     for (line, error) in [
         (1, "append: argument 1 is not JSON at column 8: "),
-        (3, "there is no method \"appendd\"; did you mean append?"),
+        (3, "there is no call named \"appendd\"; did you mean append?"),
         (4, "there is no node \"z\"; the nodes are a, b, c"),
         (5, "there is no command \":stat\"; did you mean :state or :status?"),
         (6, "index 9 has not been reached; node a is at 1"),
@@ -156,7 +156,7 @@ async fn a_call_to_a_wiped_majority_reports_its_wait() {
 #[tokio::test(start_paused = true)]
 async fn an_unknown_method_is_reported_before_bad_arguments() {
     let (answers, _) = answers("apend foo\napend \"a\"\"b\"\nappend foo\n").await;
-    let unknown = "there is no method \"apend\"; did you mean append?";
+    let unknown = "there is no call named \"apend\"; did you mean append?";
     assert_eq!(answers[..2], [1, 2].map(|line| json!({"line": line, "error": unknown})));
     assert!(answers[2].to_string().contains("argument 1 is not JSON"), "{}", answers[2]);
 }

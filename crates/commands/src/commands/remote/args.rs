@@ -27,18 +27,18 @@ Exit status: 0 done, 1 failed, 2 usage or file error, 3 rejected, 4 outcome unkn
 /// Commands that ask running nodes over HTTP.
 #[derive(Debug, Subcommand)]
 pub(crate) enum RemoteCommand {
-    /// Call a method through the cluster, and wait until the result is committed
+    /// Perform a call through the cluster, and wait until the result is committed
     #[command(after_help = format!("\
 Examples:
   conflux perform append '\"foo\"'
   conflux perform append '\"foo\"' --at 127.0.0.1:8001 --at 127.0.0.1:8002
   conflux perform pay '{{\"order\": 17}}' 9.50 --request-id order-17    safe to repeat within five minutes
-  conflux perform append '\"foo\"' --dry-run --as u1     what the method would answer to the user u1
+  conflux perform append '\"foo\"' --dry-run --as u1     what the call would answer to the user u1
 
 Prints {{\"index\": ..., \"action\": ...}}, or {{\"rejected\": ...}} with status 3. Nodes remember a request id for five minutes.
 If the result is unknown, this prints the command that retries the call, and for how long a retry takes effect only once:
 indefinitely, unless a proxy hides the nodes' time (GET /time).
-A dry run prints the same with \"dry_run\" and \"differences\", and the index of the state that the method ran on. Its exit
+A dry run prints the same with \"dry_run\" and \"differences\", and the index of the state that the call ran on. Its exit
 status is that of a real call with the same outcome.
 {AT_HELP}
 {STATUS_HELP}"))]
@@ -346,7 +346,7 @@ and every call in the log. The file is checksummed; an existing one is never ove
         #[command(flatten)]
         at: At,
     },
-    /// List the methods that can be called
+    /// List the names that can be called
     #[command(after_help = format!("Example:\n  conflux methods\n\n{AT_HELP}\n{STATUS_HELP}"))]
     Methods {
         #[command(flatten)]

@@ -25,13 +25,13 @@ use crate::ui::text::shortened;
 /// The arguments of `perform`.
 #[derive(Debug, Args)]
 pub(crate) struct PerformArguments {
-    /// The method's name: `conflux methods` lists them
+    /// The name to call: `conflux methods` lists them
     #[arg(value_name = "METHOD")]
     method: String,
-    /// The method's arguments, each one JSON value; a string needs double quotes inside the shell's quotes
+    /// The call's arguments, each one JSON value; a string needs double quotes inside the shell's quotes
     #[arg(value_name = "JSON", allow_negative_numbers = true)]
     arguments: Vec<String>,
-    /// The room to call the method in; required if the container has rooms
+    /// The room of the call; required if the container has rooms
     #[arg(long, value_name = "NAME")]
     room: Option<RoomName>,
     /// Make the call as this user [default: as an operator]
@@ -40,7 +40,7 @@ pub(crate) struct PerformArguments {
     /// That user's claims, as a JSON object
     #[arg(long, value_name = "JSON", requires = "caller", value_parser = claims)]
     claims: Option<Map<String, Value>>,
-    /// Only show what the method would answer now, and how the state would change
+    /// Only show what the call would answer now, and how the state would change
     #[arg(long, conflicts_with_all = ["timeout", "request_id", "first_try"])]
     dry_run: bool,
     /// How long to keep retrying the call [default: 10s]

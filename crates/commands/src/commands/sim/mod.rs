@@ -69,7 +69,7 @@ pub(crate) struct SimOptions {
     /// The kinds of fault to inject; each must occur at least once [default: a random choice]
     #[arg(long, value_name = "FAULT,...", value_delimiter = ',')]
     faults: Option<Vec<FaultKind>>,
-    /// The calls to make: a file of METHOD [JSON ARGUMENT]... lines, picked at random. A line `:room NAME` selects the
+    /// The calls to make: a file of CALL [JSON ARGUMENT]... lines, picked at random. A line `:room NAME` selects the
     /// room. Other `dev` commands, `as USER` and @NODE are not allowed [default: calls that the application generates]
     #[arg(long, value_name = "FILE")]
     calls: Option<PathBuf>,
@@ -409,7 +409,7 @@ fn print_summary(verdict: &str, passed: &Passed) -> Result<(), Refusal> {
 fn hint(promise: Promise, again: &str) -> String {
     match promise {
         Promise::OneHistory => format!(
-            "\nA nondeterministic reducer can cause this: `{} LINES` looks for the cause, given a file of calls",
+            "\nNondeterministic code can cause this: `{} LINES` looks for the cause, given a file of calls",
             again.replacen(" sim", " check", 1)
         ),
         _ => String::new(),

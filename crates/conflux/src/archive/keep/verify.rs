@@ -72,7 +72,7 @@ impl ContinuousBackup {
                 match expected {
                     Some(digest) if digest == past.digest()? => compared.push(past.index()),
                     Some(_) => problems.push(format!(
-                        "the batches before {} give another state than the cluster had then: the reducer is not \
+                        "the batches before {} give another state than the cluster had then: the container is not \
                          deterministic, or was changed without a new version",
                         format_time(past.time_ms())
                     )),

@@ -56,7 +56,7 @@ enum ApplicationError {
     NoScript { leader: NodeName, theirs: Source, me: NodeName, mine: Source },
     /// The leader runs another application.
     #[error(
-        "refused: {leader} runs {theirs} of the container, {me} was started with {mine}, and they have no method in \
+        "refused: {leader} runs {theirs} of the container, {me} was started with {mine}, and they have no call in \
          common; start both with the same source"
     )]
     Unrelated { leader: NodeName, theirs: Source, me: NodeName, mine: Source },

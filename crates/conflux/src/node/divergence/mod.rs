@@ -295,7 +295,7 @@ impl Divergence {
                 .divergence_notice
                 .set(Some(format!("{diverged}: it copies the majority's state, and applies nothing until then")));
             tracing::error!(
-                "{diverged}: at {index} its digest is {is}, the majority's is {expected}. A reducer is not deterministic, \
+                "{diverged}: at {index} its digest is {is}, the majority's is {expected}. The container is not deterministic, \
                  or memory is corrupted"
             );
         }

@@ -43,7 +43,7 @@ impl PatchSizes {
         let LargePatch { mutation, length } = last.as_ref()?;
         Some(format!(
             "the mutation {} has made a patch of {length} characters, and fails beyond {PATCH_LENGTH_MAX}: change fewer items in \
-             each call, or use a method and a reducer",
+             each call",
             mutation.as_deref().unwrap_or("of a call"),
         ))
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use conflux_core::mutation::OUTCOME;
+use conflux_core::mutation::{OUTCOME, TIMER};
 use conflux_core::text::one_line;
 use conflux_core::{Digest, Payload, Wake};
 use serde_json::Value;
@@ -44,12 +44,14 @@ pub(super) type Try = Box<dyn FnOnce() -> (Value, String) + Send + Sync>;
 /// Describes a call that the container's function `requester` still asks for after it was decided.
 pub(super) fn no_effect(tried: Try, requester: &str) -> String {
     let (call, why) = tried();
-    let is_outcome = call["method"] == OUTCOME;
-    let mut call = call.to_string();
     // The reason names the mutation.
-    if is_outcome {
+    if call["method"] == OUTCOME {
         return one_line(&format!("its outcome could not be recorded, and is retried later: {why}")).into_owned();
     }
+    if call["method"] == TIMER {
+        return one_line(&format!("a timer had no effect, and is retried later: {why}")).into_owned();
+    }
+    let mut call = call.to_string();
     call.truncate(call.floor_char_boundary(400));
     one_line(&format!("the call {call} that `{requester}` asks for had no effect, and is retried later: {why}"))
         .into_owned()
@@ -123,6 +125,12 @@ mod tests {
     use super::*;
 
     const CALL: TimerCallKey = (Duration::ZERO, None);
+
+    #[test]
+    fn a_stuck_timer_of_a_mutation_names_no_export() {
+        let tried: Try = Box::new(|| (serde_json::json!({"method": TIMER}), "why".into()));
+        assert_eq!(no_effect(tried, "wake"), "a timer had no effect, and is retried later: why");
+    }
 
     #[test]
     fn only_the_failing_call_backs_off() {

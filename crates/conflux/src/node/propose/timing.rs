@@ -16,12 +16,13 @@ use crate::node::scheduler::Scheduler;
 /// Without rooms, the times serve only the metrics. Of the batches with more calls than this, one in as many is measured.
 const SAMPLING: u32 = 16;
 
-/// The functions that the leader calls after a room has changed, in the order of [`HookTimes`], each with advice.
+/// The leader's work after a room has changed, in the order of [`HookTimes`], each with advice. The first two also
+/// cover the timers and effects of mutations, so they name no export.
 const HOOKS: [(&str, &str); 4] = [
-    ("wake", "Keep the timers ordered by their time, so that it reads only the first"),
-    ("effects", "Keep the open effects in one object of the state, and return that"),
-    ("present", "Keep the present users in one list of the state, and return that"),
-    ("ended", "Let the reducer record in the state whether the room has ended"),
+    ("finding the next timer", "If your own code searches the timers, keep them ordered by their time"),
+    ("listing the open effects", "If your own code lists them, return one object of the state"),
+    ("`present`", "Keep the present users in one list of the state, and return that"),
+    ("`ended`", "Record in the state whether the room has ended"),
 ];
 
 const SLOW_HOOK: Duration = Duration::from_millis(10);
@@ -91,8 +92,8 @@ impl SlowHooks {
     }
 
     pub(super) fn problem(&self) -> Option<String> {
-        let ((name, advice), _) = HOOKS.iter().zip(self.0).find(|(_, average)| *average > SLOW_HOOK)?;
-        Some(format!("`{name}` takes more than {SLOW_HOOK:?}, and every call waits for it. {advice}"))
+        let ((work, advice), _) = HOOKS.iter().zip(self.0).find(|(_, average)| *average > SLOW_HOOK)?;
+        Some(format!("{work} takes more than {SLOW_HOOK:?}, and every call waits for it. {advice}"))
     }
 }
 

@@ -85,7 +85,7 @@ impl Delay {
             Delay::Turn => "their rooms have used their turns: `conflux status` lists the busiest rooms",
             Delay::Payer => "their address or user has used its share of the leader's time or disk",
             Delay::Rejections => {
-                "their method has repeatedly taken over 100 ms to reject their callers or to fail: make its quick \
+                "their code has repeatedly taken over 100 ms to reject their callers or to fail: make its quick \
                  checks first"
             }
             Delay::Flush => "rooms go to sleep faster than the disk takes them: raise `--rooms-awake`",

@@ -54,9 +54,9 @@ impl Printer {
         if !self.has_noted_audit && (page.unrecorded > 0 || page.calls.iter().any(lacks_method)) {
             self.has_noted_audit = true;
             let missing = match page.unrecorded {
-                0 => "some calls have no recorded method, arguments or caller".to_owned(),
+                0 => "some calls have no recorded name, arguments or caller".to_owned(),
                 count => {
-                    format!("calls that the filter skipped for lack of a recorded method, caller or room: {count}")
+                    format!("calls that the filter skipped for lack of a recorded name, caller or room: {count}")
                 }
             };
             match page.history.audit {
