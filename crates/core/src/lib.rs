@@ -141,6 +141,8 @@ pub use api::reject::{Never, Reject};
 pub use api::room_access::RoomAccess;
 pub use api::room_kind::RoomKind;
 pub use api::tables::{ColumnType, Select, Table};
+#[doc(hidden)]
+pub use api::users::ViewUse;
 pub use api::users::{Users, VIEW_BYTES_MAX, ViewError, ViewRun};
 pub use api::viewer::Viewer;
 pub use api::wake::Wake;

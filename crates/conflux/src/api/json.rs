@@ -1,7 +1,7 @@
 //! A JSON interface to a node, independent of its container type. Used by the CLI, the HTTP server and the bindings.
 
 use std::any::Any;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -34,6 +34,7 @@ use crate::node::health::status::Status;
 use crate::node::keep::BaseRequest;
 use crate::node::leader_requests::MemberError;
 use crate::node::membership::reconfigure::MemberStatus;
+use crate::node::open_views::ViewHolder;
 use crate::node::purge::Purge;
 use crate::node::read::ReadError;
 use crate::node::upgrade::UpgradeError;
@@ -407,6 +408,9 @@ pub trait JsonUsers: Send + Sync {
 
     /// Counts a view that was granted to a user, or that no longer is. A user with a granted view is present.
     fn count_view(&self, room: Option<&RoomName>, user: &str, is_granted: bool);
+
+    /// Includes a page in the samples of open views, until it is dropped.
+    fn list_page(&self, page: Weak<dyn ViewHolder>);
 
     /// Returns the version and the digest of the code that the cluster runs. This is cheap.
     fn running_code(&self) -> (u32, Digest);

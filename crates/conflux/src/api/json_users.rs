@@ -1,7 +1,7 @@
 //! The implementation of `JsonUsers` for `Node`.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -25,6 +25,7 @@ use crate::calls::held::Group;
 use crate::calls::outcome::{CallAnswer, NotRun, PerformError};
 use crate::node::files::FileSource;
 use crate::node::handle::Handle;
+use crate::node::open_views::ViewHolder;
 use crate::replica::rooms::{invalid_method, method_in};
 use crate::signals::Board;
 use crate::skip_reason::SkipReason;
@@ -175,6 +176,10 @@ impl<C: Container> JsonUsers for Node<C> {
 
     fn count_view(&self, room: Option<&RoomName>, user: &str, is_granted: bool) {
         self.core().attendance.count_view((room.cloned(), user.into()), is_granted);
+    }
+
+    fn list_page(&self, page: Weak<dyn ViewHolder>) {
+        self.core().open_views.list(page);
     }
 
     fn running_code(&self) -> (u32, Digest) {

@@ -21,6 +21,7 @@ use crate::node::keep::{BaseRequest, Uploader};
 use crate::node::leader_requests::{LeaderRequests, MemberError};
 use crate::node::mailbox::Mailbox;
 use crate::node::membership::Membership;
+use crate::node::open_views::OpenViewRegistry;
 use crate::node::presence::Attendance;
 use crate::node::propose::Proposer;
 use crate::node::purge::Purges;
@@ -42,6 +43,7 @@ pub(crate) struct Core {
     pub(crate) repairs: Arc<Repairs>,
     pub(crate) membership: Arc<Membership>,
     pub(super) divergence: Arc<Divergence>,
+    pub(crate) open_views: Arc<OpenViewRegistry>,
     pub(crate) upgrades: Arc<Upgrades>,
     pub(super) discovery: Arc<Discovery>,
     pub(crate) effects: Arc<EffectRunner>,
@@ -94,6 +96,7 @@ impl Core {
         let membership =
             Arc::new(Membership::new(node.clone(), health.clone(), reader.clone(), mailbox.clone(), requests.clone()));
         let divergence = Arc::new(Divergence::new(node.clone(), health.clone(), membership.clone()));
+        let open_views = Arc::new(OpenViewRegistry::new(node.clone()));
         let upgrades = Arc::new(Upgrades::new(
             node.clone(),
             health.clone(),
@@ -129,6 +132,7 @@ impl Core {
             repairs,
             membership,
             divergence,
+            open_views,
             upgrades,
             discovery,
             effects,

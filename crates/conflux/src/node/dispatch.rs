@@ -151,6 +151,7 @@ impl Core {
             }
             kind::PRESENCE_WANTED => self.attendance.send_whole_list(),
             kind::FILES => self.files.answer(arrival),
+            kind::OPEN_VIEWS => self.open_views.answer(arrival),
             kind::SIGNALS => {
                 if let Ok(message) = SignalMessage::decode(&arrival.body) {
                     self.node.signals.receive(&arrival.from, message);

@@ -22,6 +22,7 @@ pub(crate) mod keep;
 pub(crate) mod leader_requests;
 mod mailbox;
 pub(crate) mod membership;
+pub(crate) mod open_views;
 pub(crate) mod presence;
 mod program;
 mod propose;

@@ -34,6 +34,7 @@ mod backlog;
 mod borrowing;
 mod caches;
 mod command;
+mod held_views;
 mod host;
 mod lending;
 mod links;
@@ -54,7 +55,6 @@ mod update;
 mod view;
 mod view_round;
 
-use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -77,6 +77,7 @@ use crate::calls::cluster_time::ClusterTime;
 use crate::node::read::ReadError;
 use crate::pages::answer::{Audience, answer, in_series, invalid_call, misplacement};
 use crate::pages::command::{PageCommand, PageEvent};
+use crate::pages::held_views::HeldViews;
 use crate::pages::state_task::{NO_LEADER, PageMessage, StateTask};
 use crate::pages::tab::{OpenQuery, PageLink};
 use crate::pages::view::ViewRequest;
@@ -134,9 +135,8 @@ pub struct Page {
     task: UnboundedSender<PageMessage>,
     link: Arc<PageLink>,
     principal: Principal,
-    /// The size of the arguments of each open view.
-    views: BTreeMap<u32, usize>,
-    /// The sum of those sizes.
+    views: Arc<HeldViews>,
+    /// The total size of the arguments of `views`.
     argument_bytes: usize,
     has_rooms: bool,
     /// Whether `next` has returned an update since it was last polled.
@@ -189,7 +189,8 @@ impl Pages {
         let event = PageEvent::Open { link: link.clone(), principal: principal.clone() };
         task.send(PageMessage::Command(PageCommand { id, event })).map_err(|_| NO_LEADER)?;
         let node = self.node.clone();
-        let views = BTreeMap::new();
+        let views = Arc::new(HeldViews::new(principal.user().cloned()));
+        users.list_page(Arc::<HeldViews>::downgrade(&views));
         Ok(Page { id, node, task, link, principal, views, argument_bytes: 0, has_rooms, has_update_out: false })
     }
 
@@ -251,6 +252,7 @@ impl Page {
             return false;
         }
         self.principal = Principal::User(caller.clone());
+        self.views.lock().caller = Some(caller.clone());
         self.send(PageEvent::Renew(caller));
         true
     }
@@ -258,7 +260,7 @@ impl Page {
     /// Returns the number of open views.
     #[must_use]
     pub fn view_count(&self) -> usize {
-        self.views.len()
+        self.views.lock().keys.len()
     }
 
     /// Waits until this node has everything that was committed before. Views that are opened afterwards include it.
@@ -285,14 +287,14 @@ impl Page {
         arguments: Vec<Value>,
         watch: Watch,
     ) -> bool {
-        if self.views.contains_key(&view) {
+        if self.views.lock().keys.contains_key(&view) {
             return false;
         }
         let used = self.argument_bytes;
         let key = Some(ViewRequest::new(room, name, arguments, watch))
             .filter(|key| used + key.bytes() <= VIEW_ARGUMENT_BYTES_MAX);
         let bytes = key.as_ref().map_or(0, |key| key.bytes());
-        self.views.insert(view, bytes);
+        self.views.lock().keys.insert(view, key.clone());
         self.argument_bytes += bytes;
         self.send(PageEvent::OpenView { view, key, watch });
         true
@@ -300,17 +302,16 @@ impl Page {
 
     /// Closes a view, if it is open.
     pub fn close_view(&mut self, view: u32) {
-        if let Some(bytes) = self.views.remove(&view) {
-            self.argument_bytes -= bytes;
-            self.send(PageEvent::CloseView(view));
-        }
+        let Some(key) = self.views.lock().keys.remove(&view) else { return };
+        self.argument_bytes -= key.map_or(0, |key| key.bytes());
+        self.send(PageEvent::CloseView(view));
     }
 
     /// Gives the page the outbox with this [key](conflux_core::ids::outbox_key), and returns the number of that outbox's last
     /// decided call. Returns `None`, and does nothing, if the cluster keeps no receipts yet. Call this before opening a view.
     #[must_use]
     pub fn open_outbox(&mut self, key: u128) -> Option<u64> {
-        assert!(self.views.is_empty(), "each update of a view must say which calls of the outbox it includes");
+        assert!(self.view_count() == 0, "each update of a view must say which calls of the outbox it includes");
         let last = self.node.users()?.last_of_outbox(key)?;
         self.link.outbox.set(key).expect("a page has one outbox");
         Some(last)

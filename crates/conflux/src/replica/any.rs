@@ -49,6 +49,9 @@ pub(crate) trait AnyReplica: Send + Sync {
 
     fn settled_files(&self) -> SettledFiles;
 
+    /// Returns the names of the running code's views, each with its kind of room if there are kinds. Selects are left out.
+    fn view_names(&self) -> Vec<(Option<String>, String)>;
+
     /// Returns the wall-clock time of an encoded batch.
     fn time_of_batch(&self, bytes: &[u8]) -> Option<u64>;
 

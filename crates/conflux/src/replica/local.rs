@@ -703,6 +703,22 @@ impl<C: Container> AnyReplica for Local<C> {
         work.count_wrong_timers()
     }
 
+    fn view_names(&self) -> Vec<(Option<String>, String)> {
+        let container = self.container();
+        let users = container.users();
+        let kinds = conflux_core::addressing::kinds(&*container);
+        if kinds.is_empty() {
+            return users.views().map(|name| (None, name.to_owned())).collect();
+        }
+        let mut names = Vec::new();
+        for kind in kinds {
+            let room = kind.room("any");
+            let views = kind.views.iter().filter(|name| !users.has_select(Some(&room), name));
+            names.extend(views.map(|name| (Some(kind.name.clone()), name.clone())));
+        }
+        names
+    }
+
     fn settled_files(&self) -> SettledFiles {
         self.store().settled_files().clone()
     }

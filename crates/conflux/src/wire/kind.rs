@@ -52,6 +52,8 @@ pub(crate) const PRESENCE_WANTED: Kind = Kind(41);
 pub(crate) const FILES: Kind = Kind(42);
 /// Carries subscriptions to signals, and their values.
 pub(crate) const SIGNALS: Kind = Kind(43);
+/// Asks a node for a sample of the views that its pages have open. Older conflux releases do not answer.
+pub(crate) const OPEN_VIEWS: Kind = Kind(44);
 pub(crate) const COMPARED: Kind = Kind(48);
 pub(crate) const DIGEST_AT: Kind = Kind(49);
 pub(crate) const STATE_WANTED: Kind = Kind(50);
@@ -108,6 +110,7 @@ pub(crate) fn name(kind: Kind) -> &'static str {
         PRESENCE_WANTED => "presence wanted",
         FILES => "files",
         SIGNALS => "signals",
+        OPEN_VIEWS => "open views",
         COMPARED => "compared",
         DIGEST_AT => "digest at",
         STATE_WANTED => "state wanted",

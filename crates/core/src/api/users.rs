@@ -95,6 +95,20 @@ impl ViewError {
     }
 }
 
+/// A view as a page has opened it.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct ViewUse {
+    /// The room, if the page has named one.
+    pub room: Option<RoomName>,
+    /// The view's name, without its kind.
+    pub name: String,
+    /// The arguments after the context.
+    pub arguments: Vec<Value>,
+    /// The page's user, with the claims.
+    pub caller: Caller,
+}
+
 /// The result of running a view.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
