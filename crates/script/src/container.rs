@@ -1,5 +1,6 @@
 //! The `Container` implementation for scripts.
 
+use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
@@ -570,6 +571,10 @@ impl Container for ScriptContainer {
 
     fn methods(&self) -> Vec<String> {
         room_kind::union(self.engine.script.kinds.iter().map(|kind| &kind.methods))
+    }
+
+    fn parameters(&self) -> BTreeMap<String, Vec<Option<String>>> {
+        self.engine.parameters()
     }
 
     fn method(&self, name: &str, arguments: Vec<Value>) -> Result<Method, CallError> {

@@ -1,6 +1,7 @@
 //! The `Container` trait, with which users define an initial state, methods and a reducer, and its internal
 //! counterpart `Runtime`.
 
+use std::collections::BTreeMap;
 use std::fmt::{Debug, Display};
 use std::io::{Read, Write};
 use std::ops::Deref;
@@ -336,6 +337,14 @@ pub trait Container: Send + Sync + 'static {
     {
         let _ = is_trial;
         panics::caught("migrate", || self.migrate(before.version(), state))
+    }
+
+    /// Returns the names of each function's parameters after the context, with `None` for a destructured parameter. The keys
+    /// have the form `mutation transfer`, `method add`, `signal cursor` or, with kinds, `view account/balance`. A function
+    /// whose parameters are unknown is left out. This may be slow.
+    #[doc(hidden)]
+    fn parameters(&self) -> BTreeMap<String, Vec<Option<String>>> {
+        BTreeMap::new()
     }
 
     /// Returns the operations that only a node needs. By default they are derived from the methods above.

@@ -116,6 +116,10 @@ macro_rules! forward_container {
             $inner(self).methods()
         }
 
+        fn parameters(&self) -> ::std::collections::BTreeMap<String, Vec<Option<String>>> {
+            $inner(self).parameters()
+        }
+
         fn method(
             &self,
             name: &str,

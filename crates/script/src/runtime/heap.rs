@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use conflux_core::runtime::Liveness;
 use conflux_core::{BatchContext, Call, Caller, Decision, Failure, Index, Reduction, RoomName, Stamps, Viewer, laps};
-use rquickjs::{CatchResultExt, CaughtError, Context, Ctx, Runtime, Value};
+use rquickjs::{CatchResultExt, CaughtError, Coerced, Context, Ctx, Runtime, Value};
 
 use crate::base::barrier::{self, Callback, Panic};
 use crate::base::call::{Action, Method};
@@ -15,7 +15,7 @@ use crate::base::failure_log;
 use crate::base::options::{MIGRATION_TIME, Options};
 use crate::draft::types::Drafts;
 use crate::runtime::batch::{BatchPosition, BatchRunner, Outcomes};
-use crate::runtime::exports::{Cut, Hook, Script, ScriptKind, function, message, name};
+use crate::runtime::exports::{Cut, Hook, Script, ScriptKind, function, message, name, world};
 use crate::runtime::host::{HeapParts, HeapPurpose, Randomness};
 use crate::runtime::load::{ModuleLoader, caught_limit_message, load_script};
 use crate::runtime::reach::{Reacher, Reaching};
@@ -24,6 +24,16 @@ use crate::source::Sources;
 use crate::tree::Tree;
 use crate::world::memory::{Counting, Memory};
 use crate::world::watchdog::{Hit, ScriptWatchdog, Turn};
+
+/// The texts of one kind's functions.
+pub(crate) struct FunctionTexts {
+    /// The texts of [`ScriptKind::methods`].
+    pub(crate) methods: Vec<String>,
+    /// The texts of [`ScriptKind::readers`].
+    pub(crate) readers: Vec<String>,
+    /// Whether the first parameter of a method is the context. In CommonJS it may be an argument.
+    pub(crate) methods_get_context: bool,
+}
 
 /// A QuickJS runtime and its single context, with a script loaded. States are stored outside the heap, and no pointer
 /// into it ever escapes.
@@ -392,6 +402,23 @@ impl Heap {
         self.enter(Some(self.options.method_time));
         let (returned, hit) = watched(&mut self.quickjs, &self.watch, |ctx| kind.select(ctx).and_then(|()| run(ctx)));
         unless_hit(returned, hit)
+    }
+
+    /// Converts a kind's functions to strings. This uses their own `toString`, by which a wrapper can show its inner function.
+    pub(crate) fn function_texts(&mut self, kind: &ScriptKind) -> Result<FunctionTexts, Cut> {
+        self.ask(kind, |ctx| {
+            let prelude = world(ctx)?;
+            let texts_of = |list: &str| -> rquickjs::Result<Vec<String>> {
+                let texts: Vec<Coerced<String>> = prelude.get(list)?;
+                Ok(texts.into_iter().map(|text| text.0).collect())
+            };
+            let is_plain: bool = prelude.get("plain")?;
+            Ok(FunctionTexts {
+                methods: texts_of("methods")?,
+                readers: texts_of("viewFunctions")?,
+                methods_get_context: !is_plain,
+            })
+        })
     }
 
     /// Returns the text of this name in `MESSAGES` of `call-rules.js`.

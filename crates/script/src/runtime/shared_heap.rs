@@ -3,10 +3,12 @@
 #![expect(clippy::disallowed_methods, reason = "a batch has a limit of real time")]
 
 use std::sync::atomic::AtomicUsize;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::{Duration, Instant};
 
 use conflux_core::container::ACTION_BYTES_MAX;
+use conflux_core::runtime::Reader;
 use conflux_core::{BatchContext, Call, Decision, Digest, Failure, Index, Payload, Random, Reduction, laps, long};
 use serde_json::Value;
 
@@ -20,7 +22,7 @@ use crate::runtime::exports::{Cut, Script, ScriptKind, failure, over, placed};
 use crate::runtime::heap::{Conversion, Ended, Heap};
 use crate::runtime::host::{HeapPurpose, Streams};
 use crate::runtime::schedule;
-use crate::source::Sources;
+use crate::source::{Sources, parameters};
 use crate::tree::Tree;
 use crate::world::watchdog::{ResourceLimit, Turn};
 
@@ -340,6 +342,33 @@ impl SharedHeap {
             Ok(message) => Failure { message: format!("{subject} {message}"), at: None },
             Err(cut) => cut.into_failure(subject, &self.options),
         }
+    }
+
+    /// See [`Container::parameters`](conflux_core::Container::parameters).
+    pub(crate) fn parameters(&self) -> BTreeMap<String, Vec<Option<String>>> {
+        let mut all = BTreeMap::new();
+        for kind in &self.script.kinds {
+            let Ok(texts) = self.enter().function_texts(kind) else { continue };
+            let prefix = kind.nth.map(|nth| format!("{}/", self.script.named_kinds[nth].name)).unwrap_or_default();
+            let mut add = |noun: &str, name: &str, text: &str, gets_context: bool| {
+                if let Some(names) = parameters::names_in(text) {
+                    let after_context = Vec::from_iter(names.into_iter().skip(usize::from(gets_context)));
+                    all.insert(format!("{noun} {prefix}{name}"), after_context);
+                }
+            };
+            for (name, text) in kind.methods.iter().zip(&texts.methods) {
+                let noun = if kind.has_mutation(name) { "mutation" } else { "method" };
+                add(noun, name, text, texts.methods_get_context);
+            }
+            for ((reader, name), text) in kind.readers.iter().zip(&texts.readers) {
+                match reader {
+                    Reader::View => add("view", name, text, true),
+                    Reader::Signal => add("signal", name, text, true),
+                    _ => {}
+                }
+            }
+        }
+        all
     }
 
     pub(crate) fn watch_copies(&self) {

@@ -6,6 +6,7 @@ mod error;
 pub(crate) mod getter_scan;
 pub(crate) mod globals_lint;
 pub(crate) mod mistake_lint;
+pub(crate) mod parameters;
 pub(crate) mod pow_lint;
 pub(crate) mod semantics_version;
 pub(crate) mod spread;

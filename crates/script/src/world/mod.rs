@@ -45,7 +45,7 @@ pub(crate) const TEXT: &str = concat!(
     include_str!("frozen.js"),
     "return { holds, holdsForAll, lentRooms, consult, listEffects, invent, copyContext, runView, viewReturned, viewIsEndless, viewThrew, runDisguise,\n",
     "  get wasUserRead() { return wasUserRead; }, adopt, notInitial, run, trace, get methods() { return methods; }, select, sortRoom,\n",
-    "  methodContext, exported, plainThis, reduce, clock,\n",
+    "  get viewFunctions() { return viewFunctions; }, methodContext, exported, plainThis, reduce, clock,\n",
     "  refusals, mistakes, requests, mutationContext, updateSchedule, mutationReturned, mutationLeft, checkResult, problemOf,\n",
     "  MESSAGES, DRAFT_ERRORS, fingerprintOf, setFingerprint,\n",
     "  failed, returned, threw, broke, unsettled, changeIsLost, draftState, plainList, shift, unshift, splice,\n",

@@ -298,3 +298,34 @@ fn a_file_saved_by_another_editor_is_the_same_script() {
     assert!(error.ends_with("latin1.js: not UTF-8 text at line 1, column 7; save it as UTF-8"), "{error}");
     fs::remove_dir_all(&directory).unwrap();
 }
+
+#[test]
+fn each_function_reports_its_parameters_after_the_context() {
+    let kinds = "
+        import { checked } from './checked.js'
+        const any = { '~standard': { validate: (value) => ({ value }) } }
+        const account = {
+          initialState: {},
+          mutations: { transfer({ state }, from, to, more = { ...state }) {}, pay: checked([any], (call, cents) => {}) },
+          internalMutations: { expire(call, { id }) {} },
+          views: { balance: (viewer, currency) => 0 },
+          signals: { cursor: (viewer, x) => x },
+          audience: () => true,
+        }
+        const counter = { initialState: 0, methods: { add: (context, by) => by }, reduce: (count, by) => count + by }
+        export const rooms = { account, counter }";
+    let checked = include_str!("../../../../packages/conflux/browser/checked.js");
+    let script = load(&[("app.js", kinds), ("checked.js", checked)]).unwrap();
+    let expected = json!({
+        "mutation account/transfer": ["from", "to", "more"],
+        "mutation account/pay": ["cents"],
+        "mutation account/expire": [null],
+        "view account/balance": ["currency"],
+        "signal account/cursor": ["x"],
+        "method counter/add": ["by"],
+    });
+    assert_eq!(json!(script.parameters()), expected);
+
+    let plain = "module.exports = { methods: { add: (by) => by }, reduce: (count = 0, by) => count + (by ?? 0) }";
+    assert_eq!(json!(load(&[("app.js", plain)]).unwrap().parameters()), json!({ "method add": ["by"] }));
+}
