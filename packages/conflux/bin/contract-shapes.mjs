@@ -59,7 +59,7 @@ export class ShapeReader {
     return this.#has(type, 'Any') || this.#checker.getIndexInfosOfType(type).length > 0
   }
 
-  /** Returns the shape of the arguments or the result of a function. @param {Type} type */
+  /** Returns the shape of a state, or of the arguments or the result of a function. @param {Type} type */
   read(type) {
     this.#parts = 0
     const shape = this.#shapeOf(type)

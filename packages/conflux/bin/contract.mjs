@@ -5,19 +5,20 @@ import { createRequire } from 'node:module'
 import path from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { ANY_NAME, FORMAT, hasAny } from '../browser/offline/shapes.js'
-import { writeContract } from './contract-file.js'
+import { isContractFile, writeContract } from './contract-file.js'
 import { ANY, ShapeReader } from './contract-shapes.mjs'
 
 /** @typedef {import('../browser/offline/shapes.js').Contract} Contract */
+/** @typedef {import('./contract-file.js').States} States */
 /** @typedef {import('./contract-shapes.mjs').TypeScript} TypeScript */
 
 const HELP = `Write the shapes that pages rely on, from a container's types
 
 Usage: conflux contract APP.ts
 
-This writes APP.contract.json. While that file is current, the nodes get it with the script. A restart, a dry run and a deploy
-then name each change that would break an open page, or a call that waits on a device. Run the command after each edit, before
-you deploy. It needs TypeScript 7.1 or later in the project.`
+This writes APP.contract.json, and the shape of the state to APP.states.contract.json. While these files are current, the nodes
+get them with the script. A restart, a dry run and a deploy then name each change that would break an open page, or a call that
+waits on a device. Run the command after each edit, before you deploy. It needs TypeScript 7.1 or later in the project.`
 
 const TABLES = /** @type {const} */ (['calls', 'views', 'signals'])
 
@@ -42,7 +43,12 @@ const OPTIONS = {
 /** An error that the user can fix, and that needs no stack. */
 class Refusal extends Error {}
 
-/** Returns a module whose only export has the arguments and the result of each function, by kind and table. @param {string} entry */
+/**
+ * Returns a module with two exports. `contract` has the arguments and the result of each function, by kind and table. `states` has
+ * the type that each function declares for the state, in the same order.
+ *
+ * @param {string} entry
+ */
 const probeOf = (entry) => `
 import type * as users from ${JSON.stringify(path.join(PACKAGE, 'types/users.js'))}
 import type * as app from ${JSON.stringify(entry)}
@@ -57,7 +63,20 @@ type ByKind<App> = App extends { rooms: infer Kinds extends object }
   ? { [Name in keyof Kinds & string as \`\${Name}/\`]: TablesOf<Kinds[Name]> }
   : { '': TablesOf<App> }
 
+type StateIn<Run> = Run extends (context: infer Context, ...args: any[]) => unknown
+  ? Context extends { state: infer State } ? State : unknown
+  : unknown
+type StatesOf<Kind> = {
+  [Table in keyof Kind & ('mutations' | 'internalMutations' | 'methods' | 'internal' | 'views')]: {
+    [Name in keyof Kind[Table]]: StateIn<Kind[Table][Name]>
+  }
+} & { reducer: { reduce: Kind extends { reduce: (state: infer State, ...args: any[]) => unknown } ? Exclude<State, undefined> : unknown } }
+type StatesByKind<App> = App extends { rooms: infer Kinds extends object }
+  ? { [Name in keyof Kinds & string as \`\${Name}/\`]: StatesOf<Kinds[Name]> }
+  : { '': StatesOf<App> }
+
 export declare const contract: ByKind<typeof app>
+export declare const states: StatesByKind<typeof app>
 `
 
 /** Loads the TypeScript of the project that has a file. @param {string} entry @returns {Promise<TypeScript>} */
@@ -79,7 +98,7 @@ function configAbove(directory) {
   return parent === directory ? undefined : configAbove(parent)
 }
 
-/** Returns the contract that the type of the probe's export describes. @param {ShapeReader} reader @param {import('typescript/sync').Type} byKind */
+/** Returns the contract that the type of the probe's export `contract` describes. @param {ShapeReader} reader @param {import('typescript/sync').Type} byKind */
 function contractOf(reader, byKind) {
   /** @type {Contract} */
   const contract = { format: FORMAT, calls: {}, views: {}, signals: {} }
@@ -102,31 +121,71 @@ function contractOf(reader, byKind) {
   return contract
 }
 
-/** Returns a container's contract, and the project's files that TypeScript has read for it. @param {string} entry a real path */
+/**
+ * Returns the shape of each kind's state, as its functions declare it. The type that is inferred from `initialState` does not count,
+ * because it lacks all that later states may have.
+ *
+ * @param {ShapeReader} reader
+ * @param {import('typescript/sync').Type} byKind the type of the probe's export `states`
+ */
+function statesOf(reader, byKind) {
+  /** @type {States} */
+  const states = {}
+  for (const { name: prefix, type: kind } of reader.propertiesOf(byKind)) {
+    const functions = reader.propertiesOf(kind).flatMap((table) => reader.propertiesOf(table.type))
+    const declared = new Map(functions.map(({ type }) => [type.id, type]))
+    const shapes = Array.from(declared.values(), (type) => reader.read(type))
+    const known = shapes.filter((shape) => shape.length > 0 && !shape.includes('any'))
+    // A function may declare only the part of the state that it uses, so the most detailed shape counts.
+    const [largest] = known.toSorted(
+      (one, other) => JSON.stringify(other).length - JSON.stringify(one).length,
+    )
+    states[prefix] = largest ?? ANY
+  }
+  return states
+}
+
+/**
+ * Returns the declaration files that a tsconfig.json includes. No import leads to the global types in them.
+ *
+ * @param {import('typescript/sync').API} api
+ * @param {string | undefined} config
+ */
+function declarationFilesOf(api, config) {
+  if (config === undefined) return []
+  return api.parseConfigFile(config).fileNames.filter((file) => /\.d\.[cm]?ts$/.test(file))
+}
+
+/** Returns a container's contract, the shapes of its states, and the project's files that TypeScript has read for it. @param {string} entry a real path */
 async function extract(entry) {
   const typescript = await typescriptOf(entry)
   const directory = path.dirname(entry)
   // These files exist only for TypeScript, so no watcher sees them.
   const probe = path.join(directory, 'conflux-contract-probe.mts')
   const config = path.join(directory, 'conflux-contract-probe.json')
-  const settings = { extends: configAbove(directory), compilerOptions: OPTIONS, files: [probe], include: [] }
-  const files = { [probe]: probeOf(entry), [config]: JSON.stringify(settings) }
+  const projectConfig = configAbove(directory)
 
   const api = new typescript.API({ cwd: directory })
   try {
+    const roots = [probe, ...declarationFilesOf(api, projectConfig)]
+    const settings = { extends: projectConfig, compilerOptions: OPTIONS, files: roots, include: [] }
+    const files = { [probe]: probeOf(entry), [config]: JSON.stringify(settings) }
     const snapshot = api.createSnapshot({ openProjects: [config], fileSystem: { kind: 'layer', files } })
     const [{ program, checker }] = snapshot.getProjects()
     const probeFile = /** @type {any} */ (program.getSourceFile(probe))
-    const [exported] = checker.getExportsOfModule(/** @type {any} */ (checker.getSymbolAtLocation(probeFile)))
-    const byKind = /** @type {import('typescript/sync').Type} */ (checker.getTypeOfSymbol(exported))
+    const exported = checker.getExportsOfModule(/** @type {any} */ (checker.getSymbolAtLocation(probeFile)))
+    /** @type {Record<string, any>} */
+    const types = Object.fromEntries(exported.map((symbol) => [symbol.name, checker.getTypeOfSymbol(symbol)]))
     const read = program.getSourceFileNames().map((file) => path.resolve(file))
-    const sources = read.filter((file) => file !== probe && isOfProject(file))
+    // A declaration file may lead to a page that imports the contract, which cannot contain its own hash.
+    const sources = read.filter((file) => file !== probe && isOfProject(file) && !isContractFile(file))
     for (const file of sources) {
       const [problem] = program.getSyntacticDiagnostics(file)
       if (problem !== undefined)
         throw new Refusal(`${path.relative('.', file)} has a syntax error: run \`npx tsc\``)
     }
-    return { contract: contractOf(new ShapeReader(typescript, checker), byKind), sources }
+    const reader = new ShapeReader(typescript, checker)
+    return { contract: contractOf(reader, types.contract), states: statesOf(reader, types.states), sources }
   } finally {
     api.close()
   }
@@ -153,10 +212,10 @@ export async function main(args) {
   try {
     if (!fs.statSync(given, { throwIfNoEntry: false })?.isFile()) throw new Refusal('there is no such file')
     const entry = fs.realpathSync(given)
-    const { contract, sources } = await extract(entry)
+    const { contract, states, sources } = await extract(entry)
     const functions = TABLES.flatMap((table) => Object.entries(contract[table]))
     if (functions.length === 0) throw new Refusal('its types show no call or view that a page can use')
-    const file = writeContract(entry, contract, sources)
+    const file = writeContract(entry, contract, states, sources)
     console.log(`${path.relative('.', file)} describes ${functions.length} of the container's functions`)
     const untyped = functions.filter(([, it]) => hasAny(it.args) || hasAny(it.value)).map(([name]) => name)
     if (untyped.length > 0)

@@ -5,6 +5,7 @@ import fs from 'node:fs'
 import path from 'node:path'
 import { test } from 'node:test'
 import { freePort } from 'conflux/testing'
+import { currentContract } from '../bin/contract-file.js'
 import { misfitIn } from '../browser/offline/shapes.js'
 import { BY_NODE, Programs, blockOf, manualPage } from './programs.mjs'
 
@@ -251,6 +252,62 @@ test('types become the shapes of their JSON', (t) => {
     huge: ['any'],
     empty: [{ fields: { list: [{ items: [], rest: ['any'] }], object: ['any'] } }],
   })
+})
+
+test('only the script gets the declared type of each state', (t) => {
+  const { programs, writeContract } = project(t, {
+    'app.ts': `
+      import type { MutationContext, ViewContext } from 'conflux'
+      import { checked } from 'conflux/checked'
+      type Game = { secret: string | null; players: Record<string, { wins?: number }> }
+      const game = {
+        initialState: { secret: null, players: {} },
+        mutations: { join: checked([], (call: MutationContext<Game>) => {}), loose(call: any) {} },
+        views: { isOver: ({ state }: { state: Pick<Game, 'secret'> }) => state.secret === null },
+      }
+      const viewed = { initialState: [], mutations: {}, views: { all: (viewer: ViewContext<string[]>) => 1 } }
+      const reduced = { methods: { add: () => 1 }, reduce: (count = 0, by: number) => count + by }
+      const untyped = { initialState: { winner: null }, mutations: { win(call: any) {} } }
+      export const rooms = { game, viewed, reduced, untyped }`,
+    'single.ts': `
+      export const initialState = { count: 0 }
+      export const mutations = { add(call: { state: typeof initialState }) {} }
+      export const views = { one: () => 1 }`,
+  })
+  const statesOf = (entry) => currentContract(path.join(programs.directory, entry)).states
+  assert.doesNotMatch(JSON.stringify(writeContract()), /secret/)
+  const players = [{ fields: {}, rest: [{ fields: { wins: ['absent', 'number'] } }] }]
+  assert.deepEqual(statesOf('app.ts'), {
+    'game/': [{ fields: { players, secret: ['null', 'string'] } }],
+    'viewed/': [{ items: [], rest: ['string'] }],
+    'reduced/': ['number'],
+    'untyped/': ['any'],
+  })
+  writeContract('single.ts')
+  assert.deepEqual(statesOf('single.ts'), { '': [{ fields: { count: ['number'] } }] })
+
+  programs.write({ 'single.states.contract.json': programs.read('app.states.contract.json') })
+  assert.equal(statesOf('single.ts'), undefined)
+})
+
+test('the global declarations of the project apply', (t) => {
+  const { programs, writeContract } = project(t, {
+    'tsconfig.json': '{ "include": ["src"] }',
+    'src/types.d.ts': `
+      interface Card { title: string }
+      type Written = typeof import('./app.contract.json')`,
+    'src/page.ts': 'export {}',
+    'src/app.ts': `
+      export const initialState = {}
+      export const mutations = { add(call: unknown, card: Card) {} }
+      export const views = { one: () => 1 }`,
+  })
+  writeContract('src/app.ts')
+  // This run finds the file that the first one has written.
+  const { calls, sources } = writeContract('src/app.ts')
+  assert.deepEqual(calls.add.args, [{ items: [[{ fields: { title: ['string'] } }]] }])
+  assert.deepEqual(sources.files, ['app.ts', 'types.d.ts'])
+  assert.notEqual(currentContract(path.join(programs.directory, 'src/app.ts')), null)
 })
 
 test('code without types is listed as not checked', (t) => {
