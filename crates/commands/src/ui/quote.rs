@@ -2,18 +2,7 @@
 
 use std::path::Path;
 
-/// Quotes a word for a POSIX shell, or on Windows for its command prompt, if necessary.
-pub(crate) fn quoted(text: &str) -> String {
-    let plain =
-        |c: char| c.is_ascii_alphanumeric() || if cfg!(windows) { r"-_./:=+\" } else { "-_./:=,@%+" }.contains(c);
-    if !text.is_empty() && text.chars().all(plain) {
-        return text.to_owned();
-    }
-    if cfg!(windows) {
-        return format!("\"{}\"", text.replace('"', "\"\""));
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
-}
+pub(crate) use conflux::shell::quoted;
 
 pub(crate) fn quoted_path(path: &Path) -> String {
     quoted(&path.display().to_string())

@@ -23,6 +23,7 @@ pub mod process;
 pub(crate) mod responder_pool;
 pub mod secret;
 pub mod settings;
+pub mod shell;
 pub(crate) mod stopwatch;
 pub mod test_clock;
 pub mod text_file;
