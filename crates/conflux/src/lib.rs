@@ -141,6 +141,7 @@ pub use api::snapshot::{Snapshot, StateWatch};
 pub use api::upgrade::{NewEdition, UpgradeTrial};
 pub use archive::backup::{Backup, BackupError, BackupFile, BackupReader};
 pub use archive::recover::{Changed, Preview, RecoverError, Recovered, Recovery, other_code, recover, restore};
+pub use archive::restore_point::{RestorePoint, RestoreSource};
 pub use archive::room_export::{ExportSource, RoomExport};
 pub use calls::cluster_time::{ClusterTime, ClusterTimeError};
 pub use calls::outcome::{Done, PerformError, Performed, Prediction};

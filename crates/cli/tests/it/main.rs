@@ -31,6 +31,7 @@ mod sleep;
 mod slow;
 mod time;
 mod tls;
+mod undo;
 mod users;
 mod wording;
 mod wrong_timers;

@@ -22,6 +22,7 @@ use crate::api::upgrade::{NewEdition, UpgradeTrial};
 use crate::archive::backup::{Backup, BackupReader};
 use crate::archive::import::{ExportLines, ImportError, ImportOptions, ImportPlan};
 use crate::archive::incident::{Incident, RecordError};
+use crate::archive::restore_point::RestorePoint;
 use crate::archive::room_export::RoomExport;
 use crate::base::activity::Activity;
 use crate::base::clock::WallClock;
@@ -654,6 +655,11 @@ pub trait JsonNode: Send + Sync {
     fn upgrade(&self, edition: NewEdition) -> BoxFuture<'static, Result<Edition, UpgradeError>> {
         drop(edition);
         Box::pin(std::future::ready(Err(own_code())))
+    }
+
+    /// Returns how to undo a conversion. See [`Node::restore_point`](crate::Node::restore_point).
+    fn restore_point(&self, _edition: &Edition) -> Option<RestorePoint> {
+        None
     }
 
     /// Reports what an upgrade would change. See [`Node::try_upgrade`](crate::Node::try_upgrade).

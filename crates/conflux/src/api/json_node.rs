@@ -26,6 +26,7 @@ use crate::api::perform::Perform;
 use crate::api::upgrade::{NewEdition, UpgradeTrial};
 use crate::archive::backup::{Backup, BackupReader};
 use crate::archive::incident::{Incident, RecordError};
+use crate::archive::restore_point::RestorePoint;
 use crate::archive::room_export::RoomExport;
 use crate::base::json::{json, write_json};
 use crate::calls::call_queue::Sender;
@@ -484,6 +485,10 @@ impl<C: Container> JsonNode for Node<C> {
     fn upgrade(&self, edition: NewEdition) -> BoxFuture<'static, Result<Edition, UpgradeError>> {
         let node = self.clone();
         async move { Node::upgrade(&node, edition).await }.boxed()
+    }
+
+    fn restore_point(&self, edition: &Edition) -> Option<RestorePoint> {
+        Node::restore_point(self, edition)
     }
 
     fn try_upgrade(&self, edition: NewEdition) -> BoxFuture<'static, Result<UpgradeTrial, UpgradeError>> {

@@ -19,6 +19,7 @@ use crate::api::snapshot::{Snapshot, StateWatch};
 use crate::api::thread_handle::ThreadHandles;
 use crate::archive::backup::{Backup, BackupReader};
 use crate::archive::incident::{Incident, RecordError};
+use crate::archive::restore_point::RestorePoint;
 use crate::archive::room_export::RoomExport;
 use crate::base::test_clock::{Idle, Settled};
 use crate::calls::cluster_time::ClusterTime;
@@ -34,6 +35,7 @@ use crate::node::leader_requests::MemberError;
 use crate::node::membership::reconfigure::MemberStatus;
 use crate::node::purge::Purge;
 use crate::node::read::ReadError;
+use crate::node::restore_point;
 use crate::replica::local::Local;
 use crate::replica::subscription::{Actions, Event, Guard, Subscription};
 use crate::replica::viewing::Viewing;
@@ -342,10 +344,18 @@ impl<C: Container> Node<C> {
         listed.map_err(|error| TakeError::Save(error.to_string()))?.map_err(|error| TakeError::Save(error.0))
     }
 
+    /// Returns how to restore the state that the upgrade to `edition` has converted. Returns `None` if that upgrade has
+    /// converted nothing, if it is not the last one that this node has requested since its start, or if its copy was erased.
+    #[must_use]
+    pub fn restore_point(&self, edition: &conflux_core::Edition) -> Option<RestorePoint> {
+        restore_point::of_edition(&self.core().node, edition)
+    }
+
     /// Makes every member forget what is not in the present state: the log, older snapshots, the outcomes of calls, the
     /// history and the audit. Request ids are still recognized, but a retry then ends as unknown.
     ///
-    /// It waits for the members that answer. The others purge when they return. Backups and incidents stay as they are.
+    /// It waits for the members that answer. The others purge when they return. Backups and incidents stay as they are,
+    /// except for the copies of [restore points](Self::restore_point).
     ///
     /// # Errors
     /// Fails if no leader commits the purge in time, or the cluster's format level is below 3.

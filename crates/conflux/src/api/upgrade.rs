@@ -10,9 +10,11 @@ use conflux_core::{Container, Digest, Edition, Failure, Index, NodeName, on_copy
 use tokio::time::Instant;
 
 use crate::api::node::Node;
+use crate::archive::restore_point::UpgradeStep;
 use crate::base::process;
 use crate::message::Source;
 use crate::node::read::ReadError;
+use crate::node::restore_point;
 use crate::node::upgrade::UpgradeError;
 use crate::node::upgrade::objection::Objection;
 use crate::node::upgrade::request::UpgradeWanted;
@@ -208,11 +210,12 @@ impl<C: Container> Node<C> {
     /// already runs that code.
     ///
     /// No call fails because of the upgrade: calls wait while the new code converts the state. Subscribers get an
-    /// `Event::Reset` with the converted state.
+    /// `Event::Reset` with the converted state. An upgrade that converts the state first gets a
+    /// [restore point](Self::restore_point).
     ///
     /// # Errors
-    /// Fails without any change if the code does not load, it cannot convert the state, or a member's program cannot
-    /// run it. Also fails if no leader completes the upgrade in time.
+    /// Fails without any change if the code does not load, it cannot convert the state, the copy for the restore point
+    /// cannot be written, or a member's program cannot run it. Also fails if no leader completes the upgrade in time.
     pub async fn upgrade(&self, edition: NewEdition) -> Result<Edition, UpgradeError> {
         self.catch_up().await?;
         let running = self.core().node.published.running();
@@ -235,10 +238,13 @@ impl<C: Container> Node<C> {
         let from = Source { code: tested_on.unwrap_or(running.source.code), ..running.source };
         let id = self.core().node.next_batch().1;
         let since = since.unwrap_or_else(|| running.since());
-        self.core()
-            .upgrades
-            .upgrade(UpgradeWanted { id, from, since, to, code: code.to_vec().into(), by, note, without })
-            .await
+        let wanted = UpgradeWanted { id, from, since, to, code: code.to_vec().into(), by, note, without };
+        let node = &self.core().node;
+        let prepared =
+            restore_point::prepare(node, UpgradeStep { since, to }, wanted.code.clone()).await.map_err(refused)?;
+        let upgraded = self.core().upgrades.upgrade(wanted).await;
+        restore_point::conclude(node, prepared, matches!(upgraded, Err(UpgradeError::Refused(_)))).await;
+        upgraded
     }
 
     /// Reports what an upgrade would change, by trying it on a copy of this node's state.

@@ -6,6 +6,7 @@ pub mod incident;
 pub mod keep;
 pub mod observe;
 pub(crate) mod recover;
+pub(crate) mod restore_point;
 pub(crate) mod room_export;
 
 /// The magic bytes of a backup, which distinguish it from an incident.

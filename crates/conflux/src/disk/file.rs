@@ -7,6 +7,7 @@
 //! snapshot-TERM-INDEX      the newest snapshot
 //! rooms                    the rooms that sleep
 //! incident-TIME            what the node held when it stopped by itself; for people
+//! before-upgrade-*.backup  the state before an upgrade converted it; for people
 //! history/                 past states and calls, if the node keeps them; Raft never reads them
 //! *.tmp                    what is being written: removed at opening
 //! ```
@@ -20,6 +21,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::cold::{self, ColdStore};
+use super::copies::{Copies, CopyId};
 use super::directory::{Directory, TEMPORARY};
 use super::files::{Exclusive, Files, RealFiles};
 use super::incidents;
@@ -303,6 +305,7 @@ fn is_data(name: &str) -> bool {
         || number_of(name).is_some()
         || snapshot::last_of(name).is_some()
         || incidents::taken_of(name).is_some()
+        || CopyId::of(name).is_some()
 }
 
 struct FileJournal {
@@ -355,6 +358,10 @@ impl Journal for FileJournal {
         Some(self)
     }
 
+    fn copies(&self) -> Option<Copies> {
+        Some(Copies { directory: self.writer.directory.clone() })
+    }
+
     fn erase(&self) -> Result<Vec<PathBuf>, DiskError> {
         // Changes are written in order, so this waits for the earlier ones.
         self.writer.enqueue_and_wait(Change::Append(Vec::new()))?;
@@ -374,6 +381,7 @@ impl Journal for FileJournal {
                 || name.ends_with(super::directory::TEMPORARY)
                 || name.starts_with(super::snapshot::PREFIX)
                 || super::segments::number_of(name).is_some()
+                || CopyId::of(name).is_some()
         };
         let mut left =
             Vec::from_iter(directory.list()?.iter().filter(|name| !is_own(name)).map(|name| directory.file(name)));

@@ -7,6 +7,7 @@
 
 mod cold;
 pub mod contract;
+pub(crate) mod copies;
 mod directory;
 mod error;
 mod file;
@@ -36,6 +37,8 @@ use crate::base::histogram::Distribution;
 pub(crate) use self::cold::ColdError;
 #[doc(hidden)]
 pub use self::cold::{ColdStore, fuzz_layout};
+#[doc(hidden)]
+pub use self::copies::Copies;
 pub use self::error::DiskError;
 pub use self::file::FileDisk;
 pub use self::files::{Exclusive, FileHandle, Files, Open, RealFiles};
@@ -189,6 +192,13 @@ pub trait Journal: Send + Sync {
     /// Returns the storage for the diagnostic dump that a node writes when an error stops it, or `None` if this disk
     /// cannot hold files.
     fn incidents(&self) -> Option<&dyn Incidents> {
+        None
+    }
+
+    /// Returns the storage for copies of the state from before upgrades. Without one, the node keeps no copies. A wrapper
+    /// must forward it.
+    #[doc(hidden)]
+    fn copies(&self) -> Option<Copies> {
         None
     }
 

@@ -102,6 +102,12 @@ impl Core {
             kind::HOLD | kind::PUT | kind::PIECE => self.requests.serve(self.repairs.clone(), arrival),
             kind::ROWS => cold_store::answer_rows(&self.node, arrival),
             kind::PURGED => self.purges.answer_progress(arrival),
+            kind::KEPT => {
+                if let Some(reply) = arrival.reply {
+                    let location = self.uploader.as_ref().and_then(|uploader| uploader.report.current_location());
+                    reply.send(location.unwrap_or_default().into());
+                }
+            }
             kind::CALLS => {
                 if let Ok(calls) = Calls::decode(&arrival.body)
                     && calls.session.node == arrival.from

@@ -12,6 +12,7 @@ use rand::TryRng;
 use tokio::sync::Notify;
 
 use crate::archive::keep::ContinuousBackup;
+use crate::archive::restore_point::Precautions;
 use crate::base::activity::Activity;
 use crate::base::agreed_clock::AgreedClock;
 use crate::base::clock::WallClock;
@@ -104,6 +105,7 @@ pub(crate) struct Handle {
     pub(crate) stalls: Stalls,
     /// The batches for the continuous backup, if the node has one.
     pub(crate) unsent: Option<Arc<Unsent>>,
+    pub(crate) precautions: Arc<Precautions>,
     /// Why this node must not propose a new cluster.
     pub(crate) founding_obstacle: Notice,
     /// Wakes the task that decides calls while this node leads, or the one that forwards them to a remote leader. Only

@@ -132,6 +132,7 @@ impl<C: Container> Instance<C> {
             clock,
             stalls: Stalls::default(),
             unsent,
+            precautions: Arc::default(),
             founding_obstacle: Notice::default(),
             options,
             program: StartedProgram::of(&container, &identity),

@@ -30,6 +30,7 @@ pub(crate) mod purge;
 pub(crate) mod read;
 mod repair;
 mod report;
+pub(crate) mod restore_point;
 mod scheduler;
 mod shutdown;
 mod signals;

@@ -27,6 +27,7 @@ use crate::node::leader_requests::{LeaderReply, LeaderRequests, LeaderService, M
 use crate::node::mailbox::Mailbox;
 use crate::node::mailbox::marks::Mark;
 use crate::node::read::Reader;
+use crate::node::restore_point::{self, CopyError};
 use crate::raft::{EraseRowsError, View, off_task};
 use crate::stop::Stop;
 use crate::wire::{Arrival, Kind, kind};
@@ -81,6 +82,9 @@ enum ForgetError {
     /// The other files in the data directory cannot be erased.
     #[error(transparent)]
     Disk(DiskError),
+    /// The copies from before upgrades cannot be removed.
+    #[error(transparent)]
+    Copies(CopyError),
     /// The segments of `--history` cannot be removed.
     #[error(transparent)]
     History(ForgetHistoryError),
@@ -340,6 +344,7 @@ impl Purges {
             left.retain(|path| std::path::absolute(path).ok() != std::path::absolute(directory).ok());
         }
         let tables_purged = tables.purge(before_ms).await;
+        restore_point::purge(&self.node, before_ms).await.map_err(ForgetError::Copies)?;
         rows_erased.map_err(ForgetError::Rooms)?;
         tables_purged.map_err(|why| ForgetError::Tables { why: why.to_string() })?;
         Ok(left.iter().map(|path| path.display().to_string()).collect())

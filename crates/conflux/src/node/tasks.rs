@@ -16,6 +16,7 @@ use crate::channel::Inbox;
 use crate::node::cold_store;
 use crate::node::core::Core;
 use crate::node::discovery::peers::REFUSED_HEARTBEATS;
+use crate::node::restore_point::expire_copies;
 use crate::node::signals::exchange_signals;
 use crate::node::tables::write_tables;
 use crate::stop::Stop;
@@ -42,7 +43,9 @@ impl Core {
                 process::spawn(self.clone().supervise(self.clone().keep_pace())),
                 process::spawn(self.clone().supervise(self.reader.clone().serve_reads())),
                 process::spawn(self.clone().supervise(self.clone().halt_on_error(self.divergence.clone().compare()))),
-                process::spawn(self.clone().supervise(self.upgrades.clone().follow_deploys())),
+                process::spawn(self.clone().supervise(
+                    join(self.upgrades.clone().follow_deploys(), expire_copies(self.node.clone())).map(drop),
+                )),
                 process::spawn(self.clone().supervise(self.membership.clone().resume())),
                 process::spawn(self.clone().supervise(self.effects.clone().run_effects())),
                 process::spawn(self.clone().supervise(self.attendance.clone().track_presence())),

@@ -38,6 +38,9 @@ pub(crate) trait AnyReplica: Send + Sync {
     /// Loads the code of an upgrade in advance, so that calls need not wait for it. Slow.
     fn load(&self, upgrade: &Upgrade) -> Result<(), String>;
 
+    /// Returns whether an upgrade to `code` may convert the present state, so that no rollback could follow. Slow.
+    fn is_converted_by(&self, code: &[u8]) -> bool;
+
     /// Returns the rooms that sleep now.
     fn sleeping(&self) -> Arc<Sleeping>;
 

@@ -687,6 +687,22 @@ impl<C: Container> AnyReplica for Local<C> {
         Ok(())
     }
 
+    fn is_converted_by(&self, code: &[u8]) -> bool {
+        let store = self.store().clone();
+        // A failure counts as a conversion, because it may be temporary, and the leader may then succeed.
+        let Ok(next) = store.container().of_edition(code) else { return true };
+        if store.goes_back_to(&next) {
+            return false;
+        }
+        if store.changes_shape(&next) {
+            return true;
+        }
+        match store.taken_up_by(&next, true) {
+            Ok(converted) => store.would_convert(&next, &converted),
+            Err(_) => true,
+        }
+    }
+
     fn sleeping(&self) -> Arc<Sleeping> {
         self.store().sleeping().clone()
     }

@@ -70,6 +70,8 @@ pub(crate) const HOLD: Kind = Kind(55);
 pub(crate) const PUT: Kind = Kind(56);
 /// Asks the leader to log a piece of a large room.
 pub(crate) const PIECE: Kind = Kind(57);
+/// Asks the leader whether its continuous backup is healthy and current. Older conflux releases do not answer.
+pub(crate) const KEPT: Kind = Kind(58);
 
 /// The human-readable name of a kind.
 pub(crate) fn name(kind: Kind) -> &'static str {
@@ -121,6 +123,7 @@ pub(crate) fn name(kind: Kind) -> &'static str {
         HOLD => "hold",
         PUT => "put",
         PIECE => "piece",
+        KEPT => "kept",
         _ => "unknown",
     }
 }

@@ -41,6 +41,7 @@ mod tcp;
 mod timeline;
 mod trace;
 mod turns;
+mod undo;
 mod upgrades;
 mod wakes;
 #[cfg(feature = "websocket")]

@@ -155,6 +155,26 @@ impl<C: Container> Store<C> {
         Ok(Arc::new(state))
     }
 
+    /// Returns whether `next` has a `migrate` for another version. That is a conversion even if `migrate` changes nothing: a
+    /// list that it converts may have been empty.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn changes_shape(&self, next: &C) -> bool {
+        hints::migrates(next)
+            && match kinds(next) {
+                [] => next.version() != self.container.version(),
+                _ => kind_versions(&*self.container, next).any(|(kind, before)| kind.version != before),
+            }
+    }
+
+    /// Returns whether an upgrade to `next`, which yields the state `converted`, rules out a rollback. See
+    /// [`Edition::has_converted`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn would_convert(&self, next: &C, converted: &C::State) -> bool {
+        !self.goes_back_to(next) && (self.changes_shape(next) || !hints::extends(next, &self.state, converted))
+    }
+
     /// Returns the sweep that an upgrade to `next` leaves, or `Err` with the index of the upgrade whose sweep must end first.
     #[doc(hidden)]
     #[allow(clippy::missing_errors_doc, reason = "the summary says when")]
@@ -206,12 +226,6 @@ impl<C: Container> Store<C> {
             let previous = self.editions.ran.last().map_or(Index(0), |edition| edition.index);
             self.kept_tables.note_upgrade(kept, previous, self.index);
         }
-        // This holds even if `migrate` changed nothing: a list that it converts may have been empty.
-        let has_new_shape = hints::migrates(&*container)
-            && match kinds(&*container) {
-                [] => container.version() != self.container.version(),
-                _ => kind_versions(&*self.container, &container).any(|(kind, before)| kind.version != before),
-            };
         let edition = Edition {
             code: container.code(),
             version: container.version(),
@@ -219,8 +233,7 @@ impl<C: Container> Store<C> {
             time_ms: self.stamps.time_ms,
             by: upgrade.by().clone(),
             note: upgrade.note().clone(),
-            has_converted: !self.goes_back_to(&container)
-                && (has_new_shape || !hints::extends(&*container, &self.state, &state)),
+            has_converted: self.would_convert(&container, &state),
         };
         self.editions.add(edition, self.container.edition());
         self.code = container.code();

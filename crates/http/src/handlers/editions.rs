@@ -102,7 +102,8 @@ pub(crate) async fn upgrade(State(app): State<Arc<AppState>>, request: Request) 
         })
     } else {
         let edition = app.node.upgrade(new).await.map_err(refused)?;
-        serde_json::to_value(EditionReport::from(edition))
+        let restore_point = app.node.restore_point(&edition);
+        serde_json::to_value(EditionReport { restore_point, ..EditionReport::from(edition) })
     };
     Ok(response::value(StatusCode::OK, &report.expect("it is made of texts and numbers")))
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use conflux::metrics::{BackupMetrics, Busiest, Busy, EffectMetrics, Trouble};
-use conflux::{Compacted, Edition, Index, MemberStatus, Status, UpgradeTrial};
+use conflux::{Compacted, Edition, Index, MemberStatus, RestorePoint, Status, UpgradeTrial};
 use serde::{Deserialize, Serialize};
 
 /// The fields of the `GET /status` response that every release reports.
@@ -300,6 +300,9 @@ pub struct EditionReport {
     pub note: String,
     /// Whether the upgrade converted the state. If so, the cluster cannot roll back to earlier code.
     pub converted: bool,
+    /// How to restore the state from before a conversion. Only the answer to `POST /editions` has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore_point: Option<RestorePoint>,
 }
 
 impl From<Edition> for EditionReport {
@@ -313,6 +316,7 @@ impl From<Edition> for EditionReport {
             by: by.to_string(),
             note: note.to_string(),
             converted,
+            restore_point: None,
         }
     }
 }

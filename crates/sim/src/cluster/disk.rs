@@ -75,6 +75,10 @@ impl Journal for WatchedJournal {
         self.inner.incidents()
     }
 
+    fn copies(&self) -> Option<conflux::disk::Copies> {
+        self.inner.copies()
+    }
+
     fn erase(&self) -> Result<Vec<std::path::PathBuf>, DiskError> {
         self.inner.erase()
     }

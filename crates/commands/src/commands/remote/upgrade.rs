@@ -187,7 +187,7 @@ fn ask(
     if !warnings.is_empty() && !flags.force && !is_repeated {
         tell!(
             "not upgraded, because of the warnings above. Correct the code, or see all changes with --dry-run. If they \
-             are intended, take a backup, and add --force"
+             are intended, add --force"
         );
         return Ok(Exit::BadLines);
     }
@@ -210,6 +210,15 @@ fn ask(
     let has_way_back = !now.converted && (can_upgrade || script.is_some());
     let back = if has_way_back { "; `conflux upgrade --back` reverts the upgrade" } else { "" };
     tell!("{what}: the cluster has run it since index {}{back}", now.index);
+    match &now.restore_point {
+        Some(point) => {
+            for line in point.to_string().lines() {
+                tell!("{line}");
+            }
+        }
+        None if now.converted => tell!("The upgrade converted the state, and the node knows of no copy from before it"),
+        None => {}
+    }
     Ok(Exit::Good)
 }
 

@@ -19,6 +19,9 @@ const FAILURE_TIME: Duration = Duration::from_secs(10);
 /// A lag is reported as a trouble if it exceeds the interval between uploads by this much.
 const LAG_MAX: Duration = Duration::from_secs(30);
 
+/// The backup counts as current while its lag exceeds the interval between uploads by less than this.
+const CURRENT_LAG_MAX: Duration = Duration::from_secs(5);
+
 /// A step of reading back is reported as a trouble if it has not ended after this long.
 const READING_TIME_MAX: Duration = Duration::from_secs(30);
 
@@ -239,6 +242,15 @@ impl UploadReport {
             queued_bytes: self.unsent.bytes() as u64,
             ..lock(&self.counters).clone()
         }
+    }
+
+    /// Returns the backup's location if this node uploads to it without any failure or delay, and has read it back.
+    pub(crate) fn current_location(&self) -> Option<String> {
+        let BackupMetrics { location, lag_ms, read_back_ms, uploaded_index, .. } = self.metrics();
+        let is_current = uploaded_index.is_some() && Duration::from_millis(lag_ms?) < self.every + CURRENT_LAG_MAX;
+        let is_failing = UploadTask::ALL.iter().any(|task| self.is_failing(*task));
+        let is_healthy = read_back_ms.is_some() && !is_failing && self.problem(&location).is_none();
+        (is_current && is_healthy).then_some(location)
     }
 
     pub(crate) fn purge(&self) -> BucketPurge {

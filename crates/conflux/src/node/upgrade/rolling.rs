@@ -8,6 +8,7 @@ use bytes::Bytes;
 use conflux_core::Edition;
 use tokio::time::{Instant, sleep};
 
+use crate::archive::restore_point::UpgradeStep;
 use crate::base::process;
 use crate::message::{Message, Source};
 use crate::node::health::status::NOTICES;
@@ -15,6 +16,7 @@ use crate::node::health::trouble::TroubleKind;
 use crate::node::leader_requests::LeaderReply;
 use crate::node::mailbox::AFTER_REPAIR;
 use crate::node::mailbox::marks::Mark;
+use crate::node::restore_point;
 use crate::node::upgrade::objection::Objection;
 use crate::node::upgrade::request::{DeployNews, UpgradeWanted};
 use crate::node::upgrade::rollback_window::WayBack;
@@ -224,7 +226,20 @@ impl Upgrades {
                 return Some(objection);
             }
         }
-        match self.lead_upgrade(wanted, Cause::Deploy).await {
+        // The deploy of a script never converts the state.
+        let mut prepared = None;
+        if !is_script {
+            let step = UpgradeStep { since: wanted.since, to: wanted.to };
+            match restore_point::prepare(&self.node, step, wanted.code.clone()).await {
+                Ok(ready) => prepared = Some(ready),
+                Err(why) => return Some(Objection { text: why.to_string(), is_passing: true }),
+            }
+        }
+        let reply = self.lead_upgrade(wanted, Cause::Deploy).await;
+        if let Some(prepared) = prepared {
+            restore_point::conclude(&self.node, prepared, matches!(reply, LeaderReply::Refused(_))).await;
+        }
+        match reply {
             LeaderReply::Refused(text) if text.contains(AFTER_REPAIR) => Some(Objection { text, is_passing: true }),
             LeaderReply::Refused(why) => Some(Objection::to_refusal(why, is_script)),
             _ => None,

@@ -77,6 +77,10 @@ impl<M: Interceptor> Journal for WrappedJournal<M> {
         self.inner.incidents()
     }
 
+    fn copies(&self) -> Option<conflux::disk::Copies> {
+        self.inner.copies()
+    }
+
     fn close(&self) {
         self.interceptor.close();
         self.inner.close();
