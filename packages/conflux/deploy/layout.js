@@ -27,6 +27,8 @@ import { quoted } from './machine.js'
 
 export const HOME = '/opt/conflux'
 export const DATA = '/var/lib/conflux/data'
+/** Finds the name of a copy that a node has written into `DATA` before a conversion. */
+export const COPY_NAME = /before-upgrade-\d+-\d+\.backup/
 export const FILES = '/var/lib/conflux/files'
 export const PARCELS = `${HOME}/parcels`
 export const PARCEL_HOST = 'parcels.conflux.internal'

@@ -33,6 +33,7 @@ Commands:
   restore               Bring the application back from its backup, onto empty machines, with the code of that moment
       --time TIME       As it was then: 2026-12-28T14:00Z, or an age such as 90m
       --index INDEX     As it was at that index, if a wrong clock has made the time doubtful
+      --copy NAME       From the copy that a node has written before a migration, in place of the backup
       --replace         Also if the machines have data, which is put aside
       --force           Also if the application seems to run on other machines
   status                Show each node. The exit status is 1 if one needs a person
@@ -146,7 +147,7 @@ async function verify(task) {
 const COMMANDS = {
   deploy: [deploy, ['dry-run', 'force']],
   back: [back, ['force']],
-  restore: [restore, ['time', 'index', 'replace', 'force']],
+  restore: [restore, ['time', 'index', 'copy', 'replace', 'force']],
   status: [showStatus, []],
   logs: [(task) => onEach(task, 'journalctl --unit conflux --lines 100 --no-pager').then(exitOf), []],
   verify: [verify, ['all']],
@@ -169,7 +170,7 @@ function parse(words) {
   if (!Object.hasOwn(COMMANDS, name)) throw new TypeError(`there is no command ${name}`)
   const [command, known] = COMMANDS[name]
   // `npm run deploy --dry-run` gives the flag to npm, and would deploy.
-  for (const flag of ['dry-run', 'force', 'time', 'index', 'replace', 'all']) {
+  for (const flag of ['dry-run', 'force', 'time', 'index', 'copy', 'replace', 'all']) {
     if (process.env[`npm_config_${flag.replace('-', '_')}`])
       throw new TypeError(
         `npm has taken --${flag} for itself: write \`npm run deploy --\` before the arguments`,
@@ -178,7 +179,11 @@ function parse(words) {
   const options = Object.fromEntries(
     known.map((flag) => [
       flag,
-      { type: /** @type {'string' | 'boolean'} */ (['time', 'index'].includes(flag) ? 'string' : 'boolean') },
+      {
+        type: /** @type {'string' | 'boolean'} */ (
+          ['time', 'index', 'copy'].includes(flag) ? 'string' : 'boolean'
+        ),
+      },
     ]),
   )
   return { command, rest, flags: name === 'run' ? {} : parseArgs({ args: rest, options }).values }

@@ -1,7 +1,7 @@
 // The command `restore`. It brings back the data of one moment, and never runs other code on that data.
 
 import { historyOf, releaseAt } from './history.js'
-import { DATA, HOME, KEY, inRelease, written } from './layout.js'
+import { COPY_NAME, DATA, HOME, KEY, inRelease, written } from './layout.js'
 import { quoted } from './machine.js'
 import { allEnded, prepare } from './prepare.js'
 import { indented, refuse, say, step } from './report.js'
@@ -10,6 +10,7 @@ import { clockOf, survey } from './survey.js'
 import { build, connect, finish, requireVariables } from './task.js'
 
 /** @typedef {import('./layout.js').Cluster} Cluster */
+/** @typedef {import('./machine.js').Machine} Machine */
 /** @typedef {import('./survey.js').Facts} Facts */
 /** @typedef {import('./task.js').Task} Task */
 
@@ -30,21 +31,37 @@ const isServed = (site) =>
     () => false,
   )
 
+/** Finds the machine that has a copy from before an upgrade. @param {Cluster} cluster @param {string} name */
+async function findCopy({ machines }, name) {
+  if (COPY_NAME.exec(name)?.[0] !== name)
+    refuse(`--copy needs a name that a deploy has printed, before-upgrade-TIME-INDEX.backup, and got ${name}`)
+  const file = `${DATA}/${name}`
+  for (const machine of machines) {
+    const { status, stdout } = await machine.attempt(`date -r ${file} +%s%3N`)
+    if (status === 0) return { machine, file, writtenMs: Number(stdout) }
+  }
+  return refuse(
+    `nothing was restored, because no machine has ${file}. A copy is deleted after 7 days, and by a purge`,
+  )
+}
+
 /**
- * Restores the backup into `RESTORED` on the first machine. If that fails, the nodes continue as before.
+ * Restores the backup or a copy into `RESTORED` on the machine `first`. If that fails, the nodes continue as before.
  *
- * @param {Cluster} cluster @param {Facts[]} members @param {string} release @param {string} point the options that choose an earlier state
+ * @param {Cluster} cluster @param {Facts[]} members @param {string} release
+ * @param {{ first: Machine, point: string, file?: string }} source `point` has the options that choose an earlier state of the backup
  */
-async function download({ project: { keep }, machines: [first], key }, members, release, point) {
+async function download({ project: { keep }, key }, members, release, { first, point, file }) {
   const running = members.filter(({ unit }) => unit !== '').map(({ machine }) => machine)
   const control = (/** @type {string} */ verb) =>
     allEnded(running.map((machine) => machine.run(`${verb} its node`, `systemctl ${verb} conflux`)))
   // The latest state includes the calls that the nodes upload as they stop. An earlier one is restored while they still serve.
-  if (point === '') await control('stop')
+  if (point === '' && file === undefined) await control('stop')
 
-  const options = `--keep-key-file ${KEY} --id ${first.id} --data ${RESTORED} ${point}`
-  const script = `rm -rf ${RESTORED}\n${written(KEY, key, 'conflux')}\n${inRelease(release)} conflux restore ${keep} ${options}`
-  const { status, stdout, output } = await step(`${first.id}: restoring from ${keep}`, () =>
+  const writeKey = file === undefined ? written(KEY, key, 'conflux') : ''
+  const source = file ?? `${keep} --keep-key-file ${KEY} ${point}`
+  const script = `rm -rf ${RESTORED}\n${writeKey}\n${inRelease(release)} conflux restore ${source} --id ${first.id} --data ${RESTORED}`
+  const { status, stdout, output } = await step(`${first.id}: restoring from ${file ?? keep}`, () =>
     first.attempt(script),
   ).catch(async (error) => {
     await control('start').catch(() => say('the nodes may be stopped: run this command again'))
@@ -63,14 +80,14 @@ async function download({ project: { keep }, machines: [first], key }, members, 
   }
 }
 
-/** Stops all nodes, puts their data aside, and gives the first one the restored data. @param {Cluster} cluster @param {boolean} hadData */
-async function replaceData({ machines, generation }, hadData) {
+/** Stops all nodes, puts their data aside, and gives `first` the restored data. @param {Cluster} cluster @param {Machine} first @param {boolean} hadData */
+async function replaceData({ machines, generation }, first, hadData) {
   const aside = `${DATA}.replaced-${new Date().toISOString().replaceAll(/[-:]|\.\d+/g, '')}`
   const script = `systemctl stop conflux 2>/dev/null || true\nrm -f ${HOME}/running\n[ ! -e ${DATA} ] || mv ${DATA} ${aside}`
   await allEnded(machines.map((machine) => machine.run('put its data aside', script)))
   if (hadData)
     say(`the replaced data is in ${aside}: delete it once you are sure, because no purge reaches it`)
-  await machines[0].run(
+  await first.run(
     'use the restored data',
     `${written('/etc/conflux/generation', generation)}\nmv ${RESTORED} ${DATA}`,
   )
@@ -85,13 +102,16 @@ function releaseOfThen(all, timeMs) {
 /** @param {Task} task */
 export async function restore(task) {
   const { keep, site } = task.project
-  const { time, index, replace, force } = task.flags
+  const { time, index, copy: copyName, replace, force } = task.flags
   if (time !== undefined && index !== undefined) refuse('pass either --time or --index, and not both')
+  if (copyName !== undefined && (time ?? index) !== undefined)
+    refuse('--copy cannot be combined with --time or --index')
   const point = Object.entries({ time, index })
     .flatMap(([flag, value]) => (value === undefined ? [] : [`--${flag}=${quoted(value)}`]))
     .join(' ')
   const begun = Date.now()
-  if (keep === null) refuse('there is nothing to restore from, because "keep" is false in deploy.json')
+  if (keep === null && copyName === undefined)
+    refuse('there is nothing to restore from, because "keep" is false in deploy.json')
   const built = await build(task)
   const { cluster, all, members } = await connect(task, { needsAll: true })
   if (members.length > 0 && !replace) {
@@ -102,20 +122,22 @@ export async function restore(task) {
   requireVariables(task, members)
   const mayBeCopy = members.length === 0 && !force
   if (mayBeCopy && (await isServed(site))) refuseCopy(`${site.origin} answers`)
+  const copy = copyName === undefined ? undefined : await findCopy(cluster, copyName)
   await prepare(cluster, all, built)
 
-  const [first] = cluster.machines
-  const { summary, lastChangeMs, generation } = await download(cluster, members, built.id, point)
+  const first = copy?.machine ?? cluster.machines[0]
+  const source = { first, point, file: copy?.file }
+  const { summary, lastChangeMs, generation } = await download(cluster, members, built.id, source)
   if (mayBeCopy && lastChangeMs > begun) {
     await first.run('remove the restored data', `rm -rf ${RESTORED}`)
     refuseCopy('the backup has grown since this command began')
   }
   say(indented(summary))
   cluster.generation = generation
-  await replaceData(cluster, members.length > 0)
+  await replaceData(cluster, first, members.length > 0)
 
   // The restored cluster runs the container of the backup, whichever files its nodes are started with.
-  const earlier = releaseOfThen(await allEnded(cluster.machines.map(survey)), lastChangeMs)
+  const earlier = releaseOfThen(await allEnded(cluster.machines.map(survey)), copy?.writtenMs ?? lastChangeMs)
   const release = earlier ?? built.id
   const timeMs = await clockOf(first)
   await configureCaddy(cluster)

@@ -3,7 +3,18 @@
 import { createHash } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { historyOf } from './history.js'
-import { HOME, KEY, SECRETS, TOKEN, UNIT, caddyfileOf, inRelease, unitOf, written } from './layout.js'
+import {
+  COPY_NAME,
+  HOME,
+  KEY,
+  SECRETS,
+  TOKEN,
+  UNIT,
+  caddyfileOf,
+  inRelease,
+  unitOf,
+  written,
+} from './layout.js'
 import { quoted } from './machine.js'
 import { allEnded } from './prepare.js'
 import { indented, refuse, say, step } from './report.js'
@@ -126,7 +137,19 @@ export async function switchContainer({ reachable }, machine, release, { force }
   const command = `${await upgradeCommand(reachable, release)} --note 'release ${release}'`
   // The release brings its own conflux. Before 0.2.0, that refuses --force, and does not need it.
   const script = force ? `${command} || ${command} --force` : command
-  await step('switching the container', () => machine.run('switch the container', script))
+  const { output } = await step('switching the container', () => machine.run('switch the container', script))
+  const advice = undoAdvice(output)
+  if (advice !== undefined) say(advice)
+}
+
+/** Translates the restore that `conflux upgrade` prints after a conversion into a command of the deploy. @param {string} output */
+function undoAdvice(output) {
+  const index = /keeps the state at index (\d+)/.exec(output)?.[1]
+  if (index === undefined) return undefined
+  const copy = COPY_NAME.exec(output)?.[0]
+  const period = copy === undefined ? '' : ' within 7 days and before a purge'
+  const point = copy === undefined ? `--index ${index}` : `--copy ${copy}`
+  return `the state was converted. To return to the state at index ${index}${period}, and lose all later calls: npm run deploy -- restore --replace ${point}`
 }
 
 /**
