@@ -22,6 +22,12 @@ pub enum SkipReason {
         "this node is overloaded: the calls that wait before this one would take until its deadline. Perform it again later"
     )]
     Overloaded,
+    /// The call's deadline passed before the call left its node.
+    #[error("the deadline passed while {circumstance}")]
+    Deadline {
+        /// What the node was waiting for, as a clause.
+        circumstance: String,
+    },
     /// Any other cause, in words.
     #[error("{0}")]
     Other(String),
@@ -35,7 +41,7 @@ impl SkipReason {
         match self {
             SkipReason::Held { hold, .. } => json!({"reason": "held", "hold": hold}),
             SkipReason::Overloaded => json!({"reason": "overloaded"}),
-            SkipReason::Other(_) => json!({}),
+            SkipReason::Deadline { .. } | SkipReason::Other(_) => json!({}),
         }
     }
 }

@@ -455,18 +455,18 @@ impl<C: Container> Window<C> {
                 continue;
             }
             let request_id = || request_id(&self.session, number, pending.chosen.as_deref());
-            let error = if let Some(index) = pending.decided {
-                PerformError::NotVisible { request_id: request_id(), index }
+            let answer = if let Some(index) = pending.decided {
+                Ok(Err(PerformError::NotVisible { request_id: request_id(), index }))
             } else if pending.left {
                 // Resend the call as a void: if it is not decided yet, it never will be.
                 self.cursor = self.cursor.min(number);
-                PerformError::Unknown { request_id: request_id() }
+                Ok(Err(PerformError::Unknown { request_id: request_id() }))
             } else {
-                PerformError::NeverProposed { reason: format!("the deadline passed while {}", waiting_for()) }
+                Err(NotRun::Skipped(SkipReason::Deadline { circumstance: waiting_for() }))
             };
             pending.method = None;
             pending.predict = None;
-            pending.answer_caller(&mut self.answers, Err(error));
+            pending.answer_with(&mut self.answers, answer);
         }
         self.held.retain(|held, _| {
             let deadline = held.patience.deadline;

@@ -144,7 +144,9 @@ pub(super) fn answer_of(number: u64, mut outcome: JsonOutcome, audience: Audienc
         },
         JsonOutcome::Conflict { .. } => json!({"outcome": "failed", "code": "conflict", "message": CONFLICT}),
         JsonOutcome::Forgotten => return answer(number, "unknown"),
-        JsonOutcome::NeverProposed(SkipReason::Other(_)) => json!({"outcome": "retry", "reason": "skipped"}),
+        JsonOutcome::NeverProposed(SkipReason::Deadline { .. } | SkipReason::Other(_)) => {
+            json!({"outcome": "retry", "reason": "skipped"})
+        }
         JsonOutcome::NeverProposed(reason) => {
             let mut fields = reason.fields();
             fields["outcome"] = "retry".into();

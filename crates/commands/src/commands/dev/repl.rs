@@ -345,11 +345,9 @@ fn view(
 /// waiting to form a cluster, when it is waiting to rejoin one.
 async fn reword_timeout(node: Arc<dyn JsonNode>, outcome: BoxFuture<'static, JsonOutcome>) -> JsonOutcome {
     match outcome.await {
-        JsonOutcome::NeverProposed(SkipReason::Other(reason))
-            if reason.starts_with("the deadline passed") && node.status().role == Role::Waiting =>
-        {
-            let reason = format!("the deadline passed while node {} waited {TO_REJOIN}", node.id());
-            JsonOutcome::NeverProposed(SkipReason::Other(reason))
+        JsonOutcome::NeverProposed(SkipReason::Deadline { .. }) if node.status().role == Role::Waiting => {
+            let circumstance = format!("node {} waited {TO_REJOIN}", node.id());
+            JsonOutcome::NeverProposed(SkipReason::Deadline { circumstance })
         }
         outcome => outcome,
     }
