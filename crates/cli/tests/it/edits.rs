@@ -237,6 +237,18 @@ fn data_on_disk_follows_edits_and_is_copied_before_a_migration() {
 }
 
 #[test]
+fn states_from_before_an_edit_can_be_read() {
+    let mut dev = Dev::start("watched-past", &["--nodes", "1", "--http", "127.0.0.1:0", "--open-http"]);
+    let address = dev.stderr.value_after("node a serves http://");
+    dev.ask("append \"foo\"");
+    dev.ask("append \"bar\"");
+    dev.place.write("app.js", BEFORE.replace("'CLEAR'", "'WIPE'"));
+    dev.wait_for("was edited and reloaded");
+    conflux(&["state", "--index", "1", "--at", &address], "").ended_with(0).prints(&["foo"]);
+    dev.end();
+}
+
+#[test]
 fn a_wiped_node_joins_with_the_edited_code() {
     let mut dev = Dev::start("watched-wiped", &[]);
     dev.ask("append \"foo\"");

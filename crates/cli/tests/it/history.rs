@@ -140,9 +140,8 @@ fn invalid_history_options_are_refused() {
     let app = place.write("app.js", WORDS);
     let gateway = Gateway::new();
     let alone = ["node", &app, "--id", "a", "--cluster-size", "1", "--listen", "127.0.0.1:0", "--in-memory", "--check"];
-    for command in [&alone[..], &["dev", &app][..]] {
-        conflux(&[command, &["--history", "7d"][..]].concat(), "").refused_with(&["--history", "pass --data DIR"]);
-    }
+    conflux(&[&alone[..], &["--history", "7d"][..]].concat(), "").refused_with(&["--history", "pass --data DIR"]);
+    conflux(&["dev", &app, "--history", "7d"], "").ended_with(0);
     conflux(&["dev", &app, "--history", "long"], "").refused_with(&["long", "7d"]);
     for (line, reason) in [
         ("perform append --dry-run --request-id x", "cannot be used with"),

@@ -14,6 +14,9 @@ use crate::ui::exit::Refusal;
 /// The name of the history's folder in a node's data directory.
 const FOLDER: &str = "history";
 
+/// The default size of each node's history under `dev --watch`.
+const WATCHED_BYTES: u64 = 64_000_000;
+
 /// The history options of `dev` and `node`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Args)]
 pub(crate) struct HistoryOptions {
@@ -22,7 +25,7 @@ pub(crate) struct HistoryOptions {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) audit: Option<bool>,
     /// Keep past calls and states in the data directory, up to an age, a size or both: 7d, 12h, 500MB, 7d,2GB
-    /// [default: only recent ones, in memory]
+    /// [default: only recent ones, in memory; with `dev --watch`, 64MB in a temporary directory]
     #[arg(long, value_name = "LIMIT")]
     pub(crate) history: Option<HistoryLimit>,
     /// Purge continuously, so that no member keeps anything for longer than AGE after it has left the state: 90s, 12h, 30d.
@@ -47,9 +50,11 @@ impl HistoryOptions {
         }
     }
 
-    /// Returns these options with the defaults of `dev`.
-    pub(crate) fn for_dev(self) -> HistoryOptions {
-        self.or(HistoryOptions { audit: Some(true), ..HistoryOptions::default() })
+    /// Returns these options with the defaults of `dev`. An edit is an upgrade, which drops the earlier states from memory, so
+    /// watched nodes record a history.
+    pub(crate) fn for_dev(self, is_watched: bool) -> HistoryOptions {
+        let history = is_watched.then(|| HistoryLimit::bytes(WATCHED_BYTES));
+        self.or(HistoryOptions { audit: Some(true), history, forget_after: None })
     }
 
     /// Fails if a history is requested without a data directory.

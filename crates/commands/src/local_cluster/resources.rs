@@ -10,6 +10,7 @@ use conflux::json::JsonNode;
 use conflux::{FileDisk, MemoryChannel, MemoryDisk, Node, NodeBuilder};
 use conflux_core::{Container, NodeName, Random};
 use futures_core::future::BoxFuture;
+use tempfile::TempDir;
 use tokio::time::timeout;
 
 use crate::args::effects::EffectOptions;
@@ -30,6 +31,8 @@ pub(crate) struct NodeOptions {
     pub(crate) limits: SettingFlags,
     pub(crate) effects: EffectOptions,
     pub(crate) history: HistoryOptions,
+    /// The parent of the nodes' histories, if they are not in `data`.
+    pub(crate) temporary_history: Option<Arc<TempDir>>,
     pub(crate) seed: Option<u64>,
     /// The parent of the nodes' data directories; `None` for in-memory disks.
     pub(crate) data: Option<PathBuf>,
@@ -83,6 +86,10 @@ impl Ground {
         self.options.data.as_ref().map(|data| data.join(&**name))
     }
 
+    fn temporary_directory(&self, name: &NodeName) -> Option<PathBuf> {
+        self.options.temporary_history.as_ref().map(|parent| parent.path().join(&**name))
+    }
+
     /// Returns a builder for the node `name`, set up with its disk, the shared channel and the cluster's options.
     pub(crate) fn describe<C: Container>(&self, name: &NodeName, container: C) -> NodeBuilder<C> {
         let (disk, opened) = {
@@ -97,7 +104,8 @@ impl Ground {
             None => builder.disk(disk),
         };
         let builder = if self.options.is_watched { builder.upgrades_itself() } else { builder };
-        let builder = self.options.history.give(builder, self.directory(name).as_deref());
+        let history_parent = self.temporary_directory(name).or_else(|| self.directory(name));
+        let builder = self.options.history.give(builder, history_parent.as_deref());
         let builder =
             self.options.effects.give(self.options.timing.give(builder.settings(self.options.limits.0.clone())), name);
         match self.options.seed {
@@ -110,11 +118,12 @@ impl Ground {
     pub(crate) fn wipe(&self, name: &NodeName) -> Result<(), Refusal> {
         let mut disks = self.disks.lock().unwrap_or_else(PoisonError::into_inner);
         disks.entry(name.clone()).or_default().disk = MemoryDisk::new();
-        match self.directory(name) {
-            Some(directory) if directory.exists() => std::fs::remove_dir_all(&directory)
-                .map_err(|error| Refusal::new(format!("cannot remove {}: {error}", directory.display()))),
-            _ => Ok(()),
+        let directories = [self.directory(name), self.temporary_directory(name)];
+        for directory in directories.into_iter().flatten().filter(|directory| directory.exists()) {
+            std::fs::remove_dir_all(&directory)
+                .map_err(|error| Refusal::new(format!("cannot remove {}: {error}", directory.display())))?;
         }
+        Ok(())
     }
 
     /// Migrates the disks to other code; see [`AnyFactory::migrate_data`].

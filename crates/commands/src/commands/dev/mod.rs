@@ -19,9 +19,11 @@ use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::ops::ControlFlow;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use tempfile::TempDir;
 use tokio::sync::mpsc;
 
 use crate::args::effects::{EffectArguments, MissingSecret};
@@ -111,7 +113,6 @@ pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Opti
     } = options;
     let name = factory.name();
     limits.check(&name, factory.has_rooms())?;
-    history.check(data.as_deref())?;
     let mut private: Vec<PathBuf> = data.iter().chain(&effects.effect_secret_file).cloned().collect();
     let mut effects = effects.load(MissingSecret::Generate)?;
     if let Some(server) = &mut effects.server {
@@ -139,9 +140,22 @@ pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Opti
         http.show_in_pages(edits.display.overlay.clone());
     }
     let deadline = timing.deadline.unwrap_or(DEADLINE);
-    let history = history.for_dev();
     let is_watched = edits.is_some();
-    let ground = Ground::new(size, NodeOptions { timing, limits, effects, history, seed, data, is_watched });
+    // A later run without `--history` would not purge a history in the data directory, so only that option puts one there.
+    let is_history_in_data = history.history.is_some() && data.is_some();
+    let mut history = history.for_dev(is_watched);
+    let mut temporary_history = None;
+    if history.history.is_some() && !is_history_in_data {
+        match TempDir::with_prefix("conflux-history-") {
+            Ok(directory) => temporary_history = Some(Arc::new(directory)),
+            Err(error) => {
+                tell!("the history stays in memory, because a temporary directory cannot be created: {error}");
+                history.history = None;
+            }
+        }
+    }
+    let options = NodeOptions { timing, limits, effects, history, temporary_history, seed, data, is_watched };
+    let ground = Ground::new(size, options);
     let opening = async {
         let mut cluster = Cluster::open(Box::new(factory), ground, size).await?;
         cluster.serve(http).await?;
