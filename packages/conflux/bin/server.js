@@ -5,10 +5,13 @@
 //     server.js run FILE MEGABYTES     serves the node whose invitation is in CONFLUX_SERVER
 //     server.js watch FILE MEGABYTES   also asks for a restart after an edit
 //     server.js job FILE MEGABYTES     runs one job for the process of `run`, as `server-jobs.js` describes
+//     server.js try FILE MEGABYTES     loads the file for the process of `watch`, and sends it the error
 
+const { fork } = require('node:child_process')
 const fs = require('node:fs')
 const Module = require('node:module')
 const path = require('node:path')
+const { setTimeout: sleep } = require('node:timers/promises')
 const { pathToFileURL } = require('node:url')
 const { Worker } = require('node:worker_threads')
 const { checkedServer, connectToNode } = require('../lib/server')
@@ -21,6 +24,13 @@ const { withJobs } = require('./server-jobs')
 const EDITED = 75
 
 const POLL_MS = 250
+
+/** A file that has failed to load is tried again after this time. To limit CPU use, the pause is also a multiple of the last attempt's time. */
+const RETRY_MS = 1000
+const RETRY_FACTOR = 5
+
+/** An attempt that has not loaded the file after this time is ended. */
+const ATTEMPT_MS = 30_000
 
 /** Ends this process if it holds too much memory or its parent is gone. A thread of its own does that even during an endless loop. @param {number} megabytes @param {string} limit its name */
 function guard(megabytes, limit) {
@@ -114,6 +124,66 @@ async function runJob(entry, megabytes) {
   await jobs.serve()
 }
 
+/** @param {any} error */
+const messageOf = (error) => String(error?.message ?? error)
+
+/** Loads the file, and sends the parent process the message of its error, or `null`. @param {string} entry @param {number} megabytes */
+async function tryToLoad(entry, megabytes) {
+  guard(megabytes, '--server-memory')
+  let loadError = null
+  try {
+    checkedServer((await load(entry, () => {})).module)
+  } catch (error) {
+    loadError = messageOf(error)
+  }
+  process.send?.({ loadError })
+}
+
+/**
+ * Loads the file in another process, because Node remembers a failed import. Resolves with the result of `tryToLoad`, or with `undefined` if
+ * that process ends without one.
+ *
+ * @param {string} entry
+ * @param {number} megabytes
+ * @returns {Promise<string | null | undefined>}
+ */
+function loadErrorOf(entry, megabytes) {
+  const child = fork(__filename, ['try', entry, String(megabytes)], {
+    execArgv: [],
+    stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
+    timeout: ATTEMPT_MS,
+    killSignal: 'SIGKILL',
+  })
+  return new Promise((resolve) => {
+    child.on('message', (/** @type {any} */ message) => {
+      // The application may send messages, too.
+      if (message?.loadError === undefined) return
+      resolve(message.loadError)
+      child.kill('SIGKILL')
+    })
+    child.on('error', () => resolve(undefined))
+    child.on('close', () => resolve(undefined))
+  })
+}
+
+/**
+ * Asks for a restart once the file loads, or fails in another way. The fix may be in no watched file, as when a package is installed.
+ *
+ * @param {string} entry
+ * @param {number} megabytes
+ * @param {string} knownError
+ */
+async function restartWhenFixed(entry, megabytes, knownError) {
+  let pause = RETRY_MS
+  for (;;) {
+    await sleep(pause)
+    const begun = performance.now()
+    const loadError = await loadErrorOf(entry, megabytes)
+    if (loadError !== undefined && loadError !== knownError) exit(EDITED)
+    pause = Math.max(RETRY_MS, RETRY_FACTOR * (performance.now() - begun))
+  }
+}
+
 /** @param {string} entry @param {number} megabytes @param {boolean} watches */
 async function run(entry, megabytes, watches) {
   const invitation = process.env.CONFLUX_SERVER ?? ''
@@ -128,12 +198,11 @@ async function run(entry, megabytes, watches) {
     const server = checkedServer((await load(entry, watch)).module)
     serve(watches ? { ...server, effects: withPrintedErrors(server.effects) } : server)
   } catch (/** @type {any} */ error) {
-    // A missing file may be created beside any of the others.
-    for (const file of error?.files === undefined ? [] : [entry, ...error.files])
-      [file, path.dirname(file)].forEach(watch)
+    for (const file of [entry, ...(error?.files ?? [])]) watch(file)
     const described = error?.code === 'invalid' ? error.message : error
     console.error('cannot be loaded: %s', described)
     if (!watches) process.exit(1)
+    void restartWhenFixed(entry, megabytes, messageOf(error))
     const fetch = () =>
       new Response(`${path.basename(entry)} cannot be loaded: ${described}`, { status: 500 })
     serve({
@@ -163,4 +232,5 @@ const [command, file, megabytes] = process.argv.slice(2)
 const entry = fs.existsSync(file) ? fs.realpathSync(file) : path.resolve(file)
 if (command === 'list') void list(entry)
 else if (command === 'job') void runJob(entry, Number(megabytes))
+else if (command === 'try') void tryToLoad(entry, Number(megabytes))
 else void run(entry, Number(megabytes), command === 'watch')

@@ -473,6 +473,8 @@ describe('the process of --server', { concurrency: true }, () => {
       ],
       BY_NODE,
     )
+    const answers = (shown) =>
+      programs.until(async () => shown.test(await (await fetch(`${users}/p/`)).text()))
     for (const [text, shown] of [
       ["'one'", /^one$/],
       ["'two", /cannot be loaded: text.ts:1/],
@@ -480,8 +482,14 @@ describe('the process of --server', { concurrency: true }, () => {
       ["'three'", /^three$/],
     ]) {
       programs.write(answering(text))
-      await programs.until(async () => shown.test(await (await fetch(`${users}/p/`)).text()))
+      await answers(shown)
     }
+
+    // The missing file appears in a folder that has no watched file.
+    programs.write({ 'lib/other.ts': '', 'text.ts': "export { text } from './lib/mail.ts'" })
+    await answers(/Could not resolve/)
+    programs.write({ 'lib/mail.ts': "export const text = 'four'" })
+    await answers(/^four$/)
   })
 })
 

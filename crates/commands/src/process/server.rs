@@ -215,7 +215,11 @@ impl ServerProgram {
     fn report(&self, exports: &Exports, label: &str, activity: &Activity, has_port: bool) {
         let name = self.file.display().to_string();
         if exports.is_broken {
-            return activity.set_server(&name, false, Some(format!("{name} cannot be loaded, and waits for an edit")));
+            return activity.set_server(
+                &name,
+                false,
+                Some(format!("{name} cannot be loaded, and is tried again until it loads")),
+            );
         }
         let list = |what: &str, names: Vec<&str>| (!names.is_empty()).then(|| format!("{what} {}", names.join(", ")));
         let routes = list("serves", exports.routes.keys().map(String::as_str).collect());
