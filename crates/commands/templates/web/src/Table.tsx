@@ -1,3 +1,4 @@
+import type { ConfluxError } from 'conflux/users'
 import { usePerform, useView } from 'conflux/users/react'
 import { useState } from 'react'
 
@@ -20,7 +21,9 @@ export function Table({ room }: { room: `poker/${string}` }) {
   const report = (call: Promise<void>) =>
     call.then(
       () => setProblem(''),
-      (failure: Error) => setProblem(failure.message),
+      // In development, conflux shows a bug over the page, and removes it when an edit has fixed the bug.
+      ({ code, message }: ConfluxError) =>
+        setProblem(import.meta.env.DEV && code === 'failed' ? '' : message),
     )
 
   if (error?.code === 'unauthorized')

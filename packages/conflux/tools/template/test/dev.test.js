@@ -13,6 +13,9 @@ const shows = (text) =>
 const overlay = () =>
   page.evaluate(() => document.querySelector('conflux-error-overlay')?.shadowRoot.lastChild.innerText ?? '')
 
+const findings = () =>
+  page.evaluate(() => document.querySelector('conflux-findings')?.shadowRoot.textContent ?? '')
+
 const click = (text) => page.locator(`button::-p-text(${text})`).click()
 
 before(async () => {
@@ -56,13 +59,15 @@ test('a syntax error covers the page until it is corrected', async () => {
   await dev.until(async () => (await overlay()) === '')
 })
 
-test('a bug shows its type error in the terminal, and its line and callers in the page', async () => {
+test('a bug shows its type error, its line and its callers in the page until it is fixed', async () => {
   // Each edit also renames a card, so that a click on that card waits until the nodes run the edit.
   edit('src/poker.ts', {
     'return state.players.find(': 'return state.gamers.find(',
     "'89', '?'": "'144', '?'",
   })
   await printed(/src\/poker\.ts.*error TS\d+: Property 'gamers' does not exist/)
+  await shows("Property 'gamers' does not exist")
+  await page.click('#type-errors')
   await click('144')
   assert.match(
     await dev.until(overlay),
@@ -71,7 +76,15 @@ test('a bug shows its type error in the terminal, and its line and callers in th
   edit('src/poker.ts', { gamers: 'players', "'144', '?'": "'89', '?'" })
   await printed(/The types have no errors now/)
   await dev.until(async () => (await overlay()) === '')
+  assert.equal(await page.$eval('[role=alert]', (line) => line.textContent), '')
   await click('89')
   await shows('1 of 1 voted')
   assert.deepEqual(pageErrors, [])
+})
+
+test('a new required field of the state shows its finding in the page', async () => {
+  edit('src/poker.ts', { 'type Player = {': 'type Player = { wins: number;', "'89', '?'": "'233', '?'" })
+  assert.match(await dev.until(findings), /wins[^]*migrate/)
+  edit('src/poker.ts', { ' wins: number;': '', "'233', '?'": "'377', '?'" })
+  await dev.until(async () => (await findings()) === '')
 })
