@@ -38,7 +38,7 @@ use crate::commands::bench::Counter;
 #[cfg(feature = "bench")]
 use crate::commands::bench::args::BenchOptions;
 #[cfg(feature = "scripts")]
-use crate::commands::dev::{error_display::ErrorDisplay, hot_reload::Edits, outline::Outline, watcher};
+use crate::commands::dev::{error_display::ErrorDisplay, hot_reload::Edits, watcher};
 use crate::commands::node::NodeSettings;
 use crate::commands::recover::{kept, verify};
 use crate::container::factory::{Factory, SharedFactory};
@@ -71,11 +71,14 @@ pub fn program() -> ExitCode {
         ProgramCommand::Dev { app, no_check, watch, options } => {
             let script_options = conflux_script::Options { check: !no_check, ..Default::default() };
             let mut loader = DevLoader::new(app.clone(), script_options, watch);
-            let factory = loader.load()?;
+            let (factory, incoming) = if watch {
+                let (factory, incoming) = watcher::watch(loader)?;
+                (factory, Some(incoming))
+            } else {
+                (loader.load()?, None)
+            };
             let display = ErrorDisplay::start(&app, &factory.files());
-            let outline = Outline::of(factory.container());
-            let edits = watch.then(|| watcher::watch(loader, &factory));
-            let edits = edits.map(|incoming| Edits::new(incoming, display, outline));
+            let edits = incoming.map(|incoming| Edits::new(incoming, display));
             block_on(None, commands::dev::run(factory, options, edits))
         }
         ProgramCommand::Node { app, arguments } => {

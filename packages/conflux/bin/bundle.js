@@ -2,7 +2,8 @@
 // Makes one script of a container and its imports. The program runs this for TypeScript and packages, and reads JSON from its output.
 //
 //     bundle.js FILE             prints the bundle, with the container's contract if that is current
-//     bundle.js FILE --resident  prints one line for each line of input: the bundle without a contract, or `{ error }`
+//     bundle.js FILE --resident  prints one line for each line of input. For `contract`, it is the contract of the present files, or `null`.
+//                                For any other line, it is the bundle without a contract, or `{ error }`
 //
 // The script depends on the contents of the files only, and not on the directory or on where npm has put the packages.
 
@@ -13,6 +14,8 @@ const { createInterface } = require('node:readline')
 const esbuild = require('esbuild')
 const { name: OWN_NAME } = require('../package.json')
 const { additionsTo } = require('./additions')
+const { lookupsOf } = require('./bundle-lookups')
+const { Compiler } = require('./contract-compiler')
 const { currentContract } = require('./contract-file')
 const { namesOf, parsed, withInsertions } = require('./names')
 
@@ -150,8 +153,8 @@ function withLineTable(code, places) {
 const withContract = (code, contract) =>
   `${code}\n//# conflux-contract=${Buffer.from(JSON.stringify(contract)).toString('base64')}`
 
-/** @param {string} file @param {boolean} includesContract */
-async function bundle(file, includesContract) {
+/** @param {string} file @param {boolean} isResident */
+async function bundle(file, isResident) {
   const entry = fs.realpathSync(file)
   let result = await bundled(entry, 'esm')
   // The methods of a CommonJS container get no context, so it must stay CommonJS.
@@ -192,7 +195,7 @@ async function bundle(file, includesContract) {
     .map((_, i) => ({ file: 'node_modules/conflux/additions', line: i + 1 }))
   const changed = withInsertions(code, [...added.insertions, ...namesOf(tree, sourceMap)])
   const whole = front === '' ? changed : front + changed.replace(/^#!/, '//')
-  const contract = includesContract ? currentContract(entry) : null
+  const contract = isResident ? null : currentContract(entry)
   const text = withLineTable(contract === null ? whole : withContract(whole, contract), [
     ...addedPlaces,
     ...places,
@@ -207,6 +210,7 @@ async function bundle(file, includesContract) {
     files: inputs
       .filter((input) => !input.startsWith('conflux:'))
       .map((input) => path.resolve(path.dirname(entry), input)),
+    lookups: isResident ? lookupsOf(file, path.dirname(entry), result.metafile.inputs) : [],
   }
 }
 
@@ -220,18 +224,42 @@ function described({ location, text }) {
 /** @param {any} error */
 const messageOf = (error) => error.errors?.map(described).join('\n') ?? error.message
 
+/**
+ * Returns the contract of a container's present files, or `null` if the project has no TypeScript or its types give no contract.
+ *
+ * @param {string} file
+ * @param {InstanceType<typeof Compiler>} compiler
+ */
+async function derivedContract(file, compiler) {
+  try {
+    const { extract } = await import('./contract.mjs')
+    // As in a script, the other shapes are fields of the contract.
+    const { contract, sources: _sources, ...shapes } = await extract(fs.realpathSync(file), compiler)
+    return { ...contract, ...shapes }
+  } catch {
+    // The compiler's process may have failed, so the next request starts another one.
+    compiler.close()
+    return null
+  }
+}
+
 /** Starting Node and esbuild takes longer than bundling, so `conflux dev` keeps this process for all edits. @param {string} file */
 async function bundleOnRequest(file) {
-  for await (const _request of createInterface({ input: process.stdin })) {
-    const result = await bundle(file, false).catch((error) => ({ error: messageOf(error) }))
+  const compiler = new Compiler()
+  for await (const request of createInterface({ input: process.stdin })) {
+    const result =
+      request === 'contract'
+        ? await derivedContract(file, compiler)
+        : await bundle(file, true).catch((error) => ({ error: messageOf(error) }))
     process.stdout.write(`${JSON.stringify(result)}\n`)
   }
+  compiler.close()
 }
 
 /** @param {string} file */
 async function bundleOnce(file) {
   try {
-    process.stdout.write(JSON.stringify(await bundle(file, true)))
+    process.stdout.write(JSON.stringify(await bundle(file, false)))
   } catch (error) {
     console.error(messageOf(error))
     process.exitCode = 1

@@ -5,6 +5,7 @@ import { createRequire } from 'node:module'
 import path from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { ANY_NAME, FORMAT, hasAny } from '../browser/offline/shapes.js'
+import { Compiler } from './contract-compiler.js'
 import { isContractFile, writeContract } from './contract-file.js'
 import { ANY, ShapeReader } from './contract-shapes.mjs'
 
@@ -156,8 +157,13 @@ function declarationFilesOf(api, config) {
   return api.parseConfigFile(config).fileNames.filter((file) => /\.d\.[cm]?ts$/.test(file))
 }
 
-/** Returns a container's contract, the shapes of its states, and the project's files that TypeScript has read for it. @param {string} entry a real path */
-async function extract(entry) {
+/**
+ * Returns a container's contract, the shapes of its states, and the project's files that TypeScript has read for it.
+ *
+ * @param {string} entry a real path
+ * @param {InstanceType<typeof Compiler>} [resident] a compiler that the caller keeps for later edits
+ */
+export async function extract(entry, resident) {
   const typescript = await typescriptOf(entry)
   const directory = path.dirname(entry)
   // These files exist only for TypeScript, so no watcher sees them.
@@ -165,12 +171,13 @@ async function extract(entry) {
   const config = path.join(directory, 'conflux-contract-probe.json')
   const projectConfig = configAbove(directory)
 
-  const api = new typescript.API({ cwd: directory })
+  const compiler = resident ?? new Compiler()
+  const api = compiler.apiOf(typescript, directory)
   try {
     const roots = [probe, ...declarationFilesOf(api, projectConfig)]
     const settings = { extends: projectConfig, compilerOptions: OPTIONS, files: roots, include: [] }
     const files = { [probe]: probeOf(entry), [config]: JSON.stringify(settings) }
-    const snapshot = api.createSnapshot({ openProjects: [config], fileSystem: { kind: 'layer', files } })
+    const snapshot = compiler.snapshotOf(api, config, files)
     const [{ program, checker }] = snapshot.getProjects()
     const probeFile = /** @type {any} */ (program.getSourceFile(probe))
     const exported = checker.getExportsOfModule(/** @type {any} */ (checker.getSymbolAtLocation(probeFile)))
@@ -187,7 +194,7 @@ async function extract(entry) {
     const reader = new ShapeReader(typescript, checker)
     return { contract: contractOf(reader, types.contract), states: statesOf(reader, types.states), sources }
   } finally {
-    api.close()
+    if (resident === undefined) compiler.close()
   }
 }
 

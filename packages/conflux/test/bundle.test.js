@@ -2,10 +2,11 @@
 // The program of the package takes TypeScript and imports.
 
 const assert = require('node:assert/strict')
-const { spawnSync } = require('node:child_process')
+const { spawn, spawnSync } = require('node:child_process')
 const fs = require('node:fs')
 const os = require('node:os')
 const path = require('node:path')
+const { createInterface } = require('node:readline')
 const { after, test } = require('node:test')
 const { freePort, launch } = require('conflux/testing')
 
@@ -70,6 +71,43 @@ test('a syntax error and a missing package report their location', () => {
     }).stderr,
     /stairs/,
   )
+})
+
+/** Starts the bundler of `conflux dev`, and returns a function that sends it a request. */
+function resident(t, cwd) {
+  const args = [path.join(__dirname, '../bin/bundle.js'), 'src/app.ts', '--resident']
+  const bundler = spawn(process.execPath, args, { cwd, env: { ...process.env, NODE_PATH: '' } })
+  t.after(() => bundler.kill())
+  const answers = createInterface({ input: bundler.stdout })[Symbol.asyncIterator]()
+  return async (request) => {
+    bundler.stdin.write(`${request}\n`)
+    return JSON.parse((await answers.next()).value)
+  }
+}
+
+test('the resident bundler lists the settings and links behind the imports', async (t) => {
+  const cwd = fs.realpathSync(project('lookups', (text) => text.replace('./rules', './links/rules')).cwd)
+  fs.writeFileSync(path.join(cwd, 'tsconfig.json'), '{ "extends": "./base" }')
+  fs.writeFileSync(path.join(cwd, 'base.json'), '{}')
+  fs.mkdirSync(path.join(cwd, 'src/links'))
+  fs.symlinkSync('../rules.ts', path.join(cwd, 'src/links/rules.ts'))
+  const { lookups } = await resident(t, cwd)('bundle')
+  for (const file of ['tsconfig.json', 'base.json', 'src/tsconfig.json', 'src/links/rules.ts'])
+    assert.ok(lookups.includes(path.join(cwd, file)), file)
+})
+
+test('the resident bundler derives the contract of each edit', async (t) => {
+  assert.equal(await resident(t, project('untyped').cwd)('contract'), null)
+
+  const { cwd } = project('typed')
+  const typescript = path.dirname(require.resolve('typescript/package.json'))
+  fs.symlinkSync(typescript, path.join(cwd, 'node_modules/typescript'), 'junction')
+  const ask = resident(t, cwd)
+  for (const view of ['first', 'later']) {
+    const text = `export const initialState = {}, mutations = { add() {} }, views = { ${view}: () => 1 }`
+    fs.writeFileSync(path.join(cwd, 'src/app.ts'), text)
+    assert.deepEqual(Object.keys((await ask('contract')).views), [view])
+  }
 })
 
 test('the same sources are the same script in any directory, and with other line ends', () => {

@@ -95,10 +95,7 @@ fn edits_sort_rooms_and_migrate_each_kind_by_its_version() {
         };
         assert_eq!(edit(2, "was edited and reloaded"), json!(["foo", 1]));
         assert_eq!(edit(3, "was edited and reloaded"), json!(["foo", 1, 2]));
-        assert_eq!(
-            edit(2, "the kind list has version 2, but the state has the shape of version 3"),
-            json!(["foo", 1, 2])
-        );
+        assert_eq!(edit(2, "keep running the code from before"), json!(["foo", 1, 2]));
         assert_eq!(edit(4, "was edited and reloaded"), json!(["foo", 1, 2, 3]));
         dev.end();
     }
@@ -187,7 +184,7 @@ fn undo_and_redo_migrate_once() {
     dev.place.write("app.js", &converting);
     dev.wait_for("continuing with the state");
     dev.place.write("app.js", BEFORE);
-    dev.wait_for("has version 1, but the state has the shape of version 2");
+    assert!(dev.wait_for("keep running the code from before").contains("version 2"));
     dev.place.write("app.js", &converting);
     dev.wait_for("matches the running code again");
     assert_eq!(dev.ask(":state")["state"], json!({"words": [{"text": "foo"}]}));
@@ -214,7 +211,7 @@ fn an_edit_waits_for_nodes_that_are_down_or_cut_off() {
 }
 
 #[test]
-fn data_on_disk_follows_edits_and_is_copied_before_a_migration() {
+fn data_on_disk_follows_edits_and_migrations() {
     let mut dev = Dev::start("watched-data", &["--data", "DATA"]);
     assert_eq!(dev.ask("append \"foo\"")["index"], 1);
     dev.place.write("tag.js", TAG);
@@ -228,7 +225,8 @@ fn data_on_disk_follows_edits_and_is_copied_before_a_migration() {
     assert_eq!(dev.ask(":state")["state"], json!({"words": ["foo"], "tags": ["t"]}));
     dev.place
         .write("app.js", format!("{AFTER}export const version = 2, migrate = (state) => ({{ ...state, words: [] }})"));
-    dev.wait_for("a.aside-1");
+    dev.wait_for("was edited and reloaded");
+    assert!(!dev.place.names("data").iter().any(|name| name.contains("aside")), "no node has restarted");
     assert_eq!(dev.ask(":state")["state"], json!({"words": [], "tags": ["t"]}));
     let place = dev.end();
 
@@ -245,6 +243,8 @@ fn states_from_before_an_edit_can_be_read() {
     dev.place.write("app.js", BEFORE.replace("'CLEAR'", "'WIPE'"));
     dev.wait_for("was edited and reloaded");
     conflux(&["state", "--index", "1", "--at", &address], "").ended_with(0).prints(&["foo"]);
+    // With a port, the nodes outlive the input.
+    writeln!(dev.input, ":quit").expect("it reads");
     dev.end();
 }
 
@@ -266,9 +266,35 @@ fn an_edit_that_needs_migrate_says_so() {
     let mut dev = Dev::start("watched-shape", &["--nodes", "1"]);
     dev.ask("append \"foo\"");
     dev.place.write("app.js", BEFORE.replace("words", "items"));
-    dev.wait_for("this edit needs `migrate`: state.words is gone and state.items is new");
+    dev.wait_for("was edited and reloaded");
+    dev.wait_for("migrate");
     dev.place.write("app.js", format!("{}export const version = 2", BEFORE.replace("words", "items")));
-    dev.wait_for("without it, `version` 2 has no effect");
+    dev.wait_for("was edited and reloaded");
+    dev.wait_for("version");
+    dev.end();
+}
+
+#[test]
+fn undo_and_redo_restart_no_node() {
+    let migrating = format!("{BEFORE}export const version = 2, migrate = (state) => state");
+    let with_tags = migrating.replace("words: []", "words: [], tags: []");
+    let mut dev = Dev::start("watched-redo", &["--data", "DATA"]);
+    dev.ask("append \"foo\"");
+    for script in [&migrating, &with_tags, &migrating, &with_tags] {
+        dev.place.write("app.js", script);
+        dev.wait_for("was edited and reloaded");
+    }
+    assert_eq!(dev.ask(":state")["state"], json!({"words": ["foo"], "tags": []}));
+    assert!(!dev.place.names("data").iter().any(|name| name.contains("aside")), "a restart renames the directories");
+    dev.end();
+}
+
+#[test]
+fn a_start_with_a_syntax_error_waits_for_the_fix() {
+    let mut dev = Dev::of(&format!("{BEFORE}const = 1"), "watched-start", &["--nodes", "1"]);
+    assert!(dev.wait_for("once an edit has fixed this").contains("app.js:5"));
+    dev.place.write("app.js", BEFORE);
+    assert_eq!(dev.ask("append \"foo\"")["index"], 1);
     dev.end();
 }
 

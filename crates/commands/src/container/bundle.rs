@@ -22,6 +22,9 @@ pub(crate) struct Bundle {
     pub(crate) has_contract: bool,
     /// The source files.
     pub(crate) files: Vec<PathBuf>,
+    /// The settings and symbolic links that decide to which files the imports lead. Only the resident bundler lists them.
+    #[serde(default)]
+    pub(crate) lookups: Vec<PathBuf>,
 }
 
 /// The way in which the bundler runs.
@@ -56,6 +59,15 @@ impl Bundler {
         };
         Some(bundle.map_err(|error| Refusal::new(format!("{} cannot be bundled: {error}", path.display()))))
     }
+
+    /// Returns the JSON of the contract that the files have now. Returns `None` if no resident bundler runs, or if the project has no
+    /// TypeScript.
+    pub(crate) fn derive_contract(&mut self) -> Option<String> {
+        let Bundler::Resident(Some(running)) = self else { return None };
+        let answer = running.ask("contract")?;
+        let contract = answer.trim_end();
+        (contract != "null").then(|| contract.to_owned())
+    }
 }
 
 fn not_started(command: &Command, source: io::Error) -> BundleError {
@@ -84,7 +96,7 @@ fn bundle_again(process: &mut Option<ResidentBundler>, command: Command) -> Resu
         Some(running) => running,
         None => ResidentBundler::start(command)?,
     };
-    let Some(line) = running.ask() else { return Err(running.last_words()) };
+    let Some(line) = running.ask("bundle") else { return Err(running.last_words()) };
     *process = Some(running);
     match conflux::plain_json::from_str::<Answer>(&line)?.error {
         Some(message) => Err(BundleError::Reported(message)),
@@ -106,9 +118,9 @@ impl ResidentBundler {
         Ok(ResidentBundler { child, answers })
     }
 
-    /// Returns the next answer, or `None` if the process has ended.
-    fn ask(&mut self) -> Option<String> {
-        self.child.stdin.as_mut()?.write_all(b"\n").ok()?;
+    /// Returns the answer to a request, or `None` if the process has ended.
+    fn ask(&mut self, request: &str) -> Option<String> {
+        writeln!(self.child.stdin.as_mut()?, "{request}").ok()?;
         let mut line = String::new();
         self.answers.read_line(&mut line).ok()?;
         (!line.is_empty()).then_some(line)

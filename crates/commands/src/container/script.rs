@@ -22,6 +22,8 @@ pub(crate) struct ScriptFactory {
     name: String,
     /// The source files.
     files: Vec<PathBuf>,
+    /// The [`Bundle::lookups`], if the script is a bundle.
+    lookups: Vec<PathBuf>,
     /// Whether to detect code that copies large parts of the state.
     watches_copies: bool,
     instances: Arc<Instances<ScriptContainer>>,
@@ -51,18 +53,19 @@ impl ScriptFactory {
             return Err(Refusal::new(format!("{}: {message}", path.display())));
         }
         // `plain` is the script as it runs without a bundler, if it can.
-        let of_bundle = |Bundle { name, text, former, has_contract, files }, plain: Option<&ScriptContainer>| {
+        let of_bundle = |Bundle { name, text, former, has_contract, files, lookups },
+                         plain: Option<&ScriptContainer>| {
             let mut script = ScriptContainer::of_bundle(path, &name, &text, options.clone()).map_err(Refusal::new)?;
             // A restart deploys a script only if it counts as new, and the cluster must get the first contract.
             if !has_contract {
                 script = former.into_iter().fold(script, |script, text| script.formerly_bundled_as(&text));
                 script = plain.into_iter().fold(script, ScriptContainer::formerly);
             }
-            Ok((script, files))
+            Ok((script, files, lookups))
         };
         // Bundle only as a fallback, so that a script that runs unmodified keeps its digest. Only a bundle has a contract.
         let has_contract_file = matches!(bundler, Bundler::OneShot) && path.with_extension("contract.json").is_file();
-        let (first, files) = match ScriptContainer::load_quietly(path, options.clone()) {
+        let (first, files, lookups) = match ScriptContainer::load_quietly(path, options.clone()) {
             Ok(plain) => {
                 let bundle = if has_contract_file || plain.needs_bundle() { bundler.bundle(path) } else { None };
                 match bundle.and_then(|bundle| of_bundle(bundle.ok()?, Some(&plain)).ok()) {
@@ -70,7 +73,7 @@ impl ScriptFactory {
                     None => {
                         let directory = path.parent().unwrap_or(Path::new(""));
                         let files = plain.files().iter().map(|file| directory.join(file)).collect();
-                        (plain, files)
+                        (plain, files, Vec::new())
                     }
                 }
             }
@@ -85,6 +88,7 @@ impl ScriptFactory {
             first,
             name: path.display().to_string(),
             files,
+            lookups,
             watches_copies: false,
             instances: Arc::new(Instances::new()),
         })
@@ -98,6 +102,7 @@ impl ScriptFactory {
                 first,
                 name: OF_THE_DATA_NAME.into(),
                 files: Vec::new(),
+                lookups: Vec::new(),
                 watches_copies: false,
                 instances: Arc::new(Instances::new()),
             };
@@ -135,9 +140,9 @@ impl ScriptFactory {
         }
     }
 
-    /// Returns the container from which the others are copied.
-    pub(crate) fn container(&self) -> &ScriptContainer {
-        &self.first
+    /// Returns the paths whose change may lead to another script.
+    pub(crate) fn watched_paths(&self) -> Vec<PathBuf> {
+        [&self.files[..], &self.lookups[..]].concat()
     }
 
     /// Returns the script's files as the JSON that nodes store, if `with_editions` has enabled that.
@@ -165,6 +170,16 @@ impl DevLoader {
     pub(crate) fn new(path: PathBuf, options: Options, is_watched: bool) -> DevLoader {
         let instances = Arc::new(Instances::new());
         DevLoader { path, options, is_watched, bundler: Bundler::Resident(None), instances }
+    }
+
+    /// Returns the path of the entry file.
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Returns the contract that the files have now, if the script needs the bundler and its project has TypeScript.
+    pub(crate) fn derive_contract(&mut self) -> Option<String> {
+        self.bundler.derive_contract()
     }
 
     /// Loads the script as its files are now.

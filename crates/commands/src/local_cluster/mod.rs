@@ -19,7 +19,7 @@ use std::time::Duration;
 use conflux::NewEdition;
 use conflux::json::JsonNode;
 use conflux::status::{Role, Status};
-use conflux_core::{Index, NodeName};
+use conflux_core::{Digest, Index, NodeName};
 use futures_util::{StreamExt, future};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -237,18 +237,17 @@ impl Cluster {
         Ok(was_up)
     }
 
-    /// Whether the nodes' data outlives the process.
-    pub(crate) fn keeps_data(&self) -> bool {
-        self.ground.keeps_data()
+    /// Returns the digest of the code that the nodes run, unless all are down.
+    pub(crate) fn running_code(&self) -> Option<Digest> {
+        self.latest()?.editions().pop().map(|edition| edition.code)
     }
 
     /// Upgrades the running nodes to `edition`, which is the code of `factory`. Their ports and server functions keep running.
-    pub(crate) async fn upgrade(&mut self, factory: Box<dyn AnyFactory>, edition: Arc<[u8]>) -> Result<(), Refusal> {
-        let edition = NewEdition::new(edition).note("conflux dev", "an edit");
+    pub(crate) async fn upgrade(&mut self, factory: Box<dyn AnyFactory>, edition: NewEdition) -> Result<(), Refusal> {
         self.choose(None)?.upgrade(edition).await.map_err(Refusal::in_flags)?;
         self.factory = factory;
         self.settle().await;
-        if self.keeps_data() {
+        if self.ground.keeps_data() {
             // The next start accepts the data only if its snapshot and its log are those of the present code.
             future::join_all(self.living().map(|node| node.compact())).await;
         }

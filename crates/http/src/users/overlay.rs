@@ -53,6 +53,11 @@ pub enum OverlayEvent {
     Failed(ShownError),
     /// An edit cannot be loaded. Pages show this until the next `Loaded`.
     Refused(ShownError),
+    /// The running code does not fit the state. Pages show this until the next `Loaded`.
+    Findings {
+        /// One sentence for each finding.
+        messages: Vec<String>,
+    },
     /// The nodes run the code in the files.
     Loaded,
 }
@@ -67,6 +72,7 @@ pub struct Overlay {
 #[derive(Default)]
 struct KeptEvents {
     refusal: Option<Utf8Bytes>,
+    findings: Option<Utf8Bytes>,
     recent: VecDeque<(Instant, Utf8Bytes)>,
     /// Whether the last line or failure was omitted.
     is_flooded: bool,
@@ -91,6 +97,7 @@ impl Overlay {
         match event {
             OverlayEvent::Loaded => *kept = KeptEvents::default(),
             OverlayEvent::Refused(_) => kept.refusal = Some(text.clone()),
+            OverlayEvent::Findings { .. } => kept.findings = Some(text.clone()),
             OverlayEvent::Output { .. } | OverlayEvent::Failed(_) => {
                 while kept.recent.pop_front_if(|(at, _)| at.elapsed() >= RECENT_TIME).is_some() {}
                 let is_full = kept.recent.len() == EVENTS_MAX;
@@ -113,7 +120,7 @@ impl Overlay {
     fn subscribe(&self) -> (Vec<Utf8Bytes>, broadcast::Receiver<Utf8Bytes>) {
         let kept = self.kept();
         let recent = kept.recent.iter().filter(|(at, _)| at.elapsed() < RECENT_TIME).map(|(_, text)| text);
-        (recent.chain(&kept.refusal).cloned().collect(), self.sender.subscribe())
+        (recent.chain(&kept.findings).chain(&kept.refusal).cloned().collect(), self.sender.subscribe())
     }
 
     /// Sends events until the page closes its socket, or the port closes.
@@ -161,6 +168,9 @@ mod tests {
 
         tokio::time::advance(RECENT_TIME).await;
         assert!(matches!(&first_events()[..], [refusal] if refusal.contains("refused")));
+        overlay.show(&OverlayEvent::Findings { messages: vec!["a key is renamed".into()] });
+        tokio::time::advance(RECENT_TIME).await;
+        assert_eq!(first_events()[0], r#"{"type":"findings","messages":["a key is renamed"]}"#);
         overlay.show(&OverlayEvent::Loaded);
         assert!(first_events().is_empty());
     }

@@ -44,16 +44,20 @@ impl ErrorDisplay {
             incoming: Mutex::default(),
             repeats: Repeats::default(),
         });
-        display.show_loaded(files);
+        display.set_files(files);
         let observer = display.clone();
         observe_scripts(Box::new(move |event| observer.show(&event)));
         display
     }
 
-    /// Removes the errors from the pages, because the nodes now run the code in `files`.
-    pub(crate) fn show_loaded(&self, files: &[PathBuf]) {
+    fn set_files(&self, files: &[PathBuf]) {
         let files = files.iter().filter_map(|file| file.canonicalize().ok()).collect();
         *self.files.lock().unwrap_or_else(PoisonError::into_inner) = files;
+    }
+
+    /// Removes the errors and findings from the pages, because the nodes now run the code in `files`.
+    pub(crate) fn show_loaded(&self, files: &[PathBuf]) {
+        self.set_files(files);
         self.overlay.show(&OverlayEvent::Loaded);
     }
 
@@ -74,9 +78,11 @@ impl ErrorDisplay {
         self.overlay.show(&OverlayEvent::Refused(ShownError { message, at, excerpt, frames: Vec::new() }));
     }
 
-    /// Prints a warning in the consoles of the pages.
-    pub(crate) fn show_warning(&self, text: &str) {
-        self.overlay.show(&OverlayEvent::Output { level: "warn", text: text.into() });
+    /// Shows in the pages how the running code does not fit the state, until the next edit.
+    pub(crate) fn show_findings(&self, findings: &[String]) {
+        if !findings.is_empty() {
+            self.overlay.show(&OverlayEvent::Findings { messages: findings.to_vec() });
+        }
     }
 
     fn show(&self, event: &ScriptEvent<'_>) {

@@ -7,12 +7,13 @@ use std::future::pending;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use conflux::NewEdition;
+use conflux::fit::{Finding, Route, Topic, Verdict};
 use conflux_core::difference::{Difference, LISTED_MAX, paths_that_differ};
 use conflux_core::{Digest, Index};
 use tokio::sync::mpsc;
 
 use crate::commands::dev::error_display::ErrorDisplay;
-use crate::commands::dev::outline::Outline;
 use crate::commands::dev::repl::Session;
 use crate::local_cluster::Cluster;
 use crate::local_cluster::resources::AnyFactory;
@@ -28,18 +29,25 @@ pub(crate) struct Edited {
     pub(super) files: Vec<PathBuf>,
     /// The script as a cluster stores it, unless it is too large.
     pub(super) edition: Option<Arc<[u8]>>,
-    pub(super) outline: Outline,
+    /// The JSON of the contract that was derived from the same files. The script lacks it, so that its digest depends only on its code.
+    pub(super) contract: Option<String>,
     pub(super) factory: Box<dyn AnyFactory>,
 }
 
 /// The result of loading an edited script.
 pub(crate) type LoadedEdit = Result<Edited, Refusal>;
 
+/// The way in which the nodes get the code of an edit.
+enum Switch {
+    Upgrade { edition: Box<NewEdition>, findings: Vec<String> },
+    Restart,
+}
+
 pub(crate) struct Edits {
     incoming: mpsc::Receiver<LoadedEdit>,
     pub(super) display: Arc<ErrorDisplay>,
-    /// The outline of the code that the nodes run.
-    outline: Outline,
+    /// The contract of the last code that the nodes were given, with the digest of that code.
+    contract: Option<(Digest, String)>,
     /// Whether the last edit was refused or deferred.
     is_behind: bool,
     /// An edit that is deferred until all nodes are up and connected.
@@ -47,8 +55,8 @@ pub(crate) struct Edits {
 }
 
 impl Edits {
-    pub(crate) fn new(incoming: mpsc::Receiver<LoadedEdit>, display: Arc<ErrorDisplay>, outline: Outline) -> Edits {
-        Edits { incoming, display, outline, is_behind: false, waiting: None }
+    pub(crate) fn new(incoming: mpsc::Receiver<LoadedEdit>, display: Arc<ErrorDisplay>) -> Edits {
+        Edits { incoming, display, contract: None, is_behind: false, waiting: None }
     }
 
     /// Waits for the next edit to handle. Never completes if `edits` is `None`.
@@ -87,16 +95,22 @@ impl Edits {
         self.waiting = None;
         let edited = edit?;
         let name = edited.name.clone();
-        edited.outline.check_versions(&self.outline, &name)?;
-        // A view of the new code may fail before the switch returns, so the old errors are removed first.
-        self.display.show_loaded(&edited.files);
-        let running = session.cluster.latest().and_then(|node| node.editions().pop());
-        if running.is_some_and(|edition| edition.code == edited.code) {
+        let running = session.cluster.running_code();
+        if running == Some(edited.code) {
             self.is_behind = false;
-            return Ok(was_behind.then(|| format!("{name} matches the running code again")));
+            // After an edit of types alone, the earlier contract still describes the state, so the next edit is compared with that one.
+            if self.contract_of(edited.code).is_none() {
+                self.contract = edited.contract.map(|contract| (edited.code, contract));
+            }
+            if !was_behind {
+                return Ok(None);
+            }
+            self.display.show_loaded(&edited.files);
+            return Ok(Some(format!("{name} matches the running code again")));
         }
         // An upgrade asks all nodes, and a restart begins from the most up-to-date disk.
         if !session.cluster.is_whole() {
+            self.display.show_loaded(&edited.files);
             self.waiting = Some(edited);
             return Ok(Some(format!(
                 "{name} was edited. It will be loaded once all nodes are up and connected: see `:restart` and `:heal`"
@@ -106,52 +120,82 @@ impl Edits {
         self.switch_to(edited, &mut session.cluster).await.map(Some)
     }
 
+    /// Returns the contract of some code, if it is known. The nodes may have got their code from `conflux upgrade` instead of an edit.
+    fn contract_of(&self, code: Digest) -> Option<String> {
+        let (described, contract) = self.contract.as_ref()?;
+        (*described == code).then(|| contract.clone())
+    }
+
     /// Gives the edited code to the nodes, and returns the report.
     async fn switch_to(&mut self, edited: Edited, cluster: &mut Cluster) -> Result<String, Refusal> {
         cluster.print_findings();
+        let switch = self.choose_switch(&edited, cluster).await?;
+        // A view of the new code may fail before the switch returns, so the old errors are removed first.
+        self.display.show_loaded(&edited.files);
         let methods = cluster.methods();
         let (mut index, state) = cluster.latest().map(|node| node.state()).unwrap_or_default();
         let mut notes = Vec::new();
-        match self.edition_for_upgrade(&edited, cluster) {
-            Some(edition) => {
-                cluster.upgrade(edited.factory, edition).await?;
+        let findings = match switch {
+            Switch::Upgrade { edition, findings } => {
+                cluster.upgrade(edited.factory, *edition).await?;
                 index = index.next();
+                findings
             }
-            None => {
-                if let Some(migrated) = cluster.change(edited.factory).await? {
-                    index = migrated.index;
-                    notes = migrated.notes;
-                }
+            Switch::Restart => {
+                let migrated = cluster.change(edited.factory).await?;
                 cluster.founded().await;
+                match migrated {
+                    Some(migrated) => {
+                        index = migrated.index;
+                        notes = migrated.notes;
+                        migrated.findings
+                    }
+                    None => Vec::new(),
+                }
             }
-        }
+        };
         cluster.print_findings();
-        for warning in edited.outline.missing_migrations(&self.outline) {
-            self.display.show_warning(&warning);
-            notes.push(warning);
-        }
+        self.display.show_findings(&findings);
+        notes.extend(findings);
         self.is_behind = false;
-        self.outline = edited.outline;
+        self.contract = edited.contract.map(|contract| (edited.code, contract));
         let (latest_index, latest_state) = cluster.latest().map(|node| node.state()).unwrap_or_default();
         // Otherwise the differences would include those of calls that have run meanwhile.
         let differences = if latest_index == index { paths_that_differ(&state, &latest_state) } else { Vec::new() };
         Ok(describe(&edited.name, index, &methods, cluster, &differences, &notes))
     }
 
-    /// Returns the code to upgrade to, or `None` if the nodes must restart.
-    fn edition_for_upgrade(&self, edited: &Edited, cluster: &Cluster) -> Option<Arc<[u8]>> {
-        let node = cluster.latest()?;
-        let editions = node.editions();
-        // A cluster takes earlier code for a rollback, which adds no keys to the state, and is refused after a conversion.
-        let is_earlier_code = editions.iter().any(|edition| edition.code == edited.code);
-        let can_go_back = !edited.outline.adds_keys_to(&self.outline) && !editions.iter().any(|it| it.has_converted);
-        // A restart keeps a copy of the data from before a migration.
-        let needs_copy = cluster.keeps_data() && !edited.outline.has_versions_of(&self.outline);
-        let is_upgrade = node.edition().is_some()
-            && edited.outline.is_related_to(&self.outline)
-            && (can_go_back || !is_earlier_code)
-            && !needs_copy;
-        if is_upgrade { edited.edition.clone() } else { None }
+    /// Tries the edit on a copy of the state, and returns how the nodes get it. Fails if a finding refuses it.
+    async fn choose_switch(&self, edited: &Edited, cluster: &Cluster) -> Result<Switch, Refusal> {
+        let node = cluster.choose(None)?;
+        // An upgrade needs both scripts in the cluster, which does not store one that is too large.
+        let (Some(_), Some(code)) = (node.edition(), &edited.edition) else { return Ok(Switch::Restart) };
+        let running_contract = cluster.running_code().and_then(|running| self.contract_of(running));
+        let edition = NewEdition::new(code.clone()).note("conflux dev", "an edit");
+        let edition = edition.as_edit(running_contract, edited.contract.clone());
+        let trial = node.try_upgrade(edition.clone()).await.map_err(Refusal::in_flags)?;
+
+        let (restarting, others): (Vec<&Finding>, Vec<&Finding>) =
+            trial.findings.iter().partition(|finding| needs_restart(finding, trial.is_rollback));
+        let refusing = others.iter().filter(|finding| matches!(Route::Edit.verdict(finding.topic()), Verdict::Refuse));
+        let reasons = Vec::from_iter(refusing.map(ToString::to_string));
+        if !reasons.is_empty() {
+            return Err(Refusal::new(format!("{}: {}", edited.name, reasons.join("\n"))));
+        }
+        if !restarting.is_empty() {
+            return Ok(Switch::Restart);
+        }
+        Ok(Switch::Upgrade { edition: Box::new(edition), findings: others.iter().map(ToString::to_string).collect() })
+    }
+}
+
+/// Returns whether a restart of the nodes resolves a finding.
+fn needs_restart(finding: &Finding, is_rollback: bool) -> bool {
+    match finding.topic() {
+        Topic::OtherApplication | Topic::NoWayBack => true,
+        // A rollback adds no keys to the state, but a restart does.
+        Topic::MissingField => is_rollback,
+        _ => false,
     }
 }
 

@@ -5,7 +5,6 @@ pub(crate) mod controls;
 pub(crate) mod error_display;
 pub(crate) mod hot_reload;
 pub(crate) mod meta_output;
-pub(crate) mod outline;
 pub(crate) mod printer;
 pub(crate) mod prompt;
 pub(crate) mod repl;
@@ -131,6 +130,9 @@ pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Opti
         };
         if let Some(taken) = data_migration::settle(&factory, data, size, allowed)? {
             taken.print(&name);
+            if let Some(edits) = &edits {
+                edits.display.show_findings(&taken.findings);
+            }
             is_migrated = true;
         }
         data_migration::enough(data, size)?;
