@@ -4,7 +4,7 @@ import duration from 'dayjs/plugin/duration.js'
 import isoWeek from 'dayjs/plugin/isoWeek.js'
 import timezone from 'dayjs/plugin/timezone.js'
 import utc from 'dayjs/plugin/utc.js'
-import { failsInScripts, needsMutation } from './support/cases.mjs'
+import { failsInScripts } from './support/cases.mjs'
 
 for (const plugin of [duration, isoWeek, timezone, utc]) dayjs.extend(plugin)
 
@@ -25,13 +25,10 @@ export const cases = {
       dayjs.duration(90_000).toISOString(),
     ]
   },
-  isoWeek: needsMutation('`isoWeek` of dayjs', (state) => {
+  isoWeek(state) {
     state.week = dayjs(state.due).isoWeek()
+  },
+  tz: failsInScripts({ subject: '`tz` of dayjs', message: /a script cannot use timeZoneName/ }, (state) => {
+    state.due = dayjs(state.due).tz('Europe/Berlin').format()
   }),
-  tz: failsInScripts(
-    { subject: '`tz` of dayjs', message: /toLocaleString cannot show the time zone/ },
-    (state) => {
-      state.due = dayjs(state.due).tz('Europe/Berlin').format()
-    },
-  ),
 }
