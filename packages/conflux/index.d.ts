@@ -735,8 +735,10 @@ declare namespace conflux {
     id: string
     /** The data directory of that node. */
     disk: string
-    /** Continue with data written by different code. The stored actions are reduced by this code. */
+    /** Continue with data written by different code. Unless that code is in `previous`, this code reduces the stored actions. */
     changed?: boolean
+    /** With `changed`: continue although this code does not fit the data, which may mean that data is lost. */
+    force?: boolean
   }
 
   /** Like {@link RecoveryOptions}, for an application with kinds of room. */
@@ -754,6 +756,8 @@ declare namespace conflux {
     voters: string[]
     /** With `changed`: the types of stored actions that have no effect with this code. */
     ignored: { type: string; count: number }[]
+    /** With `changed`: the ways in which this code does not fit the data. */
+    findings: string[]
   }
 
   /** A continuous backup. The other options of a node are accepted, too. */

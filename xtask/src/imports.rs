@@ -26,7 +26,7 @@ const STACKS: [(&str, &str); 7] = [
     ("crates/commands/src", "lib.rs app.rs commands incident local_cluster container input args process ui"),
     (
         "crates/conflux/src",
-        "lib.rs pages api timeline node signals archive replica tables raft calls identity.rs message.rs skip_reason.rs stop.rs member.rs wire channel disk base",
+        "lib.rs pages api timeline node signals archive fit replica tables raft calls identity.rs message.rs skip_reason.rs stop.rs member.rs wire channel disk base",
     ),
     ("crates/core/src", "lib.rs after.rs rooms leader state log api value reflect base"),
     (

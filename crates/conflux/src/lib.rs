@@ -102,6 +102,8 @@ mod base;
 mod calls;
 pub mod channel;
 pub mod disk;
+#[doc(hidden)]
+pub mod fit;
 mod identity;
 mod member;
 mod message;
@@ -135,10 +137,11 @@ pub use node::health::{metrics, status};
 pub use conflux_core::*;
 
 pub use api::builder::{NodeBuilder, OpenError};
+pub use api::dry_run::UpgradeTrial;
 pub use api::node::{Node, PastOutcome};
 pub use api::perform::{Perform, PerformHandle};
 pub use api::snapshot::{Snapshot, StateWatch};
-pub use api::upgrade::{NewEdition, UpgradeTrial};
+pub use api::upgrade::NewEdition;
 pub use archive::backup::{Backup, BackupError, BackupFile, BackupReader};
 pub use archive::recover::{Changed, Preview, RecoverError, Recovered, Recovery, other_code, recover, restore};
 pub use archive::restore_point::{RestorePoint, RestoreSource};
@@ -156,6 +159,9 @@ pub use conflux_core::RoomScope;
 #[doc(hidden)]
 pub use conflux_core::reason;
 pub use disk::{Disk, FileDisk, MemoryDisk};
+#[doc(hidden)]
+pub use fit::contract::fuzz_contracts;
+pub use fit::state_changes::StateChange;
 pub use incident::Incident;
 pub use json::{
     JsonChange, JsonEvent, JsonNews, JsonNode, JsonOutcome, JsonPerform, JsonPrediction, JsonProposal, MutationResult,
@@ -172,9 +178,6 @@ pub use node::purge::{FORGET_AFTER_MIN, MemberPurge, Purge};
 pub use node::read::ReadError;
 pub use node::upgrade::{UPGRADE_IN_PROGRESS, UpgradeError};
 pub use raft::seed_thread;
-#[doc(hidden)]
-pub use replica::contract::fuzz_contracts;
-pub use replica::state_changes::StateChange;
 pub use replica::subscription::{Change, Event, Guard, Subscription};
 #[doc(hidden)]
 pub use signals::{Board, fuzz_signals};

@@ -534,6 +534,18 @@ impl<Old: Container, New: Container> Container for After<Old, New> {
         false
     }
 
+    fn migrate_again(&self, _: &Self::State, _: Option<&str>) -> Option<Result<Self::State, Failure>> {
+        None
+    }
+
+    fn can_reduce(&self, _: &Self::Action) -> bool {
+        true
+    }
+
+    fn parameters(&self) -> std::collections::BTreeMap<String, Vec<Option<String>>> {
+        std::collections::BTreeMap::new()
+    }
+
     fn migrates(&self) -> bool {
         true
     }

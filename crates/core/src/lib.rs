@@ -58,7 +58,7 @@ pub use api::room_access;
 pub use api::shared;
 pub use api::wake;
 #[doc(hidden)]
-pub use api::{addressing, room_kind, runtime, wrapper};
+pub use api::{addressing, conversion, room_kind, runtime, wrapper};
 #[doc(hidden)]
 pub use base::bugs;
 pub use base::codec;
@@ -107,13 +107,13 @@ pub use value::payload;
 /// The parts of sleeping rooms that nodes and runtimes share.
 #[doc(hidden)]
 pub mod sleep {
+    pub use crate::api::conversion::has_mutations;
     pub use crate::base::digest::Digester;
     pub use crate::base::pieces::{LargeRoom, PIECE_BYTES, Piece, PutState};
     pub use crate::base::transition::{Alarms, Clock, Due, Row, Transition};
     pub use crate::leader::trial::{BatchAttempt, Ran, Resize, TrialState, Tried};
     pub use crate::state::all_rooms::{
-        AllRooms, COUNTED_MAX, NEEDS_VERSION, Part, STEP, Saved, Sweep, converted, converts, has_mutations,
-        has_same_versions, json_length, save_room, state_of, unreadable,
+        AllRooms, COUNTED_MAX, Part, STEP, Saved, Sweep, converted, json_length, save_room, state_of, unreadable,
     };
     pub use crate::state::damage::{Gap, Patch};
     pub use crate::state::row_runs::InNameOrder;

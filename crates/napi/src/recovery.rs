@@ -28,6 +28,7 @@ struct Request {
     backup: Option<String>,
     moved: bool,
     changed: bool,
+    force: bool,
     ignore_actions: bool,
     dry_run: bool,
     /// The continuous backup to read, in place of `backup`.
@@ -121,13 +122,13 @@ fn rooms_in(past: &PastState<JsContainer>, scope: &RoomScope) -> Result<serde_js
 /// Creates a new cluster's data from a backup or from one node's disk, and returns a report as JSON. Blocks, and needs
 /// the JavaScript thread to keep running jobs.
 pub(crate) fn run(queue: &Arc<JobQueue>, node: u32, request: &str) -> Result<String, String> {
-    let Request { program, id, disk, machine, backup, moved, changed, ignore_actions, dry_run, kept } =
+    let Request { program, id, disk, machine, backup, moved, changed, force, ignore_actions, dry_run, kept } =
         serde_json::from_str(request).map_err(|error| error.to_string())?;
     let container = JsContainer::new(JsProgram::new(queue, node, program, Arc::default())?);
     if let Some(kept) = kept {
         return kept.run(container, &id, &file_disk(&disk, false, machine));
     }
-    let recovery = Recovery::new(container, &id).changed(changed);
+    let recovery = Recovery::new(container, &id).changed(changed).force(force);
     if let Some(file) = backup {
         let backup = BackupFile::open(file.as_ref()).map_err(|error| format!("cannot read {file}: {error}"))?;
         let backup = backup.map_err(|error| format!("{file}: {error}"))?;
@@ -157,7 +158,8 @@ fn report(recovered: &Recovered, ignored: &[(String, u64)]) -> serde_json::Value
     let Recovered { index, term, generation, voters, .. } = recovered;
     let voters: Vec<&str> = voters.iter().map(|name| &**name).collect();
     let ignored: Vec<_> = ignored.iter().map(|(kind, count)| json!({"type": kind, "count": count})).collect();
-    json!({"index": index, "term": term, "generation": generation, "voters": voters, "ignored": ignored})
+    let findings = Vec::from_iter(recovered.findings.iter().map(ToString::to_string));
+    json!({"index": index, "term": term, "generation": generation, "voters": voters, "ignored": ignored, "findings": findings})
 }
 
 /// Writes a backup or an export to a new file that only its owner can read. Leaves no file after an error.

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use conflux_core::edition::EDITION_BYTES_MAX;
-use conflux_core::room_access::{ROOMS_CHANGED, mark_saved, without_mark};
+use conflux_core::room_access::{ROOMS_CHANGED, changed_rooms, mark_saved, without_mark};
 use conflux_core::runtime::{Derived, Judgement, Runtime, RuntimeRef, Submission};
 use conflux_core::tables::{Replacements, replacements};
 use conflux_core::{
@@ -482,6 +482,20 @@ impl Container for ScriptContainer {
             is_trial,
         )?);
         Ok(())
+    }
+
+    fn migrate_again(&self, state: &ScriptState, kind: Option<&str>) -> Option<Result<ScriptState, Failure>> {
+        Some(migration::again(&self.engine, state.tree(), kind)?.map(ScriptState::new))
+    }
+
+    fn can_reduce(&self, action: &Action) -> bool {
+        let script = &self.engine.script;
+        let has_reducer = |room| script.kind(room).has_reducer;
+        match self.rooms() {
+            _ if action.transition().is_some() => true,
+            Some(rooms) => changed_rooms(rooms, action).all(|room| has_reducer(Some(room))),
+            None => has_reducer(None),
+        }
     }
 
     fn migrates(&self) -> bool {

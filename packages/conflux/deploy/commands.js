@@ -28,9 +28,9 @@ async function examine({ machines, flags }, cluster, members, release) {
       `nothing was changed, because deploy.json lacks the voter ${unlisted}. If its machine is down, leave it in that file, and deploy. To replace the machine, enter the new one under that name. To remove it: npm run deploy -- run member remove ${unlisted}`,
     )
   }
-  const { isPossible, hasWarnings, removesMethods } = await dryRun(cluster, serving.machine, release)
+  const { isPossible, hasWarnings } = await dryRun(cluster, serving.machine, release)
   if (!isPossible) refuse('nothing was changed, because the container cannot take over the state')
-  if ((hasWarnings || removesMethods) && !flags.force) {
+  if (hasWarnings && !flags.force) {
     refuse(
       'nothing was changed, because of the findings above. If they are intended: npm run deploy -- --force',
     )

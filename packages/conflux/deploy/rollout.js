@@ -128,8 +128,7 @@ export async function dryRun({ reachable }, machine, release) {
   )
   const isPossible = stdout.includes('nothing has changed yet')
   say(indented((isPossible ? stdout : output).replace(/^To upgrade only from.*/m, '')))
-  // Open pages may still call a method that is removed.
-  return { isPossible, hasWarnings: status !== 0, removesMethods: /^ {2}removed methods:/m.test(stdout) }
+  return { isPossible, hasWarnings: status !== 0 }
 }
 
 /** @param {Cluster} cluster @param {Machine} machine @param {string} release @param {{ force?: boolean }} flags */

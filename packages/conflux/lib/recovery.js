@@ -27,9 +27,8 @@ function checkDirectory(options) {
 /** Runs a request of `recovery.rs`. @param {any} options @param {{ backup?: string, kept?: object }} source */
 async function run(options, source) {
   const { id = 'reader', disk = '', machine } = options
-  const [moved, changed, ignoreActions, dryRun] = ['moved', 'changed', 'ignoreActions', 'dryRun'].map(
-    (flag) => Boolean(options[flag]),
-  )
+  const flags = ['moved', 'changed', 'force', 'ignoreActions', 'dryRun']
+  const [moved, changed, force, ignoreActions, dryRun] = flags.map((flag) => Boolean(options[flag]))
   // Only `previous` knows the earlier version of each kind.
   const editions = new Editions(options, changed && !hasKinds(options))
   /** @type {string | undefined} */
@@ -50,6 +49,7 @@ async function run(options, source) {
       machine,
       moved,
       changed,
+      force,
       ignoreActions,
       dryRun,
       ...source,
@@ -110,7 +110,7 @@ async function readKept(options, task, parent) {
 
 /** @param {any} options */
 async function restore(options) {
-  check(options, 'restore', ['backup', 'changed', 'time', 'index', 'scratch'])
+  check(options, 'restore', ['backup', 'changed', 'force', 'time', 'index', 'scratch'])
   checkDirectory(options)
   if (options.dryRun) wrong('dryRun', 'is an option of recover only: restore writes to an empty directory')
   if (options.backup === undefined && options.keep !== undefined) {
@@ -135,7 +135,7 @@ async function restore(options) {
 
 /** @param {any} options */
 async function recover(options) {
-  check(options, 'recover', ['changed', 'ignoreActions', 'dryRun'])
+  check(options, 'recover', ['changed', 'force', 'ignoreActions', 'dryRun'])
   checkDirectory(options)
   return run(options, {})
 }

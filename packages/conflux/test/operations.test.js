@@ -281,7 +281,7 @@ test('the client and the store need one request id for each concurrent call', as
   const store = connect(url, { WebSocket: null })
   t.after(() => Promise.all([client.close(), store.close()]))
   await node.perform('add')
-  assert.deepEqual([(await node.status()).formatLevel, await node.raiseFormatLevel()], [7, 7])
+  assert.deepEqual([(await node.status()).formatLevel, await node.raiseFormatLevel()], [8, 8])
   await Promise.all(
     [client, client, client, store].map(async (caller) => {
       for (let n = 0; n < 25; n++) await caller.perform('add')

@@ -7,7 +7,7 @@ import { connect } from './store.js'
 /** One in this many shown states is reported in full. */
 const SAMPLE = 20
 
-const [callers, addresses, [onSocket], [nodes]] = process.argv.slice(2).map((list) => list.split(','))
+const [callers, addresses, [onSocket]] = process.argv.slice(2).map((list) => list.split(','))
 const ending = new AbortController()
 process.on('SIGTERM', () => ending.abort())
 
@@ -51,7 +51,7 @@ async function run(caller) {
     }
     const started = connect([...addresses.slice(turn), ...addresses.slice(0, turn)], options)
     await started.ready()
-    if (!usesSocket || socketUpdates > 0 || nodes === 'released' || ending.signal.aborted) return started
+    if (!usesSocket || socketUpdates > 0 || ending.signal.aborted) return started
     // A store that starts during an outage changes to HTTP for good.
     await started.close()
     return start()

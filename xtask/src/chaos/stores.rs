@@ -13,7 +13,7 @@ pub(super) fn start(directory: &Path, world: &World) -> Result<Script, String> {
     let callers = STORES.map(|caller| caller.to_string()).join(",");
     let addresses: Vec<&str> = world.slots.iter().map(|slot| slot.client.address()).collect();
     let on_socket = STORES[(world.seed % 2) as usize].to_string();
-    Script::start(directory, "stores", &[callers, addresses.join(","), on_socket, "current".to_owned()])
+    Script::start(directory, "stores", &[callers, addresses.join(","), on_socket])
 }
 
 /// Adds the output of the stores to a record.

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use conflux::Node;
 use conflux_core::Container;
+use conflux_core::conversion::ConversionError;
 
 use crate::ui::exit::Refusal;
 
@@ -90,11 +91,7 @@ pub(crate) fn check_version(subject: &str, version: u32, saved_by: u32) -> Resul
     if version >= saved_by {
         return Ok(());
     }
-    Err(Refusal::new(format!(
-        "{subject} has version {version}, but the state has the shape of version {saved_by}: keep the newer \
-         `version` and its `migrate` in the script. To return to the old shape, give the script a `version` above \
-         {saved_by} and a `migrate` that converts the state back"
-    )))
+    Err(Refusal::new(ConversionError::LowerVersion { subject: subject.into(), version, present: saved_by }))
 }
 
 /// Returns what messages call the functions that a container offers to callers.

@@ -1,5 +1,6 @@
 //! Checks and messages for loading a node's data with other application code than the code that wrote it.
 
+use conflux::text::one_line;
 use conflux::{Changed, Recovered};
 use conflux_core::{Digest, Index};
 
@@ -11,6 +12,16 @@ use crate::ui::exit::Refusal;
 pub(crate) fn refuse_older(factory: &impl Factory, planned: &Recovered) -> Result<(), Refusal> {
     let saved = planned.changed.as_ref().filter(|changed| changed.saved > Index(0));
     saved.map_or(Ok(()), |changed| factory.check_version(changed.version))
+}
+
+/// Returns a line for each finding about the new code, and for each thing that was not checked.
+pub(crate) fn findings(recovered: &Recovered) -> Vec<String> {
+    let mut lines = Vec::from_iter(recovered.unchecked.iter().map(|unchecked| format!("not checked: {unchecked}")));
+    for finding in &recovered.findings {
+        let label = if recovered.warnings().any(|warning| warning == finding) { "warning" } else { "note" };
+        lines.push(format!("{label}: {}", one_line(&finding.to_string())));
+    }
+    lines
 }
 
 /// Fails if `ignored` is not empty. It lists the types and counts of old actions that have no effect in the new code.
@@ -50,7 +61,7 @@ pub(crate) fn migration_note(changed: &Changed, index: Index) -> String {
     let Changed { version, code, saved, reduced } = changed;
     let code = if *code == Digest::default() { String::new() } else { format!(", code {code}") };
     let behind = match reduced {
-        0 => format!("the state at index {index} is used as saved; no action is reduced by the current code"),
+        0 => format!("the state at index {index} is converted for the current code"),
         _ if saved.0 == 0 => {
             format!("all {reduced} actions are reduced by the current code, starting from its initial state")
         }

@@ -9,6 +9,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use conflux::disk::{Files, RealFiles};
+use conflux::fit::{Route, Verdict};
 use conflux::{Disk, FileDisk, MemoryDisk, Preview, RecoverError, Recovery};
 use conflux_core::{Container, Index, NodeName};
 
@@ -39,6 +40,8 @@ pub(crate) struct MigratedData {
     how: Option<String>,
     /// Further notes for the user.
     pub(crate) notes: Vec<String>,
+    /// The findings about the new code. They stop nothing, because the old data is kept.
+    pub(crate) findings: Vec<String>,
 }
 
 impl MigratedData {
@@ -52,7 +55,9 @@ impl MigratedData {
             )
         });
         let notes = lost.into_iter().chain(idle(preview.partly_ignored())).collect();
-        MigratedData { node: name.clone(), index: planned.index, generation: planned.generation, how, notes }
+        let printed = planned.findings.iter().filter(|finding| Route::Edit.verdict(finding.topic()) == Verdict::Print);
+        let findings = printed.map(ToString::to_string).collect();
+        MigratedData { node: name.clone(), index: planned.index, generation: planned.generation, how, notes, findings }
     }
 
     /// Prints which node's data the application `app` continues with, and any notes.
@@ -60,7 +65,7 @@ impl MigratedData {
         if let Some(how) = &self.how {
             tell!("{app} continues with the data of node {} up to index {}; {how}", self.node, self.index);
         }
-        for note in &self.notes {
+        for note in self.findings.iter().chain(&self.notes) {
             tell!("{note}");
         }
     }
@@ -134,7 +139,7 @@ pub(crate) fn begin_in_memory<F: Factory>(
     let Some((name, preview)) = fullest(factory, disks.iter().cloned(), refusal)? else { return Ok(None) };
     let (_, disk) = disks.iter().find(|(its, _)| *its == name).expect("the node is in the list");
     let fresh = MemoryDisk::new();
-    let recovery = Recovery::new(factory.make()?, &name).changed(true);
+    let recovery = Recovery::new(factory.make()?, &name).changed(true).force(true);
     let recovered = recovery.recover_onto(disk, &fresh).map_err(|error| refusal(&name, &error))?;
     let taken = MigratedData { generation: recovered.generation, ..MigratedData::of(&name, &preview) };
     Ok(Some((name, fresh, taken)))
@@ -223,7 +228,7 @@ impl Directory<'_> {
             // Left by an interrupted attempt. It is safe to delete, because the source is unchanged.
             fs::remove_dir_all(&part).map_err(|error| Refusal::of_file(&part, &error))?;
         }
-        let recovery = Recovery::new(factory.make()?, name).changed(true);
+        let recovery = Recovery::new(factory.make()?, name).changed(true).force(true);
         let done = recovery.recover_onto(&self.disk(name), &FileDisk::new(&part));
         let generation = done.map_err(|error| self.refusal(name, &error))?.generation;
         self.rename(&part, &self.path.join(format!("{name}.next-{number}")))?;

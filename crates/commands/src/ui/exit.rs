@@ -60,6 +60,7 @@ impl Refusal {
                 "continue with the current code: see `Recovery::changed`",
                 "pass --changed to continue with the current code",
             ),
+            ("set the option `force`", "add --force"),
             ("heartbeat_interval is", "--heartbeat-interval is"),
             ("election_timeout_min is", "--election-timeout-min is"),
             ("election_timeout is", "--election-timeout-min and -max are"),

@@ -17,8 +17,9 @@ use futures_core::future::BoxFuture;
 use futures_core::stream::BoxStream;
 use serde_json::Value;
 
+use crate::api::dry_run::UpgradeTrial;
 use crate::api::pending::{PendingChange, PendingReport};
-use crate::api::upgrade::{NewEdition, UpgradeTrial};
+use crate::api::upgrade::NewEdition;
 use crate::archive::backup::{Backup, BackupReader};
 use crate::archive::import::{ExportLines, ImportError, ImportOptions, ImportPlan};
 use crate::archive::incident::{Incident, RecordError};

@@ -16,6 +16,7 @@ use futures_core::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt};
 use serde_json::Value;
 
+use crate::api::dry_run::UpgradeTrial;
 use crate::api::json::{
     JsonChange, JsonNews, JsonNode, JsonOutcome, JsonPerform, JsonPrediction, JsonProposal, JsonRepairs, JsonState,
     JsonUsers,
@@ -23,7 +24,7 @@ use crate::api::json::{
 use crate::api::json::{OWN_FIELD, RESULT};
 use crate::api::node::{Node, PastOutcome};
 use crate::api::perform::Perform;
-use crate::api::upgrade::{NewEdition, UpgradeTrial};
+use crate::api::upgrade::NewEdition;
 use crate::archive::backup::{Backup, BackupReader};
 use crate::archive::incident::{Incident, RecordError};
 use crate::archive::restore_point::RestorePoint;

@@ -2,6 +2,7 @@
 
 mod attempt_calls;
 pub(crate) mod builder;
+pub(crate) mod dry_run;
 mod incident;
 pub mod json;
 pub(crate) mod json_node;

@@ -103,6 +103,7 @@ impl<C: Container> Node<C> {
                 all: store.all_rooms(),
                 id: node.cluster(),
                 code: store.code(),
+                former: store.former_edition().cloned(),
                 holds: store.holds().clone(),
                 now: Stamps { time_ms: node.clock.now_ms().max(store.stamps().time_ms), elapsed: self.elapsed() },
                 purged_before: store.purged_before(),

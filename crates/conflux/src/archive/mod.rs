@@ -1,6 +1,7 @@
 //! Backups, the continuous backup and incident files: writing them, reading them, and recovering a cluster from saved data.
 
 pub(crate) mod backup;
+mod changed_code;
 pub(crate) mod import;
 pub mod incident;
 pub mod keep;

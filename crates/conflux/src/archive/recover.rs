@@ -14,9 +14,11 @@ use conflux_core::{
 };
 
 use crate::archive::backup::{Backup, BackupError, BackupFile};
+use crate::archive::changed_code;
 use crate::archive::keep::PastState;
 use crate::base::clock::WallClock;
 use crate::disk::{Disk, Journal};
+use crate::fit::{Finding, Report, Route, Verdict};
 use crate::identity::Identity;
 use crate::member::Member;
 use crate::message::{Propose, Source};
@@ -50,6 +52,17 @@ pub struct Recovered {
     /// Describes the code that wrote the data, if it differs from the code that recovers them. See
     /// [`Recovery::changed`].
     pub changed: Option<Changed>,
+    /// The ways in which changed code does not fit the data. See [`Recovery::force`].
+    pub findings: Vec<Finding>,
+    /// Descriptions of what the search for such findings has left out.
+    pub unchecked: Vec<String>,
+}
+
+impl Recovered {
+    /// Returns the findings that stop the recovery unless it is [forced](Recovery::force).
+    pub fn warnings(&self) -> impl Iterator<Item = &Finding> {
+        self.findings.iter().filter(|finding| Route::Changed.verdict(finding.topic()) >= Verdict::Confirm)
+    }
 }
 
 /// The result that a recovery would have. See [`Recovery::preview`].
@@ -234,13 +247,20 @@ pub struct Recovery<C: Container> {
     id: NodeName,
     code: Code,
     skips_damaged: bool,
+    is_forced: bool,
 }
 
 impl<C: Container> Recovery<C> {
     /// Creates a recovery for the node named `id`. By default, `container` must be the code that produced the data.
     #[must_use]
     pub fn new(container: C, id: &str) -> Self {
-        Recovery { container: Arc::new(container), id: id.into(), code: Code::Same, skips_damaged: false }
+        Recovery {
+            container: Arc::new(container),
+            id: id.into(),
+            code: Code::Same,
+            skips_damaged: false,
+            is_forced: false,
+        }
     }
 
     /// If `true`, the recovery continues without the sleeping rooms that cannot be read because their file is damaged.
@@ -253,14 +273,21 @@ impl<C: Container> Recovery<C> {
 
     /// If `true`, accepts data produced by another version or other code of the container.
     ///
-    /// The last saved state is then loaded and [migrated](Container::migrate). The current code reduces all later
-    /// actions, possibly thousands. If it cannot read a value (in the state, an action or a stored rejection) or reduce
-    /// an action, the recovery fails and nothing is changed. You must check yourself that the new state has the same
-    /// meaning; [`preview`](Self::preview) shows it. The cluster gets a new generation, so nodes with the old code
-    /// cannot connect to it.
+    /// If the data carries its code, or the program contains it, that code applies the log, and the state is then converted as by
+    /// an upgrade. Otherwise the last saved state is loaded and [migrated](Container::migrate), and the current code reduces all
+    /// later actions. If it cannot read a value or reduce an action, the recovery fails and nothing is changed.
+    /// [`preview`](Self::preview) shows the new state. The cluster gets a new generation, so nodes with the old code cannot connect
+    /// to it.
     #[must_use]
     pub fn changed(mut self, changed: bool) -> Self {
         self.code = if changed { Code::Changed } else { Code::Same };
+        self
+    }
+
+    /// If `true`, continues with changed code despite the [warnings](Recovered::warnings), which may mean that data is lost.
+    #[must_use]
+    pub fn force(mut self, force: bool) -> Self {
+        self.is_forced = force;
         self
     }
 
@@ -296,6 +323,7 @@ impl<C: Container> Recovery<C> {
     /// data, unless that is [allowed](Self::changed) and the current code can read and reduce it.
     pub fn recover(&self, disk: &dyn Disk) -> Result<Recovered, RecoverError> {
         let (planned, journal) = self.planned_from(disk)?;
+        self.check_warnings(&planned.recovered)?;
         let rows = planned.is_salvaged.then(|| planned.held.store.sleeping().export(Index(0))).transpose();
         planned.begin(&journal.0, rows.map_err(unreadable)?.map(|(_, rows)| rows))
     }
@@ -317,7 +345,7 @@ impl<C: Container> Recovery<C> {
     /// Fails if the disk is not empty or cannot be used. Also fails if other code produced the backup, unless that is
     /// [allowed](Self::changed) and the current code can read it.
     pub fn restore(&self, disk: &dyn Disk, backup: &Backup) -> Result<Recovered, RecoverError> {
-        self.restore_with(disk, backup, None)
+        self.restore_with(disk, backup, || Ok(None))
     }
 
     /// Like [`restore`](Self::restore), for a backup of any size.
@@ -325,7 +353,7 @@ impl<C: Container> Recovery<C> {
     /// # Errors
     /// As [`restore`](Self::restore).
     pub fn restore_file(&self, disk: &dyn Disk, file: &BackupFile) -> Result<Recovered, RecoverError> {
-        self.restore_with(disk, &file.backup, file.rows().map_err(unreadable)?)
+        self.restore_with(disk, &file.backup, || file.rows().map_err(unreadable))
     }
 
     /// Creates a single-node cluster on an empty disk, from a state of the [continuous backup](crate::keep). The cluster runs
@@ -335,17 +363,44 @@ impl<C: Container> Recovery<C> {
     /// Fails if the disk is not empty or cannot be used.
     pub fn restore_past(&self, disk: &dyn Disk, past: &PastState<C>) -> Result<Recovered, RecoverError> {
         let (_, rows) = past.store.sleeping().export(Index(0)).map_err(unreadable)?;
-        self.begin_on(disk, self.planned(DiskImage::of(past.store.clone(), None), past.cluster, false)?, Some(rows))
+        let held = DiskImage::of(past.store.clone(), None);
+        self.begin_on(disk, self.planned(held, Report::default(), past.cluster, false)?, Some(rows))
     }
 
-    fn restore_with(&self, disk: &dyn Disk, backup: &Backup, rows: Option<Stream>) -> Result<Recovered, RecoverError> {
+    /// `rows` opens the sleeping rooms, if `backup` lacks them.
+    fn restore_with(
+        &self,
+        disk: &dyn Disk,
+        backup: &Backup,
+        rows: impl Fn() -> Result<Option<Stream>, Stop>,
+    ) -> Result<Recovered, RecoverError> {
         let restored = DiskImage::restored(self.container.clone(), &backup.store, self.code);
-        let held = restored.map_err(|unfit| match RecoverError::from(unfit) {
+        let mut held = restored.map_err(|unfit| match RecoverError::from(unfit) {
             RecoverError::Stop(Stop::Restore(error)) => RecoverError::Backup(error.into()),
             other => other,
         })?;
+        let report = self.convert(&mut held, rows()?)?;
         // A backup belongs to no node, so `removed` is false.
-        self.begin_on(disk, self.planned(held, backup.cluster, false)?, rows)
+        self.begin_on(disk, self.planned(held, report, backup.cluster, false)?, rows()?)
+    }
+
+    /// Converts the data for the container, if that may differ from the code that wrote it.
+    fn convert(&self, held: &mut DiskImage<C>, rows: Option<Stream>) -> Result<Report, RecoverError> {
+        if self.code == Code::Same {
+            return Ok(Report::default());
+        }
+        let index = held.store.index();
+        changed_code::convert(held, &self.container, rows)
+            .map_err(|finding| RecoverError::Unfit { index, what: finding.to_string() })
+    }
+
+    fn check_warnings(&self, recovered: &Recovered) -> Result<(), RecoverError> {
+        let warnings = Vec::from_iter(recovered.warnings().map(Finding::to_string));
+        if warnings.is_empty() || self.is_forced {
+            return Ok(());
+        }
+        let what = format!("{}. If this is intended, set the option `force`", warnings.join(", and "));
+        Err(RecoverError::Unfit { index: recovered.index, what })
     }
 
     /// Plans a recovery from the node's own disk, and returns its journal still open.
@@ -369,11 +424,12 @@ impl<C: Container> Recovery<C> {
         if let Some(rest) = rest {
             held.store.set_sleeping(rest);
         }
+        let report = self.convert(&mut held, None)?;
         let roster = held.store.roster();
         // A moved node has a different incarnation from the one that was removed.
         let moved = || roster.has_removed(&self.id) && !held.voters.contains(&self.id);
         let removed = roster.is_removed(&self.id, identity.incarnation) || moved();
-        Ok((Planned { is_salvaged, lost_rooms, ..self.planned(held, identity.cluster, removed)? }, journal))
+        Ok((Planned { is_salvaged, lost_rooms, ..self.planned(held, report, identity.cluster, removed)? }, journal))
     }
 
     /// Checks that a restore can write to `disk`, so that a long download is not in vain.
@@ -396,12 +452,19 @@ impl<C: Container> Recovery<C> {
     }
 
     fn begin_on(&self, disk: &dyn Disk, planned: Planned<C>, rows: Option<Stream>) -> Result<Recovered, RecoverError> {
+        self.check_warnings(&planned.recovered)?;
         planned.begin(&self.open_empty(disk)?.0, rows)
     }
 
     /// Prepares the new cluster's state and identity from the saved data in `held`, without writing to a disk. `was` is
     /// the old cluster's id, and `removed` is whether the node was removed from it.
-    fn planned(&self, mut held: DiskImage<C>, was: u64, removed: bool) -> Result<Planned<C>, RecoverError> {
+    fn planned(
+        &self,
+        mut held: DiskImage<C>,
+        report: Report,
+        was: u64,
+        removed: bool,
+    ) -> Result<Planned<C>, RecoverError> {
         #[expect(clippy::disallowed_methods, reason = "a cluster that begins anew is like no other")]
         let mut random = Random::new(rand::random());
         // Use the store's container, because the data may have carried its own code.
@@ -435,6 +498,8 @@ impl<C: Container> Recovery<C> {
             voters: held.voters.clone(),
             removed,
             changed,
+            findings: report.findings,
+            unchecked: report.skipped,
         };
         held.store =
             Store::reborn(held.store, generation, roster).for_new_cluster().time_at_most(WallClock::system().now_ms());

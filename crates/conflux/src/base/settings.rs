@@ -11,7 +11,7 @@ macro_rules! node_settings {
         $then! {
             /// The number of rooms at which users can create no more. The leader's setting applies.
             rooms_max: usize = 100_000, flag "rooms-max" "N", min 0, needs Rooms;
-            /// The number of rooms above which the least recently called ones sleep on disk. It raises the cluster's format level to 4.
+            /// The number of rooms above which the least recently called ones sleep on disk.
             /// The leader's setting applies.
             rooms_awake: usize, flag "rooms-awake" "N", min 1, needs Rooms;
             /// The size of a room's JSON, in bytes, above which users' calls in that room fail. The leader measures rooms in

@@ -9,16 +9,20 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
 use crate::base::{process, watch};
+use crate::fit::Misfit;
 use crate::member::Member;
 use crate::node::handle::Handle;
 use crate::raft::Watcher;
-use crate::wire::{Arrival, Kind};
+use crate::wire::{Arrival, Kind, RequestError};
 
 /// Maximum number of concurrent requests from other nodes.
 const SERVED_MAX: usize = 64;
 
 const DONE: &[u8] = &[0];
 const REFUSED: u8 = 1;
+
+/// The code of [`LeaderReply::Working`]. It starts the text of a refusal on the wire, because 0.1.14 knows no third answer.
+const WORKING: char = '\u{2}';
 
 /// An error from a membership change that failed or is not complete yet.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -37,11 +41,22 @@ pub enum MemberError {
     Closed,
 }
 
+#[derive(Clone)]
 pub(crate) enum LeaderReply {
     Done,
     Refused(String),
+    /// The new code of an upgrade does not fit. Another node gets this as `Refused`.
+    Unfit(Misfit),
+    /// The leader is working on the request, and has come this far. Ask again.
+    Working(String),
     /// This node is not, or no longer, the leader. Ask another node.
     NotLeading(String),
+}
+
+impl LeaderReply {
+    pub(crate) fn is_refusal(&self) -> bool {
+        matches!(self, LeaderReply::Refused(_) | LeaderReply::Unfit(_))
+    }
 }
 
 /// A component that handles requests that only the leader can serve, such as membership changes or upgrades.
@@ -61,13 +76,14 @@ impl LeaderRequests {
     }
 
     /// Sends a request to the current leader, and retries until a leader handles it. Each try may take `answer_time`.
-    /// The request must be idempotent. If this node leads, `local` handles it.
+    /// The request must be idempotent. If this node leads, `local` handles it. While the leader reports progress, the `deadline`
+    /// stays `patience` ahead.
     pub(crate) async fn ask(
         &self,
         local: &dyn LeaderService,
         kind: Kind,
         body: Bytes,
-        deadline: Instant,
+        mut deadline: Instant,
         patience: Duration,
         answer_time: Duration,
     ) -> Result<(), MemberError> {
@@ -88,6 +104,9 @@ impl LeaderRequests {
                                 Some((&REFUSED, why)) => LeaderReply::Refused(String::from_utf8_lossy(why).into_owned()),
                                 _ => LeaderReply::Refused("the leader's response could not be decoded".into()),
                             },
+                            Ok(Err(RequestError::Refused(text))) if text.starts_with(WORKING) => {
+                                LeaderReply::Working(text[WORKING.len_utf8()..].into())
+                            }
                             Ok(Err(error)) => LeaderReply::NotLeading(error.to_string()),
                             Err(_) => LeaderReply::NotLeading(format!("{} did not answer", leader.name)),
                         },
@@ -100,6 +119,11 @@ impl LeaderRequests {
             match asked {
                 LeaderReply::Done => return Ok(()),
                 LeaderReply::Refused(why) => return Err(MemberError::Refused(why)),
+                LeaderReply::Unfit(misfit) => return Err(MemberError::Refused(misfit.to_string())),
+                LeaderReply::Working(progress) => {
+                    deadline = Instant::now() + patience;
+                    why = progress;
+                }
                 LeaderReply::NotLeading(reason) => why = reason,
             }
             if self.node.stopped.borrow().is_some() {
@@ -126,7 +150,9 @@ impl LeaderRequests {
             let _permit = permit;
             match requests.answer(&*service, arrival.head.kind, &arrival.body).await {
                 LeaderReply::Done => reply.send(Bytes::from_static(DONE)),
-                LeaderReply::Refused(why) => reply.send([&[REFUSED], why.as_bytes()].concat().into()),
+                LeaderReply::Refused(why) => reply.send(refusal(&why)),
+                LeaderReply::Unfit(misfit) => reply.send(refusal(&misfit.to_string())),
+                LeaderReply::Working(progress) => reply.refuse(&format!("{WORKING}{progress}")),
                 LeaderReply::NotLeading(why) => reply.refuse(&why),
             }
         });
@@ -138,6 +164,10 @@ impl LeaderRequests {
         }
         service.answer(kind, body).await
     }
+}
+
+fn refusal(why: &str) -> Bytes {
+    [&[REFUSED], why.as_bytes()].concat().into()
 }
 
 /// Waits until `leader` is no longer the known leader.

@@ -166,7 +166,7 @@ pub(crate) fn of_edition(node: &Handle, edition: &Edition) -> Option<RestorePoin
     (edition.has_converted && step.has_led_to(edition)).then(|| RestorePoint {
         index: Index(copy.map_or(edition.index.0 - 1, |copy| copy.index)),
         node: node.me().name.to_string(),
-        has_script: node.program.follows,
+        has_script: node.program.replicates_code,
         source,
     })
 }

@@ -118,8 +118,17 @@ impl<C: Container> DiskImage<C> {
         }
     }
 
-    /// Loads the serialized state in `bytes`, taken from a snapshot or a backup, without any log entries.
+    /// Loads the serialized state in `bytes`, taken from a snapshot or a backup, without any log entries. With `Code::Changed`, as
+    /// [`read`](Self::read).
     pub(crate) fn restored(container: Arc<C>, bytes: &[u8], code: Code) -> Result<DiskImage<C>, Unfit> {
+        match DiskImage::decode(container.clone(), bytes, Code::Same) {
+            Err(_) if code == Code::Changed => DiskImage::decode(container, bytes, code),
+            by_its_code => by_its_code,
+        }
+    }
+
+    /// Does the work of [`restored`](Self::restored) with one code.
+    fn decode(container: Arc<C>, bytes: &[u8], code: Code) -> Result<DiskImage<C>, Unfit> {
         let Origins { version, code: written_with, index } = Origins::of_snapshot(bytes)?;
         // Data that carries its own code is run by that code.
         let is_other = code == Code::Changed && Halt::maker(&*container, version, written_with).is_err();
@@ -134,34 +143,32 @@ impl<C: Container> DiskImage<C> {
     }
 
     /// Loads a disk's snapshot and applies every later log entry.
+    ///
+    /// The code that wrote the data does that, if the data carries it or the program contains it, and the caller then converts the
+    /// state. Only if that fails does `Code::Changed` let `container` take the snapshot and apply the log by itself.
     pub(crate) fn read(
         container: Arc<C>,
         (contents, journal): (Contents, &dyn Journal),
         code: Code,
     ) -> Result<DiskImage<C>, Unfit> {
-        let first_patch = || logged_batches(&contents).find(|batch| batch.has_foreign_patch(&*container));
-        let Some(patched) = (code == Code::Changed).then(first_patch).flatten() else {
-            return DiskImage::replay(container, (&contents, journal), code);
+        let failure = match DiskImage::replay(container.clone(), (&contents, journal), Code::Same) {
+            Err(failure) if code == Code::Changed => failure,
+            by_its_code => return by_its_code,
         };
-        // A patch fits only the states of the code that made it, including its initial state. That code therefore applies the
-        // log, if the data carries it, and the conversion follows.
-        match DiskImage::replay(container.clone(), (&contents, journal), Code::Same) {
-            Ok(image) => image.converted(container),
-            Err(_) if may_correct_reducer(&*container, &contents) => {
+        // A patch fits only the states of the code that made it, including its initial state.
+        let first_patch = logged_batches(&contents).find(|batch| batch.has_foreign_patch(&*container));
+        match (first_patch, failure) {
+            (None, _) => DiskImage::replay(container, (&contents, journal), code),
+            _ if may_correct_reducer(&*container, &contents) => {
                 DiskImage::replay(container, (&contents, journal), code)
             }
-            Err(Unfit::Stop(Stop::Halt(halt) | Stop::Restore(RestoreError::Halt(halt)))) if halt.is_other_code() => {
+            (Some(patched), Unfit::Stop(Stop::Halt(halt) | Stop::Restore(RestoreError::Halt(halt))))
+                if halt.is_other_code() =>
+            {
                 Err(Unfit::Code { index: patched.header.base, what: PATCH_NEEDS_SCRIPT.into() })
             }
-            Err(other) => Err(other),
+            (Some(_), failure) => Err(failure),
         }
-    }
-
-    /// Hands the state to changed code, as if it came from a snapshot.
-    fn converted(self, container: Arc<C>) -> Result<DiskImage<C>, Unfit> {
-        let DiskImage { store, written_by, saved, .. } =
-            DiskImage::restored(container, &self.save(Code::Same)?, Code::Changed)?;
-        Ok(DiskImage { store, written_by, saved, ..self })
     }
 
     /// Does the work of [`read`](Self::read) with one code.
@@ -180,7 +187,7 @@ impl<C: Container> DiskImage<C> {
                 let mut content =
                     rows.as_ref().map_or_else(|| streams::stream(&kept.bytes, 0), SnapshotRows::without_rows);
                 content.reader.read_to_end(&mut bytes).map_err(|error| snapshot_rows::read_error(&error))?;
-                let mut image = DiskImage::restored(container, &bytes, code)?;
+                let mut image = DiskImage::decode(container, &bytes, code)?;
                 if let Some(rows) = &rows {
                     image.store.set_sleeping(rows.sleeping()?);
                 }

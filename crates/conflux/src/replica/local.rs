@@ -7,12 +7,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
-use conflux_core::addressing::{check_room, sorts_rooms};
 use conflux_core::bugs::{self, Bug};
 use conflux_core::hints;
 use conflux_core::level::SettledFiles;
 use conflux_core::payload::digest_foreign;
-use conflux_core::room_access::changed_rooms;
 use conflux_core::sleep::{ColdRows, LargeRoom, Sleeping};
 use conflux_core::snapshot::carries_code;
 use conflux_core::{Applied, Batch, BatchId, Changes, Code, Committed, Container, Halt, History, Index, Owed, Store};
@@ -25,9 +23,8 @@ use crate::calls::call_queue::CallQueue;
 use crate::calls::trace;
 use crate::disk::history::ForgetHistoryError;
 use crate::message::{Checkpoint, Source};
-use crate::raft::{EntryResult, Ignored, IgnoredActions, Install, Proposal, Replica, Saved};
+use crate::raft::{EntryResult, Install, Proposal, Replica, Saved};
 use crate::replica::any::{AnyReplica, Frozen, SampleDigest};
-use crate::replica::fit;
 use crate::replica::pending::PendingWork;
 use crate::replica::published::{Published, StateInfo};
 use crate::replica::recent_calls::RecentCalls;
@@ -69,9 +66,6 @@ const SLOW_COPY: Duration = Duration::from_millis(50);
 
 /// Approximate limit on holding the store's write lock, which blocks readers.
 const HOLD_MAX: Duration = Duration::from_millis(5);
-
-/// Time limit for trying recent actions with new code.
-const REHEARSAL_MAX: Duration = Duration::from_secs(10);
 
 /// The state after a batch, computed in advance so that applying the batch need not run the reducer again.
 pub(crate) struct Precomputed<C: Container> {
@@ -223,69 +217,6 @@ impl<C: Container> Local<C> {
         let container = store.container().clone();
         let state = store.state().clone();
         Present { container, state, index: store.index(), resets: self.history(History::resets) }
-    }
-
-    /// Replays the recent actions with the container `new`, and returns the action types that no longer change state.
-    pub(crate) fn ignored_by(&self, store: &Store<C>, new: &C) -> Ignored {
-        let running = &**store.container();
-        let (begins, actions) = self.history(|history| {
-            let begins = history.path_to(history.first()).map(|(state, _)| state);
-            (begins, history.tail(usize::MAX).collect::<Vec<_>>())
-        });
-        // Actions cannot be replayed in rooms that get other names, or whose kind is removed.
-        let fits = |action| match running.rooms() {
-            Some(rooms) => changed_rooms(rooms, action).all(|room| check_room(new, Some(room)).is_ok()),
-            None => new.rooms().is_none(),
-        };
-        let actions = Vec::from_iter(actions.iter().filter(|it| fits(&it.action)));
-        let begins = begins.filter(|_| !actions.is_empty() && !sorts_rooms(running, new));
-        let Some(begins) = begins else { return Ignored::default() };
-        let converted = |state: &C::State| {
-            let mut state = state.clone();
-            (store.goes_back_to(new) || new.take_over(running, &mut state, true).is_ok()).then_some(state)
-        };
-        let mut by_running = C::State::clone(&begins);
-        let by_new = converted(&begins);
-        let is_converted = by_new.is_some();
-        let mut by_new = by_new.unwrap_or_else(|| by_running.clone());
-        let mut detector = IgnoredActions::default();
-        let begun = Instant::now();
-        let mut converting = Duration::ZERO;
-        // Whether `by_new` lacks the changes of actions that `new` cannot apply.
-        let mut is_behind = false;
-        for action in actions {
-            let is_tried = is_converted && begun.elapsed() <= REHEARSAL_MAX;
-            let is_obsolete = fit::is_obsolete(store, new, action, &by_new);
-            // No reducer sees a patch, so none can ignore it.
-            if is_obsolete || action.action.patch_length().is_some() {
-                if is_tried {
-                    let _ = action.reduce(running, &mut by_running);
-                    is_behind = is_behind || is_obsolete || action.try_reduce(new, &mut by_new).is_err();
-                }
-                continue;
-            }
-            if is_tried && std::mem::take(&mut is_behind) {
-                by_new = converted(&by_running).unwrap_or(by_new);
-            }
-            if running.rooms().is_some_and(|rooms| rooms.transition_of(&action.action).is_some()) {
-                // A failure shows in the trial of the sleeping rooms.
-                let _ = is_tried.then(|| {
-                    (action.reduce(running, &mut by_running), fit::try_action(store, new, action, &mut by_new))
-                });
-            } else if is_tried {
-                let is_lost = detector.compare_action(action, (running, &mut by_running), (new, &mut by_new));
-                // Later actions may depend on the lost change. They get a state that has it, so that they are not
-                // reported.
-                if is_lost && converting < REHEARSAL_MAX / 4 {
-                    let start = Instant::now();
-                    by_new = converted(&by_running).unwrap_or(by_new);
-                    converting += start.elapsed();
-                }
-            } else {
-                detector.skip(action);
-            }
-        }
-        detector.ignored()
     }
 
     /// Returns a copy of the store with the `uncommitted` batches applied. A batch that was not decided directly after
@@ -691,14 +622,12 @@ impl<C: Container> AnyReplica for Local<C> {
         let store = self.store().clone();
         // A failure counts as a conversion, because it may be temporary, and the leader may then succeed.
         let Ok(next) = store.container().of_edition(code) else { return true };
-        if store.goes_back_to(&next) {
-            return false;
+        let conversion = store.conversion_to(&next);
+        if conversion.is_rollback || conversion.has_new_shape() {
+            return conversion.has_new_shape();
         }
-        if store.changes_shape(&next) {
-            return true;
-        }
-        match store.taken_up_by(&next, true) {
-            Ok(converted) => store.would_convert(&next, &converted),
+        match store.converted(conversion, true) {
+            Ok(converted) => conversion.is_irreversible(store.state(), &converted),
             Err(_) => true,
         }
     }

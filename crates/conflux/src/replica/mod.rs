@@ -2,19 +2,14 @@
 
 pub(crate) mod any;
 mod capture;
-pub(crate) mod contract;
 pub(crate) mod elapsed;
-pub(crate) mod examination;
-pub(crate) mod fit;
 pub(crate) mod local;
 pub(crate) mod pending;
 pub(crate) mod published;
 pub(crate) mod recent_calls;
 pub(crate) mod recorder;
 pub(crate) mod rooms;
-pub(crate) mod state_changes;
 pub(crate) mod subscription;
 pub(crate) mod unsent;
-pub(crate) mod view_fit;
 pub(crate) mod viewing;
 pub(crate) mod watchdog;

@@ -32,7 +32,7 @@ pub(crate) fn kept_tables<C: Container>(
     }
     let rows_by_table = |all: &AllRooms<C>| -> Result<Vec<Vec<ComparedRow>>, Failure> {
         let mut by_table = vec![Vec::new(); tables.len()];
-        for part in all.parts(&rooms, false)? {
+        for part in all.parts(&rooms)? {
             for (table, rows) in tables.iter().zip(&mut by_table) {
                 let own = part.saved.iter().filter(|(room, _)| has_room(table, room));
                 let own = Vec::from_iter(own.map(|(room, _)| Some(room.clone())));

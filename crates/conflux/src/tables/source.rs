@@ -175,7 +175,7 @@ impl<C: Container> RowSource for AllRooms<C> {
                 }
             }
         }
-        for part in self.parts(&asleep, false)? {
+        for part in self.parts(&asleep)? {
             let rooms = Vec::from_iter(part.saved.into_iter().map(|(room, _)| Some(room)));
             found.extend(rows_in(&*self.container, earlier, &part.state, &rooms, tables)?);
         }

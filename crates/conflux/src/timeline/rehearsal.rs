@@ -9,8 +9,8 @@ use conflux_core::{BatchContext, Call, Changes, Container, Failure, Index, Origi
 use serde_json::Value;
 use tokio::time::Instant;
 
+use crate::fit::{Finding, actions};
 use crate::node::core::Core;
-use crate::replica::fit;
 use crate::replica::local::Local;
 use crate::replica::recorder::place_of;
 use crate::timeline::answer::{CallOutcome, LoggedCall, TimelineError};
@@ -53,10 +53,7 @@ fn recent_batches<C: Container>(past: &mut Past<C>, store: &Store<C>) -> Result<
 pub(crate) struct Rehearsal {
     /// The number of calls that were tried.
     pub(crate) tried: u64,
-    /// A warning, if the new code rejects or fails on any of them.
-    pub(crate) rejected: Option<String>,
-    /// A warning, if an error has ended the trial.
-    pub(crate) failure: Option<String>,
+    pub(crate) findings: Vec<Finding>,
     /// Describes the calls that were left out for lack of time, which says nothing about the new code.
     pub(crate) skipped: Option<String>,
 }
@@ -75,12 +72,13 @@ pub(crate) fn try_calls<C: Container>(core: Arc<Core>, local: Arc<Local<C>>, sto
     let named: Vec<String> = refused.iter().rev().take(NAMED_MAX).map(name).collect();
     let count = refused.len();
     let rest = if refused.len() > NAMED_MAX { "; and earlier ones" } else { "" };
-    let rejected = || format!("{count} of {tried} recent calls would now be rejected: {}{rest}", named.join("; "));
-    let failure =
-        error.map(|why| format!("not all recent calls were tried with the new code: {}", one_line(&why.to_string())));
+    let mut findings = Vec::from_iter(error.map(|why| Finding::UntriedCalls(one_line(&why.to_string()).into())));
+    if count > 0 {
+        findings.push(Finding::RejectedCalls { count, tried, examples: format!("{}{rest}", named.join("; ")) });
+    }
     let skipped =
         first_skipped.map(|index| format!("the recent calls from index {index} on, because {TIME_MAX:?} had passed"));
-    Rehearsal { tried, rejected: (count > 0).then(rejected), failure, skipped }
+    Rehearsal { tried, findings, skipped }
 }
 
 /// The reason why not all recent calls were tried.
@@ -93,7 +91,7 @@ enum RehearsalError {
     #[error("`migrate` fails on the state at index {index}: {source}")]
     Migrate { index: Index, source: Failure },
     /// The new code cannot apply a committed action.
-    #[error("the reducer fails on the action at index {index}: {source}")]
+    #[error("the new code cannot apply the change at index {index}: {source}")]
     Reducer { index: Index, source: Failure },
 }
 
@@ -109,27 +107,24 @@ struct RehearsedCalls {
 impl RehearsedCalls {
     /// Tries the calls, oldest first.
     fn run<C: Container>(&mut self, past: &mut Past<C>, store: &Store<C>, new: &C) -> Result<(), RehearsalError> {
-        let running = &**store.container();
+        let conversion = store.conversion_to(new);
         let batches = recent_batches(past, store)?;
         let has_audit = |changes: &Changes<C>| changes.calls().any(|call| call.audit.is_some());
         let Some(audited) = batches.iter().position(has_audit) else { return Ok(()) };
         let mut converted_at = |index: Index| -> Result<C::State, RehearsalError> {
-            let mut state = C::State::clone(&past.point(index)?.state);
-            if !store.goes_back_to(new) {
-                new.take_over(running, &mut state, true).map_err(|source| RehearsalError::Migrate { index, source })?;
-            }
-            Ok(state)
+            let state = C::State::clone(&past.point(index)?.state);
+            conversion.apply(state, true).map_err(|source| RehearsalError::Migrate { index, source })
         };
         let mut state = converted_at(batches[audited].batch().header.base)?;
         let begun = Instant::now();
         for changes in &batches[audited..] {
-            let mut actions = changes.iter();
+            let mut committed = changes.iter();
             for call in changes.calls().filter(|call| matches!(call.verdict, Verdict::Action(_) | Verdict::Nothing)) {
                 if begun.elapsed() > TIME_MAX {
                     self.first_skipped = Some(call.index);
                     return Ok(());
                 }
-                let action = matches!(call.verdict, Verdict::Action(_)).then(|| actions.next()).flatten();
+                let action = matches!(call.verdict, Verdict::Action(_)).then(|| committed.next()).flatten();
                 let record = call.audit.and_then(|bytes| AuditRecord::decode(bytes).ok());
                 if let Some(AuditRecord { requester, method: AuditedMethod::Whole(method) }) = record {
                     let base = Index(call.index.0 - u64::from(action.is_some()));
@@ -149,9 +144,9 @@ impl RehearsedCalls {
                     }
                 }
                 let Some(action) = action else { continue };
-                if fit::is_obsolete(store, new, &action, &state) {
+                if actions::is_obsolete(conversion, &action) {
                     state = converted_at(action.index)?;
-                } else if let Err(failure) = fit::try_action(store, new, &action, &mut state) {
+                } else if let Err(failure) = actions::try_action(conversion, &action, &mut state) {
                     return Err(RehearsalError::Reducer { index: call.index, source: failure });
                 }
             }

@@ -6,7 +6,6 @@ use crate::api::container::Container;
 use crate::api::reason::Reason;
 use crate::api::room_access::{HAS_NO_ROOMS, NEEDS_ROOM};
 use crate::api::room_kind::{self, RoomKind};
-use crate::base::failure::Failure;
 use crate::base::room::{RoomName, UnknownKind};
 use crate::reflect::call::CallError;
 
@@ -117,17 +116,6 @@ pub fn kind_versions<'a, C: Container>(before: &'a C, after: &'a C) -> impl Iter
     kinds(after).iter().filter_map(|kind| match kinds(before) {
         [] => Some((kind, before.version())),
         earlier => Some((kind, earlier.iter().find(|earlier| earlier.name == kind.name)?.version)),
-    })
-}
-
-/// Checks that no kind has a lower version in `after` than in `before`.
-pub(crate) fn check_kind_versions<C: Container>(before: &C, after: &C) -> Result<(), Failure> {
-    let lowered = kind_versions(before, after).find(|(kind, was)| kind.version < *was && !sorts_rooms(before, after));
-    lowered.map_or(Ok(()), |(RoomKind { name, version, .. }, was)| {
-        Err(Failure {
-            message: format!("the kind {name} has version {version}, and its data have version {was}"),
-            at: None,
-        })
     })
 }
 

@@ -347,6 +347,21 @@ pub trait Container: Send + Sync + 'static {
         BTreeMap::new()
     }
 
+    /// Runs `migrate` on a state that has the container's own version already, or only on its rooms of one kind. Returns `None`
+    /// if there is no such `migrate`, or if the container never calls it with that version.
+    #[doc(hidden)]
+    fn migrate_again(&self, state: &Self::State, kind: Option<&str>) -> Option<Result<Self::State, Failure>> {
+        let _ = (state, kind);
+        None
+    }
+
+    /// Returns `false` for the action of a method if the container has only mutations in its place.
+    #[doc(hidden)]
+    fn can_reduce(&self, action: &Self::Action) -> bool {
+        let _ = action;
+        true
+    }
+
     /// Returns the operations that only a node needs. By default they are derived from the methods above.
     #[doc(hidden)]
     fn runtime(&self) -> RuntimeRef<'_, Self>

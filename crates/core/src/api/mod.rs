@@ -5,6 +5,7 @@ pub mod addressing;
 pub(crate) mod agenda;
 pub(crate) mod calls;
 pub mod container;
+pub mod conversion;
 pub(crate) mod effects;
 pub mod hints;
 pub(crate) mod live_view;

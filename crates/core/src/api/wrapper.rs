@@ -64,6 +64,18 @@ macro_rules! forward_container {
             $inner(self).take_over($inner(before), state, is_trial)
         }
 
+        fn migrate_again(
+            &self,
+            state: &Self::State,
+            kind: Option<&str>,
+        ) -> Option<Result<Self::State, $crate::Failure>> {
+            $inner(self).migrate_again(state, kind)
+        }
+
+        fn can_reduce(&self, action: &Self::Action) -> bool {
+            $inner(self).can_reduce(action)
+        }
+
         fn migrates(&self) -> bool {
             $crate::hints::migrates($inner(self))
         }

@@ -63,7 +63,9 @@ pub fn trimmed(text: &str) -> &str {
 }
 
 /// Truncates a text to `chars_max` characters, adding an ellipsis if anything was removed.
-pub(crate) fn shortened(text: &str, chars_max: usize) -> String {
+#[doc(hidden)]
+#[must_use]
+pub fn shortened(text: &str, chars_max: usize) -> String {
     match text.char_indices().nth(chars_max) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),

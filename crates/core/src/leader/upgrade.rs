@@ -5,9 +5,8 @@
 
 use std::sync::Arc;
 
-use crate::api::addressing::{check_kinds, kind_versions, kinds, methods_beyond, sorts_rooms};
-use crate::api::container::{Container, holds};
-use crate::api::hints;
+use crate::api::container::Container;
+use crate::api::conversion::{Conversion, ConversionError, has_mutations};
 use crate::base::codec::{CodecError, Reader, Writer};
 use crate::base::context::Stamps;
 use crate::base::digest::Digest;
@@ -16,9 +15,10 @@ use crate::base::ids::Index;
 use crate::leader::fork::Fork;
 use crate::log::batch::{Batch, Record};
 use crate::log::edition::{self, Edition, Editions, Upgrade};
+use crate::log::kept_tables::KeptTables;
 use crate::log::level::REPAIR_LEVEL;
 use crate::log::roster::Roster;
-use crate::state::all_rooms::{NEEDS_VERSION, Sweep, converts, has_mutations};
+use crate::state::all_rooms::Sweep;
 use crate::state::store::{Changes, Halt, Store};
 
 impl<C: Container> Store<C> {
@@ -74,12 +74,16 @@ impl<C: Container> Store<C> {
         Ok(Store { code, ..Store::new(container) })
     }
 
-    /// Returns whether an upgrade to `next` is a rollback: `next` is the current code or code that ran before it, and
-    /// would receive the state without running `migrate`. Only a conversion removes the timers and effects of mutations, so a
-    /// return to code without mutations does not count.
+    /// Returns the step of an upgrade to `next`. It is a rollback if `next` is the current code or has run before it. Only a
+    /// conversion removes the timers and effects of mutations, so a return to code without mutations does not count.
+    #[doc(hidden)]
     #[must_use]
-    pub fn goes_back_to(&self, next: &C) -> bool {
-        self.returns_to(next).is_some() && has_mutations(&*self.container) == has_mutations(next)
+    pub fn conversion_to<'a>(&'a self, next: &'a C) -> Conversion<'a, C> {
+        let before = &*self.container;
+        let since = self.returns_to(next);
+        let is_rollback = since.is_some() && has_mutations(before) == has_mutations(next);
+        let converted_at = since.iter().flatten().find(|edition| edition.has_converted).map(|edition| edition.index);
+        Conversion { before, next, is_rollback, converted_at }
     }
 
     /// Returns the upgrades since `next` last ran. Returns `None` unless `next` is the current code or ran before it.
@@ -92,131 +96,86 @@ impl<C: Container> Store<C> {
         is_older.then(|| ran.split_off(last + 1))
     }
 
-    /// Returns the first part of `next` whose version is lower than the running one: its description, and both versions.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn lowered_version(&self, next: &C) -> Option<(String, u32, u32)> {
-        // The kinds to which rooms are sorted may be new, so they have no earlier version.
-        if kinds(next).is_empty() || kinds(&*self.container).is_empty() {
-            let is = self.container.version();
-            let comes = next.version();
-            return (comes < is).then(|| ("the new code".into(), is, comes));
-        }
-        let (kind, is) = kind_versions(&*self.container, next).find(|(kind, is)| kind.version < *is)?;
-        Some((format!("the kind {}", kind.name), is, kind.version))
-    }
-
-    /// Returns the state as it would be after an upgrade to `next`. In a rollback the state is unchanged, because the
-    /// older code's `migrate` expects even older states. For `is_trial`, see [`Container::take_over`].
+    /// Returns the rooms that are awake, or the whole state, as a conversion would leave them. For `is_trial`, see
+    /// [`Container::take_over`].
     ///
     /// # Errors
-    /// Fails if `migrate` fails. A trial also fails if `next` is older code or has a lower version, and an upgrade has
-    /// converted the state since.
-    pub fn taken_up_by(&self, next: &C, is_trial: bool) -> Result<Arc<C::State>, Failure> {
-        if next.rooms().is_some() != self.container.rooms().is_some() {
-            return Err(Failure { message: crate::api::room_access::ROOMS_CHANGED.into(), at: None });
-        }
-        if self.sleeping.count() > 0 && sorts_rooms(&*self.container, next) {
-            let message = "sleeping rooms cannot be sorted into kinds: start the nodes without `--rooms-awake`, and \
-                upgrade once all rooms are awake";
-            return Err(Failure { message: message.into(), at: None });
-        }
-        let since = self.returns_to(next).unwrap_or_default();
-        if let Some(Edition { index, .. }) = since.iter().find(|edition| is_trial && edition.has_converted) {
-            let message = format!(
-                "cannot go back: the upgrade at index {index} converted the state, and the earlier code does not know its shape. Give \
-                 that code `version` {} and a `migrate` that converts the state back, and upgrade to it",
-                self.container.version().saturating_add(1)
-            );
-            return Err(Failure { message, at: None });
-        }
-        if self.goes_back_to(next) {
-            let rooms = next.rooms().filter(|rooms| !rooms.kinds().is_empty()).map(|rooms| rooms.names(&self.state));
-            let checked = check_kinds(kinds(next), rooms.iter().flatten().map(|room| &**room), false);
-            return checked.map(|()| self.state.clone()).map_err(|message| Failure { message, at: None });
-        }
-        if let Some((subject, is, comes)) = self.lowered_version(next)
-            && is_trial
-            && self.editions.ran.iter().any(|edition| edition.has_converted)
-        {
-            let message = format!(
-                "{subject} has version {comes}, and the state was converted for version {is}: is it from an \
-                 old branch? If it handles the current shape of the state, keep `migrate` and `version` {is} in \
-                 it; if it converts the state, give it a higher version"
-            );
-            return Err(Failure { message, at: None });
-        }
-        let mut state = C::State::clone(&self.state);
-        next.take_over(&self.container, &mut state, is_trial)?;
-        let is_unchanged = || hints::extends(next, &self.state, &state) && hints::extends(next, &state, &self.state);
-        if is_trial && self.sleeping.count() > 0 && !converts(&*self.container, next) && !is_unchanged() {
-            return Err(Failure { message: NEEDS_VERSION.into(), at: None });
-        }
-        Ok(Arc::new(state))
+    /// The error says why the conversion is impossible.
+    #[doc(hidden)]
+    pub fn converted(&self, conversion: Conversion<'_, C>, is_trial: bool) -> Result<Arc<C::State>, ConversionError> {
+        conversion.apply_to_awake(&self.state, self.sleeping.count(), is_trial)
     }
 
-    /// Returns whether `next` has a `migrate` for another version. That is a conversion even if `migrate` changes nothing: a
-    /// list that it converts may have been empty.
+    /// Returns the sweep that a conversion leaves.
+    ///
+    /// # Errors
+    /// Fails if the sweep of an earlier upgrade must end first.
     #[doc(hidden)]
-    #[must_use]
-    pub fn changes_shape(&self, next: &C) -> bool {
-        hints::migrates(next)
-            && match kinds(next) {
-                [] => next.version() != self.container.version(),
-                _ => kind_versions(&*self.container, next).any(|(kind, before)| kind.version != before),
-            }
-    }
-
-    /// Returns whether an upgrade to `next`, which yields the state `converted`, rules out a rollback. See
-    /// [`Edition::has_converted`].
-    #[doc(hidden)]
-    #[must_use]
-    pub fn would_convert(&self, next: &C, converted: &C::State) -> bool {
-        !self.goes_back_to(next) && (self.changes_shape(next) || !hints::extends(next, &self.state, converted))
-    }
-
-    /// Returns the sweep that an upgrade to `next` leaves, or `Err` with the index of the upgrade whose sweep must end first.
-    #[doc(hidden)]
-    #[allow(clippy::missing_errors_doc, reason = "the summary says when")]
-    pub fn sweep_after(&self, next: &C) -> Result<Option<Sweep<C>>, Index> {
+    pub fn sweep_after(&self, conversion: Conversion<'_, C>) -> Result<Option<Sweep<C>>, ConversionError> {
         if self.sleeping.count() == 0 {
             return Ok(None);
         }
         let since = self.index.next();
+        let Conversion { next, is_rollback, .. } = conversion;
         let earlier = match self.sweep.as_ref().and_then(|sweep| sweep.earlier.clone()) {
             // A rollback finds the older rows as it left them, and takes the newer ones as it takes awake rooms.
-            Some((_, before)) if self.goes_back_to(next) && !converts(&*before, next) => None,
-            Some((index, _)) if converts(&*self.container, next) => return Err(index),
+            Some((_, writer)) if is_rollback && !Conversion::between(&*writer, next).changes_rooms() => None,
+            Some((index, _)) if conversion.changes_rooms() => return Err(ConversionError::UnfinishedSweep(index)),
             Some(earlier) => Some(earlier),
-            None if self.goes_back_to(next) || !converts(&*self.container, next) => None,
+            None if is_rollback || !conversion.changes_rooms() => None,
             None => Some((since, self.container.clone())),
         };
         Ok(Some(Sweep { since, earlier }))
     }
 
+    /// Hands the store to other code without an upgrade, for a new cluster. `converted` is the result of
+    /// [`converted`](Self::converted). The cluster's first leader converts the sleeping rooms.
+    ///
+    /// # Errors
+    /// As [`sweep_after`](Self::sweep_after).
+    #[doc(hidden)]
+    pub fn change_code(&mut self, next: Arc<C>, converted: Arc<C::State>) -> Result<(), ConversionError> {
+        self.sweep = self.sweep_after(Conversion::between(&self.container, &next))?;
+        self.editions = Editions::default();
+        self.kept_tables = KeptTables::default();
+        self.switch_to(next, converted);
+        Ok(())
+    }
+
+    fn switch_to(&mut self, container: Arc<C>, state: Arc<C::State>) {
+        self.code = container.code();
+        self.container = container;
+        self.state = state;
+        // The new edition may encode the same call differently.
+        self.sessions.chosen.trust_ids();
+    }
+
+    /// Loads the code of an upgrade.
+    fn container_of(&self, upgrade: &Upgrade) -> Result<Arc<C>, Halt> {
+        upgrade.container(&*self.container).map_err(|message| match edition::version(upgrade.code()) {
+            Some(got) => Halt::Version { came: got, is: self.container.version() },
+            None => Halt::Reducer { index: self.index, failure: Failure { message, at: None } },
+        })
+    }
+
     /// Applies an upgrade batch: switches to the new code and migrates the state. `migrated` is the migrated state, if
-    /// already known. `is_trial` is true when the leader tests the upgrade before proposing it.
+    /// already known.
     pub(crate) fn apply_upgrade(
         &mut self,
         batch: &Batch<C>,
         upgrade: &Upgrade,
         migrated: Option<Arc<C::State>>,
-        is_trial: bool,
     ) -> Result<Changes<C>, Halt> {
         let base = self.index;
-        let failed = |failure| Halt::Reducer { index: base, failure };
-        let container =
-            upgrade.container(&*self.container).map_err(|message| match edition::version(upgrade.code()) {
-                Some(got) => Halt::Version { came: got, is: self.container.version() },
-                None => failed(Failure { message, at: None }),
-            })?;
+        let failed = |error: ConversionError| Halt::Reducer { index: base, failure: error.into() };
+        let container = self.container_of(upgrade)?;
+        let conversion = self.conversion_to(&container);
         let state = match migrated {
             Some(migrated) => migrated,
-            None => self.taken_up_by(&container, is_trial).map_err(failed)?,
+            None => self.converted(conversion, false).map_err(failed)?,
         };
-        self.sweep = self.sweep_after(&container).map_err(|index| {
-            failed(Failure { message: format!("sleeping rooms are still being adapted to the upgrade at index {index}: upgrade again once `conflux status` no longer shows that"), at: None })
-        })?;
+        let has_converted = conversion.is_irreversible(&self.state, &state);
+        self.sweep = self.sweep_after(conversion).map_err(failed)?;
         self.advance(batch, |_, _, _| {})?;
         if self.editions.ran.is_empty() {
             self.editions.add(self.first_edition(), None);
@@ -233,14 +192,10 @@ impl<C: Container> Store<C> {
             time_ms: self.stamps.time_ms,
             by: upgrade.by().clone(),
             note: upgrade.note().clone(),
-            has_converted: self.would_convert(&container, &state),
+            has_converted,
         };
         self.editions.add(edition, self.container.edition());
-        self.code = container.code();
-        self.container = container;
-        self.state = state;
-        // The new edition may encode the same call differently.
-        self.sessions.chosen.trust_ids();
+        self.switch_to(container, state);
         Ok(Changes::new(batch, base).ending_at(self.index))
     }
 
@@ -262,51 +217,38 @@ impl<C: Container> Fork<C> {
     /// # Errors
     /// Fails if the code cannot be loaded or cannot convert the state.
     pub fn upgrade(&mut self, counter: u64, stamps: Stamps, seed: u64, upgrade: Upgrade) -> Result<Batch<C>, Failure> {
-        let header = self.header(counter, stamps, seed, false);
-        let batch = self.complete(header, vec![Record::Roster(Roster::of_upgrade(upgrade))]);
-        let mut next = self.store.clone();
-        let upgrade = batch.upgrade().expect("it was put in");
-        next.apply_upgrade(&batch, upgrade, None, true).map_err(|halt| match halt {
-            Halt::Reducer { failure, .. } => failure,
-            halt => Failure { message: halt.to_string(), at: None },
-        })?;
-        self.replace_store(next);
-        Ok(batch)
+        self.upgrade_if(counter, stamps, seed, upgrade, |_, _| Ok::<_, Failure>(()))
     }
 
-    /// Like `upgrade`, but only if no method is removed, the state loses nothing, a rollback stays possible and the
-    /// invariant holds.
+    /// Like [`upgrade`](Self::upgrade), but only if `accept` agrees. That gets the conversion, and the state before and after it.
     ///
     /// # Errors
-    /// As [`upgrade`](Self::upgrade), or if one of these conditions is violated.
-    pub fn upgrade_safely(
+    /// As [`upgrade`](Self::upgrade), or the error of `accept`.
+    #[doc(hidden)]
+    pub fn upgrade_if<E: From<ConversionError>>(
         &mut self,
         counter: u64,
         stamps: Stamps,
         seed: u64,
         upgrade: Upgrade,
-    ) -> Result<Batch<C>, Failure> {
-        let before = self.store.clone();
-        let batch = self.upgrade(counter, stamps, seed, upgrade)?;
-        let now = self.store.container.clone();
-        let gone = methods_beyond(&*before.container, &now);
-        let lost = match gone.is_empty() {
-            false => format!("these methods would be removed: {}", gone.join(", ")),
-            true if !hints::extends(&*now, &before.state, &self.store.state) => {
-                "`migrate` changes what is in the state".into()
-            }
-            true if self.store.editions.ran.last().is_some_and(|edition| edition.has_converted) => {
-                "there is no way back after a `migrate` for a new `version`".into()
-            }
-            true => match holds(&*now, &self.store.state) {
-                Ok(()) => return Ok(batch),
-                Err(broken) => format!("the invariant would not hold: {broken}"),
-            },
+        accept: impl FnOnce(Conversion<'_, C>, [&C::State; 2]) -> Result<(), E>,
+    ) -> Result<Batch<C>, E> {
+        let failed = |halt| match halt {
+            Halt::Reducer { failure, .. } => ConversionError::Failed(failure),
+            halt => ConversionError::Failed(Failure { message: halt.to_string(), at: None }),
         };
-        self.replace_store(before);
-        Err(Failure {
-            message: format!("{lost}. If that is intended, upgrade with `conflux upgrade APP.js --force`"),
-            at: None,
-        })
+        let container = self.store.container_of(&upgrade).map_err(failed)?;
+        let conversion = self.store.conversion_to(&container);
+        self.store.sweep_after(conversion)?;
+        let converted = self.store.converted(conversion, true)?;
+        accept(conversion, [&self.store.state, &converted])?;
+
+        let header = self.header(counter, stamps, seed, false);
+        let batch = self.complete(header, vec![Record::Roster(Roster::of_upgrade(upgrade))]);
+        let mut next = self.store.clone();
+        let upgrade = batch.upgrade().expect("it was put in");
+        next.apply_upgrade(&batch, upgrade, Some(converted)).map_err(failed)?;
+        self.replace_store(next);
+        Ok(batch)
     }
 }

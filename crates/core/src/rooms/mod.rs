@@ -589,6 +589,18 @@ impl<C: Container> Container for Rooms<C> {
         true
     }
 
+    fn migrate_again(&self, _: &Self::State, _: Option<&str>) -> Option<Result<Self::State, Failure>> {
+        None
+    }
+
+    fn can_reduce(&self, _: &Self::Action) -> bool {
+        true
+    }
+
+    fn parameters(&self) -> std::collections::BTreeMap<String, Vec<Option<String>>> {
+        std::collections::BTreeMap::new()
+    }
+
     fn migrates(&self) -> bool {
         hints::migrates(&self.inner)
     }

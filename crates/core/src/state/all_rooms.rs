@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::api::addressing::kinds;
 use crate::api::container::Container;
+use crate::api::conversion::{Conversion, migrate_from};
 use crate::api::room_access::{HAS_NO_ROOMS, RoomAccess};
-use crate::api::room_kind;
 use crate::base::bugs::{self, Bug};
 use crate::base::failure::Failure;
 use crate::base::ids::Index;
@@ -25,6 +24,8 @@ pub const STEP: (usize, usize) = (64, 128 << 10);
 /// Rooms with their serialized states.
 pub type Saved = [(RoomName, Arc<[u8]>)];
 
+type SavedRooms = Vec<(RoomName, Arc<[u8]>)>;
+
 /// The work that is left after an upgrade: the leader loads each sleeping room whose state or agenda the new code changes.
 pub struct Sweep<C> {
     /// The index of the last upgrade. Rows from before it have not been checked.
@@ -39,42 +40,9 @@ impl<C> Clone for Sweep<C> {
     }
 }
 
-/// Returns whether two containers have the same version, and the same kinds with the same versions.
-pub fn has_same_versions<C: Container>(before: &C, next: &C) -> bool {
-    let versions =
-        |it: &C| (it.version(), Vec::from_iter(kinds(it).iter().map(|kind| (kind.name.clone(), kind.version))));
-    versions(before) == versions(next)
-}
-
-/// Returns whether a container has [mutations](crate::mutation).
-pub fn has_mutations<C: Container>(container: &C) -> bool {
-    container.runtime().has_mutations()
-}
-
-/// The error for a `migrate` that changes rooms although no version changes, while rooms sleep.
-pub const NEEDS_VERSION: &str =
-    "`migrate` changes rooms, but runs for those that sleep only with a new `version`: raise it";
-
 /// The error for changed code that would have to convert sleeping rooms without an upgrade.
 pub(crate) const ROOMS_SLEEP: &str =
-    "rooms sleep, and only an upgrade converts them: continue with the code that wrote the data, and then upgrade";
-
-/// Returns whether sleeping rooms must be converted for an upgrade: a version, the kinds or an initial state changes, or
-/// the code gains or loses its mutations.
-pub fn converts<C: Container>(before: &C, next: &C) -> bool {
-    let initial = |container: &C| {
-        let rooms = container.rooms()?;
-        let empty = container.initial();
-        let save = |room: RoomName| Some((room.clone(), rooms.save_room(&empty, &room).ok()?.into()));
-        let saved: Option<Vec<_>> = room_kind::one_of_each(rooms.kinds(), "any").into_iter().map(save).collect();
-        // Unlike the bytes, the digest does not depend on the order of a `HashMap`.
-        Payload::digest(&rooms.state_of(&empty, &saved?).ok()?).ok()
-    };
-    !has_same_versions(before, next)
-        || has_mutations(before) != has_mutations(next)
-        || !panics::caught("writing it", || initial(before).is_some_and(|it| Some(it) == initial(next)))
-            .unwrap_or(false)
-}
+    "rooms sleep, and the code that wrote them is needed to convert them: continue with that code, and then upgrade";
 
 fn failure(why: impl ToString) -> Failure {
     Failure { message: why.to_string(), at: None }
@@ -118,8 +86,8 @@ pub fn converted<C: Container>(
     rooms: &Saved,
     is_trial: bool,
 ) -> Result<C::State, Failure> {
-    let mut state = state_of(before, like, rooms)?;
-    on_copy::run(|| next.take_over(before, &mut state, is_trial)).map(|()| state)
+    let state = state_of(before, like, rooms)?;
+    on_copy::run(|| Conversion::between(before, next).apply(state, is_trial))
 }
 
 /// One part of the sorted list of rooms.
@@ -156,10 +124,10 @@ impl RoomPage {
 
 /// Some sleeping rooms, decoded for the running code.
 pub struct Part<C: Container> {
-    /// The code that wrote the rooms, if they were converted.
-    pub before: Option<Arc<C>>,
+    /// Whether earlier code has written the rooms.
+    pub is_converted: bool,
     /// The rooms as they are stored.
-    pub saved: Vec<(RoomName, Arc<[u8]>)>,
+    pub saved: SavedRooms,
     /// A state that has only these rooms.
     pub state: C::State,
 }
@@ -238,8 +206,7 @@ impl<C: Container> AllRooms<C> {
     /// Returns states that together have every room: first the rooms that are awake, then the others, a few at a time.
     pub fn states(&self) -> impl Iterator<Item = Result<Arc<C::State>, RoomError>> {
         let asleep = self.sleeping.chunks(STEP).flat_map(|rows| {
-            let parts =
-                rows.and_then(|rows| self.parts(&rows, false).map_err(|failure| RoomError(failure.to_string())));
+            let parts = rows.and_then(|rows| self.parts(&rows).map_err(|failure| RoomError(failure.to_string())));
             parts.map_or_else(
                 |error| vec![Err(error)],
                 |parts| parts.into_iter().map(|it| Ok(it.state.into())).collect(),
@@ -248,21 +215,28 @@ impl<C: Container> AllRooms<C> {
         std::iter::once(Ok(self.state.clone())).chain(asleep)
     }
 
-    /// Decodes rows into one part for those that must be converted, and one for the others. For `is_trial`, see
-    /// [`Container::take_over`].
-    pub fn parts(&self, rows: &[(RoomName, RowChange)], is_trial: bool) -> Result<Vec<Part<C>>, Failure> {
+    /// Divides rows into those that must be converted and the others. The former come with the code that has written them.
+    #[must_use]
+    pub fn by_writer(&self, rows: &[(RoomName, RowChange)]) -> Vec<(Option<&C>, SavedRooms)> {
         let (old, current): (Vec<_>, Vec<_>) = rows.iter().partition(|(_, stored)| self.earlier(stored).is_some());
-        let part = |rows: Vec<&(RoomName, RowChange)>| {
+        let with_writer = |rows: Vec<&(RoomName, RowChange)>| {
+            let writer = self.earlier(&rows.first()?.1).map(|(_, before)| &**before);
             let saved = rows.iter().filter_map(|(room, it)| Some((room.clone(), it.row.as_ref()?.bytes.clone())));
-            let saved = Vec::from_iter(saved);
-            let before = self.earlier(&rows[0].1).map(|(_, before)| before.clone());
-            let state = match &before {
-                Some(before) => converted((before, &self.container), &self.state, &saved, is_trial)?,
+            Some((writer, saved.collect()))
+        };
+        [old, current].into_iter().filter_map(with_writer).collect()
+    }
+
+    /// Decodes rows for the running code.
+    pub fn parts(&self, rows: &[(RoomName, RowChange)]) -> Result<Vec<Part<C>>, Failure> {
+        let part = |(writer, saved): (Option<&C>, SavedRooms)| {
+            let state = match writer {
+                Some(before) => converted((before, &self.container), &self.state, &saved, false)?,
                 None => state_of(&*self.container, &self.state, &saved)?,
             };
-            Ok(Part { before, saved, state })
+            Ok(Part { is_converted: writer.is_some(), saved, state })
         };
-        [old, current].into_iter().filter(|rows| !rows.is_empty()).map(part).collect()
+        self.by_writer(rows).into_iter().map(part).collect()
     }
 
     /// Returns the action that loads a room with this row.
@@ -291,7 +265,7 @@ impl<C: Container> AllRooms<C> {
                 continue;
             };
             let mut migrated = C::State::clone(&state);
-            let result = panics::caught("migrate", || self.container.migrate(self.container.version(), &mut migrated));
+            let result = migrate_from(self.container.version(), &*self.container, &mut migrated);
             if result.is_ok() && Payload::digest(&migrated).ok() != Payload::digest(&*state).ok() {
                 return Err(RoomError(ROOMS_SLEEP.into()));
             }

@@ -1,5 +1,6 @@
 //! The committed state, with its sessions, history and snapshots.
 
+mod adoption;
 pub(crate) mod all_rooms;
 pub(crate) mod changes;
 pub(crate) mod damage;

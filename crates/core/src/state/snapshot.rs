@@ -20,14 +20,12 @@ use std::io::{self, Read, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::api::addressing::{check_kind_versions, kinds};
 use crate::api::container::Container;
 use crate::base::bugs::{self, Bug};
 use crate::base::codec::{CodecError, Reader, Writer};
 use crate::base::context::Stamps;
 use crate::base::digest::Digest;
 use crate::base::ids::Index;
-use crate::base::panics;
 use crate::base::payload_error::PayloadError;
 use crate::log::batch::BatchError;
 use crate::log::edition::Editions;
@@ -37,7 +35,8 @@ use crate::log::level::{
     FORMAT_LEVEL_MIN, OWNERS_LEVEL, RECEIPTS_LEVEL, REPAIR_LEVEL, SLEEP_LEVEL, SettledFiles, read_level,
 };
 use crate::log::roster::Roster;
-use crate::state::all_rooms::{ROOMS_SLEEP, Sweep, converts};
+use crate::state::adoption::adopt;
+use crate::state::all_rooms::Sweep;
 use crate::state::receipts::Receipts;
 use crate::state::rows::Stream;
 use crate::state::session::Sessions;
@@ -346,32 +345,15 @@ impl<C: Container> Store<C> {
         let container = if code == Code::Same { maker.clone() } else { container };
         let known_by = if code == Code::Same { got } else { container.code() };
         if check(&container).is_err() {
-            // Each kind has its own version, which only the code that wrote the snapshot knows.
-            let has_kinds = !kinds(&*container).is_empty();
-            let writer = || {
-                check(&maker)
-                    .ok()
-                    .map(|_| maker.clone())
-                    .or_else(|| C::of_edition(&container, &carried).ok().map(Arc::new))
+            let writer = || match check(&maker) {
+                Ok(()) => Some(maker.clone()),
+                Err(_) => C::of_edition(&container, &carried).ok().map(Arc::new),
             };
-            let mut unmigrated = None;
-            if sleeping.count() > 0 {
-                let before = writer();
-                if version != container.version() || before.as_ref().is_some_and(|it| converts(&**it, &*container)) {
-                    return Err(unreadable(PayloadError::new(ROOMS_SLEEP)).into());
-                }
-                // Without the earlier code, only the rooms that are awake can show that the others need a conversion.
-                unmigrated = before.is_none().then(|| Payload::digest(&restored).ok());
+            let has_sleepers = sleeping.count() > 0;
+            let adopted = adopt(&*container, restored, version, writer, has_sleepers);
+            restored = adopted.map_err(|failure| unreadable(PayloadError::new(failure)))?;
+            if has_sleepers {
                 sweep = Some(Sweep { since: index.next(), earlier: sweep.and_then(|sweep| sweep.earlier) });
-            }
-            let migrated = match has_kinds.then(writer).flatten() {
-                Some(before) => check_kind_versions(&*before, &*container)
-                    .and_then(|()| C::take_over(&container, &before, &mut restored, true)),
-                _ => panics::caught("migrate", || container.migrate(version, &mut restored)),
-            };
-            migrated.map_err(|failure| unreadable(PayloadError::new(failure)))?;
-            if unmigrated.is_some_and(|digest| digest != Payload::digest(&restored).ok()) {
-                return Err(unreadable(PayloadError::new(ROOMS_SLEEP)).into());
             }
         }
         let stamps = Stamps { time_ms, elapsed };

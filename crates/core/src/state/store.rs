@@ -565,7 +565,7 @@ impl<C: Container> Store<C> {
                 self.kept_tables = KeptTables::default();
                 return Ok(Applied::Changes(self.changes(batch, decided)?));
             }
-            return self.apply_upgrade(batch, upgrade, precomputed, false).map(Applied::Changes);
+            return self.apply_upgrade(batch, upgrade, precomputed).map(Applied::Changes);
         }
         if code == Code::Changed {
             batch.check_patches(&self.container).map_err(|failure| Halt::Reducer { index: self.index, failure })?;

@@ -239,7 +239,9 @@ fn add(path: String, left: Option<Value>, right: Option<Value>, found: &mut Vec<
     }
 }
 
-pub(super) fn member(key: &str) -> String {
+#[doc(hidden)]
+#[must_use]
+pub fn member(key: &str) -> String {
     let first = key.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_' || c == '$');
     if first && key.chars().all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '$') {
         format!(".{key}")

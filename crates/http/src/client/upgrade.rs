@@ -43,6 +43,9 @@ pub struct TrialDetails {
     /// The [warnings](conflux::UpgradeTrial::warnings).
     #[serde(default)]
     pub warnings: Vec<String>,
+    /// The [findings that stop no upgrade](conflux::UpgradeTrial::notes).
+    #[serde(default)]
+    pub notes: Vec<String>,
     /// The number of audited calls that were run with the new code; `None` from a node of an earlier release.
     pub calls_tried: Option<u64>,
     /// The number of sleeping rooms.
@@ -81,7 +84,17 @@ impl Client {
     /// # Errors
     /// Fails if the upgrade is refused or no node responds.
     pub fn upgrade(&self, upgrade: &Upgrade) -> Result<EditionReport, ClientError> {
-        self.post_upgrade(upgrade, false)
+        self.change(|address, turn| self.post(address, "/editions", &body_of(upgrade), turn), WORK_TIME, read_good)
+    }
+
+    /// Like [`upgrade`](Self::upgrade), with [`NewEdition::check_sleeping_rooms`](conflux::NewEdition::check_sleeping_rooms).
+    ///
+    /// # Errors
+    /// As [`upgrade`](Self::upgrade).
+    pub fn upgrade_checking_sleeping_rooms(&self, upgrade: &Upgrade) -> Result<EditionReport, ClientError> {
+        let mut body = body_of(upgrade);
+        body["check_sleeping_rooms"] = true.into();
+        self.change(|address, turn| self.post(address, "/editions", &body, turn), WORK_TIME, read_good)
     }
 
     /// Reports what an upgrade would change, without applying it.
@@ -89,7 +102,7 @@ impl Client {
     /// # Errors
     /// As [`upgrade`](Self::upgrade).
     pub fn try_upgrade(&self, upgrade: &Upgrade) -> Result<TrialReport, ClientError> {
-        self.post_upgrade(upgrade, true)
+        self.post_dry_run(upgrade)
     }
 
     /// Like [`try_upgrade`](Self::try_upgrade), and also returns the warnings and the number of calls that were tried.
@@ -97,7 +110,7 @@ impl Client {
     /// # Errors
     /// As [`upgrade`](Self::upgrade).
     pub fn try_upgrade_in_detail(&self, upgrade: &Upgrade) -> Result<TrialDetails, ClientError> {
-        self.post_upgrade(upgrade, true)
+        self.post_dry_run(upgrade)
     }
 
     /// Switches the cluster to the newest disk and wire formats that its nodes support. Returns their version number.
@@ -113,14 +126,15 @@ impl Client {
         self.change(ask, READ_TIME, read_good).map(|Raised { format_level }| format_level)
     }
 
-    fn post_upgrade<T: DeserializeOwned>(&self, upgrade: &Upgrade, dry_run: bool) -> Result<T, ClientError> {
-        let mut body = serde_json::to_value(upgrade).expect("it is made of texts");
-        body["dry_run"] = dry_run.into();
-        // Safe to retry: a repeated request finds the upgrade already done.
+    fn post_dry_run<T: DeserializeOwned>(&self, upgrade: &Upgrade) -> Result<T, ClientError> {
+        let mut body = body_of(upgrade);
+        body["dry_run"] = true.into();
         let ask = |address: &Address, turn| self.post(address, "/editions", &body, turn);
-        if dry_run {
-            return self.in_turn_until(Need::Leader, ask, WORK_TIME, read_good, may_be_asked_again);
-        }
-        self.change(ask, WORK_TIME, read_good)
+        self.in_turn_until(Need::Leader, ask, WORK_TIME, read_good, may_be_asked_again)
     }
+}
+
+/// Returns the body of a request. It is safe to retry, because a repeated request finds the upgrade already done.
+fn body_of(upgrade: &Upgrade) -> serde_json::Value {
+    serde_json::to_value(upgrade).expect("it is made of texts")
 }

@@ -52,15 +52,17 @@ struct UpgradeRequest {
     without: Vec<String>,
     #[serde(default)]
     dry_run: bool,
+    #[serde(default)]
+    check_sleeping_rooms: bool,
 }
 
 /// `POST /editions`: switches the cluster to other code or, with `dry_run`, reports what that would change.
 pub(crate) async fn upgrade(State(app): State<Arc<AppState>>, request: Request) -> Result<Response<Body>, Refused> {
     let form = "edition (an object with entry and files; by default, the edition that the node was started with) or \
-        back, and optionally tested_on, since, by, note, without, dry_run";
+        back, and optionally tested_on, since, by, note, without, dry_run, check_sleeping_rooms";
     let body_bytes_max = app.options.limits.body_bytes_max.max(EDITION_BYTES_MAX + AROUND_BYTES);
     let limits = Limits { body_bytes_max, ..app.options.limits.clone() };
-    let UpgradeRequest { edition, back, tested_on, since, by, note, without, dry_run } =
+    let UpgradeRequest { edition, back, tested_on, since, by, note, without, dry_run, check_sleeping_rooms } =
         body::read(request, &limits, form).await?;
     let mut new = match edition {
         Some(_) if back => {
@@ -83,10 +85,14 @@ pub(crate) async fn upgrade(State(app): State<Arc<AppState>>, request: Request) 
         new = new.since(index);
     }
     new = new.note(&by, &note).without(without.iter().map(|name| NodeName::from(&**name)));
+    if check_sleeping_rooms {
+        new = new.check_sleeping_rooms();
+    }
     let report = if dry_run {
         let tried = app.node.try_upgrade(new).await.map_err(refused)?;
         let details = [
             ("warnings", json!(tried.warnings)),
+            ("notes", json!(tried.notes)),
             ("calls_tried", json!(tried.calls_tried)),
             ("rooms_asleep", json!(tried.rooms_asleep)),
             ("sleeping_tried", json!(tried.sleeping_tried)),

@@ -446,22 +446,6 @@ test('a committed outcome overrides answers from other nodes', async () => {
   }
 })
 
-test('a perform succeeds after a node is downgraded', async () => {
-  let isOld = false
-  const answer = ({ first_try: first }) =>
-    isOld && first ? [422, refusal('bad_body')] : [200, { index: 1, action: isOld }]
-  const node = await scripted(answer, () => (isOld ? [404, refusal('no_such_path')] : [200, { time: '1-1' }]))
-  const client = connect(node.url)
-  assert.equal(await client.perform('x'), false)
-  isOld = true
-  assert.equal(await client.perform('x'), true)
-  assert.equal(await client.perform('x'), true)
-  assert.deepEqual(
-    node.seen.map(({ first_try: first }) => first),
-    ['1-1', '1-1', undefined, undefined],
-  )
-})
-
 test('a long call is resent with timeouts that nodes accept', async () => {
   const node = await scripted((_, nth) =>
     nth === 0 ? [503, refusal('never_proposed')] : [200, { index: 1, action: 1 }],

@@ -2,8 +2,8 @@
 
 #![expect(clippy::disallowed_methods, reason = "a batch has a limit of real time")]
 
-use std::sync::atomic::AtomicUsize;
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::{Duration, Instant};
 

@@ -8,5 +8,6 @@ mod leaks;
 mod mutations;
 mod remote;
 mod replay;
+mod routes;
 mod sim;
 mod upgrade;

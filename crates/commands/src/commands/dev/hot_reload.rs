@@ -194,7 +194,7 @@ fn needs_restart(finding: &Finding, is_rollback: bool) -> bool {
     match finding.topic() {
         Topic::OtherApplication | Topic::NoWayBack => true,
         // A rollback adds no keys to the state, but a restart does.
-        Topic::MissingField => is_rollback,
+        Topic::MissingField => is_rollback && finding.is_missing_key(),
         _ => false,
     }
 }

@@ -76,7 +76,7 @@ impl BackupSource {
 }
 
 pub(super) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Result<Exit, Refusal> {
-    let RestoreOptions { file, place: NodeDirectory { id, data, machine }, changed, time, index, read } = options;
+    let RestoreOptions { file, place: NodeDirectory { id, data, machine }, changed, time, index, read, .. } = options;
     if *changed {
         let message = "--changed does not apply to a continuous backup: restore with the code that ran then, and upgrade afterwards";
         return Err(Refusal::new(message));

@@ -18,7 +18,7 @@ use self::outcome::{next, report_restored};
 use crate::args::disk::disk;
 use crate::commands::recover::extract_script::CarriedScript;
 use crate::container::factory::Factory;
-use crate::local_cluster::changed_code::{idle, lost, migration_note, refuse_loss, refuse_older};
+use crate::local_cluster::changed_code::{findings, idle, lost, migration_note, refuse_loss, refuse_older};
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::say;
 use crate::ui::progress::waiting;
@@ -29,6 +29,7 @@ pub(crate) fn recover<F: Factory>(factory: &F, arguments: &RecoverArguments) -> 
         place: NodeDirectory { id, data, machine },
         moved,
         changed,
+        force,
         skip_damaged,
         dry_run,
         yes,
@@ -39,7 +40,7 @@ pub(crate) fn recover<F: Factory>(factory: &F, arguments: &RecoverArguments) -> 
         return Err(Refusal::new(format!("{} is not a directory: pass the data directory of {id:?}", data.display())));
     }
     let disk = disk(data, *moved, machine.as_deref());
-    let recovery = Recovery::new(factory.make()?, id).changed(*changed).skip_damaged(*skip_damaged);
+    let recovery = Recovery::new(factory.make()?, id).changed(*changed).force(*force).skip_damaged(*skip_damaged);
     let preview = waiting("reading the data", || recovery.preview(&disk)).map_err(Refusal::in_flags)?;
     refuse_older(factory, preview.recovered())?;
     if *yes && !ignore_actions {
@@ -66,9 +67,16 @@ pub(crate) fn recover<F: Factory>(factory: &F, arguments: &RecoverArguments) -> 
         say!("  {idle}")?;
     }
     let loses_actions = !ignore_actions && refuse_loss(preview.ignored()).is_err();
+    findings(preview.recovered()).iter().try_for_each(|line| say!("  {line}"))?;
+    let has_warnings = !force && preview.recovered().warnings().next().is_some();
     drop(preview);
     if *dry_run {
-        return Ok(if loses_actions { Exit::BadLines } else { Exit::Good });
+        return Ok(if loses_actions || has_warnings { Exit::BadLines } else { Exit::Good });
+    }
+    if has_warnings {
+        return Err(Refusal::new(
+            "nothing was changed, because of the warnings above. If they are intended, add --force",
+        ));
     }
     let is_meant = *yes || std::io::stdin().is_terminal() && ask(id)?;
     if !is_meant {
@@ -130,7 +138,7 @@ fn ask(id: &str) -> Result<bool, Refusal> {
 }
 
 pub(crate) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Result<Exit, Refusal> {
-    let RestoreOptions { file, place: NodeDirectory { id, data, machine }, changed, read, .. } = options;
+    let RestoreOptions { file, place: NodeDirectory { id, data, machine }, changed, force, read, .. } = options;
     if read.keep_key_file.is_some() || file.to_string_lossy().starts_with("s3:") || file.join("bases").is_dir() {
         return kept::restore(factory, options);
     }
@@ -165,9 +173,10 @@ pub(crate) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Resu
         false => None,
     };
     let script = script.map(|edition| CarriedScript::of_edition(&edition)).transpose()?;
-    let recovery = Recovery::new(container, id).changed(*changed);
+    let recovery = Recovery::new(container, id).changed(*changed).force(*force);
     let disk = disk(data, false, machine.as_deref());
     let restored =
         waiting("writing the data directory", || recovery.restore_file(&disk, &opened)).map_err(Refusal::in_flags)?;
+    findings(&restored).iter().try_for_each(|line| say!("{line}"))?;
     report_restored(&options.place, &restored, script)
 }

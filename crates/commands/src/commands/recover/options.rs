@@ -32,6 +32,9 @@ pub(crate) struct RestoreOptions {
     /// Restore the backup although the application's code has changed since it was made
     #[arg(long)]
     pub(crate) changed: bool,
+    /// With --changed: continue despite the warnings about the new code, which may mean that data is lost
+    #[arg(long, requires = "changed")]
+    pub(crate) force: bool,
     /// Restore the continuous backup as of this time: 2026-12-28T14:00Z, or an age such as 90m [default: the latest state]
     #[arg(long, value_name = "TIME", value_parser = past_time, requires = "keep_key_file")]
     pub(crate) time: Option<u64>,
@@ -50,10 +53,12 @@ pub(crate) struct RecoverArguments {
     /// The data directory was moved or copied here on purpose, and the original is gone for good
     #[arg(long)]
     pub(crate) moved: bool,
-    /// Recover although the application's code has changed: keep the saved state, and apply the actions after it with
-    /// the new reducer
+    /// Recover although the application's code has changed, and convert the state as an upgrade would
     #[arg(long)]
     pub(crate) changed: bool,
+    /// With --changed: continue despite the warnings about the new code, which may mean that data is lost
+    #[arg(long, requires = "changed")]
+    pub(crate) force: bool,
     /// Continue without the sleeping rooms that cannot be read because their file is damaged
     #[arg(long)]
     pub(crate) skip_damaged: bool,

@@ -9,7 +9,7 @@ use conflux_http::client::TrialDetails;
 pub(super) fn shown(details: &TrialDetails, what: &str) -> String {
     let trial = &details.report;
     let mut lines = Vec::new();
-    for (label, names) in [("new methods", &trial.new_methods), ("removed methods", &trial.gone_methods)] {
+    for (label, names) in [("new calls", &trial.new_methods), ("removed calls", &trial.gone_methods)] {
         if !names.is_empty() {
             lines.push(format!("{label}: {}", names.join(", ")));
         }
@@ -18,16 +18,14 @@ pub(super) fn shown(details: &TrialDetails, what: &str) -> String {
     if trial.broken.is_none() {
         lines.push("the invariant holds, or the new code has none".into());
     }
-    lines.push(match trial.tried {
-        0 => "no reducer was tried, because no action for one was found since the node's start or the last upgrade"
-            .into(),
-        tried => format!("recent actions that the new reducer was tried on: {tried}"),
-    });
+    if trial.tried > 0 {
+        lines.push(format!("recent actions that the new reducer was tried on: {}", trial.tried));
+    }
     lines.extend(details.calls_tried.map(|count| match count {
         0 => "no recent call was run again with the new code: --audit records calls for this".to_owned(),
         count => format!("recent calls that were run again with the new code: {count}"),
     }));
-    lines.extend(skipped(details));
+    lines.extend(remarks(details));
     lines.extend(warnings(details));
     lines.extend(trial.obstacle.iter().map(|obstacle| format!("warning: it would be refused now: {obstacle}")));
     lines.extend(sleeping_rooms(details));
@@ -36,9 +34,10 @@ pub(super) fn shown(details: &TrialDetails, what: &str) -> String {
     lines.iter().fold(one_line(&head).into_owned(), |text, line| format!("{text}\n  {}", one_line(line)))
 }
 
-/// Says what the dry run has left out.
-pub(super) fn skipped(details: &TrialDetails) -> Vec<String> {
-    details.skipped.iter().map(|skipped| format!("not checked: {skipped}")).collect()
+/// Says what the dry run has left out, and what it has found that stops no upgrade.
+pub(super) fn remarks(details: &TrialDetails) -> Vec<String> {
+    let skipped = details.skipped.iter().map(|skipped| format!("not checked: {skipped}"));
+    skipped.chain(details.notes.iter().map(|note| format!("note: {note}"))).collect()
 }
 
 /// Says how many sleeping rooms were tried, if there are any.
@@ -93,8 +92,8 @@ pub(super) fn warnings(details: &TrialDetails) -> Vec<String> {
     let mut warnings = Vec::from_iter(ignored.iter().map(|actions| none_of(actions, has_no_effect)));
     warnings.extend(untried.iter().map(|actions| none_of(actions, is_untried)));
     warnings.extend(broken.iter().map(|broken| format!("the invariant does not hold: {broken}")));
-    warnings
-        .extend(wake_failure.iter().map(|why| format!("`wake`, `effects`, `present` or `ended` would fail: {why}")));
+    let agenda = "the timers, effects, present users or end of a state could not be determined";
+    warnings.extend(wake_failure.iter().map(|why| format!("{agenda}: {why}")));
     warnings.extend(details.warnings.iter().cloned());
     warnings.into_iter().map(|warning| format!("warning: {warning}")).collect()
 }

@@ -10,9 +10,9 @@ use clap::builder::NonEmptyStringValueParser;
 use conflux::UPGRADE_IN_PROGRESS;
 use conflux::status::NOTICES;
 use conflux::text::one_line;
-use conflux_core::{Digest, Index};
+use conflux_core::{Digest, FORMAT_LEVEL, Index};
 use conflux_http::EditionReport;
-use conflux_http::client::{ClientError, Upgrade};
+use conflux_http::client::{Client, ClientError, Upgrade};
 use serde_json::Value;
 
 use crate::commands::remote::freshness::Freshness;
@@ -180,7 +180,7 @@ fn ask(
         // As with `recover --dry-run`, a result that would lose data is a failure.
         return Ok(if warnings.is_empty() && details.report.obstacle.is_none() { Exit::Good } else { Exit::BadLines });
     }
-    for line in trial::skipped(&details).iter().chain(&warnings).chain(&trial::sleeping_rooms(&details)) {
+    for line in trial::remarks(&details).iter().chain(&warnings).chain(&trial::sleeping_rooms(&details)) {
         tell!("{}", one_line(line));
     }
     // The cluster refuses an upgrade that has an obstacle, even with --force.
@@ -191,19 +191,10 @@ fn ask(
         );
         return Ok(Exit::BadLines);
     }
-    let progress = || {
-        let notice = client.status().ok()?.notice?;
-        notice.split(NOTICES).find(|part| part.starts_with(UPGRADE_IN_PROGRESS)).map(|part| one_line(part).into())
-    };
-    let now = with_progress(progress, || {
-        loop {
-            match client.upgrade(&upgrade) {
-                // The trial on sleeping rooms may outlast a request.
-                Err(ClientError::Lost { .. }) if progress().is_some() => {}
-                answer => break answer,
-            }
-        }
-    })?;
+    // The leader converts all sleeping rooms before it upgrades, and can check those for which the dry run had no time.
+    let has_untried_rooms = details.migrates_sleeping && details.sleeping_tried < details.rooms_asleep;
+    let checks_rooms = has_untried_rooms && !flags.force && client.report()?.format_level >= Some(FORMAT_LEVEL);
+    let now = request(&client, &upgrade, checks_rooms)?;
     if now.index == present.index {
         return print_answer(&format!("{what}: the cluster already runs it, since index {}", now.index));
     }
@@ -220,6 +211,30 @@ fn ask(
         None => {}
     }
     Ok(Exit::Good)
+}
+
+/// Asks for the upgrade, and again for as long as the leader's work on the sleeping rooms outlasts the request.
+fn request(client: &Client, upgrade: &Upgrade, checks_rooms: bool) -> Result<EditionReport, ClientError> {
+    let notice = || client.status().ok()?.notice;
+    let progress = || {
+        notice()?.split(NOTICES).find(|part| part.starts_with(UPGRADE_IN_PROGRESS)).map(|part| one_line(part).into())
+    };
+    with_progress(progress, || {
+        let mut earlier = notice();
+        loop {
+            let answer =
+                if checks_rooms { client.upgrade_checking_sleeping_rooms(upgrade) } else { client.upgrade(upgrade) };
+            if !matches!(answer, Err(ClientError::Lost { .. })) {
+                return answer;
+            }
+            let latest = notice();
+            let has_advanced = latest.is_some() && latest != earlier;
+            if !has_advanced {
+                return answer;
+            }
+            earlier = latest;
+        }
+    })
 }
 
 fn short(code: &str) -> String {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use conflux_core::addressing::{check_room, kinds};
 use conflux_core::bugs::{self, Bug};
 use conflux_core::container::holds;
+use conflux_core::conversion::Conversion;
 use conflux_core::holds::Holds;
 use conflux_core::plain_json::JsonSize;
 use conflux_core::sleep::{AllRooms, has_mutations};
@@ -37,6 +38,8 @@ pub(crate) struct TargetCluster<C: Container> {
     pub(crate) all: AllRooms<C>,
     pub(crate) id: u64,
     pub(crate) code: Digest,
+    /// The code that ran before the last upgrade.
+    pub(crate) former: Option<Arc<[u8]>>,
     pub(crate) holds: Holds,
     pub(crate) now: Stamps,
     pub(crate) purged_before: u64,
@@ -59,6 +62,13 @@ pub(crate) struct RoomStep<C: Container> {
     pub(super) before: Option<SoleRoom<C>>,
     pub(crate) after: Option<SoleRoom<C>>,
     pub(super) work: WorkReport,
+    pub(super) written: Option<WrittenRoom<C>>,
+}
+
+/// A room as other code has exported it.
+pub(super) struct WrittenRoom<C: Container> {
+    pub(super) state: C::State,
+    pub(super) version: u32,
 }
 
 impl<C: Container> RoomStep<C> {
@@ -140,7 +150,7 @@ impl<C: Container> Importer<C> {
             if !self.has_accounts(&room) {
                 let lost = self.merge("{}", before.as_ref(), &room).map_err(ImportError::Refused)?;
                 let work = lost.map(|it| it.work).unwrap_or_default();
-                return Ok(Some(RoomStep { room, before, after: None, work }));
+                return Ok(Some(RoomStep { room, before, after: None, work, written: None }));
             }
             self.skips_accounts = true;
         }
@@ -183,7 +193,8 @@ impl<C: Container> Importer<C> {
         let room = line.room.clone();
         check_room(container, Some(&room)).map_err(|error| error.to_string())?;
         self.check_size(JsonSize::of(&line.state).bytes, before.as_ref())?;
-        let mut after = self.with_json(self.convert(line)?, &room)?;
+        let (converted, written) = self.convert(line)?;
+        let mut after = self.with_json(converted, &room)?;
 
         let mut work = WorkReport::default();
         if let Some(merged) = self.merge(&after.json, before.as_ref(), &room)? {
@@ -198,15 +209,18 @@ impl<C: Container> Importer<C> {
             work = merged.work;
         }
 
-        let step = RoomStep { room, before, after: Some(after), work };
+        let step = RoomStep { room, before, after: Some(after), work, written };
         if step.is_change() {
             self.check(&step)?;
         }
         Ok(step)
     }
 
-    /// Gives the state of a line the shape of the running code.
-    fn convert(&self, RoomLine { room, version, state }: RoomLine) -> Result<C::State, String> {
+    /// Gives the state of a line the shape of the running code. If other code has written it, also returns it unconverted.
+    fn convert(
+        &self,
+        RoomLine { room, version, state }: RoomLine,
+    ) -> Result<(C::State, Option<WrittenRoom<C>>), String> {
         let container = self.container();
         let running = version_of(container, &room);
         if version > running {
@@ -217,14 +231,16 @@ impl<C: Container> Importer<C> {
         let is_same_code = version == running && self.options.source.code == self.target.code.to_string();
         let own = self.read(container, &room, &state);
         if is_same_code || bugs::is(Bug::PutSkipsMigrate) {
-            return own;
+            return Ok((own?, None));
         }
-        if let Some(converted) = own.as_ref().ok().and_then(|own| access(container).convert_export(own, &room, version))
+        let written = |state| Some(WrittenRoom { state, version });
+        if let Ok(own) = &own
+            && let Some(converted) = access(container).convert_export(own, &room, version)
         {
-            return converted.map_err(|failure| failure.to_string());
+            return Ok((converted.map_err(|failure| failure.to_string())?, written(own.clone())));
         }
         if version == running {
-            return own;
+            return own.map(|own| (own.clone(), written(own)));
         }
         let has_version =
             |earlier: &C| check_room(earlier, Some(&room)).is_ok() && version_of(earlier, &room) == version;
@@ -234,9 +250,9 @@ impl<C: Container> Importer<C> {
                 "it has version {version}, and this program can convert no such state to version {running}"
             ));
         };
-        let mut converted = self.read(&earlier, &room, &state)?;
-        container.take_over(&earlier, &mut converted, true).map_err(|failure| failure.to_string())?;
-        Ok(converted)
+        let stored = self.read(&earlier, &room, &state)?;
+        let converted = Conversion::between(&earlier, container).apply(stored.clone(), true);
+        Ok((converted.map_err(|failure| failure.to_string())?, written(stored)))
     }
 
     pub(super) fn is_foreign(&self) -> bool {

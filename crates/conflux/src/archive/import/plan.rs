@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use conflux_core::change_groups::{ChangeGroup, change_groups};
+use conflux_core::conversion::Conversion;
 use conflux_core::sleep::Digester;
 use conflux_core::{Caller, Container, Digest, Payload, RoomName, ViewError, on_copy};
 use serde::{Deserialize, Serialize};
@@ -12,7 +13,8 @@ use tokio::time::Instant;
 use super::importer::{Importer, RoomStep, SoleRoom};
 use super::lines::ImportError;
 use crate::archive::keep::format_time;
-use crate::replica::view_fit::user_ids;
+use crate::fit::views::user_ids;
+use crate::fit::{Change, Judge, Route, Verdict};
 
 /// The rooms whose changes are grouped and whose views are tried have at most this many bytes of JSON.
 const EXAMINED_BYTES_MAX: usize = 16 << 20;
@@ -64,6 +66,9 @@ pub struct ImportPlan {
     pub continued: Option<BTreeMap<RoomName, Vec<String>>>,
     /// The consequences that an operator may not want.
     pub warnings: Vec<String>,
+    /// The ways in which the running code does not fit rooms that other code has exported. `conflux import` needs `--force` for them.
+    #[serde(default)]
+    pub findings: Vec<String>,
     /// The things that the dry run has not examined.
     pub not_checked: Vec<String>,
 }
@@ -82,7 +87,21 @@ pub(crate) fn plan<C: Container>(mut importer: Importer<C>) -> Result<ImportPlan
     let mut examined_bytes = 0;
     let mut unexamined = 0;
     let mut continued = BTreeMap::new();
-    while let Some(step) = importer.next_step()? {
+    let running = importer.target.all.container.clone();
+    let writer = writer_of(&importer);
+    let elapsed = importer.target.now.elapsed;
+    let mut judge = None;
+    while let Some(mut step) = importer.next_step()? {
+        if let Some((written, after)) = step.written.take().zip(step.after.as_ref()) {
+            let judge = judge.get_or_insert_with(|| match &writer {
+                Some(writer) => {
+                    Judge::new(Route::Import, Conversion::between(writer, &running), elapsed).with_own_contracts()
+                }
+                None => Judge::without_earlier_code(Route::Import, &*running, elapsed),
+            });
+            let change = Change { state: &written.state, converted: &after.state, version: Some(written.version) };
+            on_copy::run(|| judge.add(&change));
+        }
         states.update(step.room.as_bytes());
         // In these cases, the result follows from the file, but has deadlines, ids or marks that move with the time.
         let is_steady = !importer.options.release_effects && !step.work.depends_on_moment;
@@ -110,6 +129,16 @@ pub(crate) fn plan<C: Container>(mut importer: Importer<C>) -> Result<ImportPlan
             examined.push(step);
         } else {
             unexamined += u64::from(step.is_change());
+        }
+    }
+
+    let report = judge.map(Judge::finish).unwrap_or_default();
+    plan.not_checked.extend(report.skipped);
+    for finding in report.findings {
+        match Route::Import.verdict(finding.topic()) {
+            Verdict::Confirm => plan.findings.push(finding.to_string()),
+            // The importer has refused each room that would change and has a graver finding.
+            _ => plan.warnings.push(finding.to_string()),
         }
     }
 
@@ -154,6 +183,17 @@ pub(crate) fn plan<C: Container>(mut importer: Importer<C>) -> Result<ImportPlan
     on_copy::run(|| try_views(&importer, &examined, &mut plan));
     plan.not_checked.push("`invariantOfAll`, and references between the scope and other rooms".into());
     Ok(plan)
+}
+
+/// Returns the code that has made the export, if the cluster ran it before its last upgrade.
+fn writer_of<C: Container>(importer: &Importer<C>) -> Option<C> {
+    let target = &importer.target;
+    let wanted = &importer.options.source.code;
+    if *wanted == target.code.to_string() {
+        return None;
+    }
+    let former = C::of_edition(&target.all.container, target.former.as_ref()?).ok()?;
+    (former.code().to_string() == *wanted).then_some(former)
 }
 
 fn grouped_changes<C: Container>(steps: &[RoomStep<C>]) -> Vec<String> {

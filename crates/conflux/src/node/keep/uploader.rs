@@ -96,12 +96,7 @@ impl Uploader {
         let body = bytes::Bytes::from(Order { id: self.node.next_batch().1, request }.encode());
         let patience = self.node.options.deadline;
         let answer_time = self.node.options.timing.election_timeout_max * 4 + POLL;
-        loop {
-            match requests.ask(self, kind::BASE, body.clone(), Instant::now() + patience, patience, answer_time).await {
-                Err(MemberError::Deadline(_, why)) if why.contains(ORDER_IN_PROGRESS) => {}
-                outcome => return outcome,
-            }
-        }
+        requests.ask(self, kind::BASE, body, Instant::now() + patience, patience, answer_time).await
     }
 
     pub(super) fn trim(&self) {
@@ -153,7 +148,7 @@ impl LeaderService for Uploader {
                 Some(Err(why)) => LeaderReply::Refused(format!("{} has no new base: {why}", self.backup.location())),
                 None => {
                     sleep(POLL).await;
-                    LeaderReply::NotLeading(ORDER_IN_PROGRESS.into())
+                    LeaderReply::Working(ORDER_IN_PROGRESS.into())
                 }
             }
         })

@@ -12,6 +12,7 @@ use conflux_core::{Index, Upgrade};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
+use crate::fit::{Misfit, Route};
 use crate::message::Source;
 use crate::node::handle::Handle;
 use crate::node::health::Health;
@@ -27,19 +28,16 @@ pub(crate) struct ReadyUpgrade {
     pub(crate) from: Source,
     pub(crate) since: Index,
     pub(crate) upgrade: Upgrade,
-    /// Whether to refuse the upgrade if it would lose something, such as a method. See `Fork::upgrade_safely`.
-    pub(crate) is_careful: bool,
+    /// The route whose findings refuse the upgrade. Without one, only an impossible conversion does.
+    pub(crate) route: Option<Route>,
     pub(crate) mark: Mark,
     /// Dropped if the leadership ends first.
     pub(crate) answer: oneshot::Sender<UpgradeAnswer>,
 }
 
-/// Ends the refusal of an upgrade for which sleeping rooms could not be read.
-pub(crate) const AFTER_REPAIR: &str = "Try again once the file is repaired";
-
 pub(crate) enum UpgradeAnswer {
     Applied,
-    Refused(String),
+    Refused(Misfit),
     /// The leader is still working through the sleeping rooms, and has come this far. It stops unless it is asked again.
     Waiting(String),
 }

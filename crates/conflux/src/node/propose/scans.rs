@@ -7,23 +7,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conflux_core::addressing::{RoomAddressError, check_room};
-use conflux_core::container::holds;
-use conflux_core::sleep::{
-    Alarms, AllRooms, NEEDS_VERSION, Part, RowChange, Sweep, after, has_same_versions, save_room, state_of,
-};
-use conflux_core::{
-    Agenda, Container, Digest, Failure, Index, RoomError, RoomName, Store, Table, agendas_since, hints,
-};
+use conflux_core::sleep::{Alarms, AllRooms, Part, Sweep, after, save_room};
+use conflux_core::{Agenda, Container, Digest, Failure, Index, RoomError, RoomName, Store, Table, agendas_since};
 use tokio::time::Instant;
 
+use crate::fit::{Judge, Misfit, Route, Rows, Topic, examine_rows};
 use crate::node::mailbox::ReadyUpgrade;
 use crate::node::propose::plan::alarms;
 
 /// Before an upgrade that converts rooms, all but this many sleep, because calls wait for those that are awake.
 pub(super) const AWAKE_AT_UPGRADE: usize = 256;
-
-type Rows = Vec<(RoomName, RowChange)>;
 
 /// The result of one step.
 pub(super) enum ScanStep {
@@ -32,7 +25,7 @@ pub(super) enum ScanStep {
         covered: Covered,
     },
     /// The error says why the upgrade is refused.
-    Tried(Result<TriedRooms, RoomTrialError>),
+    Tried(Result<TriedRooms, Misfit>),
     Unreadable(RoomError),
     /// The step only waited for a flush.
     Waited,
@@ -82,8 +75,7 @@ pub(super) struct TrialKey {
     pub(super) code: Digest,
     /// The index of the last upgrade.
     pub(super) since: Index,
-    /// Whether the upgrade must lose nothing.
-    pub(super) is_careful: bool,
+    pub(super) route: Option<Route>,
 }
 
 /// The pass that tries the code of an upgrade on all sleeping rooms.
@@ -100,7 +92,7 @@ pub(super) struct UpgradeScan<C: Container> {
     /// The tables in which the upgrade changes no row of the rooms that have been tried.
     pub(super) kept_tables: Vec<Table>,
     pub(super) asked_at: Instant,
-    pub(super) refusal: Option<String>,
+    pub(super) refusal: Option<Misfit>,
     pub(super) closing: Option<TrialClosing>,
 }
 
@@ -173,7 +165,7 @@ pub(super) fn outdated<C: Container>(
 ) -> Result<Vec<RoomName>, Failure> {
     let container = &*all.container;
     let mut outdated = Vec::new();
-    for Part { before, saved, state } in all.parts(rows, false)? {
+    for Part { is_converted, saved, state } in all.parts(rows)? {
         let names = Vec::from_iter(saved.iter().map(|(room, _)| Some(room.clone())));
         let bookmarks = vec![None; names.len()];
         let mut agendas = agendas_since(container, &state, (&names, true), &bookmarks, elapsed).into_iter();
@@ -183,7 +175,7 @@ pub(super) fn outdated<C: Container>(
             let alarms = agendas.next().and_then(alarms_if_idle);
             let has_same_alarms = alarms.is_some() && alarms == row.map(|row| row.alarms);
             // Only a row from before a conversion can have another state now.
-            if !has_same_alarms || (before.is_some() && save_room(container, &state, &room)? != bytes) {
+            if !has_same_alarms || (is_converted && save_room(container, &state, &room)? != bytes) {
                 outdated.push(room);
             }
         }
@@ -200,62 +192,30 @@ fn alarms_if_idle<M: 'static>(mut agenda: Agenda<M>) -> Option<Alarms> {
     (agenda.is_empty() && !has_users).then(|| alarms(wake.as_ref(), presence.as_ref()))
 }
 
-const IF_INTENDED: &str = "If that is intended, upgrade with `conflux upgrade APP.js --force`";
+/// The topics that a few rooms decide without the others.
+const TOPICS_OF_ROOMS: &[Topic] = &[
+    Topic::SkippedMigration,
+    Topic::RepeatedMigration,
+    Topic::LostValues,
+    Topic::RenamedKey,
+    Topic::ChangedType,
+    Topic::MissingField,
+    Topic::BrokenInvariant,
+    Topic::FailingAgenda,
+    Topic::Irreversible,
+];
 
-/// Why the leader refuses an upgrade after trying it on sleeping rooms.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum RoomTrialError {
-    /// The new code does not accept the room's name.
-    #[error("the sleeping room {room:?} would be lost: {why}")]
-    RoomLost {
-        room: RoomName,
-        #[source]
-        why: RoomAddressError,
-    },
-    /// A room cannot be read, converted or saved again.
-    #[error(transparent)]
-    Failed(#[from] Failure),
-    /// The new code changes a room without a new version.
-    #[error("{NEEDS_VERSION}")]
-    NeedsVersion,
-    /// A new version changes a room in an upgrade that must lose nothing.
-    #[error("`migrate` changes what is in the state. {IF_INTENDED}")]
-    MigrationChangesState,
-    /// A converted room breaks the invariant, whose own message this is.
-    #[error("the invariant would not hold: {0}. {IF_INTENDED}")]
-    InvariantBroken(String),
-}
-
-/// Checks that the code of `all` can continue with `rows`. With `is_careful`, it must also lose nothing. The error is the
-/// refusal for the operator.
-pub(super) fn try_rooms<C: Container>(all: &AllRooms<C>, rows: &Rows, is_careful: bool) -> Result<(), RoomTrialError> {
-    let next = &*all.container;
-    for (room, _) in rows {
-        check_room(next, Some(room)).map_err(|why| RoomTrialError::RoomLost { room: room.clone(), why })?;
-    }
-    for Part { before, saved, state } in all.parts(rows, true)? {
-        // A converted room must be able to sleep again.
-        for (room, _) in &saved {
-            save_room(next, &state, room)?;
-        }
-
-        // Only a new version that an operator has asked for may change what the rooms hold.
-        let Some(before) = before else { continue };
-        let is_same_version = has_same_versions(&*before, next);
-        if !is_careful && !is_same_version {
-            continue;
-        }
-        let old = state_of(&*before, &all.state, &saved)?;
-        if !hints::extends(next, &old, &state) {
-            return Err(if is_same_version {
-                RoomTrialError::NeedsVersion
-            } else {
-                RoomTrialError::MigrationChangesState
-            });
-        }
-        if is_careful {
-            holds(next, &state).map_err(RoomTrialError::InvariantBroken)?;
-        }
-    }
-    Ok(())
+/// Checks that `next` can continue with some sleeping rooms of `store`, and that no finding in them stops the `route`.
+pub(super) fn try_rooms<C: Container>(
+    store: &Store<C>,
+    next: &C,
+    rows: &Rows,
+    route: Option<Route>,
+) -> Result<(), Misfit> {
+    let conversion = store.conversion_to(next);
+    let all = store.all_rooms();
+    let Some(route) = route else { return Ok(examine_rows(conversion, &all, rows, |_| {})?) };
+    let mut judge = Judge::new(route, conversion, store.stamps().elapsed).only(TOPICS_OF_ROOMS).with_own_contracts();
+    examine_rows(conversion, &all, rows, |change| judge.add(change))?;
+    Misfit::check(route, judge.finish().findings)
 }

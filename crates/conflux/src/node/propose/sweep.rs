@@ -4,17 +4,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conflux_core::addressing::sorts_rooms;
-use conflux_core::sleep::{AllRooms, RowChange, STEP, Sweep, converts};
+use conflux_core::sleep::{AllRooms, RowChange, STEP, Sweep};
 use conflux_core::{Container, Index, RoomError, RoomName, Store, on_copy};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
 use crate::base::process;
+use crate::fit::{Finding, Misfit};
 use crate::node::handle::Handle;
 use crate::node::mailbox::marks::Mark;
-use crate::node::mailbox::{AFTER_REPAIR, ReadyUpgrade, UpgradeAnswer};
+use crate::node::mailbox::{ReadyUpgrade, UpgradeAnswer};
 use crate::node::propose::scans::{
     AWAKE_AT_UPGRADE, Covered, ScanCursor, ScanStep, TrialClosing, TrialKey, TriedRooms, UpgradeScan, outdated,
     try_rooms,
@@ -85,7 +85,7 @@ impl<C: Container> Sleep<C> {
         // The fork refuses code that does not load, and says why.
         let Ok(next) = ready.upgrade.container(&**store.container()) else { return Admission::Now };
 
-        let key = TrialKey { code: next.code(), since: ready.since, is_careful: ready.is_careful };
+        let key = TrialKey { code: next.code(), since: ready.since, route: ready.route };
         if self.scans.trial.as_ref().is_none_or(|trial| trial.key != key)
             && let Some(admission) = self.begin_trial(key, next, store)
         {
@@ -111,17 +111,18 @@ impl<C: Container> Sleep<C> {
     /// Begins a trial of the code `next` in place of any other. If it begins none, it returns what becomes of the request.
     fn begin_trial(&mut self, key: TrialKey, next: Arc<C>, store: &Store<C>) -> Option<Admission> {
         let running = store.container();
-        let Ok(sweep) = store.sweep_after(&next) else {
+        let conversion = store.conversion_to(&next);
+        let Ok(sweep) = store.sweep_after(conversion) else {
             return Some(Admission::Answer(self.answer_during_sweep(store)));
         };
         // This is the code that wrote the rows that `next` must convert.
-        let is_converting = converts(&**running, &*next);
-        let earlier = if is_converting && !store.goes_back_to(&next) {
+        let is_converting = conversion.changes_rooms();
+        let earlier = if is_converting && !conversion.is_rollback {
             Some((TRIED_AT, running.clone()))
         } else {
             sweep.and_then(|sweep| sweep.earlier).filter(|(since, _)| *since <= store.index())
         };
-        if sorts_rooms(&**running, &*next) || (earlier.is_none() && !is_converting) {
+        if conversion.sorts_rooms() || (earlier.is_none() && !is_converting) {
             return Some(Admission::Now);
         }
 
@@ -147,9 +148,7 @@ impl<C: Container> Sleep<C> {
         // The sweep cannot end while the container fails on a room.
         if let Some(failure) = self.failure.as_ref().filter(|failure| !failure.unloaded.is_disk_error) {
             let error = &failure.unloaded.error;
-            return UpgradeAnswer::Refused(format!(
-                "the last upgrade is unfinished: {error}. Correct `migrate` without a new `version` first"
-            ));
+            return UpgradeAnswer::Refused(Finding::StuckSweep(error.to_string()).into());
         }
         // Rooms go to sleep and are loaded during the pass, so it may read more than sleep now.
         let asleep = store.sleeping().count();
@@ -159,20 +158,20 @@ impl<C: Container> Sleep<C> {
 
     /// Returns the upgrade whose trial has passed, or else starts the trial's next step. No step must be running.
     pub(super) fn continue_trial(&mut self, store: &Store<C>, rooms: &Rooms, now: Instant) -> Option<ReadyUpgrade> {
-        self.scans.trial.as_ref()?;
+        self.scans.trial.take_if(|trial| trial.asked_at.elapsed() > TRIAL_PATIENCE);
+        if self.scans.trial.as_ref().is_none_or(|trial| trial.refusal.is_some()) {
+            return None;
+        }
         let can_more_sleep = !rooms.is_ordered() || rooms.until_any(now) == Some(Duration::ZERO);
         let is_settled = self.excess(store) == 0 || !can_more_sleep;
-        self.scans.trial.take_if(|trial| trial.asked_at.elapsed() > TRIAL_PATIENCE);
-        let trial = self.scans.trial.as_mut().filter(|trial| trial.refusal.is_none())?;
+        let trial = self.scans.trial.as_mut()?;
         trial.closing.take_if(|closing| closing.ready.answer.is_closed());
 
-        if trial.cursor.is_over && trial.again.is_empty() {
-            // Every sleeping room has been tried. The upgrade still waits for more rooms to sleep, because calls stand
-            // still while it converts those that are awake.
-            let mut closing = trial.closing.take_if(|closing| is_settled || closing.steps_left == 0)?;
-            closing.ready.mark.kept_tables = trial.kept_tables.iter().map(|table| table.name.as_str().into()).collect();
+        let has_tried_all = trial.cursor.is_over && trial.again.is_empty();
+        if has_tried_all {
+            let ready = take_ready(trial, is_settled)?;
             self.scans.trial = None;
-            return Some(closing.ready);
+            return Some(ready);
         }
         if trial.cursor.is_over
             && let Some(closing) = &mut trial.closing
@@ -184,15 +183,24 @@ impl<C: Container> Sleep<C> {
     }
 }
 
+/// Takes the upgrade of a trial that has passed, if its requester is waiting. Calls stand still while it converts the rooms that
+/// are awake, so it first waits some steps until no more of them can sleep.
+fn take_ready<C: Container>(trial: &mut UpgradeScan<C>, is_settled: bool) -> Option<ReadyUpgrade> {
+    let mut ready = trial.closing.take_if(|closing| is_settled || closing.steps_left == 0)?.ready;
+    ready.mark.kept_tables = trial.kept_tables.iter().map(|table| table.name.as_str().into()).collect();
+    Some(ready)
+}
+
 /// Starts a step that tries the next rooms in order or, after the last one, some that have gone to sleep meanwhile.
 fn trial_step<C: Container>(trial: &mut UpgradeScan<C>, store: &Store<C>) -> BoxFuture<'static, ScanStep> {
     let before = store.all_rooms();
     let sleeping = before.sleeping.clone();
     let after = AllRooms { container: trial.next.clone(), sweep: trial.sweep.clone(), ..before.clone() };
-    let is_careful = trial.key.is_careful;
+    let route = trial.key.route;
+    let store = store.clone();
     let tables = trial.kept_tables.clone();
     let try_rows = move |rows: Vec<(RoomName, RowChange)>, covered| {
-        let tried = try_rooms(&after, &rows, is_careful);
+        let tried = try_rooms(&store, &after.container, &rows, route);
         ScanStep::Tried(
             tried.map(|()| TriedRooms { covered, kept_tables: kept_tables(&before, &after, &rows, tables) }),
         )
@@ -276,16 +284,16 @@ impl<C: Container> Sleep<C> {
                 }
                 trial.taken.clear();
             }
-            ScanStep::Tried(Err(why)) => self.refuse_upgrade(why.to_string()),
+            ScanStep::Tried(Err(why)) => self.refuse_upgrade(why),
             ScanStep::Unreadable(error) => {
                 self.fail(Unloaded::of_disk(error.clone()), now);
-                self.refuse_upgrade(format!("{error}. {AFTER_REPAIR}"));
+                self.refuse_upgrade(Finding::UnreadableRooms(error.to_string()).into());
             }
         }
     }
 
     /// Refuses the upgrade that is being tried. If its requester is not waiting now, the next request gets the refusal.
-    fn refuse_upgrade(&mut self, why: String) {
+    fn refuse_upgrade(&mut self, why: Misfit) {
         let Some(trial) = &mut self.scans.trial else { return };
         match trial.closing.take() {
             Some(closing) => {

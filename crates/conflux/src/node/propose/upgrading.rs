@@ -1,9 +1,11 @@
 //! Proposes the batch of an upgrade, and the mark that ends its sweep.
 
 use conflux_core::Container;
+use conflux_core::conversion::Conversion;
 use futures_util::FutureExt;
 use tokio::time::Instant;
 
+use crate::fit::{Change, Judge, Misfit, Route, Topic};
 use crate::message::Source;
 use crate::node::mailbox::{ReadyUpgrade, UpgradeAnswer};
 use crate::node::propose::serving::Serving;
@@ -11,6 +13,9 @@ use crate::node::propose::term::Term;
 use crate::node::scheduler::Receipt;
 use crate::raft::Proposed;
 use crate::stop::Stop;
+
+/// The state has changed since the dry run of a deploy by restarts. Calls wait during the last check, so it has only these topics.
+const LAST_TOPICS: &[Topic] = &[Topic::Irreversible, Topic::BrokenInvariant];
 
 impl<C: Container> Serving<'_, C> {
     /// Advances the passes over the sleeping rooms. Returns an upgrade that needs no more of them.
@@ -48,7 +53,7 @@ impl<C: Container> Serving<'_, C> {
             // Dropping the sender of the answer makes the requester check the running edition again.
             return Ok(false);
         }
-        let ReadyUpgrade { upgrade, is_careful, mark, answer, .. } = ready;
+        let ReadyUpgrade { upgrade, route, mark, answer, .. } = ready;
         let proposer = self.proposer;
         let stamps = self.leadership.stamps();
         let (counter, seed) = proposer.node.next_batch();
@@ -57,17 +62,18 @@ impl<C: Container> Serving<'_, C> {
         let container = self.leadership.store().container().clone();
         let fork = &mut self.leadership.fork;
         let begun = Instant::now();
-        let built = proposer.deciding.run(&container, || {
-            if is_careful {
-                fork.upgrade_safely(counter, stamps, seed, upgrade)
-            } else {
-                fork.upgrade(counter, stamps, seed, upgrade)
-            }
-        });
+        let accept = |conversion: Conversion<'_, C>, [state, converted]: [&C::State; 2]| {
+            let Some(route @ Route::Restart) = route else { return Ok(()) };
+            let mut judge = Judge::new(route, conversion, stamps.elapsed).only(LAST_TOPICS);
+            judge.add(&Change { state, converted, version: None });
+            Misfit::check(route, judge.finish().findings)
+        };
+        let build = || Misfit::timed(|| fork.upgrade_if(counter, stamps, seed, upgrade, accept));
+        let built = proposer.deciding.run(&container, build);
         let batch = match built.pay(|_, _| Receipt::of_operator()) {
             Ok(batch) => batch,
-            Err(failure) => {
-                let _ = answer.send(UpgradeAnswer::Refused(failure.to_string()));
+            Err(misfit) => {
+                let _ = answer.send(UpgradeAnswer::Refused(misfit));
                 return Ok(false);
             }
         };

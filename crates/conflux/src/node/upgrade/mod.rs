@@ -4,7 +4,6 @@
 //! state. It proposes the upgrade only if both succeed.
 
 mod level;
-pub(crate) mod objection;
 mod obstacle;
 pub(crate) mod request;
 mod rollback_window;
@@ -25,6 +24,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::base::notice::Notice;
 use crate::base::process;
+use crate::fit::{Misfit, Route};
 use crate::member::Member;
 use crate::message::{Message, Source};
 use crate::node::handle::Handle;
@@ -35,7 +35,6 @@ use crate::node::mailbox::marks::Mark;
 use crate::node::mailbox::{Mailbox, ReadyUpgrade, UpgradeAnswer};
 use crate::node::membership::Membership;
 use crate::node::read::{ReadError, Reader};
-use crate::node::upgrade::objection::Examiner;
 use crate::node::upgrade::obstacle::UpgradeObstacle;
 use crate::node::upgrade::request::{DeployNews, Offer, UpgradeWanted};
 use crate::node::upgrade::running_trials::RunningTrials;
@@ -89,6 +88,9 @@ impl From<MemberError> for UpgradeError {
 /// answered.
 type Offers = Vec<(Member, Option<Offer>)>;
 
+/// Makes the dry run of a deploy by restarts. Returns `None` if the node is closing.
+pub(crate) type Examiner = Arc<dyn Fn(Arc<[u8]>) -> BoxFuture<'static, Option<Result<(), Misfit>>> + Send + Sync>;
+
 /// Why a leader upgrades.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Cause {
@@ -114,7 +116,7 @@ pub(crate) struct Upgrades {
     membership: Arc<Membership>,
     /// Serializes upgrades, so that each sees the result of the previous one. Holds recently refused request ids with
     /// their reasons.
-    alone: tokio::sync::Mutex<VecDeque<(u64, String)>>,
+    alone: tokio::sync::Mutex<VecDeque<(u64, LeaderReply)>>,
     /// The index of the last upgrade before this node's start. Set once the node has caught up.
     started_after: OnceLock<Index>,
     /// Set once the node is open, because the dry run needs the type of the container and the history.
@@ -172,14 +174,10 @@ impl Upgrades {
     pub(crate) async fn upgrade(&self, wanted: UpgradeWanted) -> Result<Edition, UpgradeError> {
         let patience = self.node.options.deadline + LOAD_TIME;
         let to = wanted.to;
-        let deadline = loop {
-            let deadline = Instant::now() + patience;
-            match self.requests.ask(self, kind::UPGRADE, wanted.encode(), deadline, patience, LOAD_TIME).await {
-                Err(MemberError::Deadline(_, why)) if why.contains(UPGRADE_IN_PROGRESS) => {}
-                asked => break asked.map(|()| deadline.max(Instant::now() + self.node.options.deadline))?,
-            }
-        };
-        match self.reader.read_barrier(deadline.saturating_duration_since(Instant::now())).await {
+        let deadline = Instant::now() + patience;
+        self.requests.ask(self, kind::UPGRADE, wanted.encode(), deadline, patience, LOAD_TIME).await?;
+        let left = deadline.saturating_duration_since(Instant::now()).max(self.node.options.deadline);
+        match self.reader.read_barrier(left).await {
             Ok(()) => {}
             Err(ReadError::Deadline(..)) => return Err(UpgradeError::Deadline(patience, self.health.waiting_for())),
             Err(ReadError::Closed) => return Err(UpgradeError::Closed),
@@ -197,7 +195,7 @@ impl Upgrades {
             Err(error) => return LeaderReply::Refused(error.to_string()),
         };
         let asked = self.lead_upgrade(&wanted, Cause::Command).await;
-        if !matches!(asked, LeaderReply::Refused(_)) {
+        if !asked.is_refusal() {
             return asked;
         }
         // A refusal promises that nothing has changed. This node may be a deposed leader whose successor did the
@@ -221,18 +219,16 @@ impl Upgrades {
         let Some(term) = self.node.engine.leading() else { return not_done() };
         let mut refused = self.alone.lock().await;
         // A channel may deliver a request twice. The duplicate must not succeed after the caller got a refusal.
-        if let Some((_, why)) = refused.iter().find(|(id, _)| *id == wanted.id) {
-            return LeaderReply::Refused(why.clone());
+        if let Some((_, refusal)) = refused.iter().find(|(id, _)| *id == wanted.id) {
+            return refusal.clone();
         }
         let asked = self.upgrade_in_term(term, wanted, cause).await;
-        if let LeaderReply::Refused(why) = &asked {
-            refused.push_front((wanted.id, why.clone()));
+        if asked.is_refusal() {
+            refused.push_front((wanted.id, asked.clone()));
             refused.truncate(REFUSALS_MAX);
         }
         drop(refused);
-        if let LeaderReply::NotLeading(text) = &asked
-            && text.starts_with(UPGRADE_IN_PROGRESS)
-        {
+        if let LeaderReply::Working(text) = &asked {
             let news = DeployNews { running: self.node.source(), text: text.clone() };
             self.node.broadcast(kind::DEPLOY, news.encode());
             *self.latest_report.lock().unwrap_or_else(PoisonError::into_inner) = Some((news, Instant::now()));
@@ -259,8 +255,12 @@ impl Upgrades {
         if let Err(why) = self.check_without(&wanted.without) {
             return LeaderReply::Refused(why.to_string());
         }
-        // A Rust program with two versions was written to convert the state.
-        let is_careful = cause == Cause::Deploy && self.node.program.replicates_code;
+        let route = match cause {
+            Cause::Command if wanted.is_checked => Some(Route::Command),
+            // A program with two versions was written to convert the state.
+            Cause::Deploy if self.node.program.replicates_code => Some(Route::Restart),
+            _ => None,
+        };
         let upgrade = Upgrade::new(wanted.code[..].into(), &wanted.by, &wanted.note);
         let replica = self.node.replica.clone();
         let load = move || replica.load(&upgrade).map(|()| upgrade);
@@ -281,7 +281,7 @@ impl Upgrades {
             let (answer, answered) = oneshot::channel();
             let settled = if cause == Cause::Command { self.started_codes(&offers) } else { Vec::new() };
             let mark = Mark { settled, ..Mark::default() };
-            self.mailbox.put_upgrade(ReadyUpgrade { term, from, since, upgrade, is_careful, mark, answer });
+            self.mailbox.put_upgrade(ReadyUpgrade { term, from, since, upgrade, route, mark, answer });
             let mut watcher = self.node.engine.watch();
             let deposed =
                 async { while self.node.engine.leading() == Some(term) && watcher.changed().await.is_ok() {} };
@@ -289,8 +289,8 @@ impl Upgrades {
                 biased;
                 answer = answered => match answer {
                     Ok(UpgradeAnswer::Applied) => LeaderReply::Done,
-                    Ok(UpgradeAnswer::Refused(why)) => LeaderReply::Refused(why),
-                    Ok(UpgradeAnswer::Waiting(progress)) => LeaderReply::NotLeading(format!("{UPGRADE_IN_PROGRESS}: {progress}")),
+                    Ok(UpgradeAnswer::Refused(misfit)) => LeaderReply::Unfit(misfit),
+                    Ok(UpgradeAnswer::Waiting(progress)) => LeaderReply::Working(format!("{UPGRADE_IN_PROGRESS}: {progress}")),
                     Err(_) => not_done(),
                 },
                 () = deposed => not_done(),

@@ -64,6 +64,8 @@ pub(crate) struct UpgradeWanted {
     pub(crate) note: String,
     /// The members that need not be able to run the new code.
     pub(crate) without: Vec<NodeName>,
+    /// Whether a finding in a sleeping room refuses the upgrade. Needs format level 8.
+    pub(crate) is_checked: bool,
 }
 
 impl Message for DeployNews {
@@ -128,6 +130,9 @@ impl Message for UpgradeWanted {
         for name in &self.without {
             bytes.put_bytes(name.as_bytes());
         }
+        if self.is_checked {
+            bytes.put_u8(1);
+        }
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
@@ -143,7 +148,8 @@ impl Message for UpgradeWanted {
             return Err(CodecError::invalid("the members that an upgrade goes without", count));
         }
         let without = (0..count).map(|_| reader.node_name()).collect::<Result<_, _>>()?;
-        Ok(UpgradeWanted { id, from, since, to, code, by, note, without })
+        let is_checked = reader.left() > 0 && reader.flag("whether sleeping rooms are checked")?;
+        Ok(UpgradeWanted { id, from, since, to, code, by, note, without, is_checked })
     }
 }
 
@@ -176,6 +182,7 @@ mod tests {
         let code = Bytes::from_static(b"code");
         let wanted = UpgradeWanted {
             id: 7,
+            is_checked: false,
             from,
             since: Index(3),
             to,

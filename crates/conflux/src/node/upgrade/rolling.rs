@@ -9,15 +9,13 @@ use conflux_core::Edition;
 use tokio::time::{Instant, sleep};
 
 use crate::archive::restore_point::UpgradeStep;
-use crate::base::process;
+use crate::fit::Misfit;
 use crate::message::{Message, Source};
 use crate::node::health::status::NOTICES;
 use crate::node::health::trouble::TroubleKind;
 use crate::node::leader_requests::LeaderReply;
-use crate::node::mailbox::AFTER_REPAIR;
 use crate::node::mailbox::marks::Mark;
 use crate::node::restore_point;
-use crate::node::upgrade::objection::Objection;
 use crate::node::upgrade::request::{DeployNews, UpgradeWanted};
 use crate::node::upgrade::rollback_window::WayBack;
 use crate::node::upgrade::{Cause, Upgrades};
@@ -48,12 +46,25 @@ const SETTLED_FILES: &str = "this node was started with files that the cluster d
     them: their deploy was refused or superseded, or the cluster was restored or recovered since. Upgrade to them \
     with `conflux upgrade APP.js`, or put the cluster's files on this machine";
 
+/// Why a deploy does not happen, and how to proceed.
+struct DeployRefusal {
+    text: String,
+    /// Whether the reason may be gone later. The deploy is then tried again; otherwise its files are settled.
+    is_temporary: bool,
+}
+
+impl From<Misfit> for DeployRefusal {
+    fn from(misfit: Misfit) -> DeployRefusal {
+        DeployRefusal { text: misfit.to_string(), is_temporary: misfit.is_temporary() }
+    }
+}
+
 /// The progress of a rolling deploy, as tracked by a node that was started with the new code.
 #[derive(Default)]
 struct DeployProgress {
     /// Why the automatic upgrade was refused, and when.
-    refused: Option<(Objection, Instant)>,
-    /// The time until a passing refusal is tried again. It grows, because each try may delay calls.
+    refused: Option<(DeployRefusal, Instant)>,
+    /// The time until a temporary refusal is tried again. It grows, because each try may delay calls.
     retry_pause: Duration,
     /// Since when this node runs other code than it was started with.
     differs_since: Option<Instant>,
@@ -160,7 +171,7 @@ impl Upgrades {
             return self.reported_deploy().or_else(|| Some(own.into()));
         }
         if self.node.program.replicates_code
-            && seen.refused.as_ref().is_none_or(|(objection, _)| objection.is_passing)
+            && seen.refused.as_ref().is_none_or(|(refusal, _)| refusal.is_temporary)
             && self.node.replica.settled_files().contains(self.node.program.code)
         {
             return self.reported_deploy().or_else(|| Some(SETTLED_FILES.into()));
@@ -197,34 +208,29 @@ impl Upgrades {
         if let Err(why) = self.can_all_follow(self.node.program.own_source(), &offers) {
             return Some(format!("{all}, and the cluster cannot upgrade yet: {why}"));
         }
-        if seen.refused.as_ref().is_none_or(|(objection, at)| objection.is_passing && at.elapsed() >= seen.retry_pause)
-        {
-            let objection = self.deploy(&self.own_upgrade(from, &all)?).await.filter(|_| self.node.source() == from);
-            seen.refused = objection.map(|objection| (objection, Instant::now()));
+        if seen.refused.as_ref().is_none_or(|(refusal, at)| refusal.is_temporary && at.elapsed() >= seen.retry_pause) {
+            let refusal = self.deploy(&self.own_upgrade(from, &all)?).await.filter(|_| self.node.source() == from);
+            seen.refused = refusal.map(|refusal| (refusal, Instant::now()));
             if seen.refused.is_some() {
                 seen.retry_pause = (seen.retry_pause * 2).clamp(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX);
             }
         }
-        let (Objection { text, is_passing }, _) = seen.refused.as_ref()?;
-        if !is_passing && !self.node.replica.settled_files().contains(self.node.program.code) {
+        let (DeployRefusal { text, is_temporary }, _) = seen.refused.as_ref()?;
+        if !is_temporary && !self.node.replica.settled_files().contains(self.node.program.code) {
             // Persist the refusal. Its cause, such as recent actions that the new code ignores, may be gone after a
             // restart.
             let mark = Mark { settled: vec![self.node.program.code], ..Mark::default() };
             self.mailbox.commit_mark(term, mark, self.node.options.timing.election_timeout_max).await;
         }
-        let later = if *is_passing { ". The leader tries again later" } else { "" };
+        let later = if *is_temporary { ". The leader tries again later" } else { "" };
         Some(format!("{all}, and the cluster does not upgrade by itself: {text}{later}"))
     }
 
     /// Upgrades as the leader, unless the dry run of a script finds anything. Returns why the upgrade was refused.
-    async fn deploy(&self, wanted: &UpgradeWanted) -> Option<Objection> {
+    async fn deploy(&self, wanted: &UpgradeWanted) -> Option<DeployRefusal> {
         let is_script = self.node.program.replicates_code;
-        if is_script {
-            let examiner = self.examiner.get()?.clone();
-            let code = wanted.code.clone();
-            if let Some(objection) = process::off_task(move || examiner(&code)).await.ok()? {
-                return Some(objection);
-            }
+        if is_script && let Err(misfit) = self.examiner.get()?(wanted.code[..].into()).await? {
+            return Some(misfit.into());
         }
         // The deploy of a script never converts the state.
         let mut prepared = None;
@@ -232,16 +238,17 @@ impl Upgrades {
             let step = UpgradeStep { since: wanted.since, to: wanted.to };
             match restore_point::prepare(&self.node, step, wanted.code.clone()).await {
                 Ok(ready) => prepared = Some(ready),
-                Err(why) => return Some(Objection { text: why.to_string(), is_passing: true }),
+                Err(why) => return Some(DeployRefusal { text: why.to_string(), is_temporary: true }),
             }
         }
         let reply = self.lead_upgrade(wanted, Cause::Deploy).await;
         if let Some(prepared) = prepared {
-            restore_point::conclude(&self.node, prepared, matches!(reply, LeaderReply::Refused(_))).await;
+            restore_point::conclude(&self.node, prepared, reply.is_refusal()).await;
         }
         match reply {
-            LeaderReply::Refused(text) if text.contains(AFTER_REPAIR) => Some(Objection { text, is_passing: true }),
-            LeaderReply::Refused(why) => Some(Objection::to_refusal(why, is_script)),
+            LeaderReply::Unfit(misfit) => Some(misfit.into()),
+            // A script has passed its dry run, so the code is not the cause.
+            LeaderReply::Refused(text) => Some(DeployRefusal { text, is_temporary: is_script }),
             _ => None,
         }
     }
@@ -256,6 +263,7 @@ impl Upgrades {
         let wanted = self.own_upgrade(from, "stores the script")?;
         match self.lead_upgrade(&wanted, Cause::Command).await {
             LeaderReply::Refused(why) => Some(format!("the cluster cannot store its script: {why}")),
+            LeaderReply::Unfit(why) => Some(format!("the cluster cannot store its script: {why}")),
             _ => None,
         }
     }
@@ -273,6 +281,7 @@ impl Upgrades {
             by: "conflux".into(),
             note: note.into(),
             without: Vec::new(),
+            is_checked: false,
         })
     }
 }

@@ -43,6 +43,9 @@ pub(crate) struct PutOptions {
     /// Keep all timers and effects of the export, although they may have run. Use this to move rooms to another cluster
     #[arg(long)]
     release_effects: bool,
+    /// With --tested-on: import although the running code does not fit rooms that other code has exported
+    #[arg(long, requires = "tested_on")]
+    force: bool,
     /// With --dry-run: list the later calls that would be lost, from the continuous backup at this location
     #[arg(long, value_name = "LOCATION", requires = "dry_run", conflicts_with = "tested_on")]
     from: Option<String>,
@@ -81,7 +84,7 @@ impl PutOptions {
         let import =
             RoomImport { client, file, options: ImportOptions { source, release_effects: self.release_effects } };
         match self.tested_on {
-            Some(tested_on) => import.put(tested_on),
+            Some(tested_on) => import.put(tested_on, self.force),
             None if self.dry_run => self.dry_run::<C>(&import),
             None => {
                 let message = format!(
@@ -116,7 +119,7 @@ impl PutOptions {
             None if plan.is_own => plan.not_checked.push("the later calls that would be lost: pass --from".into()),
             None => {}
         }
-        plan.warnings.iter().try_for_each(|warning| print_detail("warning", warning))?;
+        plan.findings.iter().chain(&plan.warnings).try_for_each(|warning| print_detail("warning", warning))?;
         plan.not_checked.iter().try_for_each(|skipped| print_detail("not checked", skipped))?;
         if let Some(unfinished) = &plan.held_by {
             print_detail(
@@ -124,8 +127,9 @@ impl PutOptions {
                 &format!("the import with --tested-on {unfinished} is unfinished. This one would take its place"),
             )?;
         }
-        print_line(&format!("to import it, replace --dry-run by --tested-on {}", plan.tested_on))?;
-        Ok(Exit::Good)
+        let (force, exit) = if plan.findings.is_empty() { ("", Exit::Good) } else { (" --force", Exit::BadLines) };
+        print_line(&format!("to import it, replace --dry-run by --tested-on {}{force}", plan.tested_on))?;
+        Ok(exit)
     }
 
     /// Prints the calls after the export that have changed a room which the import would change again.
@@ -230,11 +234,18 @@ impl RoomImport<'_> {
         Ok(())
     }
 
-    fn put(&self, tested_on: Digest) -> Result<Exit, RemoteError> {
+    fn put(&self, tested_on: Digest, is_forced: bool) -> Result<Exit, RemoteError> {
         let mut undo = self.file.as_os_str().to_owned();
         undo.push(".undo");
         let undo = PathBuf::from(undo);
         let first = self.plan()?;
+        if !first.findings.is_empty() && !is_forced {
+            first.findings.iter().for_each(|finding| tell!("warning: {}", one_line(finding)));
+            tell!(
+                "not imported, because of the warnings above. Correct the code or the file. If they are intended, add --force"
+            );
+            return Ok(Exit::BadLines);
+        }
         let is_held = first.held_by == Some(tested_on.to_string());
         let digest = parse_digest(&first.tested_on).map_err(Refusal::new)?;
 

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use conflux_core::addressing::{kinds, sorts_rooms};
+use conflux_core::addressing::kinds;
 use conflux_core::change_groups::change_groups;
+use conflux_core::conversion::Conversion;
 use conflux_core::plain_json::entries;
-use conflux_core::{Container, Payload, room_kind};
+use conflux_core::{Container, room_kind};
 use serde::{Deserialize, Serialize};
 
-use crate::replica::fit::text_of;
+use crate::fit::change::{Change, shares_all, whole_text};
 
 /// Further sleeping rooms are not compared once the texts of the changed rooms have this size.
 const TEXT_BYTES_MAX: usize = 64 << 20;
@@ -45,18 +46,19 @@ pub(crate) struct StateChanges {
 }
 
 impl StateChanges {
-    /// Adds a state, which may be a part of all rooms, and the state into which `new` has converted it.
-    pub(crate) fn add<C: Container>(&mut self, running: &C, new: &C, state: &C::State, converted: &C::State) {
+    pub(super) fn add<C: Container>(&mut self, conversion: Conversion<'_, C>, change: &Change<'_, C>) {
+        let Conversion { before: running, next: new, .. } = conversion;
+        let Change { state, converted, .. } = *change;
         // A renamed room would look like a removed one.
-        if sorts_rooms(running, new) || converted.patch_from(state).is_some_and(|patch| patch == b"[]") {
+        if conversion.sorts_rooms() || shares_all(state, converted) {
             return;
         }
         if self.bytes > TEXT_BYTES_MAX {
             self.uncompared += running.rooms().map_or(0, |rooms| rooms.count(state));
             return;
         }
-        let before = text_of(state);
-        let after = text_of(converted);
+        let before = whole_text(state);
+        let after = whole_text(converted);
         let rooms = running.rooms().and_then(|_| entries(&before).zip(entries(&after)));
         let Some((rooms_before, rooms_after)) = rooms else { return self.push("", None, Some(&before), Some(&after)) };
 

@@ -7,10 +7,10 @@ use serde::Deserialize;
 use serde_json::Value;
 
 /// A union of forms. A value has the shape if it has any of them.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Deserialize)]
 pub(super) struct Shape(pub(super) Vec<Form>);
 
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(from = "WrittenForm")]
 pub(super) enum Form {
     Plain(Plain),
@@ -36,7 +36,7 @@ pub(super) enum Plain {
 }
 
 /// The items of an array, or the fields of an object.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct Parts<Key> {
     pub(super) named: BTreeMap<Key, Shape>,
     /// The shape of all further parts, if there may be any.
@@ -87,7 +87,7 @@ pub(super) enum Side {
 }
 
 /// The key of a part, which a path can name.
-trait Key: Ord {
+pub(super) trait Key: Ord {
     /// The step in a path that stands for all further parts.
     const REST: &str;
 
@@ -112,7 +112,7 @@ impl Key for String {
 }
 
 impl Shape {
-    fn has(&self, plain: Plain) -> bool {
+    pub(super) fn has(&self, plain: Plain) -> bool {
         self.0.iter().any(|form| matches!(form, Form::Plain(own) if *own == plain))
     }
 

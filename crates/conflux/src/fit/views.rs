@@ -1,19 +1,21 @@
 //! Checks whether open pages could continue with the views of new code.
 //!
-//! Both versions of each view run on a few rooms. Callers and arguments are guessed from the keys and values of the
+//! Both versions of each view run on a few rooms, besides those of `open_views.rs`. Callers and arguments are guessed from the keys and values of the
 //! state, so a failure counts only if the running view succeeds with the same guess, or if nothing was guessed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use conflux_core::addressing::{kinds, sorts_rooms, views_beyond};
+use conflux_core::addressing::{kinds, views_beyond};
+use conflux_core::conversion::Conversion;
 use conflux_core::plain_json::{entries, items};
 use conflux_core::room_kind;
-use conflux_core::{Caller, Container, RoomName, Users, ViewError};
+use conflux_core::{Caller, Container, RoomName, Users, ViewError, ViewRun, ViewUse, overrun};
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::replica::rooms::state_text;
+use crate::fit::change::{Change, text_in};
+use crate::fit::finding::Finding;
 
 const ROOMS_MAX: usize = 8;
 const GUESSES_MAX: usize = 12;
@@ -23,6 +25,9 @@ const COMPARED_MAX: usize = 3;
 
 /// A warning names this many fields, because the keys of an object may be ids. A view gets as many warnings of each kind.
 const NAMED_MAX: usize = 20;
+
+/// Views are tried on further rooms for this long, plus a quarter of the time of the other checks. They are the slowest check.
+const GUESSING_TIME: Duration = Duration::from_secs(1);
 
 /// After this time, a view is not tried with further guesses or rooms.
 const VIEW_TIME_MAX: Duration = Duration::from_millis(500);
@@ -41,55 +46,99 @@ struct RoomGuesses {
 }
 
 #[derive(Default)]
-pub(crate) struct ViewFindings {
-    /// The ways in which the new views would break open pages.
-    pub(crate) warnings: Vec<String>,
+pub(super) struct Views {
+    pub(super) findings: Vec<Finding>,
     /// The views whose values the contracts have compared. They are only tried for failures.
-    typed: BTreeSet<String>,
+    pub(super) typed: BTreeSet<String>,
     /// The other views that both versions have, and those of them for which both have returned a value that is not empty.
     kept: BTreeSet<String>,
     compared: BTreeSet<String>,
+    /// When the first rooms had been tried, and the time that guesses have taken since.
+    spent: Option<(Instant, Duration)>,
 }
 
-impl ViewFindings {
-    pub(crate) fn beside(typed: BTreeSet<String>) -> ViewFindings {
-        ViewFindings { typed, ..ViewFindings::default() }
+impl Views {
+    /// Tries the views on some rooms, with guesses.
+    pub(super) fn add<C: Container>(&mut self, conversion: Conversion<'_, C>, change: &Change<'_, C>) {
+        let has_time = self.spent.is_none_or(|(since, spent)| spent <= GUESSING_TIME + since.elapsed() / 5);
+        if !has_time || !self.findings.is_empty() {
+            return;
+        }
+        let begun = Instant::now();
+        let ((), is_out_of_time) = overrun::during(|| compare(conversion, change, self));
+        self.findings = self.findings.drain(..).map(|finding| mark_failure(finding, is_out_of_time)).collect();
+        self.spent = Some(match self.spent {
+            Some((since, spent)) => (since, spent + begun.elapsed()),
+            None => (Instant::now(), Duration::ZERO),
+        });
+    }
+
+    /// Compares the two results of a view that a page has open.
+    pub(super) fn add_use(&mut self, view: &ViewUse, [old, new]: [ViewRun; 2], is_out_of_time: bool) {
+        let name = &view.name;
+        let has_failed =
+            |finding: &Finding| matches!(finding.cause(), Finding::FailingView { view, .. } if view == name);
+        match (old.value, new.value) {
+            (Ok(_), Err(ViewError::Failed(failure))) if !self.findings.iter().any(has_failed) => {
+                let finding = Finding::FailingView { view: name.clone(), room: view.room.clone(), failure };
+                self.findings.push(finding.out_of_time_if(is_out_of_time));
+            }
+            (Ok(old), Ok(new)) if !self.typed.contains(name) => {
+                let mut changes = ShapeChanges::default();
+                changes.add(name, &old, &new, 0);
+                let unknown = changes.describe().map(Finding::ChangedView).filter(|it| !self.findings.contains(it));
+                let unknown = Vec::from_iter(unknown);
+                self.findings.extend(unknown);
+                if !is_empty(&old) {
+                    self.compared.insert(name.clone());
+                }
+            }
+            _ => {}
+        }
     }
 
     /// Describes what the comparison has left out.
-    pub(crate) fn skipped(&self) -> Vec<String> {
+    pub(super) fn skipped(&self) -> Vec<String> {
         let uncompared = Vec::from_iter(self.kept.difference(&self.compared).map(String::as_str)).join(", ");
         let mut skipped = Vec::new();
         if !uncompared.is_empty() {
-            skipped.push(format!("the results of these views, for which no guessed user, room and argument gave something to compare: {uncompared}"));
+            skipped.push(format!(
+                "the results of these views, for which no open page and no guess gave something to compare: {uncompared}"
+            ));
         }
         if !self.compared.is_empty() {
             skipped.push(
-                "the results of views, except for a few guessed users and arguments in a sample of the state".into(),
+                "the results of views, except for a sample of open pages and a few guessed users and arguments".into(),
             );
         }
         skipped
     }
 }
 
-/// Compares the views of `running` with those of `new`, which see the `converted` state.
-pub(crate) fn compare<C: Container>(
-    running: &C,
-    state: &C::State,
-    new: &C,
-    converted: &C::State,
-    found: &mut ViewFindings,
-) {
+/// A time limit explains a failure, but not another result.
+fn mark_failure(finding: Finding, is_out_of_time: bool) -> Finding {
+    let is_failure = matches!(finding, Finding::FailingView { .. });
+    finding.out_of_time_if(is_out_of_time && is_failure)
+}
+
+/// An empty result has no fields to lose, so it does not count as a comparison.
+fn is_empty(result: &str) -> bool {
+    matches!(result, "null" | "[]" | "{}")
+}
+
+fn compare<C: Container>(conversion: Conversion<'_, C>, change: &Change<'_, C>, found: &mut Views) {
+    let Conversion { before: running, next: new, .. } = conversion;
+    let state = change.state;
     let before = Side::<C>(running.users(), state);
-    let after = Side::<C>(new.users(), converted);
+    let after = Side::<C>(new.users(), change.converted);
     let removed = views_beyond(running, new);
     if !removed.is_empty() {
-        found.warnings.push(format!("pages that are open would lose these views: {}", removed.join(", ")));
+        found.findings.push(Finding::RemovedViews(removed));
     }
     let is_kept = |name: &&str| before.0.views().any(|known| known == *name) && !found.typed.contains(*name);
     found.kept.extend(after.0.views().filter(is_kept).map(String::from));
     // Pages must open the rooms by their new names in any case.
-    if after.0.views().next().is_none() || sorts_rooms(running, new) {
+    if after.0.views().next().is_none() || conversion.sorts_rooms() {
         return;
     }
     let rooms = running.rooms().map_or(vec![None], |rooms| {
@@ -103,7 +152,7 @@ pub(crate) fn compare<C: Container>(
     });
     let with_guesses = |room: Option<RoomName>| {
         let mut guesses = vec![Value::from("anyone"), Value::from(0)];
-        let text = state_text(running, state, room.as_ref()).unwrap_or_default();
+        let text = text_in(running, state, room.as_ref());
         guess(&text, 0, &mut guesses);
         let guessed = guesses.iter().filter_map(Value::as_str);
         let others = user_ids(&text).into_iter().filter(|id| guesses.iter().all(|guess| guess != id));
@@ -124,7 +173,7 @@ fn try_view<'a, C: Container>(
     before: &Side<'_, C>,
     after: &Side<'_, C>,
     rooms: impl Iterator<Item = &'a RoomGuesses>,
-    found: &mut ViewFindings,
+    found: &mut Views,
 ) {
     let is_new = before.0.views().all(|known| known != name);
     let is_bare = !after.0.may_take_arguments(name);
@@ -133,7 +182,6 @@ fn try_view<'a, C: Container>(
     let begun = Instant::now();
     let mut changes = ShapeChanges::default();
     'rooms: for RoomGuesses { room, callers, arguments: guesses } in rooms {
-        let place = room.as_ref().map(|room| format!(" in room {room:?}")).unwrap_or_default();
         let mut compared = 0;
         for caller in callers {
             let mut is_shared = true;
@@ -143,11 +191,11 @@ fn try_view<'a, C: Container>(
                 match (old.value, new.value) {
                     (old, Err(ViewError::Failed(why))) => {
                         let is_certain = is_bare && new.is_shared;
-                        let warning = format!("the view {name} would fail{place}: {why}");
+                        let finding = Finding::FailingView { view: name.into(), room: room.clone(), failure: why };
                         if is_certain && old.is_ok() {
-                            return found.warnings.push(warning);
+                            return found.findings.push(finding);
                         }
-                        failure = failure.or((old.is_ok() || is_certain && is_new).then_some(warning));
+                        failure = failure.or((old.is_ok() || is_certain && is_new).then_some(finding));
                     }
                     (Ok(_), Ok(_)) if found.typed.contains(name) => {
                         has_answered = true;
@@ -156,8 +204,7 @@ fn try_view<'a, C: Container>(
                     (Ok(old), Ok(new)) => {
                         has_answered = true;
                         changes.add(name, &old, &new, 0);
-                        // An empty result has no fields to lose, so it does not count as a comparison.
-                        if !matches!(&*old, "null" | "[]" | "{}") {
+                        if !is_empty(&old) {
                             found.compared.insert(name.into());
                             compared += 1;
                         }
@@ -176,8 +223,10 @@ fn try_view<'a, C: Container>(
             }
         }
     }
-    found.warnings.extend(failure.filter(|_| !has_answered));
-    found.warnings.extend(changes.describe().map(|change| format!("pages that are open would {change}")));
+    if !has_answered {
+        found.findings.extend(failure);
+    }
+    found.findings.extend(changes.describe().map(Finding::ChangedView));
 }
 
 /// Collects values that may be ids: the first key of each collection, and the scalars of its first item.

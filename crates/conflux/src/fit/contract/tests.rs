@@ -90,29 +90,29 @@ fn untyped_parts_are_listed_and_not_compared() {
     let new =
         json!({"a/list": view(json!(["string"])), "b/list": view(json!(["number"])), "b/sum": view(json!(["number"]))});
     let found = compare_views(old.clone(), new);
-    assert!(found.warnings.is_empty() && found.skipped[0].ends_with(": a/list"), "{found:?}");
+    assert!(found.breaks.is_empty() && found.skipped[0].ends_with(": a/list"), "{found:?}");
     assert_eq!(Vec::from_iter(found.typed_views), ["sum"]);
 
     let found = compare_views(old, json!({"b/*": view(json!(["any"]))}));
-    assert_eq!(found.warnings, ["the view a/list would break old pages: it is gone"]);
+    assert_eq!(found.breaks, ["the view a/list would break old pages: it is gone"]);
     assert!(found.skipped[0].ends_with(": b/list, b/sum") && found.typed_views.is_empty(), "{found:?}");
 }
 
 #[test]
 fn a_missing_contract_is_never_passed_silently() {
     let known = contract("views", json!({}));
-    assert_eq!(compare(Some(&known), None).warnings, [DROPPED]);
+    assert_eq!(compare(Some(&known), None).breaks, [DROPPED]);
     let later = known.replace(r#""format":1"#, r#""format":2"#);
     for (running, new) in [(None, None), (None, Some(&*known)), (Some(&*known), Some(&*later)), (Some("["), Some(""))] {
         let found = compare(running, new);
-        assert!(found.warnings.is_empty() && found.skipped[0].starts_with(UNCHECKED), "{found:?}");
+        assert!(found.breaks.is_empty() && found.skipped[0].starts_with(UNCHECKED), "{found:?}");
     }
 }
 
 #[test]
 fn many_breaks_are_counted() {
     let old = Value::from_iter((0..BREAKS_MAX + 7).map(|nth| (format!("v{nth}"), view(json!(["null"])))));
-    let warnings = compare_views(old, json!({})).warnings;
+    let warnings = compare_views(old, json!({})).breaks;
     assert_eq!(warnings[BREAKS_MAX..], ["7 further changes would break old pages"]);
 }
 

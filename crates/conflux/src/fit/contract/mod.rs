@@ -4,6 +4,7 @@
 //! it from a container's TypeScript types, and the bundler puts it into the script. `docs/reference/contracts.md` has the rules.
 
 mod shape;
+mod state;
 #[cfg(test)]
 mod tests;
 
@@ -12,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Deserialize;
 
 use self::shape::{Shape, Side};
+pub(super) use self::state::{Mismatch, StateTypes, type_name};
 
 /// The version of the format that this release reads.
 const FORMAT: u32 = 1;
@@ -33,6 +35,9 @@ struct Contract {
     calls: Functions,
     views: Functions,
     signals: Functions,
+    /// The type of the state, by `kind/` or by the empty name. The contracts of 0.1.14 lack it.
+    #[serde(default)]
+    states: BTreeMap<String, Shape>,
 }
 
 /// Functions by name. With kinds of room, a name is `kind/name`.
@@ -48,7 +53,7 @@ struct Function {
 #[derive(Debug, Default)]
 pub(crate) struct ContractFindings {
     /// The changes that would break an old page, or a call that waits on a device.
-    pub(crate) warnings: Vec<String>,
+    pub(crate) breaks: Vec<String>,
     /// Descriptions of what was not compared.
     pub(crate) skipped: Vec<String>,
     /// The views whose values were compared completely, in every kind of room that has them.
@@ -56,12 +61,7 @@ pub(crate) struct ContractFindings {
 }
 
 impl ContractFindings {
-    /// Returns the findings for code that cannot have a contract.
-    pub(crate) fn without_script() -> ContractFindings {
-        ContractFindings::skipping("only a script can have a contract")
-    }
-
-    fn skipping(reason: &str) -> ContractFindings {
+    pub(super) fn skipping(reason: &str) -> ContractFindings {
         ContractFindings { skipped: vec![format!("{UNCHECKED}, because {reason}")], ..ContractFindings::default() }
     }
 }
@@ -98,7 +98,7 @@ pub(crate) fn compare(running: Option<&str>, new: Option<&str>) -> ContractFindi
     match (running, new) {
         (None, None) => ContractFindings::skipping("the script has no contract: see `npx conflux contract --help`"),
         (None, Some(_)) => ContractFindings::skipping("the running script has no contract"),
-        (Some(_), None) => ContractFindings { warnings: vec![DROPPED.into()], ..ContractFindings::default() },
+        (Some(_), None) => ContractFindings { breaks: vec![DROPPED.into()], ..ContractFindings::default() },
         (Some(running), Some(new)) => match Contract::parse(running).zip(Contract::parse(new)) {
             Some((running, new)) => compare_parsed(&running, &new),
             None => ContractFindings::skipping("a contract is damaged, or from a later release of conflux"),
@@ -106,8 +106,22 @@ pub(crate) fn compare(running: Option<&str>, new: Option<&str>) -> ContractFindi
     }
 }
 
+/// Returns the types of the states that differ between two contracts, by kind.
+pub(super) fn state_types(running: Option<&str>, new: Option<&str>) -> BTreeMap<Option<String>, StateTypes> {
+    let [mut earlier, later] =
+        [running, new].map(|text| text.and_then(Contract::parse).map(|it| it.states).unwrap_or_default());
+    let mut changed = BTreeMap::new();
+    for (prefix, next) in later {
+        let earlier = earlier.remove(&prefix);
+        if earlier.as_ref() != Some(&next) {
+            changed.insert(prefix.strip_suffix('/').map(str::to_owned), StateTypes { earlier, next });
+        }
+    }
+    changed
+}
+
 fn compare_parsed(running: &Contract, new: &Contract) -> ContractFindings {
-    let mut warnings = Vec::new();
+    let mut breaks = Vec::new();
     let mut untyped = BTreeSet::new();
     for ((noun, old_table), (_, new_table)) in running.tables().into_iter().zip(new.tables()) {
         for (name, old) in old_table {
@@ -116,20 +130,20 @@ fn compare_parsed(running: &Contract, new: &Contract) -> ContractFindings {
                     // The table has gained its types, so its old functions are not known.
                     untyped.insert(name.as_str());
                 } else {
-                    warnings.push(format!("the {noun} {name} would break old pages: it is gone"));
+                    breaks.push(format!("the {noun} {name} would break old pages: it is gone"));
                 }
                 continue;
             };
-            let breaks = old.breaks(new).into_iter();
-            warnings.extend(breaks.map(|change| format!("the {noun} {name} would break old pages: {change}")));
+            let changes = old.breaks(new).into_iter();
+            breaks.extend(changes.map(|change| format!("the {noun} {name} would break old pages: {change}")));
             if !old.is_typed() || !new.is_typed() {
                 untyped.insert(name);
             }
         }
     }
-    if warnings.len() > BREAKS_MAX {
-        let unnamed = warnings.split_off(BREAKS_MAX).len();
-        warnings.push(format!("{unnamed} further changes would break old pages"));
+    if breaks.len() > BREAKS_MAX {
+        let unnamed = breaks.split_off(BREAKS_MAX).len();
+        breaks.push(format!("{unnamed} further changes would break old pages"));
     }
 
     let mut skipped = Vec::new();
@@ -137,7 +151,7 @@ fn compare_parsed(running: &Contract, new: &Contract) -> ContractFindings {
         let names = Vec::from_iter(untyped).join(", ");
         skipped.push(format!("the parts of these functions that have no type, or a recursive one: {names}"));
     }
-    ContractFindings { warnings, skipped, typed_views: typed_views(running, new) }
+    ContractFindings { breaks, skipped, typed_views: typed_views(running, new) }
 }
 
 /// Returns the names of the views whose values are completely typed in both contracts, without their kinds.
@@ -167,5 +181,10 @@ fn any_name_beside(name: &str) -> String {
 /// Fuzzing hook: compares two contracts, of which the first must not break itself.
 pub fn fuzz_contracts(running: &str, new: &str) {
     compare(Some(running), Some(new));
-    assert_eq!(compare(Some(running), Some(running)).warnings, Vec::<String>::new());
+    let state = conflux_core::plain_json::from_str(running).unwrap_or_default();
+    for types in state_types(Some(running), Some(new)).values() {
+        types.new_required_fields();
+        types.new_mismatches(&state, &state);
+    }
+    assert_eq!(compare(Some(running), Some(running)).breaks, Vec::<String>::new());
 }
