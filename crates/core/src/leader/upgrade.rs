@@ -139,6 +139,10 @@ impl<C: Container> Store<C> {
         self.editions = Editions::default();
         self.kept_tables = KeptTables::default();
         self.switch_to(next, converted);
+        if self.sweep.as_ref().is_some_and(|sweep| sweep.earlier.is_some()) {
+            // The time shows whether a purge has happened during the sweep.
+            self.editions.add(Edition { time_ms: self.stamps.time_ms, ..self.first_edition() }, None);
+        }
         Ok(())
     }
 

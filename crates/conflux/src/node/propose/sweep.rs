@@ -52,8 +52,9 @@ fn spawn(step: impl FnOnce() -> Result<ScanStep, RoomError> + Send + 'static) ->
 /// missed whatever the upgrade removes.
 fn has_purged_early<C: Container>(store: &Store<C>) -> bool {
     let Some((index, _)) = store.sweep().and_then(|sweep| sweep.earlier.as_ref()) else { return false };
-    let upgrade = store.editions().iter().find(|edition| edition.index == *index).map(|edition| edition.time_ms);
-    store.purged_before() > upgrade.unwrap_or(0)
+    // After `--changed`, the first edition stands for the upgrade.
+    let upgrade = store.editions().into_iter().rfind(|edition| edition.index <= *index);
+    upgrade.is_some_and(|upgrade| store.purged_before() > upgrade.time_ms)
 }
 
 /// The trial before an upgrade.
