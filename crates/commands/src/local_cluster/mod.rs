@@ -244,7 +244,13 @@ impl Cluster {
 
     /// Upgrades the running nodes to `edition`, which is the code of `factory`. Their ports and server functions keep running.
     pub(crate) async fn upgrade(&mut self, factory: Box<dyn AnyFactory>, edition: NewEdition) -> Result<(), Refusal> {
-        self.choose(None)?.upgrade(edition).await.map_err(Refusal::in_flags)?;
+        let node = self.choose(None)?;
+        let upgraded = node.upgrade(edition).await.map_err(Refusal::in_flags)?;
+        if self.ground.keeps_data()
+            && let Some(point) = node.restore_point(&upgraded)
+        {
+            point.to_string().lines().for_each(|line| tell!("{line}"));
+        }
         self.factory = factory;
         self.settle().await;
         if self.ground.keeps_data() {

@@ -49,15 +49,9 @@ impl Copies {
         &self.directory.path
     }
 
-    /// Durably writes the `length` bytes of `backup`, and returns the file's path. The oldest copies are removed first, so
-    /// that at most `KEPT_MAX` remain.
+    /// Durably writes the `length` bytes of `backup`, and returns the file's path. The oldest copies are then removed, so that at
+    /// most `KEPT_MAX` remain.
     pub(crate) fn write(&self, id: CopyId, length: u64, backup: &mut dyn Read) -> Result<PathBuf, DiskError> {
-        let mut others = Vec::from_iter(self.directory.list()?.iter().filter_map(|name| CopyId::of(name)));
-        others.retain(|other| *other != id);
-        others.sort_unstable();
-        others.truncate((others.len() + 1).saturating_sub(KEPT_MAX));
-        self.remove(|other| others.contains(&other))?;
-
         let name = id.name();
         let temporary = self.directory.temporary(&name);
         let written = self.fill(&temporary, length, backup).and_then(|()| self.directory.put_in_place(&name));
@@ -65,7 +59,14 @@ impl Copies {
             // If this fails, the next removal or open removes the file.
             let _ = self.directory.files.remove(&temporary);
         }
-        written.map(|()| self.directory.file(&name))
+        written?;
+
+        let mut others = Vec::from_iter(self.directory.list()?.iter().filter_map(|name| CopyId::of(name)));
+        others.retain(|other| *other != id);
+        others.sort_unstable();
+        others.truncate((others.len() + 1).saturating_sub(KEPT_MAX));
+        self.remove(|other| others.contains(&other))?;
+        Ok(self.directory.file(&name))
     }
 
     fn fill(&self, file: &Path, length: u64, backup: &mut dyn Read) -> Result<(), DiskError> {
@@ -142,6 +143,6 @@ mod tests {
         assert!(copies.write(id(5), 6, &mut &b"short"[..]).is_err());
         files.set_room(RESERVE_BYTES);
         assert!(write(5).is_err_and(|error| error.is_full()));
-        assert_eq!(kept(), [3, 4].map(|index| id(index).name()));
+        assert_eq!(kept(), [2, 3, 4].map(|index| id(index).name()));
     }
 }

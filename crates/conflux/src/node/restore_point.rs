@@ -147,7 +147,7 @@ pub(crate) async fn conclude(node: &Handle, prepared: Prepared, is_refused: bool
         if let Some(point) = of_edition(node, edition) {
             let name = &*node.me().name;
             let index = edition.index;
-            tracing::info!(target: "conflux::deploys", node = name, "the upgrade at index {index} converted the state. {point}");
+            tracing::info!(target: "conflux::upgrades", node = name, "the upgrade at index {index} converted the state. {point}");
         }
     } else if is_refused && let Some(copy) = copy {
         let refused = *copy;
@@ -155,7 +155,7 @@ pub(crate) async fn conclude(node: &Handle, prepared: Prepared, is_refused: bool
         if Arc::strong_count(&copy) <= 2
             && let Err(why) = remove(node, move |id| id == refused).await
         {
-            tracing::warn!(target: "conflux::deploys", "the copy for a refused upgrade stays until it expires: {why}");
+            tracing::warn!(target: "conflux::upgrades", "the copy for a refused upgrade stays until it expires: {why}");
         }
     }
 }
@@ -186,7 +186,7 @@ pub(super) async fn expire_copies(node: Arc<Handle>) {
         let Some(now_ms) = node.clock.deletion_time_ms(COPY_LIFE) else { continue };
         let before_ms = now_ms.saturating_sub(COPY_LIFE.as_millis() as u64);
         if let Err(why) = remove(&node, move |copy| copy.time_ms < before_ms).await {
-            tracing::warn!(target: "conflux::deploys", "old copies of the state cannot be removed yet: {why}");
+            tracing::warn!(target: "conflux::upgrades", "old copies of the state cannot be removed yet: {why}");
         }
     }
 }
