@@ -43,9 +43,8 @@ pub struct TrialDetails {
     /// The [warnings](conflux::UpgradeTrial::warnings).
     #[serde(default)]
     pub warnings: Vec<String>,
-    /// The [findings that stop no upgrade](conflux::UpgradeTrial::notes).
-    #[serde(default)]
-    pub notes: Vec<String>,
+    /// The [findings that stop no upgrade](conflux::UpgradeTrial::notes); `None` from a node of 0.1.14.
+    pub notes: Option<Vec<String>>,
     /// The number of audited calls that were run with the new code; `None` from a node of an earlier release.
     pub calls_tried: Option<u64>,
     /// The number of sleeping rooms.

@@ -2,11 +2,12 @@
 
 use conflux::StateChange;
 use conflux::text::one_line;
+use conflux_core::level::{FORMAT_LEVEL, needs_format_level};
 use conflux_http::TrialReport;
 use conflux_http::client::TrialDetails;
 
 /// Returns the whole report. `what` names the new code.
-pub(super) fn shown(details: &TrialDetails, what: &str) -> String {
+pub(super) fn shown(details: &TrialDetails, warnings: &[String], what: &str) -> String {
     let trial = &details.report;
     let mut lines = Vec::new();
     for (label, names) in [("new calls", &trial.new_methods), ("removed calls", &trial.gone_methods)] {
@@ -26,7 +27,7 @@ pub(super) fn shown(details: &TrialDetails, what: &str) -> String {
         count => format!("recent calls that were run again with the new code: {count}"),
     }));
     lines.extend(remarks(details));
-    lines.extend(warnings(details));
+    lines.extend_from_slice(warnings);
     lines.extend(trial.obstacle.iter().map(|obstacle| format!("warning: it would be refused now: {obstacle}")));
     lines.extend(sleeping_rooms(details));
 
@@ -37,7 +38,7 @@ pub(super) fn shown(details: &TrialDetails, what: &str) -> String {
 /// Says what the dry run has left out, and what it has found that stops no upgrade.
 pub(super) fn remarks(details: &TrialDetails) -> Vec<String> {
     let skipped = details.skipped.iter().map(|skipped| format!("not checked: {skipped}"));
-    skipped.chain(details.notes.iter().map(|note| format!("note: {note}"))).collect()
+    skipped.chain(details.notes.iter().flatten().map(|note| format!("note: {note}"))).collect()
 }
 
 /// Says how many sleeping rooms were tried, if there are any.
@@ -80,7 +81,35 @@ fn change_line(StateChange { path, count, room, before, after, .. }: &StateChang
     format!("state{path}: {before} | {after}{extent}")
 }
 
-pub(super) fn warnings(details: &TrialDetails) -> Vec<String> {
+/// Returns whether the upgrade converts sleeping rooms for which the dry run had no time. At format level 8, the leader checks them.
+pub(super) fn has_untried_rooms(details: &TrialDetails) -> bool {
+    details.migrates_sleeping && details.sleeping_tried < details.rooms_asleep
+}
+
+/// Warns of what a node of 0.1.14, or a cluster at its format level, cannot check.
+fn unchecked(details: &TrialDetails, level: Option<u8>, is_back: bool) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if has_untried_rooms(details) && level < Some(FORMAT_LEVEL) {
+        warnings.push(format!("some sleeping rooms were not checked: {}", needs_format_level("checking them all")));
+    }
+    if details.notes.is_some() || is_back {
+        return warnings;
+    }
+    if !details.report.gone_methods.is_empty() {
+        warnings.push(format!("these calls would be removed: {}", details.report.gone_methods.join(", ")));
+    }
+    if details.changes.iter().flatten().any(|change| change.before.is_some()) {
+        warnings.push(
+            "the node runs conflux 0.1.14, which neither checks a migration for lost values nor keeps the earlier state: take a \
+             backup first"
+                .into(),
+        );
+    }
+    warnings
+}
+
+/// Returns the lines that stop the command unless it is forced. `level` is the cluster's format level.
+pub(super) fn warnings(details: &TrialDetails, level: Option<u8>, is_back: bool) -> Vec<String> {
     let TrialReport { ignored, untried, broken, wake_failure, .. } = &details.report;
     let none_of = |(kind, count): &(String, u64), what: &str| {
         let kind = if kind.is_empty() { "without a type" } else { &format!("of type {kind}") };
@@ -95,5 +124,6 @@ pub(super) fn warnings(details: &TrialDetails) -> Vec<String> {
     let agenda = "the timers, effects, present users or end of a state could not be determined";
     warnings.extend(wake_failure.iter().map(|why| format!("{agenda}: {why}")));
     warnings.extend(details.warnings.iter().cloned());
+    warnings.extend(unchecked(details, level, is_back));
     warnings.into_iter().map(|warning| format!("warning: {warning}")).collect()
 }

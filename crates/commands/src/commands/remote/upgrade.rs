@@ -10,7 +10,7 @@ use clap::builder::NonEmptyStringValueParser;
 use conflux::UPGRADE_IN_PROGRESS;
 use conflux::status::NOTICES;
 use conflux::text::one_line;
-use conflux_core::{Digest, FORMAT_LEVEL, Index};
+use conflux_core::{Digest, Index};
 use conflux_http::EditionReport;
 use conflux_http::client::{Client, ClientError, Upgrade};
 use serde_json::Value;
@@ -168,9 +168,9 @@ fn ask(
     let elapsed =
         || Some(format!("still trying, after more than {} s", 1u64 << begun.elapsed().as_secs().max(1).ilog2()));
     let details = with_progress(elapsed, || client.try_upgrade_in_detail(&upgrade))?;
-    let warnings = trial::warnings(&details);
+    let warnings = trial::warnings(&details, client.report()?.format_level, is_back);
     if flags.dry_run {
-        print_line(&trial::shown(&details, &what))?;
+        print_line(&trial::shown(&details, &warnings, &what))?;
         if script.is_some() {
             print_line(&format!(
                 "To upgrade only from what was tested here, add --tested-on {}",
@@ -191,10 +191,7 @@ fn ask(
         );
         return Ok(Exit::BadLines);
     }
-    // The leader converts all sleeping rooms before it upgrades, and can check those for which the dry run had no time.
-    let has_untried_rooms = details.migrates_sleeping && details.sleeping_tried < details.rooms_asleep;
-    let checks_rooms = has_untried_rooms && !flags.force && client.report()?.format_level >= Some(FORMAT_LEVEL);
-    let now = request(&client, &upgrade, checks_rooms)?;
+    let now = request(&client, &upgrade, trial::has_untried_rooms(&details) && !flags.force)?;
     if now.index == present.index {
         return print_answer(&format!("{what}: the cluster already runs it, since index {}", now.index));
     }
