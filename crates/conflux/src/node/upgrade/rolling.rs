@@ -64,6 +64,8 @@ impl From<Misfit> for DeployRefusal {
 struct DeployProgress {
     /// Why the automatic upgrade was refused, and when.
     refused: Option<(DeployRefusal, Instant)>,
+    /// Whether the code has passed its dry run, and this leader is now working through the sleeping rooms.
+    is_converting: bool,
     /// The time until a temporary refusal is tried again. It grows, because each try may delay calls.
     retry_pause: Duration,
     /// Since when this node runs other code than it was started with.
@@ -209,7 +211,8 @@ impl Upgrades {
             return Some(format!("{all}, and the cluster cannot upgrade yet: {why}"));
         }
         if seen.refused.as_ref().is_none_or(|(refusal, at)| refusal.is_temporary && at.elapsed() >= seen.retry_pause) {
-            let refusal = self.deploy(&self.own_upgrade(from, &all)?).await.filter(|_| self.node.source() == from);
+            let refusal = self.deploy(&self.own_upgrade(from, &all)?, seen).await;
+            let refusal = if self.node.source() == from { refusal } else { None };
             seen.refused = refusal.map(|refusal| (refusal, Instant::now()));
             if seen.refused.is_some() {
                 seen.retry_pause = (seen.retry_pause * 2).clamp(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX);
@@ -227,9 +230,13 @@ impl Upgrades {
     }
 
     /// Upgrades as the leader, unless the dry run of a script finds anything. Returns why the upgrade was refused.
-    async fn deploy(&self, wanted: &UpgradeWanted) -> Option<DeployRefusal> {
+    async fn deploy(&self, wanted: &UpgradeWanted, seen: &mut DeployProgress) -> Option<DeployRefusal> {
         let is_script = self.node.program.replicates_code;
-        if is_script && let Err(misfit) = self.examiner.get()?(wanted.code[..].into()).await? {
+        let is_examined = std::mem::take(&mut seen.is_converting);
+        if is_script
+            && !is_examined
+            && let Err(misfit) = self.examiner.get()?(wanted.code[..].into()).await?
+        {
             return Some(misfit.into());
         }
         // The deploy of a script never converts the state.
@@ -242,6 +249,7 @@ impl Upgrades {
             }
         }
         let reply = self.lead_upgrade(wanted, Cause::Deploy).await;
+        seen.is_converting = matches!(reply, LeaderReply::Working(_));
         if let Some(prepared) = prepared {
             restore_point::conclude(&self.node, prepared, reply.is_refusal()).await;
         }
