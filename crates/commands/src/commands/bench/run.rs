@@ -12,6 +12,9 @@ use tokio::task::JoinSet;
 use super::latencies::Latencies;
 use crate::commands::bench::resource_usage::{busy, resident_bytes};
 
+/// A benchmark measures how long calls wait, so a long queue must not count as an overload.
+const CALL_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// How often memory use is sampled during a measurement with a fixed number of calls.
 const POINTS: u64 = 10;
 
@@ -82,7 +85,7 @@ pub(crate) async fn run<C: Container>(
 async fn call<C: Container>(node: Node<C>, method: C::Method, run: Arc<BenchRun>) {
     while run.should_continue() {
         let begun = Instant::now();
-        let end = match node.perform(method.clone()).await {
+        let end = match node.perform(method.clone()).timeout(CALL_TIMEOUT).await {
             Ok(Done { action: Some(_), .. }) => CallEnd::Action,
             Ok(_) => CallEnd::Nothing,
             Err(error @ PerformError::Rejected { .. }) => CallEnd::Refused(error.to_string()),
