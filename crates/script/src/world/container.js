@@ -52,6 +52,10 @@ function adoptContainer(source, file) {
   mutationNames = [...publicMutationNames, ...keys(internalMutations)];
   const hasMutations = mutationNames.length > 0;
   const table = source.methods === undefined && hasMutations ? {} : source.methods;
+  if (table === undefined && source.initialState !== undefined && source.reduce === undefined) {
+    return problem('there is no "mutations"; ' + (file === null ? 'add mutations: { ... }' : 'write export const mutations = { ... }'));
+  }
+  if (table === undefined && file === null && source.reduce === undefined) return problem('it has no "initialState" and no "mutations"');
   if (table === undefined) return problem('there is no "methods"; write ' + how + ', or export "mutations"');
   if (typeof table !== 'object' || table === null || isArray(table)) {
     return problem('"methods" is ' + show(table) + ', but must be an object of functions');
