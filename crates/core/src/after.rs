@@ -534,7 +534,7 @@ impl<Old: Container, New: Container> Container for After<Old, New> {
         false
     }
 
-    fn migrate_again(&self, _: &Self::State, _: Option<&str>) -> Option<Result<Self::State, Failure>> {
+    fn probe_migration(&self, _: &Self::State, _: Option<&str>, _: u32) -> Option<Result<Self::State, Failure>> {
         None
     }
 

@@ -484,8 +484,13 @@ impl Container for ScriptContainer {
         Ok(())
     }
 
-    fn migrate_again(&self, state: &ScriptState, kind: Option<&str>) -> Option<Result<ScriptState, Failure>> {
-        Some(migration::again(&self.engine, state.tree(), kind)?.map(ScriptState::new))
+    fn probe_migration(
+        &self,
+        state: &ScriptState,
+        kind: Option<&str>,
+        version: u32,
+    ) -> Option<Result<ScriptState, Failure>> {
+        Some(migration::probe(&self.engine, state.tree(), kind, version)?.map(ScriptState::new))
     }
 
     fn can_reduce(&self, action: &Action) -> bool {

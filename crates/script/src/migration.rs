@@ -83,14 +83,18 @@ pub(crate) fn convert_room(engine: &SharedHeap, state: &Tree, room: &str, versio
     migrate(engine, state, &versions, None, true)
 }
 
-/// Runs the `migrate` of a kind, or of a script without kinds, with the present version. Returns `None` if there is none.
-pub(crate) fn again(engine: &SharedHeap, state: &Tree, kind: Option<&str>) -> Option<Result<Tree, Failure>> {
+/// Runs the `migrate` of a kind, or of a script without kinds, with any version. Returns `None` if there is none.
+pub(crate) fn probe(
+    engine: &SharedHeap,
+    state: &Tree,
+    kind: Option<&str>,
+    version: u32,
+) -> Option<Result<Tree, Failure>> {
     let script = &engine.script;
     let own = script.kind_named(kind);
     if !own.has_migrator {
         return None;
     }
-    let version = if script.has_kinds() { own.version } else { script.version };
     let versions = Vec::from_iter(script.kinds.iter().map(|kind| (kind.nth == own.nth).then_some(version)));
     let mut migrated = state.clone();
     Some(engine.convert(&mut migrated, Conversion::Migrate(&versions), true).map(|()| migrated))

@@ -117,9 +117,15 @@ fn an_edit_adds_its_keys_to_sleeping_rooms() {
     dev.ask(":room asleep/1");
     assert_eq!(dev.ask(":state")["state"], json!({"words": ["foo"], "tags": []}));
 
-    // Without a method in common, the nodes restart, and that cannot convert a sleeping room.
+    // Without a method in common, the nodes restart, and that converts the sleeping rooms, too.
     dev.place.write("app.js", script("{ words: [], more: [] }").replace("append:", "add:").replace("clear:", "wipe:"));
-    assert!(dev.wait_for("the code from before").contains("rooms sleep"));
+    dev.wait_for("was edited and reloaded");
+    for room in ["awake/1", "awake/2"] {
+        dev.ask(&format!(":room {room}"));
+        dev.ask("add \"bar\"");
+    }
+    dev.ask(":room asleep/1");
+    assert_eq!(dev.ask(":state")["state"], json!({"words": ["foo"], "tags": [], "more": []}));
     dev.end();
 }
 

@@ -33,16 +33,19 @@ fn check_certificate(tls: &TestDir) -> Ran {
 }
 
 #[test]
-fn a_private_key_is_read_on_one_line_and_never_shown() {
+fn a_damaged_private_key_is_refused_and_never_shown() {
     let tls = certificates("input-key", "a");
     let pem = tls.read("a-key.pem");
-    tls.write("a-key.pem", pem.replace('\n', " "));
+    tls.write("a-key.pem", pem.replace('\n', "\r\n"));
     check_certificate(&tls).ended_with(0);
 
     let secret = &pem.lines().nth(1).expect("it has a content")[..8];
-    for broken in
-        [pem.replace("-----END PRIVATE KEY-----", ""), pem.replace("KEY-----\n", ""), pem.replacen('M', "?", 1)]
-    {
+    for broken in [
+        pem.replace('\n', " "),
+        pem.replace("-----END PRIVATE KEY-----", ""),
+        pem.replace("KEY-----\n", ""),
+        pem.replacen('M', "?", 1),
+    ] {
         tls.write("a-key.pem", broken);
         let ran = check_certificate(&tls).ended_with(2).says(&["a-key.pem: cannot be used as key"]);
         let bytes = secret.bytes().map(|byte| byte.to_string()).collect::<Vec<_>>().join(", ");

@@ -78,7 +78,7 @@ fn a_dry_run_warns_of_code_that_does_not_fit() {
     let place = TestDir::new("warnings");
     let node = Node::start(&place.write("app.js", app("first", "")), &[]);
     runs(&node, "first");
-    let cents = "export const migrate = ({ shop }) => ({ shop: { price: shop.price * 100 } })";
+    let cents = "export const migrate = ({ shop }, from) => ({ shop: { price: shop.price * (from === 1 ? 100 : 1) } })";
     for (code, warning) in [
         (app("", cents), "while `version` stays 1"),
         (app("", "export const version = 2"), "has no effect without `migrate`"),

@@ -120,8 +120,10 @@ fn a_new_kind_starts_at_any_version_and_can_be_rolled_back() {
     let place = TestDir::new("rooms-new-kinds");
     let node = Node::start(&place.write("first.js", TABLES), &[]);
     node.ask(&["perform", "add", "1", "--room", "a"]).ended_with(0);
-    let table =
-        place.write("table.js", format!("{TABLES}export const version = 2, migrate = (state) => {{ state.n *= 10 }}"));
+    let table = place.write(
+        "table.js",
+        format!("{TABLES}export const version = 2, migrate = (state, from) => {{ if (from === 1) state.n *= 10; return state }}"),
+    );
     node.ask(&["upgrade", &table]).ended_with(0);
     let dropping = place
         .write("drop.js", "import * as table from './table.js'\nexport const rooms = { table }, sortRoom = () => null");
@@ -202,7 +204,8 @@ fn remote_commands_and_upgrades_support_rooms() {
     node.ask(&["incident", "-o", &incident]).ended_with(0);
     assert_eq!(conflux(&["replay", &incident, "--room", "a"], "").ended_with(0).answers().len(), 1);
 
-    let migrate = "export const version = 2, migrate = (state) => ({ ...state, n: state.n * 10 })";
+    let migrate =
+        "export const version = 2, migrate = (state, from) => (from === 1 ? { ...state, n: state.n * 10 } : state)";
     let next = place.write("next.js", format!("{TABLES}{migrate}"));
     node.ask(&["upgrade", &next, "--dry-run"]).prints(&["state.n: 1 | 10 (changed in 2 places, such as room \"a\")"]);
     let plain = place.write("plain.js", TABLES.replace("export const rooms = true", ""));
@@ -304,7 +307,7 @@ fn commands_reach_the_rooms_that_sleep() {
         place.write("same.js", format!("{TABLES}export const migrate = (state) => ({{ ...state, n: 0 }})"));
     assert!(node.ask(&["upgrade", &unversioned]).stderr.contains("only with a new `version`"));
     let migrating = |name: &str, body: &str| {
-        place.write(name, format!("{TABLES}export const version = 2\nexport const migrate = (state) => {{ {body} }}"))
+        place.write(name, format!("{TABLES}export const version = 2\nexport const migrate = (state, from) => {{ if (from === 2) return state; {body} }}"))
     };
     let broken = migrating("broken.js", "if (state.n === 1) throw new Error('not this one'); return state");
     let refused = node.ask(&["upgrade", &broken]);

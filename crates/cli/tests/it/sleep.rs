@@ -164,9 +164,11 @@ fn recovery_directly_after_an_upgrade_keeps_all_rooms() {
 }
 
 #[test]
-fn recovery_with_a_corrected_reducer_corrects_all_rooms() {
+fn recovery_with_changed_code_migrates_all_rooms() {
     let recovered = compare("changed", |side| {
-        let script = APP.replace("push(text)", "push(text.toUpperCase())");
+        // The new reducer does not see the actions that the earlier one has applied.
+        let script = migrating("return { ...state, notes: state.notes.map((note) => note.toUpperCase()) }");
+        let script = script.replace("push(text)", "push('other')");
         side.node = None;
         recover(&side.place.write("next.js", &script), &side.place, "a", &["--changed", "--yes"]).ended_with(0);
         side.start(&script, "a");

@@ -72,7 +72,7 @@ fn a_current_continuous_backup_replaces_the_copy() {
     let node = filled(&place, &["--keep", &place.path("bucket"), "--keep-key-file", &key, "--keep-every", "100ms"]);
     let await_backup = || {
         within(|| {
-            let backup = node.ask(&["status", "--json"]).answers()[0]["backup"].clone();
+            let backup = node.ask(&["status", "--json"]).answers()[0][0]["backup"].clone();
             if backup["read_back_ms"].is_u64() && backup["lag_ms"] == 0 { Ok(()) } else { Err(backup.to_string()) }
         });
     };

@@ -34,6 +34,15 @@ pub enum Finding {
     )]
     SkippedMigration { place: Place, version: u32 },
     #[error(
+        "`migrate` would change {place} only if it got version 0, but code without a `version` has version 1: convert that"
+    )]
+    MigrationAwaitsZero { place: Place },
+    #[error(
+        "`migrate` fails on a state of version {version}, which the next upgrade would give it: {failure}. Let it return the state \
+         unchanged for that version"
+    )]
+    MigrationFailsAgain { version: u32, failure: Failure },
+    #[error(
         "`migrate` changes the state while `version` stays {version}, so the next upgrade would convert it again: export \
          `version` {}, and convert only states of earlier versions",
         .version.saturating_add(1)
@@ -64,8 +73,8 @@ pub enum Finding {
     )]
     ChangedType { kind: Option<String>, path: String, found: &'static str, expected: String },
     #[error(
-        "the state{} would lack state{}, which the new code expects. Only top-level keys are added automatically: raise \
-         `version`, and add it in `migrate`",
+        "the state{} would lack state{}, which the new code expects. Only top-level keys are added automatically: add it \
+         in a `migrate` for a new `version`",
         in_kind(.kind),
         .paths.join(", state")
     )]
@@ -169,8 +178,10 @@ impl Finding {
             }
             Finding::Unconvertible(_) | Finding::Invalid(_) | Finding::StuckSweep(_) => Topic::Impossible,
             Finding::IgnoredVersion { .. } => Topic::IgnoredVersion,
-            Finding::SkippedMigration { .. } => Topic::SkippedMigration,
-            Finding::MigrationWithoutVersion { .. } | Finding::RepeatedMigration { .. } => Topic::RepeatedMigration,
+            Finding::SkippedMigration { .. } | Finding::MigrationAwaitsZero { .. } => Topic::SkippedMigration,
+            Finding::MigrationWithoutVersion { .. }
+            | Finding::MigrationFailsAgain { .. }
+            | Finding::RepeatedMigration { .. } => Topic::RepeatedMigration,
             Finding::LostValues { .. } | Finding::DroppedRooms { .. } => Topic::LostValues,
             Finding::RenamedKey { .. } => Topic::RenamedKey,
             Finding::ChangedType { .. } => Topic::ChangedType,

@@ -171,7 +171,7 @@ impl<'a, C: Container> Judge<'a, C> {
 
         let mut skipped = Vec::new();
         if !self.knows_earlier {
-            skipped.push("how the functions have changed, because the earlier code is unknown".into());
+            skipped.push("how the functions and `migrate` have changed, because the earlier code is unknown".into());
         }
         if conversion.sorts_rooms() {
             skipped.push("whether `migrate` removes values, because the rooms are sorted into kinds".into());

@@ -1,7 +1,7 @@
 //! Finds the values that a conversion removes.
 //!
-//! A value is removed if its key or its item vanishes, or if it becomes `null` or the empty string. It is not lost if it appears at
-//! another place of the same room, as when a field is renamed. Any other replacement counts as a conversion.
+//! A value is removed if its key or its item vanishes, or if it becomes blank, as `null`, `""` and `{}` are. It is not lost if its words
+//! appear at other places of the same room, as when a field is renamed or split. Any other replacement counts as a conversion.
 
 use std::collections::BTreeMap;
 
@@ -74,8 +74,9 @@ struct Comparison<'a> {
     /// The steps to the present place.
     path: Vec<String>,
     removals: Vec<Removal<'a>>,
-    /// The number of times that each scalar or key is new at some place.
-    gained: BTreeMap<String, u64>,
+    /// The values that are new at their places.
+    gained: Vec<&'a str>,
+    gained_keys: Vec<String>,
 }
 
 /// Returns the parts of an object or a list, each with its key if it has one.
@@ -86,22 +87,35 @@ fn parts_of(text: &str) -> Option<Vec<(Option<String>, &str)>> {
     }
 }
 
-/// Returns a form of a scalar's JSON that is the same for the number 7, the string "7" and the key 7.
-fn unquoted(text: &str) -> &str {
-    text.trim_matches('"')
-}
-
-fn is_blank(text: &str) -> bool {
-    matches!(text, "null" | "\"\"")
-}
-
-/// Visits the scalars of a value that say something.
-fn each_scalar(text: &str, level: usize, see: &mut impl FnMut(&str)) {
-    match parts_of(text) {
-        Some(parts) if level < LEVELS_MAX => parts.iter().for_each(|(_, part)| each_scalar(part, level + 1, see)),
-        _ if is_blank(text) => {}
-        _ => see(unquoted(text)),
+/// Visits the scalars of a value that say something, and with `with_keys` also its keys.
+fn each_scalar(text: &str, with_keys: bool, level: usize, see: &mut impl FnMut(&str)) {
+    let parts = if level < LEVELS_MAX { parts_of(text) } else { None };
+    let Some(parts) = parts else {
+        if !matches!(text, "null" | "\"\"") {
+            see(text);
+        }
+        return;
+    };
+    for (key, part) in parts {
+        if with_keys && let Some(key) = key {
+            see(&Value::from(key).to_string());
+        }
+        each_scalar(part, with_keys, level + 1, see);
     }
+}
+
+/// Returns the runs of letters and digits in a scalar's JSON, or else all of it. The number 7 and the string "7" have the same word.
+fn words_of(scalar: &str) -> Vec<&str> {
+    let words = Vec::from_iter(scalar.split(|letter: char| !letter.is_alphanumeric()).filter(|word| !word.is_empty()));
+    if words.is_empty() { vec![scalar] } else { words }
+}
+
+/// Returns whether a scalar gives way to a value that says nothing. An empty list is a fair successor of 0 or `false`.
+fn is_blanked(before: &str, after: &str) -> bool {
+    let mut is_blank = true;
+    each_scalar(after, false, 0, &mut |_| is_blank = false);
+    let is_collection = after.starts_with(['[', '{']);
+    is_blank && !(is_collection && matches!(before, "0" | "false"))
 }
 
 impl<'a> Comparison<'a> {
@@ -123,7 +137,10 @@ impl<'a> Comparison<'a> {
                 }
                 self.path.pop();
             }
-            after.iter().for_each(|(key, added)| self.gain(Some(key), added, 0));
+            for (key, added) in after {
+                self.gained_keys.push(key.into_owned());
+                self.gained.push(added);
+            }
             return;
         }
         match (parts_of(before), parts_of(after)) {
@@ -138,21 +155,21 @@ impl<'a> Comparison<'a> {
                     _ => shortened(before, SHOWN_CHARS),
                 };
                 self.remove(before, description);
-                self.gain(None, after, 0);
+                self.gained.push(after);
             }
-            (None, _) if is_blank(after) => self.remove(before, shortened(before, SHOWN_CHARS)),
-            (None, _) => self.gain(None, after, 0),
+            (None, _) if is_blanked(before, after) => self.remove(before, shortened(before, SHOWN_CHARS)),
+            (None, _) => self.gained.push(after),
         }
     }
 
     /// Compares the parts of two collections in their order.
     fn compare_parts(&mut self, earlier: &[(Option<String>, &'a str)], later: &[(Option<String>, &'a str)]) {
         for (nth, (key, after)) in later.iter().enumerate() {
+            self.gained_keys.extend(key.clone());
             let Some((earlier_key, before)) = earlier.get(nth) else {
-                self.gain(key.as_deref(), after, 0);
+                self.gained.push(after);
                 continue;
             };
-            self.gain(key.as_deref(), "null", 0);
             self.path.push(earlier_key.as_deref().map_or_else(|| format!("[{nth}]"), member));
             self.compare(before, after);
             self.path.pop();
@@ -164,26 +181,33 @@ impl<'a> Comparison<'a> {
         self.removals.push(Removal { path: self.path.concat(), last_step, text, description });
     }
 
-    fn gain(&mut self, key: Option<&str>, text: &str, level: usize) {
-        if let Some(key) = key {
-            *self.gained.entry(unquoted(&Value::from(key).to_string()).to_owned()).or_default() += 1;
+    /// Returns the removed values whose words are not all new at other places. Each new word stands in for only one.
+    fn into_losses(mut self) -> Vec<Removal<'a>> {
+        if self.removals.is_empty() {
+            return Vec::new();
         }
-        match parts_of(text) {
-            Some(parts) if level < LEVELS_MAX => {
-                parts.iter().for_each(|(key, part)| self.gain(key.as_deref(), part, level + 1))
+        let mut unclaimed = BTreeMap::<String, u64>::new();
+        let mut count = |scalar: &str| {
+            for word in words_of(scalar) {
+                *unclaimed.entry(word.to_owned()).or_default() += 1;
             }
-            _ => *self.gained.entry(unquoted(text).to_owned()).or_default() += 1,
-        }
-    }
+        };
+        self.gained.iter().for_each(|text| each_scalar(text, true, 0, &mut count));
+        self.gained_keys.iter().for_each(|key| count(&Value::from(key.as_str()).to_string()));
 
-    /// Returns whether all scalars of a value are new at other places. Each of those stands in for only one.
-    fn has_moved(&mut self, text: &str) -> bool {
-        let mut has_all = true;
-        each_scalar(text, 0, &mut |scalar| match self.gained.get_mut(scalar) {
-            Some(count @ 1..) => *count -= 1,
-            _ => has_all = false,
+        self.removals.retain(|removal| {
+            let mut is_lost = false;
+            each_scalar(removal.text, false, 0, &mut |scalar| {
+                for word in words_of(scalar) {
+                    match unclaimed.get_mut(word) {
+                        Some(count @ 1..) => *count -= 1,
+                        _ => is_lost = true,
+                    }
+                }
+            });
+            is_lost
         });
-        has_all
+        self.removals
     }
 }
 
@@ -197,9 +221,7 @@ fn is_extension<T>(before: &str, earlier: &[T], after: &str, later: &[T]) -> boo
 fn lost_values<'a>(before: &'a str, after: &'a str) -> Vec<Removal<'a>> {
     let mut comparison = Comparison::default();
     comparison.compare(before, after);
-    let mut removals = std::mem::take(&mut comparison.removals);
-    removals.retain(|removal| !comparison.has_moved(removal.text));
-    removals
+    comparison.into_losses()
 }
 
 #[cfg(test)]
@@ -220,6 +242,9 @@ mod tests {
             (json!({"words": ["a", "b"]}), json!({"words": [{"text": "a"}, {"text": "b"}]})),
             (json!({"jobs": [{"id": 2, "n": 5}, {"id": 1, "n": 6}]}), json!({"jobs": {"1": {"n": 6}, "2": {"n": 5}}})),
             (json!({"members": {"anna": true, "ben": true}}), json!({"members": ["anna", "ben"]})),
+            (json!({"name": "Zoe Adams"}), json!({"first": "Zoe", "last": "Adams"})),
+            (json!({"first": "Zoe", "last": "Adams"}), json!({"name": "Adams, Zoe"})),
+            (json!({"likes": 0, "owner": "anna"}), json!({"likes": [], "owner": {"anna": true}})),
             (json!([1, 2, 3]), json!({"items": [1, 2, 3]})),
             (json!({"list": [{"a": 1}, {"b": 2}]}), json!({"list": [{"b": 2}, {"a": 1}, {"c": 3}]})),
             (json!({"old": null, "none": [], "blank": ""}), json!({})),
@@ -238,6 +263,8 @@ mod tests {
             (json!({"users": [{"mail": "a@b"}]}), json!({"users": [{"tags": []}]}), ".users[0].mail"),
             (json!({"mail": "a@b"}), json!({"mail": null}), ".mail"),
             (json!({"mail": "a@b"}), json!({"mail": ""}), ".mail"),
+            (json!({"words": ["pear"]}), json!({"words": [{"text": null}]}), ".words[0]"),
+            (json!({"name": "Zoe Adams"}), json!({"first": "Zoe"}), ".name"),
             (json!({"likes": ["a", "b"]}), json!({"likes": 2}), ".likes"),
         ] {
             assert_eq!(lost(before, after), [path]);

@@ -3,9 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use conflux_core::addressing::{kinds, sorts_rooms};
 use conflux_core::audit::{AuditRecord, AuditedMethod};
 use conflux_core::text::one_line;
-use conflux_core::{BatchContext, Call, Changes, Container, Failure, Index, Origin, RoomName, Store, Verdict};
+use conflux_core::{
+    BatchContext, Call, Changes, Container, Failure, Index, Origin, RoomName, Store, Verdict, room_kind,
+};
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -63,12 +66,17 @@ pub(crate) struct Rehearsal {
 /// Each call sees the state that the real actions before it produce under the new code.
 pub(crate) fn try_calls<C: Container>(core: Arc<Core>, local: Arc<Local<C>>, store: &Store<C>, new: &C) -> Rehearsal {
     // The recent calls name rooms that may get other names.
-    if conflux_core::addressing::sorts_rooms(&**store.container(), new) {
+    if sorts_rooms(&**store.container(), new) {
         return Rehearsal::default();
     }
     let mut trial = RehearsedCalls::default();
     let error = trial.run(&mut Past::new(core, local), store, new).err();
-    let RehearsedCalls { tried, refused, first_skipped } = trial;
+    let RehearsedCalls { tried, mut refused, first_skipped } = trial;
+    for call in &mut refused {
+        if is_removed(new, call) {
+            call.result.reason = Some("it no longer exists".into());
+        }
+    }
     let named: Vec<String> = refused.iter().rev().take(NAMED_MAX).map(name).collect();
     let count = refused.len();
     let rest = if refused.len() > NAMED_MAX { "; and earlier ones" } else { "" };
@@ -153,6 +161,13 @@ impl RehearsedCalls {
         }
         Ok(())
     }
+}
+
+/// Returns whether the `new` code lacks the function of a call. To a user's call, such a function looks like an internal one.
+fn is_removed<C: Container>(new: &C, call: &LoggedCall) -> bool {
+    let room = call.room.as_deref().and_then(|room| RoomName::new(room).ok());
+    let known = room_kind::find(kinds(new), room.as_ref()).map_or_else(|| new.methods(), |kind| kind.methods.clone());
+    call.method.as_ref().is_some_and(|name| !known.contains(name))
 }
 
 fn name(LoggedCall { index, room, method, args, caller, result, .. }: &LoggedCall) -> String {

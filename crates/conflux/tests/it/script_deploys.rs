@@ -124,7 +124,7 @@ async fn status_reports_nodes_with_differing_new_files() {
 #[tokio::test(start_paused = true)]
 async fn a_lossy_deploy_waits_for_a_command() {
     for (files, why) in [
-        (LOSES, "`migrate` changes what is in the state"),
+        (LOSES, "the upgrade converts the state"),
         (FEWER_METHODS, "these methods would be removed: plus"),
         (STRICT, "the invariant would not hold"),
     ] {

@@ -347,11 +347,16 @@ pub trait Container: Send + Sync + 'static {
         BTreeMap::new()
     }
 
-    /// Runs `migrate` on a state that has the container's own version already, or only on its rooms of one kind. Returns `None`
-    /// if there is no such `migrate`, or if the container never calls it with that version.
+    /// Runs `migrate` on a state, or only on its rooms of one kind, as if that had any `version`. Returns `None` if there is no such
+    /// `migrate`, or if the container's `migrate` may rely on getting only the version that the state really has.
     #[doc(hidden)]
-    fn migrate_again(&self, state: &Self::State, kind: Option<&str>) -> Option<Result<Self::State, Failure>> {
-        let _ = (state, kind);
+    fn probe_migration(
+        &self,
+        state: &Self::State,
+        kind: Option<&str>,
+        version: u32,
+    ) -> Option<Result<Self::State, Failure>> {
+        let _ = (state, kind, version);
         None
     }
 

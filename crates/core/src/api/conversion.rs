@@ -212,7 +212,9 @@ impl<'a, C: Container> Conversion<'a, C> {
         // The kinds to which rooms are sorted may be new, so they have no earlier version.
         let lowered = if kinds(self.next).is_empty() || kinds(self.before).is_empty() {
             let (version, present) = (self.next.version(), self.before.version());
-            (version < present).then(|| ("the new code".to_owned(), version, present))
+            let has_ignored_version = self.next.runtime().ignored_version().is_some();
+            let subject = if has_ignored_version { "without a `migrate`, the new code" } else { "the new code" };
+            (version < present).then(|| (subject.to_owned(), version, present))
         } else {
             let lowered = kind_versions(self.before, self.next).find(|(kind, present)| kind.version < *present);
             lowered.map(|(kind, present)| (format!("the kind {}", kind.name), kind.version, present))

@@ -64,12 +64,13 @@ macro_rules! forward_container {
             $inner(self).take_over($inner(before), state, is_trial)
         }
 
-        fn migrate_again(
+        fn probe_migration(
             &self,
             state: &Self::State,
             kind: Option<&str>,
+            version: u32,
         ) -> Option<Result<Self::State, $crate::Failure>> {
-            $inner(self).migrate_again(state, kind)
+            $inner(self).probe_migration(state, kind, version)
         }
 
         fn can_reduce(&self, action: &Self::Action) -> bool {

@@ -589,7 +589,7 @@ impl<C: Container> Container for Rooms<C> {
         true
     }
 
-    fn migrate_again(&self, _: &Self::State, _: Option<&str>) -> Option<Result<Self::State, Failure>> {
+    fn probe_migration(&self, _: &Self::State, _: Option<&str>, _: u32) -> Option<Result<Self::State, Failure>> {
         None
     }
 

@@ -183,5 +183,5 @@ fn rollback_skips_migrate_and_stops_at_a_conversion() {
     upgrade(&mut leader, 108, 9).expect("it loads");
     upgrade(&mut leader, 109, 7).expect_err("it has another version, and a `migrate`");
     let refused = upgrade(&mut leader, 110, 3).unwrap_err();
-    assert!(refused.message.contains("from an old branch"), "{refused}");
+    assert!(refused.message.contains("has the shape of version 9"), "{refused}");
 }

@@ -24,7 +24,7 @@ const NOTES_AS_OBJECTS: &str = "
 export const version = 2
 export const initialState = { notes: [] }
 export const mutations = { add: ({ state }, text) => state.notes.push({ text }) }
-export const migrate = (state) => ({ notes: state.notes.map((text) => ({ text })) })
+export const migrate = (state, from) => (from === 1 ? { notes: state.notes.map((text) => ({ text })) } : state)
 ";
 
 /// Money moves between rooms by mutations, methods and timers. The effects of both forms must add up in each room.
@@ -159,7 +159,7 @@ fn the_script_in_the_data_applies_the_patches_after_a_crash() {
         let app = place.write("app.js", changed);
         conflux(&["recover", &app, "--id", "a", "--data", &data, "--changed", "--dry-run"], "").ended_with(0)
     };
-    recover(&with_first_note()).prints(&[r#"{"notes":["a","b"]}"#, "no action is reduced by the current code"]);
+    recover(&with_first_note()).prints(&[r#"{"notes":["a","b"]}"#, "is converted for the current code"]);
     recover(NOTES_AS_OBJECTS).prints(&[r#"{"notes":[{"text":"a"},{"text":"b"}]}"#]);
 }
 
@@ -185,7 +185,8 @@ fn a_dry_run_warns_of_a_timer_whose_mutation_is_removed() {
     let planning = NOTES.replace("  fill(", "  plan({ schedule }) { schedule('id', 9e12, 'add', ['a']) },\n  fill(");
     let node = Node::start(&place.write("app.js", &planning), &[]);
     let renamed = place.write("renamed.js", planning.replace("  add:", "  append:"));
-    node.ask(&["upgrade", &renamed, "--dry-run"]).ended_with(0);
+    let without_timer = node.ask(&["upgrade", &renamed, "--dry-run"]).ended_with(1);
+    assert!(!without_timer.prints(&["mutations would be removed: add"]).stdout.contains("timers"));
     node.ask(&["perform", "plan"]).ended_with(0);
     let warning = "timers or open effects still name mutations that the new code lacks: add";
     node.ask(&["upgrade", &renamed, "--dry-run"]).ended_with(1).prints(&[warning]);

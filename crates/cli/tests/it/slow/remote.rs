@@ -318,7 +318,7 @@ fn a_backup_is_complete_and_overwrites_nothing() {
     let edited = place.write("edited.js", words + "// edited\n");
     let restore = ["restore", &file, &edited, "--id", "a", "--data", &place.path("a")];
     conflux(&restore, "").refused_with(&["was made with a different script", "add --changed"]);
-    let output = "the state at index 1 is used as saved; no action is reduced";
+    let output = "the state at index 1 is converted for the current code";
     conflux(&[&restore[..], &["--changed"]].concat(), "").ended_with(0).prints(&[output]);
     let dev = ["dev", &edited, "--nodes", "1", "--data", &place.path("")];
     assert_eq!(conflux(&dev, "append \"more\"\n").ended_with(0).answers()[0]["index"], 2);

@@ -35,7 +35,7 @@ const ROOMS: [&str; 3] = ["shop/a", "shop/b", "shop/c"];
 const WORDS: [(Topic, &[&str]); 17] = [
     (Impossible, &["no such luck"]),
     (LowerVersion, &["has the shape of version", "deploy the newer code first"]),
-    (SkippedMigration, &["runs only for a lower one"]),
+    (SkippedMigration, &["runs only for a lower one", "only if it got version 0"]),
     (RepeatedMigration, &["converted twice"]),
     (LostValues, &["would remove values"]),
     (RenamedKey, &["would stay under the old key"]),
@@ -109,6 +109,12 @@ fn edits() -> Vec<Edit> {
         edit("a wrong filter", migrating("state.items = state.items.slice(0, 1)", &[]), &[LostValues, Irreversible]),
         edit("a deleted field", migrating("delete state.owner.name", &[]), &[LostValues, Irreversible]),
         edit("a failing migration", migrating("throw new TypeError('no such luck')", &[]), &[Impossible]),
+        Edit {
+            name: "a first migration that waits for version 0",
+            before: replaced(SHOP, &[("version: 2", "version: 1")]),
+            after: replaced(SHOP, &[("=> state,", &guarded.replace("=== 2", "=== 0"))]),
+            topics: &[SkippedMigration, Irreversible],
+        },
         simple("a lower version", "version: 2", "version: 1", &[LowerVersion]),
         simple("a migration without a version", "=> state,", &guarded, &[SkippedMigration]),
         edit(
@@ -119,7 +125,7 @@ fn edits() -> Vec<Edit> {
         Edit {
             name: "an old migration that ignores its version",
             before: unguarded.clone(),
-            after: replaced(&unguarded, &[("clear(", "other() {}, clear(")]),
+            after: replaced(&unguarded, &[("motto:", "tags: [], motto:")]),
             topics: &[],
         },
         Edit {
@@ -214,12 +220,12 @@ fn by_stored_data(edit: &Edit, sleeping: &[&str]) {
 
     let recover = ["recover", &after, "--id", "a", "--data", &data, "--changed", "--dry-run"];
     edit.assert_ran(Route::Changed, &conflux(&recover, ""));
-    let restore = conflux(&["restore", &after, &backup, "--id", "a", "--data", &restored, "--changed"], "");
+    let restore = conflux(&["restore", &backup, &after, "--id", "a", "--data", &restored, "--changed"], "");
     assert_eq!(restore.status != 0, edit.gravest(Route::Changed) >= Verdict::Confirm, "{}", restore.stderr);
 
     let node = Node::start(&after, &options);
     let (notice, is_deployed) = within(|| {
-        let status = node.ask(&["status", "--json"]).answers().remove(0);
+        let status = node.ask(&["status", "--json"]).answers()[0][0].take();
         let notice = status["notice"].as_str().unwrap_or_default().to_owned();
         let is_deployed = status["runs_own_code"] == true;
         if is_deployed || notice.contains("does not upgrade by itself") {

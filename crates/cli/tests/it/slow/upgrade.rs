@@ -15,7 +15,7 @@ export const version = 2
 export const initialState = { words: [], count: 0 }
 export const methods = { append: (_, word) => ({ type: 'APPENDED', word }), tell: () => null }
 export const reduce = (state, action) => { if (action.type === 'APPENDED') { state.words.push(action.word); state.count += 1 } }
-export const migrate = (state, version) => ({ words: state.words.toSorted(), count: state.words.length, from: version })
+export const migrate = (state, from) => (from === 1 ? { words: state.words.toSorted(), count: state.words.length, from } : state)
 export const invariant = (state) => state.count === state.words.length
 ";
 
@@ -67,8 +67,8 @@ fn a_cluster_upgrades_to_another_script() {
         "nothing has changed yet. Calls would wait for about",
         "the invariant holds, or the new code has none",
         "the new reducer was tried on: 2",
-        "new methods: tell",
-        "removed methods: clear",
+        "new calls: tell",
+        "removed calls: clear",
         "state.count: nothing | 2",
         "none of the 2 recent actions of type APPEND changes anything any more: was it renamed?",
     ]);
@@ -76,7 +76,7 @@ fn a_cluster_upgrades_to_another_script() {
     forced.ended_with(0).says(&["warning: none of the 2", "since index 3"]);
     node.ask(&["upgrade", &after, "--dry-run"])
         .ended_with(0)
-        .prints(&["no reducer was tried", "--audit records calls"]);
+        .prints(&["not checked: the reducer", "--audit records calls"]);
     let state = json!({"index": 3, "state": {"words": ["bar", "foo"], "count": 2, "from": 1}});
     assert_eq!(node.ask(&["state"]).answers(), [state]);
     let done = node.ask(&["perform", "append", "\"last\""]).ended_with(0);
@@ -95,7 +95,8 @@ fn a_cluster_upgrades_to_another_script() {
         .refused_with(&["the shape of version 2"]);
     let back = "export const version = 3, migrate = (state) => ({ words: state.words })";
     let undone = place.write("undone.js", format!("{BEFORE}\n{back}"));
-    node.ask(&["upgrade", &undone]).ended_with(0);
+    node.ask(&["upgrade", &undone]).ended_with(1).says(&["would remove values", "state.count (3)"]);
+    node.ask(&["upgrade", &undone, "--force"]).ended_with(0);
     node.ask(&["perform", "clear"]).ended_with(0);
     let broken = place.write("broken.js", format!("{BEFORE}; thereIsNoSuchVariable"));
     node.ask(&["upgrade", &broken]).ended_with(2).says(&["broken.js:"]);
@@ -135,7 +136,7 @@ fn backups_and_incidents_include_their_script() {
     node.ask(&["perform", "clear", "--timeout", "10s"]).ended_with(0);
     let output = within(|| {
         let status = node.ask(&["status", "--json"]).answers()[0].to_string();
-        let output = "does not upgrade by itself: none of the 1 recent actions of type";
+        let output = "none of the 1 recent actions of type";
         if status.contains(output) { Ok(status) } else { Err(status) }
     });
     assert!(output.contains("conflux upgrade"), "{output}");
@@ -263,7 +264,7 @@ fn a_failing_wake_is_found_before_it_runs() {
     let node = Node::start(&app, &["--data", &data]);
     within(|| {
         let status = node.ask(&["status"]).stdout;
-        if status.contains(&format!("does not upgrade by itself: {why}")) { Ok(()) } else { Err(status) }
+        if status.contains("does not upgrade by itself") && status.contains(why) { Ok(()) } else { Err(status) }
     });
 }
 
@@ -320,7 +321,7 @@ fn the_dry_run_names_what_pages_and_effects_would_lose() {
         ("Object.keys(state.users)", "state.users", "view names: an object instead of a list"),
         ("[caller].visits }", "[caller].visits + '' }", "view mine.visits: a string instead of a number"),
         ("[caller].visits }", "[caller].calls }", r#"no longer get the field "visits" from the view mine"#),
-        ("export const effects", "const effects", "`effects` would not list them: 1 of mail"),
+        ("export const effects", "const effects", "would not list them: 1 of mail"),
         ("export const wake", "const wake", "timers would never fire"),
         ("export const internal", "export const version = 0; export const internal", "`version` 0 has no effect"),
     ] {

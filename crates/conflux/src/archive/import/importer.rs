@@ -69,6 +69,8 @@ pub(crate) struct RoomStep<C: Container> {
 pub(super) struct WrittenRoom<C: Container> {
     pub(super) state: C::State,
     pub(super) version: u32,
+    /// The state for the running code, still with the file's timers and effects.
+    pub(super) converted: C::State,
 }
 
 impl<C: Container> RoomStep<C> {
@@ -233,14 +235,15 @@ impl<C: Container> Importer<C> {
         if is_same_code || bugs::is(Bug::PutSkipsMigrate) {
             return Ok((own?, None));
         }
-        let written = |state| Some(WrittenRoom { state, version });
+        let with_written =
+            |state, converted: C::State| (converted.clone(), Some(WrittenRoom { state, version, converted }));
         if let Ok(own) = &own
             && let Some(converted) = access(container).convert_export(own, &room, version)
         {
-            return Ok((converted.map_err(|failure| failure.to_string())?, written(own.clone())));
+            return Ok(with_written(own.clone(), converted.map_err(|failure| failure.to_string())?));
         }
         if version == running {
-            return own.map(|own| (own.clone(), written(own)));
+            return own.map(|own| with_written(own.clone(), own));
         }
         let has_version =
             |earlier: &C| check_room(earlier, Some(&room)).is_ok() && version_of(earlier, &room) == version;
@@ -252,7 +255,7 @@ impl<C: Container> Importer<C> {
         };
         let stored = self.read(&earlier, &room, &state)?;
         let converted = Conversion::between(&earlier, container).apply(stored.clone(), true);
-        Ok((converted.map_err(|failure| failure.to_string())?, written(stored)))
+        Ok(with_written(stored, converted.map_err(|failure| failure.to_string())?))
     }
 
     pub(super) fn is_foreign(&self) -> bool {

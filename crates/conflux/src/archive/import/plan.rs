@@ -92,14 +92,15 @@ pub(crate) fn plan<C: Container>(mut importer: Importer<C>) -> Result<ImportPlan
     let elapsed = importer.target.now.elapsed;
     let mut judge = None;
     while let Some(mut step) = importer.next_step()? {
-        if let Some((written, after)) = step.written.take().zip(step.after.as_ref()) {
+        if let Some(written) = step.written.take() {
             let judge = judge.get_or_insert_with(|| match &writer {
                 Some(writer) => {
                     Judge::new(Route::Import, Conversion::between(writer, &running), elapsed).with_own_contracts()
                 }
                 None => Judge::without_earlier_code(Route::Import, &*running, elapsed),
             });
-            let change = Change { state: &written.state, converted: &after.state, version: Some(written.version) };
+            let change =
+                Change { state: &written.state, converted: &written.converted, version: Some(written.version) };
             on_copy::run(|| judge.add(&change));
         }
         states.update(step.room.as_bytes());

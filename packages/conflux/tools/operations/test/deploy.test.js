@@ -159,7 +159,7 @@ step('a machine with an old Node is refused, and keeps serving', async () => {
 step('a container that fails the dry run changes nothing', async () => {
   const ids = await processIds()
   writeVersion(3, { methods: 'renamed: (_: unknown, number: number) => ({ number })' })
-  assert.match(await deploy(1), /removed methods: .*add.*nothing was changed/s)
+  assert.match(await deploy(1), /removed calls: .*add.*nothing was changed/s)
   assert.deepEqual(await processIds(), ids)
   await assertVersion(2)
 })

@@ -131,8 +131,9 @@ step('the week begins well', assertWell)
 
 step('a bad migration is undone by the restore that `back` names', async () => {
   writeNotes({ label: 'migrated', more: BAD_MIGRATION })
+  assert.match(await deploy(1), /would remove values/)
   // The exit status depends on whether the timer has failed often enough by the end of the deploy.
-  await start('npm', ['run', 'deploy'], inProject).ended
+  await start('npm', ['run', 'deploy', '--', '--force'], inProject).ended
   await assertNoticed({ message: /needs attention \(timers\).*restore --time/s, alert: 'timers' })
 
   const [, command] = /npm run deploy -- (restore .*)/.exec(await deploy(1, 'back'))
