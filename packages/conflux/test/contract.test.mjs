@@ -83,7 +83,8 @@ const HARMLESS = [
     'addNote: (call: Call, text: string, pin?: boolean) => 1, rename() {}',
   ],
   ['app.ts', /Edit\b/g, 'Change'],
-  ['job.ts', 'dueCents: number | null', 'dueCents: number; minutes: number'],
+  ['job.ts', 'dueCents: number | null', 'dueCents: number; minutes?: number'],
+  ['app.ts', '=> ({ x })', '=> ({ x, y: x })'],
 ]
 
 function project(t, files) {

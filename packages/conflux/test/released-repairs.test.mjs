@@ -427,6 +427,7 @@ test('the killed nodes of 4497170c continue as the same cluster, also for its cl
       assertCalls((await firm.run(args, [node])).stdout, lines, `${args.join(' ')} at ${node.id}`)
 
   await checkOldClients(firm)
+  await firm.run(['upgrade', '--format-level'])
   await finishOpenWork(firm)
   assert.match(await importOldExport(firm), /warning:.*(reset|set back)/)
   await deploy(firm)

@@ -183,5 +183,5 @@ test('an upgrade that would strand a timer says so', async (t) => {
     'wake.js': `${APP}\nexport const wake = () => null`,
   })
   assert.match(await operate('upgrade', 'renamed.js', '--dry-run'), /timer.*note|note.*timer/)
-  assert.match(await operate('upgrade', 'wake.js', '--dry-run'), /wake.*timers|timers.*wake/)
+  assert.match(await operate('upgrade', 'wake.js', '--dry-run'), /timers would never fire/)
 })

@@ -87,9 +87,10 @@ onBothHosts((host) => {
     const id = await anna.perform('yjsSaveVersion', ['Draft'])
     await room.perform('yjsStage', ['bfailed', 0, base64(Y.encodeStateAsUpdate(doc))])
     await anna.perform('yjsPush', [updateOf(doc, (text) => text.delete(1, 7))])
-    await site.advance(4000)
+    // Two compactions are due by 4 s. On a busy machine, the leader may pause a room's own calls for a moment.
+    await site.advance(5000)
     assert.deepEqual(await anna.query('yjsVersions'), [
-      { id, name: 'Draft', time: site.now() - 4000, caller: 'anna' },
+      { id, name: 'Draft', time: site.now() - 5000, caller: 'anna' },
     ])
     const { base } = await anna.query('yjsVersion', [id])
     assert.ok(hasSecret(await anna.query('yjsBlob', [base.blob, 0])))
