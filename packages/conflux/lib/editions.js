@@ -4,6 +4,7 @@
 // Besides the application's own, they are that of `previous`, each with fewer top-level keys, and each under the rules of the package's
 // first release. A node runs the one whose digest its cluster has, and the cluster upgrades once all voters have the same own edition.
 
+const { isDeepStrictEqual } = require('node:util')
 const { MESSAGES } = require('../cjs/call-rules')
 const { hasKinds } = require('../cjs/exports')
 const { changeHashOf } = require('./changes')
@@ -315,6 +316,33 @@ class Editions {
       ([key]) => !Object.hasOwn(next, key) && !Object.hasOwn(from.initial ?? {}, key),
     )
     return added.length === 0 ? next : Object.freeze({ ...next, ...Object.fromEntries(added) })
+  }
+
+  /**
+   * Throws `Broken` if a kind has a new `migrate` that would change a room, but no new version for which it would run.
+   *
+   * @param {any} state @param {string} room @param {Edition} earlier @param {Edition} own
+   */
+  checkSkippedMigration(state, room, earlier, own) {
+    const { version, hooks } = own.container
+    if (version !== earlier.container.version || hooks.migrate === earlier.container.hooks.migrate) return
+    const visible = own.hasSchedule ? withoutSchedule(state) : state
+    const resultOf = (/** @type {Edition} */ { container }) => {
+      try {
+        return container.migrated(visible, version)
+      } catch (error) {
+        // A `migrate` that throws for its own version converts nothing.
+        if (error instanceof Broken) return visible
+        throw error
+      }
+    }
+    const result = resultOf(own)
+    // The `migrate` that has led to this version need not check its argument.
+    if (isDeepStrictEqual(result, visible) || isDeepStrictEqual(result, resultOf(earlier))) return
+    throw new Broken(
+      `the \`migrate\` of its kind would change the room ${JSON.stringify(room)} if it got version ${version}, but it runs only ` +
+        'for a lower one: raise the `version` inside that kind',
+    )
   }
 }
 

@@ -191,6 +191,8 @@ class Replica {
       }
       const convert = () => this.editions.converted(state, from, own)
       const next = isTrial ? bounded('migrate', state, MIGRATION, convert) : convert()
+      if (isTrial && old !== undefined && typeof room === 'string' && to.container instanceof Kinds)
+        this.editions.checkSkippedMigration(next, room, old, own)
       if (isTrial && from.version !== own.container.version) {
         const found = Check.rerun(convert, next)
         if (found !== null)

@@ -333,6 +333,31 @@ const notes = {
   reduce: (list, { text }) => [...list, text],
 }
 
+const toCents = (state, version) => (version === 1 ? { ...state, n: state.n * 100 } : state)
+
+test('an upgrade is refused if it would skip the new migrate of a kind', async () => {
+  const first = { rooms: { table: tables } }
+  let node = opened({ ...first, ...place('skipped') })
+  await node.room('table/x').perform('add', [12])
+  await node.close()
+
+  node = opened({
+    rooms: { table: { ...tables, migrate: toCents } },
+    version: 2,
+    previous: first,
+    ...place('skipped'),
+  })
+  await until(async () => /raise the `version` inside that kind/.test((await node.status()).notice ?? ''))
+  await node.close()
+
+  node = opened({
+    rooms: { table: { ...tables, version: 2, migrate: toCents } },
+    previous: first,
+    ...place('skipped'),
+  })
+  await until(async () => (await node.room('table/x').linearizableState()).n === 1200)
+})
+
 test('upgrades sort rooms into kinds, and migrate only a kind with a new version', async () => {
   let node = opened({ ...tables, ...place('kinds') })
   await Promise.all([node.room('x').perform('add', [1]), node.room('old').perform('add', [2])])
