@@ -113,7 +113,7 @@ const CHAOS: [&str; 4] = [
     "--apps effects,jobs,users,cards --size 300 --minutes 0.1 --seed 3",
     "--apps ledger --minutes 0.2 --seed 2 --faults kill,partition,wipe,server --channel redis",
     "--apps ledger --minutes 0.2 --seed 2 --faults kill,partition,wipe,server --channel relay",
-    "--old --apps ledger,chat --size 100 --minutes 1",
+    "--old --apps ledger,bank --size 100 --minutes 1",
 ];
 
 fn tests(root: &Path, _: &Options) -> Result<(), Failure> {

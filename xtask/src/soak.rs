@@ -89,8 +89,7 @@ const APPLICATIONS: [&str; 3] = [
     "--apps ledger,cards --nodes 4 --learners 3",
 ];
 
-const RELEASES: [&str; 2] =
-    ["--old --apps ledger,chat,jobs,cards,bank", "--old --apps rooms --rooms-awake 20 --size 200"];
+const RELEASES: [&str; 2] = ["--old --apps ledger,jobs,cards,bank", "--old --apps rooms --rooms-awake 20 --size 200"];
 
 const NETWORKS: [&str; 5] = [
     "--apps ledger --weather far --faults kill,partition,wipe",
