@@ -91,3 +91,29 @@ fn a_current_continuous_backup_replaces_the_copy() {
     conflux(&restore, "").ended_with(0);
     assert_notes(&Node::start(&place.path("app.js"), &["--data", &restored]), "quiet");
 }
+
+#[test]
+fn a_recovery_with_changed_code_repeats_no_earlier_purge() {
+    let place = TestDir::new("undo-changed");
+    let node = filled(&place, &[]);
+    node.ask(&["purge"]).ended_with(0);
+    // A purge would erase the copy that this upgrade keeps.
+    migrate(&place, &node);
+    let await_sweep = |node: &Node| {
+        node.ask(&["perform", "note", "\"more\"", "--room", "other", "--timeout", "60s"]).ended_with(0);
+        within(|| match node.ask(&["status"]).stdout {
+            status if status.contains("being adapted") => Err(status),
+            _ => Ok(()),
+        });
+    };
+    await_sweep(&node);
+    drop(node);
+
+    let data = place.path("a");
+    let third = place.write("third.js", [NOTES, &MIGRATION.replace("= 2", "= 3").replace("Upper", "Lower")].concat());
+    conflux(&["recover", &third, "--id", "a", "--data", &data, "--changed", "--yes"], "").ended_with(0);
+    let node = Node::start(&third, &["--data", &data, "--rooms-awake", "1"]);
+    await_sweep(&node);
+    assert_notes(&node, "quiet");
+    assert_eq!(copies(&place), 1);
+}
