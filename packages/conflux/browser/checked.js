@@ -8,6 +8,9 @@ const ISSUES_MAX = 10
 const PATH_MAX = 16
 const TEXT_MAX = 200
 
+/** Only a page that does not fit the container sends a surplus argument. */
+const SURPLUS = 'The request has more values than expected. Reload the page, and try again.'
+
 /** @param {unknown} text */
 const shortened = (text) =>
   String(text)
@@ -25,13 +28,10 @@ function issueOf(position, { path = [], message }) {
   }
 }
 
-/** Puts the field in front of a message. The only argument needs no name. @param {Issue} issue @param {number} count */
-function described({ path: [position, ...keys], message }, count) {
-  const field = keys.map((key) => (typeof key === 'number' ? `[${key}]` : `.${key}`)).join('')
-  if (field.startsWith('.')) return `${field.slice(1)}: ${message}`
-  return field === '' && count === 1 && position === 0
-    ? message
-    : `argument ${Number(position) + 1}${field}: ${message}`
+/** Puts the name of the innermost field in front of a message. A position means nothing to a user. @param {Issue} issue */
+function described({ path, message }) {
+  const field = path.findLast((key) => typeof key === 'string')
+  return field ? `${field}: ${message}` : message
 }
 
 /** @param {readonly Schema[]} schemas @param {(context: any, ...args: any[]) => unknown} run */
@@ -55,10 +55,7 @@ export function checked(schemas, run) {
         'a checked function needs the context as its first argument: use an ES module with an initialState',
       )
     /** @type {Issue[]} */
-    const issues =
-      args.length > schemas.length
-        ? [{ path: [schemas.length], message: `too many arguments: expected at most ${schemas.length}` }]
-        : []
+    const issues = args.length > schemas.length ? [{ path: [schemas.length], message: SURPLUS }] : []
     const values = []
     for (let position = 0; position < schemas.length && issues.length < ISSUES_MAX; position++) {
       /** @type {any} */
@@ -75,7 +72,7 @@ export function checked(schemas, run) {
           issues.push(issueOf(position, result.issues[nth]))
     }
     if (values.length < schemas.length || issues.length > 0)
-      return context.reject(issues.length > 0 ? described(issues[0], schemas.length) : 'invalid arguments', {
+      return context.reject(issues.length > 0 ? described(issues[0]) : 'A value is not valid.', {
         issues,
       })
     return run.call(this, context, ...values)

@@ -46,12 +46,12 @@ for (const [form, formOf] of Object.entries(FORMS))
       ]
       await assert.rejects(anna.perform('add', [{ title: '', tags: ['a', 1] }, null]), {
         code: 'rejected',
-        message: 'tags[1]: not text',
+        message: 'tags: not text',
         data: { issues },
       })
-      await assert.rejects(anna.perform('add', [{ title: '' }, '1']), { message: 'argument 2: not a number' })
+      await assert.rejects(anna.perform('add', [{ title: '' }, '1']), { message: 'not a number' })
       await assert.rejects(anna.perform('add', [{ title: '' }, 1, 2]), {
-        message: 'argument 3: too many arguments: expected at most 2',
+        message: 'The request has more values than expected. Reload the page, and try again.',
       })
       await assert.rejects(anna.query('at'), { code: 'rejected', message: 'not a number' })
       await assert.rejects(anna.signal('cursor', ['a']), { code: 'rejected' })

@@ -59,8 +59,8 @@ type Inputs<Schemas extends readonly Schema[], Optional extends unknown[] = []> 
  * schemas' outputs. It rejects an invalid or surplus argument.
  *
  * - A rejection has the data `{ issues }`, with at most ten entries of the type {@link Issue}. Keys and messages are cut at 200 characters.
- * - The rejection's message is the message of the first issue, after the name of its field or after `argument N`. If there is only one
- *   schema and the issue has no field, the message stands alone.
+ * - The rejection's message is the message of the first issue, so write the schemas' messages for your users. If the issue is in a
+ *   field of an object, the name of the innermost field comes first, as in `title: Write some text.` Positions are only in `issues`.
  * - An asynchronous schema fails the call.
  * - A page cannot send `undefined` as an argument. To let a page skip an argument that is not the last, let its schema accept `null`.
  */
