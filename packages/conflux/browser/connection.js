@@ -131,6 +131,11 @@ export class Connection {
     return this.link !== null && this.link.isWelcomed
   }
 
+  /** Returns whether a call has left on the current socket. @param {Numbered} call */
+  isOnItsWay(call) {
+    return this.isWelcomed && call.number > 0 && !call.isDue
+  }
+
   /** The cluster's time for a call that is first sent now. It is `undefined` while a ping is overdue. */
   get freshTime() {
     return this.#silence() > OVERDUE_MS ? undefined : this.#time

@@ -7,6 +7,8 @@
  *     const perform = usePerform()
  */
 import { createContext, createElement, useContext, useMemo, useRef, useSyncExternalStore } from 'react'
+import { Drafts } from './forms/drafts.js'
+import { useActionWith, useDraftIn } from './forms/hooks.js'
 
 /** @typedef {ReturnType<typeof import('./store.js').connect>} Store */
 
@@ -59,6 +61,19 @@ export function useConflux(selector = (state) => state) {
 
 /** `perform(name, args)` of the store. */
 export const usePerform = () => useStore().perform
+
+/**
+ * Runs a function for a user's click, once, and keeps its state for display.
+ *
+ * @param {(...args: any[]) => unknown} act @param {import('./forms/hooks.js').ActionOptions} [options]
+ */
+export const useAction = (act, options = {}) => useActionWith(act, options, console.error)
+
+/** A store has no users, so its drafts belong to the device. No caller has an empty name. */
+const drafts = new Drafts('')
+
+/** Keeps a text that the user has typed on the device. @param {string} key @param {string} [saved] the text while there is no draft */
+export const useDraft = (key, saved = '') => useDraftIn(drafts, key, saved)
 
 /** @param {any} value */
 const isPlain = (value) =>

@@ -86,6 +86,11 @@ export class HttpTransport {
   }
 
   /** @param {StoreCall} call */
+  isOnItsWay(call) {
+    return call.isSent
+  }
+
+  /** @param {StoreCall} call */
   async perform(call) {
     const answer = await this.#sendInTurn(call)
     const { index } = answer

@@ -131,6 +131,12 @@ export class SocketTransport {
     })
   }
 
+  /** @param {import('./store.js').Call} call */
+  isOnItsWay(call) {
+    const connection = this.#connection
+    return [...connection.sent.values()].some((entry) => entry.call === call && connection.isOnItsWay(entry))
+  }
+
   close() {
     this.#end.abort()
     globalThis.document?.removeEventListener('visibilitychange', this.#proceed)

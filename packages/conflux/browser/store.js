@@ -15,6 +15,7 @@
 import { ConfluxError, default as conflux } from './client.js'
 import { roomProblem } from './connection.js'
 import { reduced } from './draft.js'
+import { warnOnLeaving } from './forms/leave-warning.js'
 import { frozen, reusing } from './patch.js'
 import { HttpTransport } from './store-http.js'
 import { SocketTransport } from './store-socket.js'
@@ -35,6 +36,7 @@ export { ConfluxError }
  * @property {number} [timeout] of performs and reads, in milliseconds
  * @property {(error: Error) => void} [onError] is called when the store cannot follow the cluster
  * @property {boolean} [lazy] connects at the first `subscribe`, `perform` or `ready`, so that rendering on a server opens no connection
+ * @property {boolean} [warnOnLeave] whether the browser asks before the user leaves a page whose calls would be lost
  * @property {string | false} [devTools] the name of the store in the Redux DevTools extension; `false` keeps it out
  */
 
@@ -63,6 +65,7 @@ export { ConfluxError }
 /**
  * @typedef {object} Transport brings the cluster's states to the store, and the store's calls to the cluster
  * @property {(call: Call) => Promise<any>} perform sends a call after all earlier ones. Resolves to its `action`, and a mutation's `result`, once the store shows it
+ * @property {(call: Call) => boolean} isOnItsWay whether a call has left on a connection that is still open
  * @property {boolean} isHolding whether it has a newer state that it cannot show yet
  * @property {() => void} close
  */
@@ -184,6 +187,7 @@ class Store {
   /** @type {DevTools | null} */
   #devTools = null
   #devToolsName
+  #warnOnLeave
   #ready
   /** @type {(value?: any) => void} */
   #onReady = () => {}
@@ -197,6 +201,7 @@ class Store {
       initialState,
       devTools,
       lazy,
+      warnOnLeave = true,
       WebSocket,
       onError = console.error,
       ...rest
@@ -238,6 +243,7 @@ class Store {
       this.#onReady = resolve
     })
     this.#devToolsName = devTools
+    this.#warnOnLeave = warnOnLeave
     if (!lazy) this.#connect()
   }
 
@@ -320,6 +326,8 @@ class Store {
     const performed = /** @type {Transport} */ (this.#transport).perform(call)
     this.#pending.add(performed)
     this.#show(null)
+    const isOnItsWay = () => this.#transport?.isOnItsWay(call) === true
+    const endWarning = this.#warnOnLeave ? warnOnLeaving(isOnItsWay) : null
     try {
       const { action, result } = await performed
       return result === undefined ? actionIn(this.#host.room, action) : result
@@ -329,6 +337,7 @@ class Store {
       throw error.rejection?.data === undefined ? error : Object.assign(error, { data: error.rejection.data })
     } finally {
       this.#pending.delete(performed)
+      endWarning?.()
     }
   }
 

@@ -18,6 +18,7 @@ import {
   useState,
   useSyncExternalStore,
 } from 'react'
+import { useActionWith, useDraftIn } from './forms/hooks.js'
 import { ConfluxError } from './users.js'
 import { FirstValue, digestOf, mayBelongTo } from './users/first-value.js'
 import { NO_SIGNALS } from './users/view.js'
@@ -297,7 +298,7 @@ function textOf(name, args, options) {
  *
  * @param {string} name
  * @param {{
- *   room?: string, timeout?: number, latest?: (...args: any[]) => string | number,
+ *   room?: string, timeout?: number, warnOnLeave?: boolean, latest?: (...args: any[]) => string | number,
  *   predict?: (...args: any[]) => import('./users.js').Predict, predictIn?: (...args: any[]) => Record<string, import('./users.js').Predict>,
  * }} [options]
  * @returns {(...args: any[]) => Promise<void>}
@@ -343,6 +344,26 @@ export function usePerform(name, options = {}) {
     },
     [client, name, room],
   )
+}
+
+/** Returns the members of a client that are not public. @param {any} client */
+const sessionOf = (client) => client[Symbol.for('conflux.session')]
+
+/**
+ * Runs a function for a user's click, once, and keeps its state for display. A form for signing in may have no client around it.
+ *
+ * @param {(...args: any[]) => unknown} act @param {import('./forms/hooks.js').ActionOptions} [options]
+ */
+export function useAction(act, options = {}) {
+  const client = useContext(Context)
+  return useActionWith(act, options, client ? sessionOf(client).report : console.error)
+}
+
+/** Keeps a text that the user has typed on the device. @param {string} key @param {string} [saved] the text while there is no draft */
+export function useDraft(key, saved = '') {
+  const client = useClient()
+  const current = () => sessionOf(client).draftsOf(client.caller)
+  return useDraftIn(useSyncExternalStore(client.subscribe, current, current), key, saved)
 }
 
 /**

@@ -18,6 +18,7 @@ import {
   checkedKey,
   checkedPredictions,
   checkedRoom,
+  checkedSwitch,
   checkedTimeout,
   checkedTtl,
   modeOf,
@@ -41,6 +42,7 @@ export { ConfluxError }
  * @property {number} [timeout] of performs and queries, in milliseconds
  * @property {(error: Error) => void} [onError] receives the errors that belong to no call or view
  * @property {import('./users/session.js').Offline} [offline] the result of `offline` from `conflux/users/offline`
+ * @property {boolean} [warnOnLeave] whether the browser asks before the user leaves a page whose calls would be lost
  * @property {boolean} [lazy] connects at first use, so that rendering on a server opens no connection
  */
 
@@ -53,9 +55,26 @@ const CALL_MS = 30_000
 /** The default time for which a signal lasts. */
 const SIGNAL_MS = 10_000
 
+const CONNECT_OPTIONS = [
+  'token',
+  'WebSocket',
+  'guest',
+  'timeout',
+  'onError',
+  'lazy',
+  'offline',
+  'warnOnLeave',
+]
+const PERFORM_OPTIONS = ['predict', 'predictIn', 'timeout', 'latest', 'warnOnLeave']
+
 const NO_OPTIONS = Object.freeze({})
 /** @type {readonly any[]} */
 const NO_CALLS = Object.freeze([])
+
+/** Without a dialog, there is no consent. @param {boolean} hasUnsaved */
+const confirmLoss = (hasUnsaved) =>
+  !hasUnsaved ||
+  globalThis.confirm?.('Some of your changes are not saved. Delete them, and sign out?') === true
 
 /**
  * Connects a user to a cluster.
@@ -73,12 +92,13 @@ class Client {
   #session
   #WebSocket
   #timeout
+  #warnOnLeave
   #onError
   #isStarted = false
 
   /** @param {Parameters<typeof connect>[0]} addresses @param {Options} [options] */
   constructor(addresses, options = {}) {
-    checkOptions('connect', options, ['token', 'WebSocket', 'guest', 'timeout', 'onError', 'lazy', 'offline'])
+    checkOptions('connect', options, CONNECT_OPTIONS)
     const { token, WebSocket, guest, timeout = CALL_MS, onError = console.error, lazy, offline } = options
     const urls = [addresses ?? '/'].flat().map(socketUrl)
     if (urls.length === 0)
@@ -93,6 +113,7 @@ class Client {
       )
     this.#WebSocket = WebSocket
     this.#timeout = checkedTimeout(timeout)
+    this.#warnOnLeave = checkedSwitch('warnOnLeave', options.warnOnLeave ?? true)
     this.#onError = onError
     this.#session = new Session(
       urls,
@@ -103,11 +124,13 @@ class Client {
     )
     // A getter of the class would fail behind a proxy, such as Vue's, which has no private fields.
     Object.defineProperty(this, 'caller', { get: () => this.#session.caller })
-    // `conflux/yjs` needs these members, which are not public.
+    // `conflux/yjs` and the hooks need these members, which are not public.
     Object.defineProperty(this, Symbol.for('conflux.session'), {
       value: {
         clusterId: () => this.#session.clusterId,
         onPing: (/** @type {() => void} */ listener) => this.#session.pings.add(listener),
+        draftsOf: (/** @type {string | null} */ caller) => this.#session.drafts.of(caller),
+        report: this.#report,
       },
       configurable: true,
     })
@@ -125,7 +148,7 @@ class Client {
         return device?.listeners.add(listener) ?? (() => {})
       },
       dismiss: async (/** @type {unknown} */ call) => device?.dismiss(call),
-      forget: async () => device?.forget(),
+      forget: async () => device?.currentAccount()?.forget(),
     })
     if (!lazy) this.#start()
   }
@@ -163,6 +186,35 @@ class Client {
     // The caller need not wait: `onError` reports a refusal, too.
     ready.catch(() => {})
     return ready
+  }
+
+  /**
+   * Ends the user's session, and only then deletes what the device has of that user. Resolves with `false` if the user decides to stay.
+   *
+   * @param {() => unknown} endSession must throw unless the session has ended
+   * @param {{ confirm?: (hasUnsaved: boolean) => boolean | Promise<boolean> }} [options]
+   */
+  signOut = async (endSession, options = NO_OPTIONS) => {
+    if (typeof endSession !== 'function')
+      throw invalid(`signOut takes a function that ends the session, got ${kindOf(endSession)}`)
+    checkOptions('signOut', options, ['confirm'])
+    const { confirm = confirmLoss } = options
+    const session = this.#session
+    // The page may have another user by the time that the session has ended.
+    const caller = session.drafts.lastCaller
+    const account = session.device?.currentAccount()
+    const hasUnsaved =
+      (await account?.hasCalls()) || session.hasUnansweredCalls || !session.drafts.of(caller).isEmpty
+    if (!(await confirm(hasUnsaved))) return false
+
+    await endSession()
+    session.drafts.forget(caller)
+    try {
+      await account?.forget()
+    } finally {
+      void this.reconnect()
+    }
+    return true
   }
 
   /** Closes the socket at once. Unanswered calls end as `unknown` if they may take effect, and otherwise as `closed`. */
@@ -379,7 +431,7 @@ class Client {
    *
    * @param {string} method
    * @param {any[]} [args]
-   * @param {{ room?: string, predict?: Predict, predictIn?: Record<string, Predict>, timeout?: number, latest?: string | number }} [options]
+   * @param {{ room?: string, predict?: Predict, predictIn?: Record<string, Predict>, timeout?: number, latest?: string | number, warnOnLeave?: boolean }} [options]
    * @returns {Promise<void>}
    */
   perform = (method, args = [], options = NO_OPTIONS) => this.#perform(method, args, options, undefined)
@@ -387,7 +439,7 @@ class Client {
   /**
    * @param {string} method
    * @param {any[]} args
-   * @param {{ room?: string, predict?: Predict, predictIn?: Record<string, Predict>, timeout?: number, latest?: string | number }} options
+   * @param {{ room?: string, predict?: Predict, predictIn?: Record<string, Predict>, timeout?: number, latest?: string | number, warnOnLeave?: boolean }} options
    * @param {string | undefined} fixedRoom the room of a handle from `room`
    * @returns {Promise<void>}
    */
@@ -395,9 +447,8 @@ class Client {
     new Promise((resolve, reject) => {
       args = checkedArguments('perform', method, args)
       if (options !== NO_OPTIONS) {
-        if (fixedRoom === undefined)
-          checkOptions('perform', options, ['room', 'predict', 'predictIn', 'timeout', 'latest'])
-        else checkOptions("a room's perform", options, ['predict', 'predictIn', 'timeout', 'latest'])
+        if (fixedRoom === undefined) checkOptions('perform', options, ['room', ...PERFORM_OPTIONS])
+        else checkOptions("a room's perform", options, PERFORM_OPTIONS)
       }
       const room = fixedRoom ?? roomOf(options)
       const predict =
@@ -406,9 +457,10 @@ class Client {
           : checkedPredictions(room, options)
       const timeout = options.timeout === undefined ? this.#timeout : checkedTimeout(options.timeout)
       const latest = checkedKey(options.latest)
+      const warnOnLeave = checkedSwitch('warnOnLeave', options.warnOnLeave ?? this.#warnOnLeave)
       if (this.#session.stopped !== null) throw this.#session.stopped
       this.#start()
-      this.#session.perform({ method, args, room, predict, timeout, latest }, resolve, reject)
+      this.#session.perform({ method, args, room, predict, timeout, latest, warnOnLeave }, resolve, reject)
     })
 
   /**

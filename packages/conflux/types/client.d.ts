@@ -92,6 +92,8 @@ export interface Options<State = any, Methods extends Functions = Functions> {
   lazy?: boolean
   /** Follows the cluster even while the page is hidden. Default: false. */
   background?: boolean
+  /** Lets the browser ask before the user leaves the page while a call is unsent, or has had no answer for two seconds. Default: true. */
+  warnOnLeave?: boolean
 }
 
 /** A timeout in milliseconds, or an object of options. */

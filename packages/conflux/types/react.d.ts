@@ -6,6 +6,7 @@
 
 import type { ReactElement, ReactNode } from 'react'
 import type { Store } from './client.js'
+import type { Action, ActionOptions, Draft } from './users-react.js'
 
 /**
  * Gives the hooks the types of the application's store:
@@ -37,3 +38,12 @@ export function useConflux<State = RegisteredState, Selected = State>(
 
 /** Returns `perform` of the store. */
 export function usePerform(): Registered['perform']
+
+/** Like `useAction` of `conflux/users/react`. Without `onError`, a failure after the component has unmounted goes to the console. */
+export function useAction<Args extends unknown[]>(
+  act: (...args: Args) => unknown,
+  options?: ActionOptions,
+): Action<Args>
+
+/** Like `useDraft` of `conflux/users/react`. A store has no users, so a draft belongs to the device. */
+export function useDraft(key: string, saved?: string): Draft

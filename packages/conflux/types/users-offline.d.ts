@@ -92,6 +92,11 @@ export interface OfflineOptions<App = any> {
   version?: string
   /** The views and selects whose last values are stored. */
   views?: readonly StoredView<App>[]
+  /**
+   * For some of those views, the value on which predictions start while the device has none, such as `[]` for a list that was created
+   * offline. Until a waiting call has a prediction for such a view, its value stays `undefined`.
+   */
+  fallbacks?: { [Name in StoredView<App>]?: unknown }
   /** The mutations and methods that `enqueue` accepts, with their predictions. */
   methods?: WaitingMethods<App>
   /** Default: `database()`. */

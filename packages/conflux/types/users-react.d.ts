@@ -170,12 +170,65 @@ export function usePerform<
     Having<App, In, 'methods', Name> & {
       predict?: (...args: MethodArguments<ContainerOf<App>, Name>) => Predict<ContainerOf<App>>
       timeout?: number
+      warnOnLeave?: boolean
       latest?: (...args: MethodArguments<ContainerOf<App>, Name>) => string | number
       predictIn?: (...args: MethodArguments<ContainerOf<App>, Name>) => PredictIn<App>
     },
     Given
   >
 ): (...args: MethodArguments<ContainerOf<App, In>, Name>) => Promise<MethodResult<ContainerOf<App, In>, Name>>
+
+/** The options of {@link useAction}. */
+export interface ActionOptions {
+  /** Lets a run begin while an earlier one is pending, such as for the next message of a chat. Default: `false`. */
+  concurrent?: boolean
+  /** Receives each failure, also after the component has unmounted. Without it, the client's `onError` receives such a late failure. */
+  onError?: (error: Error) => void
+}
+
+/** The result of {@link useAction}. */
+export interface Action<Args extends unknown[] = []> {
+  /**
+   * Calls the function, and resolves when that has ended, even if it has failed. `run` stays the same for all renders.
+   *
+   * It does nothing while an earlier run is pending. It also does nothing for the second click of a double click or a double tap, wherever
+   * the first click has landed, and while Enter is held. Call it directly in the event's handler, not after an `await`. If its first argument is a
+   * `submit` event, it prevents the default.
+   */
+  run: (...args: Args) => Promise<void>
+  /** Whether a run has begun and not ended. */
+  isPending: boolean
+  /** The last failure. The next run clears it. */
+  error: Error | null
+}
+
+/** Runs a function for a user's click, once, and keeps its state for display. It also works without a `UsersProvider`. */
+export function useAction<Args extends unknown[]>(
+  act: (...args: Args) => unknown,
+  options?: ActionOptions,
+): Action<Args>
+
+/** The result of {@link useDraft}. Its functions also work after the component has unmounted, and write for the user of their render. */
+export interface Draft {
+  /** The draft, or the saved text if there is none. */
+  text: string
+  /** Whether there is a draft. */
+  isChanged: boolean
+  /** Replaces the draft. A text that equals the saved one deletes the draft. */
+  set: (text: string | ((text: string) => string)) => void
+  /** Deletes the draft, unless it has changed since this render. Call it when `text` has been saved. */
+  clear: () => void
+}
+
+/**
+ * Keeps a text that the user has typed, so that it survives a reload. `saved` is the text while there is no draft, and is empty by default.
+ *
+ * - A draft belongs to the `caller` and the key, and all tabs share it. `client.signOut` deletes it.
+ * - It is stored in `localStorage` without encryption, so never use it for a password. Without storage, it lasts as long as the client.
+ * - A text that is typed before the caller is known becomes that caller's draft, unless a signed-in user has left the page.
+ * - On a server, there is no draft.
+ */
+export function useDraft(key: string, saved?: string): Draft
 
 /** Returns the values that all senders have for a signal. There are none while the page is offline or not in the audience. */
 export function useSignals<

@@ -444,7 +444,7 @@ export interface Outbox<App = any, Waiting = any> {
   subscribe: (listener: () => void) => () => void
   /** Removes a call from `failed`. */
   dismiss: (call: FailedCall) => Promise<void>
-  /** Deletes the current user's calls and stored values from the device. Call it at a sign-out, before `reconnect`. */
+  /** Deletes the current user's calls and stored values from the device. `client.signOut` does that, too. */
   forget: () => Promise<void>
 }
 
@@ -471,6 +471,11 @@ export interface Options {
   onError?: (error: Error) => void
   /** Connects at first use, so that rendering on a server opens no connection. */
   lazy?: boolean
+  /**
+   * Lets the browser ask before the user leaves the page while a `perform` is unsent, has lost its socket, or has had no answer for two
+   * seconds. Calls of the outbox survive, and cause no warning. Default: `true`.
+   */
+  warnOnLeave?: boolean
   /** Stores values and calls on the device. See `docs/guide/offline.md`. */
   offline?: Offline
 }
@@ -523,6 +528,8 @@ export interface PerformOptions<App extends Container = any, Whole = any> extend
    * call's outcome. Use it for a call that overwrites the earlier one, such as a move to a position.
    */
   latest?: string | number
+  /** Pass `false` for a call that the user would not miss. Leaving the page and `signOut` then do not ask about it. Default: the client's option. */
+  warnOnLeave?: boolean
   /** How long to wait for the answer, in milliseconds. Default: the timeout of the client. */
   timeout?: number
 }
@@ -818,6 +825,20 @@ export interface Client<App extends Application = any, Waiting = any> {
   fetch: (path: string, init?: RequestInit) => Promise<Response>
   /** Connects as the user of the next token, who may be a guest. Settles like `ready`. Later calls are the new user's, and earlier ones never are. */
   reconnect: () => Promise<void>
+  /**
+   * Signs the user out, in three steps:
+   *
+   * 1. It calls `confirm` with whether the user has unanswered calls, waiting or failed calls in the outbox, or drafts. If the answer is
+   *    `false`, it resolves with `false`. By default, the browser's dialog asks if there are any. Without that dialog, the answer is then `false`.
+   * 2. It waits for `endSession`, which must throw unless the provider has ended the session. An error rejects, and nothing is deleted.
+   * 3. It deletes the user's drafts, outbox and stored values from the device, calls `reconnect`, and resolves with `true`.
+   *
+   * Drafts belong to a `caller`, so a client that has never had one leaves the stored drafts alone.
+   */
+  signOut: (
+    endSession: () => unknown,
+    options?: { confirm?: (hasUnsaved: boolean) => boolean | Promise<boolean> },
+  ) => Promise<boolean>
   /** Closes the socket at once. Unanswered calls end as `unknown` if they were sent, and otherwise as `closed`. */
   close: () => void
 }

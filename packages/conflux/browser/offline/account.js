@@ -3,6 +3,7 @@ import { messageOf, randomHex } from '../connection.js'
 import { frozen } from '../patch.js'
 import { ConfluxError } from '../users/conflux-error.js'
 import { refusalOf } from '../users/errors.js'
+import { predictionFor } from '../users/predictions.js'
 import { Outbox } from './outbox.js'
 import { fieldsOf, hasFailed, highest, isWaiting } from './record.js'
 import { Replays } from './replays.js'
@@ -119,6 +120,12 @@ export class Account {
     })
   }
 
+  /** Resolves with whether the outbox has waiting or failed calls, including those that another tab has just stored. */
+  async hasCalls() {
+    await this.outbox.tryChange()
+    return this.lists.waiting.length + this.lists.failed.length > 0
+  }
+
   async forget() {
     this.isForgotten = true
     await this.outbox.change({ deletes: true })
@@ -184,10 +191,24 @@ export class Account {
     if (view.error !== null || view.mode.once) return view.committed
     const known = this.#known.has(view) ? this.#known.get(view) : this.#meet(view)
     const isShown = view.committed !== undefined || this.#settings.isStored(view)
-    if (!known || !isShown) return view.committed
+    if (!known || !isShown) return view.committed === undefined ? this.#predictedAlone(view) : view.committed
+    const base = view.committed === undefined ? known.value : view.committed
+    return this.#replays.valueOf(view, base, this.#callsAfter(known.last))
+  }
+
+  /** Returns the predictions for a view that has no value, on its fallback. Without any, the view stays unknown. @param {View} view */
+  #predictedAlone(view) {
+    const fallback = this.#settings.fallbackOf(view)
+    if (fallback === undefined) return undefined
+    const calls = this.#callsAfter(0).filter((call) => predictionFor(call, view) !== undefined)
+    return calls.length === 0 ? undefined : this.#replays.valueOf(view, fallback, calls)
+  }
+
+  /** @param {number} last */
+  #callsAfter(last) {
     const later = []
-    for (const [call, its] of this.#calls) if (call.number > known.last && !hasFailed(call)) later.push(its)
-    return this.#replays.valueOf(view, view.committed === undefined ? known.value : view.committed, later)
+    for (const [call, its] of this.#calls) if (call.number > last && !hasFailed(call)) later.push(its)
+    return later
   }
 
   /** Finds the value of a view that no socket of this record has delivered. @param {View} view @returns {Known | null} */

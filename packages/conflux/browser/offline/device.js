@@ -291,9 +291,10 @@ export class Device {
     await this.#shown?.dismiss(call)
   }
 
-  async forget() {
+  /** Returns the account of the user whom the page has now. */
+  currentAccount() {
     if (this.#account === null) this.followUser()
-    await this.#account?.forget()
+    return this.#account
   }
 
   /**
@@ -304,8 +305,7 @@ export class Device {
    * @returns {Promise<Obstacle | null> | null}
    */
   turnOf(verb, room) {
-    if (this.#account === null) this.followUser()
-    const account = this.#account
+    const account = this.currentAccount()
     const haveEnded = account?.watchWaiting()
     if (!account || !haveEnded) return null
 

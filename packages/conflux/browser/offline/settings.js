@@ -1,7 +1,8 @@
 // Checks the options of `offline`, and looks up what they say about a view or a method.
+import { frozen } from '../patch.js'
 import { checkOptions, checkedPredictions } from '../users/checks.js'
 import { invalid, kindOf } from '../users/errors.js'
-import { isObject } from '../values.js'
+import { copied, isObject } from '../values.js'
 import { ANY_NAME, FORMAT, hasAny, misfitIn } from './shapes.js'
 import { database } from './storage.js'
 
@@ -15,6 +16,7 @@ import { database } from './storage.js'
  * @property {import('./shapes.js').Contract} [contract] the shapes that this build of the page can read
  * @property {string} [version] changes whenever stored values become unusable in a way that the contract does not show
  * @property {readonly string[]} [views] the views and selects whose values are stored
+ * @property {Record<string, unknown>} [fallbacks] by view, the value on which predictions start while the device has none
  * @property {Record<string, MethodOptions>} [methods] the mutations and methods that may wait
  * @property {import('./storage.js').Storage} [storage]
  */
@@ -22,13 +24,30 @@ import { database } from './storage.js'
 export class Settings {
   #user
   #views
+  #fallbacks
   #methods
   #contract
 
   /** @param {OfflineOptions} options */
   constructor(options) {
-    checkOptions('offline', options, ['user', 'contract', 'version', 'views', 'methods', 'storage'])
-    const { user, contract, version, views = [], methods = {}, storage = database() } = options
+    checkOptions('offline', options, [
+      'user',
+      'contract',
+      'version',
+      'views',
+      'fallbacks',
+      'methods',
+      'storage',
+    ])
+    const {
+      user,
+      contract,
+      version,
+      views = [],
+      fallbacks = {},
+      methods = {},
+      storage = database(),
+    } = options
     if (typeof user !== 'function')
       throw invalid(`the option user must be a function that returns an id or null, got ${kindOf(user)}`)
     if (!Array.isArray(views) || views.some((name) => typeof name !== 'string'))
@@ -37,6 +56,10 @@ export class Settings {
       throw invalid('the option contract must be the JSON that this release of `conflux contract` writes')
     this.#contract = contract
     for (const name of views) this.#checkStoredView(name, version)
+    if (!isObject(fallbacks) || Object.keys(fallbacks).some((name) => !views.includes(name)))
+      throw invalid(
+        'the option fallbacks must have values for names in the option views, as in { board: [] }',
+      )
     if (!isObject(methods) || Array.isArray(methods))
       throw invalid('the option `methods` must have an object for each call, as in { add: {} }')
     for (const [name, its] of Object.entries(methods)) {
@@ -48,6 +71,7 @@ export class Settings {
       throw invalid('the option storage must be the result of keyValue(store) or database(name)')
     this.#user = user
     this.#views = new Set(views)
+    this.#fallbacks = new Map(Object.entries(frozen(copied(fallbacks, 'fallbacks'))))
     this.#methods = new Map(Object.entries(methods))
     this.version = version
     this.storage = storage
@@ -111,6 +135,12 @@ export class Settings {
     // A select over all rooms has a kind, and may be opened without a room.
     if (room === undefined && [...this.#views].some((it) => it.endsWith(`/${name}`))) return true
     return namesOf(room, name).some((it) => this.#views.has(it))
+  }
+
+  /** @param {import('../users/view.js').View} view */
+  fallbackOf({ room, name }) {
+    const listed = namesOf(room, name).find((it) => this.#fallbacks.has(it))
+    return listed === undefined ? undefined : this.#fallbacks.get(listed)
   }
 
   /** Throws unless a method may wait. @param {string | undefined} room @param {string} method */

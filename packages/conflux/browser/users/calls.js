@@ -1,5 +1,6 @@
 // The unanswered calls of a page: their deadlines, their answers and their predictions.
 import { explanationOf, obstacleIn } from '../connection.js'
+import { warnOnLeaving } from '../forms/leave-warning.js'
 import { sizeError } from './checks.js'
 import { ConfluxError } from './conflux-error.js'
 import { obstacleError, refusalOf } from './errors.js'
@@ -20,6 +21,7 @@ import { predicted } from './predictions.js'
  * @property {string | undefined} room
  * @property {string | undefined} latest a later call with the same key, method and room replaces this one while it is unsent
  * @property {Waiter[]} waiters those of this call, and of the calls that it has replaced
+ * @property {boolean} warnOnLeave whether the user would miss the call
  * @property {boolean} isHeld whether it waits for earlier calls of the outbox
  * @property {(error?: ConfluxError, result?: unknown) => void} settle
  * @property {(() => void)[] | null} followers are called when it has ended
@@ -27,7 +29,7 @@ import { predicted } from './predictions.js'
 
 /** @typedef {import('../connection.js').Numbered & import('./predictions.js').Predicting & Perform} Call */
 
-/** @typedef {{ method: string, args: any[], room: string | undefined, predict: Predictions | null, timeout: number, latest: string | undefined }} Request */
+/** @typedef {{ method: string, args: any[], room: string | undefined, predict: Predictions | null, timeout: number, latest: string | undefined, warnOnLeave: boolean }} Request */
 
 export class Calls {
   #connection
@@ -60,13 +62,21 @@ export class Calls {
    * @param {{ user: User, ticket: number }} owner @param {Request} request @param {(result: any) => void} resolve @param {(error: Error) => void} reject
    * @param {Promise<Obstacle | null> | null} turn resolves when the call may pass the outbox, or with the obstacle that ends the call
    */
-  add({ user, ticket }, { method, args, room, predict, timeout, latest }, resolve, reject, turn) {
+  add(
+    { user, ticket },
+    { method, args, room, predict, timeout, latest, warnOnLeave },
+    resolve,
+    reject,
+    turn,
+  ) {
     // With a turn, a call of the outbox may lie between the two.
     const replaced = latest === undefined || turn ? undefined : this.#replaceable(user, method, room, latest)
     const timer = setTimeout(() => this.#giveUp(call, timeout), timeout)
+    const endWarning = warnOnLeave ? warnOnLeaving(() => this.#connection.isOnItsWay(call)) : null
     /** @type {Call['settle']} */
     const settle = (error, result) => {
       clearTimeout(timer)
+      endWarning?.()
       this.#connection.remove(call)
       if (predict !== null) this.#predicting.delete(call)
       for (const waiter of call.waiters) {
@@ -91,6 +101,7 @@ export class Calls {
       runs: null,
       settle,
       latest,
+      warnOnLeave,
       waiters: replaced?.waiters ?? [],
       followers: replaced?.followers ?? null,
     }

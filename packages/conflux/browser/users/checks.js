@@ -16,10 +16,15 @@ export const roomOf = ({ room }) => (room === undefined ? undefined : checkedRoo
 
 /** @param {{ presence?: boolean, fresh?: boolean }} options @returns {import('./view.js').Mode} */
 export function modeOf({ presence = true, fresh = false }) {
-  for (const [name, value] of Object.entries({ presence, fresh }))
-    if (typeof value !== 'boolean')
-      throw invalid(`the option ${name} must be true or false, got ${kindOf(value)}`)
+  checkedSwitch('presence', presence)
+  checkedSwitch('fresh', fresh)
   return { ...(!presence && { presence }), ...(fresh && { fresh }) }
+}
+
+/** @param {string} name @param {unknown} value */
+export function checkedSwitch(name, value) {
+  if (typeof value === 'boolean') return value
+  throw invalid(`the option ${name} must be true or false, got ${kindOf(value)}`)
 }
 
 /** @param {unknown} latest */

@@ -5,6 +5,7 @@ import { ConfluxError } from './conflux-error.js'
 import { compare, mayOwn } from './identity.js'
 import { loadOverlay } from './overlay.js'
 import { Listeners } from './listeners.js'
+import { OwnDrafts } from './own-drafts.js'
 import { Release } from './release.js'
 import { Signals } from './signals.js'
 import { nextStatus } from './status.js'
@@ -45,6 +46,7 @@ export class Session {
   listeners = new Listeners()
   /** Run at each ping of the node. Unlike timers, pings are not delayed in a hidden tab. */
   pings = new Listeners()
+  drafts = new OwnDrafts()
   check
   views
   signals
@@ -151,6 +153,11 @@ export class Session {
   /** Whether a signed-in user has left, or may have. */
   get hasLostUser() {
     return this.#hasUserLeft || this.#suspect !== null
+  }
+
+  /** Whether the user would miss a call that has no answer yet. */
+  get hasUnansweredCalls() {
+    return this.#calls.all().some((call) => call.warnOnLeave)
   }
 
   get clusterId() {
@@ -517,6 +524,7 @@ export class Session {
     for (const view of views) if (this.refresh(view)) changed.push(view)
     if (last.status !== status || last.caller !== caller || last.hasLostUser !== hasLostUser) {
       this.#announced = { status, caller, hasLostUser }
+      this.drafts.follow(caller, hasLostUser)
       this.listeners.notify(this.#report)
     }
     for (const view of changed) view.listeners.notify(this.#report)

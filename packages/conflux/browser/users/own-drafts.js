@@ -1,0 +1,34 @@
+// Keeps each user's drafts from the next user of the page.
+import { Drafts } from '../forms/drafts.js'
+
+export class OwnDrafts {
+  /** The drafts that are typed while the user is unknown. */
+  #unowned = new Drafts(null)
+  /** @type {Map<string, Drafts>} */
+  #byCaller = new Map()
+  /** The last user that the page has shown. @type {string | null} */
+  lastCaller = null
+
+  /** @param {string | null} caller */
+  of(caller) {
+    if (caller === null) return this.#unowned
+    const drafts = this.#byCaller.get(caller) ?? new Drafts(caller)
+    this.#byCaller.set(caller, drafts)
+    return drafts
+  }
+
+  /** Gives a user the drafts that have no owner, unless an earlier user may have typed them. @param {string | null} caller @param {boolean} hasLostUser */
+  follow(caller, hasLostUser) {
+    if (caller === null) return
+    if (!hasLostUser) this.#unowned.handTo(this.of(caller))
+    this.#unowned = new Drafts(null)
+    this.lastCaller = caller
+  }
+
+  /** @param {string | null} caller */
+  forget(caller) {
+    this.of(caller).forget()
+    if (caller === null) this.#unowned = new Drafts(null)
+    else this.#byCaller.delete(caller)
+  }
+}
