@@ -24,12 +24,24 @@ export const workspaceRoom = (slug: string) => `workspace/${slug}` as const
 
 export const isSlug = (text: unknown): text is string =>
   typeof text === 'string' && /^[a-z0-9][a-z0-9-]{1,29}$/.test(text)
+/** Upper case turns ß into SS, so “Größe” gets the address `grosse`. */
 export const slugOf = (name: string) =>
-  name
-    .toLowerCase()
+  nameKeyOf(name.toUpperCase())
     .replace(/[^a-z0-9]+/g, '-')
     .slice(0, 30)
     .replace(/^-|-$/g, '')
+
+/** A channel's name is shown as it is, so it may use any alphabet. A letter has at most three marks. */
+export const isChannelName = (text: string) =>
+  text.length <= 30 && /^(?:[\p{L}\p{N}]\p{M}{0,3}-?){2,}$/u.test(text) && text === text.toLowerCase()
+/** Other characters stay, so that `addChannel` refuses the name instead of creating a different one. */
+export const channelNameOf = (typed: string) =>
+  typed
+    .normalize()
+    .trim()
+    .toLowerCase()
+    .replace(/^#/, '')
+    .replace(/[\s-]+/g, '-')
 
 /** Names that differ only in their case or their accents count as the same. */
 export const nameKeyOf = (name: string) =>

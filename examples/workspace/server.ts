@@ -4,21 +4,14 @@ import { directoryStore, s3Store } from 'conflux/files'
 import type { CheckedEffects, Context, Routes } from 'conflux/server'
 import { Hono } from 'hono'
 import { HTTPException } from 'hono/http-exception'
-import OpenAI from 'openai'
 import { Stripe } from 'stripe'
 import type * as app from './app.ts'
-import {
-  IMAGE_BYTES_MAX,
-  IMAGE_TYPES,
-  PRO_PRICE,
-  SERVER,
-  TEXT_MAX,
-  callerOf,
-  workspaceRoom,
-} from './rules.ts'
+import { IMAGE_BYTES_MAX, IMAGE_TYPES, PRO_PRICE, SERVER, callerOf, workspaceRoom } from './rules.ts'
 import { auth } from './server/auth.ts'
 import { env } from './server/env.ts'
 import { sendMail } from './server/mail.ts'
+import { askModel } from './server/model.ts'
+import { providerTimeout } from './server/providers.ts'
 import { publicPage } from './server/public-page.ts'
 
 const site = env('SITE')
@@ -29,39 +22,20 @@ const store = process.env.FILES_DIRECTORY
       secretAccessKey: env('S3_SECRET'),
       region: env('S3_REGION', 'us-east-1'),
     })
-// conflux retries effects, so the SDK does not. It also reads OPENAI_BASE_URL.
-const openai = new OpenAI({ apiKey: env('OPENAI_API_KEY'), maxRetries: 0 })
 const stripeApi = new URL(env('STRIPE_URL', 'https://api.stripe.com'))
 const stripe = new Stripe(env('STRIPE_KEY'), {
   host: stripeApi.hostname,
   port: stripeApi.port || 443,
   protocol: stripeApi.protocol === 'http:' ? 'http' : 'https',
+  maxNetworkRetries: 1,
 })
 const stripeSecret = env('STRIPE_WEBHOOK_SECRET')
 
 export const effectTimeouts = { reply: 120_000 }
 
 export const effects: CheckedEffects<typeof app> = {
-  async reply({ id, question }, { signal, publish }) {
-    const stream = await openai.chat.completions.create(
-      {
-        model: env('OPENAI_MODEL', 'gpt-4.1-mini'),
-        stream: true,
-        messages: [
-          { role: 'system', content: 'You are a member of a team chat. Answer briefly, in plain text.' },
-          { role: 'user', content: question },
-        ],
-      },
-      { signal },
-    )
-    let text = ''
-    for await (const { choices } of stream) {
-      text += choices[0]?.delta.content ?? ''
-      publish('reply', { id, text })
-      if (choices[0]?.finish_reason || text.length >= TEXT_MAX) return text
-    }
-    throw new Error('the reply of the model broke off')
-  },
+  reply: ({ id, question }, { signal, publish }) =>
+    askModel(question, signal, (text) => publish('reply', { id, text })),
 
   digest({ to, workspace, slug, channels }, { key, signal }) {
     const text = [
@@ -87,7 +61,7 @@ export const routes: Routes = {
 const api = new Hono<{ Bindings: Context<typeof app> }>()
 export default api
 
-function refuse(status: 400 | 401 | 403 | 404 | 411 | 415, message: string): never {
+function refuse(status: 400 | 401 | 403 | 404 | 411 | 415 | 424, message: string): never {
   throw new HTTPException(status, { message })
 }
 
@@ -145,7 +119,7 @@ api.post('/api/checkout/:slug', async (c) => {
     .room(workspaceRoom(slug))
     .query('summary')
   if (role !== 'owner') refuse(403, 'Only an owner may pay.')
-  const { url } = await stripe.checkout.sessions.create({
+  const checkout: Stripe.Checkout.SessionCreateParams = {
     // Only this server can set the metadata. A buyer can choose the `client_reference_id` of any Payment Link.
     metadata: { product: 'pro', slug, workspace: id },
     mode: 'payment',
@@ -161,7 +135,13 @@ api.post('/api/checkout/:slug', async (c) => {
         },
       },
     ],
-  })
+  }
+  const { url } = await stripe.checkout.sessions
+    .create(checkout, { timeout: providerTimeout() })
+    .catch((error: Error) => {
+      console.error(`Stripe has not created a checkout: ${error.message}`)
+      return refuse(424, 'The payment service is not available, and nothing was charged. Try again later.')
+    })
   return c.json({ url })
 })
 

@@ -12,6 +12,7 @@ import {
   SERVER,
   TEXT_MAX,
   accountRoom,
+  isChannelName,
   isSlug,
   printable,
   workspaceRoom,
@@ -69,9 +70,9 @@ const Name = v.pipe(
   v.trim(),
   v.nonEmpty(WRONG_NAME),
 )
-const Slug = v.pipe(
+const ChannelName = v.pipe(
   v.string(),
-  v.check((text): boolean => isSlug(text), 'A channel’s name has 2 to 30 letters, digits or hyphens.'),
+  v.check((text): boolean => isChannelName(text), 'A channel’s name has 2 to 30 letters, digits or hyphens.'),
 )
 const Text = v.pipe(
   v.string(),
@@ -181,13 +182,13 @@ export const mutations = {
     allow(call, 'owner')
     call.state.isPublic = isPublic
   }),
-  addChannel: checked([Slug], (call: Call, slug) => {
+  addChannel: checked([ChannelName], (call: Call, name) => {
     allow(call, 'admin')
     const { channels } = call.state
-    if (`#${slug}` in channels) call.reject('That channel exists.')
+    if (`#${name}` in channels) call.reject('That channel exists.')
     if (Object.keys(channels).length >= CHANNELS_MAX)
       call.reject(`A workspace has up to ${CHANNELS_MAX} channels.`)
-    channels[`#${slug}`] = []
+    channels[`#${name}`] = []
   }),
   post: checked([v.string(), Text, v.nullish(v.string(), null)], (call: Call, channel, text, image) => {
     const { state, time } = call

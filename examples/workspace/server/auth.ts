@@ -1,14 +1,16 @@
 // Sign-in by better-auth, whose records are in the rooms of the kind `login`.
 
 import { APIError, type DBAdapter, betterAuth } from 'better-auth'
-import { createAuthMiddleware } from 'better-auth/api'
+import { createAuthMiddleware, isAPIError } from 'better-auth/api'
 import { jwt } from 'better-auth/plugins/jwt'
 import { authServer } from 'conflux/better-auth'
+import { createHmac } from 'node:crypto'
 import { DAY, isUserName, nameKeyOf } from '../rules.ts'
 import { env } from './env.ts'
-import { sendMail } from './mail.ts'
+import { type Mail, sendMail } from './mail.ts'
 
-type Link = { id: string; identifier: string; expiresAt: Date; createdAt: Date }
+type User = { id: string; name: string; email: string; emailVerified: boolean }
+type Link = { user: User; url: string }
 
 const baseURL = env('SITE')
 const secret = env('BETTER_AUTH_SECRET')
@@ -18,27 +20,64 @@ const additionalFields = {
   confirmBy: { type: 'date', ...HIDDEN },
 } as const
 
-/** An address gets at most this many links in the hour for which they work. */
-const LINKS_MAX = 3
+const HOUR = 3_600_000
+const MAILS_AN_HOUR = 3
 
 const equal = (model: string, field: string, value: string) => ({ model, where: [{ field, value }] })
 const refusal = (message: string) => new APIError('BAD_REQUEST', { message })
 
-async function sendLink(
-  records: DBAdapter,
-  { user, url, token }: { user: { id: string; name: string; email: string }; url: string; token: string },
-) {
-  const links = await records.findMany<Link>({
-    ...equal('verification', 'value', user.id),
-    sortBy: { field: 'createdAt', direction: 'asc' },
+const removeLinks = (records: DBAdapter, userId: string) =>
+  records.deleteMany(equal('verification', 'value', userId))
+
+/** An address without an account gets a mail, too. Neither the delay of the response nor an error then reveals which addresses have one. */
+function mailOf(to: string, link?: Link): Mail {
+  const ending = 'If you did not ask for it, ignore this mail.'
+  if (!link) {
+    const text = `You asked for a new password, but this address has no account at ${baseURL}.\n\n${ending}`
+    return { to, subject: 'This address has no account', text }
+  }
+  const text = `Open this link to choose the password of the account ${link.user.name}:\n\n${link.url}\n\nIt works for an hour. ${ending}`
+  return { to, subject: 'Choose your password', text }
+}
+
+/** Sends a mail, or throws an error for the page. Each mail of the last hour has a record, with a hash in place of its address. */
+async function sendLimited(records: DBAdapter, mail: Mail) {
+  const value = createHmac('sha256', secret).update(mail.to).digest('hex')
+  const identifier = `mail:${crypto.randomUUID()}`
+  const now = new Date()
+  await records.create({
+    model: 'verification',
+    data: { identifier, value, createdAt: now, updatedAt: now, expiresAt: new Date(Date.now() + HOUR) },
   })
-  const position = links
-    .filter(({ expiresAt }) => expiresAt > new Date())
-    .findIndex(({ identifier }) => identifier.endsWith(token))
-  if (position < 0 || position >= LINKS_MAX)
-    return records.delete(equal('verification', 'identifier', `reset-password:${token}`))
-  const text = `Open this link to choose the password of the account ${user.name}:\n\n${url}\n\nIt works for an hour. If you did not ask for it, ignore this mail.`
-  return sendMail({ to: user.email, subject: 'Choose your password', text })
+  try {
+    const count = await records.count({
+      model: 'verification',
+      where: [
+        { field: 'value', value },
+        { field: 'expiresAt', operator: 'gt', value: now },
+      ],
+    })
+    if (count > MAILS_AN_HOUR) {
+      const message = `We have sent ${MAILS_AN_HOUR} mails to this address. Open the last one, or try again in an hour.`
+      throw new APIError('TOO_MANY_REQUESTS', { message })
+    }
+    await sendMail(mail).catch(() => {
+      const message = 'We could not send the mail. Check the address, or try again later.'
+      throw new APIError('FAILED_DEPENDENCY', { message })
+    })
+  } catch (error) {
+    await records.delete(equal('verification', 'identifier', identifier))
+    throw error
+  }
+}
+
+/** Removes a user and their links, unless the user has confirmed the address meanwhile. */
+async function removeUnconfirmed(records: DBAdapter, { id }: User) {
+  const where = [
+    { field: 'id', value: id },
+    { field: 'emailVerified', value: false },
+  ]
+  if ((await records.deleteMany({ model: 'user', where })) > 0) await removeLinks(records, id)
 }
 
 async function checkSignUp(records: DBAdapter, { name, email, image }: Record<string, unknown>) {
@@ -55,14 +94,20 @@ async function checkSignUp(records: DBAdapter, { name, email, image }: Record<st
     ],
   })
   // This precedes the search for the address, so that the answer does not reveal whether that has an account.
-  if (await records.findOne(equal('user', 'nameKey', nameKeyOf(String(name)))))
-    throw refusal('That name is taken.')
+  const namesake = await records.findOne<User>(equal('user', 'nameKey', nameKeyOf(String(name))))
+  if (namesake?.emailVerified) throw refusal('That name is taken.')
+  // A sign-up replaces an unconfirmed one with the same name or address, so that a user can correct either.
+  const address = String(email).toLowerCase()
+  for (const earlier of [namesake, await records.findOne<User>(equal('user', 'email', address))]) {
+    const isRepeated = earlier?.name === name && earlier?.email === address
+    if (earlier && !isRepeated) await removeUnconfirmed(records, earlier)
+  }
 }
 
 export const auth = authServer(
   (database) => {
     const records = database({ user: { additionalFields } })
-    const removeLinks = (userId: string) => records.deleteMany(equal('verification', 'value', userId))
+    const links = new WeakMap<Request, Link>()
     return betterAuth({
       baseURL,
       secret,
@@ -76,18 +121,21 @@ export const auth = authServer(
         enabled: true,
         requireEmailVerification: true,
         revokeSessionsOnPasswordReset: true,
-        // The response does not wait for the mail, because its delay would reveal that an address has an account.
-        sendResetPassword: async (link) =>
-          void sendLink(records, link).catch((error) => console.error('a mail was not sent:', error)),
+        // better-auth ignores an error of this function, so the hook `after` sends the link.
+        sendResetPassword: async (link, request) => void links.set(request!, link),
         async onPasswordReset({ user: { id } }) {
           await records.update({ ...equal('user', 'id', id), update: { emailVerified: true } })
-          await removeLinks(id)
+          await removeLinks(records, id)
         },
       },
       hooks: {
         before: createAuthMiddleware(async ({ path, body }) => {
           if (path === '/delete-user' && !body?.password) throw refusal('Enter your password.')
           if (path === '/sign-up/email') await checkSignUp(records, body ?? {})
+        }),
+        after: createAuthMiddleware(async ({ path, body, request, context }) => {
+          if (path === '/request-password-reset' && !isAPIError(context.returned))
+            await sendLimited(records, mailOf(body.email.toLowerCase(), links.get(request!)))
         }),
       },
       databaseHooks: {
@@ -104,7 +152,8 @@ export const auth = authServer(
         // better-auth would remove the password first, and a crash would then leave an account that its user cannot delete.
         deleteUser: {
           enabled: true,
-          beforeDelete: ({ id }) => removeLinks(id).then(() => records.delete(equal('user', 'id', id))),
+          beforeDelete: ({ id }) =>
+            removeLinks(records, id).then(() => records.delete(equal('user', 'id', id))),
         },
       },
       // Workspaces keep a copy of each member's name, and a link is the one way to a password.

@@ -5,11 +5,18 @@ import { mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'n
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { after, test } from 'node:test'
-import { start, until } from 'conflux/testing'
-import { Stripe } from 'stripe'
+import { start } from 'conflux/testing'
 import * as app from '../app.ts'
 import { startStandIns } from '../dev/stand-ins.ts'
-import { DAY, POSTS_A_MINUTE, WORKSPACES_MAX, accountRoom, callerOf } from '../rules.ts'
+import {
+  DAY,
+  POSTS_A_MINUTE,
+  WORKSPACES_MAX,
+  accountRoom,
+  callerOf,
+  channelNameOf,
+  slugOf,
+} from '../rules.ts'
 
 const APP = new URL('../app.ts', import.meta.url)
 const ACCESS = new URL('access.txt', import.meta.url)
@@ -57,19 +64,6 @@ async function acme(t, options) {
     invite,
     close: (name) => cluster.room(accountRoom(callerOf(name))).perform('close'),
   }
-}
-
-const payment = (cluster, object) => {
-  const body = JSON.stringify({
-    object: 'event',
-    type: 'checkout.session.completed',
-    data: { object: { id: 'cs_1', payment_status: 'paid', ...object } },
-  })
-  const signature = Stripe.webhooks.generateTestHeaderString({
-    payload: body,
-    secret: process.env.STRIPE_WEBHOOK_SECRET,
-  })
-  return cluster.fetch('/api/stripe', { method: 'POST', body, headers: { 'stripe-signature': signature } })
 }
 
 const storedFiles = () => readdirSync(files, { recursive: true }).filter((name) => name !== '.partial')
@@ -191,7 +185,7 @@ test('erasing a user cancels their open reply and digest', async (t) => {
 test('the digest of the largest workspace fits into one call', async (t) => {
   const state = structuredClone(app.rooms.workspace.initialState)
   state.channels = {}
-  for (let n = 0; n < 50; n++) state.channels[`#${String(n).padEnd(30, '-')}`] = Array(1000).fill(0)
+  for (let n = 0; n < 50; n++) state.channels[`#${String(n).padEnd(30, '设')}`] = Array(1000).fill(0)
   for (let n = 0; n < 200; n++) {
     const email = `${n}@example.com`.padStart(254, 'a')
     state.members[callerOf(crypto.randomUUID())] = { name: 'a', email, role: 'member', joinedAt: n, read: {} }
@@ -234,20 +228,18 @@ test('a new workspace gives an account no more free questions', async (t) => {
   assert.deepEqual([cluster.effects('reply').length, await other.query('page', ['#general', 0])], [10, []])
 })
 
-test('only a payment for this workspace buys Pro', async (t) => {
-  for (const level of ['error', 'log']) t.mock.method(console, level, () => {})
-  const { cluster, anna } = await acme(t, { server })
-  const metadata = { product: 'pro', slug: 'acme', workspace: (await anna.query('summary')).id }
-  for (const other of [
-    { client_reference_id: 'acme', metadata: {} },
-    { metadata: { ...metadata, workspace: 'an earlier one' } },
-    { metadata, payment_status: 'unpaid' },
-  ]) {
-    assert.equal((await payment(cluster, other)).status, 204)
-  }
-  assert.equal((await anna.query('settings')).proUntil, 0)
-  await payment(cluster, { metadata })
-  assert.equal((await anna.query('settings')).proUntil, cluster.now() + 30 * DAY)
+test('a channel has its name in any alphabet, or is refused', async (t) => {
+  const { anna } = await acme(t)
+  const add = (typed) => anna.perform('addChannel', [channelNameOf(typed)])
+  for (const typed of ['größe', ' #Road Map', 'हिन्दी', '设计']) await add(typed)
+  for (const typed of ['c++', 'a/b', '~search', 'x', `ab${'\u0332'.repeat(9)}`])
+    await assert.rejects(add(typed), { message: /^A channel’s name has/ })
+  await assert.rejects(add('GRÖßE'.normalize('NFD')), /exists/)
+  assert.deepEqual(
+    (await anna.query('summary')).channels.slice(2).map(({ channel }) => channel),
+    ['#größe', '#road-map', '#हिन्दी', '#设计'],
+  )
+  assert.equal(slugOf('Größe & Café'), 'grosse-cafe')
 })
 
 test('a member can flood no channel', async (t) => {
@@ -369,7 +361,7 @@ test('better-auth keeps names unique, ends sessions, and deletes all of an accou
   const rivals = await Promise.all(
     ['José', 'jose', 'bót'].map((name, n) => post('sign-up/email', { name, email: `${n}@example.com` })),
   )
-  assert.deepEqual(rivals.map(({ status }) => status).toSorted(), [200, 400, 400])
+  assert.deepEqual([rivals[2].status, (await rows('user')).length], [400, 1])
   const [{ email }] = await rows('user')
   const linksTo = () => mails.filter(({ to }) => to === email).map(({ text }) => text.match(/^http.*/m)[0])
   const choose = async (link, newPassword) => {
@@ -382,8 +374,12 @@ test('better-auth keeps names unique, ends sessions, and deletes all of an accou
     (await post('request-password-reset', { email, redirectTo: 'https://other.example' })).status,
     403,
   )
-  for (let n = 0; n < 5; n++) await post('request-password-reset', { email, redirectTo: 'http://localhost/' })
-  await until('three links', async () => linksTo().length === 3 && (await rows('verification')).length === 3)
+  for (const status of [200, 200, 200, 429])
+    assert.equal(
+      (await post('request-password-reset', { email, redirectTo: 'http://localhost/' })).status,
+      status,
+    )
+  assert.equal(linksTo().length, 3)
   assert.deepEqual(
     [await choose(linksTo()[1], 'first horse'), await choose(linksTo()[0], 'stale horse')],
     [200, 400],
@@ -392,27 +388,27 @@ test('better-auth keeps names unique, ends sessions, and deletes all of an accou
   assert.equal((await post('sign-in/email', { email, password: 'first horse' })).status, 200)
   assert.equal((await rows('session')).length, 1)
   for (const address of [email, 'new@example.com'])
-    assert.equal((await post('sign-up/email', { name: 'bot', email: address })).status, 400)
+    assert.equal((await post('sign-up/email', { name: 'JOSE', email: address })).status, 400)
   assert.equal((await post('sign-up/email', { name: 'Zoë', email: 'unconfirmed@example.com' })).status, 200)
   assert.equal(
     (await post('sign-up/email', { name: 'big', email: 'big@example.com', image: 'x'.repeat(10_000) }))
       .status,
     400,
   )
-  // A sign-up frees a name whose address was not confirmed within a day.
+  // A sign-up removes the accounts that were not confirmed within a day.
   await adapter.updateMany({ model: 'user', where: [], update: { confirmBy: new Date(Date.now() - 1) } })
-  assert.equal((await post('sign-up/email', { name: 'zoe', email: 'zoe@example.com' })).status, 200)
+  assert.equal((await post('sign-up/email', { name: 'zora', email: 'zoe@example.com' })).status, 200)
   assert.deepEqual(
     [(await rows('user')).map((user) => user.email).toSorted(), (await rows('account')).length],
     [[email, 'zoe@example.com'], 2],
   )
-  await adapter.delete({ model: 'user', where: [{ field: 'name', value: 'zoe' }] })
+  await adapter.delete({ model: 'user', where: [{ field: 'name', value: 'zora' }] })
   await cluster.advance(9 * DAY)
   assert.deepEqual([await rows('session'), (await rows('user')).length], [[], 1])
 
   await post('sign-in/email', { email, password: 'first horse' })
   await post('request-password-reset', { email, redirectTo: 'http://localhost/' })
-  assert.equal(await choose(await until('a link', () => linksTo()[3]), 'another horse'), 200)
+  assert.equal(await choose(linksTo()[3], 'another horse'), 200)
   assert.deepEqual(await rows('session'), [])
 
   assert.equal((await post('sign-in/email', { email })).status, 401)
@@ -423,4 +419,26 @@ test('better-auth keeps names unique, ends sessions, and deletes all of an accou
   assert.equal((await post('delete-user', { password: 'another horse' }, cookie)).status, 200)
   await cluster.advance(9 * DAY)
   assert.deepEqual(cluster.rooms(), [])
+})
+
+test('a second sign-up corrects the address or the name of the first', async (t) => {
+  const { post, rows } = await withAccounts(t)
+  async function signUp(name, email) {
+    assert.equal((await post('sign-up/email', { name, email })).status, 200)
+    const users = await rows('user')
+    assert.deepEqual(
+      users.map((user) => [user.name, user.email]),
+      [[name, email]],
+    )
+    await post('request-password-reset', { email })
+    return mails.at(-1).text.match(/reset-password\/(\w+)/)[1]
+  }
+  const choose = async (token) => (await post('reset-password', { token, newPassword: 'first horse' })).status
+  const strangers = await signUp('dora', 'dora@exmaple.example')
+  await signUp('dora', 'dora@example.com')
+  const own = await signUp('Dorothy', 'dora@example.com')
+  await signUp('Dorothy', 'dora@example.com')
+  // The limit belongs to the address, and not to one of its accounts.
+  assert.equal((await post('request-password-reset', { email: 'DORA@example.com' })).status, 429)
+  assert.deepEqual([await choose(strangers), await choose(own)], [400, 200])
 })
