@@ -43,7 +43,10 @@ export const text = (max: number) =>
     v.maxLength(max, `Write up to ${max} characters.`),
   )
 const Grantable = v.picklist(['viewer', 'member', 'admin'])
-const Key = v.pipe(v.string(), v.regex(KEY, 'A key has 2 to 6 capital letters or digits.'))
+const Key = v.pipe(
+  v.string(),
+  v.regex(KEY, 'A key has 2 to 6 capital letters or digits, and begins with a letter.'),
+)
 
 export function memberOf(org: State, user: string | null): Member | null {
   if (user === null) return null
@@ -145,7 +148,7 @@ export const tables = {
   projects: { from: 'projects.$key' },
 }
 
-// These selects see all rooms, so their SQL reaches issues only through the projects of the checked organisation.
+// These selects see all rooms, so their SQL reaches issues only through the prefix of the checked organisation.
 const prefixOf = (viewer: Viewer) => projectRoom(slugOf(viewer.room), '')
 
 const mine: Select<Found, [page: Page<Found>]> = {
@@ -161,16 +164,23 @@ const mine: Select<Found, [page: Page<Found>]> = {
         order by key, id limit :limit`,
 }
 
+/** Words such as WEB-1 name an issue, which comes first. They are also searched, because UTF-8 has the same form. */
 const search: Select<Found, [words: string]> = {
   rooms: 'all',
   params: checked([text(200)], (viewer: Viewer, words) => {
     enter(viewer, 'viewer')
-    return { prefix: prefixOf(viewer), words }
+    const [, key = '', id = 0] = /^(\w+)-(\d{1,15})$/.exec(words) ?? []
+    return { prefix: prefixOf(viewer), words, key: key.toUpperCase(), id: Number(id) }
   }),
-  sql: `select substr(room, length(:prefix) + 1) as key, id, issues.title, status, priority, assignee
-        from issues_text(words_in(:words, (select json_group_array(:prefix || key) from projects where room = :room)))
+  sql: `select substr(room, length(:prefix) + 1) as key, id, title, status, priority, assignee
+        from (select room, id, null as rank from issues where room = :prefix || :key and id = :id
+              union all
+              select room, id, rank
+              from issues_text(words_in(:words, (select json_group_array(:prefix || key) from projects where room = :room)))
+              where (room, id) != (:prefix || :key, :id)
+              order by rank nulls first limit 30)
         join issues using (room, id)
-        order by rank limit 30`,
+        order by rank nulls first`,
 }
 
 export const selects = { mine, search }

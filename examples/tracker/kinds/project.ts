@@ -76,7 +76,7 @@ function requireIssue(context: Call | Viewer, id: number): Issue {
 }
 
 function requireFile(context: Call | Viewer, issue: Issue, file: string): Attachment {
-  if (!Object.hasOwn(issue.files, file)) context.reject('There is no such file.')
+  if (!Object.hasOwn(issue.files, file)) context.reject('There is no such file.', { isMissing: true })
   return issue.files[file]
 }
 

@@ -19,6 +19,7 @@ test('an organisation tracks its issues', async (t) => {
   t.after(site.close)
   const [anna, adam, ben, vera, eve] = ['anna', 'adam', 'ben', 'vera', 'eve'].map((name) => site.as(name))
   const column = (filter, page = PAGE) => vera.room(WEB).query('column', ['todo', filter, page])
+  const search = async (words) => namesOf(await ben.room(ORG).query('search', [words]))
   const invite = (role) => anna.room(ORG).perform('invite', [role])
 
   await anna.room(ORG).perform('create', ['Acme', 'Anna'])
@@ -53,6 +54,7 @@ test('an organisation tracks its issues', async (t) => {
 
   await t.test('a call cannot name the wrong user or room', async () => {
     await assert.rejects(eve.room(`${ORG}/mine`).perform('create', ['Acme', 'Eve']), /An address has/)
+    await assert.rejects(anna.room(ORG).perform('addProject', ['3D', 'Models']), /begins with a letter/)
     await assert.rejects(anna.room(ORG).perform('setRole', ['anna', null]), /other than the owner/)
     await assert.rejects(anna.room(ORG).perform('setRole', ['eve', 'admin']), /Choose a member\./)
     await assert.rejects(anna.room(WEB).perform('edit', [1, { assignee: 'eve' }]), /Assign a member/)
@@ -89,7 +91,15 @@ test('an organisation tracks its issues', async (t) => {
   })
 
   await t.test('search ranks the issues of one organisation', async () => {
-    assert.deepEqual(namesOf(await ben.room(ORG).query('search', ['logi'])), ['APP-1', 'WEB-1'])
+    assert.deepEqual(await search('logi'), ['APP-1', 'WEB-1'])
+  })
+
+  await t.test('search finds an issue by its name, before those that mention it', async () => {
+    for (const id of [1, 2]) await ben.room(WEB).perform('edit', [id, { body: 'See WEB-2 about UTF-8.' }])
+    assert.deepEqual(await search('web-2'), ['WEB-2', 'WEB-1'])
+    assert.deepEqual(await search('APP-1'), ['APP-1'])
+    assert.deepEqual((await search('UTF-8')).toSorted(), ['WEB-1', 'WEB-2'])
+    assert.deepEqual(await search('APP-9'), [])
   })
 
   await t.test('my issues follow a move between projects', async () => {
