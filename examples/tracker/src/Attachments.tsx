@@ -3,7 +3,8 @@ import { useEffect } from 'react'
 import { type Attachment, FILE_BYTES_MAX, filePathOf, imageTypeOf, projectRoom } from '../rules.ts'
 import { client } from './client.ts'
 import { attach } from './files.ts'
-import { report, sizeOf } from './parts.tsx'
+import { Button, sizeOf } from './parts.tsx'
+import { attempt } from './problems.ts'
 
 /** A signed link works for at least 45 minutes. */
 const LINK_RENEWAL_MS = 30 * 60_000
@@ -42,11 +43,13 @@ export function Attachments({ slug, project, id, files, canEdit }: Props) {
   async function choose(input: HTMLInputElement) {
     const blob = input.files?.[0]
     if (blob === undefined) return
-    if (blob.size > FILE_BYTES_MAX) report(new Error(`A file may have up to ${sizeOf(FILE_BYTES_MAX)}.`))
-    else await attach(room, id, blob).catch(report)
+    await attempt(`Attaching ${blob.name}`, () => {
+      if (blob.size > FILE_BYTES_MAX) throw new Error(`A file may have up to ${sizeOf(FILE_BYTES_MAX)}.`)
+      return attach(room, id, blob)
+    })
     input.value = ''
   }
-  const detach = (file: string) => client.room(room).perform('detach', [id, file]).catch(report)
+  const detach = (file: string) => client.room(room).perform('detach', [id, file])
   return (
     <>
       <h2>Attachments</h2>
@@ -57,11 +60,11 @@ export function Attachments({ slug, project, id, files, canEdit }: Props) {
           ) : (
             <span>{name}</span>
           )}
-          <small className="grow">{waitsFor === undefined ? sizeOf(bytes) : 'Not uploaded yet'}</small>
+          <small className="size">{waitsFor === undefined ? sizeOf(bytes) : 'Not uploaded yet'}</small>
           {canEdit && (
-            <button className="quiet" onClick={() => detach(file)}>
+            <Button className="quiet" doing={`Removing ${name}`} onPress={() => detach(file)}>
               Remove
-            </button>
+            </Button>
           )}
         </div>
       ))}

@@ -1,8 +1,9 @@
-import { usePages, useView } from 'conflux/users/react'
+import { useDraft, usePages, useView } from 'conflux/users/react'
 import { type PointerEvent as ReactPointerEvent, useState } from 'react'
 import type { Card, Filter } from '../kinds/project.ts'
 import { PRIORITIES, STATUSES, type Priority, type Status, hasRights, projectRoom } from '../rules.ts'
 import { client } from './client.ts'
+import { Unsent, bind, columnKey, columnKeys } from './drafts.tsx'
 import { IssueDialog } from './Issue.tsx'
 import {
   Avatar,
@@ -14,9 +15,9 @@ import {
   PriorityTag,
   STATUS_NAMES,
   go,
-  report,
 } from './parts.tsx'
 import { NO_ID } from './predictions.ts'
+import { attempt } from './problems.ts'
 
 type Room = ReturnType<typeof projectRoom>
 /** The place of a drop. `before` is the id of the card below it, or `null` at the end of a column. */
@@ -42,7 +43,9 @@ function targetAt(x: number, y: number, dragged: Card): Target | null {
 
 function drop(room: Room, { id, ...card }: Card, from: Status, { status, position }: Target) {
   const before = { ...card, status: from }
-  client.room(room).enqueue('edit', [id, { status, position }, before]).catch(report)
+  void attempt(`Moving "${card.title}"`, () =>
+    client.room(room).enqueue('edit', [id, { status, position }, before]),
+  )
 }
 
 function useDrag(room: Room) {
@@ -72,6 +75,39 @@ function useDrag(room: Room) {
   return { drag, grab }
 }
 
+function NewIssue({
+  slug,
+  project,
+  status,
+  filter,
+}: {
+  slug: string
+  project: string
+  status: Status
+  filter: Filter
+}) {
+  const room = projectRoom(slug, project)
+  const draft = useDraft(columnKey(room, status))
+  async function add(title: string) {
+    if (!filter.assignee && !filter.priority) return client.room(room).enqueue('add', [title, status])
+    // A filter may hide the new card, so the issue opens instead. Only `perform` returns its id.
+    const id = await client.room(room).perform('add', [title, status])
+    go(`${slug}/${project}/${id}`)
+  }
+  return (
+    <Form doing="Adding the issue" drafts={[draft]} onSend={({ title }) => add(title)}>
+      <input
+        name="title"
+        required
+        maxLength={200}
+        aria-label={`New issue in ${STATUS_NAMES[status]}`}
+        placeholder="+ New issue"
+        {...bind(draft)}
+      />
+    </Form>
+  )
+}
+
 function Column({
   org,
   project,
@@ -87,29 +123,13 @@ function Column({
   const cards = usePages('column', [status, filter], { room, size: 25 })
   const canEdit = hasRights(org.role, 'member')
   const target = drag?.target?.status === status ? drag.target : null
-  async function add(title: string) {
-    if (!filter.assignee && !filter.priority) return client.room(room).enqueue('add', [title, status])
-    // A filter may hide the new card, so the issue opens instead. Only `perform` returns its id.
-    const id = await client.room(room).perform('add', [title, status])
-    go(`${org.slug}/${project}/${id}`)
-  }
   return (
     <section className={target ? 'column target' : 'column'} data-status={status}>
       <h2>
         <i className={`dot ${status}`} />
         {STATUS_NAMES[status]} <small>{total?.toLocaleString()}</small>
       </h2>
-      {canEdit && (
-        <Form onSend={({ title }) => add(title)}>
-          <input
-            name="title"
-            required
-            maxLength={200}
-            aria-label={`New issue in ${STATUS_NAMES[status]}`}
-            placeholder="+ New issue"
-          />
-        </Form>
-      )}
+      {canEdit && <NewIssue slug={org.slug} {...{ project, status, filter }} />}
       <div className="cards">
         {cards.value?.map((card, place) =>
           card.id === NO_ID ? (
@@ -177,6 +197,7 @@ export function Board({ org, project, openId }: { org: Org; project: string; ope
           ))}
         </select>
       </header>
+      {!hasRights(org.role, 'member') && <Unsent keys={columnKeys(room)} />}
       <div className="board">
         {STATUSES.map((status) => (
           <Column key={status} {...{ org, project, status, filter, drag, grab }} total={totalOf(status)} />

@@ -1,7 +1,8 @@
-import { useView } from 'conflux/users/react'
+import { useDraft, useView } from 'conflux/users/react'
 import { orgRoom, slugOf } from '../rules.ts'
 import { client } from './client.ts'
-import { Form, Pending, go, report } from './parts.tsx'
+import { bind } from './drafts.tsx'
+import { Button, Form, Pending, go } from './parts.tsx'
 import { signOut } from './SignIn.tsx'
 
 async function create({ name, orgName, slug }: Record<string, string>) {
@@ -11,6 +12,8 @@ async function create({ name, orgName, slug }: Record<string, string>) {
 
 export function Home({ name: userName }: { name: string }) {
   const orgs = useView('myOrgs')
+  const orgName = useDraft('name of a new organisation')
+  const slug = useDraft('address of a new organisation')
   return (
     <main className="centre">
       <h1>Tracker</h1>
@@ -23,20 +26,34 @@ export function Home({ name: userName }: { name: string }) {
           </a>
         ))}
       </div>
-      <Form className="panel" onSend={(fields) => create({ ...fields, name: userName })}>
+      <Form
+        className="panel"
+        doing="Creating the organisation"
+        drafts={[orgName, slug]}
+        onSend={(fields) => create({ ...fields, name: userName })}
+      >
         <h2>New organisation</h2>
         <label>
-          Name of the organisation <input name="orgName" required maxLength={60} placeholder="Acme" />
+          Name of the organisation{' '}
+          <input name="orgName" required maxLength={60} placeholder="Acme" {...bind(orgName)} />
         </label>
         <label>
-          Address <input name="slug" required maxLength={30} autoCapitalize="none" placeholder="acme" />
+          Address{' '}
+          <input
+            name="slug"
+            required
+            maxLength={30}
+            autoCapitalize="none"
+            placeholder="acme"
+            {...bind(slug)}
+          />
         </label>
         <button className="primary">Create</button>
       </Form>
       <a href="#/~statistics">Statistics of the site</a>
-      <button className="link" onClick={() => signOut().catch(report)}>
+      <Button className="link" doing="Signing out" onPress={signOut}>
         Sign out {userName}
-      </button>
+      </Button>
     </main>
   )
 }
@@ -47,6 +64,7 @@ export function Join({ slug, code, name }: { slug: string; code: string; name: s
       <h1>Join {slug}</h1>
       <Form
         className="panel"
+        doing={`Joining ${slug}`}
         onSend={() =>
           client
             .room(orgRoom(slug))

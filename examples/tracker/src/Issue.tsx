@@ -1,70 +1,113 @@
-import { useView } from 'conflux/users/react'
-import { useState } from 'react'
+import { useAction, useDraft, useView } from 'conflux/users/react'
 import type { Issue } from '../kinds/project.ts'
 import { PRIORITIES, STATUSES, type Priority, type Status, hasRights, projectRoom } from '../rules.ts'
 import { Attachments } from './Attachments.tsx'
 import { client } from './client.ts'
-import { Avatar, Form, MemberOptions, type Org, Pending, STATUS_NAMES, go, nameOf, report } from './parts.tsx'
+import { Unsent, bind, issueKey, issueKeys } from './drafts.tsx'
+import { Notices } from './Notices.tsx'
+import {
+  Avatar,
+  type Draft,
+  Form,
+  MemberOptions,
+  type Org,
+  Pending,
+  STATUS_NAMES,
+  go,
+  nameOf,
+} from './parts.tsx'
 import { NO_USER } from './predictions.ts'
+import { attempt } from './problems.ts'
 
 type Props = { org: Org; project: string; id: number }
 
 const dateOf = (time: number) =>
   new Date(time).toLocaleString([], { dateStyle: 'medium', timeStyle: 'short' })
 
-/** Shows the live text, except while the user types. It saves the text when it loses the focus. */
-function Text({
-  name,
-  value,
-  save,
-  ...props
-}: {
+type TextProps = {
   name: string
-  value: string
-  save: (text: string) => void
+  saved: string
+  draft: Draft
+  onSave: (text: string) => Promise<unknown>
   disabled: boolean
   placeholder?: string
-}) {
-  const [draft, setDraft] = useState<string | null>(null)
-  function finish() {
-    if (draft !== null && draft !== value) save(draft)
-    setDraft(null)
-  }
+}
+
+/** Shows the live text, unless the user has a draft. It saves the draft when it loses the focus. */
+function Text({ name, saved, draft, onSave, disabled, placeholder }: TextProps) {
+  const save = useAction(
+    () =>
+      attempt(`Saving the ${name}`, async () => {
+        await onSave(draft.text)
+        draft.clear()
+      }),
+    { concurrent: true },
+  )
+  const discard = useAction(draft.clear)
+  if (disabled) return <textarea name={name} aria-label={name} value={saved} disabled />
   return (
-    <textarea
-      {...props}
-      name={name}
-      aria-label={name}
-      value={draft ?? value}
-      onChange={({ target }) => setDraft(target.value)}
-      onBlur={finish}
-    />
+    <>
+      <textarea
+        name={name}
+        aria-label={name}
+        placeholder={placeholder}
+        {...bind(draft)}
+        onBlur={() => draft.isChanged && save.run()}
+      />
+      {/* A draft that has outlived its page must not look like the saved text. */}
+      {draft.isChanged && !save.isPending && (
+        <div className="draft line">
+          <small className="grow">This {name} is not saved yet.</small>
+          <button className="quiet" onClick={discard.run}>
+            Discard
+          </button>
+          <button onClick={save.run}>Save</button>
+        </div>
+      )}
+    </>
   )
 }
 
 function Details({ org, project, id, issue }: Props & { issue: Issue }) {
-  const room = client.room(projectRoom(org.slug, project))
+  const roomName = projectRoom(org.slug, project)
+  const room = client.room(roomName)
   const disabled = !hasRights(org.role, 'member')
+  const drafts = {
+    title: useDraft(issueKey(roomName, id, 'title'), issue.title),
+    body: useDraft(issueKey(roomName, id, 'description'), issue.body),
+    comment: useDraft(issueKey(roomName, id, 'comment')),
+  }
   function edit(changes: Partial<Issue>) {
     const { title, status, priority, assignee, position } = issue
-    room.enqueue('edit', [id, changes, { title, status, priority, assignee, position }]).catch(report)
+    return room.enqueue('edit', [id, changes, { title, status, priority, assignee, position }])
   }
-  function move(key: string) {
-    room
-      .perform('move', [id, key], { predict: { column: (cards) => cards.filter((card) => card.id !== id) } })
-      .catch(report)
-    go(`${org.slug}/${project}`)
-  }
+  const choose = (changes: Partial<Issue>) => attempt(`Changing "${issue.title}"`, () => edit(changes))
+  const move = (key: string) =>
+    attempt(`Moving "${issue.title}"`, () => {
+      // The issue gets another id, under which its drafts would not be found.
+      if (Object.values(drafts).some((draft) => draft.isChanged))
+        throw new Error('Send or delete the text that you have typed, and then move the issue.')
+      go(`${org.slug}/${project}`)
+      return room.perform('move', [id, key], {
+        predict: { column: (cards) => cards.filter((card) => card.id !== id) },
+      })
+    })
   return (
     <>
-      <Text name="title" value={issue.title} disabled={disabled} save={(title) => edit({ title })} />
+      <Text
+        name="title"
+        saved={issue.title}
+        draft={drafts.title}
+        disabled={disabled}
+        onSave={(title) => edit({ title })}
+      />
       <fieldset disabled={disabled}>
         <label>
           Status
           <select
             name="status"
             value={issue.status}
-            onChange={({ target }) => edit({ status: target.value as Status })}
+            onChange={({ target }) => choose({ status: target.value as Status })}
           >
             {STATUSES.map((one) => (
               <option key={one} value={one}>
@@ -78,7 +121,7 @@ function Details({ org, project, id, issue }: Props & { issue: Issue }) {
           <select
             name="priority"
             value={issue.priority}
-            onChange={({ target }) => edit({ priority: target.value as Priority })}
+            onChange={({ target }) => choose({ priority: target.value as Priority })}
           >
             {PRIORITIES.map((one) => (
               <option key={one}>{one}</option>
@@ -90,7 +133,7 @@ function Details({ org, project, id, issue }: Props & { issue: Issue }) {
           <select
             name="assignee"
             value={issue.assignee ?? ''}
-            onChange={({ target }) => edit({ assignee: target.value || null })}
+            onChange={({ target }) => choose({ assignee: target.value || null })}
           >
             <option value="">Unassigned</option>
             <MemberOptions org={org} />
@@ -112,10 +155,11 @@ function Details({ org, project, id, issue }: Props & { issue: Issue }) {
       </fieldset>
       <Text
         name="description"
-        value={issue.body}
+        saved={issue.body}
+        draft={drafts.body}
         disabled={disabled}
         placeholder="Describe the issue"
-        save={(body) => edit({ body })}
+        onSave={(body) => edit({ body })}
       />
       <Attachments slug={org.slug} project={project} id={id} files={issue.files} canEdit={!disabled} />
       <h2>Comments</h2>
@@ -130,8 +174,20 @@ function Details({ org, project, id, issue }: Props & { issue: Issue }) {
         </div>
       ))}
       {!disabled && (
-        <Form className="line" onSend={({ text }) => room.enqueue('comment', [id, text])}>
-          <input className="grow" name="text" required aria-label="Comment" placeholder="Write a comment" />
+        <Form
+          className="line"
+          doing="Sending the comment"
+          drafts={[drafts.comment]}
+          onSend={({ text }) => room.enqueue('comment', [id, text])}
+        >
+          <input
+            className="grow"
+            name="text"
+            required
+            aria-label="Comment"
+            placeholder="Write a comment"
+            {...bind(drafts.comment)}
+          />
           <button className="primary">Send</button>
         </Form>
       )}
@@ -142,7 +198,9 @@ function Details({ org, project, id, issue }: Props & { issue: Issue }) {
 const showModal = (dialog: HTMLDialogElement | null) => dialog?.showModal()
 
 export function IssueDialog({ org, project, id }: Props) {
-  const issue = useView('issue', [id], { room: projectRoom(org.slug, project) })
+  const room = projectRoom(org.slug, project)
+  const issue = useView('issue', [id], { room })
+  const canWrite = hasRights(org.role, 'member') && issue.error?.code !== 'rejected'
   return (
     <dialog ref={showModal} onClose={() => go(`${org.slug}/${project}`)}>
       <form method="dialog" className="line">
@@ -152,6 +210,9 @@ export function IssueDialog({ org, project, id }: Props) {
         <button className="quiet">Close</button>
       </form>
       {issue.value ? <Details {...{ org, project, id }} issue={issue.value} /> : <Pending of={issue} />}
+      {!canWrite && <Unsent keys={issueKeys(room, id)} />}
+      {/* A modal dialog covers the page's own notices, and makes them inert. */}
+      <Notices />
     </dialog>
   )
 }

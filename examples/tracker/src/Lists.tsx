@@ -56,7 +56,12 @@ function Results({ org, words }: { org: Org; words: string }) {
 }
 
 export function Search({ org }: { org: Org }) {
-  const [words, setWords] = useState('')
+  // The browser's history keeps the words for a reload, and for the way back from an issue.
+  const [words, setWords] = useState<string>(history.state?.words ?? '')
+  function change(typed: string) {
+    setWords(typed)
+    history.replaceState({ words: typed }, '')
+  }
   return (
     <div className="page">
       <h1>Search</h1>
@@ -65,9 +70,9 @@ export function Search({ org }: { org: Org }) {
         autoFocus
         maxLength={200}
         aria-label="Search"
-        placeholder="Search the titles and descriptions of all projects"
+        placeholder="Words, or a name such as WEB-1"
         value={words}
-        onChange={({ target }) => setWords(target.value)}
+        onChange={({ target }) => change(target.value)}
       />
       {words.trim() && <Results org={org} words={words.trim()} />}
     </div>

@@ -1,11 +1,55 @@
+import { useDraft } from 'conflux/users/react'
 import { useState } from 'react'
 import { INVITATION_DAYS, ROLES, type Role, hasRights, orgRoom } from '../rules.ts'
 import { client } from './client.ts'
-import { Avatar, Form, type Org, go, report } from './parts.tsx'
+import { Unsent, bind } from './drafts.tsx'
+import { Avatar, Button, Form, type Org, go } from './parts.tsx'
+import { attempt } from './problems.ts'
 
 type Grantable = Exclude<Role, 'owner'>
 const roleOptions = ROLES.filter((role) => role !== 'owner').map((role) => <option key={role}>{role}</option>)
 const focus = (input: HTMLInputElement | null) => input?.focus()
+
+export const projectKeys = (slug: string) => [`name of a new project ${slug}`, `key of a new project ${slug}`]
+
+function NewProject({ slug }: { slug: string }) {
+  const [nameKey, keyKey] = projectKeys(slug)
+  const drafts = { name: useDraft(nameKey), key: useDraft(keyKey) }
+  async function add(key: string, name: string) {
+    await client.room(orgRoom(slug)).perform('addProject', [key, name])
+    go(`${slug}/${key}`)
+  }
+  return (
+    <Form
+      className="panel"
+      doing="Adding the project"
+      drafts={Object.values(drafts)}
+      onSend={({ key, name }) => add(key.toUpperCase(), name)}
+    >
+      <h2>New project</h2>
+      <div className="line">
+        <input
+          className="grow"
+          name="name"
+          required
+          aria-label="Name"
+          placeholder="Website"
+          {...bind(drafts.name)}
+        />
+        <input
+          name="key"
+          required
+          size={6}
+          maxLength={6}
+          aria-label="Key"
+          placeholder="WEB"
+          {...bind(drafts.key)}
+        />
+        <button className="primary">Add</button>
+      </div>
+    </Form>
+  )
+}
 
 export function Settings({ org }: { org: Org }) {
   const room = client.room(orgRoom(org.slug))
@@ -13,23 +57,11 @@ export function Settings({ org }: { org: Org }) {
   // The link of the newest invitation gets the focus, so that it is ready to be copied.
   const [newCode, setNewCode] = useState<string | null>(null)
   const invite = (role: Grantable) => room.perform('invite', [role]).then(setNewCode)
-  const setRole = (user: string, role: Grantable | null) =>
-    room.perform('setRole', [user, role]).catch(report)
-  const addProject = (key: string, name: string) =>
-    room.perform('addProject', [key, name]).then(() => go(`${org.slug}/${key}`))
+  const setRole = (user: string, role: Grantable | null) => room.perform('setRole', [user, role])
   return (
     <div className="page">
       <h1>Settings</h1>
-      {isAdmin && (
-        <Form className="panel" onSend={({ key, name }) => addProject(key.toUpperCase(), name)}>
-          <h2>New project</h2>
-          <div className="line">
-            <input className="grow" name="name" required aria-label="Name" placeholder="Website" />
-            <input name="key" required size={6} maxLength={6} aria-label="Key" placeholder="WEB" />
-            <button className="primary">Add</button>
-          </div>
-        </Form>
-      )}
+      {isAdmin ? <NewProject slug={org.slug} /> : <Unsent keys={projectKeys(org.slug)} />}
       <section className="panel">
         <h2>Members</h2>
         {Object.entries(org.members).map(([user, { name, role }]) => (
@@ -41,13 +73,15 @@ export function Settings({ org }: { org: Org }) {
                 <select
                   aria-label={`Role of ${name}`}
                   value={role}
-                  onChange={({ target }) => setRole(user, target.value as Grantable)}
+                  onChange={({ target }) =>
+                    attempt(`Changing the role of ${name}`, () => setRole(user, target.value as Grantable))
+                  }
                 >
                   {roleOptions}
                 </select>
-                <button className="quiet" onClick={() => setRole(user, null)}>
+                <Button className="quiet" doing={`Removing ${name}`} onPress={() => setRole(user, null)}>
                   Remove
-                </button>
+                </Button>
               </>
             ) : (
               <span className="tag">{role}</span>
@@ -56,7 +90,11 @@ export function Settings({ org }: { org: Org }) {
         ))}
       </section>
       {isAdmin && (
-        <Form className="panel" onSend={({ role }) => invite(role as Grantable)}>
+        <Form
+          className="panel"
+          doing="Creating the invitation"
+          onSend={({ role }) => invite(role as Grantable)}
+        >
           <h2>Invitations</h2>
           {Object.entries(org.invitations).map(([code, { role, expires }]) => (
             <div className="line" key={code}>
@@ -69,13 +107,13 @@ export function Settings({ org }: { org: Org }) {
                 onFocus={({ target }) => target.select()}
               />
               <span className="tag">{expires > Date.now() ? role : 'expired'}</span>
-              <button
-                type="button"
+              <Button
                 className="quiet"
-                onClick={() => room.perform('revoke', [code]).catch(report)}
+                doing="Revoking the invitation"
+                onPress={() => room.perform('revoke', [code])}
               >
                 Revoke
-              </button>
+              </Button>
             </div>
           ))}
           <div className="line">

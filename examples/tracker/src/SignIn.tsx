@@ -1,40 +1,44 @@
+import { dataOf } from 'conflux/better-auth/client'
+import { useAction } from 'conflux/users/react'
 import { useState } from 'react'
-import { auth, client } from './client.ts'
-import { forgetFiles, hasWaitingFiles } from './files.ts'
-import { USER_KEY } from './offline.ts'
+import { account, auth, client } from './client.ts'
+import { cacheName, hasWaitingFiles } from './files.ts'
 import { Form } from './parts.tsx'
 
-export async function signOut() {
-  const hasUnsent = client.outbox.waiting.length > 0 || (await hasWaitingFiles())
-  if (hasUnsent && !confirm('Some changes have not been sent. Delete them, and sign out?')) return
-  await auth.signOut()
-  await forgetFiles()
-  localStorage.removeItem(USER_KEY)
-  await client.outbox.forget()
-  location.reload()
+async function maySignOut(hasUnsaved: boolean): Promise<boolean> {
+  if (!hasUnsaved && !(await hasWaitingFiles())) return true
+  return confirm('Some of your changes are not saved. Delete them, and sign out?')
+}
+
+/** Deletes the user's data from the device, but only after the server has ended the session. */
+export async function signOut(): Promise<void> {
+  const files = cacheName()
+  const isSignedOut = await client.signOut(account.signOut, { confirm: maySignOut })
+  if (isSignedOut) await caches.delete(files)
 }
 
 export function SignIn() {
   const [isNew, setIsNew] = useState(true)
   const title = isNew ? 'Create an account' : 'Sign in'
-
-  async function send({ name, email, password }: Record<string, string>) {
-    const { data, error } = await (isNew
-      ? auth.signUp.email({ name, email, password })
-      : auth.signIn.email({ email, password }))
-    if (error) throw new Error(error.message || 'The server is not available. Try again.')
-    localStorage.setItem(USER_KEY, data.user.id)
-    await client.reconnect()
-  }
+  const toggle = useAction(() => setIsNew(!isNew))
+  const send = ({ name, email, password }: Record<string, string>) =>
+    isNew
+      ? dataOf(auth.signUp.email({ name, email, password }))
+      : dataOf(auth.signIn.email({ email, password }))
 
   return (
     <main className="centre">
       <h1>Tracker</h1>
-      <Form className="panel" onSend={send} autoComplete="on">
+      <Form
+        className="panel"
+        doing={isNew ? 'Creating the account' : 'Signing in'}
+        onSend={send}
+        autoComplete="on"
+      >
         <h2>{title}</h2>
         {isNew && (
           <label>
-            Your name <input name="name" required maxLength={40} placeholder="Anna" />
+            Your name <input name="name" required pattern=".*\S.*" maxLength={40} placeholder="Anna" />
           </label>
         )}
         <label>
@@ -52,7 +56,7 @@ export function SignIn() {
         </label>
         <button className="primary">{title}</button>
       </Form>
-      <button className="link" onClick={() => setIsNew(!isNew)}>
+      <button className="link" onClick={toggle.run}>
         {isNew ? 'I have an account' : 'I need an account'}
       </button>
     </main>

@@ -1,8 +1,9 @@
 // Keeps the bytes of an attachment on the device until they are uploaded. The call that records the file waits in the outbox.
 
 import { ConfluxError } from 'conflux/users'
-import { filePathOf, filePrefixOf, projectRoom } from '../rules.ts'
+import { filePathOf, filePrefixOf, keyOf as projectKeyOf, projectRoom } from '../rules.ts'
 import { client } from './client.ts'
+import { problems } from './problems.ts'
 
 const WAITING_BYTES_MAX = 200_000_000
 const RETRY_MS = 10_000
@@ -17,7 +18,7 @@ type WaitingFile = { room: Room; id: number; file: string; bytes: number }
 const rejectedAt = new Map<string, number>()
 
 /** Each user has a cache of their own, whose keys hold the records. */
-const cacheName = () => `files of ${client.caller}`
+export const cacheName = () => `files of ${client.caller}`
 const keyOf = (waiting: WaitingFile) => `/waiting?${encodeURIComponent(JSON.stringify(waiting))}`
 
 async function filesIn(cache: Cache): Promise<WaitingFile[]> {
@@ -43,15 +44,25 @@ export async function attach(room: Room, id: number, blob: File): Promise<void> 
 /** Uploads a file unless that has happened. Returns whether the device can delete it. */
 async function send(cache: Cache, waiting: WaitingFile): Promise<boolean> {
   const { room, id, file } = waiting
+  const doing = `Uploading a file to ${projectKeyOf(room)}-${id}`
   try {
     // A query runs after the waiting calls.
     const { waitsFor } = await client.room(room).query('file', [id, file])
     if (waitsFor === undefined) return true
     const body = await (await cache.match(keyOf(waiting)))?.blob()
-    return (await client.fetch(filePathOf(room, id, file), { method: 'PUT', body })).ok
+    const { status } = await client.fetch(filePathOf(room, id, file), { method: 'PUT', body })
+    // A proxy's own page can have the status 200.
+    const isStored = status === 204
+    if (isStored) problems.remove(doing)
+    else problems.add(doing, new Error(`The server has answered with ${status}. The page will try again.`))
+    return isStored
   } catch (error) {
     const isRejected = error instanceof ConfluxError && error.code === 'rejected'
-    return isRejected && isAbandoned(file)
+    if (!isRejected || !isAbandoned(file)) return false
+    // A file is missing if a user has removed it, or has dismissed its failed call.
+    if (Object(error.data).isMissing) problems.remove(doing)
+    else problems.add(doing, error)
+    return true
   }
 }
 
@@ -81,9 +92,6 @@ async function sendAll(): Promise<void> {
 
 export const hasWaitingFiles = async (): Promise<boolean> =>
   (await caches.has(cacheName())) && (await filesIn(await caches.open(cacheName()))).length > 0
-
-/** Deletes the user's waiting files. Call it beside `client.outbox.forget`. */
-export const forgetFiles = (): Promise<boolean> => caches.delete(cacheName())
 
 client.subscribe(sendAll)
 setInterval(sendAll, RETRY_MS)

@@ -6,9 +6,6 @@ import contract from '../app.contract.json'
 import type * as app from '../app.ts'
 import { predictAdd, predictAttach, predictComment, predictEdit } from './predictions.ts'
 
-/** better-auth needs the network to name the user, so the page remembers the last one. */
-export const USER_KEY = 'user'
-
 export const methods = {
   'project/add': { predict: predictAdd },
   'project/edit': { predict: predictEdit },
@@ -16,12 +13,13 @@ export const methods = {
   'project/attach': { predict: predictAttach },
 } satisfies WaitingMethods<typeof app>
 
-export const offlineOptions = offline<typeof app>({
-  contract,
-  user: () => localStorage.getItem(USER_KEY),
-  views: ['site/myOrgs', 'org/summary', 'org/mine', 'project/column', 'project/totals', 'project/issue'],
-  methods,
-})
+export const offlineOptions = (user: () => string | null | undefined) =>
+  offline<typeof app>({
+    contract,
+    user,
+    views: ['site/myOrgs', 'org/summary', 'org/mine', 'project/column', 'project/totals', 'project/issue'],
+    methods,
+  })
 
 // Without this, a browser may delete the waiting calls when it needs space.
 void navigator.storage?.persist?.()

@@ -1,12 +1,14 @@
 // Small components and hooks that several pages use.
 
 import type { ViewSnapshot } from 'conflux/users'
-import type { Paging } from 'conflux/users/react'
-import { type ComponentProps, useSyncExternalStore } from 'react'
+import { type Paging, useAction, type useDraft } from 'conflux/users/react'
+import { type ComponentProps, type ReactNode, type SubmitEvent, useSyncExternalStore } from 'react'
 import type { State } from '../kinds/org.ts'
 import type { Priority, Role, Status } from '../rules.ts'
+import { attempt } from './problems.ts'
 
 export type Org = State & { slug: string; role: Role }
+export type Draft = ReturnType<typeof useDraft>
 
 export const STATUS_NAMES: Record<Status, string> = {
   backlog: 'Backlog',
@@ -20,10 +22,6 @@ export const sizeOf = (bytes: number) =>
 export const go = (path: string) => {
   location.hash = `/${path}`
 }
-
-/** Shows an error in the page's toast. */
-export const report = (error: Error) =>
-  void dispatchEvent(new CustomEvent('problem', { detail: error.message }))
 
 function watchHash(listener: () => void) {
   addEventListener('hashchange', listener)
@@ -61,29 +59,44 @@ export function More({ of: { hasMore, more, isLoadingMore, hasEarlier, reset } }
   )
 }
 
-/** A form that is cleared once `onSend` has succeeded, and keeps its text otherwise. */
-export function Form({
-  onSend,
-  ...props
-}: { onSend: (fields: Record<string, string>) => Promise<unknown> } & ComponentProps<'form'>) {
-  async function send(form: HTMLFormElement) {
-    if (form.ariaBusy) return
-    form.ariaBusy = 'true'
-    await onSend(Object.fromEntries(new FormData(form)) as Record<string, string>).then(
-      () => form.reset(),
-      report,
-    )
-    form.ariaBusy = null
-  }
+type FormProps = ComponentProps<'form'> & {
+  /** The name of the request in the notice of its failure. */
+  doing: string
+  drafts?: Draft[]
+  onSend: (fields: Record<string, string>) => Promise<unknown>
+}
+
+/** A form that clears its drafts once `onSend` has succeeded, and keeps them otherwise. A double click sends it once. */
+export function Form({ doing, drafts = [], onSend, ...props }: FormProps) {
+  const send = useAction(({ currentTarget }: SubmitEvent<HTMLFormElement>) =>
+    attempt(doing, async () => {
+      await onSend(Object.fromEntries(new FormData(currentTarget)) as Record<string, string>)
+      for (const draft of drafts) draft.clear()
+    }),
+  )
+  return <form autoComplete="off" {...props} aria-busy={send.isPending} onSubmit={send.run} />
+}
+
+type ButtonProps = ComponentProps<'button'> & { doing: string; onPress: () => unknown }
+
+/** A button whose failure is shown. It ignores the second click of a double click, also if the first one hit another button. */
+export function Button({ doing, onPress, ...props }: ButtonProps) {
+  const press = useAction(() => attempt(doing, onPress))
+  return <button type="button" {...props} aria-busy={press.isPending} onClick={press.run} />
+}
+
+type NoticeProps = { reason: string; onDismiss: () => unknown; children: ReactNode }
+
+export function Notice({ reason, onDismiss, children }: NoticeProps) {
   return (
-    <form
-      autoComplete="off"
-      {...props}
-      onSubmit={(event) => {
-        event.preventDefault()
-        void send(event.currentTarget)
-      }}
-    />
+    <div className="notice line" role="alert">
+      <p className="grow">
+        {children} <small>{reason}</small>
+      </p>
+      <Button doing="Dismissing the notice" onPress={onDismiss}>
+        Dismiss
+      </Button>
+    </div>
   )
 }
 

@@ -49,7 +49,7 @@ test('a team works while nodes fail', async (t) => {
       { name: 'Anna', email: 'anna@example.com', password: 'correct horse' },
       'Create an account',
     )
-    await Promise.all([anna.waitForNavigation(), click(anna, 'Sign out')])
+    await click(anna, 'Sign out')
     await click(anna, 'I have an account')
     await submit(anna, { email: 'anna@example.com', password: 'correct horse' }, 'Sign in')
     await shows(anna, 'New organisation')

@@ -3,6 +3,8 @@
 import { once } from 'node:events'
 import net from 'node:net'
 
+const BAD_GATEWAY = 'HTTP/1.1 502 Bad Gateway\r\nConnection: close\r\nContent-Length: 0\r\n\r\n'
+
 /** Returns a proxy to the node at `link.port`. The test can change its fields at any time. */
 export async function createLink() {
   const sockets = new Set()
@@ -11,7 +13,10 @@ export async function createLink() {
     const node = net.connect(link.port, '127.0.0.1')
     let isWebSocket = false
     page.on('data', (bytes) => (isWebSocket ||= bytes.includes('Upgrade: websocket')))
-    forward(page, node, () => true)
+    forward(page, node, (bytes) => {
+      if (link.failing?.test(bytes.toString('latin1'))) page.end(BAD_GATEWAY)
+      return page.writable
+    })
     forward(node, page, () => !(isWebSocket && link.losesAnswers))
   })
 
@@ -20,7 +25,7 @@ export async function createLink() {
   function forward(from, to, isDelivered) {
     sockets.add(from)
     from.setNoDelay(true)
-    from.on('data', (bytes) => isDelivered() && later(() => to.write(bytes)))
+    from.on('data', (bytes) => isDelivered(bytes) && later(() => to.write(bytes)))
     from.on('error', () => {})
     from.on('close', () => {
       sockets.delete(from)
@@ -35,6 +40,8 @@ export async function createLink() {
     isUp: true,
     /** Whether sockets lose the node's messages. Tokens still arrive, because a page sends no call before it has checked its user. */
     losesAnswers: false,
+    /** A pattern for the requests that the proxy itself answers with 502. */
+    failing: null,
     /** The delay in each direction. */
     delayMs: 0,
     cut() {

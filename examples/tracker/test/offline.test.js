@@ -8,7 +8,18 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { until } from 'conflux/testing'
 import { ROOT, createCluster } from './cluster.js'
 import { createLink } from './link.js'
-import { click, column, fill, go, launchBrowser, picture, shows, submit, textOf } from './pages.js'
+import {
+  click,
+  column,
+  enter,
+  go,
+  launchBrowser,
+  picture,
+  shows,
+  storedTexts,
+  submit,
+  textOf,
+} from './pages.js'
 
 const WEB = 'project/acme/WEB'
 const ANNA = { email: 'anna@example.com', password: 'correct horse' }
@@ -33,27 +44,7 @@ async function showsTitles(page, status, titles) {
   )
 }
 
-async function enter(page, selector, text) {
-  await page.bringToFront()
-  await fill(page, selector, text)
-  await page.keyboard.press('Enter')
-  // The form is cleared once the call is stored.
-  await until('an empty field', () => page.$eval(selector, (input) => input.value === ''))
-}
-
 const add = (page, title) => enter(page, `${column('todo')} input`, title)
-
-/** Returns all texts in the page's database. */
-const storedTexts = (page) =>
-  page.evaluate(async () => {
-    // oxlint-disable-next-line unicorn/consistent-function-scoping -- this function is sent to the page
-    const done = (request) =>
-      new Promise((resolve) => request.addEventListener('success', () => resolve(request.result)))
-    const database = await done(indexedDB.open('conflux'))
-    const texts = await done(database.transaction('texts').objectStore('texts').getAll())
-    database.close()
-    return texts.join('\n')
-  })
 
 test('changes without a network take effect exactly once', async (t) => {
   const link = await createLink()
@@ -171,8 +162,8 @@ test('changes without a network take effect exactly once', async (t) => {
     link.isUp = true
     await click(two, 'I have an account')
     await submit(two, ANNA, 'Sign in')
-    await shows(two, 'It needs a new spring.', '.unsaved')
-    await shows(two, 'There is no such issue.', '.unsaved')
+    await shows(two, 'It needs a new spring.', '.notice')
+    await shows(two, 'There is no such issue.', '.notice')
     await until('the last comment', async () => (await stateOf(WEB)).issues[1].comments.length === 2)
     await picture(two, 'rejected')
     await one.bringToFront()
@@ -180,7 +171,7 @@ test('changes without a network take effect exactly once', async (t) => {
     for (const page of [one, two]) {
       await showsTitles(page, 'todo', ['Third', 'Second', 'First', 'In doubt'])
       await shows(page, 'WEB-6', column('todo'))
-      assert.equal((await page.$$('.unsaved')).length, 1)
+      assert.equal((await page.$$('.notice')).length, 1)
     }
 
     const { issues, isMigrated } = await stateOf(WEB)
@@ -190,14 +181,14 @@ test('changes without a network take effect exactly once', async (t) => {
       [true, 'doing', ['The seal is worn.', 'I have replaced it.']],
     )
     await click(one, 'Dismiss')
-    await until('the other tab to follow', async () => (await two.$('.unsaved')) === null)
+    await until('the other tab to follow', async () => (await two.$('.notice')) === null)
   })
 
   await t.test('a sign-out leaves nothing on the device', async () => {
     await go(one, '/')
-    await Promise.all([one.waitForNavigation(), click(one, 'Sign out')])
+    await click(one, 'Sign out')
     await shows(one, 'Create an account')
-    assert.doesNotMatch(await storedTexts(one), /Pump|Acme|seal/)
+    await until('an empty database', async () => !/Pump|Acme|seal/.test(await storedTexts(one)))
   })
 
   assert.deepEqual(errors, [])
