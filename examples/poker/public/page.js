@@ -17,7 +17,8 @@ cards.subscribe(() => {
 
 // Each button names a mutation, and those for voting also have a card.
 for (const button of document.querySelectorAll('button')) {
-  button.onclick = async () => {
+  button.onclick = async (event) => {
+    if (event.detail > 1) return // a double click counts once
     problem.textContent = ''
     try {
       await room.perform(button.name, button.value ? [Number(button.value)] : [])
