@@ -114,7 +114,7 @@ async function opened(t) {
     await page.goto(address)
     pages.push(page)
   }
-  return pages
+  return Object.assign(pages, { stopNodes: () => main.stop('SIGTERM') })
 }
 
 /** Clicks a button by the name that a screen reader reads. @param {Page} page @param {string} name */
@@ -250,4 +250,17 @@ test('a click shows at once, and is reverted if refused', async (t) => {
   await release.evaluate((resume) => resume())
   await reads(slow, 'O has a player.', 'alert')
   await reads(slow, 'Take a seat to play')
+})
+
+test('a double click takes a seat, and a refusal outlasts an outage', async (t) => {
+  const pages = await opened(t)
+  const [x] = pages
+  await x.locator('::-p-aria(Play X)').click({ count: 2 })
+  // Calls keep their order, so this answer follows the outcome of both clicks.
+  await click(x, 'Row 1, column 1: free')
+  await reads(x, 'O has no player yet.', 'alert')
+
+  await pages.stopNodes()
+  await reads(x, 'Connecting to the cluster')
+  await reads(x, 'O has no player yet.', 'alert')
 })

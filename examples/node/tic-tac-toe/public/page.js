@@ -11,6 +11,9 @@ import { initialState, markOf, methods, reduce, resultOf, YOU } from './game.js'
 const client = connect()
 const view = client.view('game', [])
 
+// A double click counts once. Otherwise its second click would press "Stand up", which has replaced "Play X".
+addEventListener('click', (event) => event.detail > 1 && event.stopPropagation(), { capture: true })
+
 const board = element('#board')
 const refusal = element('#refusal')
 const fields = initialState.fields.map((_, field) => {
@@ -33,6 +36,8 @@ const seats = [...document.querySelectorAll('.seat')].map((seat) => {
   return { seat, mark, button, label: /** @type {HTMLElement} */ (seat.querySelector('p')) }
 })
 
+/** The start of the turn that is shown. */
+let shownSince = 0
 view.subscribe(show)
 
 /** @param {keyof typeof methods} method @param {any[]} args */
@@ -64,7 +69,9 @@ function show() {
   const own = markOf(game, YOU)
   const result = resultOf(game)
 
-  setText(refusal, '')
+  // A refusal stays until the next turn, also if the connection changes.
+  if (game.since !== shownSince) setText(refusal, '')
+  shownSince = game.since
   setText(element('#status'), view.status() === 'ready' ? statusOf(game, own) : 'Connecting to the cluster')
   element('#restart').classList.toggle('next', result !== null && own !== null)
   board.classList.toggle('open', result === null && own === game.turn)
