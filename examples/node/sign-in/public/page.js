@@ -23,8 +23,10 @@ const mine = client.view('mine', [])
 const all = client.view('all', [])
 
 for (const source of [client, seats, mine, all]) source.subscribe(show)
+// A double click counts once. Otherwise its second click would release the seat that it has held, or the next seat of a list.
+addEventListener('click', (event) => event.detail > 1 && event.stopPropagation(), { capture: true })
 element('#sign-in').addEventListener('click', () => signIn().catch(showProblem))
-element('#sign-out').addEventListener('click', signOut)
+element('#sign-out').addEventListener('click', () => client.signOut(signOut).catch(showProblem))
 element('#confirm').addEventListener('click', confirmHolds)
 grid.addEventListener('keydown', moveFocus)
 grid.addEventListener('focusin', ({ target }) => {
@@ -66,6 +68,8 @@ function confirmHolds() {
 /** @param {string} method @param {unknown[]} args @param {string} success @param {object} [predict] */
 async function perform(method, args, success, predict) {
   say('')
+  // Only the user's next change hides a failure. The success of an earlier call does not.
+  element('#problem').textContent = ''
   try {
     await client.perform(method, args, { predict })
     say(success)
@@ -97,7 +101,7 @@ function show() {
   element('#name').textContent = own.name && `${own.name}${own.isAdmin ? ' (administrator)' : ''}`
   element('#sign-in').hidden = own.name !== null
   element('#sign-out').hidden = own.name === null
-  showHall(rows, own.seats)
+  showHall(rows, own)
   showBookings(
     element('#mine'),
     own.seats,
@@ -119,14 +123,14 @@ function showConnection() {
   }
 }
 
-/** @param {Rows} rows @param {Booking[]} own */
+/** @param {Rows} rows @param {Mine} own */
 function showHall(rows, own) {
   if (grid.rows.length === 0) buildHall(rows)
   const buttons = grid.querySelectorAll('button')
   for (const [place, { seat, isFree }] of rows.flat().entries()) {
-    const booking = own.find((one) => one.seat === seat)
+    const booking = own.seats.find((one) => one.seat === seat)
     const kind = booking ? kindOf(booking) : isFree ? 'free' : 'taken'
-    if (!booking && ['held', 'booked'].includes(buttons[place].dataset.kind ?? ''))
+    if (own.name !== null && !booking && ['held', 'booked'].includes(buttons[place].dataset.kind ?? ''))
       say(`${seat} is no longer yours.`)
     buttons[place].dataset.kind = kind
     buttons[place].ariaLabel = `${seat}, ${LABELS[kind]}`
@@ -203,7 +207,6 @@ function moveFocus(event) {
 
 /** @param {string} text */
 function say(text) {
-  element('#problem').textContent = ''
   if (shownStatus === 'ready') element('#status').textContent = text
 }
 

@@ -60,12 +60,12 @@ export async function token() {
   return /** @type {string | null} */ (stored('session')?.access ?? null)
 }
 
-/** Forgets the tokens, and ends the session at the provider if it is reachable. */
+/** Forgets the tokens, and leaves for the provider to end its session. Fails if the provider is down, whose session would stay open. */
 export async function signOut() {
+  const { end_session_endpoint: endpoint } = await discover()
   await renewal
   const session = stored('session')
   sessionStorage.removeItem('session')
-  const endpoint = (await discover().catch(() => null))?.end_session_endpoint
   if (endpoint && session) leaveFor(endpoint, { id_token_hint: session.id, post_logout_redirect_uri: here })
   else location.reload()
 }

@@ -81,6 +81,14 @@ const button = (page, name) => page.locator(`::-p-aria([name="${name}"][role="bu
 /** Clicks a button that leaves the page. @param {Page} page @param {string} name */
 const follow = (page, name) => Promise.all([page.waitForNavigation(), button(page, name).click()])
 
+/** The second click lands after the first one has changed the page. @param {Page} page @param {string} name @param {() => Promise<void>} changed */
+async function doubleClick(page, name, changed) {
+  await button(page, name).click()
+  await changed()
+  await page.mouse.down({ clickCount: 2 })
+  await page.mouse.up({ clickCount: 2 })
+}
+
 /** @param {Page} page @param {string} name */
 async function signIn(page, name) {
   await follow(page, 'Sign in')
@@ -145,6 +153,17 @@ test('customers see their own seats, and an administrator sees all', async () =>
   await shows(anna, '#mine li', ['A1 Booked Release'])
   await anna.reload()
   await shows(anna, '#mine li', ['A1 Booked Release'])
+})
+
+test('a double click holds one seat, or releases one', async () => {
+  await doubleClick(anna, 'B4, free', () => shows(anna, '#mine [data-seat=B4] b', ['B4']))
+  await hold(anna, 'B5')
+  await doubleClick(anna, 'Release B4', () => shows(anna, '#mine [data-seat=B4] b', []))
+  // Calls keep their order, so this rejection follows the outcome of all clicks.
+  await button(anna, 'A3, taken').click()
+  await shows(anna, '[role=alert]', ['A3 is taken.'])
+  await shows(anna, '#mine b', ['A1', 'B5'])
+  await button(anna, 'Release B5').click()
 })
 
 test('a customer without the page gains no rights', async (t) => {
@@ -231,6 +250,10 @@ test('the nodes keep serving while the provider is down', async (t) => {
   // A reload opens a new socket, so the node verifies the token again.
   await ben.reload()
   await hold(ben, 'D1')
+  // The provider's session would stay open, so the page must not claim a sign-out.
+  await button(ben, 'Sign out').click()
+  await shows(ben, '[role=alert]', ['The sign-in service is not reachable. Try again later.'])
+  await shows(ben, '#name', [BEN])
   const visitor = await visit(addresses[0])
   t.after(() => visitor.browserContext().close())
   await button(visitor, 'D1, taken').wait()
