@@ -1,6 +1,7 @@
-import { useConflux, usePerform } from 'conflux/react'
+import { useAction, useConflux, usePerform } from 'conflux/react'
 import { useRef, useState } from 'react'
 import { Item } from './item.jsx'
+import { useWarningOnLeave } from './unsaved.js'
 
 /** @typedef {import('../todo.js').Item} TodoItem */
 /**
@@ -12,17 +13,22 @@ import { Item } from './item.jsx'
 export function App() {
   const perform = usePerform()
   const [problem, setProblem] = useState('')
+  const [pendingCount, setPendingCount] = useState(0)
   const heading = useRef(/** @type {HTMLHeadingElement | null} */ (null))
+  useWarningOnLeave(pendingCount > 0)
 
   /** @type {Attempt} */
   const attempt = async (name, ...args) => {
     setProblem('')
+    setPendingCount((count) => count + 1)
     try {
       await perform(name, args)
       return true
     } catch (/** @type {any} */ error) {
       setProblem(error.rejection?.message ?? error.message)
       return false
+    } finally {
+      setPendingCount((count) => count - 1)
     }
   }
 
@@ -44,17 +50,20 @@ export function App() {
 /** @param {{ attempt: Attempt }} props */
 function AddForm({ attempt }) {
   const [text, setText] = useState('')
+  useWarningOnLeave(text !== '')
 
-  /** @param {import('react').FormEvent} event */
-  const add = async (event) => {
-    event.preventDefault()
-    setText('')
-    // A refused text comes back, unless the user has begun another one.
-    if (!(await attempt('add', crypto.randomUUID(), text))) setText((current) => current || text)
-  }
+  const add = useAction(
+    async () => {
+      setText('')
+      if (await attempt('add', crypto.randomUUID(), text)) return
+      // A refused text comes back, in front of any text that the user has typed since.
+      setText((typed) => [text, typed].filter(Boolean).join(', '))
+    },
+    { concurrent: true },
+  )
 
   return (
-    <form className="add" onSubmit={add}>
+    <form className="add" onSubmit={add.run}>
       <input
         aria-label="New item"
         placeholder="What is to do?"
@@ -71,17 +80,21 @@ function List({ attempt, onRemove }) {
   const items = useConflux(/** @param {TodoItem[]} state */ (state) => state)
   const done = items.filter(({ isDone }) => isDone).length
 
-  /** @type {Attempt} */
-  const remove = (name, ...args) => {
-    onRemove()
-    return attempt(name, ...args)
-  }
+  // An action ignores the second click of a double click, which lands on the next item.
+  const remove = useAction(
+    /** @type {Attempt} */
+    (name, ...args) => {
+      onRemove()
+      return attempt(name, ...args)
+    },
+    { concurrent: true },
+  )
 
   return (
     <>
       <ul aria-label="Items">
         {items.map((item) => (
-          <Item key={item.id} item={item} attempt={attempt} onRemove={() => remove('remove', item.id)} />
+          <Item key={item.id} item={item} attempt={attempt} onRemove={() => remove.run('remove', item.id)} />
         ))}
       </ul>
       <footer>
@@ -89,7 +102,7 @@ function List({ attempt, onRemove }) {
           {items.length === 0 ? 'Nothing to do' : `${done} of ${items.length} done`}
         </p>
         {done > 0 && (
-          <button type="button" onClick={() => remove('clear')}>
+          <button type="button" onClick={() => remove.run('clear')}>
             Clear completed
           </button>
         )}

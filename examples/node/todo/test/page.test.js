@@ -3,7 +3,7 @@ import fs from 'node:fs'
 import os from 'node:os'
 import path from 'node:path'
 import { after, before, test } from 'node:test'
-import { freePort, launch } from 'conflux/testing'
+import { freePort, launch, until } from 'conflux/testing'
 import puppeteer from 'puppeteer-core'
 import { build, createServer } from 'vite'
 import { openNodes } from '../nodes.js'
@@ -120,6 +120,46 @@ test('an item shows at once, and is reverted if refused', async () => {
   )
   await other.click('::-p-aria(Remove Pay rent)')
   await shows(one, [])
+})
+
+test('a double click changes one item once', async () => {
+  const page = await visit(addresses[0])
+  const doubleClick = (/** @type {string} */ name) => page.locator(`::-p-aria(${name})`).click({ count: 2 })
+  for (const text of ['One', 'Two']) await add(page, text)
+  await page.type('::-p-aria(New item)', 'Three')
+  await doubleClick('Add')
+  await shows(page, ['One', 'Two', 'Three'])
+  await doubleClick('Remove One')
+  await doubleClick('Rename Two')
+  // "Remove" takes the place of "Cancel".
+  await doubleClick('Cancel')
+  await doubleClick('[name="Two"][role="checkbox"]')
+  await shows(page, ['Two', 'Three'])
+  await doubleClick('Clear completed')
+  await doubleClick('Remove Three')
+  await shows(await visit(addresses[1]), [])
+})
+
+test('a refused text returns, and the page asks before it loses a text or a call', async () => {
+  const page = await visit(addresses[0])
+  const warns = () => page.evaluate(() => !dispatchEvent(new Event('beforeunload', { cancelable: true })))
+  for (const text of ['One', 'Two']) await add(page, text)
+  await page.click('::-p-aria(Rename Two)')
+  await page.locator('li input:not([type])').fill('ONE')
+  await page.keyboard.press('Enter')
+  await page.waitForSelector('.problem:not(:empty)')
+  await page.waitForSelector('li input[value=ONE]')
+  await until('a warning for the new text', warns)
+  await page.click('::-p-aria(Cancel)')
+  await until('no warning', async () => !(await warns()))
+
+  await page.setOfflineMode(true)
+  await add(page, 'one')
+  await until('a warning for the call', warns)
+  await page.type('::-p-aria(New item)', 'Three')
+  await page.setOfflineMode(false)
+  await page.waitForSelector('.add input[value="one, Three"]')
+  for (const { id } of nodes[0].getState()) await nodes[0].perform('remove', [id])
 })
 
 test('the Redux DevTools extension gets each action with its state', async () => {
