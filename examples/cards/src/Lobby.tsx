@@ -1,6 +1,7 @@
 import { useClient, useView } from 'conflux/users/react'
 import { LOBBY, SEATS_MAX, tableRoom } from '../rules.ts'
 import { Face } from './Card.tsx'
+import type { Attempt } from './main.tsx'
 import { SitForm } from './SitForm.tsx'
 
 const COLORS = ['amber', 'coral', 'golden', 'indigo', 'ivory', 'jade', 'ruby', 'silver']
@@ -14,7 +15,7 @@ function newTableName() {
 
 export const titleOf = (room: string) => room.split('-').slice(0, 2).join(' ')
 
-export function Lobby() {
+export function Lobby({ attempt }: { attempt: Attempt }) {
   const client = useClient()
   const { value: tables, error } = useView('lobby', [], { room: LOBBY })
 
@@ -38,7 +39,7 @@ export function Lobby() {
             Match the top card’s suit or rank. Eights are wild, and choose the next suit. If nothing fits,
             draw a card.
           </p>
-          <SitForm label="Open a table" onSit={openTable} />
+          <SitForm label="Open a table" onSit={(name) => attempt(() => openTable(name))} />
         </div>
       </section>
       <h2>Tables</h2>

@@ -1,34 +1,23 @@
-import { useActionState, useState } from 'react'
+import { useAction, useDraft } from 'conflux/users/react'
 import { NAME_LENGTH_MAX } from '../rules.ts'
 
-/** Asks for the player's name, and remembers it in this browser. */
+/** Asks for the player's name. Its draft is never cleared, so this browser remembers the name. */
 export function SitForm({ label, onSit }: { label: string; onSit: (name: string) => Promise<void> }) {
-  const [name, setName] = useState(() => localStorage.getItem('name') ?? '')
-  const [error, submit, isPending] = useActionState(() => {
-    localStorage.setItem('name', name)
-    return onSit(name).then(
-      () => '',
-      (failure: Error) => failure.message,
-    )
-  }, '')
+  const name = useDraft('name')
+  const sit = useAction(() => onSit(name.text))
   return (
-    <form action={submit}>
+    <form onSubmit={sit.run}>
       <input
         aria-label="Your name"
         placeholder="Your name"
         required
         maxLength={NAME_LENGTH_MAX}
-        value={name}
-        onChange={(event) => setName(event.target.value)}
+        value={name.text}
+        onChange={(event) => name.set(event.target.value)}
       />
-      <button className="primary" disabled={isPending}>
+      <button className="primary" disabled={sit.isPending}>
         {label}
       </button>
-      {error && (
-        <p role="alert" className="error">
-          {error}
-        </p>
-      )}
     </form>
   )
 }

@@ -1,10 +1,11 @@
-import { useClient, usePerform, useView } from 'conflux/users/react'
+import { useAction, useClient, usePerform, useView } from 'conflux/users/react'
 import { useEffect, useRef, useState } from 'react'
 import type { views } from '../table.ts'
 import { SEATS_MAX, SUITS, fits, isEight, suitOf, tableRoom } from '../rules.ts'
 import type { Card, Suit } from '../rules.ts'
 import { Back, Face, SUIT_NAMES, SYMBOLS, nameOf } from './Card.tsx'
 import { titleOf } from './Lobby.tsx'
+import type { Attempt } from './main.tsx'
 import { SitForm } from './SitForm.tsx'
 
 type View = ReturnType<typeof views.table>
@@ -34,12 +35,11 @@ const predictPlay = (card: Card, suit: Suit) => ({
   }),
 })
 
-export function Table({ name: tableName }: { name: string }) {
+export function Table({ name: tableName, attempt }: { name: string; attempt: Attempt }) {
   const room = tableRoom(tableName)
   const table = useClient().room(room)
   const { value: view, error: refusal } = useView('table', [], { room })
   const play = usePerform('play', { room, predict: predictPlay })
-  const [error, setError] = useState('')
   if (!view)
     return (
       <main>
@@ -50,12 +50,7 @@ export function Table({ name: tableName }: { name: string }) {
   const { seats, hand, game, result, spectators } = view
   const me = seats.find((seat) => seat.isMe)
   const hasFreeSeat = !game && seats.length < SEATS_MAX
-  const report = (call: Promise<void>) =>
-    call.then(
-      () => setError(''),
-      (failure: Error) => setError(failure.message),
-    )
-  const drawOrPass = () => report(game?.hasDrawn ? table.perform('pass') : table.perform('draw'))
+  const drawOrPass = () => attempt(() => (game?.hasDrawn ? table.perform('pass') : table.perform('draw')))
 
   return (
     <main>
@@ -63,7 +58,9 @@ export function Table({ name: tableName }: { name: string }) {
         <h1 className="title">{titleOf(tableName)}</h1>
         {spectators > 0 && <span className="muted">{spectators} watching</span>}
         {me && (
-          <button onClick={() => report(table.perform('leave'))}>{game ? 'Give up' : 'Stand up'}</button>
+          <button onClick={() => attempt(() => table.perform('leave'))}>
+            {game ? 'Give up' : 'Stand up'}
+          </button>
         )}
       </div>
       <section className="felt table">
@@ -98,18 +95,18 @@ export function Table({ name: tableName }: { name: string }) {
               </>
             )}
             {!me && hasFreeSeat && (
-              <SitForm label="Take a seat" onSit={(name) => table.perform('sit', [name])} />
+              <SitForm label="Take a seat" onSit={(name) => attempt(() => table.perform('sit', [name]))} />
             )}
             {me && (
               <div className="buttons">
                 <button
                   className="primary"
                   disabled={seats.length < 2}
-                  onClick={() => report(table.perform('deal'))}
+                  onClick={() => attempt(() => table.perform('deal'))}
                 >
                   {result ? 'Deal again' : 'Deal'}
                 </button>
-                <button disabled={!hasFreeSeat} onClick={() => report(table.perform('addBot'))}>
+                <button disabled={!hasFreeSeat} onClick={() => attempt(() => table.perform('addBot'))}>
                   Add a bot
                 </button>
               </div>
@@ -129,14 +126,11 @@ export function Table({ name: tableName }: { name: string }) {
             hand={hand}
             game={game}
             hasTurn={me.hasTurn}
-            onPlay={(card, suit) => report(play(card, suit))}
+            onPlay={(card, suit) => void attempt(() => play(card, suit))}
           />
         )}
         {game && !me && <p>You are watching. You can take a seat after this game.</p>}
       </section>
-      <p role="alert" className="error">
-        {error}
-      </p>
     </main>
   )
 }
@@ -196,11 +190,16 @@ function Hand({
       cards.current?.querySelector<HTMLElement>('[aria-disabled=false]')?.focus({ preventScroll: true })
   }, [hasTurn, dialog, cards])
 
-  function choose(card: Card) {
+  const choose = useAction((card: Card) => {
     if (!isEight(card)) return onPlay(card, suitOf(card))
     setEight(card)
     dialog.current?.showModal()
-  }
+  })
+  // The dialog opens under the pointer, so the second click on an eight must not answer it.
+  const answer = useAction((suit: Suit | null) => {
+    dialog.current?.close()
+    if (eight && suit) onPlay(eight, suit)
+  })
 
   return (
     <>
@@ -209,7 +208,7 @@ function Hand({
           <button
             key={card}
             aria-disabled={!isPlayable(card)}
-            onClick={() => isPlayable(card) && choose(card)}
+            onClick={() => isPlayable(card) && choose.run(card)}
           >
             <Face card={card} />
           </button>
@@ -217,19 +216,19 @@ function Hand({
       </div>
       <dialog ref={dialog} aria-label="Choose a suit">
         <h2>Choose a suit</h2>
-        <form method="dialog">
+        <div className="suits">
           {SUITS.map((suit) => (
             <button
               key={suit}
               data-suit={suit}
               aria-label={SUIT_NAMES[suit]}
-              onClick={() => eight && onPlay(eight, suit)}
+              onClick={() => answer.run(suit)}
             >
               {SYMBOLS[suit]}
             </button>
           ))}
-          <button>Cancel</button>
-        </form>
+          <button onClick={() => answer.run(null)}>Cancel</button>
+        </div>
       </dialog>
     </>
   )

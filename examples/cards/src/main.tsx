@@ -1,5 +1,5 @@
 import { connect } from 'conflux/users'
-import { UsersProvider, useClient } from 'conflux/users/react'
+import { UsersProvider, useAction, useClient } from 'conflux/users/react'
 import { StrictMode, useSyncExternalStore } from 'react'
 import { createRoot } from 'react-dom/client'
 // A type import keeps the container's code out of the page.
@@ -15,6 +15,9 @@ declare module 'conflux/users/react' {
   }
 }
 
+/** Makes a call, and shows its failure. */
+export type Attempt = (call: () => Promise<void>) => Promise<void>
+
 function onHashChange(listener: () => void) {
   addEventListener('hashchange', listener)
   return () => removeEventListener('hashchange', listener)
@@ -24,6 +27,8 @@ function App() {
   const client = useClient()
   const status = useSyncExternalStore(client.subscribe, client.status)
   const room = useSyncExternalStore(onHashChange, () => location.hash.slice(1))
+  // All calls go through this action, so a double click counts once, and a failure is shown on every screen.
+  const { run: attempt, error } = useAction((call: () => Promise<void>) => call(), { concurrent: true })
   return (
     <>
       <header>
@@ -37,7 +42,10 @@ function App() {
         </span>
         {isTableName(room) && <a href="#">All tables</a>}
       </header>
-      {isTableName(room) ? <Table key={room} name={room} /> : <Lobby />}
+      {isTableName(room) ? <Table key={room} name={room} attempt={attempt} /> : <Lobby attempt={attempt} />}
+      <p role="alert" className="error problem">
+        {error?.message}
+      </p>
     </>
   )
 }

@@ -33,6 +33,14 @@ async function press(page, selector) {
   return element !== null
 }
 
+/** The second click lands after the first one has changed the page. @param {Page} page @param {string} selector @param {string} words */
+async function doubleClick(page, selector, words) {
+  await page.locator(selector).click()
+  await shows(page, words)
+  await page.mouse.down({ clickCount: 2 })
+  await page.mouse.up({ clickCount: 2 })
+}
+
 /** @param {Page} page @param {string} name */
 async function sit(page, name) {
   await until('the form', () => page.$('input'))
@@ -109,6 +117,14 @@ test('a game and its webhook survive two killed leaders', async (t) => {
     [7, 7, 0],
   )
   assert.equal(new Set(hands.flat()).size, 14)
+
+  // "Pass" takes the place of "Draw". A double click keeps the turn.
+  const [first, second] = (await hasTurn(anna)) ? [anna, ben] : [ben, anna]
+  await doubleClick(first, '.stock', 'Pass')
+  await shows(second, 'drew a card')
+  await press(second, '.stock')
+  await shows(second, 'It is not your turn.')
+  assert.ok(await hasTurn(first))
 
   // The leader dies in the middle of the hand, and the players continue without it.
   if ((await cluster.leader()) !== c)
@@ -192,5 +208,16 @@ test('a game and its webhook survive two killed leaders', async (t) => {
   )
   await press(anna, '.brand')
   await shows(anna, 'No table is open')
+
+  // A name outlasts a reload before it is sent, and a double click adds one bot.
+  await anna.locator('input').fill('Annie')
+  await anna.reload()
+  await until('the name', () => anna.$('input[value=Annie]'))
+  await doubleClick(anna, 'form button', 'Stand up')
+  await anna.locator('::-p-text(Add a bot)').click({ count: 2 })
+  await shows(anna, 'Ada')
+  await press(anna, '.buttons .primary')
+  await shows(anna, 'Give up')
+  assert.equal((await anna.$$('.seat')).length, 2)
   assert.deepEqual(pageErrors, [])
 })
