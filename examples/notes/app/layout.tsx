@@ -1,5 +1,6 @@
 import { type ReactNode, Suspense } from 'react'
 import { Backend } from './Backend'
+import { Problems } from './Problems'
 // oxlint-disable-next-line import/no-unassigned-import
 import './globals.css'
 
@@ -10,7 +11,9 @@ export default function RootLayout({ children }: { children: ReactNode }) {
     <html lang="en">
       <body>
         <Backend>
-          <Suspense>{children}</Suspense>
+          <Problems>
+            <Suspense>{children}</Suspense>
+          </Problems>
         </Backend>
       </body>
     </html>

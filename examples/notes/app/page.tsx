@@ -1,6 +1,6 @@
 import { cookies } from 'next/headers'
-import { redirect } from 'next/navigation'
 import { serverClient, userName } from '../lib/session'
+import { type Created, NewNote, ServerForm } from './HomeForms'
 
 async function signIn(form: FormData) {
   'use server'
@@ -14,32 +14,35 @@ async function signOut() {
   jar.delete('user')
 }
 
-async function createNote(form: FormData) {
+/** Returns its failure, because Next.js hides the message of an error that a server action throws. */
+async function createNote(title: string): Promise<Created> {
   'use server'
   const id = crypto.randomUUID()
   const client = await serverClient()
-  await client.room(`note/${id}`).perform('create', [String(form.get('title'))])
-  redirect(`/notes/${id}`)
+  return client
+    .room(`note/${id}`)
+    .perform('create', [title])
+    .then(
+      () => ({ id }),
+      ({ message }: Error) => ({ problem: message }),
+    )
 }
 
 export default async function Home() {
   if (!(await userName())) {
     return (
-      <form action={signIn}>
+      <ServerForm action={signIn}>
         <input type="text" name="name" placeholder="Your name" required maxLength={50} />
         <button>Sign in</button>
-      </form>
+      </ServerForm>
     )
   }
   return (
     <>
-      <form action={createNote}>
-        <input type="text" name="title" placeholder="The title of a new note" required maxLength={500} />
-        <button>Create</button>
-      </form>
-      <form action={signOut}>
+      <NewNote create={createNote} />
+      <ServerForm action={signOut}>
         <button id="sign-out">Sign out</button>
-      </form>
+      </ServerForm>
     </>
   )
 }

@@ -283,6 +283,51 @@ test('a note keeps its edits through undo, a slow paste and a restored version, 
   assert.deepEqual([await exists(), databases.includes(url.split('/').at(-1)), errors], [false, false, []])
 })
 
+/** The second click lands after the first one has changed the page. */
+async function doubleClick(page, selector, isChanged) {
+  await page.locator(selector).click()
+  await waitFor(isChanged)
+  await page.mouse.down({ clickCount: 2 })
+  await page.mouse.up({ clickCount: 2 })
+}
+
+test('a text outlasts a failure and a reload, and a double click counts once', async () => {
+  const page = await signIn('eva')
+  const valueOf = (name) => page.$eval(`input[name=${name}]`, (input) => input.value)
+  const hasFailed = async () => (await textOf(page, '#problem')).includes('did not answer')
+  await page.setOfflineMode(true)
+  await page.click('#sign-out')
+  await waitFor(hasFailed)
+  await submit(page, 'title', 'Garden')
+  await waitFor(async () => (await hasFailed()) && !(await has(page, '[aria-busy=true]')))
+  assert.equal(await valueOf('title'), 'Garden')
+  await page.setOfflineMode(false)
+  let creations = 0
+  page.on('request', (request) => (creations += 'next-action' in request.headers() ? 1 : 0))
+  await page.locator('::-p-text(Create)').click({ count: 2 })
+  await waitFor(async () => (await textOf(page, '#saved')) === 'Saved')
+  assert.equal(creations, 1)
+
+  const tooLong = 'Why? '.repeat(101)
+  await submit(page, 'prompt', tooLong)
+  await waitFor(async () => (await textOf(page, '#problem')).includes('at most 500 characters'))
+  await page.reload()
+  await waitFor(async () => (await valueOf('prompt')) === tooLong)
+
+  const versions = async () => (await page.$$('#versions > p')).length
+  await waitFor(async () => (await textOf(page, '#saved')) === 'Saved')
+  for (const name of ['First', 'Later']) {
+    await submit(page, 'version', name)
+    await waitFor(async () => (await valueOf('version')) === '')
+  }
+  await doubleClick(page, '#versions ::-p-text(Remove)', async () => (await versions()) === 1)
+  await doubleClick(page, '#publish', async () => (await textOf(page, '#publish')) === 'Make it private')
+  // Calls keep their order, so the new member follows the outcome of all clicks.
+  await submit(page, 'guest', 'ben')
+  await waitFor(async () => (await textOf(page, '#members')).includes('ben'))
+  assert.deepEqual([await versions(), await textOf(page, '#publish')], [1, 'Make it private'])
+})
+
 test('server actions sign a user out and another one in, and all tabs follow without a page load', async () => {
   const page = await signIn('cleo')
   await submit(page, 'title', 'Secret of Cleo')

@@ -1,8 +1,9 @@
 'use client'
 import { useCaller, useClient, useView } from 'conflux/users/react'
 import Link from 'next/link'
-import { useState } from 'react'
 import type { Details } from '../../../backend/app'
+import { useChange } from '../../Problems'
+import { TextForm } from '../../TextForm'
 import { SharedText } from './SharedText'
 
 export function Note({ id, initial }: { id: string; initial: Details }) {
@@ -11,13 +12,10 @@ export function Note({ id, initial }: { id: string; initial: Details }) {
   const caller = useCaller()
   const { value: details, error } = useView('details', [], { room, initial })
   const { value: reply } = useView('reply', [], { room })
-  const [problem, setProblem] = useState('')
+  const stop = useChange(() => note.perform('stop'))
+  const setPublic = useChange((isPublic: boolean) => note.perform('setPublic', [isPublic]))
+  const remove = useChange(() => confirm('Delete this note?') && note.perform('remove'))
   if (details === undefined) return <p role="alert">{error?.message}</p>
-
-  function report(call: Promise<unknown>) {
-    setProblem('')
-    call.catch(({ message }: Error) => setProblem(message))
-  }
 
   return (
     <main>
@@ -25,31 +23,33 @@ export function Note({ id, initial }: { id: string; initial: Details }) {
         Home
       </Link>
       <h1>{details.title}</h1>
-      {caller !== null && <SharedText key={caller} room={room} user={caller} report={report} />}
-      <p role="alert">{problem}</p>
-      <form action={(form) => report(note.perform('ask', [String(form.get('prompt'))]))}>
-        <input type="text" name="prompt" placeholder="Ask the assistant" required />
-        <button
-          id="stop"
-          type="button"
-          disabled={reply?.status !== 'writing'}
-          onClick={() => report(note.perform('stop'))}
-        >
+      {caller !== null && <SharedText key={caller} room={room} user={caller} />}
+      <TextForm
+        name="prompt"
+        room={room}
+        placeholder="Ask the assistant"
+        onSend={(prompt) => note.perform('ask', [prompt])}
+      >
+        <button id="stop" type="button" disabled={reply?.status !== 'writing'} onClick={stop.run}>
           Stop
         </button>
-      </form>
+      </TextForm>
       <p id="reply" data-status={reply?.status}>
         {reply?.parts.join('')}
       </p>
-      <form action={(form) => report(note.perform('invite', [String(form.get('guest'))]))}>
-        <input type="text" name="guest" placeholder="Invite someone by name" required />
+      <TextForm
+        name="guest"
+        room={room}
+        placeholder="Invite someone by name"
+        onSend={(name) => note.perform('invite', [name])}
+      >
         <small id="members">{details.members.join(', ')}</small>
-      </form>
-      <button id="publish" onClick={() => report(note.perform('setPublic', [!details.isPublic]))}>
+      </TextForm>
+      <button id="publish" onClick={() => setPublic.run(!details.isPublic)}>
         {details.isPublic ? 'Make it private' : 'Publish'}
       </button>{' '}
       {details.isPublic && <Link href={`/public/${id}`}>The public page</Link>}{' '}
-      <button id="remove" onClick={() => confirm('Delete this note?') && report(note.perform('remove'))}>
+      <button id="remove" onClick={remove.run}>
         Delete
       </button>
     </main>

@@ -4,27 +4,32 @@ import { UniqueID } from '@tiptap/extension-unique-id'
 import { EditorContent, useEditor } from '@tiptap/react'
 import { useClient } from 'conflux/users/react'
 import { type Provider, provide } from 'conflux/yjs'
-import { useEffect, useState, useSyncExternalStore } from 'react'
+import { use, useEffect, useState, useSyncExternalStore } from 'react'
 import { IndexeddbPersistence } from 'y-indexeddb'
 import { Awareness } from 'y-protocols/awareness'
 import * as Y from 'yjs'
+import { SetProblem } from '../../Problems'
 import { CONTENT, addParagraph, pasteImage } from './content'
 import { Versions } from './Versions'
 
 interface Props {
   room: `note/${string}`
   user: string
-  report: (call: Promise<unknown>) => void
 }
 
-export function SharedText({ room, user, report }: Props) {
+export function SharedText({ room, user }: Props) {
   const client = useClient()
+  const setProblem = use(SetProblem)
   const [provider, setProvider] = useState<Provider | null>(null)
   useEffect(() => {
     const ydoc = new Y.Doc()
     // The device keeps the edits that the room lacks, also across a reload.
     const stored = new IndexeddbPersistence(`${user} ${room}`, ydoc)
-    const opened = provide(client.room(room), ydoc, { awareness: new Awareness(ydoc), initial: addParagraph })
+    const opened = provide(client.room(room), ydoc, {
+      awareness: new Awareness(ydoc),
+      initial: addParagraph,
+      onError: ({ message }) => setProblem(message),
+    })
     setProvider(opened)
     return () => {
       setProvider(null)
@@ -32,12 +37,12 @@ export function SharedText({ room, user, report }: Props) {
       void (isDeleted ? stored.clearData() : stored.destroy())
       ydoc.destroy()
     }
-  }, [client, room, user])
+  }, [client, room, user, setProblem])
   if (provider === null) return null
   return (
     <>
       <Editor key={provider.doc.guid} provider={provider} user={user} />
-      <Versions room={room} provider={provider} report={report} />
+      <Versions room={room} provider={provider} />
     </>
   )
 }
