@@ -643,3 +643,40 @@ test('a script in Node signs in with a password', async (t) => {
   })
   assert.match(stdout, /from Node[^]*user:/)
 })
+
+test('predictions start from a fallback while a view has no stored value', async (t) => {
+  const { open } = await startNotes(t)
+  const link = network()
+  link.cut()
+  const client = open(asyncStore(), { WebSocket: link.WebSocket }, { fallbacks: { notes: [] } })
+  const notes = client.view('notes')
+  await client.enqueue('gone', [])
+  assert.equal(notes.get(), undefined)
+  await client.enqueue('add', ['a', 'one'])
+  assert.deepEqual([textsOf(notes), notes.status()], [['one'], 'offline'])
+
+  link.isUp = true
+  await until(() => notes.get()?.[0].owner)
+  assert.deepEqual(textsOf(notes), ['one'])
+  assert.throws(() => notesOffline(asyncStore(), { fallbacks: { other: [] } }), /the option fallbacks/)
+})
+
+test('signOut deletes the outbox only after consent and the end of the session', async (t) => {
+  const { open } = await startNotes(t, SIGN_IN)
+  const store = asyncStore()
+  let name = 'anna'
+  const client = open(store, { token: () => name && tokenOf(claimsOf(name)) }, { user: () => name })
+  await client.enqueue('add', ['a', 'x'.repeat(101)])
+  await until(() => client.outbox.failed.length === 1)
+  const endSession = () => (name = null)
+
+  // Node has no dialog that could ask.
+  assert.equal(await client.signOut(endSession), false)
+  await assert.rejects(client.signOut(failing('502'), { confirm: (hasUnsaved) => hasUnsaved }), /502/)
+  assert.deepEqual([client.caller, client.outbox.failed.length], ['login:anna', 1])
+
+  assert.equal(await client.signOut(endSession, { confirm: () => true }), true)
+  await client.ready()
+  assert.match(client.caller, /^guest:/)
+  assert.doesNotMatch(JSON.stringify([...store.texts]), /anna/)
+})

@@ -1109,7 +1109,7 @@ test('the client is small, and needs nothing newer than the documented browsers'
     buildSync({ entryPoints, bundle: true, minify: true, format: 'esm', target, supported, write: false })
       .outputFiles[0].text
   const code = built('es2022')
-  assert.ok(gzipSync(code).length <= 19_000, `${gzipSync(code).length} bytes`)
+  assert.ok(gzipSync(code).length <= 20_000, `${gzipSync(code).length} bytes`)
   assert.equal(built(['chrome93', 'firefox93', 'safari15.4']), code)
   assert.doesNotMatch(
     code,

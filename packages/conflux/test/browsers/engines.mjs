@@ -33,7 +33,7 @@ export async function startBrowser(t, engine, { blocksCookies = false, profile }
 }
 
 class Tab {
-  /** `page` has Puppeteer's `evaluate`, `goto`, `reload` and `close`. */
+  /** `page` has Puppeteer's `click`, `evaluate`, `goto`, `reload` and `close`. */
   constructor(page) {
     this.page = page
   }
@@ -55,6 +55,9 @@ class Tab {
 
   shows = (words, selector = 'body') =>
     this.until((one, text) => document.querySelector(one)?.textContent.includes(text), selector, words)
+
+  /** Double-clicks an element with the mouse. */
+  doubleClick = (selector) => this.page.click(selector, { count: 2 })
 
   /** Clicks the first enabled element of a selector that has a text, once there is one. */
   click = (selector, label = '') => this.until(clickFirst, selector, label)
@@ -181,6 +184,12 @@ async function startWebkit({ directory, blocksCookies }) {
         goto: (url) => inWindow(handle, 'POST', '/url', { url }),
         reload: () => inWindow(handle, 'POST', '/refresh', {}),
         close: () => inWindow(handle, 'DELETE', '/window'),
+        async click(value, { count }) {
+          const origin = await inWindow(handle, 'POST', '/element', { using: 'css selector', value })
+          const click = ['pointerDown', 'pointerUp'].map((type) => ({ type, button: 0 }))
+          const actions = [{ type: 'pointerMove', origin, x: 0, y: 0 }, ...Array(count).fill(click).flat()]
+          await inWindow(handle, 'POST', '/actions', { actions: [{ type: 'pointer', id: 'mouse', actions }] })
+        },
         async evaluate(work, ...values) {
           const script = `const [json, finish] = arguments
             const run = async () => ({ result: await (${work})(...JSON.parse(json)) })
