@@ -1,10 +1,10 @@
-import { useClient, useOutbox, useView } from 'conflux/users/react'
-import { type FormEvent, useState } from 'react'
+import type { FailedCall } from 'conflux/users'
+import { useAction, useClient, useDraft, useOutbox, useView } from 'conflux/users/react'
 import { randomId } from './client.ts'
 
 /** Lists the changes that the cluster has rejected, until the user dismisses them. */
-function Unsaved() {
-  const { failed, dismiss } = useOutbox()
+function Unsaved({ dismiss }: { dismiss: (call: FailedCall) => void }) {
+  const { failed } = useOutbox()
   return failed.map((call) => (
     <p key={call.id} className="unsaved" role="alert">
       <span>
@@ -19,25 +19,25 @@ function Unsaved() {
 export function List({ room }: { room: `list/${string}` }) {
   const list = useClient().room(room)
   const { value: items, status, error } = useView('items', [], { room })
-  const { waiting } = useOutbox()
-  const [problem, setProblem] = useState('')
-  const report = (failure: Error) => setProblem(failure.message)
-
-  function add(event: FormEvent<HTMLFormElement>) {
-    event.preventDefault()
-    const form = event.currentTarget
-    const text = String(new FormData(form).get('text'))
+  const { waiting, dismiss } = useOutbox()
+  const draft = useDraft(`item ${room}`)
+  const add = useAction(async () => {
+    await list.enqueue('add', [{ id: randomId(), text: draft.text }])
     // The text stays in the form until the device has stored the call.
-    list.enqueue('add', [{ id: randomId(), text }]).then(() => form.reset(), report)
-  }
+    draft.clear()
+  })
+  // `useAction` ignores the second click of a double click, which would land on the next row.
+  const change = useAction((store: () => Promise<void>) => store(), { concurrent: true })
 
   return (
     <main>
-      <form onSubmit={add}>
+      <form onSubmit={add.run}>
         <input
           name="text"
           aria-label="A new item"
           placeholder="A new item"
+          value={draft.text}
+          onChange={({ target }) => draft.set(target.value)}
           maxLength={100}
           required
           autoFocus
@@ -51,18 +51,21 @@ export function List({ room }: { room: `list/${string}` }) {
               <input
                 type="checkbox"
                 checked={isDone}
-                onChange={() => list.enqueue('tick', [id, !isDone]).catch(report)}
+                onChange={() => change.run(() => list.enqueue('tick', [id, !isDone]))}
               />
               <span>{text}</span>
             </label>
-            <button aria-label={`Remove ${text}`} onClick={() => list.enqueue('remove', [id]).catch(report)}>
+            <button
+              aria-label={`Remove ${text}`}
+              onClick={() => change.run(() => list.enqueue('remove', [id]))}
+            >
               ×
             </button>
           </li>
         ))}
       </ul>
-      <Unsaved />
-      <p role="alert">{error?.message ?? problem}</p>
+      <Unsaved dismiss={(call) => change.run(() => dismiss(call))} />
+      <p role="alert">{(add.error ?? change.error ?? error)?.message}</p>
       <p role="status">
         {status === 'loading' && 'Connecting…'}
         {status === 'offline' && `Offline. Waiting changes: ${waiting.length}`}

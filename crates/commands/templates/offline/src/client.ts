@@ -21,8 +21,15 @@ const methods = {
 } satisfies WaitingMethods<typeof app>
 
 export const client = connect<typeof app, typeof methods>(location.origin, {
-  // Every user is a guest. With accounts, `user` returns the id of the one who has signed in.
-  offline: offline<typeof app>({ contract, user: () => null, views: ['list/items'], methods }),
+  offline: offline<typeof app>({
+    contract,
+    // Every user is a guest. With accounts, `user` returns the id of the one who has signed in.
+    user: () => null,
+    views: ['list/items'],
+    // A list that is created offline has no stored value, so its predictions start from this one.
+    fallbacks: { 'list/items': [] },
+    methods,
+  }),
 })
 
 // Gives the hooks the types of the container, and of the calls that may wait.

@@ -1,39 +1,42 @@
-import { useConflux, usePerform } from 'conflux/react'
-import { useState, type SyntheticEvent } from 'react'
+import { useAction, useConflux, useDraft, usePerform } from 'conflux/react'
 
 export function Todos() {
   const todos = useConflux((state) => state.todos)
   const perform = usePerform()
-  const [text, setText] = useState('')
-  const [problem, setProblem] = useState('')
+  const draft = useDraft('todo')
   const open = todos.filter(({ isDone }) => !isDone).length
 
-  /** Shows why a call was rejected. The store takes its effect back by itself. */
-  function report(performing: Promise<unknown>) {
-    setProblem('')
-    performing.catch((error: Error) => setProblem(error.message))
-  }
-
-  function add(event: SyntheticEvent) {
-    event.preventDefault()
-    // The page chooses the id, so the todo has the same one before and after the commit.
-    report(perform('add', [crypto.randomUUID(), text]))
-    setText('')
-  }
+  // `useAction` ignores the second click of a double click, and keeps the error. The store takes back the effect of a failed call.
+  const change = useAction((call: () => Promise<unknown>) => call(), { concurrent: true })
+  const add = useAction(
+    async () => {
+      const { text } = draft
+      draft.clear()
+      try {
+        // The page chooses the id, so the todo has the same one before and after the commit.
+        await perform('add', [crypto.randomUUID(), text])
+      } catch (error) {
+        draft.set((typed) => `${text} ${typed}`.trim())
+        throw error
+      }
+    },
+    { concurrent: true },
+  )
 
   return (
     <main>
       <h1>Todos</h1>
-      <form onSubmit={add}>
+      <form onSubmit={add.run}>
         <input
           aria-label="New todo"
           placeholder="What needs to be done?"
-          value={text}
-          onChange={({ target }) => setText(target.value)}
+          value={draft.text}
+          onChange={({ target }) => draft.set(target.value)}
+          required
         />
         <button>Add</button>
       </form>
-      <p role="alert">{problem}</p>
+      <p role="alert">{(add.error ?? change.error)?.message}</p>
       <ul>
         {todos.map((todo) => (
           <li key={todo.id}>
@@ -41,7 +44,7 @@ export function Todos() {
               <input
                 type="checkbox"
                 checked={todo.isDone}
-                onChange={({ target }) => report(perform('complete', [todo.id, target.checked]))}
+                onChange={({ target }) => change.run(() => perform('complete', [todo.id, target.checked]))}
               />
               <span>{todo.text}</span>
             </label>
@@ -50,7 +53,7 @@ export function Todos() {
       </ul>
       <footer>
         <span>{open} open. Open this page in a second window.</span>
-        <button disabled={open === todos.length} onClick={() => report(perform('clear'))}>
+        <button disabled={open === todos.length} onClick={() => change.run(() => perform('clear'))}>
           Clear completed
         </button>
       </footer>

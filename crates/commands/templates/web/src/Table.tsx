@@ -1,6 +1,9 @@
 import type { ConfluxError } from 'conflux/users'
-import { usePerform, useView } from 'conflux/users/react'
+import { useAction, useDraft, usePerform, useView } from 'conflux/users/react'
 import { useState } from 'react'
+
+/** In development, conflux shows a bug over the page, and removes it when an edit has fixed the bug. */
+const isShownByConflux = (error: Error) => import.meta.env.DEV && (error as ConfluxError).code === 'failed'
 
 export function Table({ room }: { room: `poker/${string}` }) {
   const { value: table, status, error } = useView('table', [], { room })
@@ -17,14 +20,14 @@ export function Table({ room }: { room: `poker/${string}` }) {
       }),
     }),
   })
-  const [problem, setProblem] = useState('')
-  const report = (call: Promise<void>) =>
-    call.then(
-      () => setProblem(''),
-      // In development, conflux shows a bug over the page, and removes it when an edit has fixed the bug.
-      ({ code, message }: ConfluxError) =>
-        setProblem(import.meta.env.DEV && code === 'failed' ? '' : message),
-    )
+  // A draft survives a rejection and a reload.
+  const ownName = useDraft('name')
+  const enter = useAction(async () => {
+    await join(ownName.text)
+    ownName.clear()
+  })
+  // `useAction` ignores the second click of a double click, which would land on "Next round".
+  const play = useAction((call: () => Promise<void>) => call(), { concurrent: true })
 
   if (error?.code === 'unauthorized')
     return (
@@ -40,6 +43,7 @@ export function Table({ room }: { room: `poker/${string}` }) {
     )
   const { cards, players, isRevealed } = table
   const me = players.find(({ isMe }) => isMe)
+  const problem = me ? play.error : (enter.error ?? play.error)
   const votes = players.filter(({ hasVoted }) => hasVoted)
   const points = votes.map(({ card }) => Number(card)).filter(Boolean)
   const average =
@@ -69,9 +73,9 @@ export function Table({ room }: { room: `poker/${string}` }) {
         </p>
         {me &&
           (isRevealed ? (
-            <button onClick={() => report(restart())}>Next round</button>
+            <button onClick={() => play.run(restart)}>Next round</button>
           ) : (
-            <button onClick={() => report(reveal())} disabled={votes.length === 0}>
+            <button onClick={() => play.run(reveal)} disabled={votes.length === 0}>
               Reveal
             </button>
           ))}
@@ -84,26 +88,31 @@ export function Table({ room }: { room: `poker/${string}` }) {
               key={card}
               className="card face"
               aria-pressed={card === me.card}
-              onClick={() => report(vote(card))}
+              onClick={() => play.run(() => vote(card))}
             >
               {card}
             </button>
           ))}
         </fieldset>
       ) : (
-        <form action={(form) => report(join(String(form.get('name'))))}>
+        <form onSubmit={enter.run}>
           <input
             name="name"
             aria-label="Your name"
             placeholder="Your name"
+            value={ownName.text}
+            onChange={({ target }) => ownName.set(target.value)}
             maxLength={20}
             required
             autoFocus
           />
-          <button>Join</button>
+          <button disabled={enter.isPending}>Join</button>
         </form>
       )}
-      <p role="alert">{status === 'offline' ? 'Reconnecting…' : problem}</p>
+      <p role="alert">
+        {status === 'offline' && 'Reconnecting… '}
+        {problem && !isShownByConflux(problem) && problem.message}
+      </p>
       <Invitation />
     </main>
   )
@@ -111,18 +120,20 @@ export function Table({ room }: { room: `poker/${string}` }) {
 
 function Invitation() {
   const [isCopied, setIsCopied] = useState(false)
-  async function copy() {
+  const copy = useAction(async () => {
+    setIsCopied(false)
     await navigator.clipboard.writeText(location.href)
     setIsCopied(true)
-  }
+  })
   return (
-    <p>
+    <div className="invitation">
       <label>
         Invite with this link{' '}
         <input readOnly value={location.href} onFocus={(event) => event.target.select()} />
-      </label>{' '}
+      </label>
       {/* Browsers offer the clipboard only to HTTPS and localhost. */}
-      {isSecureContext && <button onClick={copy}>{isCopied ? 'Copied' : 'Copy'}</button>}
-    </p>
+      {isSecureContext && <button onClick={copy.run}>{isCopied ? 'Copied' : 'Copy'}</button>}
+      {copy.error && <p role="alert">The browser has refused. Copy the link from its field.</p>}
+    </div>
   )
 }

@@ -1,32 +1,25 @@
 // The page's part of accounts with passwords. The page loads this file only if .env has BETTER_AUTH_SECRET.
 import { createAuthClient } from 'better-auth/client'
 import { jwtClient } from 'better-auth/client/plugins'
-import { type FormEvent, useState } from 'react'
+import { accountOf, dataOf } from 'conflux/better-auth/client'
+import { useAction } from 'conflux/users/react'
+import type { FormEvent } from 'react'
 import { createRoot } from 'react-dom/client'
 
 const auth = createAuthClient({ plugins: [jwtClient()] })
 
-/** Returns a token, which the nodes verify, or `null` for a guest. */
-export async function token(): Promise<string | null> {
-  const { data, error } = await auth.token()
-  if (error && error.status !== 401) throw new Error(`the accounts are not available: ${error.status}`)
-  return data?.token ?? null
-}
+export const { token, signOut, follow } = accountOf(auth)
 
-function SignIn() {
-  const [problem, setProblem] = useState('')
-  async function send(event: FormEvent<HTMLFormElement>) {
-    event.preventDefault()
+function SignIn({ close }: { close: () => void }) {
+  const send = useAction(async (event: FormEvent<HTMLFormElement>) => {
     const form = new FormData(event.currentTarget, (event.nativeEvent as SubmitEvent).submitter)
     const user = { email: String(form.get('email')), password: String(form.get('password')) }
-    const { error } = await (form.has('new')
-      ? auth.signUp.email({ ...user, name: '' })
-      : auth.signIn.email(user))
-    if (error) setProblem(error.message || 'The server is not available. Try again.')
-    else location.reload()
-  }
+    if (form.has('new')) await dataOf(auth.signUp.email({ ...user, name: '' }))
+    else await dataOf(auth.signIn.email(user))
+    close()
+  })
   return (
-    <form onSubmit={send}>
+    <form onSubmit={send.run}>
       <label>
         Email address <input name="email" type="email" autoComplete="username" required autoFocus />
       </label>
@@ -34,21 +27,21 @@ function SignIn() {
         Password{' '}
         <input name="password" type="password" autoComplete="current-password" minLength={8} required />
       </label>
-      <button>Continue</button>
-      <button className="link" name="new">
+      <button disabled={send.isPending}>Continue</button>
+      <button className="link" name="new" disabled={send.isPending}>
         Create an account
       </button>
-      <p role="alert">{problem}</p>
+      <button className="link" type="button" onClick={close}>
+        Cancel
+      </button>
+      <p role="alert">{send.error?.message}</p>
     </form>
   )
 }
 
 export function signIn(): void {
   const dialog = document.body.appendChild(document.createElement('dialog'))
-  dialog.setAttribute('closedby', 'any')
   dialog.addEventListener('close', () => dialog.remove())
-  createRoot(dialog).render(<SignIn />)
+  createRoot(dialog).render(<SignIn close={() => dialog.close()} />)
   dialog.showModal()
 }
-
-export const signOut = (): Promise<void> => auth.signOut().then(() => location.reload())

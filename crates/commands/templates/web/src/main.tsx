@@ -1,5 +1,5 @@
 import { connect } from 'conflux/users'
-import { useCaller, useOutdated, UsersProvider } from 'conflux/users/react'
+import { useAction, useCaller, useOutdated, UsersProvider } from 'conflux/users/react'
 import { createRoot } from 'react-dom/client'
 import type * as app from './app.ts'
 import { Table } from './Table.tsx'
@@ -32,9 +32,24 @@ const client = connect<typeof app>(location.origin, {
   // A browser is one guest. In development each tab is one, so that you can play against yourself.
   guest: import.meta.env.DEV ? (sessionStorage.guest ??= randomId(16)) : undefined,
 })
+// With accounts, every tab follows a sign-in or a sign-out at once.
+if (auth && 'follow' in auth) auth.follow(client)
+
+function Account({ signIn, signOut }: { signIn: () => unknown; signOut: () => Promise<void> }) {
+  const isSignedIn = useCaller()?.startsWith('login:')
+  // `client.signOut` asks about unsaved changes, and deletes them only after the session has ended.
+  const change = useAction(() => (isSignedIn ? client.signOut(signOut) : signIn()))
+  return (
+    <>
+      <button className="link" onClick={change.run}>
+        {isSignedIn ? 'Sign out' : 'Sign in'}
+      </button>
+      {change.error && <p role="alert">{change.error.message}</p>}
+    </>
+  )
+}
 
 function Header() {
-  const isSignedIn = useCaller()?.startsWith('login:')
   const { isOutdated, reload } = useOutdated()
   return (
     <header>
@@ -50,11 +65,7 @@ function Header() {
         </a>
       )}
       <a href="/">New room</a>
-      {auth && (
-        <button className="link" onClick={isSignedIn ? auth.signOut : auth.signIn}>
-          {isSignedIn ? 'Sign out' : 'Sign in'}
-        </button>
-      )}
+      {auth && <Account signIn={auth.signIn} signOut={auth.signOut} />}
     </header>
   )
 }

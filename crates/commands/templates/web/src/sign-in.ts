@@ -10,10 +10,8 @@ const manager = new UserManager({
   automaticSilentRenew: false,
 })
 
-const report = (error: Error): void => alert(`Signing in failed: ${error.message}`)
-
 if (location.pathname === '/signed-in') {
-  await manager.signinRedirectCallback().catch(report)
+  await manager.signinRedirectCallback().catch((error: Error) => alert(`Signing in failed: ${error.message}`))
   history.replaceState(null, '', sessionStorage.returnTo ?? '/')
 }
 
@@ -34,7 +32,7 @@ export async function token(): Promise<string | null> {
 
 export function signIn(): Promise<void> {
   sessionStorage.returnTo = location.pathname
-  return manager.signinRedirect().catch(report)
+  return manager.signinRedirect()
 }
 
-export const signOut = (): Promise<void> => manager.removeUser().then(() => location.reload())
+export const signOut = (): Promise<void> => manager.removeUser()

@@ -23,3 +23,21 @@ export const hasText = (page, selector, text) =>
     selector,
     text,
   )
+
+/** Double-clicks an element as a user does: the page has changed, as `between` waits for, before the second click lands. */
+export async function doubleClick(page, selector, between) {
+  await page.locator(selector).hover()
+  for (const clickCount of [1, 2]) {
+    await page.mouse.down({ clickCount })
+    await page.mouse.up({ clickCount })
+    if (clickCount === 1) await between()
+  }
+}
+
+export const hasValue = (page, selector, value) =>
+  page.waitForFunction(
+    (where, wanted) => document.querySelector(where)?.value === wanted,
+    POLLING,
+    selector,
+    value,
+  )

@@ -1,7 +1,7 @@
 // A newcomer's first minutes with the project of `conflux init`. The first tier runs this file.
 import assert from 'node:assert/strict'
 import { after, before, test } from 'node:test'
-import { POLLING, launch, openWindow } from './browser.js'
+import { POLLING, doubleClick, launch, openWindow } from './browser.js'
 import { create, dev, edit, killDev, printed, startDev } from './project.js'
 
 let browser, page
@@ -80,6 +80,14 @@ test('a bug shows its type error, its line and its callers in the page until it 
   await click('89')
   await shows('1 of 1 voted')
   assert.deepEqual(pageErrors, [])
+})
+
+test('a double click on Reveal keeps the round', async () => {
+  await doubleClick(page, 'button::-p-text(Reveal)', () => shows('Next round'))
+  // A restart would have been sent by now, and the reloaded page would see it.
+  await page.reload()
+  await page.waitForSelector('.table')
+  assert.match(await page.$eval('.table', (table) => table.innerText), /The average is 89/)
 })
 
 test('a new required field of the state shows its finding in the page', async () => {

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { after, before, test } from 'node:test'
 import { freePort } from 'conflux/testing'
-import { hasText, launch, openWindow, POLLING } from './browser.js'
+import { doubleClick, hasText, hasValue, launch, openWindow, POLLING } from './browser.js'
 import {
   create,
   dev,
@@ -25,7 +25,7 @@ const servedTitle = async () => /<title>(.*)</.exec(await (await fetch(site())).
 
 async function add(text) {
   await (await page.waitForSelector('[name=text]')).type(`${text}\n`)
-  await page.waitForFunction(() => document.querySelector('[name=text]').value === '', POLLING)
+  await hasValue(page, '[name=text]', '')
 }
 
 const shows = (...texts) =>
@@ -62,6 +62,17 @@ test('npm run dev serves a list that rejects a wrong item', async () => {
   await add(' ')
   await hasText(page, '.unsaved span', 'Not saved:  . text: An item has 1 to 100 characters.')
   await shows('Milk')
+})
+
+test('a typed item survives a reload, and a double click adds or removes one item', async () => {
+  await page.type('[name=text]', 'Eggs')
+  await page.reload()
+  await hasValue(page, '[name=text]', 'Eggs')
+  await page.click('form button', { count: 2 })
+  await hasValue(page, '[name=text]', '')
+  await doubleClick(page, 'li button', () => shows('Eggs'))
+  await add('Rice')
+  await shows('Eggs', 'Rice')
   await stop()
 })
 
@@ -87,6 +98,16 @@ test('the page opens and takes an item while the server is down', async () => {
   await page.click('li input')
   await hasText(page, '[role=status]', 'Offline. Waiting changes: 2')
   if (process.env.SCREENSHOTS) await page.screenshot({ path: `${process.env.SCREENSHOTS}/checklist.png` })
+})
+
+test('a list that is created offline shows its items', async () => {
+  const earlier = page.url()
+  await Promise.all([page.waitForNavigation(), page.click('header a')])
+  await add('Nails')
+  await shows('Nails')
+  await page.reload()
+  await shows('Nails')
+  await page.goto(earlier)
 })
 
 test('a container that would break the waiting call is refused, and so is its page', async () => {

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import fs from 'node:fs'
 import path from 'node:path'
 import { after, before, test } from 'node:test'
-import { hasText, launch, openWindow, POLLING } from './browser.js'
+import { hasText, hasValue, launch, openWindow, POLLING } from './browser.js'
 import {
   create,
   dev,
@@ -83,10 +83,14 @@ test('without the token, a program gets no state, and the page names the link', 
   await stranger.close()
 })
 
-test('the page shows a rejection', async () => {
+test('the page shows a rejection, and keeps its text through a reload', async () => {
   await add(windows[0], 'milk')
   await hasText(windows[0], '[role=alert]', '"milk" is on the list already')
   await bothShow(['milk'])
+  await windows[0].reload()
+  await hasValue(windows[0], 'form input', 'milk')
+  await windows[0].click('form input', { count: 3 })
+  await windows[0].keyboard.press('Backspace')
 })
 
 test('an edit of the page takes effect and keeps the list', async () => {

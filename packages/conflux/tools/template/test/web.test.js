@@ -3,13 +3,13 @@ import assert from 'node:assert/strict'
 import { generateKeyPair, randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import fs from 'node:fs'
-import { createServer } from 'node:http'
+import { createServer, request } from 'node:http'
 import path from 'node:path'
 import { after, before, test } from 'node:test'
 import { promisify } from 'node:util'
 import { freePort } from 'conflux/testing'
 import Provider from 'oidc-provider'
-import { hasText, launch, openWindow, POLLING } from './browser.js'
+import { hasText, hasValue, launch, openWindow, POLLING } from './browser.js'
 import {
   create,
   dev,
@@ -24,9 +24,10 @@ import {
   startScript,
 } from './project.js'
 
-let browser, anna, ben, port
+let browser, anna, ben, dan, port
 const pageErrors = []
 
+const SLOW_ROUTE = `=> request.url.endsWith('/slow') ? (console.log('got /p/slow'), request.text().then(() => new Response())) : `
 const MORE_ROUTES = `.text().then((text) => new Response(text, { status: request.url.endsWith('/gone') ? 404 : 200, headers: { secret: String((globalThis as any).process.env.SECRET) } }))
 export const routes = { '/p/': {} }`
 
@@ -66,13 +67,7 @@ async function click(page, text) {
 }
 
 async function join(page, name) {
-  await page.$eval(
-    '[name=name]',
-    (input, value) => {
-      input.value = value
-    },
-    name,
-  )
+  await page.locator('[name=name]').fill(name)
   await click(page, 'Join')
 }
 
@@ -105,7 +100,7 @@ before(async () => {
   const example = /^ {4}(export const fetch = .*)$/m.exec(
     fs.readFileSync(path.join(project, 'README.md'), 'utf8'),
   )[1]
-  fs.writeFileSync(path.join(project, 'src/server.ts'), example + MORE_ROUTES)
+  fs.writeFileSync(path.join(project, 'src/server.ts'), example.replace('=> ', SLOW_ROUTE) + MORE_ROUTES)
   fs.writeFileSync(path.join(project, '.env'), "SECRET='k7$Qm'\n")
   const url = await startDev()
   browser = await launch()
@@ -120,11 +115,30 @@ after(async () => {
 
 test('the server of the README answers at the address of the page', () => checkRoutes(anna.url()))
 
+test('a request that its page aborts shows no error in another page', async () => {
+  // The route answers only at the end of the body, which never comes.
+  const unfinished = request(new URL('/p/slow', anna.url()), {
+    method: 'POST',
+    headers: { expect: '100-continue' },
+  })
+  unfinished.on('error', () => {}).flushHeaders()
+  await once(unfinished, 'continue')
+  unfinished.write('a')
+  await printed(/got \/p\/slow/)
+  unfinished.destroy()
+  await checkRoutes(anna.url())
+  assert.doesNotMatch(dev.log, /socket hang up/)
+  assert.equal(await ben.$('vite-error-overlay'), null)
+})
+
 test('two players join a room, and see only their own cards', async () => {
   await join(anna, 'Anna')
   await shows(ben, 'Anna online')
   await join(ben, 'Anna')
   await hasText(ben, '[role=alert]', 'That name is taken.')
+  await hasValue(ben, '[name=name]', 'Anna')
+  await ben.reload()
+  await hasValue(ben, '[name=name]', 'Anna')
   await join(ben, '<i>Ben')
   await click(anna, '5')
   await click(ben, '8')
@@ -248,15 +262,31 @@ test('the command of the README adds accounts with passwords', async () => {
   await deploy()
   await dev.until('the server', async () => (await fetch(`http://127.0.0.1:${port}/api/auth/ok`)).ok)
   for (const button of ['Create an account', 'Continue']) {
-    const dan = await open(anna.url(), await browser.createBrowserContext())
+    dan = await open(anna.url(), await browser.createBrowserContext())
     await click(dan, 'Sign in')
     await (await dan.waitForSelector('[name=email]')).type('dan@example.com')
     await dan.type('[name=password]', 'correct horse')
-    await Promise.all([dan.waitForNavigation(), click(dan, button)])
+    await click(dan, button)
     await hasText(dan, 'header button:last-child', 'Sign out')
     await dan.waitForSelector('.table')
     if (button !== 'Continue') await join(dan, 'Dan')
     await dan.waitForFunction(() => document.body.textContent.includes('Danyou'), POLLING)
   }
+})
+
+test('a failed sign-out shows its error, and a second tab follows a real one', async () => {
+  const other = await open(dan.url(), dan.browserContext())
+  await hasText(other, 'header button', 'Sign out')
+  await dan.setRequestInterception(true)
+  let isDown = true
+  dan.on('request', (it) =>
+    isDown && it.url().endsWith('/sign-out') ? it.respond({ status: 502 }) : it.continue(),
+  )
+  await click(dan, 'Sign out')
+  await hasText(dan, 'header [role=alert]', 'The server is not available. Try again.')
+  await hasText(dan, 'header button', 'Sign out')
+  isDown = false
+  await click(dan, 'Sign out')
+  for (const page of [dan, other]) await page.waitForSelector('[name=name]')
   assert.deepEqual(pageErrors, [])
 })
