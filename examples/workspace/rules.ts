@@ -14,6 +14,9 @@ export const PRO_PRICE = { currency: 'usd', cents: 1200 }
 /** The channel that a workspace can show on its public page. */
 export const PUBLIC_CHANNEL = '#announcements'
 
+/** Returns the lowest role that may post in a channel. */
+export const roleToPost = (channel: string) => (channel === PUBLIC_CHANNEL ? 'admin' : 'member')
+
 /** The caller as which server.ts reads private views. The id of every user contains a colon, so no user can have this one. */
 export const SERVER = 'server'
 

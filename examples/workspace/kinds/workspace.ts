@@ -15,6 +15,7 @@ import {
   isChannelName,
   isSlug,
   printable,
+  roleToPost,
   workspaceRoom,
 } from '../rules.ts'
 import {
@@ -192,7 +193,7 @@ export const mutations = {
   }),
   post: checked([v.string(), Text, v.nullish(v.string(), null)], (call: Call, channel, text, image) => {
     const { state, time } = call
-    const { user, name } = allow(call, channel === PUBLIC_CHANNEL ? 'admin' : 'member')
+    const { user, name } = allow(call, roleToPost(channel))
     checkedChannel(call, channel)
     if (!text && !image) call.reject('Write a message first.')
     if (image !== null) {
@@ -209,6 +210,10 @@ export const mutations = {
     }
     state.members[user].read[channel] = state.channels[channel].length
     scheduleDigest(call)
+  }),
+  /** Removes an image that its user has uploaded and not sent. */
+  discard: checked([v.string()], (call: Call, image) => {
+    if (uploadsOf(call.state, allow(call).user).includes(image)) removeFile(call, image)
   }),
   markRead: checked([v.string(), Count], (call: Call, channel, count) => {
     const { user } = allow(call)

@@ -1,22 +1,22 @@
-import { useCaller, useClient, useSignal, useSignals, useView } from 'conflux/users/react'
-import { type ReactNode, useEffect, useRef, useState, useSyncExternalStore } from 'react'
+import { useCaller, useSignals, useView } from 'conflux/users/react'
+import { type ReactNode, useEffect, useState, useSyncExternalStore } from 'react'
 import type { Message, Role } from '../kinds/workspace-state.ts'
-import { IMAGE_BYTES_MAX, IMAGE_TYPES, PAGE_SIZE, PUBLIC_CHANNEL, TEXT_MAX, workspaceRoom } from '../rules.ts'
-import { Avatar, useAttempt, usePost } from './parts.tsx'
+import { PAGE_SIZE, roleToPost, workspaceRoom } from '../rules.ts'
+import { client } from './client.ts'
+import { Composer, StrandedDraft } from './Composer.tsx'
+import { Avatar } from './parts.tsx'
 
 /** At most this many pages are open. Each is a live view, so an erased message also disappears from old ones. */
 const PAGES_MAX = 40
 
-type Props = { slug: string; channel: string; count: number; unread: number; name: string; role: Role }
+type Props = { slug: string; channel: string; count: number; unread: number; role: Role }
 
 function onVisibilityChange(listener: () => void) {
   document.addEventListener('visibilitychange', listener)
   return () => document.removeEventListener('visibilitychange', listener)
 }
 
-export function Channel(props: Props) {
-  const { slug, channel, count, unread, role } = props
-  const client = useClient()
+export function Channel({ slug, channel, count, unread, role }: Props) {
   const caller = useCaller()
   const room = workspaceRoom(slug)
   const newest = Math.floor(count / PAGE_SIZE)
@@ -39,9 +39,9 @@ export function Channel(props: Props) {
     if (unread > 0 && isVisible && last === newest)
       client
         .room(room)
-        .perform('markRead', [channel, count])
+        .perform('markRead', [channel, count], { warnOnLeave: false })
         .catch(() => {})
-  }, [client, room, channel, count, unread, isVisible, last, newest])
+  }, [room, channel, count, unread, isVisible, last, newest])
 
   return (
     <>
@@ -70,10 +70,13 @@ export function Channel(props: Props) {
       <p className="typing muted">
         {typing.length > 0 && `${typing.join(', ')} ${typing.length > 1 ? 'are' : 'is'} typing…`}
       </p>
-      {channel === PUBLIC_CHANNEL && role === 'member' ? (
-        <p className="composer muted">Only admins post here.</p>
+      {role === 'member' && roleToPost(channel) !== 'member' ? (
+        <div className="composer">
+          <p className="muted">Only admins post here.</p>
+          <StrandedDraft slug={slug} channel={channel} />
+        </div>
       ) : (
-        <Composer {...props} />
+        <Composer slug={slug} channel={channel} />
       )}
     </>
   )
@@ -147,114 +150,4 @@ export function Post({
 function Reply({ slug, id }: { slug: string; id: number }) {
   return useSignals('reply', { room: workspaceRoom(slug) }).findLast(({ value }) => value.id === id)?.value
     .text
-}
-
-function Composer({ slug, channel, count, name }: Props) {
-  const client = useClient()
-  const post = usePost()
-  const room = workspaceRoom(slug)
-  const setTyping = useSignal('typing', { room, ttl: 4000 })
-  const [text, setText] = useState('')
-  const [file, setFile] = useState<File>()
-  const [isUploading, setUploading] = useState(false)
-  const picker = useRef<HTMLInputElement>(null)
-  const { attempt, alert } = useAttempt()
-
-  async function upload(image: File) {
-    if (image.size > IMAGE_BYTES_MAX) throw new Error(`An image may have up to ${IMAGE_BYTES_MAX / 1e6} MB.`)
-    setUploading(true)
-    return (await post<{ id: string }>(`/api/files/${slug}`, image).finally(() => setUploading(false))).id
-  }
-
-  async function send() {
-    if (isUploading || !(text.trim() || file)) return
-    const image = file ? await upload(file) : null
-    setText('')
-    setFile(undefined)
-    setTyping(null)
-    const unsent: Message = {
-      id: -1 - Math.random(),
-      channel,
-      time: Date.now(),
-      kind: 'user',
-      name,
-      text,
-      image,
-    }
-    const isNewest = ([its, page]: readonly [string, number]) =>
-      its === channel && page === Math.floor(count / PAGE_SIZE)
-    await client
-      .room(room)
-      .perform('post', [channel, text, image], {
-        predict: { page: (messages, args) => (isNewest(args) ? [...messages, unsent] : messages) },
-      })
-      .catch((error) => {
-        setText((typed) => typed || text)
-        throw error
-      })
-  }
-
-  return (
-    <form
-      className="composer"
-      onSubmit={(event) => {
-        event.preventDefault()
-        void attempt(send)
-      }}
-    >
-      {alert}
-      {file && (
-        <p className="chip">
-          {isUploading && 'Uploading '}
-          {file.name}{' '}
-          <button type="button" className="link" disabled={isUploading} onClick={() => setFile(undefined)}>
-            Remove
-          </button>
-        </p>
-      )}
-      <div className="row">
-        <button
-          type="button"
-          aria-label="Attach an image"
-          title="Attach an image"
-          onClick={() => picker.current?.click()}
-        >
-          +
-        </button>
-        <input
-          ref={picker}
-          type="file"
-          accept={IMAGE_TYPES.join()}
-          hidden
-          onChange={({ target }) => {
-            setFile(target.files?.[0])
-            target.value = ''
-          }}
-        />
-        <textarea
-          rows={1}
-          value={text}
-          maxLength={TEXT_MAX}
-          readOnly={isUploading}
-          placeholder={`Message ${channel}`}
-          aria-label={`Message ${channel}`}
-          onChange={({ target }) => {
-            setText(target.value)
-            setTyping(target.value ? channel : null)
-          }}
-          onPaste={({ clipboardData: { files } }) =>
-            IMAGE_TYPES.includes(files[0]?.type) && setFile(files[0])
-          }
-          onKeyDown={(event) => {
-            if (event.key !== 'Enter' || event.shiftKey || event.nativeEvent.isComposing) return
-            event.preventDefault()
-            void attempt(send)
-          }}
-        />
-        <button className="primary" disabled={isUploading}>
-          Send
-        </button>
-      </div>
-    </form>
-  )
 }

@@ -2,9 +2,15 @@ import { useQuery } from 'conflux/users/react'
 import { useState } from 'react'
 import { workspaceRoom } from '../rules.ts'
 import { Post } from './Channel.tsx'
+import { reasonOf } from './Problems.tsx'
 
-export function Search({ slug }: { slug: string }) {
-  const [text, setText] = useState('')
+/** The address keeps the text, for a reload and for the way back from a result. */
+export function Search({ slug, initial = '' }: { slug: string; initial?: string }) {
+  const [text, setText] = useState(initial)
+  function search(typed: string) {
+    setText(typed)
+    history.replaceState(null, '', `#/${slug}/~search/${encodeURIComponent(typed.toWellFormed())}`)
+  }
   return (
     <div className="sheet">
       <input
@@ -14,7 +20,7 @@ export function Search({ slug }: { slug: string }) {
         maxLength={100}
         placeholder="Search all channels"
         aria-label="Search all channels"
-        onChange={({ target }) => setText(target.value)}
+        onChange={({ target }) => search(target.value)}
       />
       {text.trim() && (
         <div>
@@ -29,7 +35,7 @@ export function Search({ slug }: { slug: string }) {
 function Results({ slug, text, before }: { slug: string; text: string; before: number | null }) {
   const { value, error } = useQuery('search', [text, before], { room: workspaceRoom(slug) })
   const [wantsMore, setWantsMore] = useState(false)
-  if (!value) return <p className="muted">{error?.message ?? 'Searching…'}</p>
+  if (!value) return <p className="muted">{error ? reasonOf(error) : 'Searching…'}</p>
   return (
     <>
       {value.found.map((message) => (

@@ -1,23 +1,34 @@
-import { useClient, useView } from 'conflux/users/react'
+import { useView } from 'conflux/users/react'
 import type { Role } from '../kinds/workspace-state.ts'
 import { PUBLIC_CHANNEL, QUESTIONS_A_DAY, workspaceRoom } from '../rules.ts'
-import { Avatar, useAttempt, usePost } from './parts.tsx'
+import { client, post } from './client.ts'
+import { Avatar } from './parts.tsx'
+import { useAttempt } from './Problems.tsx'
+
+/** One action serves all rows of a list. */
+const ROWS = { concurrent: true }
 
 export function Settings({ slug, caller, role }: { slug: string; caller: string; role: Role }) {
-  const room = useClient().room(workspaceRoom(slug))
-  const post = usePost()
+  const room = client.room(workspaceRoom(slug))
   const { value: members } = useView('members', [], { room: workspaceRoom(slug) })
   const { value: settings } = useView('settings', [], { room: workspaceRoom(slug) })
-  const { attempt, alert } = useAttempt()
-  if (!members || !settings) return null
-  const isOwner = role === 'owner'
-  const isPro = settings.proUntil > Date.now()
-  const pay = async () => location.assign((await post<{ url: string }>(`/api/checkout/${slug}`)).url)
-
-  async function leave() {
+  const setRole = useAttempt(
+    'change the role',
+    (user: string, to: Role) => room.perform('setRole', [user, to]),
+    ROWS,
+  )
+  const remove = useAttempt('remove the member', (user: string) => room.perform('remove', [user]), ROWS)
+  const revoke = useAttempt('revoke the invitation', (code: string) => room.perform('revoke', [code]), ROWS)
+  const invite = useAttempt('create an invitation', (as: 'member' | 'admin') => room.perform('invite', [as]))
+  const setPublic = useAttempt('change the public page', (to: boolean) => room.perform('setPublic', [to]))
+  const pay = useAttempt('begin the payment', async () =>
+    location.assign((await post<{ url: string }>(`/api/checkout/${slug}`)).url),
+  )
+  const leave = useAttempt('leave the workspace', async () => {
+    const isLast = members?.length === 1
     if (
       !confirm(
-        members?.length === 1
+        isLast
           ? 'You are the last member. Erase this workspace?'
           : 'Leave this workspace? Your messages stay.',
       )
@@ -25,11 +36,13 @@ export function Settings({ slug, caller, role }: { slug: string; caller: string;
       return
     await room.perform('remove', [caller])
     location.hash = ''
-  }
+  })
+  if (!members || !settings) return null
+  const isOwner = role === 'owner'
+  const isPro = settings.proUntil > Date.now()
 
   return (
     <div className="sheet">
-      {alert}
       <section className="card">
         <h2>People</h2>
         {members.map((member) => (
@@ -43,9 +56,7 @@ export function Settings({ slug, caller, role }: { slug: string; caller: string;
               <select
                 value={member.role}
                 aria-label={`Role of ${member.name}`}
-                onChange={({ target }) =>
-                  attempt(() => room.perform('setRole', [member.user, target.value as Role]))
-                }
+                onChange={({ target }) => setRole.run(member.user, target.value as Role)}
               >
                 {['member', 'admin', 'owner'].map((each) => (
                   <option key={each}>{each}</option>
@@ -55,13 +66,13 @@ export function Settings({ slug, caller, role }: { slug: string; caller: string;
               <span className="muted">{member.role}</span>
             )}
             {member.user === caller ? (
-              <button onClick={() => attempt(leave)}>Leave</button>
+              <button disabled={leave.isPending} onClick={() => leave.run()}>
+                Leave
+              </button>
             ) : (
               role !== 'member' &&
               member.role !== 'owner' &&
-              member.role !== role && (
-                <button onClick={() => attempt(() => room.perform('remove', [member.user]))}>Remove</button>
-              )
+              member.role !== role && <button onClick={() => remove.run(member.user)}>Remove</button>
             )}
           </div>
         ))}
@@ -82,15 +93,15 @@ export function Settings({ slug, caller, role }: { slug: string; caller: string;
                   onFocus={({ target }) => target.select()}
                 />
                 <span className="muted">{granted}</span>
-                <button onClick={() => attempt(() => room.perform('revoke', [code]))}>Revoke</button>
+                <button onClick={() => revoke.run(code)}>Revoke</button>
               </div>
             ))}
           <div className="row">
-            <button className="primary" onClick={() => attempt(() => room.perform('invite', ['member']))}>
+            <button className="primary" disabled={invite.isPending} onClick={() => invite.run('member')}>
               Invite a member
             </button>
             {isOwner && (
-              <button onClick={() => attempt(() => room.perform('invite', ['admin']))}>
+              <button disabled={invite.isPending} onClick={() => invite.run('admin')}>
                 Invite an admin
               </button>
             )}
@@ -104,7 +115,7 @@ export function Settings({ slug, caller, role }: { slug: string; caller: string;
             type="checkbox"
             checked={settings.isPublic}
             disabled={!isOwner}
-            onChange={({ target }) => attempt(() => room.perform('setPublic', [target.checked]))}
+            onChange={({ target }) => setPublic.run(target.checked)}
           />
           Show {PUBLIC_CHANNEL} to everyone
         </label>
@@ -125,7 +136,7 @@ export function Settings({ slug, caller, role }: { slug: string; caller: string;
         </p>
         {isOwner && (
           <div className="row">
-            <button className="primary" onClick={() => attempt(pay)}>
+            <button className="primary" disabled={pay.isPending} onClick={() => pay.run()}>
               Buy 30 days of Pro
             </button>
           </div>

@@ -1,11 +1,14 @@
 // The frame of the application. Addresses are `#/SLUG/CHANNEL`; other screens start with `~`.
 
-import { useClient, useOutdated, useView } from 'conflux/users/react'
+import { useOutbox, useOutdated, useView } from 'conflux/users/react'
 import { useState, useSyncExternalStore } from 'react'
-import { WORKSPACES_MAX, accountRoom, isSlug, slugOf, workspaceRoom } from '../rules.ts'
+import { WORKSPACES_MAX, accountRoom, channelNameOf, isSlug, slugOf, workspaceRoom } from '../rules.ts'
 import { Account } from './Account.tsx'
 import { Channel } from './Channel.tsx'
-import { Avatar, Badge, Form } from './parts.tsx'
+import { client } from './client.ts'
+import { Refused, StrandedDraft } from './Composer.tsx'
+import { Avatar, Badge, NameForm } from './parts.tsx'
+import { useAttempt } from './Problems.tsx'
 import { Search } from './Search.tsx'
 import { Settings } from './Settings.tsx'
 
@@ -22,12 +25,19 @@ function onHashChange(listener: () => void) {
   return () => removeEventListener('hashchange', listener)
 }
 
+function partsOf(hash: string): string[] {
+  try {
+    return hash.split('/').map(decodeURIComponent)
+  } catch {
+    // A malformed address leads to the first screen.
+    return []
+  }
+}
+
 export function Shell({ caller, name }: { caller: string; name: string }) {
-  const client = useClient()
-  const status = useSyncExternalStore(client.subscribe, client.status)
   const { isOutdated, reload } = useOutdated()
   const { value: account } = useView('workspaces', [], { room: accountRoom(caller) })
-  const [, first = '', second, detail] = useSyncExternalStore(onHashChange, () => location.hash).split('/')
+  const [, first = '', second, detail] = partsOf(useSyncExternalStore(onHashChange, () => location.hash))
   const [isMenuOpen, setMenuOpen] = useState(false)
   const slugs = account?.slugs.toSorted() ?? []
   const slug = isSlug(first) ? first : slugs.at(0)
@@ -63,11 +73,10 @@ export function Shell({ caller, name }: { caller: string; name: string }) {
             ☰
           </button>
           <h1>{screen && (TITLES[screen] ?? `#${screen}`)}</h1>
-          <span role="status" className="error">
-            {(status === 'offline' || status === 'refused') && 'Reconnecting…'}
-          </span>
+          <Connection />
           {isOutdated && <button onClick={reload}>Load the new version</button>}
         </header>
+        <Refused />
         {account?.isFull && (screen === '~new' || screen === '~join') ? (
           <p className="sheet muted">
             An account can join {WORKSPACES_MAX} workspaces in all, and yours has.
@@ -77,19 +86,29 @@ export function Shell({ caller, name }: { caller: string; name: string }) {
         ) : screen === '~account' ? (
           <Account name={name} />
         ) : (
-          slug &&
-          screen && (
-            <Screen key={slug} slug={slug} screen={screen} detail={detail} caller={caller} name={name} />
-          )
+          slug && screen && <Screen key={slug} slug={slug} screen={screen} detail={detail} caller={caller} />
         )}
       </main>
     </div>
   )
 }
 
+function Connection() {
+  const status = useSyncExternalStore(client.subscribe, client.status)
+  const { waiting } = useOutbox()
+  const isOffline = status === 'offline' || status === 'refused'
+  const isWaiting = waiting.length > 0 && (isOffline || waiting[0].obstacle)
+  return (
+    <span role="status" className="error">
+      {isOffline && 'Reconnecting… '}
+      {isWaiting &&
+        (waiting.length === 1 ? '1 message is waiting.' : `${waiting.length} messages are waiting.`)}
+    </span>
+  )
+}
+
 /** `screen` is set for the open workspace. */
 function Workspace({ slug, screen }: { slug: string; screen?: string }) {
-  const client = useClient()
   // An unread count does not make the user present.
   const { value } = useView('summary', [], { room: workspaceRoom(slug), presence: false })
   const current = (name: string) => (name === screen ? 'page' : undefined)
@@ -112,15 +131,14 @@ function Workspace({ slug, screen }: { slug: string; screen?: string }) {
               </a>
             ))}
             {value.role !== 'member' && (
-              <Form
+              <NameForm
+                goal={`create a channel in ${slug}`}
+                label="New channel"
                 submit="+"
-                className="row"
-                onSubmit={({ channel }) =>
-                  client.room(workspaceRoom(slug)).perform('addChannel', [slugOf(channel)])
+                onSubmit={(name) =>
+                  client.room(workspaceRoom(slug)).perform('addChannel', [channelNameOf(name)])
                 }
-              >
-                <input name="channel" required placeholder="New channel" aria-label="New channel" />
-              </Form>
+              />
             )}
             {['~search', '~settings'].map((name) => (
               <a key={name} href={`#/${slug}/${name}`} className="quiet" aria-current={current(name)}>
@@ -139,53 +157,65 @@ function Screen({
   screen,
   detail,
   caller,
-  name,
 }: {
   slug: string
   screen: string
   detail?: string
   caller: string
-  name: string
 }) {
-  const client = useClient()
   const { value: summary, error } = useView('summary', [], { room: workspaceRoom(slug) })
-  if (screen === '~join') {
-    const join = () =>
-      client
-        .room(workspaceRoom(slug))
-        .perform('join', [detail ?? ''])
-        .then(() => location.replace(`#/${slug}`))
+  if (screen === '~join') return <Join slug={slug} code={detail ?? ''} />
+  if (!summary)
     return (
       <div className="sheet">
-        <section className="card">
-          <h2>You are invited to {slug}</h2>
-          <Form submit="Join" className="row" onSubmit={join} />
-        </section>
+        <p className="muted">{error?.message}</p>
+        {error && <StrandedDraft slug={slug} channel={`#${screen}`} />}
       </div>
     )
-  }
-  if (!summary) return <p className="sheet muted">{error?.message}</p>
-  if (screen === '~search') return <Search slug={slug} />
+  if (screen === '~search') return <Search slug={slug} initial={detail} />
   if (screen === '~settings') return <Settings slug={slug} caller={caller} role={summary.role} />
   const channel = summary.channels.find((each) => each.channel === `#${screen}`)
   if (!channel) return <p className="sheet muted">There is no such channel.</p>
-  return <Channel key={screen} slug={slug} name={name} role={summary.role} {...channel} />
+  return <Channel key={screen} slug={slug} role={summary.role} {...channel} />
+}
+
+function Join({ slug, code }: { slug: string; code: string }) {
+  const join = useAttempt(`join ${slug}`, async () => {
+    await client.room(workspaceRoom(slug)).perform('join', [code])
+    location.replace(`#/${slug}`)
+  })
+  return (
+    <div className="sheet">
+      <section className="card">
+        <h2>You are invited to {slug}</h2>
+        <div className="row">
+          <button className="primary" disabled={join.isPending} onClick={() => join.run()}>
+            Join
+          </button>
+        </div>
+      </section>
+    </div>
+  )
+}
+
+async function create(name: string) {
+  await client.room(workspaceRoom(slugOf(name))).perform('create', [name])
+  location.hash = `/${slugOf(name)}`
 }
 
 function Create() {
-  const client = useClient()
-  async function create({ name }: Record<string, string>) {
-    await client.room(workspaceRoom(slugOf(name))).perform('create', [name])
-    location.hash = `/${slugOf(name)}`
-  }
   return (
     <div className="sheet">
       <section className="card">
         <h2>Give your team a home</h2>
         <p className="muted">To join an existing workspace, ask one of its admins for a link.</p>
-        <Form submit="Create" className="row" onSubmit={create}>
-          <input name="name" required maxLength={40} placeholder="Acme" aria-label="The workspace’s name" />
-        </Form>
+        <NameForm
+          goal="create a workspace"
+          label="The workspace’s name"
+          placeholder="Acme"
+          submit="Create"
+          onSubmit={create}
+        />
       </section>
     </div>
   )

@@ -1,52 +1,27 @@
-import { type Client, connect } from 'conflux/users'
 import { UsersProvider } from 'conflux/users/react'
-import { StrictMode, useEffect, useState } from 'react'
+import { StrictMode, useState, useSyncExternalStore } from 'react'
 import { createRoot } from 'react-dom/client'
-// A type import keeps the container's code out of the page.
-import type * as app from '../app.ts'
 import { callerOf } from '../rules.ts'
-import { SignIn } from './Account.tsx'
-import { auth, token } from './auth.ts'
+import { account, client } from './client.ts'
+import { Problems } from './Problems.tsx'
 import { Shell } from './Shell.tsx'
+import { SignIn, isMailedLink } from './SignIn.tsx'
 import './style.css'
 
-declare module 'conflux/users/react' {
-  interface Register {
-    container: typeof app
-  }
-}
-
-/** Each user gets a new connection. */
-function Connected({ id, name }: { id: string; name: string }) {
-  const [client, setClient] = useState<Client<typeof app>>()
-  useEffect(() => {
-    const opened = connect<typeof app>(location.origin, { token })
-    setClient(opened)
-    return () => opened.close()
-  }, [])
-  return (
-    client && (
-      <UsersProvider client={client}>
-        <Shell caller={callerOf(id)} name={name} />
-      </UsersProvider>
-    )
-  )
-}
-
 function App() {
-  const { data, isPending } = auth.useSession()
-  // better-auth is also pending while it checks the session again, which must not empty the form.
-  const [isKnown, setKnown] = useState(false)
-  if (!isPending && !isKnown) setKnown(true)
-  return data ? (
-    <Connected key={data.user.id} id={data.user.id} name={data.user.name} />
-  ) : (
-    isKnown && <SignIn />
-  )
+  const user = useSyncExternalStore(account.subscribe, account.user)
+  // A link may be for another user than the one who is signed in.
+  const [isAtLink, setAtLink] = useState(isMailedLink)
+  if (isAtLink || user === null) return <SignIn current={user?.name} onDone={() => setAtLink(false)} />
+  if (user === undefined) return <p className="welcome muted">Connecting…</p>
+  return <Shell key={user.id} caller={callerOf(user.id)} name={user.name} />
 }
 
 createRoot(document.getElementById('root')!).render(
   <StrictMode>
-    <App />
+    <UsersProvider client={client}>
+      <App />
+      <Problems />
+    </UsersProvider>
   </StrictMode>,
 )

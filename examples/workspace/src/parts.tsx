@@ -1,76 +1,42 @@
 // Small parts that several screens use.
 
-import { useClient } from 'conflux/users/react'
-import { type ReactNode, useState } from 'react'
+import { useDraft } from 'conflux/users/react'
+import { useAttempt } from './Problems.tsx'
 
-/** Runs an action, and keeps its error for display. */
-export function useAttempt() {
-  const [state, setState] = useState({ isBusy: false, error: '' })
-  async function attempt(run: () => Promise<unknown>) {
-    setState({ isBusy: true, error: '' })
-    setState({
-      isBusy: false,
-      error: await run().then(
-        () => '',
-        (error: Error) => error.message,
-      ),
-    })
-  }
-  return {
-    attempt,
-    isBusy: state.isBusy,
-    alert: state.error && (
-      <p role="alert" className="error">
-        {state.error}
-      </p>
-    ),
-  }
-}
-
-/** A form that is emptied after a success. */
-export function Form({
+/** A form with one field, whose text is a draft until `onSubmit` has succeeded. `goal` also names the draft. */
+export function NameForm({
+  goal,
+  label,
+  placeholder = label,
   submit,
   onSubmit,
-  className = 'form',
-  children,
 }: {
+  goal: string
+  label: string
+  placeholder?: string
   submit: string
-  onSubmit: (fields: Record<string, string>) => Promise<unknown>
-  className?: string
-  children?: ReactNode
+  onSubmit: (name: string) => Promise<unknown>
 }) {
-  const { attempt, isBusy, alert } = useAttempt()
+  const draft = useDraft(goal)
+  const { run, isPending } = useAttempt(goal, async () => {
+    await onSubmit(draft.text)
+    draft.clear()
+  })
   return (
-    <form
-      className={className}
-      onSubmit={(event) => {
-        event.preventDefault()
-        const form = event.currentTarget
-        void attempt(() =>
-          onSubmit(Object.fromEntries(new FormData(form)) as Record<string, string>).then(() => form.reset()),
-        )
-      }}
-    >
-      {children}
-      <button className="primary" disabled={isBusy}>
+    <form className="row" onSubmit={run}>
+      <input
+        required
+        maxLength={40}
+        value={draft.text}
+        placeholder={placeholder}
+        aria-label={label}
+        onChange={({ target }) => draft.set(target.value)}
+      />
+      <button className="primary" disabled={isPending}>
         {submit}
       </button>
-      {alert}
     </form>
   )
-}
-
-/** Returns a function that posts to a route of server.ts as the user. */
-export function usePost() {
-  const client = useClient()
-  return async <Answer,>(path: string, body?: Blob): Promise<Answer> => {
-    const response = await client.fetch(path, { method: 'POST', body })
-    if (!response.ok)
-      throw new Error(
-        response.status < 500 ? await response.text() : 'The server is not available. Try again.',
-      )
-    return response.json()
-  }
 }
 
 export function Avatar({ name }: { name: string }) {

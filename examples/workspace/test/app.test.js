@@ -91,6 +91,7 @@ test('a stranger sees nothing and can do nothing', async (t) => {
     setPublic: [false],
     addChannel: ['news'],
     post: ['#general', 'text'],
+    discard: ['a'],
     markRead: ['#general', 1],
   }
   const refused = { code: 'rejected', message: /not a member|no public page|exists|expired/ }
@@ -121,6 +122,7 @@ test('the same users can see and do the same things', async (t) => {
   await anna.perform('addChannel', ['news'])
   await anna.perform('post', ['#announcements', 'Welcome'])
   await ben.perform('post', ['#general', 'Hello'])
+  await ben.perform('discard', [(await (await upload(ben)).json()).id])
   await anna.perform('markRead', ['#general', 1])
   await ben.query('page', ['#general', 0])
   await ben.query('search', ['hello'])
@@ -318,6 +320,11 @@ test('an image is removed if it is not sent, or with its account', async (t) => 
   const [sent] = await Promise.all([ben, ben].map(async (user) => (await (await upload(user)).json()).id))
   await assert.rejects(anna.perform('post', ['#general', '', sent]), /Upload the image again/)
   await ben.perform('post', ['#general', '', sent])
+  const { id: unwanted } = await (await upload(ben)).json()
+  await anna.perform('discard', [unwanted])
+  assert.equal(storedFiles().length, 3)
+  for (const image of [unwanted, sent]) await ben.perform('discard', [image])
+  await cluster.advance(0)
   assert.equal(storedFiles().length, 2)
   t.mock.method(console, 'error', () => {})
   const body = new ReadableStream({

@@ -1,4 +1,4 @@
-// Anna, Ben and Cleo each use their own node in Chromium. With SCREENSHOTS=DIRECTORY, this also takes pictures.
+// Anna, Ben and Cleo each use their own node in Chromium.
 
 import assert from 'node:assert/strict'
 import { createHash, randomBytes } from 'node:crypto'
@@ -8,73 +8,23 @@ import { once } from 'node:events'
 import path from 'node:path'
 import { test } from 'node:test'
 import { filesWith, freePort, launch, until } from 'conflux/testing'
-import puppeteer from 'puppeteer-core'
 import { startStandIns } from '../dev/stand-ins.ts'
 import { ROOT, createCluster } from './cluster.js'
-
-const PASSWORD = 'correct horse'
-const WIDE = { width: 1100, height: 720 }
-const NARROW = { width: 390, height: 760 }
-
-const textOf = (page, selector = 'body') =>
-  page.evaluate((one) => document.querySelector(one)?.textContent ?? '', selector).catch(() => '')
-const shows = (page, words, selector) =>
-  until(`"${words}" on ${page.url()}`, async () => (await textOf(page, selector)).includes(words))
-const click = async (page, label) =>
-  (await page.waitForSelector(`:is(button, a):not(:disabled)::-p-text(${label})`)).evaluate((element) =>
-    element.click(),
-  )
-const fill = async (page, selector, text) => (await page.waitForSelector(selector)).type(text)
-const go = (page, hash) =>
-  page.evaluate((to) => {
-    location.hash = to
-  }, hash)
-
-const mails = []
-
-async function submit(page, fields, label) {
-  await page.waitForSelector(`button.primary::-p-text(${label})`)
-  for (const [field, value] of Object.entries(fields)) await page.locator(`[name=${field}]`).fill(value)
-  await click(page, label)
-}
-
-/** Opens the link of a new mail, chooses a password, and signs in. */
-async function choosePassword(page, email, password) {
-  const mail = await until('a mail', () => mails.find(({ to }) => to === email))
-  mails.splice(mails.indexOf(mail), 1)
-  await page.goto(mail.text.match(/^http.*/m)[0])
-  await submit(page, { password }, 'Set the password')
-  await submit(page, { email, password }, 'Sign in')
-}
-
-async function signUp(page, name, email) {
-  await submit(page, { name, email }, 'Create account')
-  await choosePassword(page, email, PASSWORD)
-}
-
-async function say(page, text) {
-  await (await page.waitForSelector('textarea')).focus()
-  await page.keyboard.sendCharacter(text)
-  await page.keyboard.press('Enter')
-  await shows(page, text, '[role=log]')
-}
-
-async function picture(page, name) {
-  for (const [size, viewport] of process.env.SCREENSHOTS
-    ? Object.entries({ narrow: NARROW, wide: WIDE })
-    : []) {
-    await page.setViewport(viewport)
-    await page.evaluate(() =>
-      Promise.allSettled(
-        document
-          .querySelector('nav')
-          ?.getAnimations()
-          .map(({ finished }) => finished) ?? [],
-      ),
-    )
-    await page.screenshot({ path: path.join(process.env.SCREENSHOTS, `${name}-${size}.png`) })
-  }
-}
+import {
+  PASSWORD,
+  choosePassword,
+  click,
+  fill,
+  go,
+  launchBrowser,
+  mails,
+  picture,
+  say,
+  shows,
+  signUp,
+  submit,
+  textOf,
+} from './pages.js'
 
 /** Returns a PNG of a chart. Bytes after its end make it as large as the limit allows. */
 async function largeImage(page) {
@@ -116,11 +66,7 @@ test('a team works through two killed leaders, and a deleted account leaves no t
 
   const cluster = await createCluster(Object.assign({}, ...standIns.settings))
   t.after(cluster.stop)
-  const browser = await puppeteer.launch({
-    executablePath: process.env.CONFLUX_CHROMIUM ?? '/usr/bin/chromium',
-    defaultViewport: WIDE,
-    args: ['--disable-background-networking', ...(process.getuid?.() === 0 ? ['--no-sandbox'] : [])],
-  })
+  const browser = await launchBrowser()
   t.after(() => browser.close())
   await Promise.all(cluster.nodes.map((node) => node.start()))
 
@@ -151,7 +97,7 @@ test('a team works through two killed leaders, and a deleted account leaves no t
   await step('names are unique, and invitations admit members', async () => {
     await picture(anna, 'sign-in')
     await signUp(anna, 'anna', 'anna@example.com')
-    await fill(anna, 'main [name=name][maxlength]', 'Acme\n')
+    await fill(anna, 'main [placeholder=Acme]', 'Acme\n')
     await shows(anna, 'This is the start of #general')
     await go(anna, '/acme/~settings')
     for (const count of [1, 2]) {
@@ -181,11 +127,11 @@ test('a team works through two killed leaders, and a deleted account leaves no t
     const page = await (await browser.createBrowserContext()).newPage()
     await page.goto(a.site)
     await signUp(page, 'José', 'jose@example.com')
-    await page.waitForSelector('main [name=name][maxlength]')
+    await page.waitForSelector('main [placeholder=Acme]')
     await go(page, '/~account')
     for (const label of ['Sign out', 'I have an account', 'I forgot my password']) await click(page, label)
     await submit(page, { email: 'jose@example.com' }, 'Send me a link')
-    await shows(page, 'sent a link')
+    await shows(page, 'sent a mail')
     await picture(page, 'forgot')
     await choosePassword(page, 'jose@example.com', 'another horse')
     await shows(page, 'Signed in as José')
@@ -215,7 +161,7 @@ test('a team works through two killed leaders, and a deleted account leaves no t
     const file = path.join(cluster.directory, 'chart.png')
     writeFileSync(file, bytes)
     await (await cleo.$('[type=file]')).uploadFile(file)
-    await shows(cleo, 'chart.png')
+    await cleo.waitForSelector('.composer .thumbnail')
     await say(cleo, 'Sign-ups by month')
     rmSync(file)
     await ben.waitForFunction(() => document.querySelector('.post img')?.naturalWidth === 760)

@@ -1,4 +1,4 @@
-// Runs three `conflux node` processes with data directories, as you would on three machines, and the stand-ins.
+// Runs up to three `conflux node` processes with data directories, as you would on separate machines.
 
 import { execFile } from 'node:child_process'
 import { mkdtempSync, rmSync } from 'node:fs'
@@ -11,12 +11,12 @@ import { freePort, launch, until } from 'conflux/testing'
 const CONFLUX = fileURLToPath(new URL('bin/conflux.js', import.meta.resolve('conflux/package.json')))
 export const ROOT = path.join(import.meta.dirname, '..')
 
-export async function createCluster(settings) {
+export async function createCluster(settings, ids = ['a', 'b', 'c']) {
   const directory = mkdtempSync(path.join(tmpdir(), 'workspace-'))
   const addresses = await Promise.all(Array.from({ length: 9 }, async () => `127.0.0.1:${await freePort()}`))
-  const peers = ['a', 'b', 'c'].map((id, i) => `${id}=${addresses[i]}`).join(',')
+  const peers = ids.map((id, i) => `${id}=${addresses[i]}`).join(',')
 
-  const nodes = ['a', 'b', 'c'].map((id, i) => {
+  const nodes = ids.map((id, i) => {
     const users = addresses[3 + i]
     const http = addresses[6 + i]
     const site = `http://${users}`
@@ -31,6 +31,8 @@ export async function createCluster(settings) {
         id,
         '--peers',
         peers,
+        '--cluster-size',
+        String(ids.length),
         '--data',
         path.join(directory, id),
         '--http',

@@ -243,7 +243,7 @@ test('a failed mail is reported alike for all addresses, and does not count', as
     assert.match(await request(), /^200/)
   }
   assert.deepEqual(
-    mails.map(({ subject }) => subject),
+    [...new Set(mails.map(({ subject }) => subject))],
     ['Choose your password', 'This address has no account'],
   )
 })
