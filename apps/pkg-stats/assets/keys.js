@@ -25,11 +25,18 @@ document.addEventListener('keydown', (event) => {
   keys[event.key]()
 })
 
+// The second click of a double click may land on the next page, where another package's button has the same place.
+document.addEventListener('click', (event) => {
+  if (event.detail > 1 && event.target.closest('form button')) event.preventDefault()
+})
+
 for (const code of document.querySelectorAll('[data-copy]')) {
   const button = Object.assign(document.createElement('button'), { type: 'button', textContent: 'Copy' })
   button.addEventListener('click', async () => {
-    await navigator.clipboard.writeText(code.textContent)
-    button.textContent = 'Copied'
+    button.textContent = await navigator.clipboard.writeText(code.textContent).then(
+      () => 'Copied',
+      () => 'Not copied',
+    )
   })
   if (navigator.clipboard) code.after(button)
 }

@@ -1,7 +1,6 @@
 //! The cache of fetched data, and the claims that decide which node fetches next. Part of the replicated state.
 
 use std::collections::BTreeSet;
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -45,17 +44,18 @@ pub(crate) struct Entry {
     /// No other node fetches the key before this time, in the cluster's elapsed time.
     blocked_until_ms: u64,
     /// The time of the last change.
-    changed_ms: u64,
+    pub(crate) changed_ms: u64,
     weight: usize,
 }
 
 impl Entry {
-    fn is_younger_than(&self, age: Duration, now: Moment) -> bool {
+    pub(crate) fn is_younger_than(&self, age: Duration, now: Moment) -> bool {
         let is_young = now.time_ms.saturating_sub(self.fetched_ms) < milliseconds(age);
         match &self.found {
             None => false,
             // Downloads are counted daily, so yesterday's are the newest available.
             Some(Found::Downloads(counted)) => is_young || counted.last_day + 1 >= now.day(),
+            Some(Found::CountedUntil(day)) => is_young || day + 1 >= now.day(),
             Some(_) => is_young,
         }
     }
@@ -81,15 +81,6 @@ impl Cache {
     pub(crate) fn packages(&self) -> impl Iterator<Item = &Entry> {
         let entries = self.entries.range("package:".to_owned().."package;".to_owned());
         entries.map(|(_, entry)| &**entry)
-    }
-
-    /// Returns a hash that changes whenever the entry of one of these keys is refreshed or fails.
-    pub(crate) fn stamp(&self, keys: &[Key]) -> u64 {
-        let mut hasher = DefaultHasher::new();
-        for entry in keys.iter().map(|key| self.get(key)) {
-            entry.map(|entry| (entry.fetched_ms, &entry.failure)).hash(&mut hasher);
-        }
-        hasher.finish()
     }
 
     /// Returns whether the key is stale or missing, and not blocked by a claim, a failure or a pause.
@@ -191,7 +182,8 @@ impl Cache {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::facts::{Downloads, Package};
+    use crate::downloads::Downloads;
+    use crate::facts::Package;
 
     fn now(seconds: u64) -> Moment {
         Moment::new(1_700_000_000_000 + 1000 * seconds, Duration::from_secs(seconds))

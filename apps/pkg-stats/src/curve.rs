@@ -3,15 +3,14 @@
 use std::fmt::Write;
 
 use crate::dates::day_name;
-use crate::facts::Downloads;
+use crate::downloads::Downloads;
 use crate::numbers::grouped;
 
 const DAYS: usize = 7;
 
 /// Returns the sums of whole weeks, aligned so that the last week ends on the last day.
 fn weeks(downloads: &Downloads) -> Vec<u64> {
-    let mut weeks: Vec<u64> =
-        downloads.daily.rchunks_exact(DAYS).map(|week| week.iter().map(|count| u64::from(*count)).sum()).collect();
+    let mut weeks: Vec<u64> = downloads.daily.rchunks_exact(DAYS).map(|week| week.iter().sum()).collect();
     weeks.reverse();
     weeks
 }
@@ -95,15 +94,9 @@ pub(crate) fn table(downloads: &Downloads) -> Vec<(String, u64)> {
 
 /// Returns the change from the previous four weeks to the last four, in percent.
 pub(crate) fn trend(downloads: &Downloads) -> Option<i64> {
-    let last = downloads.of_last(28);
-    let both = downloads.of_last(56);
-    let before = both - last;
-    if downloads.daily.len() < 56 || before == 0 {
-        return None;
-    }
-    let last = i64::try_from(last).ok()?;
-    let before = i64::try_from(before).ok()?;
-    Some((last - before) * 100 / before)
+    let last = downloads.of_last(28)?;
+    let before = downloads.of_last(56)? - last;
+    (before > 0).then(|| ((last as f64 - before as f64) * 100.0 / before as f64).round() as i64)
 }
 
 #[cfg(test)]
@@ -112,14 +105,14 @@ mod tests {
 
     #[test]
     fn curves_and_trends_use_whole_weeks() {
-        let daily: Vec<u32> = (0..365).map(|day| if day < 337 { 10 } else { 11 }).collect();
+        let daily: Vec<u64> = (0..365).map(|day| if day < 337 { 10 } else { 11 }).collect();
         let downloads = Downloads { last_day: 20_000, daily };
         assert_eq!(weeks(&downloads).len(), 52);
         assert_eq!(trend(&downloads), Some(10));
         assert_eq!(table(&downloads)[0], ("4 October 2024".to_owned(), 308));
         assert!(of_year(&downloads).contains("<title>Week to 4 October 2024: 77</title>"));
         assert!(small(&downloads).contains("M0 "));
-        let none = Downloads::default();
+        let none = Downloads { last_day: 20_000, daily: vec![1] };
         assert_eq!(
             (of_year(&none), small(&none), trend(&none), table(&none).len()),
             (String::new(), String::new(), None, 0)
@@ -127,8 +120,14 @@ mod tests {
     }
 
     #[test]
+    fn a_trend_is_rounded_to_the_nearest_percent() {
+        let trend_to = |count| trend(&Downloads { last_day: 20_000, daily: [[10_000; 28], [count; 28]].concat() });
+        assert_eq!([10_386, 10_349, 9_614, 0].map(trend_to), [Some(4), Some(3), Some(-4), Some(-100)]);
+    }
+
+    #[test]
     fn the_largest_counts_are_drawn() {
-        let downloads = Downloads { last_day: 20_000, daily: vec![u32::MAX; 365] };
+        let downloads = Downloads { last_day: 20_000, daily: vec![u32::MAX.into(); 365] };
         assert!(small(&downloads).contains("M0 0L"));
     }
 }

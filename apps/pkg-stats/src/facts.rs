@@ -4,14 +4,32 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-/// A package. Fields describe its latest version unless noted otherwise.
+use crate::downloads::Downloads;
+
+/// The time at which a version was published, which a registry need not know. Unknown times sort first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Published(u64);
+
+impl Published {
+    pub(crate) fn new(time_ms: Option<u64>) -> Published {
+        Published(time_ms.unwrap_or(0))
+    }
+
+    pub(crate) fn time_ms(self) -> Option<u64> {
+        (self.0 > 0).then_some(self.0)
+    }
+}
+
+/// A package. Fields describe the requested version, which is usually the latest, unless noted otherwise.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Package {
     pub(crate) name: String,
     /// Empty when all versions were unpublished.
     pub(crate) version: String,
     pub(crate) description: String,
-    pub(crate) published_ms: u64,
+    #[serde(rename = "published_ms")]
+    pub(crate) published: Published,
     /// The most recent versions, newest first.
     pub(crate) versions: Vec<Version>,
     /// The total number of versions.
@@ -40,7 +58,8 @@ pub(crate) struct Package {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Version {
     pub(crate) number: String,
-    pub(crate) published_ms: u64,
+    #[serde(rename = "published_ms")]
+    pub(crate) published: Published,
 }
 
 /// A package as shown in lists.
@@ -49,8 +68,9 @@ pub(crate) struct Summary {
     pub(crate) name: String,
     pub(crate) version: String,
     pub(crate) description: String,
-    pub(crate) published_ms: u64,
-    /// The downloads of the last week, if the search reports them.
+    #[serde(rename = "published_ms")]
+    pub(crate) published: Published,
+    /// The downloads of a week, if the search reports them. The search does not say which days it has counted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) weekly: Option<u64>,
 }
@@ -63,42 +83,6 @@ pub(crate) struct Results {
     pub(crate) packages: Vec<Summary>,
 }
 
-/// The daily download counts of a package.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Downloads {
-    /// The last counted day, in days since 1970.
-    pub(crate) last_day: u32,
-    /// One count per day, ending with `last_day`.
-    pub(crate) daily: Vec<u32>,
-}
-
-impl Downloads {
-    /// Sums several packages up to the last day they all have, because some are counted later than others.
-    pub(crate) fn sum(all: &[&Downloads]) -> Downloads {
-        let counted = || all.iter().filter(|one| !one.daily.is_empty());
-        let newest = counted().map(|one| one.last_day).max().unwrap_or(0);
-        let last_day = counted().map(|one| one.last_day).filter(|day| day + LATE_MAX >= newest).min().unwrap_or(0);
-        let length = counted().map(|one| one.daily.len()).max().unwrap_or(0);
-        let mut daily = vec![0_u32; length];
-        for one in counted() {
-            let later = one.last_day.saturating_sub(last_day) as usize;
-            let earlier = last_day.saturating_sub(one.last_day) as usize;
-            for (sum, count) in daily.iter_mut().rev().skip(earlier).zip(one.daily.iter().rev().skip(later)) {
-                *sum = sum.saturating_add(*count);
-            }
-        }
-        Downloads { last_day, daily }
-    }
-
-    /// Returns the total of the last `days` days.
-    pub(crate) fn of_last(&self, days: usize) -> u64 {
-        self.daily.iter().rev().take(days).map(|count| u64::from(*count)).sum()
-    }
-}
-
-/// A package whose counts lag by more than this many days is treated as no longer counted.
-const LATE_MAX: u32 = 3;
-
 /// The result of a fetch.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Found {
@@ -108,16 +92,30 @@ pub(crate) enum Found {
     Downloads(Arc<Downloads>),
     /// Search results, or the packages of a user.
     Results(Arc<Results>),
+    /// The last day for which the downloads of all packages are counted, in days since 1970.
+    CountedUntil(u32),
 }
 
 /// The approximate overhead of each part of a value, in bytes.
 const PART_BYTES: usize = 64;
 
 impl Found {
+    /// Returns whether this answer takes back something that the server has reported in `earlier`.
+    pub(crate) fn denies(&self, earlier: &Found) -> bool {
+        match (earlier, self) {
+            (Found::Nothing, _) => false,
+            (Found::Downloads(earlier), _) if earlier.daily.is_empty() => false,
+            (Found::Downloads(earlier), Found::Downloads(later)) => later.denies(earlier),
+            (Found::CountedUntil(earlier), Found::CountedUntil(later)) => later < earlier,
+            (Found::Results(earlier), Found::Results(later)) => later.total == 0 && earlier.total > 0,
+            (_, later) => *later == Found::Nothing,
+        }
+    }
+
     /// Returns the approximate size in bytes.
     pub(crate) fn weight(&self) -> usize {
         match self {
-            Found::Nothing => 0,
+            Found::Nothing | Found::CountedUntil(_) => 0,
             Found::Downloads(downloads) => 4 * downloads.daily.len(),
             Found::Results(results) => {
                 let weight = |summary: &Summary| {
@@ -133,21 +131,5 @@ impl Found {
                 texts.map(|text| PART_BYTES + text.len()).sum()
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn sums_align_downloads_by_day() {
-        let of = |last_day, daily: &[u32]| Downloads { last_day, daily: daily.to_vec() };
-        let new = of(100, &[1, 2, 3, 4]);
-        let late = of(99, &[10, 20, 30, 40]);
-        let gone = of(50, &[100, 100]);
-        assert_eq!(Downloads::sum(&[&new, &late]), of(99, &[10, 21, 32, 43]));
-        assert_eq!(Downloads::sum(&[&new, &gone, &Downloads::default()]), of(100, &[1, 2, 3, 4]));
-        assert_eq!(Downloads::sum(&[]), Downloads::default());
     }
 }

@@ -1,21 +1,20 @@
 //! Fetches the data that pages need, once for the whole cluster regardless of how many visitors wait for it.
 
 use std::collections::{HashSet, VecDeque};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use conflux::{Done, Node, Snapshot};
+use conflux::{Done, Node};
 use futures_util::stream::{self, StreamExt};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::cache::DOWNLOAD_WINDOW;
-use crate::facts::{Downloads, Found, Results};
+use crate::cache::{DOWNLOAD_WINDOW, Entry};
+use crate::facts::Found;
 use crate::key::Key;
-use crate::moment::Moment;
-use crate::registry::{DOWNLOADS_MAX, Fetched, Registry, Trouble};
-use crate::site::{Action, Method, Site, State};
+use crate::moment::{Moment, milliseconds};
+use crate::registry::{Calendar, DOWNLOADS_MAX, Fetched, Registry, Trouble};
+use crate::site::{Action, Method, Site};
 
 /// How long a page waits for essential data.
 const PATIENCE: Duration = Duration::from_secs(8);
@@ -46,20 +45,51 @@ pub(crate) struct Fetcher {
     /// The packages queued for download counts, those of the latest page first.
     uncounted: Mutex<VecDeque<String>>,
     has_uncounted: Notify,
-    /// Whether the last request failed.
-    is_in_trouble: AtomicBool,
+    outages: Mutex<Outages>,
+}
+
+/// For each server, why this node's last request failed, if it did.
+#[derive(Clone, Default)]
+pub(crate) struct Outages([Option<String>; 2]);
+
+impl Outages {
+    pub(crate) fn of(&self, key: &Key) -> Option<&str> {
+        self.0[usize::from(key.is_downloads())].as_deref()
+    }
+}
+
+/// Decides the place of a request for downloads in the queue.
+#[derive(Clone, Copy)]
+pub(crate) enum Urgency {
+    Visitor,
+    Background,
 }
 
 /// The result of one request.
 enum Brought {
-    Kept(Vec<(String, Found)>),
-    Confirmed,
+    Found(Vec<(Key, Found)>),
+    Unchanged,
+}
+
+/// The failure of a key whose known data the server has denied.
+const DENIAL: &str = "its answer contradicts an earlier one";
+
+/// Returns whether the known data must stay, although the server now answers `found`.
+fn is_doubtful(key: &Key, entry: &Entry, found: &Found) -> bool {
+    let is_denial = entry.found.as_ref().is_some_and(|known| found.denies(known));
+    // A package can be removed, so a repeated denial is believed. Past downloads cannot be undone.
+    let is_repeated = entry.failure.as_deref() == Some(DENIAL);
+    is_denial && (key.is_downloads() || !is_repeated)
 }
 
 impl Fetcher {
     pub(crate) fn new(node: Node<Site>, registry: Registry) -> Fetcher {
-        let (here, uncounted, has_uncounted) = Default::default();
-        Fetcher { node, registry, here, uncounted, has_uncounted, is_in_trouble: AtomicBool::new(false) }
+        let (here, uncounted, has_uncounted, outages) = Default::default();
+        Fetcher { node, registry, here, uncounted, has_uncounted, outages }
+    }
+
+    pub(crate) fn outages(&self) -> MutexGuard<'_, Outages> {
+        self.outages.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn registry(&self) -> &Registry {
@@ -67,8 +97,7 @@ impl Fetcher {
     }
 
     pub(crate) fn now(&self) -> Moment {
-        let time = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        Moment::new(u64::try_from(time.as_millis()).unwrap_or(u64::MAX), self.node.elapsed())
+        Moment::new(self.node.agreed_time_ms(), self.node.elapsed())
     }
 
     /// Returns whether the cluster has a quorum and a leader, which fetching requires.
@@ -77,18 +106,17 @@ impl Fetcher {
         status.has_quorum && status.leader.is_some()
     }
 
-    /// Returns the state once it has all `keys`, or on timeout. Slightly stale data is returned immediately and
-    /// refreshed in the background.
-    pub(crate) async fn get(self: &Arc<Self>, keys: &[Key]) -> Snapshot<State> {
+    /// Waits until the state has all `keys`, or for a timeout. Slightly stale data is refreshed in the background.
+    pub(crate) async fn get(self: &Arc<Self>, keys: &[Key]) {
         self.get_within(keys, PATIENCE).await
     }
 
     /// Like [`get`](Self::get), with a shorter timeout for optional data.
-    pub(crate) async fn get_soon(self: &Arc<Self>, keys: &[Key]) -> Snapshot<State> {
+    pub(crate) async fn get_soon(self: &Arc<Self>, keys: &[Key]) {
         self.get_within(keys, SHORT_PATIENCE).await
     }
 
-    async fn get_within(self: &Arc<Self>, keys: &[Key], patience: Duration) -> Snapshot<State> {
+    async fn get_within(self: &Arc<Self>, keys: &[Key], patience: Duration) {
         let until = Instant::now() + patience;
         let mut states = self.node.watch_state();
         loop {
@@ -103,10 +131,10 @@ impl Fetcher {
             };
             let left = until.saturating_duration_since(Instant::now());
             if left + ELECTION < patience && !self.has_quorum() {
-                return self.node.state();
+                return;
             }
             if timeout(left.min(LOOK_INTERVAL), look).await.is_ok() || left <= LOOK_INTERVAL {
-                return self.node.state();
+                return;
             }
         }
     }
@@ -117,11 +145,15 @@ impl Fetcher {
 
     /// Starts fetching the keys that are missing or stale, unless they are already being fetched.
     pub(crate) fn begin(self: &Arc<Self>, keys: &[Key]) {
+        self.begin_as(keys, Urgency::Visitor);
+    }
+
+    pub(crate) fn begin_as(self: &Arc<Self>, keys: &[Key], urgency: Urgency) {
         let state = self.node.state();
         let now = self.now();
         let wanted = keys.iter().filter(|key| state.cache.may_fetch(key, now)).cloned();
         let (downloads, mut wanted): (Vec<Key>, Vec<Key>) = wanted.partition(Key::is_downloads);
-        self.want_downloads(names(&downloads));
+        self.want_downloads(names(&downloads), urgency);
         wanted.retain(|key| self.here().insert(key.clone()));
         if wanted.is_empty() {
             return;
@@ -137,7 +169,7 @@ impl Fetcher {
         self.uncounted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn want_downloads(&self, mut names: Vec<String>) {
+    fn want_downloads(&self, mut names: Vec<String>, urgency: Urgency) {
         if names.is_empty() {
             return;
         }
@@ -145,39 +177,54 @@ impl Fetcher {
         names.sort_by_key(|name| name.starts_with('@'));
         let mut waiting = self.uncounted();
         let mut seen = HashSet::new();
-        let all = names.into_iter().chain(std::mem::take(&mut *waiting));
-        *waiting = all.filter(|name| seen.insert(name.clone())).take(WAITING_MAX).collect();
+        let earlier = Vec::from(std::mem::take(&mut *waiting));
+        let all = match urgency {
+            Urgency::Visitor => [names, earlier],
+            Urgency::Background => [earlier, names],
+        };
+        *waiting = all.into_iter().flatten().filter(|name| seen.insert(name.clone())).take(WAITING_MAX).collect();
         self.has_uncounted.notify_one();
     }
 
     /// Fetches the queued download counts, one request at a time, within the cluster's rate limit. Never returns.
-    pub(crate) async fn fetch_downloads(self: Arc<Self>) {
+    pub(crate) async fn fetch_downloads(&self) {
         loop {
-            let (part, may_count) = {
-                let state = self.node.state();
-                let now = self.now();
-                let mut waiting = self.uncounted();
-                waiting.retain(|name| state.cache.may_fetch(&Key::Downloads(name.clone()), now));
-                let is_alone = waiting.front().is_some_and(|name| name.starts_with('@'));
-                let part = waiting.iter().filter(|name| is_alone || !name.starts_with('@'));
-                let part: Vec<Key> =
-                    part.take(if is_alone { 1 } else { DOWNLOADS_MAX }).cloned().map(Key::Downloads).collect();
-                (part, state.cache.may_count(now))
-            };
+            let part = self.next_downloads();
             if part.is_empty() {
                 self.has_uncounted.notified().await;
                 continue;
             }
-            if may_count {
+            let state = self.node.state();
+            let now = self.now();
+            // The last counted day is fetched first. If it came later, it could include a day that the counts lack.
+            let is_dated = state.cache.is_settled(&Key::CountedUntil, now);
+            let part = if is_dated { part } else { vec![Key::CountedUntil] };
+            if state.cache.may_count(now) && state.cache.may_fetch(&part[0], now) {
                 self.fetch(part).await;
             }
             sleep(TURN_INTERVAL).await;
         }
     }
 
+    /// Returns the keys of the next request for downloads.
+    fn next_downloads(&self) -> Vec<Key> {
+        let state = self.node.state();
+        let now = self.now();
+        let mut waiting = self.uncounted();
+        waiting.retain(|name| state.cache.may_fetch(&Key::Downloads(name.clone()), now));
+        let is_alone = waiting.front().is_some_and(|name| name.starts_with('@'));
+        let part = waiting.iter().filter(|name| is_alone || !name.starts_with('@'));
+        part.take(if is_alone { 1 } else { DOWNLOADS_MAX }).cloned().map(Key::Downloads).collect()
+    }
+
     /// Fetches downloads. If the server refuses the request because of one name, it finds that name by halving the list.
-    async fn counted(&self, names: &[String]) -> Result<Vec<(String, Downloads)>, Trouble> {
-        match self.registry.downloads(names).await {
+    async fn counted(&self, names: &[String]) -> Result<Vec<(String, Found)>, Trouble> {
+        let counted_until = match self.known(&Key::CountedUntil) {
+            Some(Found::CountedUntil(day)) => Some(day),
+            _ => None,
+        };
+        let calendar = Calendar { today: self.now().day(), counted_until };
+        match self.registry.downloads(names, calendar).await {
             Err(trouble) if trouble.is_refusal && names.len() > 1 => {}
             answer => return answer,
         }
@@ -188,7 +235,7 @@ impl Fetcher {
             refused = &[];
             for half in [first, second] {
                 sleep(DOWNLOAD_WINDOW / 3).await;
-                match self.registry.downloads(half).await {
+                match self.registry.downloads(half, calendar).await {
                     Ok(more) => counted.extend(more),
                     Err(trouble) if trouble.is_refusal && refused.is_empty() => refused = half,
                     // The server refuses more than one name, or has another problem.
@@ -196,7 +243,7 @@ impl Fetcher {
                 }
             }
         }
-        counted.extend(refused.iter().map(|name| (name.clone(), Downloads::default())));
+        counted.extend(refused.iter().map(|name| (name.clone(), Found::Nothing)));
         Ok(counted)
     }
 
@@ -216,61 +263,88 @@ impl Fetcher {
 
     async fn bring(&self, claim: u64, keys: &[String]) {
         let part: Vec<Key> = keys.iter().filter_map(|key| key.parse().ok()).collect();
-        let failed = |Trouble { why, pause, .. }| {
-            let pause_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
-            Method::Fail { claim, keys: keys.to_vec(), why, pause_ms }
+        let failed = |keys: Vec<String>, Trouble { why, pause, .. }| Method::Fail {
+            claim,
+            keys,
+            why,
+            pause_ms: milliseconds(pause),
         };
         let brought = self.brought(&part).await;
-        self.log(&part[0], brought.as_ref().err());
-        let next_call = match brought {
-            Ok(Brought::Kept(found)) => Method::Keep { claim, found },
-            Ok(Brought::Confirmed) => Method::Confirm { claim, keys: keys.to_vec() },
-            Err(trouble) => failed(trouble),
-        };
-        if let Err(error) = self.node.perform(next_call).await {
-            eprintln!("pkg-stats: fetched {} but could not store it: {error}", part[0]);
-            // Record a failure so that waiting pages stop waiting.
-            let _ = self.node.perform(failed("its response could not be stored".to_owned().into())).await;
+        self.note_outage(&part[0], brought.as_ref().err());
+        let mut calls = Vec::new();
+        match brought {
+            Ok(Brought::Found(found)) => {
+                let state = self.node.state();
+                let (doubted, kept): (Vec<_>, Vec<_>) = found
+                    .into_iter()
+                    .partition(|(key, found)| state.cache.get(key).is_some_and(|entry| is_doubtful(key, entry, found)));
+                calls.push(Method::Keep {
+                    claim,
+                    found: kept.into_iter().map(|(key, found)| (key.to_string(), found)).collect(),
+                });
+                if !doubted.is_empty() {
+                    calls.push(failed(
+                        doubted.iter().map(|(key, _)| key.to_string()).collect(),
+                        DENIAL.to_owned().into(),
+                    ));
+                }
+            }
+            Ok(Brought::Unchanged) => calls.push(Method::Confirm { claim, keys: keys.to_vec() }),
+            Err(trouble) => calls.push(failed(keys.to_vec(), trouble)),
+        }
+        for call in calls {
+            if let Err(error) = self.node.perform(call).await {
+                eprintln!("pkg-stats: fetched {} but could not store it: {error}", part[0]);
+                // Record a failure so that waiting pages stop waiting.
+                let trouble = "its response could not be stored".to_owned().into();
+                let _ = self.node.perform(failed(keys.to_vec(), trouble)).await;
+            }
         }
     }
 
-    /// Logs when requests start failing and when they recover.
-    fn log(&self, key: &Key, trouble: Option<&Trouble>) {
-        let was_in_trouble = self.is_in_trouble.swap(trouble.is_some(), Ordering::Relaxed);
-        match trouble {
-            Some(Trouble { why, .. }) if !was_in_trouble => {
-                eprintln!("pkg-stats: cannot fetch {key}: the registry: {why}")
+    /// Records whether the key's server works, and logs when that changes.
+    fn note_outage(&self, key: &Key, trouble: Option<&Trouble>) {
+        let why = trouble.map(|trouble| trouble.why.clone());
+        let before = std::mem::replace(&mut self.outages().0[usize::from(key.is_downloads())], why);
+        match (before, trouble) {
+            (None, Some(trouble)) => {
+                eprintln!("pkg-stats: cannot use {}: {} (while fetching {key})", key.server(), trouble.why)
             }
-            None if was_in_trouble => eprintln!("pkg-stats: the registry is responding again"),
+            (Some(_), None) => eprintln!("pkg-stats: {} is responding again", key.server()),
             _ => {}
         }
     }
 
     async fn brought(&self, part: &[Key]) -> Result<Brought, Trouble> {
         let registry = &self.registry;
-        let only = |found| Brought::Kept(vec![(part[0].to_string(), found)]);
-        let results = |results: Results| Found::Results(Arc::new(results));
-        Ok(match &part[0] {
-            Key::Package(name) => match registry.package(name, self.etag(&part[0])).await? {
-                Fetched::Found(package) => only(package),
-                Fetched::Nothing => only(Found::Nothing),
-                Fetched::Unchanged => Brought::Confirmed,
-            },
-            Key::Search { text, from } => only(results(registry.search(text, *from).await?)),
-            Key::User(name) => only(results(registry.user(name).await?)),
+        let key = &part[0];
+        let fetched = match key {
+            Key::Package(name) => registry.package(name, None, self.etag(key)).await?,
+            Key::Release { name, wanted } => registry.package(name, Some(wanted), self.etag(key)).await?,
+            Key::Search { text, from } => Fetched::Found(Found::Results(registry.search(text, *from).await?.into())),
+            Key::User(name) => Fetched::Found(Found::Results(registry.user(name).await?.into())),
+            Key::CountedUntil => Fetched::Found(registry.counted_until(self.now().day()).await?),
             Key::Downloads(_) => {
                 let counted = self.counted(&names(part)).await?;
-                let found = counted
-                    .into_iter()
-                    .map(|(name, downloads)| (Key::Downloads(name).to_string(), Found::Downloads(Arc::new(downloads))));
-                Brought::Kept(found.collect())
+                return Ok(Brought::Found(
+                    counted.into_iter().map(|(name, found)| (Key::Downloads(name), found)).collect(),
+                ));
             }
+        };
+        Ok(match fetched {
+            Fetched::Found(found) => Brought::Found(vec![(key.clone(), found)]),
+            Fetched::Nothing => Brought::Found(vec![(key.clone(), Found::Nothing)]),
+            Fetched::Unchanged => Brought::Unchanged,
         })
+    }
+
+    fn known(&self, key: &Key) -> Option<Found> {
+        self.node.state().cache.get(key)?.found.clone()
     }
 
     /// Returns the ETag of the cached package, if any.
     fn etag(&self, key: &Key) -> Option<String> {
-        match self.node.state().cache.get(key)?.found.as_ref()? {
+        match self.known(key)? {
             Found::Package(package) => package.etag.clone(),
             _ => None,
         }

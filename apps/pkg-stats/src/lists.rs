@@ -51,6 +51,11 @@ impl Lists {
         self.lists.get(name).map_or(&[], |list| &list.packages)
     }
 
+    /// Iterates over the packages of all lists. A package can occur several times.
+    pub(crate) fn watched(&self) -> impl Iterator<Item = &String> {
+        self.lists.values().flat_map(|list| &list.packages)
+    }
+
     /// Returns the list to evict for a new one, if any has been unused for long enough.
     fn unused(&self, today: u32) -> Option<String> {
         let (name, oldest) = self.lists.iter().min_by_key(|(_, list)| list.used_day)?;

@@ -1,7 +1,7 @@
 //! Pkg Stats: a site that finds npm packages and shows their statistics, built on a conflux cluster.
 //!
 //! ```text
-//! cargo run --release -p pkg-stats        # http://127.0.0.1:3000
+//! cargo run --release        # http://127.0.0.1:3000
 //! ```
 
 mod cache;
@@ -9,11 +9,14 @@ mod cluster;
 mod counter;
 mod curve;
 mod dates;
+mod downloads;
 mod facts;
 mod fetcher;
 mod key;
 mod lists;
 mod moment;
+#[cfg(test)]
+mod month;
 mod names;
 mod npm_config;
 mod npmrc;
@@ -81,7 +84,7 @@ async fn run(options: Options) -> Result<(), String> {
         let node = node.clone();
         tokio::spawn(async move { app.counter.run(&node).await })
     };
-    let fetching = tokio::spawn(app.fetcher.clone().fetch_downloads());
+    let fetching = tokio::spawn(app.clone().keep_current());
     let noting = tokio::spawn(tell_notices(node.clone()));
 
     // The site is public. Lists are protected by their unguessable names.

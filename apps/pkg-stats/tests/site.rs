@@ -103,6 +103,11 @@ fn every_page_renders_with_its_text_escaped() {
         ("/pkg:no-readme", 200, "The registry has no README for this package."),
         ("/pkg:all-unpublished", 200, "All versions of this package were unpublished."),
         ("/pkg:evil", 200, "Deprecated:"),
+        ("/pkg:redux@4", 200, "npm install redux@4.2.1"),
+        ("/pkg:@reduxjs/toolkit@1.9.3", 200, "21 February 2023"),
+        ("/pkg:redux@99", 404, "There is no such version"),
+        ("/search?q=zustand", 200, "1 package for"),
+        ("/@sindresorhus", 200, "3 packages"),
         ("/pkg:nothing-like-it", 404, "There is no package of this name"),
         ("/pkg:..%2f..%2fetc", 404, "There is no such page"),
         ("/search?q=redux", 200, "packages for “redux”"),
@@ -137,7 +142,9 @@ fn every_page_renders_with_its_text_escaped() {
     }
     let attack: String = ATTACK.bytes().map(|byte| format!("%{byte:02X}")).collect();
     assert!(!site.get(&format!("/search?q={attack}")).body.contains("<script>alert"));
-    for (text, to) in [("pkg:redux", "/pkg:redux"), ("@ben", "/@ben"), ("@a/b", "/pkg:@a/b"), ("", "/")] {
+    for (text, to) in
+        [("pkg:redux", "/pkg:redux"), ("pkg:ws@8", "/pkg:ws@8"), ("@ben", "/@ben"), ("@a/b", "/pkg:@a/b"), ("", "/")]
+    {
         let answer = site.get(&format!("/search?q={text}"));
         assert_eq!((answer.status, answer.headers["location"].to_str().ok()), (303, Some(to)));
     }
@@ -161,7 +168,7 @@ fn a_thousand_visitors_cause_one_request() {
         }
     });
     assert_eq!((registry.seen("/express"), registry.seen("last-year")), (2, 1));
-    site.shows("/about", "looked at 1,000 times");
+    site.shows("/about", "1,000 views of packages");
 }
 
 #[test]
@@ -184,7 +191,7 @@ fn cached_data_survives_registry_outages_and_restarts() {
     site.shows("/popular.json", "react");
     let missing = site.get("/pkg:express");
     assert_eq!(missing.status, 503);
-    assert!(missing.body.contains("The registry cannot be used: it answered 502 Bad Gateway"), "{}", missing.body);
+    assert!(missing.body.contains("cannot use the registry: it answered 502 Bad Gateway"), "{}", missing.body);
     // The failed request is not repeated immediately.
     let seen = registry.seen("/express");
     assert_eq!(site.get("/pkg:express").status, 503);
@@ -212,7 +219,7 @@ fn requests_for_downloads_are_few_and_paced() {
     let site = Site::start(registry.start(), data.path(), &[]);
     for sort in ["relevance", "downloads", "date"] {
         let page = site.get(&format!("/search?q=scoper&sort={sort}")).body;
-        assert!(page.contains("a week") && !page.contains("not counted yet"), "{page}");
+        assert!(page.contains("a week") && !page.contains("downloads unknown"), "{page}");
     }
     assert_eq!(registry.seen("/downloads/"), 0);
     let begun = Instant::now();
@@ -240,7 +247,7 @@ fn one_refused_name_does_not_hide_the_downloads_of_others() {
     let data = directory();
     let site = Site::start(registry.start(), data.path(), &[]);
     assert!(!site.get("/@blocker").body.contains("1970"));
-    site.shows("/pkg:allowed", "Last seven days");
+    site.shows("/pkg:allowed", "Seven days");
 }
 
 #[test]
@@ -260,7 +267,7 @@ fn a_private_name_reaches_only_the_registry_of_its_scope() {
         "--downloads",
         &address,
     ]));
-    site.shows("/pkg:@scoped/p1", "No downloads are counted");
+    site.shows("/pkg:@scoped/p1", "The downloads are unknown.</p>");
     assert_eq!((public.seen("scoped"), private.seen("scoped")), (0, 1));
     assert!(!site.get("/about").body.contains("hidden"));
 }
@@ -272,14 +279,14 @@ fn a_package_page_renders_without_download_counts() {
     registry.set_slow("/downloads/", PATIENCE);
     let site = Site::start(registry.start(), data.path(), &[]);
     let begun = Instant::now();
-    assert!(site.get("/pkg:react").body.contains("The download counts are still loading"));
+    assert!(site.get("/pkg:react").body.contains("The downloads are unknown. The site is still fetching"));
     assert!(begun.elapsed() < Duration::from_secs(7), "it took {:?}", begun.elapsed());
 
     let registry = Registry::new();
     let data = directory();
     registry.set_busy("/downloads/", 3600);
     let site = Site::start(registry.start(), data.path(), &[]);
-    assert!(site.get("/pkg:react").body.contains("The downloads are missing: it is busy"));
+    assert!(site.get("/pkg:react").body.contains("the server for downloads is limiting requests"));
     assert_eq!(site.get("/pkg:redux").status, 200);
     assert_eq!(registry.seen("/downloads/"), 1);
 }
@@ -308,6 +315,36 @@ fn editing_another_list_does_not_replace_ones_own() {
     assert!(as_owner.body.contains("On your list") && !site.get("/pkg:react").body.contains("On your list"));
     registry.set_broken(true);
     assert_eq!(site.post("/watch", &[("package", "reacttt")], &[]).status, 503);
+}
+
+#[test]
+fn a_secret_link_is_one_list_on_all_devices() {
+    let data = directory();
+    let site = Site::start(Registry::new().start(), data.path(), &[]);
+    let cookie_of =
+        |answer: &Answer| Some(answer.headers.get("set-cookie")?.to_str().ok()?.split(';').next()?.to_owned());
+    let first = site.post("/watch", &[("package", "react")], &[]);
+    let link = first.headers["location"].to_str().expect("it is text");
+    let second = cookie_of(&site.get(link)).expect("the second device joins");
+    site.post("/watch", &[("package", "redux")], &[("cookie", &second)]);
+    assert!(site.get(link).body.contains("/pkg:redux"));
+    assert_eq!(cookie_of(&site.get(&format!("/watch/{}", "0".repeat(32)))), None);
+
+    // A device with its own list keeps that one until its user chooses.
+    let third = cookie_of(&site.post("/watch", &[("package", "ky")], &[])).expect("a list begins");
+    let opened = read(agent().get(format!("{}{link}", site.address)).header("cookie", &third).call());
+    assert!(opened.body.contains("Use this list instead") && cookie_of(&opened).is_none());
+    assert_eq!(cookie_of(&site.post(link, &[], &[("cookie", &third)])), Some(second));
+    assert_eq!(site.post(link, &[], &[("origin", "https://evil.example")]).status, 403);
+}
+
+#[test]
+fn a_new_dependent_appears_on_a_visited_page() {
+    let data = directory();
+    let site = Site::start(Registry::new().start(), data.path(), &[]);
+    site.shows("/pkg:immer", "Seven days");
+    site.shows("/pkg:@reduxjs/toolkit", "immer");
+    assert!(site.get("/pkg:immer").body.contains("/pkg:@reduxjs/toolkit"));
 }
 
 #[test]

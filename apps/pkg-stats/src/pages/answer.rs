@@ -1,8 +1,7 @@
-//! Builds, compresses and caches HTTP responses.
+//! Builds and compresses HTTP responses.
 
-use std::collections::HashMap;
-use std::io::{Read, Write};
-use std::sync::{Mutex, PoisonError};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::io::Write;
 
 use askama::Template;
 use axum::body::Body;
@@ -14,87 +13,33 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
 use flate2::Compression;
-use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
-use tokio::task::block_in_place;
 
 use super::address::encoded;
+use super::app::App;
+use super::lookup::Obstacle;
 
 /// The content security policy: third-party content can run nothing and load only images.
 const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self' https: data:; form-action 'self'; \
                       base-uri 'none'; frame-ancestors 'none'";
 
-/// The approximate size limit of the page cache, in bytes.
-const CACHE_BYTES_MAX: usize = 64 << 20;
-
 const HTML: &str = "text/html; charset=utf-8";
 
-/// A cache of rendered pages.
-#[derive(Default)]
-pub(super) struct Cache(Mutex<Cached>);
-
-#[derive(Default)]
-struct Cached {
-    /// The pages by URL.
-    pages: HashMap<String, Page>,
-    bytes: usize,
-}
-
-/// A compressed page.
-#[derive(Clone)]
-struct Page {
-    /// A hash of the data that the page was rendered from.
-    stamp: u64,
-    gzip: Bytes,
-}
-
-impl Cache {
-    /// Responds with the cached page for `address`, rendering it again if `stamp` has changed.
-    pub(super) fn answer(
-        &self,
-        headers: &HeaderMap,
-        address: String,
-        stamp: u64,
-        page: impl FnOnce() -> String,
-    ) -> Response {
-        let tag = format!("\"{stamp:x}\"");
-        if headers.get(IF_NONE_MATCH).is_some_and(|seen| seen.as_bytes() == tag.as_bytes()) {
-            let mut unchanged = answer(StatusCode::NOT_MODIFIED, HTML, Body::empty());
-            set(&mut unchanged, ETAG, &tag);
-            return unchanged;
-        }
-        let gzip = self.get(&address, stamp).unwrap_or_else(|| {
-            // A large README is slow to render, so let other requests run meanwhile.
-            let gzip = block_in_place(|| compressed(page().as_bytes()));
-            self.keep(address, Page { stamp, gzip: gzip.clone() });
-            gzip
-        });
-        let mut answer = if takes_gzip(headers) {
-            zipped(gzip)
+impl App {
+    /// Responds with a page that many visitors may request. It has an ETag, and is compressed only once.
+    pub(super) async fn shared_page(&self, headers: &HeaderMap, html: String) -> Response {
+        let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(&html);
+        let tag = format!("\"{hash:x}\"");
+        let mut answer = if headers.get(IF_NONE_MATCH).is_some_and(|seen| *seen == tag) {
+            answer(StatusCode::NOT_MODIFIED, HTML, Body::empty())
+        } else if takes_gzip(headers) {
+            let gzip = self.compressed.get(&html, async { compressed(html.as_bytes()).into() }).await;
+            zipped(Bytes::from_owner(gzip))
         } else {
-            let mut html = Vec::new();
-            GzDecoder::new(&*gzip).read_to_end(&mut html).expect("it was compressed here");
             answer(StatusCode::OK, HTML, html.into())
         };
         set(&mut answer, ETAG, &tag);
         answer
-    }
-
-    fn get(&self, address: &str, stamp: u64) -> Option<Bytes> {
-        let cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        cached.pages.get(address).filter(|page| page.stamp == stamp).map(|page| page.gzip.clone())
-    }
-
-    fn keep(&self, address: String, page: Page) {
-        let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if cached.bytes > CACHE_BYTES_MAX {
-            *cached = Cached::default();
-        }
-        let address_bytes = address.len();
-        cached.bytes += page.gzip.len() + address_bytes;
-        if let Some(old) = cached.pages.insert(address, page) {
-            cached.bytes -= old.gzip.len() + address_bytes;
-        }
     }
 }
 
@@ -105,9 +50,9 @@ fn takes_gzip(headers: &HeaderMap) -> bool {
         .is_some_and(|codings| codings.contains("gzip"))
 }
 
-fn compressed(text: &[u8]) -> Bytes {
+fn compressed(text: &[u8]) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::with_capacity(text.len() / 3), Compression::new(5));
-    encoder.write_all(text).and_then(|()| encoder.finish()).expect("writing to memory cannot fail").into()
+    encoder.write_all(text).and_then(|()| encoder.finish()).expect("writing to memory cannot fail")
 }
 
 fn zipped(gzip: Bytes) -> Response {
@@ -155,17 +100,24 @@ pub(super) fn moved(to: &str) -> Response {
     answer
 }
 
-/// Renders a page without caching it.
 pub(super) fn page(headers: &HeaderMap, status: StatusCode, page: &impl Template) -> Response {
     let html = rendered(page);
-    let mut answer =
-        if takes_gzip(headers) { zipped(compressed(html.as_bytes())) } else { answer(status, HTML, html.into()) };
+    let mut answer = if takes_gzip(headers) {
+        zipped(compressed(html.as_bytes()).into())
+    } else {
+        answer(status, HTML, html.into())
+    };
     *answer.status_mut() = status;
     answer
 }
 
 pub(super) fn rendered(page: &impl Template) -> String {
     page.render().expect("a page is written to memory")
+}
+
+/// Responds that data which a page needs is unknown.
+pub(super) fn unavailable(headers: &HeaderMap, message: &str, obstacle: &Obstacle) -> Response {
+    Message::new(StatusCode::SERVICE_UNAVAILABLE, message).more(&obstacle.to_string()).answer(headers)
 }
 
 /// A page with an error or other message.

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use conflux::Node;
 
-use super::answer::Cache;
-use super::known::{Known, Lists};
+use super::featured::{Featured, LastFeatured};
+use super::lookup::Lookup;
+use super::memo::Memo;
 use crate::counter::Counter;
 use crate::fetcher::Fetcher;
 use crate::registry::Registry;
@@ -15,8 +16,11 @@ pub(crate) struct App {
     pub(crate) node: Node<Site>,
     pub(crate) fetcher: Arc<Fetcher>,
     pub(crate) counter: Counter,
-    pub(super) cache: Cache,
-    known: Lists,
+    /// READMEs as HTML.
+    pub(super) readmes: Memo<str>,
+    /// Pages as gzip.
+    pub(super) compressed: Memo<[u8]>,
+    featured: LastFeatured,
 }
 
 impl App {
@@ -24,14 +28,19 @@ impl App {
         App {
             fetcher: Arc::new(Fetcher::new(node.clone(), registry)),
             counter: Counter::default(),
-            cache: Cache::default(),
-            known: Lists::default(),
+            readmes: Memo::new(),
+            compressed: Memo::new(),
+            featured: LastFeatured::default(),
             node,
         }
     }
 
-    /// Returns the lists of cached packages.
-    pub(super) fn known(&self) -> Arc<Known> {
-        self.known.of(|| self.node.state(), self.fetcher.now().day())
+    pub(super) fn lookup(&self) -> Lookup {
+        let outages = self.fetcher.outages().clone();
+        Lookup { state: self.node.state(), now: self.fetcher.now(), has_quorum: self.fetcher.has_quorum(), outages }
+    }
+
+    pub(super) fn featured(&self) -> Arc<Featured> {
+        self.featured.get(&self.lookup())
     }
 }

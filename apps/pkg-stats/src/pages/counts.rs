@@ -1,57 +1,52 @@
 //! Download statistics of one package, or of several combined.
 
-use super::lookup::downloads;
+use super::lookup::Lookup;
 use super::row::Trend;
 use crate::curve;
 use crate::dates::day_name;
-use crate::facts::Downloads;
+use crate::downloads::Downloads;
 use crate::numbers::grouped;
-use crate::site::State;
+
+/// A sum leaves out a package whose counts end this many days before the newest ones. It would hold all others back.
+const BEHIND_DAYS_MAX: u32 = 14;
 
 pub(super) struct Counts {
-    /// The date of the last counted day, or empty if there is none. `day` is its count.
+    /// The last day of all figures.
     pub(super) last_day: String,
-    pub(super) day: String,
-    pub(super) week: String,
-    pub(super) month: String,
-    pub(super) trend: Trend,
+    /// The names of the periods, and their totals.
+    pub(super) totals: [(&'static str, String); 3],
+    pub(super) trend: Option<Trend>,
     /// The chart of the last year.
     pub(super) curve: String,
     /// The chart's labels: its first day, its highest weekly count and its last day.
     pub(super) axis: Option<[String; 3]>,
     /// The chart's data as a table.
     pub(super) table: Vec<(String, String)>,
-    /// How many packages are not counted yet.
-    pub(super) missing: usize,
+    /// If a sum leaves out packages, the number of those that it has, and of all.
+    pub(super) share: Option<(String, String)>,
 }
 
-impl From<&Downloads> for Counts {
-    fn from(downloads: &Downloads) -> Counts {
+impl Counts {
+    pub(super) fn of(downloads: &Downloads) -> Counts {
+        let total = |days| downloads.of_last(days).map_or_else(|| "unknown".to_owned(), grouped);
         Counts {
-            last_day: if downloads.daily.is_empty() { String::new() } else { day_name(downloads.last_day) },
-            day: grouped(downloads.of_last(1)),
-            week: grouped(downloads.of_last(7)),
-            month: grouped(downloads.of_last(30)),
+            last_day: day_name(downloads.last_day),
+            totals: [("One day", total(1)), ("Seven days", total(7)), ("30 days", total(30))],
             trend: Trend::of(downloads),
             curve: curve::of_year(downloads),
             axis: curve::axis(downloads),
             table: curve::table(downloads).into_iter().map(|(day, count)| (day, grouped(count))).collect(),
-            missing: 0,
+            share: None,
         }
     }
-}
 
-impl Counts {
-    /// The sum of several packages.
-    pub(super) fn of_all<'a>(state: &State, names: impl Iterator<Item = &'a str>) -> Counts {
-        let mut known = Vec::new();
-        let mut missing = 0;
-        for name in names {
-            match downloads(state, name) {
-                Some(counted) => known.push(counted),
-                None => missing += 1,
-            }
-        }
-        Counts { missing, ..Counts::from(&Downloads::sum(&known)) }
+    /// Returns the sum of `total` packages, of which `names` are known. Returns `None` if none of them is counted.
+    pub(super) fn of_all<'a>(lookup: &Lookup, names: impl Iterator<Item = &'a String>, total: u64) -> Option<Counts> {
+        let mut known: Vec<&Downloads> = names.filter_map(|name| lookup.downloads(name).value()).collect();
+        let newest = known.iter().map(|one| one.last_day).max()?;
+        known.retain(|one| one.last_day + BEHIND_DAYS_MAX >= newest);
+        let included = known.len() as u64;
+        let share = (included < total).then(|| (grouped(included), grouped(total)));
+        Some(Counts { share, ..Counts::of(&Downloads::sum(&known)?) })
     }
 }

@@ -1,5 +1,6 @@
 //! The home page, the about page and the redirect to a random package.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use askama::Template;
@@ -9,40 +10,40 @@ use axum::response::Response;
 use rand::seq::IndexedRandom;
 
 use super::address::address;
+use super::age::Age;
 use super::answer::{moved, page};
 use super::app::App;
-use super::lookup::package;
+use super::lookup::keys_of;
 use super::row::Row;
 use crate::dates::date_name;
-use crate::facts::Summary;
-use crate::numbers::grouped;
+use crate::numbers::counted;
 
 #[derive(Template)]
 #[template(path = "home.html")]
 struct Home {
-    popular: Vec<Row>,
-    newest: Vec<Row>,
-    random: Option<Row>,
+    /// The titles of the lists, and their rows.
+    sections: [(&'static str, Vec<Row>); 3],
+    age: Age,
 }
 
 /// `GET /`.
 pub(super) async fn home(State(app): State<Arc<App>>, headers: HeaderMap) -> Response {
-    let known = app.known();
-    let state = app.node.state();
-    let rows = |summaries: &[Summary]| summaries.iter().map(|summary| Row::new(&state, summary)).collect();
-    let random = known.names.choose(&mut rand::rng()).and_then(|name| package(&state, name));
-    let home = Home {
-        popular: rows(&known.popular),
-        newest: rows(&known.newest),
-        random: random.map(|package| Row::new(&state, &package.into())),
-    };
-    page(&headers, StatusCode::OK, &home)
+    let featured = app.featured();
+    let random = featured.all.choose(&mut rand::rng()).map_or(&[][..], std::slice::from_ref);
+    let lists =
+        [("Popular here", &*featured.popular), ("Newest versions", &*featured.newest), ("One at random", random)];
+    let names: BTreeSet<&String> = lists.iter().flat_map(|(_, names)| *names).collect();
+    let keys = keys_of(names);
+    app.fetcher.get_soon(&keys).await;
+    let lookup = app.lookup();
+    let sections =
+        lists.map(|(title, names)| (title, names.iter().map(|name| Row::of_package(&lookup, name)).collect()));
+    page(&headers, StatusCode::OK, &Home { sections, age: lookup.age(&keys) })
 }
 
 /// `GET /random`: redirects to a random cached package.
 pub(super) async fn random(State(app): State<Arc<App>>) -> Response {
-    let known = app.known();
-    moved(&known.names.choose(&mut rand::rng()).map_or_else(|| "/".to_owned(), |name| address(name)))
+    moved(&app.featured().all.choose(&mut rand::rng()).map_or_else(|| "/".to_owned(), |name| address(name)))
 }
 
 #[derive(Template)]
@@ -58,16 +59,15 @@ struct About<'a> {
 
 /// `GET /about`.
 pub(super) async fn about(State(app): State<Arc<App>>, headers: HeaderMap) -> Response {
-    let known = app.known();
     let state = app.node.state();
     let now = app.fetcher.now();
     let (views, searches) = state.views.totals(now.day());
     let about = About {
         query: "",
         registry: app.fetcher.registry().address(),
-        packages: grouped(known.names.len() as u64),
-        views: grouped(views),
-        searches: grouped(searches),
+        packages: counted(app.featured().all.len() as u64, "package", "packages"),
+        views: counted(views, "view of a package", "views of packages"),
+        searches: counted(searches, "search", "searches"),
         today: date_name(now.time_ms),
     };
     page(&headers, StatusCode::OK, &about)

@@ -1,9 +1,10 @@
 //! Interprets the text typed into the search field.
 
-use crate::names::is_name;
+use crate::names::{is_package, split_version};
 
 #[derive(Debug, PartialEq)]
 pub(super) enum Meant<'a> {
+    /// A name, which may be followed by `@` and a version.
     Package(&'a str),
     User(&'a str),
     Text(&'a str),
@@ -18,8 +19,7 @@ fn installed(command: &str) -> Option<&str> {
     if !is_one_of(words.next(), &["npm", "pnpm", "yarn", "bun"]) || !is_one_of(words.next(), &["install", "i", "add"]) {
         return None;
     }
-    let name = words.next()?.trim_matches(['"', '\'']);
-    Some(name.match_indices('@').find(|(at, _)| *at > 0).map_or(name, |(at, _)| &name[..at]))
+    Some(words.next()?.trim_matches(['"', '\'']))
 }
 
 impl<'a> Meant<'a> {
@@ -39,8 +39,9 @@ impl<'a> Meant<'a> {
             return Meant::Package(name.split(['?', '#']).next().unwrap_or(name).trim_end_matches('/'));
         }
         match text.strip_prefix('@') {
-            Some(_) if is_name(text) => Meant::Package(text),
+            Some(_) if is_package(text) => Meant::Package(text),
             Some(name) => Meant::User(name),
+            None if is_package(text) && split_version(text).1.is_some() => Meant::Package(text),
             None => Meant::Text(text),
         }
     }
@@ -59,7 +60,9 @@ mod tests {
             ("https://npm.example/package/@a/b?x=1#y", Meant::Package("@a/b")),
             ("@a/b", Meant::Package("@a/b")),
             ("$ npm i -D vite react", Meant::Package("vite")),
-            ("pnpm add @a/b@^18", Meant::Package("@a/b")),
+            ("pnpm add @a/b@^18", Meant::Package("@a/b@^18")),
+            ("pkg:ws@8", Meant::Package("ws@8")),
+            ("ws@8", Meant::Package("ws@8")),
             ("@ben", Meant::User("ben")),
             (" http server ", Meant::Text("http server")),
             ("é", Meant::Text("é")),

@@ -1,18 +1,20 @@
 //! Routes requests to the site's pages.
 
 mod address;
+mod age;
 mod answer;
 mod app;
 mod counts;
+mod featured;
 mod feeds;
 mod home;
-mod known;
 mod lookup;
 mod meant;
+mod memo;
 mod package;
+mod refresh;
 mod row;
 mod search;
-mod unavailable;
 mod user;
 mod watch;
 
@@ -27,7 +29,7 @@ use percent_encoding::percent_decode_str;
 
 use self::answer::{Message, asset, plain};
 pub(crate) use self::app::App;
-use crate::names::is_name;
+use crate::names::{is_name, is_package};
 
 pub(crate) fn router(app: Arc<App>) -> Router {
     Router::new()
@@ -37,7 +39,7 @@ pub(crate) fn router(app: Arc<App>) -> Router {
         .route("/random", get(home::random))
         .route("/watch", get(watch::own).post(watch::watch))
         .route("/unwatch", post(watch::unwatch))
-        .route("/watch/{list}", get(watch::list))
+        .route("/watch/{list}", get(watch::list).post(watch::adopt))
         .route("/style.css", get(|| async { asset("text/css; charset=utf-8", include_str!("../../assets/style.css")) }))
         .route(
             "/keys.js",
@@ -70,7 +72,7 @@ async fn named(
         return Message::new(StatusCode::METHOD_NOT_ALLOWED, "This request method is not allowed").answer(&headers);
     }
     let query = query.unwrap_or_default();
-    if let Some(name) = path.strip_prefix("/pkg:").filter(|name| is_name(name)) {
+    if let Some(name) = path.strip_prefix("/pkg:").filter(|name| is_package(name)) {
         package::page(&app, &headers, name).await
     } else if let Some(name) =
         path.strip_prefix("/badge/").and_then(|name| name.strip_suffix(".svg")).filter(|name| is_name(name))
@@ -79,7 +81,7 @@ async fn named(
     } else if let Some(name) = path.strip_prefix("/@").filter(|name| is_name(name) && !name.contains('/')) {
         user::page(&app, &headers, name, &query).await
     } else if let Some(feed) = path.strip_prefix('/').and_then(|name| name.split_once('.')) {
-        feeds::named_feed(&app, &headers, feed)
+        feeds::named_feed(&app, &headers, feed).await
     } else {
         Message::new(StatusCode::NOT_FOUND, "There is no such page").answer(&headers)
     }

@@ -5,21 +5,21 @@ use std::sync::Arc;
 use askama::Template;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
+use tokio::task::spawn_blocking;
 
 use super::address::{address, encoded};
-use super::answer::{Message, rendered};
+use super::age::Age;
+use super::answer::{Message, rendered, unavailable};
 use super::app::App;
 use super::counts::Counts;
-use super::lookup::{downloads, packages};
-use super::unavailable::failure;
+use super::lookup::{Known, Lookup};
+use super::row::Date;
 use super::watch::own_list;
-use crate::cache::Entry;
-use crate::dates::{date_name, moment_name, timestamp};
-use crate::facts::{Found, Package};
+use crate::facts::Package;
 use crate::key::Key;
-use crate::numbers::{bytes, grouped};
+use crate::names::split_version;
+use crate::numbers::{bytes, counted, grouped};
 use crate::readme;
-use crate::site::State;
 
 /// An item in a list of packages, versions or maintainers.
 struct Link {
@@ -34,13 +34,12 @@ struct Link {
 struct PackagePage<'a> {
     query: &'a str,
     package: &'a Package,
+    /// The page of the latest version, if the visitor has asked for a certain one.
+    latest: Option<String>,
     is_watched: bool,
-    published: String,
-    timestamp: String,
+    published: Option<Date>,
     counts: Option<Counts>,
-    /// Why there are no counts.
-    missing: String,
-    readme: String,
+    readme: &'a str,
     versions: Vec<Link>,
     more_versions: String,
     dependencies: Vec<Link>,
@@ -49,9 +48,7 @@ struct PackagePage<'a> {
     dependents: Vec<Link>,
     maintainers: Vec<Link>,
     size: String,
-    as_of: String,
-    /// Why the last refresh failed, or empty.
-    failure: &'a str,
+    age: Age,
 }
 
 fn links(dependencies: &[(String, String)]) -> Vec<Link> {
@@ -64,82 +61,82 @@ fn links(dependencies: &[(String, String)]) -> Vec<Link> {
 const DEPENDENTS_MAX: usize = 50;
 
 /// Returns the cached packages that depend on `name`.
-fn dependents(state: &State, name: &str) -> Vec<Link> {
+fn dependents(lookup: &Lookup, name: &str) -> Vec<Link> {
     let depends = |package: &&Package| package.dependencies.iter().any(|(other, _)| other == name);
     let link =
         |package: &Package| Link { name: package.name.clone(), address: address(&package.name), note: String::new() };
-    packages(state).filter(depends).take(DEPENDENTS_MAX).map(link).collect()
+    lookup.packages().filter(depends).take(DEPENDENTS_MAX).map(link).collect()
 }
 
 impl<'a> PackagePage<'a> {
-    fn new(state: &'a State, package: &'a Package, entry: &'a Entry, is_watched: bool) -> PackagePage<'a> {
-        let known = downloads(state, &package.name);
+    fn new(lookup: &Lookup, keys: &[Key], package: &'a Package, readme: &'a str, is_watched: bool) -> PackagePage<'a> {
         let hidden = package.versions_count - package.versions.len() as u64;
+        let versions = package.versions.iter().map(|version| Link {
+            name: version.number.clone(),
+            address: address(&format!("{}@{}", package.name, version.number)),
+            note: Date::of(version.published).map_or_else(|| "date unknown".to_owned(), |date| date.name),
+        });
+        let maintainers = package.maintainers.iter().map(|name| Link {
+            name: name.clone(),
+            address: format!("/@{}", encoded(name)),
+            note: String::new(),
+        });
         PackagePage {
             query: "",
+            latest: matches!(keys[0], Key::Release { .. }).then(|| address(&package.name)),
             is_watched,
-            published: if package.published_ms == 0 { String::new() } else { date_name(package.published_ms) },
-            timestamp: timestamp(package.published_ms),
-            counts: known.filter(|known| !known.daily.is_empty()).map(Counts::from),
-            missing: match (known, failure(state, &Key::Downloads(package.name.clone()))) {
-                (Some(_), _) => "No downloads are counted for this package.".into(),
-                (None, "") => "The download counts are still loading: reload in a moment.".into(),
-                (None, why) => format!("The downloads are missing: {why}."),
-            },
-            readme: package
-                .readme
-                .as_deref()
-                .map(|text| readme::rendered(text, package.repository.as_deref(), package.directory.as_deref()))
-                .unwrap_or_default(),
-            versions: package
-                .versions
-                .iter()
-                .map(|version| Link {
-                    name: version.number.clone(),
-                    address: String::new(),
-                    note: date_name(version.published_ms),
-                })
-                .collect(),
+            published: Date::of(package.published),
+            counts: lookup.downloads(&package.name).value().map(Counts::of),
+            readme,
+            versions: versions.collect(),
             more_versions: if hidden == 0 { String::new() } else { grouped(hidden) },
             dependencies: links(&package.dependencies),
             peer_dependencies: links(&package.peer_dependencies),
-            dependents: dependents(state, &package.name),
-            maintainers: package
-                .maintainers
-                .iter()
-                .map(|name| Link { name: name.clone(), address: format!("/@{}", encoded(name)), note: String::new() })
-                .collect(),
+            dependents: dependents(lookup, &package.name),
+            maintainers: maintainers.collect(),
             size: match package.size {
                 None => String::new(),
                 Some((size, 0)) => bytes(size),
-                Some((size, files)) => format!("{} in {} files", bytes(size), grouped(files)),
+                Some((size, files)) => format!("{} in {}", bytes(size), counted(files, "file", "files")),
             },
-            as_of: moment_name(entry.fetched_ms),
-            failure: entry.failure.as_deref().unwrap_or_default(),
+            age: lookup.age(keys),
             package,
         }
     }
 }
 
-/// `GET /pkg:NAME`.
-pub(super) async fn page(app: &Arc<App>, headers: &HeaderMap, name: &str) -> Response {
-    let keys = [Key::Package(name.into()), Key::Downloads(name.into())];
+/// Returns a package's README as HTML.
+async fn readme_of(app: &App, package: &Package) -> Arc<str> {
+    let Some(markdown) = &package.readme else { return Arc::default() };
+    let render = async {
+        let (markdown, repository, directory) =
+            (markdown.clone(), package.repository.clone(), package.directory.clone());
+        // A large README is slow to render, so other requests run meanwhile.
+        let html = spawn_blocking(move || readme::rendered(&markdown, repository.as_deref(), directory.as_deref()));
+        html.await.unwrap_or_default().into()
+    };
+    app.readmes.get((markdown, &package.repository, &package.directory), render).await
+}
+
+/// `GET /pkg:NAME` and `GET /pkg:NAME@VERSION`.
+pub(super) async fn page(app: &Arc<App>, headers: &HeaderMap, asked: &str) -> Response {
+    let (name, wanted) = split_version(asked);
+    let (key, absence) = match wanted {
+        None => (Key::Package(name.into()), "There is no package of this name"),
+        Some(wanted) => (Key::Release { name: name.into(), wanted: wanted.into() }, "There is no such version"),
+    };
+    let keys = [key, Key::Downloads(name.into())];
     app.fetcher.begin(&keys);
     app.fetcher.get(&keys[..1]).await;
-    let state = app.fetcher.get_soon(&keys).await;
-    match state.cache.get(&keys[0]).and_then(|entry| Some((entry, entry.found.as_ref()?))) {
-        Some((entry, Found::Package(package))) => {
-            app.counter.view(name);
-            let is_watched = own_list(headers).is_some_and(|list| state.lists.get(&list).iter().any(|it| it == name));
-            let variant = format!("{} {is_watched}", address(name));
-            let stamp = state.cache.stamp(&keys) ^ u64::from(is_watched);
-            app.cache
-                .answer(headers, variant, stamp, || rendered(&PackagePage::new(&state, package, entry, is_watched)))
-        }
-        Some(_) => Message::new(StatusCode::NOT_FOUND, "There is no package of this name")
-            .more(name)
-            .search(name)
-            .answer(headers),
-        None => app.unavailable(headers, &state, &keys[0], "This package is not known here yet"),
-    }
+    app.fetcher.get_soon(&keys).await;
+    let lookup = app.lookup();
+    let package = match lookup.release(&keys[0]) {
+        Known::Current(package) | Known::Old(package, _) => package,
+        Known::Absent => return Message::new(StatusCode::NOT_FOUND, absence).more(asked).search(name).answer(headers),
+        Known::Unknown(obstacle) => return unavailable(headers, "This package is not known here yet", &obstacle),
+    };
+    app.counter.view(name);
+    let is_watched = own_list(headers).is_some_and(|list| lookup.state.lists.get(&list).iter().any(|it| it == name));
+    let readme = readme_of(app, package).await;
+    app.shared_page(headers, rendered(&PackagePage::new(&lookup, &keys, package, &readme, is_watched))).await
 }

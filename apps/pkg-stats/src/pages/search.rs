@@ -11,17 +11,16 @@ use axum::response::Response;
 use serde::Deserialize;
 
 use super::address::{address, encoded};
-use super::answer::{Message, moved, rendered};
+use super::age::Age;
+use super::answer::{Message, moved, rendered, unavailable};
 use super::app::App;
-use super::lookup::{found, weekly};
+use super::lookup::{Known, Lookup};
 use super::meant::Meant;
-use super::row::Row;
-use super::unavailable::failure;
-use crate::dates::moment_name;
+use super::row::{Report, Row, weekly_count};
 use crate::facts::Summary;
 use crate::key::Key;
-use crate::names::is_name;
-use crate::numbers::grouped;
+use crate::names::{is_name, is_package};
+use crate::numbers::counted;
 
 /// The number of packages per page.
 const PAGE: usize = 25;
@@ -111,8 +110,7 @@ struct SearchPage<'a> {
     previous: Option<String>,
     next: Option<String>,
     page: usize,
-    as_of: String,
-    failure: &'a str,
+    age: Age,
 }
 
 /// `GET /search`.
@@ -132,7 +130,7 @@ pub(super) async fn search(
             return message.more(text).answer(&headers);
         }
         Meant::Text(text) => text,
-        Meant::Package(name) if is_name(name) => return moved(&address(name)),
+        Meant::Package(name) if is_package(name) => return moved(&address(name)),
         Meant::User(name) if is_name(name) => return moved(&format!("/@{}", encoded(name))),
         Meant::Package(name) | Meant::User(name) => {
             return Message::new(StatusCode::BAD_REQUEST, "This is not a valid name").more(name).answer(&headers);
@@ -144,12 +142,15 @@ pub(super) async fn search(
     results(&app, &headers, SearchPosition { text, sort, page }).await
 }
 
-fn sorted<'a>(state: &crate::site::State, packages: &'a [Summary], sort: Sort) -> Vec<&'a Summary> {
+fn sorted<'a>(lookup: &Lookup, packages: &'a [Summary], sort: Sort) -> Vec<&'a Summary> {
     let mut packages: Vec<&Summary> = packages.iter().collect();
     match sort {
         Sort::Relevance => {}
-        Sort::Date => packages.sort_by_key(|package| Reverse(package.published_ms)),
-        Sort::Downloads => packages.sort_by_key(|package| Reverse(weekly(state, package))),
+        Sort::Date => packages.sort_by_key(|package| Reverse(package.published)),
+        // The search's own figures come first, so that the order does not depend on which pages were visited.
+        Sort::Downloads => {
+            packages.sort_by_cached_key(|package| Reverse(package.weekly.or_else(|| weekly_count(lookup, package))))
+        }
     }
     packages
 }
@@ -158,46 +159,47 @@ async fn results(app: &Arc<App>, headers: &HeaderMap, place: SearchPosition<'_>)
     let first = place.first();
     let from = if place.sort == Sort::Relevance { first / FETCHED * FETCHED } else { 0 };
     let key = Key::Search { text: place.text.to_lowercase(), from: u32::try_from(from).unwrap_or(u32::MAX) };
-    let state = app.fetcher.get(std::slice::from_ref(&key)).await;
-    let Some((_, results)) = found(&state, &key) else {
-        return app.unavailable(headers, &state, &key, "The registry does not answer the search");
+    app.fetcher.get(std::slice::from_ref(&key)).await;
+    let searched = app.lookup();
+    let results = match searched.results(&key) {
+        Known::Current(results) | Known::Old(results, _) => results,
+        Known::Unknown(obstacle) => return unavailable(headers, "The registry does not answer the search", &obstacle),
+        Known::Absent => return Message::new(StatusCode::NOT_FOUND, "The registry has no search").answer(headers),
     };
     let last = place.last(results.total);
     if place.page > last {
         return moved(&SearchPosition { page: last, ..place }.link());
     }
+
     // One request covers the charts of all unscoped packages on a page. Each scoped package needs its own, so fetch
     // those only if the search gave no count.
-    let all = sorted(&state, &results.packages, place.sort);
+    let all = sorted(&searched, &results.packages, place.sort);
     let is_shown = |nth| (first - from..first - from + PAGE).contains(&nth);
     let wanted = all.iter().enumerate().filter(|(nth, package)| match package.weekly {
         Some(_) => is_shown(*nth) && !package.name.starts_with('@'),
         None => is_shown(*nth) || place.sort == Sort::Downloads,
     });
-    let keys: Vec<Key> = wanted.map(|(_, package)| Key::Downloads(package.name.clone())).chain([key.clone()]).collect();
-    let state = app.fetcher.get_soon(&keys).await;
-    // The results may have been refreshed meanwhile.
-    let Some((entry, results)) = found(&state, &key) else {
-        return app.unavailable(headers, &state, &key, "The registry does not answer the search");
+    let keys: Vec<Key> = wanted.map(|(_, package)| Key::Downloads(package.name.clone())).collect();
+    app.fetcher.get_soon(&keys).await;
+
+    let lookup = app.lookup();
+    let report = Report::of(&searched, &key);
+    let packages = sorted(&lookup, &results.packages, place.sort);
+    let other = |sort| Choice {
+        name: Sort::name(sort),
+        address: SearchPosition { sort, page: 1, ..place }.link(),
+        is_present: sort == place.sort,
     };
-    app.cache.answer(headers, place.link(), state.cache.stamp(&keys), || {
-        let packages = sorted(&state, &results.packages, place.sort);
-        let other = |sort| Choice {
-            name: Sort::name(sort),
-            address: SearchPosition { sort, page: 1, ..place }.link(),
-            is_present: sort == place.sort,
-        };
-        rendered(&SearchPage {
-            query: place.text,
-            total: grouped(results.total),
-            rows: packages.iter().skip(first - from).take(PAGE).map(|summary| Row::new(&state, summary)).collect(),
-            sorts: Sort::ALL.map(other).into(),
-            is_part: place.sort != Sort::Relevance && results.total > FETCHED as u64,
-            previous: (place.page > 1).then(|| SearchPosition { page: place.page - 1, ..place }.link()),
-            next: (place.page < last).then(|| SearchPosition { page: place.page + 1, ..place }.link()),
-            page: place.page,
-            as_of: moment_name(entry.fetched_ms),
-            failure: failure(&state, &key),
-        })
-    })
+    let html = rendered(&SearchPage {
+        query: place.text,
+        total: counted(results.total, "package", "packages"),
+        rows: packages.iter().skip(first - from).take(PAGE).map(|it| Row::of_result(&lookup, it, report)).collect(),
+        sorts: Sort::ALL.map(other).into(),
+        is_part: place.sort != Sort::Relevance && results.total > FETCHED as u64,
+        previous: (place.page > 1).then(|| SearchPosition { page: place.page - 1, ..place }.link()),
+        next: (place.page < last).then(|| SearchPosition { page: place.page + 1, ..place }.link()),
+        page: place.page,
+        age: searched.age(&[key]).and(lookup.age(&keys)),
+    });
+    app.shared_page(headers, html).await
 }

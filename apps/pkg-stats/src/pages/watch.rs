@@ -12,17 +12,16 @@ use axum::response::Response;
 use conflux::PerformError;
 use serde::Deserialize;
 
-use super::answer::{Message, moved, page, set};
+use super::age::Age;
+use super::answer::{Message, moved, page, set, unavailable};
 use super::app::App;
 use super::counts::Counts;
 use super::feeds::feed;
-use super::lookup::package;
+use super::lookup::{Known, NO_QUORUM, keys_of};
 use super::meant::Meant;
 use super::row::Row;
-use super::unavailable::{NO_QUORUM, failure};
-use crate::facts::{Found, Summary};
 use crate::key::Key;
-use crate::names::is_name;
+use crate::names::{is_name, split_version};
 use crate::site::Method;
 
 /// The length of a list's name, in hexadecimal digits.
@@ -81,17 +80,16 @@ pub(super) async fn watch(State(app): State<Arc<App>>, headers: HeaderMap, chang
     let (Meant::Package(package) | Meant::Text(package)) = Meant::of(&change.package) else {
         return Message::new(StatusCode::BAD_REQUEST, "Only packages can be watched, not users").answer(&headers);
     };
+    let (package, _) = split_version(package);
     if is_name(package) && !is_foreign(&headers) {
-        let key = Key::Package(package.into());
-        let state = app.fetcher.get(std::slice::from_ref(&key)).await;
-        if state.cache.get(&key).is_some_and(|entry| entry.found == Some(Found::Nothing)) {
-            return Message::new(StatusCode::NOT_FOUND, "There is no package of this name")
-                .more(package)
-                .search(package)
-                .answer(&headers);
-        }
-        if super::lookup::package(&state, package).is_none() {
-            return app.unavailable(&headers, &state, &key, "This package is not known here yet");
+        app.fetcher.get(&[Key::Package(package.into())]).await;
+        match app.lookup().package(package) {
+            Known::Current(_) | Known::Old(..) => {}
+            Known::Absent => {
+                let message = Message::new(StatusCode::NOT_FOUND, "There is no package of this name");
+                return message.more(package).search(package).answer(&headers);
+            }
+            Known::Unknown(obstacle) => return unavailable(&headers, "This package is not known here yet", &obstacle),
         }
     }
     let known = Some(change.list.clone()).filter(|list| is_list(list)).or_else(|| own_list(&headers));
@@ -100,8 +98,23 @@ pub(super) async fn watch(State(app): State<Arc<App>>, headers: HeaderMap, chang
     let method = Method::Watch { list: list.clone(), package: package.into() };
     let mut answer = changed(&app, &headers, package, &list, method).await;
     if is_new && answer.status() == StatusCode::SEE_OTHER {
-        set(&mut answer, SET_COOKIE, &format!("list={list}; Path=/; Max-Age=31536000; HttpOnly; SameSite=Lax"));
+        remember(&mut answer, &list);
     }
+    answer
+}
+
+/// Makes `list` the list of this browser, for a year.
+fn remember(answer: &mut Response, list: &str) {
+    set(answer, SET_COOKIE, &format!("list={list}; Path=/; Max-Age=31536000; HttpOnly; SameSite=Lax"));
+}
+
+/// `POST /watch/LIST`: replaces this browser's list.
+pub(super) async fn adopt(headers: HeaderMap, Path(list): Path<String>) -> Response {
+    if let Some(refusal) = refusal(&headers, &list) {
+        return refusal;
+    }
+    let mut answer = moved(&format!("/watch/{list}"));
+    remember(&mut answer, &list);
     answer
 }
 
@@ -112,16 +125,22 @@ pub(super) async fn unwatch(State(app): State<Arc<App>>, headers: HeaderMap, cha
     changed(&app, &headers, &package, &list, method).await
 }
 
-async fn changed(app: &App, headers: &HeaderMap, package: &str, list: &str, method: Method) -> Response {
+/// Returns the answer to a form that may not change `list`.
+fn refusal(headers: &HeaderMap, list: &str) -> Option<Response> {
     if is_foreign(headers) {
-        return Message::new(StatusCode::FORBIDDEN, "Lists can only be changed from this site's own pages")
-            .answer(headers);
+        return Some(
+            Message::new(StatusCode::FORBIDDEN, "Lists can only be changed from this site's own pages").answer(headers),
+        );
+    }
+    (!is_list(list)).then(|| Message::new(StatusCode::BAD_REQUEST, "There is no such list").answer(headers))
+}
+
+async fn changed(app: &App, headers: &HeaderMap, package: &str, list: &str, method: Method) -> Response {
+    if let Some(refusal) = refusal(headers, list) {
+        return refusal;
     }
     if !is_name(package) {
         return Message::new(StatusCode::BAD_REQUEST, "This is not a valid package name").more(package).answer(headers);
-    }
-    if !is_list(list) {
-        return Message::new(StatusCode::BAD_REQUEST, "There is no such list").answer(headers);
     }
     match app.node.perform(method).await {
         Ok(_) => moved(&format!("/watch/{list}")),
@@ -130,7 +149,7 @@ async fn changed(app: &App, headers: &HeaderMap, package: &str, list: &str, meth
         }
         Err(error) => {
             eprintln!("pkg-stats: a list could not be changed: {error}");
-            Message::new(StatusCode::SERVICE_UNAVAILABLE, "The list cannot be changed now")
+            Message::new(StatusCode::SERVICE_UNAVAILABLE, "The change of the list could not be confirmed")
                 .more(NO_QUORUM)
                 .answer(headers)
         }
@@ -142,9 +161,11 @@ async fn changed(app: &App, headers: &HeaderMap, package: &str, list: &str, meth
 struct WatchPage<'a> {
     query: &'a str,
     list: &'a str,
-    counts: Counts,
+    /// This browser's own list, if that is another one and has packages.
+    other: Option<String>,
+    counts: Option<Counts>,
     rows: Vec<Row>,
-    failure: &'a str,
+    age: Age,
 }
 
 /// `GET /watch/LIST`, and its feeds `/watch/LIST.atom` and `/watch/LIST.json`.
@@ -160,28 +181,27 @@ pub(super) async fn list(State(app): State<Arc<App>>, headers: HeaderMap, Path(p
         tokio::spawn(async move { node.perform(Method::Use(list)).await });
     }
     let watched = state.lists.get(list);
-    let packages: Vec<Key> = watched.iter().map(|name| Key::Package(name.clone())).collect();
-    let downloads: Vec<Key> = watched.iter().map(|name| Key::Downloads(name.clone())).collect();
-    app.fetcher.begin(&downloads);
-    app.fetcher.get(&packages).await;
-    let state = app.fetcher.get(&downloads).await;
-    let summary = |name: &String| match package(&state, name) {
-        Some(package) => package.into(),
-        None => Summary { name: name.clone(), ..Summary::default() },
-    };
-    let summaries: Vec<Summary> = watched.iter().map(summary).collect();
     if let Some(kind) = kind {
-        return feed(&headers, "New versions of watched packages", &format!("watch/{list}"), summaries, kind);
+        return feed(&app, &headers, "New versions of watched packages", &format!("watch/{list}"), watched, kind).await;
     }
-    let failures = downloads.iter().map(|key| failure(&state, key));
+    let keys = keys_of(watched);
+    app.fetcher.get(&keys).await;
+    let lookup = app.lookup();
+    let other = own_list(&headers).filter(|own| own != list && !state.lists.get(own).is_empty());
     let watch = WatchPage {
         query: "",
         list,
-        counts: Counts::of_all(&state, watched.iter().map(String::as_str)),
-        rows: summaries.iter().map(|summary| Row::new(&state, summary)).collect(),
-        failure: failures.into_iter().find(|why| !why.is_empty()).unwrap_or_default(),
+        other,
+        counts: Counts::of_all(&lookup, watched.iter(), watched.len() as u64),
+        rows: watched.iter().map(|name| Row::of_package(&lookup, name)).collect(),
+        age: lookup.age(&keys),
     };
-    page(&headers, StatusCode::OK, &watch)
+    let mut answer = page(&headers, StatusCode::OK, &watch);
+    // A browser without a list joins the one whose link it opens. A mistyped link has no packages.
+    if watch.other.is_none() && !watched.is_empty() {
+        remember(&mut answer, list);
+    }
+    answer
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! A minimal tokenizer for the HTML in READMEs. The result is sanitized afterwards.
 
-use pulldown_cmark::{Event, HeadingLevel};
+use std::collections::HashMap;
 
-/// Only malicious input leaves more tags than this unclosed.
+/// Only malicious input leaves more tags than this open at once.
 const UNCLOSED_MAX: usize = 100;
 
 /// The elements that need no end tag.
@@ -71,10 +71,10 @@ impl<'a> Written<'a> {
         name.trim_start_matches(|c: char| c.is_ascii_alphanumeric())
     }
 
-    pub(super) fn heading(&self) -> Option<HeadingLevel> {
+    pub(super) fn heading(&self) -> Option<u8> {
         let name = self.name();
-        let level = name.strip_prefix('h').filter(|level| level.len() == 1)?;
-        HeadingLevel::try_from(level.parse::<usize>().ok()?).ok()
+        let level = name.strip_prefix('h')?;
+        level.parse().ok().filter(|level| (1..=6).contains(level))
     }
 
     /// Returns whether the tag assigns a value to `attribute`.
@@ -95,20 +95,27 @@ impl<'a> Written<'a> {
     }
 }
 
-/// Returns whether so many tags are unclosed that parsing would be slow.
-pub(super) fn is_overgrown<'a>(events: impl Iterator<Item = &'a Event<'a>>) -> bool {
-    let mut opened = 0;
-    let mut closed = 0;
-    for event in events {
-        let (Event::Html(text) | Event::InlineHtml(text)) = event else { continue };
-        for markup in Markup::of(text) {
-            match markup {
-                Markup::Tag(tag) if OPEN.contains(&&*tag.name()) => {}
-                Markup::Tag(tag) if tag.is_end() => closed += 1,
-                Markup::Tag(_) => opened += 1,
-                Markup::Text(_) => {}
-            }
+/// Returns whether so many tags are open at once that parsing would be slow.
+pub(super) fn is_overgrown(parts: &[Markup<'_>]) -> bool {
+    let mut open: HashMap<String, usize> = HashMap::new();
+    let mut depth = 0;
+    for part in parts {
+        let Markup::Tag(tag) = part else { continue };
+        let name = tag.name();
+        if OPEN.contains(&&*name) {
+            continue;
+        }
+        let count = open.entry(name).or_default();
+        if !tag.is_end() {
+            *count += 1;
+            depth += 1;
+        } else if *count > 0 {
+            *count -= 1;
+            depth -= 1;
+        }
+        if depth > UNCLOSED_MAX {
+            return true;
         }
     }
-    opened > closed + UNCLOSED_MAX
+    false
 }

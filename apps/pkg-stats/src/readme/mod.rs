@@ -2,171 +2,108 @@
 
 mod cleaner;
 mod markup;
+mod repository;
 
-use std::collections::HashMap;
+use comrak::{Anchorizer, Options, html, markdown_to_html};
 
-use pulldown_cmark::{CowStr, Event, HeadingLevel, Options, Parser, Tag, TagEnd, html};
-
-use self::markup::{Markup, is_overgrown};
+use self::markup::{Markup, Written, is_overgrown};
+use self::repository::Repository;
 
 /// The number of heading levels that the page itself uses above the README.
 const LEVELS_ABOVE: usize = 2;
 
-/// Deeper nesting is flattened, because it slows down browsers and the sanitizer.
-const DEPTH_MAX: usize = 30;
-
-/// Renders Markdown. Relative links resolve against `repository`, the URL of the package's repository, and `directory`,
-/// the package's path in it.
+/// Renders Markdown as GitHub does. Relative links resolve against `repository`, the URL of the package's repository,
+/// and `directory`, the package's path in it.
 ///
 /// Scripts, styles, forms, frames and non-HTTPS images are removed. Links are marked `nofollow`.
 pub(crate) fn rendered(markdown: &str, repository: Option<&str>, directory: Option<&str>) -> String {
-    let repository = repository.filter(|page| page.starts_with("https://github.com/"));
-    let options = Options::ENABLE_TABLES | Options::ENABLE_STRIKETHROUGH | Options::ENABLE_TASKLISTS;
-    let shallow = shallow(markdown);
-    let events = joined(Parser::new_ext(&shallow, options));
-    if is_overgrown(events.iter()) {
+    let mut options = Options::default();
+    options.extension.autolink = true;
+    options.extension.footnotes = true;
+    options.extension.alerts = true;
+    options.extension.header_id_prefix = Some(String::new());
+    options.extension.strikethrough = true;
+    options.extension.table = true;
+    options.extension.tasklist = true;
+    // The README's own HTML passes, and the cleaner checks all of it.
+    options.render.r#unsafe = true;
+    let unsafe_html = markdown_to_html(markdown, &options);
+    let parts: Vec<Markup> = Markup::of(&unsafe_html).collect();
+    if is_overgrown(&parts) {
         return plain(markdown);
     }
-    let mut unsafe_html = String::with_capacity(markdown.len() * 2);
-    html::push_html(&mut unsafe_html, Writer::default().rewritten(events).into_iter());
-    cleaner::cleaned(&unsafe_html, repository, directory)
+    cleaner::cleaned(&accessible(&parts), repository.map(|page| Repository::new(page, directory)))
 }
 
 /// Renders the source as escaped, preformatted text.
 fn plain(markdown: &str) -> String {
     let mut escaped = String::with_capacity(markdown.len());
-    let text = Event::Text(markdown.into());
-    html::push_html(&mut escaped, std::iter::once(text));
+    html::escape(&mut escaped, markdown).expect("writing to memory cannot fail");
     format!("<pre tabindex=\"0\">{escaped}</pre>")
 }
 
-/// Replaces lines that open more than [`DEPTH_MAX`] quotes or lists at once.
-fn shallow(markdown: &str) -> String {
-    let is_marker = |word: &str| {
-        let number = word.strip_suffix(['.', ')']).unwrap_or("x");
-        ["-", "*", "+", ""].contains(&word) || number.bytes().all(|byte| byte.is_ascii_digit())
-    };
-    let depth = |line: &str| {
-        let words = line.split_whitespace().map(|word| (word.len(), word.trim_start_matches('>')));
-        let markers = words.take_while(|(_, rest)| is_marker(rest));
-        markers.map(|(length, rest)| length - rest.len() + usize::from(!rest.is_empty())).sum::<usize>()
-    };
-    let lines = markdown.lines().map(|line| if depth(line) > DEPTH_MAX { "…" } else { line });
-    lines.collect::<Vec<_>>().join("\n")
-}
-
-/// Merges adjacent HTML events.
-fn joined<'a>(events: impl Iterator<Item = Event<'a>>) -> Vec<Event<'a>> {
-    let mut joined: Vec<Event<'a>> = Vec::new();
-    for event in events {
-        match (joined.last_mut(), event) {
-            (Some(Event::Html(before)), Event::Html(more)) => *before = format!("{before}{more}").into(),
-            (_, event) => joined.push(event),
-        }
-    }
-    joined
-}
-
-/// Rewrites a README's events for embedding in a page.
-#[derive(Default)]
-struct Writer {
-    levels: Levels,
-    /// How often each heading anchor has occurred.
-    names: HashMap<String, usize>,
-    /// For each open element, whether it is written to the output.
-    open: Vec<bool>,
-}
-
-impl Writer {
-    fn rewritten<'a>(mut self, events: Vec<Event<'a>>) -> Vec<Event<'a>> {
-        let mut made = Vec::with_capacity(events.len());
-        for (place, event) in events.iter().enumerate() {
-            match event {
-                Event::Start(Tag::Heading { level, .. }) => {
-                    let name = self.name(&events[place + 1..]);
-                    made.push(Event::Html(self.levels.begin(*level, &name).into()));
-                }
-                Event::End(TagEnd::Heading(_)) => made.push(Event::Html("</div>".into())),
-                Event::Start(tag) => {
-                    let is_written = self.open.len() < DEPTH_MAX;
-                    self.open.push(is_written);
-                    // Let a wide table scroll on its own, also by keyboard.
-                    if matches!(tag, Tag::Table(_)) && is_written {
-                        made.push(Event::Html("<div tabindex=\"0\">".into()));
-                    }
-                    made.extend(is_written.then(|| event.clone()));
-                }
-                Event::End(end) => {
-                    let is_written = self.open.pop().unwrap_or(true);
-                    made.extend(is_written.then(|| event.clone()));
-                    if matches!(end, TagEnd::Table) && is_written {
-                        made.push(Event::Html("</div>".into()));
-                    }
-                }
-                Event::TaskListMarker(is_done) => made.push(Event::Text(if *is_done { "☑ " } else { "☐ " }.into())),
-                Event::Html(text) => made.push(Event::Html(self.html(text))),
-                Event::InlineHtml(text) => made.push(Event::InlineHtml(self.html(text))),
-                other => made.push(other.clone()),
+/// Rewrites HTML so that it suits keyboards and screen readers as a part of a page.
+fn accessible(parts: &[Markup<'_>]) -> String {
+    let mut levels = Levels::default();
+    let mut anchors = Anchorizer::new();
+    let mut made = String::new();
+    for (place, part) in parts.iter().enumerate() {
+        let tag = match part {
+            Markup::Text(text) => {
+                made.push_str(text);
+                continue;
             }
-        }
-        made
-    }
-
-    /// Returns a heading's anchor, generated the way GitHub does it.
-    fn name(&mut self, behind: &[Event<'_>]) -> String {
-        let inside = behind.iter().take_while(|event| !matches!(event, Event::End(TagEnd::Heading(_))));
-        let text: String = inside
-            .filter_map(|event| match event {
-                Event::Text(text) | Event::Code(text) => Some(&**text),
-                _ => None,
-            })
-            .collect();
-        let name: String = text
-            .to_lowercase()
-            .chars()
-            .filter_map(|c| match c {
-                ' ' => Some('-'),
-                c => (c.is_alphanumeric() || c == '-' || c == '_').then_some(c),
-            })
-            .collect();
-        let count = self.names.entry(name.clone()).or_default();
-        *count += 1;
-        if *count == 1 { name } else { format!("{name}-{}", *count - 1) }
-    }
-
-    /// Rewrites the headings and images in raw HTML.
-    fn html<'a>(&mut self, text: &str) -> CowStr<'a> {
-        let mut made = String::with_capacity(text.len());
-        for markup in Markup::of(text) {
-            match markup {
-                Markup::Text(text) => made.push_str(text),
-                Markup::Tag(tag) if tag.heading().is_some() && tag.is_end() => made.push_str("</div>"),
-                Markup::Tag(tag) => match tag.heading() {
-                    Some(level) => made.push_str(&self.levels.begin(level, "")),
-                    None if tag.name() == "img" && !tag.has("alt") => {
-                        made.push_str("<img alt=\"image\" ");
-                        made.push_str(tag.rest());
-                    }
-                    None => made.push_str(tag.text),
-                },
+            Markup::Tag(tag) => tag,
+        };
+        made += &match (tag.heading(), tag.is_end()) {
+            (Some(_), true) => "</div>".to_owned(),
+            (Some(level), false) => {
+                // The Markdown library gives no id to a heading that is written in HTML.
+                let id = if tag.has("id") {
+                    String::new()
+                } else {
+                    format!(" id=\"{}\"", anchors.anchorize(&title(&parts[place + 1..])))
+                };
+                format!("<div role=\"heading\" aria-level=\"{}\"{id}{}", levels.begin(level), tag.rest())
             }
-        }
-        made.into()
+            (None, _) => rewritten(tag),
+        };
+    }
+    made
+}
+
+/// Returns the text up to the next tag of a heading.
+fn title(behind: &[Markup<'_>]) -> String {
+    let inside = behind.iter().map_while(|part| match part {
+        Markup::Text(text) => Some(*text),
+        Markup::Tag(tag) => tag.heading().is_none().then_some(""),
+    });
+    inside.collect::<String>().trim().to_owned()
+}
+
+fn rewritten(tag: &Written<'_>) -> String {
+    match (&*tag.name(), tag.is_end()) {
+        // A wide table scrolls on its own, also by keyboard.
+        ("table", false) => format!("<div tabindex=\"0\">{}", tag.text),
+        ("table", true) => "</table></div>".to_owned(),
+        ("img", false) if !tag.has("alt") => format!("<img alt=\"image\" {}", tag.rest()),
+        ("input", false) if tag.has("disabled") => if tag.has("checked") { "☑" } else { "☐" }.to_owned(),
+        // A heading's invisible link to itself would be one more stop for the keyboard.
+        ("a", false) if tag.has("data-heading-content") => "<a>".to_owned(),
+        _ => tag.text.to_owned(),
     }
 }
 
 /// Renumbers headings so that no level is skipped, as screen readers expect.
 #[derive(Default)]
-struct Levels(Vec<HeadingLevel>);
+struct Levels(Vec<u8>);
 
 impl Levels {
-    fn begin(&mut self, level: HeadingLevel, name: &str) -> String {
-        while self.0.last().is_some_and(|above| *above >= level) {
-            self.0.pop();
-        }
+    /// Returns the level that the next heading has in the page.
+    fn begin(&mut self, level: u8) -> usize {
+        self.0.retain(|above| *above < level);
         self.0.push(level);
-        let id = if name.is_empty() { String::new() } else { format!(" id=\"{name}\"") };
-        format!("<div role=\"heading\" aria-level=\"{}\"{id}>", LEVELS_ABOVE + self.0.len())
+        LEVELS_ABOVE + self.0.len()
     }
 }
 
@@ -190,13 +127,42 @@ mod tests {
     }
 
     #[test]
+    fn anchors_and_bare_addresses_work() {
+        let text = "<a name=\"API\"></a>\n\n<h2 id=\"own\">Two</h2>\n\n[a](#API) [b](#own) [c](#) https://x.example/a.";
+        has(
+            &rendered(text, None, None),
+            &[
+                "name=\"readme-api\"",
+                "href=\"#readme-api\"",
+                "id=\"readme-own\"",
+                "href=\"#readme-own\"",
+                "href=\"#readme\"",
+                "href=\"https://x.example/a\"",
+            ],
+        );
+    }
+
+    #[test]
+    fn relative_links_lead_to_each_kind_of_host() {
+        for (page, link) in [
+            ("https://gitlab.com/g/u/r", "https://gitlab.com/g/u/r/-/blob/HEAD/a.md"),
+            ("https://bitbucket.org/u/r", "https://bitbucket.org/u/r/src/HEAD/a.md"),
+            ("https://github.com/u/r/tree/next/packages/x", "https://github.com/u/r/blob/next/packages/x/a.md"),
+            ("https://git.example/r", "https://git.example/r"),
+        ] {
+            has(&rendered("[a](docs/../a.md)", Some(page), None), &[&format!("href=\"{link}\"")]);
+        }
+        assert!(!rendered("[a](a.md) ![b](b.png)", None, None).contains(".md"));
+    }
+
+    #[test]
     fn markdown_is_rendered() {
         let text = "# A\n### B c!\n[x](docs/x.md) ![y](./y.png) [z](#b-c)\n\n- [x] done\n\n| a |\n|-|\n| b |\n";
         has(
             &rendered(text, Some("https://github.com/u/r"), None),
             &[
-                "<div role=\"heading\" aria-level=\"3\" id=\"readme-a\">A</div>",
-                "<div role=\"heading\" aria-level=\"4\" id=\"readme-b-c\">B c!</div>",
+                "<div role=\"heading\" aria-level=\"3\" id=\"readme-a\">A<",
+                "<div role=\"heading\" aria-level=\"4\" id=\"readme-b-c\">B c!<",
                 "href=\"https://github.com/u/r/blob/HEAD/docs/x.md\"",
                 "src=\"https://github.com/u/r/raw/HEAD/y.png\"",
                 "href=\"#readme-b-c\"",
@@ -215,8 +181,8 @@ mod tests {
         has(
             &rendered(text, Some("https://github.com/u/r"), None),
             &[
-                "aria-level=\"3\">Top</div>",
-                "aria-level=\"4\" id=\"readme-next\">Next</div>",
+                "aria-level=\"3\" id=\"readme-top\" align=\"center\">Top</div>",
+                "aria-level=\"4\" id=\"readme-next\">Next<",
                 "alt=\"image\"",
                 "src=\"https://github.com/u/r/raw/HEAD/a.png?alt=media\"",
                 "alt=\"The logo\"",

@@ -1,12 +1,14 @@
 //! Parses the registry's document for a package. Fields supplied by authors can have any type.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use nodejs_semver::Range;
 use serde::Deserialize;
 use serde_json::Value;
 
 use crate::dates::milliseconds_of;
-use crate::facts::{Package, Version};
+use crate::facts::{Package, Published, Version};
 
 /// The maximum number of versions stored. The rest are only counted.
 const VERSIONS_MAX: usize = 50;
@@ -27,6 +29,7 @@ const NO_README: &str = "ERROR: No README data found!";
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Document {
+    name: Value,
     description: Value,
     #[serde(rename = "dist-tags")]
     tags: Value,
@@ -57,62 +60,80 @@ struct OneVersion {
 }
 
 impl Document {
-    /// Returns whether this describes a package. A server that is not a registry may return other objects.
-    pub(super) fn is_package(&self) -> bool {
-        self.versions.as_ref().is_some_and(|all| !all.is_empty())
-            || self.time.as_object().is_some_and(|all| !all.is_empty())
+    /// Returns whether this describes the package `name`. A faulty server may return other objects.
+    pub(super) fn describes(&self, name: &str) -> bool {
+        let has_versions = self.versions.as_ref().is_some_and(|all| !all.is_empty());
+        let has_times = self.time.as_object().is_some_and(|all| !all.is_empty());
+        (has_versions || has_times) && self.name.as_str().is_none_or(|own| own.eq_ignore_ascii_case(name))
     }
 
-    pub(super) fn package(self, name: String, etag: Option<String>) -> Package {
-        let published = |version: &str| self.time.get(version).and_then(Value::as_str).and_then(milliseconds_of);
+    /// Returns the version that npm installs for a tag, a version or a range.
+    fn resolved(&self, wanted: &str) -> Option<String> {
+        let all = self.versions.as_ref()?;
+        if let Some(tagged) = text(&self.tags[wanted]) {
+            return Some(tagged);
+        }
+        if all.contains_key(wanted) {
+            return Some(wanted.to_owned());
+        }
+        let range = Range::parse(wanted).ok()?;
+        let parsed = all.keys().filter_map(|number| Some((nodejs_semver::Version::parse(number).ok()?, number)));
+        let fitting = parsed.filter(|(version, _)| range.satisfies(version));
+        let best = fitting.max_by_key(|(version, number)| (self.tags["latest"] == **number, version.clone()));
+        best.map(|(_, number)| number.clone())
+    }
+
+    /// Returns the package as of the version `wanted`, or of its latest one. Returns `None` if no version fits.
+    pub(super) fn package(self, name: String, wanted: Option<&str>, etag: Option<String>) -> Option<Package> {
+        let chosen = match wanted {
+            Some(wanted) => Some(self.resolved(wanted)?),
+            None => text(&self.tags["latest"]),
+        };
+        let published =
+            |version: &str| Published::new(self.time.get(version).and_then(Value::as_str).and_then(milliseconds_of));
         let mut all = self.versions.unwrap_or_default();
         let mut versions: Vec<Version> = all
             .keys()
-            .map(|number| Version {
-                published_ms: published(number).unwrap_or(0),
-                number: cut(number.clone(), NAME_BYTES_MAX),
-            })
+            .map(|number| Version { published: published(number), number: cut(number.clone(), NAME_BYTES_MAX) })
             .collect();
-        versions.sort_by(|one, other| (other.published_ms, &other.number).cmp(&(one.published_ms, &one.number)));
-        let newest = || versions.first().map(|version| version.number.clone());
-        let version = text(&self.tags["latest"]).or_else(newest).unwrap_or_default();
-        let published_ms = published(&version).unwrap_or(0);
+        versions.sort_by_cached_key(|one| Reverse((one.published, nodejs_semver::Version::parse(&one.number).ok())));
+        let version = chosen.or_else(|| versions.first().map(|newest| newest.number.clone())).unwrap_or_default();
         let versions_count = versions.len() as u64;
         versions.truncate(VERSIONS_MAX);
-        let latest = all.remove(&version).flatten().unwrap_or_default();
+        let shown = all.remove(&version).flatten().unwrap_or_default();
         let readme = text(&self.readme).filter(|readme| !["", NO_README].contains(&readme.trim()));
-        let repositories = [&self.repository, &latest.repository].map(|it| it.get(0).unwrap_or(it));
+        let repositories = [&self.repository, &shown.repository].map(|it| it.get(0).unwrap_or(it));
         let repository =
             repositories.into_iter().find_map(|it| Some((page_of(&text(it).or_else(|| text(&it["url"]))?)?, it)));
         let is_directory =
             |path: &String| path.len() < 200 && path.chars().all(|c| c.is_alphanumeric() || "-_./@".contains(c));
-        Package {
+        Some(Package {
             name,
+            published: published(&version),
             version,
             description: cut(
-                text(&self.description).or_else(|| text(&latest.description)).unwrap_or_default(),
+                text(&self.description).or_else(|| text(&shown.description)).unwrap_or_default(),
                 TEXT_BYTES_MAX,
             ),
-            published_ms,
             versions,
             versions_count,
-            license: [&self.license, &latest.license, &self.licenses, &latest.licenses]
+            license: [&shown.license, &shown.licenses, &self.license, &self.licenses]
                 .into_iter()
                 .find_map(license)
                 .map(|text| cut(text, 100)),
-            size: latest.dist["unpackedSize"]
+            size: shown.dist["unpackedSize"]
                 .as_u64()
-                .map(|bytes| (bytes, latest.dist["fileCount"].as_u64().unwrap_or(0))),
+                .map(|bytes| (bytes, shown.dist["fileCount"].as_u64().unwrap_or(0))),
             maintainers: names(&self.maintainers),
             directory: repository.as_ref().and_then(|(_, it)| text(&it["directory"])).filter(is_directory),
             repository: repository.map(|(page, _)| page),
-            homepage: text(&self.homepage).or_else(|| text(&latest.homepage)).filter(|url| is_page(url)),
-            deprecated: text(&latest.deprecated).map(|text| cut(text, TEXT_BYTES_MAX)),
-            dependencies: pairs(&latest.dependencies),
-            peer_dependencies: pairs(&latest.peer_dependencies),
+            homepage: text(&self.homepage).or_else(|| text(&shown.homepage)).filter(|url| is_page(url)),
+            deprecated: text(&shown.deprecated).map(|text| cut(text, TEXT_BYTES_MAX)),
+            dependencies: pairs(&shown.dependencies),
+            peer_dependencies: pairs(&shown.peer_dependencies),
             readme: readme.map(|readme| cut(readme, README_BYTES_MAX)),
             etag,
-        }
+        })
     }
 }
 
@@ -207,7 +228,22 @@ mod tests {
     use super::*;
 
     fn package(document: Value) -> Package {
-        serde_json::from_value::<Document>(document).expect("it can be read").package("x".into(), None)
+        serde_json::from_value::<Document>(document)
+            .expect("it can be read")
+            .package("x".into(), None, None)
+            .expect("it needs no version")
+    }
+
+    #[test]
+    fn versions_are_resolved_as_npm_resolves_them() {
+        let document = json!({
+            "dist-tags": {"latest": "8.2.0", "next": "9.0.0-a"},
+            "versions": {"7.9.0": {}, "7.10.0": {}, "8.1.0": {}, "8.2.0": {}, "8.3.0": {}, "9.0.0-a": {}},
+        });
+        let document: Document = serde_json::from_value(document).expect("it can be read");
+        let resolved = ["7", "8", "8.1", "8.3.0", "next", "9", "no-tag"]
+            .map(|wanted| document.resolved(wanted).unwrap_or_default());
+        assert_eq!(resolved, ["7.10.0", "8.2.0", "8.1.0", "8.3.0", "9.0.0-a", "", ""]);
     }
 
     #[test]
@@ -223,7 +259,7 @@ mod tests {
                 "2.0.0-a": "2021-06-01T00:00:00.000Z"},
             "maintainers": [{"name": "ben"}, "amy"], "repository": {"url": "git+ssh://git@github.com/u/r.git"}, "readme": "# x",
         }));
-        assert_eq!((&*full.version, full.published_ms), ("1.1.0", 1_609_459_200_000));
+        assert_eq!((&*full.version, full.published.time_ms()), ("1.1.0", Some(1_609_459_200_000)));
         assert_eq!(
             full.versions.iter().map(|version| &*version.number).collect::<Vec<_>>(),
             ["2.0.0-a", "1.1.0", "1.0.0"]

@@ -19,9 +19,10 @@ use ureq::http::{Response, StatusCode, header};
 use ureq::tls::{PemItem, RootCerts, TlsConfig, parse_pem};
 
 use self::document::{Document, repair_surrogates};
+pub(crate) use self::downloads::Calendar;
 use self::server::Server;
 pub(crate) use self::server::Trouble;
-use crate::facts::{Downloads, Found, Results, Summary};
+use crate::facts::{Found, Results, Summary};
 use crate::names::is_name;
 use crate::npm_config::NpmConfig;
 
@@ -126,15 +127,23 @@ impl Registry {
         server.ask(waiting).await
     }
 
-    /// Fetches a package's document, unless it still has this ETag.
-    pub(crate) async fn package(&self, name: &str, etag: Option<String>) -> Result<Fetched<Found>, Trouble> {
+    /// Fetches a package's document, unless it still has this ETag. `wanted` selects another version than the latest.
+    pub(crate) async fn package(
+        &self,
+        name: &str,
+        wanted: Option<&str>,
+        etag: Option<String>,
+    ) -> Result<Fetched<Found>, Trouble> {
         let path = utf8_percent_encode(name, PLAIN).to_string();
         let (fetched, etag) = self.ask::<Document>(self.of_scope(name).unwrap_or(&self.packages), &path, etag).await?;
         Ok(match fetched {
-            Fetched::Found(document) if document.is_package() => {
-                Fetched::Found(Found::Package(Arc::new(document.package(name.to_owned(), etag))))
+            Fetched::Found(document) if document.describes(name) => {
+                match document.package(name.to_owned(), wanted, etag) {
+                    Some(package) => Fetched::Found(Found::Package(Arc::new(package))),
+                    None => Fetched::Nothing,
+                }
             }
-            Fetched::Found(_) => return Err("its response does not describe a package".to_owned().into()),
+            Fetched::Found(_) => return Err("its response does not describe this package".to_owned().into()),
             Fetched::Nothing => Fetched::Nothing,
             Fetched::Unchanged => Fetched::Unchanged,
         })
@@ -168,35 +177,55 @@ impl Registry {
         }
         // The search leaves out deprecated and new packages. Not every registry has this list.
         let path = format!("-/user/{}/package", utf8_percent_encode(name, PLAIN));
-        if let Ok((Fetched::Found(owned), _)) = self.ask::<BTreeMap<String, String>>(&self.search, &path, None).await {
-            let others = owned.into_keys().filter(|name| is_name(name) && !names.contains(name));
-            let room = (search::USER_MAX as usize).saturating_sub(all.packages.len());
-            all.packages.extend(others.take(room).map(|name| Summary { name, ..Summary::default() }));
-            all.total = all.total.max(all.packages.len() as u64);
-        }
+        let owned = match self.ask::<BTreeMap<String, String>>(&self.search, &path, None).await {
+            Ok((Fetched::Found(owned), _)) => owned,
+            Ok(_) | Err(Trouble { is_refusal: true, .. }) => BTreeMap::new(),
+            Err(trouble) => return Err(trouble),
+        };
+        let others = owned.into_keys().filter(|name| is_name(name) && !names.contains(name));
+        all.packages.extend(others.map(|name| Summary { name, ..Summary::default() }));
+        let unread = all.total.saturating_sub(read.into());
+        all.total = all.packages.len() as u64 + unread;
+        all.packages.truncate(search::USER_MAX as usize);
         Ok(all)
     }
 
-    /// Fetches last year's downloads of some packages. A package that is not counted gets empty counts.
-    pub(crate) async fn downloads(&self, names: &[String]) -> Result<Vec<(String, Downloads)>, Trouble> {
+    fn downloads_server(&self) -> Result<&Server, Trouble> {
+        self.downloads.as_ref().ok_or_else(|| "its address is not known: start with --downloads URL".to_owned().into())
+    }
+
+    /// Fetches the last counted day. It is the last day on which any package has a download.
+    pub(crate) async fn counted_until(&self, today: u32) -> Result<Found, Trouble> {
+        let totals =
+            match self.ask::<downloads::Range>(self.downloads_server()?, "downloads/range/last-month", None).await {
+                Ok((Fetched::Found(totals), _)) => totals,
+                Ok(_) | Err(Trouble { is_refusal: true, .. }) => return Ok(Found::Nothing),
+                Err(trouble) => return Err(trouble),
+            };
+        let counted = totals.counted(Calendar { today, counted_until: Some(0) })?;
+        Ok(counted.map_or(Found::Nothing, |totals| Found::CountedUntil(totals.last_day)))
+    }
+
+    /// Fetches last year's downloads of some packages. The result has an entry for each name.
+    pub(crate) async fn downloads(
+        &self,
+        names: &[String],
+        calendar: Calendar,
+    ) -> Result<Vec<(String, Found)>, Trouble> {
         if let [name] = names
             && self.of_scope(name).is_some()
         {
-            return Ok(vec![(name.clone(), Downloads::default())]);
+            return Ok(vec![(name.clone(), Found::Nothing)]);
         }
-        let server = self.downloads.as_ref();
-        let server =
-            server.ok_or_else(|| "no downloads server is configured: start with --downloads URL".to_owned())?;
         let list: Vec<String> = names.iter().map(|name| utf8_percent_encode(name, PLAIN).to_string()).collect();
         let path = format!("downloads/range/last-year/{}", list.join(",").replace("%2F", "/"));
-        let mut counted = match self.ask::<downloads::Answer>(server, &path, None).await?.0 {
-            Fetched::Found(answer) => answer.by_name(names),
-            Fetched::Nothing | Fetched::Unchanged => Vec::new(),
+        let mut counted = match self.ask::<downloads::Answer>(self.downloads_server()?, &path, None).await?.0 {
+            Fetched::Found(answer) => answer.by_name(names, calendar)?,
+            Fetched::Nothing | Fetched::Unchanged => BTreeMap::new(),
         };
-        let missing = names.iter().filter(|name| counted.iter().all(|(other, _)| other != *name));
-        let missing: Vec<_> = missing.map(|name| (name.clone(), Downloads::default())).collect();
-        counted.extend(missing);
-        Ok(counted)
+        let mut found =
+            |name| counted.remove(name).map_or(Found::Nothing, |downloads| Found::Downloads(Arc::new(downloads)));
+        Ok(names.iter().map(|name| (name.clone(), found(name))).collect())
     }
 }
 

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::document::{NAME_BYTES_MAX, cut};
 use crate::dates::milliseconds_of;
-use crate::facts::{Results, Summary};
+use crate::facts::{Published, Results, Summary};
 
 /// The number of packages per response, which is the registry's maximum.
 pub(super) const SIZE: usize = 250;
@@ -44,9 +44,10 @@ impl From<Answer> for Results {
             name: cut(package.name, NAME_BYTES_MAX),
             version: cut(package.version, NAME_BYTES_MAX),
             description: cut(package.description.as_str().unwrap_or_default().to_owned(), 300),
-            published_ms: package.date.as_str().and_then(milliseconds_of).unwrap_or(0),
+            published: Published::new(package.date.as_str().and_then(milliseconds_of)),
             weekly: downloads["weekly"].as_u64(),
         });
-        Results { total: answer.total, packages: packages.collect() }
+        let packages: Vec<Summary> = packages.collect();
+        Results { total: answer.total.max(packages.len() as u64), packages }
     }
 }

@@ -1,9 +1,10 @@
 //! One server of a registry, with its concurrency limit and requested pauses.
 
 use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 use ureq::Proxy;
 
 use crate::npm_config::Endpoint;

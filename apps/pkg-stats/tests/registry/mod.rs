@@ -19,7 +19,7 @@ use tokio::net::TcpListener;
 /// An injection payload, for checking that it is rendered as text.
 pub const ATTACK: &str = "\"'><script>alert(1)</script><img src=x onerror=alert(2)>";
 
-const README: &str = "# A package\n\nIt does *one* thing. [Its site](https://example.com/), [a file](docs/more.md).\n\n\
+const README: &str = "# A package\n\nIt does *one* thing. See [the end](#thanks) or https://example.com/faq. [Its site](https://example.com/), [a file](docs/more.md).\n\n\
     ![A picture](./logo.png)\n\n### Installing\n\n```sh\nnpm install it\n```\n\n| option | meaning |\n|-|-|\n| `fast` | as it says |\n\n\
     - [x] written\n- [ ] read\n\n<h2 align=\"center\">Thanks</h2>\n\n<p align=\"center\"><img src=\"https://example.com/a.png\"></p>\n";
 
@@ -139,6 +139,8 @@ async fn answer(State(registry): State<Registry>, headers: HeaderMap, uri: Uri) 
         json_of(StatusCode::OK, &json!({"many-0": "write", "no-readme": "write"}))
     } else if path == "/-/v1/search" {
         registry.search(&uri)
+    } else if path == "/downloads/range/last-month" {
+        json_of(StatusCode::OK, &range_of("all packages"))
     } else if let Some(names) = path.strip_prefix("/downloads/range/last-year/") {
         registry.downloads(names)
     } else {
