@@ -7,8 +7,8 @@
  *     const perform = usePerform()
  */
 import { createContext, createElement, useContext, useMemo, useRef, useSyncExternalStore } from 'react'
-import { Drafts } from './forms/drafts.js'
 import { useActionWith, useDraftIn } from './forms/hooks.js'
+import { Drafts } from './users/drafts.js'
 
 /** @typedef {ReturnType<typeof import('./store.js').connect>} Store */
 

@@ -15,7 +15,7 @@
 import { ConfluxError, default as conflux } from './client.js'
 import { roomProblem } from './connection.js'
 import { reduced } from './draft.js'
-import { warnOnLeaving } from './forms/leave-warning.js'
+import { warnOnLeaving } from './leave-warning.js'
 import { frozen, reusing } from './patch.js'
 import { HttpTransport } from './store-http.js'
 import { SocketTransport } from './store-socket.js'

@@ -356,7 +356,7 @@ const sessionOf = (client) => client[Symbol.for('conflux.session')]
  */
 export function useAction(act, options = {}) {
   const client = useContext(Context)
-  return useActionWith(act, options, client ? sessionOf(client).report : console.error)
+  return useActionWith(act, options, client ? sessionOf(client).report : console.error, client ?? undefined)
 }
 
 /** Keeps a text that the user has typed on the device. @param {string} key @param {string} [saved] the text while there is no draft */

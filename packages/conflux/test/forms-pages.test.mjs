@@ -29,6 +29,7 @@ import { createRoot } from 'react-dom/client'
 function Form() {
   window.draft = useDraft('note')
   window.action = useAction((...args) => window.act(...args))
+  window.each = useAction((act) => act(), { concurrent: true })
   return (
     <form onSubmit={action.run}>
       <input name="note" value={draft.text} onChange={({ target }) => draft.set(target.value)} />
@@ -159,6 +160,17 @@ for (const engine of ENGINES) {
       await tab.run(() => window.show(true))
     })
 
+    await t.test('concurrent runs are pending until the last has ended', async () => {
+      await tab.run(() => {
+        window.ends = []
+        for (const _ of [1, 2]) void window.each.run(() => new Promise((end) => window.ends.push(end)))
+      })
+      await tab.until(() => window.each.isPending)
+      assert.equal(await tab.run(() => window.ends.length), 2)
+      await tab.run(() => window.ends.forEach((end) => end()))
+      await tab.until(() => !window.each.isPending)
+    })
+
     await t.test('leaving warns only of a call that is unsent or overdue', async () => {
       const seen = await tab.run(async () => {
         const { client, link, warns, write } = window
@@ -212,9 +224,12 @@ for (const engine of ENGINES) {
       await tab.shows('[secrets]')
     })
 
-    await t.test('another user never sees the draft', async () => {
+    await t.test('another user sees neither the draft nor an error', async () => {
+      await tab.run(runTwice)
+      await tab.run(() => window.fail(new Error('for Anna')))
+      await tab.shows('for Anna')
       await other.run(() => window.signUp('Ben', 'ben@example.com', 'correct horse').then(() => {}))
-      await tab.until(() => /^user:\w+ Ben \[\]/.test(document.querySelector('p').textContent))
+      await tab.until(() => /^user:\w+ Ben \[\] idle/.test(document.querySelector('p').textContent))
       const refusal = await tab.run(() => window.signIn('anna@example.com', 'wrong horse').catch(String))
       assert.equal(refusal, 'AccountError: Invalid email or password')
       await tab.run(() => window.signIn('anna@example.com', 'correct horse').then(() => {}))

@@ -576,3 +576,21 @@ test('a hidden page has a socket only while it performs', async (t) => {
   document.dispatchEvent(new Event('visibilitychange'))
   await seen(store, (state) => state.length === 2)
 })
+
+testBoth('leaving the page warns until an overdue call is answered', async (t) => {
+  const both = [await connected(), await connected({ warnOnLeave: false })]
+  const page = (globalThis.window = /** @type {any} */ (new EventTarget()))
+  t.after(() => Reflect.deleteProperty(globalThis, 'window'))
+  const warns = () => !page.dispatchEvent(new Event('beforeunload', { cancelable: true }))
+  const seenBy = []
+  for (const store of both) {
+    const performed = store.perform('add', [1])
+    const later = Date.now() + 3000
+    const clock = t.mock.method(Date, 'now', () => later)
+    seenBy.push(warns())
+    clock.mock.restore()
+    await performed
+    seenBy.push(warns())
+  }
+  assert.deepEqual(seenBy, [true, false, false, false])
+})

@@ -198,7 +198,7 @@ export interface Action<Args extends unknown[] = []> {
   run: (...args: Args) => Promise<void>
   /** Whether a run has begun and not ended. */
   isPending: boolean
-  /** The last failure. The next run clears it. */
+  /** The last failure. The next run clears it, and so does the arrival of another user. */
   error: Error | null
 }
 

@@ -4,21 +4,32 @@ import { isRepeat, watchInputs } from './repeats.js'
 
 /** @typedef {{ concurrent?: boolean, onError?: (error: Error) => void }} ActionOptions */
 
+/** @typedef {{ caller: string | null, subscribe: (listener: () => void) => () => void }} Users */
+
+/** @type {Users} */
+const NO_USERS = { caller: null, subscribe: () => () => {} }
+
+const nothing = () => null
+
 /**
  * @param {(...args: any[]) => unknown} act
  * @param {ActionOptions} options
  * @param {(error: Error) => void} report gets a failure that the component can no longer show
+ * @param {Users} [users]
  */
-export function useActionWith(act, { concurrent = false, onError }, report) {
+export function useActionWith(act, { concurrent = false, onError }, report, users = NO_USERS) {
   const [isPending, setPending] = useState(false)
-  const [error, setError] = useState(/** @type {Error | null} */ (null))
-  const latest = useRef({ act, concurrent, onError, report })
+  const [failure, setFailure] = useState(/** @type {{ error: Error, caller: string | null } | null} */ (null))
+  const caller = useSyncExternalStore(users.subscribe, () => users.caller, nothing)
+  // A rejection is meant for its caller, and not for the next user of the page.
+  if (failure?.caller && caller !== null && caller !== failure.caller) setFailure(null)
+  const latest = useRef({ act, concurrent, onError, report, users })
   // The state would lag behind two runs in one task.
   const runs = useRef(0)
   const isMounted = useRef(true)
   // This runs before all other effects, which may call `run`.
   useInsertionEffect(() => {
-    latest.current = { act, concurrent, onError, report }
+    latest.current = { act, concurrent, onError, report, users }
   })
   useEffect(() => {
     watchInputs()
@@ -35,31 +46,29 @@ export function useActionWith(act, { concurrent = false, onError }, report) {
     if (isRepeat() || (runs.current > 0 && !current.concurrent)) return
     runs.current += 1
     setPending(true)
-    setError(null)
+    setFailure(null)
     try {
       await current.act(...args)
     } catch (thrown) {
-      const failure = errorOf(thrown)
-      setError(failure)
-      if (current.onError) current.onError(failure)
-      else if (!isMounted.current) current.report(failure)
+      const error = errorOf(thrown)
+      setFailure({ error, caller: current.users.caller })
+      if (current.onError) current.onError(error)
+      else if (!isMounted.current) current.report(error)
     } finally {
       runs.current -= 1
       setPending(runs.current > 0)
     }
   }, [])
-  return { run, isPending, error }
+  return { run, isPending, error: failure?.error ?? null }
 }
 
 /** @param {any} thrown @returns {Error} */
 const errorOf = (thrown) =>
   typeof thrown?.message === 'string' ? thrown : new Error(String(thrown), { cause: thrown })
 
-const noDraft = () => null
-
-/** @param {import('./drafts.js').Drafts} drafts @param {string} key @param {string} saved */
+/** @param {import('../users/drafts.js').Drafts} drafts @param {string} key @param {string} saved */
 export function useDraftIn(drafts, key, saved) {
-  const draft = useSyncExternalStore(drafts.subscribe, () => drafts.get(key), noDraft)
+  const draft = useSyncExternalStore(drafts.subscribe, () => drafts.get(key), nothing)
   return {
     text: draft ?? saved,
     isChanged: draft !== null,

@@ -1,6 +1,6 @@
 // The unanswered calls of a page: their deadlines, their answers and their predictions.
 import { explanationOf, obstacleIn } from '../connection.js'
-import { warnOnLeaving } from '../forms/leave-warning.js'
+import { warnOnLeaving } from '../leave-warning.js'
 import { sizeError } from './checks.js'
 import { ConfluxError } from './conflux-error.js'
 import { obstacleError, refusalOf } from './errors.js'

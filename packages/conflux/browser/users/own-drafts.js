@@ -1,5 +1,5 @@
 // Keeps each user's drafts from the next user of the page.
-import { Drafts } from '../forms/drafts.js'
+import { Drafts } from './drafts.js'
 
 export class OwnDrafts {
   /** The drafts that are typed while the user is unknown. */

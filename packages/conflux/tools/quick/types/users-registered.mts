@@ -1,5 +1,13 @@
 import { connect } from 'conflux/users'
-import { UsersProvider, useCaller, useClient, usePerform, useView } from 'conflux/users/react'
+import {
+  UsersProvider,
+  useAction,
+  useCaller,
+  useClient,
+  useDraft,
+  usePerform,
+  useView,
+} from 'conflux/users/react'
 import { exact } from './exact.mjs'
 import type * as seats from './seats.mjs'
 
@@ -27,3 +35,9 @@ await book(12)
 await book('12')
 // @ts-expect-error: the method is internal
 usePerform('evict')
+
+const booking = useAction(book)
+await booking.run(12)
+// @ts-expect-error: a seat is a number
+await booking.run(useDraft('seat').text)
+exact<boolean>()(await client.signOut(() => {}, { confirm: (hasUnsaved) => !hasUnsaved }))
