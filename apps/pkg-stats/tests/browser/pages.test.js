@@ -1,27 +1,24 @@
 'use strict'
 // Looks at every page in Chromium: nothing may keep people out, in light and in dark, and no page needs a script.
-//   PKG_STATS    the program
-//   REGISTRY     the stand-in for the registry, an example of the program
-//   SCREENSHOTS  a directory for pictures of the pages, if they are wanted
+// SCREENSHOTS can name a directory for pictures of the pages. The README's picture is invented-1200.png.
 
 const assert = require('node:assert/strict')
-const { spawn } = require('node:child_process')
-const { once } = require('node:events')
 const fs = require('node:fs')
-const os = require('node:os')
+const http = require('node:http')
 const path = require('node:path')
-const { createInterface } = require('node:readline')
 const { after, before, test } = require('node:test')
 const puppeteer = require('puppeteer-core').default
+const programs = require('./programs.js')
 
-const built = path.join(__dirname, '..', '..', '..', '..', 'target', 'debug')
-const PROGRAM = process.env.PKG_STATS ?? path.join(built, 'pkg-stats')
-const REGISTRY = process.env.REGISTRY ?? path.join(built, 'examples', 'registry')
+/** @import { Page } from 'puppeteer-core' */
+
 const AXE = fs.readFileSync(require.resolve('axe-core/axe.min.js'), 'utf8')
 
 const PAGES = {
   home: '/',
   package: '/pkg:redux',
+  version: '/pkg:redux@4',
+  long: '/pkg:@long/manual',
   scoped: '/pkg:@reduxjs/toolkit',
   evil: '/pkg:evil',
   bare: '/pkg:no-readme',
@@ -34,53 +31,68 @@ const PAGES = {
   invented: '/pkg:@example/invented',
 }
 
-/** @type {import('node:child_process').ChildProcess[]} */
-const processes = []
-const data = fs.mkdtempSync(path.join(os.tmpdir(), 'pkg-stats-'))
+const FILLER = 'A paragraph with [a link](https://example.com/).\n\n'.repeat(40)
+
+/** The links of a README, by their text, and the Markdown that each must scroll to. */
+const ANCHORS = {
+  Markdown: ['#getting-started', '## Getting started'],
+  Repeated: ['#getting-started-1', '## Getting started'],
+  Accented: ['#größe', '## Größe'],
+  Named: ['#old-name', '<a name="old-name"></a>An anchor with a name'],
+  Identified: ['#custom', '<h2 id="custom">A heading with an id</h2>'],
+  Centered: ['#thanks', '<h2 align="center">Thanks</h2>'],
+  Clashing: ['#main', '## Main'],
+}
+
+const LONG_MANUAL = {
+  name: '@long/manual',
+  'dist-tags': { latest: '1.0.0' },
+  versions: { '1.0.0': { deprecated: 'Use another one', dependencies: { redux: '^5' } } },
+  readme: [
+    ...Object.entries(ANCHORS).map(([text, [address]]) => `[${text}](${address})`),
+    ...Object.entries(ANCHORS).map(([text, [, target]]) => `${FILLER}${target}\n\n**After ${text}**`),
+    FILLER,
+  ].join('\n\n'),
+}
+
 /** @type {import('puppeteer-core').Browser} */
 let browser
 let site = ''
 
-/** Starts a program; gives the address that it prints. @param {string} program @param {string[]} args */
-async function started(program, args) {
-  const child = spawn(program, args, { stdio: ['ignore', 'pipe', 'inherit'] })
-  processes.push(child)
-  const lines = createInterface(/** @type {import('node:stream').Readable} */ (child.stdout))
-  const [line] = await once(lines, 'line')
-  return line.split(' ')[0]
+/** Creates a list of watched packages, and returns its path. @param {string[]} names */
+async function createList(...names) {
+  let address = ''
+  for (const name of names) {
+    const body = new URLSearchParams({ package: name, list: path.basename(address) })
+    const answer = await fetch(`${site}/watch`, { method: 'POST', redirect: 'manual', body })
+    assert.equal(answer.status, 303)
+    address = answer.headers.get('location') ?? ''
+  }
+  return address
 }
 
 before(async () => {
-  const registry = await started(REGISTRY, [])
-  site = await started(PROGRAM, [
-    '--listen',
-    '127.0.0.1:0',
-    '--data',
-    data,
-    '--registry',
-    registry,
-    '--downloads',
-    registry,
-  ])
+  const { address: registry } = await programs.startMockRegistry()
+  const port = await programs.listen(
+    http.createServer((_, response) => response.end(JSON.stringify(LONG_MANUAL))),
+  )
+  const npmrc = [`registry=${registry}`, `@long:registry=http://127.0.0.1:${port}`]
+  site = (await programs.startSite({ npmrc, downloads: registry })).address
   browser = await puppeteer.launch({
     executablePath: process.env.CONFLUX_CHROMIUM ?? '/usr/bin/chromium',
-    args: process.getuid?.() === 0 ? ['--no-sandbox'] : [],
+    args: [
+      // READMEs have images on other hosts, which a test must not contact.
+      '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1',
+      '--no-proxy-server',
+      ...(process.getuid?.() === 0 ? ['--no-sandbox'] : []),
+    ],
   })
-  const answer = await fetch(`${site}/watch`, {
-    method: 'POST',
-    redirect: 'manual',
-    body: new URLSearchParams({ package: 'redux' }),
-  })
-  Object.assign(PAGES, { watch: answer.headers.get('location') })
+  Object.assign(PAGES, { watch: await createList('redux') })
 })
 
 after(async () => {
   await browser?.close()
-  for (const child of processes) {
-    child.kill()
-    if (child.exitCode === null && child.signalCode === null) await once(child, 'exit')
-  }
-  fs.rmSync(data, { recursive: true })
+  await programs.cleanUp()
 })
 
 /** @param {string} scheme @param {number} width */
@@ -159,4 +171,103 @@ test('untrusted markup runs no script in a page', async () => {
     await page.goto(site + address, { waitUntil: 'networkidle0' })
   }
   assert.deepEqual(said, [])
+})
+
+test("a package's facts precede its README on a phone", async () => {
+  await using page = await opened('light', 390)
+  await page.goto(site + PAGES.long)
+  /** @param {string} selector */
+  const top = (selector) => page.$eval(selector, (element) => element.getBoundingClientRect().top)
+  const readme = await top('#readme')
+  for (const fact of ['::-p-text(Use another one)', 'a[href="/pkg:redux"]', 'summary::-p-text(1 version)']) {
+    assert.ok((await top(fact)) < readme, fact)
+  }
+})
+
+test("the keyboard reaches a package's facts before its README", async () => {
+  await using page = await opened('light', 1200)
+  await page.goto(site + PAGES.long)
+  const stops = []
+  while (!(await page.$('.readme :focus'))) {
+    await page.keyboard.press('Tab')
+    stops.push(await page.evaluate(() => document.activeElement?.textContent))
+    assert.ok(stops.length < 30, `the README is not among the first stops: ${stops}`)
+  }
+  for (const fact of ['redux', '1 version']) assert.ok(stops.includes(fact), `${fact} is not among ${stops}`)
+})
+
+test("a README's links scroll to their anchors", async () => {
+  await using page = await opened('light', 390)
+  await page.goto(site + PAGES.long)
+  const missed = []
+  for (const text of Object.keys(ANCHORS)) {
+    await page.click(`.readme a::-p-text(${text})`)
+    const target = await page.$(`strong::-p-text(After ${text})`)
+    if (!(await target?.isIntersectingViewport())) missed.push(text)
+  }
+  assert.deepEqual(missed, [])
+})
+
+/** @param {Page} page */
+const listed = (page) =>
+  page.$$eval('.packages .name', (names) => names.map((name) => name.textContent).toSorted())
+
+/** @param {Page} page @param {string} name */
+async function pressWatch(page, name) {
+  await page.goto(`${site}/pkg:${name}`)
+  await Promise.all([page.waitForNavigation(), page.click('form[action="/watch"] button')])
+}
+
+test('Watch adds to the list whose secret link was opened', async () => {
+  await using first = await browser.createBrowserContext()
+  await using second = await browser.createBrowserContext()
+  const desktop = await first.newPage()
+  await pressWatch(desktop, 'redux')
+
+  const phone = await second.newPage()
+  await phone.goto(desktop.url())
+  await pressWatch(phone, 'immer')
+  assert.equal(phone.url(), desktop.url())
+  await desktop.reload()
+  assert.deepEqual(await listed(desktop), ['immer', 'redux'])
+})
+
+test('a double click on Remove removes one package', async () => {
+  await using context = await browser.createBrowserContext()
+  const page = await context.newPage()
+  await page.setViewport({ width: 1200, height: 1200 })
+  await page.goto(site + (await createList('many-1', 'many-2', 'many-3')))
+  // A notice about missing downloads would move the buttons when it disappears.
+  while (await page.$('.notice')) await page.reload()
+  const button = await page.$('.remove button')
+  assert.ok(button)
+  const point = await button.clickablePoint()
+  const session = await page.createCDPSession()
+  /** @param {number} clickCount */
+  const press = async (clickCount) => {
+    await session.send('Input.dispatchMouseEvent', {
+      type: 'mousePressed',
+      button: 'left',
+      clickCount,
+      ...point,
+    })
+    await session.send('Input.dispatchMouseEvent', {
+      type: 'mouseReleased',
+      button: 'left',
+      clickCount,
+      ...point,
+    })
+  }
+  // The next page loads between the two clicks, and has another package's button under the pointer.
+  await Promise.all([page.waitForNavigation(), press(1)])
+  const submissions = await page.evaluateHandle(() => {
+    const seen = { clicks: 0, forms: 0 }
+    document.querySelector('.remove button')?.addEventListener('click', () => seen.clicks++)
+    document.addEventListener('submit', () => seen.forms++)
+    return seen
+  })
+  await press(2)
+  assert.deepEqual(await submissions.jsonValue(), { clicks: 1, forms: 0 })
+  await page.reload()
+  assert.equal((await listed(page)).length, 2)
 })
