@@ -48,7 +48,11 @@ const submit = (tab, fields) =>
   tab.until((given) => {
     const inputs = Object.keys(given).map((selector) => document.querySelector(selector))
     if (inputs.includes(null) || inputs[0].form.querySelector('button:disabled')) return false
-    for (const [nth, text] of Object.values(given).entries()) inputs[nth].value = text
+    for (const [nth, text] of Object.values(given).entries()) {
+      // React would not notice a value that is assigned through its own setter.
+      Reflect.set(Object.getPrototypeOf(inputs[nth]), 'value', text, inputs[nth])
+      inputs[nth].dispatchEvent(new Event('input', { bubbles: true }))
+    }
     inputs[0].form.requestSubmit()
     return true
   }, fields)
