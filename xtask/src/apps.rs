@@ -11,6 +11,8 @@ const APPLICATIONS: [&str; 1] = ["apps/pkg-stats"];
 pub(crate) fn check(root: &Path) -> Result<(), Failure> {
     let target = target(root).display().to_string();
     let shared = [("CARGO_TARGET_DIR", target.as_str())];
+    // A test makes certificates with the program.
+    run(root, "cargo build --locked --package conflux-cli", &[])?;
     for application in APPLICATIONS.map(|folder| root.join(folder)) {
         run(&application, "cargo fmt --check", &[])?;
         run(&application, "cargo clippy --locked --all-targets -- -D warnings", &shared)?;

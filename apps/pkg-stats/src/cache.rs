@@ -54,7 +54,9 @@ impl Entry {
         match &self.found {
             None => false,
             // Downloads are counted daily, so yesterday's are the newest available.
-            Some(Found::Downloads(counted)) => is_young || counted.last_day + 1 >= now.day(),
+            Some(Found::Downloads(counted)) => {
+                is_young || (counted.last_day + 1 >= now.day() && !counted.is_provisional)
+            }
             Some(Found::CountedUntil(day)) => is_young || day + 1 >= now.day(),
             Some(_) => is_young,
         }
@@ -234,7 +236,7 @@ mod tests {
         let moment = |hours: u64| Moment::new((20_000 * 24 + hours) * 3_600_000, Duration::from_secs(hours * 3_600));
         let counted = |last_day: u32| {
             let mut cache = Cache::default();
-            let found = Found::Downloads(Arc::new(Downloads { last_day, daily: vec![1] }));
+            let found = Found::Downloads(Arc::new(Downloads::new(last_day, vec![1])));
             cache.keep("downloads:react", Some(&found), moment(1));
             cache
         };

@@ -106,13 +106,13 @@ mod tests {
     #[test]
     fn curves_and_trends_use_whole_weeks() {
         let daily: Vec<u64> = (0..365).map(|day| if day < 337 { 10 } else { 11 }).collect();
-        let downloads = Downloads { last_day: 20_000, daily };
+        let downloads = Downloads::new(20_000, daily);
         assert_eq!(weeks(&downloads).len(), 52);
         assert_eq!(trend(&downloads), Some(10));
         assert_eq!(table(&downloads)[0], ("4 October 2024".to_owned(), 308));
         assert!(of_year(&downloads).contains("<title>Week to 4 October 2024: 77</title>"));
         assert!(small(&downloads).contains("M0 "));
-        let none = Downloads { last_day: 20_000, daily: vec![1] };
+        let none = Downloads::new(20_000, vec![1]);
         assert_eq!(
             (of_year(&none), small(&none), trend(&none), table(&none).len()),
             (String::new(), String::new(), None, 0)
@@ -121,13 +121,13 @@ mod tests {
 
     #[test]
     fn a_trend_is_rounded_to_the_nearest_percent() {
-        let trend_to = |count| trend(&Downloads { last_day: 20_000, daily: [[10_000; 28], [count; 28]].concat() });
+        let trend_to = |count| trend(&Downloads::new(20_000, [[10_000; 28], [count; 28]].concat()));
         assert_eq!([10_386, 10_349, 9_614, 0].map(trend_to), [Some(4), Some(3), Some(-4), Some(-100)]);
     }
 
     #[test]
     fn the_largest_counts_are_drawn() {
-        let downloads = Downloads { last_day: 20_000, daily: vec![u32::MAX.into(); 365] };
+        let downloads = Downloads::new(20_000, vec![u32::MAX.into(); 365]);
         assert!(small(&downloads).contains("M0 0L"));
     }
 }

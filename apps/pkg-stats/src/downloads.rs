@@ -8,16 +8,25 @@ pub(crate) struct Downloads {
     pub(crate) last_day: u32,
     /// One count per day, ending with `last_day`.
     pub(crate) daily: Vec<u64>,
+    /// Whether the counts end with zeros, and the server has not said that it has counted those days.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_provisional: bool,
 }
 
 impl Downloads {
+    #[cfg(test)]
+    pub(crate) fn new(last_day: u32, daily: Vec<u64>) -> Downloads {
+        Downloads { last_day, daily, is_provisional: false }
+    }
+
     /// Returns the sums for the days that all packages have, or `None` if there is no such day.
     pub(crate) fn sum(all: &[&Downloads]) -> Option<Downloads> {
         let first_day = all.iter().map(|one| one.first_day()).max()?;
         let last_day = all.iter().map(|one| one.last_day).min()?;
         let daily: Vec<u64> =
             (first_day..=last_day).map(|day| all.iter().map(|one| one.on(day)).sum()).collect::<Option<_>>()?;
-        (!daily.is_empty()).then_some(Downloads { last_day, daily })
+        let is_provisional = all.iter().any(|one| one.is_provisional);
+        (!daily.is_empty()).then_some(Downloads { last_day, daily, is_provisional })
     }
 
     /// Returns the total of the last `days` days, if that many are counted.
@@ -26,11 +35,11 @@ impl Downloads {
         Some(self.daily[first..].iter().sum())
     }
 
-    /// Returns whether these counts end before the `earlier` ones, or have only zeros where those had downloads.
+    /// Returns whether these counts end before the `earlier` ones, or have lost a day of their last eight weeks.
     pub(crate) fn denies(&self, earlier: &Downloads) -> bool {
-        let had_downloads =
-            (self.first_day()..=self.last_day).any(|day| earlier.on(day).is_some_and(|count| count > 0));
-        self.last_day < earlier.last_day || (had_downloads && self.daily.iter().all(|count| *count == 0))
+        let is_lost = |day| earlier.on(day) > Some(0) && self.on(day) <= Some(0);
+        let is_behind = self.last_day < earlier.last_day && !earlier.is_provisional;
+        is_behind || (0..=earlier.last_day).rev().take(56).any(is_lost)
     }
 
     fn first_day(&self) -> u32 {
@@ -47,7 +56,7 @@ mod tests {
     use super::*;
 
     fn of(last_day: u32, daily: &[u64]) -> Downloads {
-        Downloads { last_day, daily: daily.to_vec() }
+        Downloads::new(last_day, daily.to_vec())
     }
 
     #[test]
@@ -67,7 +76,9 @@ mod tests {
     #[test]
     fn earlier_or_erased_counts_are_denials() {
         let known = of(100, &[1, 2, 0]);
-        assert!(of(99, &[1, 2]).denies(&known) && of(101, &[0, 0, 0]).denies(&known));
-        assert!(!of(101, &[2, 0, 0]).denies(&known) && !of(102, &[0, 0, 0]).denies(&known));
+        for denial in [of(99, &[1, 2]), of(101, &[1, 0, 0, 0]), of(101, &[0, 5])] {
+            assert!(denial.denies(&known), "{denial:?}");
+        }
+        assert!(!of(101, &[1, 3, 0, 0]).denies(&known));
     }
 }

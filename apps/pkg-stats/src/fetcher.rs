@@ -75,11 +75,14 @@ enum Brought {
 const DENIAL: &str = "its answer contradicts an earlier one";
 
 /// Returns whether the known data must stay, although the server now answers `found`.
-fn is_doubtful(key: &Key, entry: &Entry, found: &Found) -> bool {
+///
+/// A package can be removed, and counts can be corrected. A denial is therefore believed when it has lasted.
+fn is_doubtful(entry: &Entry, found: &Found, now: Moment) -> bool {
     let is_denial = entry.found.as_ref().is_some_and(|known| found.denies(known));
-    // A package can be removed, so a repeated denial is believed. Past downloads cannot be undone.
+    let doubt = Duration::from_hours(if matches!(found, Found::Downloads(_)) { 14 * 24 } else { 24 });
     let is_repeated = entry.failure.as_deref() == Some(DENIAL);
-    is_denial && (key.is_downloads() || !is_repeated)
+    let has_lasted = is_repeated && entry.fetched_ms + milliseconds(doubt) < now.time_ms;
+    is_denial && !has_lasted
 }
 
 impl Fetcher {
@@ -275,9 +278,9 @@ impl Fetcher {
         match brought {
             Ok(Brought::Found(found)) => {
                 let state = self.node.state();
-                let (doubted, kept): (Vec<_>, Vec<_>) = found
-                    .into_iter()
-                    .partition(|(key, found)| state.cache.get(key).is_some_and(|entry| is_doubtful(key, entry, found)));
+                let (doubted, kept): (Vec<_>, Vec<_>) = found.into_iter().partition(|(key, found)| {
+                    state.cache.get(key).is_some_and(|entry| is_doubtful(entry, found, self.now()))
+                });
                 calls.push(Method::Keep {
                     claim,
                     found: kept.into_iter().map(|(key, found)| (key.to_string(), found)).collect(),
@@ -308,7 +311,7 @@ impl Fetcher {
         let before = std::mem::replace(&mut self.outages().0[usize::from(key.is_downloads())], why);
         match (before, trouble) {
             (None, Some(trouble)) => {
-                eprintln!("pkg-stats: cannot use {}: {} (while fetching {key})", key.server(), trouble.why)
+                eprintln!("pkg-stats: cannot use {}: {}", key.server(), trouble.why)
             }
             (Some(_), None) => eprintln!("pkg-stats: {} is responding again", key.server()),
             _ => {}

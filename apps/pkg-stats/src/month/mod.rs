@@ -166,6 +166,8 @@ impl Month {
         }
         sleep(QUIET).await;
         for step in 1..=60 {
+            // A fetch at the very end of an outage can leave a quiet package marked as old for an hour.
+            let was_counting = self.world().downloads_fault.is_none();
             let released = self.advance(step);
             let is_well = {
                 let world = self.world();
@@ -176,7 +178,7 @@ impl Month {
             // Otherwise visitors arrive before the site has noticed the new day.
             if self.random.random_bool(0.5) {
                 sleep(QUIET).await;
-                if is_well {
+                if is_well && was_counting {
                     self.check_refreshed(&released).await;
                 }
             }

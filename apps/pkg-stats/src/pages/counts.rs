@@ -15,6 +15,7 @@ pub(super) struct Counts {
     pub(super) last_day: String,
     /// The names of the periods, and their totals.
     pub(super) totals: [(&'static str, String); 3],
+    pub(super) is_provisional: bool,
     pub(super) trend: Option<Trend>,
     /// The chart of the last year.
     pub(super) curve: String,
@@ -32,6 +33,7 @@ impl Counts {
         Counts {
             last_day: day_name(downloads.last_day),
             totals: [("One day", total(1)), ("Seven days", total(7)), ("30 days", total(30))],
+            is_provisional: downloads.is_provisional,
             trend: Trend::of(downloads),
             curve: curve::of_year(downloads),
             axis: curve::axis(downloads),

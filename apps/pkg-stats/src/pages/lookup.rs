@@ -84,7 +84,9 @@ impl Lookup {
         else {
             return Known::Unknown(obstacle);
         };
-        let age_max = if obstacle == Obstacle::Loading { key.shown_age_max() } else { key.age_max() };
+        // A visit refreshes slightly stale data in the background, unless the site cannot ask.
+        let can_ask = !matches!(obstacle, Obstacle::Paused { .. } | Obstacle::NoQuorum);
+        let age_max = if can_ask { key.shown_age_max() } else { key.age_max() };
         let is_recent = entry.failure.is_none() && entry.is_younger_than(age_max, self.now);
         let is_absent = match found {
             Found::Downloads(counts) => counts.daily.is_empty(),

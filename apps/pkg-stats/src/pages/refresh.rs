@@ -18,8 +18,8 @@ const ROUND_INTERVAL: Duration = Duration::from_secs(60);
 /// How often a node checks whether it has become the leader.
 const ROLE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The most keys that one round fetches. With more packages, each is refreshed less often.
-const ROUND_KEYS_MAX: usize = 200;
+/// The most keys that one round fetches from each server. With more packages, each is refreshed less often.
+const ROUND_KEYS_MAX: usize = 100;
 
 /// The time between two fetches of a package that is watched or on the home page.
 const LISTED_INTERVAL: Duration = Duration::from_hours(1);
@@ -45,7 +45,7 @@ impl App {
         tokio::join!(self.fetcher.fetch_downloads(), rounds);
     }
 
-    /// Returns the keys of the next round, those that have been due for the longest time first.
+    /// Returns the keys of the next round, listed packages first, and then in the order in which they became due.
     fn due_keys(&self) -> Vec<Key> {
         let lookup = self.lookup();
         let featured = self.featured();
@@ -62,11 +62,15 @@ impl App {
                     entry.changed_ms + milliseconds(if entry.failure.is_some() { RETRY_INTERVAL } else { interval })
                 });
                 if due_ms <= lookup.now.time_ms && cache.may_fetch(&key, lookup.now) {
-                    due.push((due_ms, key));
+                    due.push((interval, due_ms, key));
                 }
             }
         }
         due.sort_unstable();
-        due.into_iter().take(ROUND_KEYS_MAX).map(|(_, key)| key).collect()
+        let (mut downloads, mut packages): (Vec<Key>, Vec<Key>) =
+            due.into_iter().map(|(.., key)| key).partition(Key::is_downloads);
+        downloads.truncate(ROUND_KEYS_MAX);
+        packages.truncate(ROUND_KEYS_MAX);
+        [downloads, packages].concat()
     }
 }

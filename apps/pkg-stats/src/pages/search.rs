@@ -179,7 +179,10 @@ async fn results(app: &Arc<App>, headers: &HeaderMap, place: SearchPosition<'_>)
         Some(_) => is_shown(*nth) && !package.name.starts_with('@'),
         None => is_shown(*nth) || place.sort == Sort::Downloads,
     });
-    let keys: Vec<Key> = wanted.map(|(_, package)| Key::Downloads(package.name.clone())).collect();
+    let key_of = |(_, package): (usize, &&Summary)| Key::Downloads(package.name.clone());
+    let keys: Vec<Key> = wanted.clone().map(key_of).collect();
+    // The other rows have the search's own figure if their counts are missing.
+    let needed: Vec<Key> = wanted.filter(|(_, package)| package.weekly.is_none()).map(key_of).collect();
     app.fetcher.get_soon(&keys).await;
 
     let lookup = app.lookup();
@@ -199,7 +202,7 @@ async fn results(app: &Arc<App>, headers: &HeaderMap, place: SearchPosition<'_>)
         previous: (place.page > 1).then(|| SearchPosition { page: place.page - 1, ..place }.link()),
         next: (place.page < last).then(|| SearchPosition { page: place.page + 1, ..place }.link()),
         page: place.page,
-        age: searched.age(&[key]).and(lookup.age(&keys)),
+        age: searched.age(&[key]).and(lookup.age(&needed)),
     });
     app.shared_page(headers, html).await
 }

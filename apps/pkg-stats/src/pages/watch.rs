@@ -40,6 +40,10 @@ fn incomplete(headers: &HeaderMap) -> Response {
     Message::new(StatusCode::BAD_REQUEST, "The form does not name a package").answer(headers)
 }
 
+fn new_list() -> String {
+    format!("{:032x}", rand::random::<u128>())
+}
+
 fn is_list(name: &str) -> bool {
     name.len() == NAME_LENGTH && name.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }
@@ -94,7 +98,7 @@ pub(super) async fn watch(State(app): State<Arc<App>>, headers: HeaderMap, chang
     }
     let known = Some(change.list.clone()).filter(|list| is_list(list)).or_else(|| own_list(&headers));
     let is_new = known.is_none();
-    let list = known.unwrap_or_else(|| format!("{:032x}", rand::random::<u128>()));
+    let list = known.unwrap_or_else(new_list);
     let method = Method::Watch { list: list.clone(), package: package.into() };
     let mut answer = changed(&app, &headers, package, &list, method).await;
     if is_new && answer.status() == StatusCode::SEE_OTHER {
@@ -161,8 +165,10 @@ async fn changed(app: &App, headers: &HeaderMap, package: &str, list: &str, meth
 struct WatchPage<'a> {
     query: &'a str,
     list: &'a str,
-    /// This browser's own list, if that is another one and has packages.
+    /// This browser's own list, if that is another one.
     other: Option<String>,
+    /// A name for a new list.
+    fresh: String,
     counts: Option<Counts>,
     rows: Vec<Row>,
     age: Age,
@@ -187,11 +193,12 @@ pub(super) async fn list(State(app): State<Arc<App>>, headers: HeaderMap, Path(p
     let keys = keys_of(watched);
     app.fetcher.get(&keys).await;
     let lookup = app.lookup();
-    let other = own_list(&headers).filter(|own| own != list && !state.lists.get(own).is_empty());
+    let other = own_list(&headers).filter(|own| own != list);
     let watch = WatchPage {
         query: "",
         list,
         other,
+        fresh: new_list(),
         counts: Counts::of_all(&lookup, watched.iter(), watched.len() as u64),
         rows: watched.iter().map(|name| Row::of_package(&lookup, name)).collect(),
         age: lookup.age(&keys),

@@ -52,6 +52,10 @@ fn anchor(name: &str) -> String {
 
 /// Returns an absolute URL unchanged, and resolves a relative one against the repository.
 fn address<'a>(value: &'a str, repository: Option<&Repository>, form: Form) -> Option<Cow<'a, str>> {
+    if matches!(form, Form::Raw) && value.starts_with("https://github.com/") {
+        // GitHub shows such an image although the address names its page.
+        return Some(value.replacen("/blob/", "/raw/", 1).into());
+    }
     // The sanitizer checks the scheme.
     if Url::parse(value).is_ok() {
         return Some(value.into());

@@ -5,9 +5,9 @@ use std::collections::HashMap;
 /// Only malicious input leaves more tags than this open at once.
 const UNCLOSED_MAX: usize = 100;
 
-/// The elements that need no end tag.
-const OPEN: [&str; 17] = [
-    "br", "img", "hr", "wbr", "source", "input", "col", "p", "li", "dt", "dd", "tr", "td", "th", "thead", "tbody",
+/// The elements that need no end tag, or that the next of their kind ends.
+const OPEN: [&str; 18] = [
+    "a", "br", "img", "hr", "wbr", "source", "input", "col", "p", "li", "dt", "dd", "tr", "td", "th", "thead", "tbody",
     "option",
 ];
 

@@ -78,7 +78,9 @@ fn title(behind: &[Markup<'_>]) -> String {
         Markup::Text(text) => Some(*text),
         Markup::Tag(tag) => tag.heading().is_none().then_some(""),
     });
-    inside.collect::<String>().trim().to_owned()
+    // An anchor has no punctuation, which is what entities such as `&amp;` usually stand for.
+    let text: String = inside.collect();
+    text.trim().split('&').map(|part| part.split_once(';').map_or(part, |(_, rest)| rest)).collect()
 }
 
 fn rewritten(tag: &Written<'_>) -> String {
@@ -128,13 +130,14 @@ mod tests {
 
     #[test]
     fn anchors_and_bare_addresses_work() {
-        let text = "<a name=\"API\"></a>\n\n<h2 id=\"own\">Two</h2>\n\n[a](#API) [b](#own) [c](#) https://x.example/a.";
+        let text = "<a name=\"API\"></a>\n\n<h2 id=\"own\">Two</h2><h2>Q &amp; A</h2>\n\n[a](#API) [b](#own) [c](#) https://x.example/a.";
         has(
             &rendered(text, None, None),
             &[
                 "name=\"readme-api\"",
                 "href=\"#readme-api\"",
                 "id=\"readme-own\"",
+                "id=\"readme-q--a\"",
                 "href=\"#readme-own\"",
                 "href=\"#readme\"",
                 "href=\"https://x.example/a\"",

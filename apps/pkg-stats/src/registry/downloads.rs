@@ -54,11 +54,13 @@ impl Answer {
         let mut counted = BTreeMap::new();
         for (name, range) in ranges {
             let Some(range) = range else { continue };
-            if range.package.as_ref().is_some_and(|other| *other != name) {
-                return Err(wrong("the counts of another package"));
-            }
-            if let Some(downloads) = range.counted(calendar)? {
-                counted.insert(name, downloads);
+            let is_other = range.package.as_ref().is_some_and(|other| *other != name);
+            let read = if is_other { Err(wrong("the counts of another package")) } else { range.counted(calendar) };
+            match read {
+                Ok(downloads) => counted.extend(downloads.map(|downloads| (name, downloads))),
+                Err(trouble) if asked.len() == 1 => return Err(trouble),
+                // One package's fault must not hide the counts of the others.
+                Err(_) => {}
             }
         }
         Ok(counted)
@@ -81,7 +83,11 @@ impl Range {
             |(day, count): &mut (u32, u64)| *count == 0 && calendar.counted_until.is_some_and(|last| *day > last);
         while days.pop_if(is_uncounted).is_some() {}
         let daily = days.iter().map(|(_, count)| *count).collect();
-        Ok(days.last().map(|(last_day, _)| Downloads { last_day: *last_day, daily }))
+        Ok(days.last().map(|&(last_day, count)| Downloads {
+            last_day,
+            daily,
+            is_provisional: count == 0 && calendar.counted_until.is_none(),
+        }))
     }
 }
 
@@ -109,7 +115,7 @@ mod tests {
     fn single_and_bulk_responses_are_parsed() {
         let range = range(&[(1, 5), (2, 7)]);
         let one = read(range.clone(), &["a"], None).expect("it is valid");
-        assert_eq!(one["a"], Downloads { last_day: FIRST + 1, daily: vec![5, 7] });
+        assert_eq!(one["a"], Downloads::new(FIRST + 1, vec![5, 7]));
         assert_eq!(read(json!({"a": range, "b": null}), &["a", "b"], None).ok(), Some(one));
     }
 

@@ -8,7 +8,7 @@ mod server;
 mod tests;
 
 use std::collections::{BTreeMap, HashSet};
-use std::io::Read;
+use std::io::{ErrorKind, Read};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -236,7 +236,14 @@ pub(crate) const DOWNLOADS_MAX: usize = 128;
 fn read<T: DeserializeOwned>(
     answer: Result<Response<ureq::Body>, ureq::Error>,
 ) -> Result<(Fetched<T>, Option<String>), Trouble> {
-    let answer = answer.map_err(|error| format!("it does not answer ({error})"))?;
+    let answer = answer.map_err(|error| {
+        let hint = match &error {
+            ureq::Error::ConnectProxyFailed(_) => ": check the proxy and its password in .npmrc",
+            ureq::Error::Io(error) if error.kind() == ErrorKind::InvalidData => ": .npmrc may need a cafile for it",
+            _ => "",
+        };
+        format!("it does not answer ({error}){hint}")
+    })?;
     let text = |name| answer.headers().get(name).and_then(|value| value.to_str().ok()).map(str::to_owned);
     let etag = text(header::ETAG);
     match answer.status() {

@@ -30,8 +30,10 @@ struct Object {
 #[derive(Deserialize)]
 struct Described {
     name: String,
-    #[serde(default)]
-    version: String,
+    version: Option<String>,
+    /// Verdaccio names the version only here.
+    #[serde(default, rename = "dist-tags")]
+    tags: Value,
     #[serde(default)]
     description: Value,
     #[serde(default)]
@@ -42,7 +44,10 @@ impl From<Answer> for Results {
     fn from(answer: Answer) -> Results {
         let packages = answer.objects.into_iter().map(|Object { package, downloads }| Summary {
             name: cut(package.name, NAME_BYTES_MAX),
-            version: cut(package.version, NAME_BYTES_MAX),
+            version: cut(
+                package.version.unwrap_or_else(|| package.tags["latest"].as_str().unwrap_or_default().into()),
+                NAME_BYTES_MAX,
+            ),
             description: cut(package.description.as_str().unwrap_or_default().to_owned(), 300),
             published: Published::new(package.date.as_str().and_then(milliseconds_of)),
             weekly: downloads["weekly"].as_u64(),

@@ -129,7 +129,7 @@ test('pages show what npm has published, deprecated and unpublished', async (t) 
 
 test('the search finds scoped and unscoped packages', async (t) => {
   const { address } = await startSite(t, signedIn(registry))
-  await shows(t, `${address}/search?q=widget`, 200, /1 package for/, /The gadget widget/)
+  await shows(t, `${address}/search?q=widget`, 200, /1 package for/, /widget 2\.0\.0/, /The gadget widget/)
   await shows(t, `${address}/search?q=tool`, 200, /1 package for/, /The gadget @corp\/tool/)
   await shows(t, `${address}/search?q=mistake`, 200, /Nothing fits/)
 })
@@ -161,7 +161,7 @@ test('a scope uses its own registry and token', async (t) => {
 test('HTTPS with a private authority needs cafile', async (t) => {
   await showsWidget(t, await startSite(t, [...signedIn(secureRegistry), `cafile=${certificates}/ca.pem`]))
   const { address } = await startSite(t, signedIn(secureRegistry))
-  await shows(t, `${address}/pkg:widget`, 503, /certificate/)
+  await shows(t, `${address}/pkg:widget`, 503, /certificate/, /cafile/)
 })
 
 /**
@@ -198,7 +198,7 @@ test('a proxy gets its password, and tunnels HTTPS', async (t) => {
   const proxy = await startProxy(t, 'bob:secret')
   const npmrc = [...signedIn(secureRegistry), `cafile=${certificates}/ca.pem`]
   const refused = await startSite(t, [...npmrc, `https-proxy=http://bob:mistyped@${proxy.host}`])
-  assert.doesNotMatch(await shows(t, `${refused.address}/pkg:widget`, 503, /407/), /mistyped/)
+  assert.doesNotMatch(await shows(t, `${refused.address}/pkg:widget`, 503, /407/, /check the proxy/), /mistyped/)
   assert.deepEqual(proxy.destinations, hosts())
 
   await showsWidget(t, await startSite(t, [...npmrc, `https-proxy=http://bob:secret@${proxy.host}`]))
