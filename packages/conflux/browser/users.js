@@ -207,7 +207,11 @@ class Client {
       (await account?.hasCalls()) || session.hasUnansweredCalls || !session.drafts.of(caller).isEmpty
     if (!(await confirm(hasUnsaved))) return false
 
-    await endSession()
+    /** @type {any} */
+    const answer = await endSession()
+    // better-auth, Supabase and `fetch` return a failure instead of throwing it.
+    if (answer?.error || answer?.ok === false)
+      throw new Error('You are still signed in. Try again.', { cause: answer.error ?? answer })
     session.drafts.forget(caller)
     try {
       await account?.forget()

@@ -673,6 +673,11 @@ test('signOut deletes the outbox only after consent and the end of the session',
   // Node has no dialog that could ask.
   assert.equal(await client.signOut(endSession), false)
   await assert.rejects(client.signOut(failing('502'), { confirm: (hasUnsaved) => hasUnsaved }), /502/)
+  for (const answer of [{ data: null, error: { status: 502 } }, new Response('', { status: 502 })])
+    await assert.rejects(
+      client.signOut(() => answer, { confirm: () => true }),
+      /still signed in/,
+    )
   assert.deepEqual([client.caller, client.outbox.failed.length], ['login:anna', 1])
 
   assert.equal(await client.signOut(endSession, { confirm: () => true }), true)
