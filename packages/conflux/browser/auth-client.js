@@ -61,7 +61,10 @@ export function accountOf(auth) {
   }
 
   session.subscribe((/** @type {any} */ { data, error, isPending, isRefetching }) => {
-    if (!error && !isPending && !isRefetching) remember(data && { id: data.user.id, name: data.user.name })
+    if (error || isPending || isRefetching) return
+    if (data === null) remember(null)
+    // A proxy's own page has no user, and says nothing about the session.
+    else if (data?.user) remember({ id: data.user.id, name: data.user.name })
   })
   globalThis.window?.addEventListener?.('storage', ({ key }) => {
     if (key !== USER_KEY) return
@@ -78,8 +81,10 @@ export function accountOf(auth) {
     async token() {
       const data = await dataOf(auth.token()).catch((error) => {
         if (error.status !== 401) throw error
+        return { token: null }
       })
-      const token = data?.token ?? null
+      const token = data?.token
+      if (token === undefined) throw new AccountError({})
       // The session may have ended, or begun, without this tab. `userId` must name the user of the token.
       if ((token && subjectOf(token)) !== (user && user.id)) await refresh()
       return token
