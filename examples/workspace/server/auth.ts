@@ -33,16 +33,33 @@ const removeLinks = (records: DBAdapter, userId: string) =>
 function mailOf(to: string, link?: Link): Mail {
   const ending = 'If you did not ask for it, ignore this mail.'
   if (!link) {
-    const text = `You asked for a new password, but this address has no account at ${baseURL}.\n\n${ending}`
+    const text = `You asked for a new password, but this address has no account at ${baseURL}. If you have signed up without choosing a password, that sign-up has expired, or a later one has taken its name. You can sign up again.\n\n${ending}`
     return { to, subject: 'This address has no account', text }
   }
   const text = `Open this link to choose the password of the account ${link.user.name}:\n\n${link.url}\n\nIt works for an hour. ${ending}`
   return { to, subject: 'Choose your password', text }
 }
 
-/** Sends a mail, or throws an error for the page. Each mail of the last hour has a record, with a hash in place of its address. */
+const hashOf = (address: string) => createHmac('sha256', secret).update(address).digest('hex')
+
+/** Each mail of the last hour has a record, with a hash in place of its address. */
+const countMails = (records: DBAdapter, address: string) =>
+  records.count({
+    model: 'verification',
+    where: [
+      { field: 'value', value: hashOf(address) },
+      { field: 'expiresAt', operator: 'gt', value: new Date() },
+    ],
+  })
+
+const tooManyMails = () =>
+  new APIError('TOO_MANY_REQUESTS', {
+    message: `We have sent ${MAILS_AN_HOUR} mails to this address. Open the last one, or try again in an hour.`,
+  })
+
+/** Sends a mail, or throws an error for the page. */
 async function sendLimited(records: DBAdapter, mail: Mail) {
-  const value = createHmac('sha256', secret).update(mail.to).digest('hex')
+  const value = hashOf(mail.to)
   const identifier = `mail:${crypto.randomUUID()}`
   const now = new Date()
   await records.create({
@@ -50,17 +67,7 @@ async function sendLimited(records: DBAdapter, mail: Mail) {
     data: { identifier, value, createdAt: now, updatedAt: now, expiresAt: new Date(Date.now() + HOUR) },
   })
   try {
-    const count = await records.count({
-      model: 'verification',
-      where: [
-        { field: 'value', value },
-        { field: 'expiresAt', operator: 'gt', value: now },
-      ],
-    })
-    if (count > MAILS_AN_HOUR) {
-      const message = `We have sent ${MAILS_AN_HOUR} mails to this address. Open the last one, or try again in an hour.`
-      throw new APIError('TOO_MANY_REQUESTS', { message })
-    }
+    if ((await countMails(records, mail.to)) > MAILS_AN_HOUR) throw tooManyMails()
     await sendMail(mail).catch(() => {
       const message = 'We could not send the mail. Check the address, or try again later.'
       throw new APIError('FAILED_DEPENDENCY', { message })
@@ -96,8 +103,10 @@ async function checkSignUp(records: DBAdapter, { name, email, image }: Record<st
   // This precedes the search for the address, so that the answer does not reveal whether that has an account.
   const namesake = await records.findOne<User>(equal('user', 'nameKey', nameKeyOf(String(name))))
   if (namesake?.emailVerified) throw refusal('That name is taken.')
-  // A sign-up replaces an unconfirmed one with the same name or address, so that a user can correct either.
   const address = String(email).toLowerCase()
+  // The new account could get no link, so the earlier account and its links must stay.
+  if ((await countMails(records, address)) >= MAILS_AN_HOUR) throw tooManyMails()
+  // A sign-up replaces an unconfirmed one with the same name or address, so that a user can correct either.
   for (const earlier of [namesake, await records.findOne<User>(equal('user', 'email', address))]) {
     const isRepeated = earlier?.name === name && earlier?.email === address
     if (earlier && !isRepeated) await removeUnconfirmed(records, earlier)

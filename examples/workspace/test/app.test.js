@@ -447,5 +447,7 @@ test('a second sign-up corrects the address or the name of the first', async (t)
   await signUp('Dorothy', 'dora@example.com')
   // The limit belongs to the address, and not to one of its accounts.
   assert.equal((await post('request-password-reset', { email: 'DORA@example.com' })).status, 429)
+  // A sign-up that could get no mail leaves the last link valid.
+  assert.equal((await post('sign-up/email', { name: 'Dot', email: 'dora@example.com' })).status, 429)
   assert.deepEqual([await choose(strangers), await choose(own)], [400, 200])
 })
