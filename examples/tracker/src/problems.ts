@@ -27,11 +27,13 @@ export const problems = {
 
 /** Runs `act`, and shows its failure until the user dismisses it or tries again. It never rejects. */
 export async function attempt(doing: string, act: () => unknown): Promise<void> {
+  const user = account.userId()
   problems.remove(doing)
   try {
     await act()
   } catch (error) {
-    problems.add(doing, error as Error)
+    // A change of the user ends the unanswered calls, and `doing` may name an issue or a member.
+    problems.add(account.userId() === user ? doing : 'A request of the previous user', error as Error)
   }
 }
 

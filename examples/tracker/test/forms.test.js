@@ -60,7 +60,11 @@ async function doubleClick(page, selector, hasEffect) {
   }
   await press(1)
   await until(`the effect of ${selector}`, hasEffect)
+  // A view can change before its call has an answer.
+  await until('the end of the call', async () => (await page.$('[aria-busy=true]')) === null)
   await press(2)
+  // `useAction` takes a script's click for a part of the double click until the page's timers have run.
+  await page.evaluate(() => new Promise((resolve) => setTimeout(resolve)))
 }
 
 test('nothing that a user has typed or sent is lost', async (t) => {
@@ -296,9 +300,20 @@ test('nothing that a user has typed or sent is lost', async (t) => {
   await t.test('a tab follows a sign-in as another user in a second tab', async () => {
     await fill(page, '[name=orgName]', 'Secret plan')
     const second = await openTab('/')
+    await shows(second, 'Sign out Ben')
+    await as('anna', ORG, 'addProject', 'OPS', 'Operations')
+    await go(page, '/acme/WEB/1')
+    await shows(page, 'Operations', '[name=project]')
+    link.losesAnswers = true
+    await page.select('[name=project]', 'OPS')
+    await go(page, '/')
     second.once('dialog', (warning) => warning.accept())
     await click(second, 'Sign out')
     await shows(page, 'Create an account')
+    link.cut()
+    link.isUp = true
+    await shows(page, 'failed')
+    assert.doesNotMatch(await textOf(page), /Pump/)
     await submit(
       second,
       { name: 'Cleo', email: 'cleo@example.com', password: 'another horse' },
