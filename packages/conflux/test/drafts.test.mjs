@@ -27,3 +27,26 @@ test('a text of an unknown user goes to the first user, and to no later one', ()
   drafts.follow('ben', true)
   assert.deepEqual([drafts.of('ben').isEmpty, drafts.of(null).isEmpty], [true, true])
 })
+
+test('a page that opens in an outage keeps the stored drafts, until a sign-out', (t) => {
+  const items = {}
+  const localStorage = Object.setPrototypeOf(items, {
+    getItem: (key) => items[key] ?? null,
+    setItem: (key, text) => (items[key] = text),
+    removeItem: (key) => delete items[key],
+  })
+  for (const [name, value] of Object.entries({ document: {}, localStorage })) {
+    Object.defineProperty(globalThis, name, { value, configurable: true })
+    t.after(() => delete globalThis[name])
+  }
+  new OwnDrafts().of('anna').set('title', 'long')
+
+  const reloaded = new OwnDrafts()
+  reloaded.of(null).set('title', 'more')
+  reloaded.follow('anna', false)
+  assert.equal(reloaded.of('anna').get('title'), 'long more')
+
+  const signingOut = new OwnDrafts()
+  signingOut.forget(signingOut.lastCaller)
+  assert.deepEqual(Object.keys(items), [])
+})

@@ -225,7 +225,7 @@ export interface Draft {
  *
  * - A draft belongs to the `caller` and the key, and all tabs share it. `client.signOut` deletes it.
  * - It is stored in `localStorage` without encryption, so never use it for a password. Without storage, it lasts as long as the client.
- * - A text that is typed before the caller is known becomes that caller's draft, unless a signed-in user has left the page.
+ * - A text that is typed before the caller is known is appended to that caller's draft, unless a signed-in user has left the page.
  * - On a server, there is no draft.
  */
 export function useDraft(key: string, saved?: string): Draft

@@ -833,7 +833,7 @@ export interface Client<App extends Application = any, Waiting = any> {
    * 2. It waits for `endSession`, which must throw unless the provider has ended the session. An error rejects, and nothing is deleted.
    * 3. It deletes the user's drafts, outbox and stored values from the device, calls `reconnect`, and resolves with `true`.
    *
-   * Drafts belong to a `caller`, so a client that has never had one leaves the stored drafts alone.
+   * If the client has never had a `caller`, the drafts are those of the device's last user. Without `window.confirm`, as in React Native, the default answer is no.
    */
   signOut: (
     endSession: () => unknown,

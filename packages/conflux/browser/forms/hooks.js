@@ -21,8 +21,9 @@ export function useActionWith(act, { concurrent = false, onError }, report, user
   const [isPending, setPending] = useState(false)
   const [failure, setFailure] = useState(/** @type {{ error: Error, caller: string | null } | null} */ (null))
   const caller = useSyncExternalStore(users.subscribe, () => users.caller, nothing)
-  // A rejection is meant for its caller, and not for the next user of the page.
-  if (failure?.caller && caller !== null && caller !== failure.caller) setFailure(null)
+  // A rejection is meant for its caller, and not for the next user of the page. A sign-in also ends the lack of a user.
+  const isPersonal = failure?.caller || /** @type {any} */ (failure?.error)?.code === 'unauthorized'
+  if (isPersonal && caller !== null && caller !== failure?.caller) setFailure(null)
   const latest = useRef({ act, concurrent, onError, report, users })
   // The state would lag behind two runs in one task.
   const runs = useRef(0)

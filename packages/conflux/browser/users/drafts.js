@@ -1,6 +1,22 @@
 // The texts that a user has typed and not yet sent. They are in `localStorage`, or in memory if that cannot take them.
 
+/** The key of the device's last user, while that user has drafts. A page that has opened in an outage needs it to sign out. */
+const LAST_OWNER = 'conflux:draft-owner'
+
+/** Returns `undefined` if the storage is missing, forbidden or full. @template T @param {(storage: Storage) => T} use */
+function withStorage(use) {
+  if (!globalThis.document) return undefined
+  try {
+    return use(localStorage)
+  } catch {
+    return undefined
+  }
+}
+
+export const lastOwner = () => withStorage((storage) => storage.getItem(LAST_OWNER)) ?? null
+
 export class Drafts {
+  #owner
   #prefix
   /** The texts that are not in the storage. `null` stands for a deleted one. @type {Map<string, string | null>} */
   #unstored = new Map()
@@ -12,6 +28,7 @@ export class Drafts {
 
   /** @param {string | null} owner the drafts of an unknown owner stay in memory */
   constructor(owner) {
+    this.#owner = owner
     this.#prefix = owner === null ? null : `conflux:draft:${JSON.stringify(owner)}:`
   }
 
@@ -36,6 +53,7 @@ export class Drafts {
       else storage.setItem(prefix + key, text)
       this.#unstored.delete(key)
     })
+    this.markOwner()
     for (const listener of this.#listeners) listener()
   }
 
@@ -49,9 +67,19 @@ export class Drafts {
     }
   }
 
-  /** @param {Drafts} heir */
+  /** Records that the owner is the device's last user. */
+  markOwner() {
+    const owner = this.#owner
+    if (owner === null) return
+    withStorage((storage) =>
+      this.isEmpty ? storage.removeItem(LAST_OWNER) : storage.setItem(LAST_OWNER, owner),
+    )
+  }
+
+  /** Appends each text to the heir's own, which the page could not show while the user was unknown. @param {Drafts} heir */
   handTo(heir) {
-    for (const [key, text] of this.#unstored) if (text !== null) heir.set(key, text)
+    for (const [key, text] of this.#unstored)
+      if (text !== null) heir.set(key, [heir.get(key), text].filter(Boolean).join(' '))
     this.#heir = heir
   }
 
@@ -70,13 +98,9 @@ export class Drafts {
     return [...this.#unstored.keys(), ...(stored ?? [])]
   }
 
-  /** Returns `undefined` if the storage is missing, forbidden or full. @template T @param {(storage: Storage, prefix: string) => T} use */
+  /** @template T @param {(storage: Storage, prefix: string) => T} use */
   #withStorage(use) {
-    if (this.#prefix === null || !globalThis.document) return undefined
-    try {
-      return use(localStorage, this.#prefix)
-    } catch {
-      return undefined
-    }
+    const prefix = this.#prefix
+    return prefix === null ? undefined : withStorage((storage) => use(storage, prefix))
   }
 }

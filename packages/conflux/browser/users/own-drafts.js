@@ -1,13 +1,18 @@
 // Keeps each user's drafts from the next user of the page.
-import { Drafts } from './drafts.js'
+import { Drafts, lastOwner } from './drafts.js'
 
 export class OwnDrafts {
   /** The drafts that are typed while the user is unknown. */
   #unowned = new Drafts(null)
   /** @type {Map<string, Drafts>} */
   #byCaller = new Map()
-  /** The last user that the page has shown. @type {string | null} */
-  lastCaller = null
+  /** @type {string | null} */
+  #shown = null
+
+  /** The last user that the page has shown, or else the one whose drafts an earlier page has left. */
+  get lastCaller() {
+    return this.#shown ?? lastOwner()
+  }
 
   /** @param {string | null} caller */
   of(caller) {
@@ -22,7 +27,8 @@ export class OwnDrafts {
     if (caller === null) return
     if (!hasLostUser) this.#unowned.handTo(this.of(caller))
     this.#unowned = new Drafts(null)
-    this.lastCaller = caller
+    this.#shown = caller
+    this.of(caller).markOwner()
   }
 
   /** @param {string | null} caller */
