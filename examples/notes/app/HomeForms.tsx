@@ -1,8 +1,8 @@
 'use client'
 // The forms that call server actions. A plain `<form action>` would replace the page by an error page if the server is down.
+import { useAction } from 'conflux/users/react'
 import { useRouter } from 'next/navigation'
 import type { ReactNode, SubmitEvent } from 'react'
-import { useChange } from './Problems'
 import { TextForm } from './TextForm'
 
 export type Created = { id: string } | { problem: string }
@@ -18,8 +18,10 @@ export function ServerForm({
   action: (form: FormData) => Promise<void>
   children: ReactNode
 }) {
-  const submit = useChange(({ currentTarget }: SubmitEvent<HTMLFormElement>) =>
-    action(new FormData(currentTarget)).catch(failWithoutAnswer),
+  const submit = useAction(
+    ({ currentTarget }: SubmitEvent<HTMLFormElement>) =>
+      action(new FormData(currentTarget)).catch(failWithoutAnswer),
+    { label: 'submit the form' },
   )
   // The attribute `action` serves until the page's script has loaded.
   return (

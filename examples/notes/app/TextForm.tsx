@@ -1,6 +1,5 @@
-import { useDraft } from 'conflux/users/react'
+import { useAction, useDraft } from 'conflux/users/react'
 import type { ComponentProps } from 'react'
-import { useChange } from './Problems'
 
 interface Props extends ComponentProps<'input'> {
   name: string
@@ -11,10 +10,13 @@ interface Props extends ComponentProps<'input'> {
 /** A form with one field. The device keeps the text until `onSend` has succeeded, also across a reload. */
 export function TextForm({ name, room = '', onSend, children, ...input }: Props) {
   const draft = useDraft(`${name} ${room}`)
-  const send = useChange(async () => {
-    await onSend(draft.text)
-    draft.clear()
-  })
+  const send = useAction(
+    async () => {
+      await onSend(draft.text)
+      draft.clear()
+    },
+    { label: `submit the ${name}` },
+  )
   return (
     <form onSubmit={send.run} aria-busy={send.isPending}>
       <input

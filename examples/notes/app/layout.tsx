@@ -11,9 +11,8 @@ export default function RootLayout({ children }: { children: ReactNode }) {
     <html lang="en">
       <body>
         <Backend>
-          <Problems>
-            <Suspense>{children}</Suspense>
-          </Problems>
+          <Suspense>{children}</Suspense>
+          <Problems />
         </Backend>
       </body>
     </html>

@@ -1,10 +1,9 @@
 import { useLink } from 'conflux/users/react'
 import { useEffect } from 'react'
 import { type Attachment, FILE_BYTES_MAX, filePathOf, imageTypeOf, projectRoom } from '../rules.ts'
-import { client } from './client.ts'
+import { client, failures } from './client.ts'
 import { attach } from './files.ts'
 import { Button, sizeOf } from './parts.tsx'
-import { attempt } from './problems.ts'
 
 /** A signed link works for at least 45 minutes. */
 const LINK_RENEWAL_MS = 30 * 60_000
@@ -43,7 +42,7 @@ export function Attachments({ slug, project, id, files, canEdit }: Props) {
   async function choose(input: HTMLInputElement) {
     const blob = input.files?.[0]
     if (blob === undefined) return
-    await attempt(`Attaching ${blob.name}`, () => {
+    await failures.attempt(`Attaching ${blob.name}`, () => {
       if (blob.size > FILE_BYTES_MAX) throw new Error(`A file may have up to ${sizeOf(FILE_BYTES_MAX)}.`)
       return attach(room, id, blob)
     })

@@ -2,7 +2,7 @@ import { useDraft, usePages, useView } from 'conflux/users/react'
 import { type PointerEvent as ReactPointerEvent, useState } from 'react'
 import type { Card, Filter } from '../kinds/project.ts'
 import { PRIORITIES, STATUSES, type Priority, type Status, hasRights, projectRoom } from '../rules.ts'
-import { client } from './client.ts'
+import { client, failures } from './client.ts'
 import { Unsent, bind, columnKey, columnKeys } from './drafts.tsx'
 import { IssueDialog } from './Issue.tsx'
 import {
@@ -17,7 +17,6 @@ import {
   go,
 } from './parts.tsx'
 import { NO_ID } from './predictions.ts'
-import { attempt } from './problems.ts'
 
 type Room = ReturnType<typeof projectRoom>
 /** The place of a drop. `before` is the id of the card below it, or `null` at the end of a column. */
@@ -43,7 +42,7 @@ function targetAt(x: number, y: number, dragged: Card): Target | null {
 
 function drop(room: Room, { id, ...card }: Card, from: Status, { status, position }: Target) {
   const before = { ...card, status: from }
-  void attempt(`Moving "${card.title}"`, () =>
+  void failures.attempt(`Moving "${card.title}"`, () =>
     client.room(room).enqueue('edit', [id, { status, position }, before]),
   )
 }

@@ -2,7 +2,7 @@ import { useAction, useDraft, useView } from 'conflux/users/react'
 import type { Issue } from '../kinds/project.ts'
 import { PRIORITIES, STATUSES, type Priority, type Status, hasRights, projectRoom } from '../rules.ts'
 import { Attachments } from './Attachments.tsx'
-import { client } from './client.ts'
+import { client, failures } from './client.ts'
 import { Unsent, bind, issueKey, issueKeys } from './drafts.tsx'
 import { Notices } from './Notices.tsx'
 import {
@@ -17,7 +17,6 @@ import {
   nameOf,
 } from './parts.tsx'
 import { NO_USER } from './predictions.ts'
-import { attempt } from './problems.ts'
 
 type Props = { org: Org; project: string; id: number }
 
@@ -36,12 +35,11 @@ type TextProps = {
 /** Shows the live text, unless the user has a draft. It saves the draft when it loses the focus. */
 function Text({ name, saved, draft, onSave, disabled, placeholder }: TextProps) {
   const save = useAction(
-    () =>
-      attempt(`Saving the ${name}`, async () => {
-        await onSave(draft.text)
-        draft.clear()
-      }),
-    { concurrent: true },
+    async () => {
+      await onSave(draft.text)
+      draft.clear()
+    },
+    { label: `Saving the ${name}`, concurrent: true },
   )
   const discard = useAction(draft.clear)
   if (disabled) return <textarea name={name} aria-label={name} value={saved} disabled />
@@ -81,9 +79,10 @@ function Details({ org, project, id, issue }: Props & { issue: Issue }) {
     const { title, status, priority, assignee, position } = issue
     return room.enqueue('edit', [id, changes, { title, status, priority, assignee, position }])
   }
-  const choose = (changes: Partial<Issue>) => attempt(`Changing "${issue.title}"`, () => edit(changes))
+  const choose = (changes: Partial<Issue>) =>
+    failures.attempt(`Changing "${issue.title}"`, () => edit(changes))
   const move = (key: string) =>
-    attempt(`Moving "${issue.title}"`, () => {
+    failures.attempt(`Moving "${issue.title}"`, () => {
       // The issue gets another id, under which its drafts would not be found.
       if (Object.values(drafts).some((draft) => draft.isChanged))
         throw new Error('Send or delete the text that you have typed, and then move the issue.')

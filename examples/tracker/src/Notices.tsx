@@ -1,11 +1,10 @@
 import type { OutboxCall } from 'conflux/users'
-import { useOutbox } from 'conflux/users/react'
+import { useFailures, useOutbox } from 'conflux/users/react'
 import { useSyncExternalStore } from 'react'
 import type * as app from '../app.ts'
 import { client } from './client.ts'
 import type { methods } from './offline.ts'
 import { Notice } from './parts.tsx'
-import { problems } from './problems.ts'
 
 /** Returns the words that the user has typed for a call, so that they can be copied. */
 function wordsOf({ method, args }: OutboxCall<typeof app, typeof methods>): string {
@@ -22,14 +21,14 @@ const isInDoubt = (error: Error) => 'code' in error && error.code === 'unknown'
 /** Lists the changes that have failed, until the user dismisses them, and says when the page is offline. */
 export function Notices() {
   const { waiting, failed, dismiss } = useOutbox()
-  const others = useSyncExternalStore(problems.subscribe, problems.get)
+  const others = useFailures()
   const status = useSyncExternalStore(client.subscribe, client.status)
   return (
     <aside className="notices">
-      {others.map(({ doing, error }) => (
-        <Notice key={doing} reason={error.message} onDismiss={() => problems.remove(doing)}>
+      {others.failures.map(({ label, error }) => (
+        <Notice key={label} reason={error.message} onDismiss={() => others.dismiss(label)}>
           <b>
-            {doing} {isInDoubt(error) ? 'may have failed.' : 'has failed.'}
+            {label} {isInDoubt(error) ? 'may have failed.' : 'has failed.'}
           </b>
         </Notice>
       ))}

@@ -1,10 +1,9 @@
 import { useDraft } from 'conflux/users/react'
 import { useState } from 'react'
 import { INVITATION_DAYS, ROLES, type Role, hasRights, orgRoom } from '../rules.ts'
-import { client } from './client.ts'
+import { client, failures } from './client.ts'
 import { Unsent, bind } from './drafts.tsx'
 import { Avatar, Button, Form, type Org, go } from './parts.tsx'
-import { attempt } from './problems.ts'
 
 type Grantable = Exclude<Role, 'owner'>
 const roleOptions = ROLES.filter((role) => role !== 'owner').map((role) => <option key={role}>{role}</option>)
@@ -74,7 +73,9 @@ export function Settings({ org }: { org: Org }) {
                   aria-label={`Role of ${name}`}
                   value={role}
                   onChange={({ target }) =>
-                    attempt(`Changing the role of ${name}`, () => setRole(user, target.value as Grantable))
+                    failures.attempt(`Changing the role of ${name}`, () =>
+                      setRole(user, target.value as Grantable),
+                    )
                   }
                 >
                   {roleOptions}

@@ -2,6 +2,7 @@ import { createAuthClient } from 'better-auth/client'
 import { jwtClient } from 'better-auth/client/plugins'
 import { accountOf } from 'conflux/better-auth/client'
 import { connect } from 'conflux/users'
+import { failuresOf } from 'conflux/users/react'
 import type * as app from '../app.ts'
 import { type methods, offlineOptions } from './offline.ts'
 
@@ -19,6 +20,9 @@ export const client = connect<typeof app, typeof methods>(
   },
 )
 account.follow(client)
+
+/** The failures of requests that are not in the outbox. A label names its request for the user, as in "Removing Ben". */
+export const failures = failuresOf(client)
 
 declare module 'conflux/users/react' {
   interface Register {

@@ -2,8 +2,7 @@
 
 import { ConfluxError } from 'conflux/users'
 import { filePathOf, filePrefixOf, keyOf as projectKeyOf, projectRoom } from '../rules.ts'
-import { client } from './client.ts'
-import { problems } from './problems.ts'
+import { client, failures } from './client.ts'
 
 const WAITING_BYTES_MAX = 200_000_000
 const RETRY_MS = 10_000
@@ -53,15 +52,15 @@ async function send(cache: Cache, waiting: WaitingFile): Promise<boolean> {
     const { status } = await client.fetch(filePathOf(room, id, file), { method: 'PUT', body })
     // A proxy's own page can have the status 200.
     const isStored = status === 204
-    if (isStored) problems.remove(doing)
-    else problems.add(doing, new Error(`The server has answered with ${status}. The page will try again.`))
+    if (isStored) failures.dismiss(doing)
+    else failures.add(doing, new Error(`The server has answered with ${status}. The page will try again.`))
     return isStored
   } catch (error) {
     const isRejected = error instanceof ConfluxError && error.code === 'rejected'
     if (!isRejected || !isAbandoned(file)) return false
     // A file is missing if a user has removed it, or has dismissed its failed call.
-    if (Object(error.data).isMissing) problems.remove(doing)
-    else problems.add(doing, error)
+    if (Object(error.data).isMissing) failures.dismiss(doing)
+    else failures.add(doing, error)
     return true
   }
 }

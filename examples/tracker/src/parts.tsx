@@ -5,7 +5,6 @@ import { type Paging, useAction, type useDraft } from 'conflux/users/react'
 import { type ComponentProps, type ReactNode, type SubmitEvent, useSyncExternalStore } from 'react'
 import type { State } from '../kinds/org.ts'
 import type { Priority, Role, Status } from '../rules.ts'
-import { attempt } from './problems.ts'
 
 export type Org = State & { slug: string; role: Role }
 export type Draft = ReturnType<typeof useDraft>
@@ -68,11 +67,12 @@ type FormProps = ComponentProps<'form'> & {
 
 /** A form that clears its drafts once `onSend` has succeeded, and keeps them otherwise. A double click sends it once. */
 export function Form({ doing, drafts = [], onSend, ...props }: FormProps) {
-  const send = useAction(({ currentTarget }: SubmitEvent<HTMLFormElement>) =>
-    attempt(doing, async () => {
+  const send = useAction(
+    async ({ currentTarget }: SubmitEvent<HTMLFormElement>) => {
       await onSend(Object.fromEntries(new FormData(currentTarget)) as Record<string, string>)
       for (const draft of drafts) draft.clear()
-    }),
+    },
+    { label: doing },
   )
   return <form autoComplete="off" {...props} aria-busy={send.isPending} onSubmit={send.run} />
 }
@@ -81,7 +81,7 @@ type ButtonProps = ComponentProps<'button'> & { doing: string; onPress: () => un
 
 /** A button whose failure is shown. It ignores the second click of a double click, also if the first one hit another button. */
 export function Button({ doing, onPress, ...props }: ButtonProps) {
-  const press = useAction(() => attempt(doing, onPress))
+  const press = useAction(() => onPress(), { label: doing })
   return <button type="button" {...props} aria-busy={press.isPending} onClick={press.run} />
 }
 

@@ -1,14 +1,17 @@
 import { dataOf } from 'conflux/better-auth/client'
+import { useAction } from 'conflux/users/react'
 import type { SubmitEvent } from 'react'
 import { account, auth, client } from './client.ts'
-import { useAttempt } from './Problems.tsx'
 
 export function Account({ name }: { name: string }) {
-  const signOut = useAttempt('sign out', () => client.signOut(account.signOut))
-  const remove = useAttempt('delete your account', (event: SubmitEvent<HTMLFormElement>) => {
-    const password = new FormData(event.currentTarget).get('password') as string
-    return client.signOut(() => dataOf(auth.deleteUser({ password })), { confirm: () => true })
-  })
+  const signOut = useAction(() => client.signOut(account.signOut), { label: 'sign out' })
+  const remove = useAction(
+    (event: SubmitEvent<HTMLFormElement>) => {
+      const password = new FormData(event.currentTarget).get('password') as string
+      return client.signOut(() => dataOf(auth.deleteUser({ password })), { confirm: () => true })
+    },
+    { label: 'delete your account' },
+  )
   return (
     <div className="sheet">
       <section className="card">

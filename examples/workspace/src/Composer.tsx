@@ -1,10 +1,10 @@
 // A message on its way: first a draft, then a call in the outbox, where it stays if the workspace refuses it.
 
-import { useDraft, useOutbox, useSignal, useView } from 'conflux/users/react'
+import { useAction, useDraft, useOutbox, useSignal, useView } from 'conflux/users/react'
 import { useRef } from 'react'
 import { IMAGE_BYTES_MAX, IMAGE_TYPES, TEXT_MAX, roleToPost, workspaceRoom } from '../rules.ts'
 import { client, post } from './client.ts'
-import { reasonOf, useAttempt } from './Problems.tsx'
+import { reasonOf } from './Problems.tsx'
 
 type Place = { slug: string; channel: string }
 type Failed = (typeof client.outbox.failed)[number]
@@ -65,11 +65,10 @@ export function Composer({ slug, channel }: Place) {
   const draft = useMessageDraft({ slug, channel })
   const setTyping = useSignal('typing', { room, ttl: 4000 })
   const picker = useRef<HTMLInputElement>(null)
-  const attach = useAttempt('attach the image', async (file: File) =>
-    draft.setImage(await upload(slug, file)),
-  )
-  const send = useAttempt(
-    'send the message',
+  const attach = useAction(async (file: File) => draft.setImage(await upload(slug, file)), {
+    label: 'attach the image',
+  })
+  const send = useAction(
     async () => {
       const { text, image } = draft
       if (attach.isPending || !(text.trim() || image)) return
@@ -82,7 +81,7 @@ export function Composer({ slug, channel }: Place) {
         throw error
       }
     },
-    { concurrent: true },
+    { label: 'send the message', concurrent: true },
   )
 
   return (
@@ -173,16 +172,22 @@ function RefusedMessage({ call }: { call: Failed }) {
   const draft = useMessageDraft({ slug, channel })
   const { value: summary } = useView('summary', [], { room: workspaceRoom(slug), presence: false })
   const mayPost = summary && (summary.role !== 'member' || roleToPost(channel) === 'member')
-  const edit = useAttempt('edit the message', async () => {
-    if (image && draft.image) throw new Error(`Send or remove the image of your draft in ${channel} first.`)
-    draft.restore(text, image)
-    location.hash = `/${slug}/${channel.slice(1)}`
-    await dismiss(call)
-  })
-  const remove = useAttempt('discard the message', async () => {
-    await dismiss(call)
-    discard(slug, image)
-  })
+  const edit = useAction(
+    async () => {
+      if (image && draft.image) throw new Error(`Send or remove the image of your draft in ${channel} first.`)
+      draft.restore(text, image)
+      location.hash = `/${slug}/${channel.slice(1)}`
+      await dismiss(call)
+    },
+    { label: 'edit the message' },
+  )
+  const remove = useAction(
+    async () => {
+      await dismiss(call)
+      discard(slug, image)
+    },
+    { label: 'discard the message' },
+  )
   return (
     <div className="problem">
       <p>

@@ -1,10 +1,6 @@
 // A change can fail after its user has gone to another screen, so failures appear above all screens.
 
-import { useAction } from 'conflux/users/react'
-import { useSyncExternalStore } from 'react'
-import { account } from './client.ts'
-
-type Problem = { goal: string; reason: string }
+import { useAction, useFailures } from 'conflux/users/react'
 
 /** The client's own messages for these codes are meant for developers. */
 const REASONS: Record<string, string> = {
@@ -15,51 +11,18 @@ const REASONS: Record<string, string> = {
 export const reasonOf = ({ code = '', message }: Error & { code?: string }): string =>
   REASONS[code] ?? message
 
-let problems: Problem[] = []
-const listeners = new Set<() => void>()
-
-function subscribe(listener: () => void) {
-  listeners.add(listener)
-  return () => listeners.delete(listener)
-}
-
-function show(next: Problem[]) {
-  problems = next
-  for (const listener of listeners) listener()
-}
-
-const dismiss = (goal: string) => show(problems.filter((problem) => problem.goal !== goal))
-
-account.subscribe(() => show([]))
-
-/** Like `useAction`, but a failure appears as “Could not `goal`”, until the user closes it or tries again. */
-export function useAttempt<Args extends unknown[]>(
-  goal: string,
-  act: (...args: Args) => unknown,
-  { concurrent = false } = {},
-) {
-  function attempt(...args: Args) {
-    dismiss(goal)
-    return act(...args)
-  }
-  function onError(error: Error) {
-    dismiss(goal)
-    show([...problems, { goal, reason: reasonOf(error) }])
-  }
-  return useAction(attempt, { concurrent, onError })
-}
-
+/** Shows the failure of each action that has a `label`, as “Could not `label`”. */
 export function Problems() {
-  const shown = useSyncExternalStore(subscribe, () => problems)
+  const { failures, dismiss } = useFailures()
   const close = useAction(dismiss)
   return (
     <div className="problems" role="alert">
-      {shown.map(({ goal, reason }) => (
-        <p key={goal} className="row problem">
+      {failures.map(({ label, error }) => (
+        <p key={label} className="row problem">
           <span className="grow">
-            <b className="error">Could not {goal}.</b> {reason}
+            <b className="error">Could not {label}.</b> {reasonOf(error)}
           </span>
-          <button onClick={() => close.run(goal)}>Close</button>
+          <button onClick={() => close.run(label)}>Close</button>
         </p>
       ))}
     </div>

@@ -1,42 +1,52 @@
-import { useView } from 'conflux/users/react'
+import { useAction, useView } from 'conflux/users/react'
 import type { Role } from '../kinds/workspace-state.ts'
 import { PUBLIC_CHANNEL, QUESTIONS_A_DAY, workspaceRoom } from '../rules.ts'
 import { client, post } from './client.ts'
 import { Avatar } from './parts.tsx'
-import { useAttempt } from './Problems.tsx'
-
-/** One action serves all rows of a list. */
-const ROWS = { concurrent: true }
 
 export function Settings({ slug, caller, role }: { slug: string; caller: string; role: Role }) {
   const room = client.room(workspaceRoom(slug))
   const { value: members } = useView('members', [], { room: workspaceRoom(slug) })
   const { value: settings } = useView('settings', [], { room: workspaceRoom(slug) })
-  const setRole = useAttempt(
-    'change the role',
-    (user: string, to: Role) => room.perform('setRole', [user, to]),
-    ROWS,
-  )
-  const remove = useAttempt('remove the member', (user: string) => room.perform('remove', [user]), ROWS)
-  const revoke = useAttempt('revoke the invitation', (code: string) => room.perform('revoke', [code]), ROWS)
-  const invite = useAttempt('create an invitation', (as: 'member' | 'admin') => room.perform('invite', [as]))
-  const setPublic = useAttempt('change the public page', (to: boolean) => room.perform('setPublic', [to]))
-  const pay = useAttempt('begin the payment', async () =>
-    location.assign((await post<{ url: string }>(`/api/checkout/${slug}`)).url),
-  )
-  const leave = useAttempt('leave the workspace', async () => {
-    const isLast = members?.length === 1
-    if (
-      !confirm(
-        isLast
-          ? 'You are the last member. Erase this workspace?'
-          : 'Leave this workspace? Your messages stay.',
-      )
-    )
-      return
-    await room.perform('remove', [caller])
-    location.hash = ''
+  // These three are concurrent, because one action serves all rows of a list.
+  const setRole = useAction((user: string, to: Role) => room.perform('setRole', [user, to]), {
+    label: 'change the role',
+    concurrent: true,
   })
+  const remove = useAction((user: string) => room.perform('remove', [user]), {
+    label: 'remove the member',
+    concurrent: true,
+  })
+  const revoke = useAction((code: string) => room.perform('revoke', [code]), {
+    label: 'revoke the invitation',
+    concurrent: true,
+  })
+  const invite = useAction((as: 'member' | 'admin') => room.perform('invite', [as]), {
+    label: 'create an invitation',
+  })
+  const setPublic = useAction((to: boolean) => room.perform('setPublic', [to]), {
+    label: 'change the public page',
+  })
+  const pay = useAction(
+    async () => location.assign((await post<{ url: string }>(`/api/checkout/${slug}`)).url),
+    { label: 'begin the payment' },
+  )
+  const leave = useAction(
+    async () => {
+      const isLast = members?.length === 1
+      if (
+        !confirm(
+          isLast
+            ? 'You are the last member. Erase this workspace?'
+            : 'Leave this workspace? Your messages stay.',
+        )
+      )
+        return
+      await room.perform('remove', [caller])
+      location.hash = ''
+    },
+    { label: 'leave the workspace' },
+  )
   if (!members || !settings) return null
   const isOwner = role === 'owner'
   const isPro = settings.proUntil > Date.now()

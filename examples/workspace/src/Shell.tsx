@@ -1,6 +1,6 @@
 // The frame of the application. Addresses are `#/SLUG/CHANNEL`; other screens start with `~`.
 
-import { useOutbox, useOutdated, useView } from 'conflux/users/react'
+import { useAction, useOutbox, useOutdated, useView } from 'conflux/users/react'
 import { useState, useSyncExternalStore } from 'react'
 import { WORKSPACES_MAX, accountRoom, channelNameOf, isSlug, slugOf, workspaceRoom } from '../rules.ts'
 import { Account } from './Account.tsx'
@@ -8,7 +8,6 @@ import { Channel } from './Channel.tsx'
 import { client } from './client.ts'
 import { Refused, StrandedDraft } from './Composer.tsx'
 import { Avatar, Badge, NameForm } from './parts.tsx'
-import { useAttempt } from './Problems.tsx'
 import { Search } from './Search.tsx'
 import { Settings } from './Settings.tsx'
 
@@ -180,10 +179,13 @@ function Screen({
 }
 
 function Join({ slug, code }: { slug: string; code: string }) {
-  const join = useAttempt(`join ${slug}`, async () => {
-    await client.room(workspaceRoom(slug)).perform('join', [code])
-    location.replace(`#/${slug}`)
-  })
+  const join = useAction(
+    async () => {
+      await client.room(workspaceRoom(slug)).perform('join', [code])
+      location.replace(`#/${slug}`)
+    },
+    { label: `join ${slug}` },
+  )
   return (
     <div className="sheet">
       <section className="card">

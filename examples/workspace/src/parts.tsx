@@ -1,7 +1,6 @@
 // Small parts that several screens use.
 
-import { useDraft } from 'conflux/users/react'
-import { useAttempt } from './Problems.tsx'
+import { useAction, useDraft } from 'conflux/users/react'
 
 /** A form with one field, whose text is a draft until `onSubmit` has succeeded. `goal` also names the draft. */
 export function NameForm({
@@ -18,10 +17,13 @@ export function NameForm({
   onSubmit: (name: string) => Promise<unknown>
 }) {
   const draft = useDraft(goal)
-  const { run, isPending } = useAttempt(goal, async () => {
-    await onSubmit(draft.text)
-    draft.clear()
-  })
+  const { run, isPending } = useAction(
+    async () => {
+      await onSubmit(draft.text)
+      draft.clear()
+    },
+    { label: goal },
+  )
   return (
     <form className="row" onSubmit={run}>
       <input

@@ -18,6 +18,7 @@ import {
   useState,
   useSyncExternalStore,
 } from 'react'
+import { Failures, NO_FAILURES } from './forms/failures.js'
 import { useActionWith, useDraftIn } from './forms/hooks.js'
 import { ConfluxError } from './users.js'
 import { FirstValue, digestOf, mayBelongTo } from './users/first-value.js'
@@ -352,11 +353,34 @@ const sessionOf = (client) => client[Symbol.for('conflux.session')]
 /**
  * Runs a function for a user's click, once, and keeps its state for display. A form for signing in may have no client around it.
  *
- * @param {(...args: any[]) => unknown} act @param {import('./forms/hooks.js').ActionOptions} [options]
+ * @param {(...args: any[]) => unknown} act @param {import('./forms/hooks.js').ActionOptions & { label?: string }} [options]
  */
-export function useAction(act, options = {}) {
+export function useAction(act, { label, ...options } = {}) {
   const client = useContext(Context)
-  return useActionWith(act, options, client ? sessionOf(client).report : console.error, client ?? undefined)
+  const isListed = client !== null && label !== undefined
+  const report = client ? sessionOf(client).report : console.error
+  return useActionWith(
+    isListed ? (...args) => failuresOf(client).track(label, () => act(...args)) : act,
+    options,
+    isListed ? () => {} : report,
+    client ?? undefined,
+  )
+}
+
+/** @type {WeakMap<Client, Failures>} */
+const failuresByClient = new WeakMap()
+
+/** Returns the client's list of failures, for code outside a component. @param {Client} client */
+export function failuresOf(client) {
+  const failures = failuresByClient.get(client) ?? new Failures(client, sessionOf(client).report)
+  failuresByClient.set(client, failures)
+  return failures
+}
+
+/** Returns the failures of labelled actions, and a function that removes one. */
+export function useFailures() {
+  const { subscribe, get, dismiss } = failuresOf(useClient())
+  return { failures: useSyncExternalStore(subscribe, get, () => NO_FAILURES), dismiss }
 }
 
 /** Keeps a text that the user has typed on the device. @param {string} key @param {string} [saved] the text while there is no draft */

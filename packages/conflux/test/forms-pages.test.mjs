@@ -1,4 +1,4 @@
-// `useAction`, `useDraft`, the warning on leaving and the page of accounts.md, in a real browser with better-auth.
+// `useAction`, `useFailures`, `useDraft`, the warning on leaving and the page of accounts.md, in a real browser with better-auth.
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { freePort } from 'conflux/testing'
@@ -23,13 +23,14 @@ const errors = []
 console.error = (error) => errors.push(error.message)
 
 ${blockOf(GUIDE, 'js', 2)}
-import { UsersProvider, useAction, useCaller, useDraft } from 'conflux/users/react'
+import { UsersProvider, failuresOf, useAction, useCaller, useDraft, useFailures } from 'conflux/users/react'
 import { createRoot } from 'react-dom/client'
 
 function Form() {
   window.draft = useDraft('note')
   window.action = useAction((...args) => window.act(...args))
   window.each = useAction((act) => act(), { concurrent: true })
+  window.labelled = useAction((act) => act(), { label: 'save' })
   return (
     <form onSubmit={action.run}>
       <input name="note" value={draft.text} onChange={({ target }) => draft.set(target.value)} />
@@ -39,11 +40,18 @@ function Form() {
     </form>
   )
 }
+function Failures() {
+  const { failures, dismiss } = useFailures()
+  window.dismiss = dismiss
+  return <aside>failures: ({failures.map(({ label, error }) => label + ' ' + error.message).join()})</aside>
+}
+const failures = failuresOf(client)
+const failLater = () => new Promise((_, reject) => (window.failLabelled = reject))
 const root = createRoot(document.querySelector('main'))
-const show = (hasForm) => root.render(<UsersProvider client={client}>{hasForm ? <Form /> : 'no form'}</UsersProvider>)
+const show = (hasForm) => root.render(<UsersProvider client={client}>{hasForm ? <Form /> : 'no form'}<Failures /></UsersProvider>)
 const write = (options) => client.room('diary/' + client.caller).perform('write', ['text'], options)
 const warns = () => !dispatchEvent(new Event('beforeunload', { cancelable: true }))
-Object.assign(window, { link, errors, client, show, write, warns, signUp, signIn, signOut, runs: 0, act: () => runs++ })
+Object.assign(window, { link, errors, failures, failLater, client, show, write, warns, signUp, signIn, signOut, runs: 0, act: () => runs++ })
 show(true)`
 
 async function startSite(t) {
@@ -160,6 +168,26 @@ for (const engine of ENGINES) {
       await tab.run(() => window.show(true))
     })
 
+    await t.test('a labelled failure outlives its form, until a retry or a dismissal', async () => {
+      await tab.shows('idle')
+      await tab.run(() => void window.labelled.run(window.failLater))
+      await tab.run(() => window.show(false))
+      await tab.shows('no form')
+      await tab.run(() => window.failLabelled(new Error('refused')))
+      await tab.shows('failures: (save refused)')
+      await tab.run(() => window.failures.attempt('upload', () => Promise.reject('lost')))
+      await tab.shows('failures: (save refused,upload lost)')
+      await tab.run(() => window.failures.add('upload', new Error('full')))
+      await tab.shows('failures: (save refused,upload full)')
+      await tab.run(() => window.show(true))
+      await tab.shows('idle')
+      await tab.run(() => window.labelled.run(() => {}))
+      await tab.shows('failures: (upload full)')
+      await tab.run(() => window.dismiss('upload'))
+      await tab.shows('failures: ()')
+      assert.equal(await tab.run(() => window.errors.join()), 'late')
+    })
+
     await t.test('concurrent runs are pending until the last has ended', async () => {
       await tab.run(() => {
         window.ends = []
@@ -228,8 +256,16 @@ for (const engine of ENGINES) {
       await tab.run(runTwice)
       await tab.run(() => window.fail(new Error('for Anna')))
       await tab.shows('for Anna')
+      await tab.run(() => {
+        window.failures.add('upload', new Error('private'))
+        void window.labelled.run(window.failLater)
+      })
+      await tab.shows('failures: (upload private)')
       await other.run(() => window.signUp('Ben', 'ben@example.com', 'correct horse').then(() => {}))
       await tab.until(() => /^user:\w+ Ben \[\] idle/.test(document.querySelector('p').textContent))
+      await tab.run(() => window.failLabelled(new Error('after Anna')))
+      await tab.until(() => window.errors.includes('after Anna'))
+      await tab.shows('failures: ()')
       const refusal = await tab.run(() => window.signIn('anna@example.com', 'wrong horse').catch(String))
       assert.equal(refusal, 'AccountError: Invalid email or password')
       await tab.run(() => window.signIn('anna@example.com', 'correct horse').then(() => {}))

@@ -42,7 +42,7 @@ export function usePerform(): Registered['perform']
 /** Like `useAction` of `conflux/users/react`. Without `onError`, a failure after the component has unmounted goes to the console. */
 export function useAction<Args extends unknown[]>(
   act: (...args: Args) => unknown,
-  options?: ActionOptions,
+  options?: Omit<ActionOptions, 'label'>,
 ): Action<Args>
 
 /** Like `useDraft` of `conflux/users/react`. A store has no users, so a draft belongs to the device. */

@@ -182,6 +182,8 @@ export function usePerform<
 export interface ActionOptions {
   /** Lets a run begin while an earlier one is pending, such as for the next message of a chat. Default: `false`. */
   concurrent?: boolean
+  /** Lists a failure under this name in {@link useFailures}, instead of passing a late one to the client's `onError`. It has no effect without a `UsersProvider`. */
+  label?: string
   /** Receives each failure, also after the component has unmounted. Without it, the client's `onError` receives such a late failure. */
   onError?: (error: Error) => void
 }
@@ -207,6 +209,35 @@ export function useAction<Args extends unknown[]>(
   act: (...args: Args) => unknown,
   options?: ActionOptions,
 ): Action<Args>
+
+/** The last failure of the actions that have this label. */
+export interface Failure {
+  /** The option `label` of the action. */
+  readonly label: string
+  /** The error that the action has thrown. */
+  readonly error: Error
+}
+
+/**
+ * Returns the failures of labelled actions, oldest first, and a function that removes one. A failure outlives its component.
+ *
+ * The next run with the same label removes it, and a change of the caller removes all. If an action fails after its user has left, the client's
+ * `onError` receives the error instead.
+ */
+export function useFailures(): { failures: readonly Failure[]; dismiss: (label: string) => void }
+
+/** The result of {@link failuresOf}. */
+export interface Failures {
+  /** Removes the label's failure, calls `act`, and lists its failure. It never rejects. Unlike {@link useAction}, it ignores no call. */
+  attempt: (label: string, act: () => unknown) => Promise<void>
+  /** Lists a failure for the present caller, in place of the label's earlier one. */
+  add: (label: string, error: Error) => void
+  /** Removes the label's failure. */
+  dismiss: (label: string) => void
+}
+
+/** Returns the functions that change the list of {@link useFailures}, for code outside a component. */
+export function failuresOf(client: Client<any, any>): Failures
 
 /** The result of {@link useDraft}. Its functions also work after the component has unmounted, and write for the user of their render. */
 export interface Draft {

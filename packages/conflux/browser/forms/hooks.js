@@ -64,7 +64,7 @@ export function useActionWith(act, { concurrent = false, onError }, report, user
 }
 
 /** @param {any} thrown @returns {Error} */
-const errorOf = (thrown) =>
+export const errorOf = (thrown) =>
   typeof thrown?.message === 'string' ? thrown : new Error(String(thrown), { cause: thrown })
 
 /** @param {import('../users/drafts.js').Drafts} drafts @param {string} key @param {string} saved */

@@ -1,8 +1,7 @@
 'use client'
-import { useCaller, useClient, useView } from 'conflux/users/react'
+import { useAction, useCaller, useClient, useView } from 'conflux/users/react'
 import Link from 'next/link'
 import type { Details } from '../../../backend/app'
-import { useChange } from '../../Problems'
 import { TextForm } from '../../TextForm'
 import { SharedText } from './SharedText'
 
@@ -12,9 +11,13 @@ export function Note({ id, initial }: { id: string; initial: Details }) {
   const caller = useCaller()
   const { value: details, error } = useView('details', [], { room, initial })
   const { value: reply } = useView('reply', [], { room })
-  const stop = useChange(() => note.perform('stop'))
-  const setPublic = useChange((isPublic: boolean) => note.perform('setPublic', [isPublic]))
-  const remove = useChange(() => confirm('Delete this note?') && note.perform('remove'))
+  const stop = useAction(() => note.perform('stop'), { label: 'stop the reply' })
+  const setPublic = useAction((isPublic: boolean) => note.perform('setPublic', [isPublic]), {
+    label: 'change the public page',
+  })
+  const remove = useAction(() => confirm('Delete this note?') && note.perform('remove'), {
+    label: 'delete the note',
+  })
   if (details === undefined) return <p role="alert">{error?.message}</p>
 
   return (

@@ -2,13 +2,12 @@ import { Collaboration } from '@tiptap/extension-collaboration'
 import { CollaborationCaret } from '@tiptap/extension-collaboration-caret'
 import { UniqueID } from '@tiptap/extension-unique-id'
 import { EditorContent, useEditor } from '@tiptap/react'
-import { useClient } from 'conflux/users/react'
+import { failuresOf, useClient } from 'conflux/users/react'
 import { type Provider, provide } from 'conflux/yjs'
-import { use, useEffect, useState, useSyncExternalStore } from 'react'
+import { useEffect, useState, useSyncExternalStore } from 'react'
 import { IndexeddbPersistence } from 'y-indexeddb'
 import { Awareness } from 'y-protocols/awareness'
 import * as Y from 'yjs'
-import { SetProblem } from '../../Problems'
 import { CONTENT, addParagraph, pasteImage } from './content'
 import { Versions } from './Versions'
 
@@ -19,7 +18,6 @@ interface Props {
 
 export function SharedText({ room, user }: Props) {
   const client = useClient()
-  const setProblem = use(SetProblem)
   const [provider, setProvider] = useState<Provider | null>(null)
   useEffect(() => {
     const ydoc = new Y.Doc()
@@ -28,7 +26,7 @@ export function SharedText({ room, user }: Props) {
     const opened = provide(client.room(room), ydoc, {
       awareness: new Awareness(ydoc),
       initial: addParagraph,
-      onError: ({ message }) => setProblem(message),
+      onError: (error) => failuresOf(client).add('save the text', error),
     })
     setProvider(opened)
     return () => {
@@ -37,7 +35,7 @@ export function SharedText({ room, user }: Props) {
       void (isDeleted ? stored.clearData() : stored.destroy())
       ydoc.destroy()
     }
-  }, [client, room, user, setProblem])
+  }, [client, room, user])
   if (provider === null) return null
   return (
     <>

@@ -1,10 +1,9 @@
 import { Collaboration } from '@tiptap/extension-collaboration'
 import { EditorContent, useEditor } from '@tiptap/react'
-import { useView } from 'conflux/users/react'
+import { useAction, useView } from 'conflux/users/react'
 import type { Provider } from 'conflux/yjs'
 import { useState } from 'react'
 import type * as Y from 'yjs'
-import { useChange } from '../../Problems'
 import { TextForm } from '../../TextForm'
 import { CONTENT } from './content'
 
@@ -16,9 +15,14 @@ interface Props {
 export function Versions({ room, provider }: Props) {
   const { value: versions = [] } = useView('yjsVersions', [], { room })
   const [shown, setShown] = useState<Y.Doc | null>(null)
-  const show = useChange((id: string) => provider.readVersion(id).then(setShown))
-  const restore = useChange((id: string) => provider.restoreVersion(id).then(() => setShown(null)))
-  const remove = useChange((id: string) => provider.removeVersion(id).then(() => setShown(null)), {
+  const show = useAction((id: string) => provider.readVersion(id).then(setShown), {
+    label: 'show the version',
+  })
+  const restore = useAction((id: string) => provider.restoreVersion(id).then(() => setShown(null)), {
+    label: 'restore the version',
+  })
+  const remove = useAction((id: string) => provider.removeVersion(id).then(() => setShown(null)), {
+    label: 'delete the version',
     concurrent: true,
   })
   return (
