@@ -15,14 +15,20 @@ export const client = connect<typeof app, typeof methods>(
   {
     token: account.token,
     offline: offlineOptions(account.userId),
-    // The page itself shows that its user must sign in, that no node answers, or that a waiting call has failed.
-    onError: (error) => console.warn(error),
+    onError,
   },
 )
 account.follow(client)
 
 /** The failures of requests that are not in the outbox. A label names its request for the user, as in "Removing Ben". */
 export const failures = failuresOf(client)
+
+function onError(error: Error): void {
+  // A change of the user ends the unanswered calls, whose own labels may name an issue or a member.
+  if (error.name === 'PreviousUserError') failures.add('A request of the previous user', error.cause as Error)
+  // The page itself shows that its user must sign in, that no node answers, or that a waiting call has failed.
+  else console.warn(error)
+}
 
 declare module 'conflux/users/react' {
   interface Register {

@@ -264,7 +264,7 @@ for (const engine of ENGINES) {
       await other.run(() => window.signUp('Ben', 'ben@example.com', 'correct horse').then(() => {}))
       await tab.until(() => /^user:\w+ Ben \[\] idle/.test(document.querySelector('p').textContent))
       await tab.run(() => window.failLabelled(new Error('after Anna')))
-      await tab.until(() => window.errors.includes('after Anna'))
+      await tab.until(() => window.errors.includes('An action has failed after its user has left.'))
       await tab.shows('failures: ()')
       const refusal = await tab.run(() => window.signIn('anna@example.com', 'wrong horse').catch(String))
       assert.equal(refusal, 'AccountError: Invalid email or password')

@@ -222,7 +222,7 @@ export interface Failure {
  * Returns the failures of labelled actions, oldest first, and a function that removes one. A failure outlives its component.
  *
  * The next run with the same label removes it, and a change of the caller removes all. If an action fails after its user has left, the client's
- * `onError` receives the error instead.
+ * `onError` instead receives an error whose `name` is `PreviousUserError`, and whose `cause` is the failure.
  */
 export function useFailures(): { failures: readonly Failure[]; dismiss: (label: string) => void }
 

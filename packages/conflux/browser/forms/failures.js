@@ -6,6 +6,11 @@ import { errorOf } from './hooks.js'
 /** @type {readonly Failure[]} */
 export const NO_FAILURES = Object.freeze([])
 
+class PreviousUserError extends Error {
+  /** @override */
+  name = 'PreviousUserError'
+}
+
 export class Failures {
   #users
   #report
@@ -58,7 +63,10 @@ export class Failures {
     } catch (thrown) {
       // An action that begins before the caller is known belongs to the first caller.
       if (caller === null || caller === this.#users.caller) this.add(label, thrown)
-      else this.#report(errorOf(thrown))
+      else
+        this.#report(
+          new PreviousUserError('An action has failed after its user has left.', { cause: errorOf(thrown) }),
+        )
       throw thrown
     }
   }
