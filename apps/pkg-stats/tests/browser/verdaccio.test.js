@@ -198,7 +198,10 @@ test('a proxy gets its password, and tunnels HTTPS', async (t) => {
   const proxy = await startProxy(t, 'bob:secret')
   const npmrc = [...signedIn(secureRegistry), `cafile=${certificates}/ca.pem`]
   const refused = await startSite(t, [...npmrc, `https-proxy=http://bob:mistyped@${proxy.host}`])
-  assert.doesNotMatch(await shows(t, `${refused.address}/pkg:widget`, 503, /407/, /check the proxy/), /mistyped/)
+  assert.doesNotMatch(
+    await shows(t, `${refused.address}/pkg:widget`, 503, /407/, /check the proxy/),
+    /mistyped/,
+  )
   assert.deepEqual(proxy.destinations, hosts())
 
   await showsWidget(t, await startSite(t, [...npmrc, `https-proxy=http://bob:secret@${proxy.host}`]))
