@@ -31,6 +31,9 @@ pub(crate) const DOWNLOAD_WINDOW: Duration = Duration::from_secs(6);
 /// The name of the entry that blocks all searches. It is not a [`Key`], so its pause does not block packages.
 pub(crate) const SEARCH_PAUSE: &str = "pause:search";
 
+/// The failure of a key whose known data the server has denied.
+pub(crate) const DENIAL: &str = "its answer contradicts an earlier one";
+
 /// The state of one key: being fetched, fetched or failed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Entry {
@@ -39,6 +42,9 @@ pub(crate) struct Entry {
     pub(crate) fetched_ms: u64,
     /// Why the last fetch failed, if it did.
     pub(crate) failure: Option<String>,
+    /// Since when every fetch has ended in a [`DENIAL`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) denied_since_ms: Option<u64>,
     /// The index of the last claim.
     claim: u64,
     /// No other node fetches the key before this time, in the cluster's elapsed time.
@@ -144,6 +150,7 @@ impl Cache {
             }
             entry.fetched_ms = now.time_ms;
             entry.blocked_until_ms = 0;
+            entry.denied_since_ms = None;
             entry.failure = None;
         });
     }
@@ -157,6 +164,7 @@ impl Cache {
             }
             self.change(key, now, |entry| {
                 entry.failure = Some(why.to_owned());
+                entry.denied_since_ms = (why == DENIAL).then(|| entry.denied_since_ms.unwrap_or(now.time_ms));
                 entry.blocked_until_ms = now.elapsed_ms + RETRY_MS.max(pause_ms);
             });
         }

@@ -9,7 +9,7 @@ use futures_util::stream::{self, StreamExt};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::cache::{DOWNLOAD_WINDOW, Entry};
+use crate::cache::{DENIAL, DOWNLOAD_WINDOW, Entry};
 use crate::facts::Found;
 use crate::key::Key;
 use crate::moment::{Moment, milliseconds};
@@ -71,17 +71,13 @@ enum Brought {
     Unchanged,
 }
 
-/// The failure of a key whose known data the server has denied.
-const DENIAL: &str = "its answer contradicts an earlier one";
-
 /// Returns whether the known data must stay, although the server now answers `found`.
 ///
 /// A package can be removed, and counts can be corrected. A denial is therefore believed when it has lasted.
 fn is_doubtful(entry: &Entry, found: &Found, now: Moment) -> bool {
     let is_denial = entry.found.as_ref().is_some_and(|known| found.denies(known));
     let doubt = Duration::from_hours(if matches!(found, Found::Downloads(_)) { 14 * 24 } else { 24 });
-    let is_repeated = entry.failure.as_deref() == Some(DENIAL);
-    let has_lasted = is_repeated && entry.fetched_ms + milliseconds(doubt) < now.time_ms;
+    let has_lasted = entry.denied_since_ms.is_some_and(|since_ms| since_ms + milliseconds(doubt) < now.time_ms);
     is_denial && !has_lasted
 }
 
