@@ -19,7 +19,7 @@ use crate::tables::sqlite::dates;
 use crate::tables::sqlite::decoy::{Decoy, stand_in};
 use crate::tables::sqlite::program::{OpenedTable, SqlProgram};
 use crate::tables::sqlite::recording::{PlainStatement, PreparedWitness};
-use crate::tables::sqlite::search::{LISTING_PLAN, QUERY_FUNCTIONS, SEARCHING_PLAN};
+use crate::tables::sqlite::search::{LISTING_PLAN, QUERY_FUNCTIONS, SEARCHING_PLAN, SearchOutsideScope, WORDS_IN_ALL};
 
 /// The functions whose results differ between runs or between nodes, whatever their arguments are.
 const UNSTABLE: [&str; 8] = [
@@ -154,6 +154,9 @@ impl Database {
         if let Some(name) = UNSTABLE.iter().find(|name| functions.contains(**name)) {
             let advice = "pass the value as a parameter";
             return Err(format!("{name}() could have another result on the same state: {advice}").into());
+        }
+        if !select.sees_all_rooms && functions.contains(WORDS_IN_ALL) {
+            return Err(TableFault::other(SearchOutsideScope));
         }
 
         let visible = if select.sees_all_rooms { 0 } else { self.tables_not_redefined(written, schema) };

@@ -49,9 +49,12 @@ const STATEMENTS: [&str; 34] = [
      select count(*) as n from up cross join issues on issues.points = up.n",
 ];
 
-/// These bypass the declared names, which only a select over all rooms may do.
-const OF_ALL_ROOMS: [&str; 2] =
-    ["select id from main.issues where owner = :who order by room, id", "select count(*) as n from issues_text"];
+/// These bypass the declared names or search all rooms, which only a select over all rooms may do.
+const OF_ALL_ROOMS: [&str; 3] = [
+    "select id from main.issues where owner = :who order by room, id",
+    "select count(*) as n from issues_text",
+    "select room, id, rank from issues_text(words_in_all(:who)) order by room, id",
+];
 
 fn tables() -> [Table; 2] {
     let issues = table("issues").column("owner", ColumnType::Text).column("points", ColumnType::Integer);
@@ -220,6 +223,13 @@ fn a_search_reads_the_searched_columns_of_its_rooms() {
     assert!(!is_hit("issues", "other", json!(["anna", 1, "anna"])));
     assert!(!is_hit("issues", "own", json!(["ben", 2, "first"])));
     assert!(is_hit("issues", "own", json!(["ben", 2, "anna"])));
+}
+
+#[test]
+fn a_search_in_all_rooms_reads_only_searched_columns() {
+    let is_hit = watch("select id from issues_text(words_in_all(:who))");
+    assert!(!is_hit("issues", "own", json!(["ben", 2, "first"])));
+    assert!(is_hit("issues", "new", json!(["ben", 2, "anna"])));
 }
 
 mod slow {

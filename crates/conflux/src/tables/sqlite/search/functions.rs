@@ -14,7 +14,10 @@ use crate::tables::sqlite::search::table::{self, SearchState};
 use crate::tables::sqlite::values::text_of;
 
 /// The functions that make the argument of a search table.
-pub(in crate::tables::sqlite) const QUERY_FUNCTIONS: [&str; 2] = ["words", "words_in"];
+pub(in crate::tables::sqlite) const QUERY_FUNCTIONS: [&str; 3] = ["words", "words_in", WORDS_IN_ALL];
+
+/// The function that searches all rooms.
+pub(in crate::tables::sqlite) const WORDS_IN_ALL: &str = "words_in_all";
 
 type ReadRooms = fn(String) -> Result<Vec<String>>;
 
@@ -42,12 +45,15 @@ pub(in crate::tables::sqlite) fn register(connection: &Connection, scope: Shared
         Ok(common_text((0..context.len()).filter_map(|nth| context.get_raw(nth).as_str().ok())))
     })?;
     // One function for both would mistake a room whose name looks like a list for the rooms in that list.
-    let readers: [ReadRooms; 2] = [|room| Ok(vec![room]), rooms_in];
-    for (name, read_rooms) in QUERY_FUNCTIONS.into_iter().zip(readers) {
+    let readers: [(&str, ReadRooms); 2] = [("words", |room| Ok(vec![room])), ("words_in", rooms_in)];
+    for (name, read_rooms) in readers {
         let requests = requests.clone();
         connection
             .create_scalar_function(name, 2, PURE, move |context| Ok(requests.write(&request(context, read_rooms)?)))?;
     }
+    connection.create_scalar_function(WORDS_IN_ALL, 1, PURE, move |context| {
+        Ok(requests.write(&SearchRequest { text: text_of(context.get_raw(0)), rooms: None }))
+    })?;
     for (name, arity, function) in MATCH_FUNCTIONS {
         let tickets = tickets.clone();
         connection.create_scalar_function(name, arity, IMPURE, move |context| {
@@ -65,7 +71,7 @@ fn request(context: &Context<'_>, read_rooms: ReadRooms) -> Result<SearchRequest
     };
     rooms.sort_unstable();
     rooms.dedup();
-    Ok(SearchRequest { text: text_of(context.get_raw(0)), rooms })
+    Ok(SearchRequest { text: text_of(context.get_raw(0)), rooms: Some(rooms) })
 }
 
 fn rooms_in(list: String) -> Result<Vec<String>> {

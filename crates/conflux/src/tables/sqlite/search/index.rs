@@ -1,15 +1,15 @@
 //! The index of a table's tokens.
 //!
 //! FTS5 only stores the tokens, in the table `_NAME words`, whose columns are `c0`, `c1` and so on. Each token starts with a
-//! hash of its room, so a search reads no entry of another room. FTS5's own queries are not used: they score by the statistics
-//! of all rooms, and one of their steps can take seconds. Instead, the table `_NAME occurrences` returns one occurrence of a
-//! token in each step, and SQLite checks the time limit between the steps.
+//! hash of its room, so a search reads no entry of another room. That search does not use FTS5's own queries: they
+//! score by the statistics of all rooms, and one step for a prefix can take seconds. Instead, the table `_NAME occurrences`
+//! returns one occurrence of a token in each step, and SQLite checks the time limit between the steps.
 //!
-//! The last column, `common`, has each token of a row once more, without a room. A search in many rooms asks it which of those
-//! rooms have a rare word at all. That saves time, and never changes a result.
+//! The last column, `common`, has each token of a row once more, without a room. A search in many rooms gets its
+//! [candidates](super::candidates) from that column.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use conflux_core::Table;
 use conflux_core::bugs::{self, Bug};
@@ -21,10 +21,7 @@ use crate::tables::sqlite::search::query::Word;
 use crate::tables::sqlite::search::tokens::{TokenKind, tokens};
 
 /// The start of each token in the column `common`. It is not a hexadecimal digit, so no room's tokens start with it.
-const COMMON_PREFIX: &str = "x";
-
-/// A search in fewer rooms than this asks each of them.
-const MANY_ROOMS: usize = 16;
+pub(super) const COMMON_PREFIX: &str = "x";
 
 /// Returns the start of each token of a room in the index. It is so long that nobody can find two rooms that share it.
 fn prefix_of(room: &str) -> String {
@@ -49,7 +46,7 @@ pub(super) fn common_text<'a>(texts: impl Iterator<Item = &'a str>) -> String {
     distinct.iter().flat_map(|token| [COMMON_PREFIX, token, " "]).collect()
 }
 
-fn words_table(table: &str) -> String {
+pub(super) fn words_table(table: &str) -> String {
     format!(r#""_{table} words""#)
 }
 
@@ -152,9 +149,14 @@ struct Occurrence {
 /// How often one word of a query occurs in one column of a row.
 #[derive(Clone, Copy)]
 pub(super) struct Frequency {
-    column: usize,
-    count: usize,
+    pub(super) column: usize,
+    pub(super) count: usize,
+    /// The number of tokens in the column, if the search has read its text. Otherwise the score looks that number up.
+    pub(super) length: Option<u64>,
 }
+
+/// The rows that a search has found, by their rooms and numbers.
+pub(super) type SearchHits = BTreeMap<(Arc<str>, i64), Vec<Frequency>>;
 
 /// Reads the index and the rows of one table.
 pub(super) struct IndexReader {
@@ -166,11 +168,13 @@ pub(super) struct IndexReader {
     lengths_sql: String,
     /// The number of searched columns. They are the first columns of the search table.
     pub(super) searched_count: usize,
+    /// The quoted names of the searched columns.
+    pub(super) searched_names: Vec<String>,
 }
 
 impl IndexReader {
     pub(super) fn new(connection: Connection, table: &str, columns: &[&str], searched_count: usize) -> IndexReader {
-        connection.set_prepared_statement_cache_capacity(columns.len() + 8);
+        connection.set_prepared_statement_cache_capacity(columns.len() + 12);
         let value_sql = |column| format!(r#"select {column} from "_{table}" where _row = ? and room = ?"#);
         IndexReader {
             connection: connection.into(),
@@ -179,10 +183,11 @@ impl IndexReader {
             occurrences_sql: format!(r#"select doc, col, offset from "_{table} occurrences" where term"#),
             lengths_sql: format!(r#"select sz from "_{table} words_docsize" where id = ?"#),
             searched_count,
+            searched_names: columns[..searched_count].iter().map(|name| (*name).to_owned()).collect(),
         }
     }
 
-    fn connection(&self) -> MutexGuard<'_, Connection> {
+    pub(super) fn connection(&self) -> MutexGuard<'_, Connection> {
         self.connection.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -210,48 +215,8 @@ impl IndexReader {
         value.ok_or_else(|| self.damage("has a row that the table lacks"))
     }
 
-    /// Returns those of the sorted `rooms` that may have a row with all `words`.
-    ///
-    /// It reads at most one entry of other rooms for each word and each of `rooms`, which takes less time than asking them all.
-    pub(super) fn promising_rooms<'a>(&self, rooms: Vec<&'a str>, words: &[Word]) -> Result<Vec<&'a str>> {
-        debug_assert!(rooms.is_sorted(), "the rooms are looked up by a binary search");
-        if rooms.len() < MANY_ROOMS {
-            return Ok(rooms);
-        }
-        let mut fewest: Option<Vec<i64>> = None;
-        for word in words {
-            let most = fewest.as_ref().map_or(rooms.len(), Vec::len);
-            fewest = self.rows_in_any_room(word, most)?.or(fewest);
-        }
-        let Some(rows) = fewest else { return Ok(if words.is_empty() { Vec::new() } else { rooms }) };
-
-        let connection = self.connection();
-        let mut room_of =
-            connection.prepare_cached(&format!(r#"select room from "_{}" where _row = ?"#, self.table))?;
-        let mut promising = BTreeSet::new();
-        for row in rows {
-            let room: Option<String> = room_of.query_row([row], |row| row.get(0)).optional()?;
-            // A stray entry belongs to no room in scope, so it must not fail the search.
-            promising.extend(room.and_then(|room| Some(rooms[rooms.binary_search(&&*room).ok()?])));
-        }
-        Ok(promising.into_iter().collect())
-    }
-
-    /// Returns the rows of all rooms that have the first token of a word, or `None` if they may be more than `most`.
-    fn rows_in_any_room(&self, word: &Word, most: usize) -> Result<Option<Vec<i64>>> {
-        let (first, last) = match word {
-            Word::Exact(texts) => (format!("{COMMON_PREFIX}{}", texts[0]), format!("{COMMON_PREFIX}{}", texts[0])),
-            Word::Prefix(start) => (format!("{COMMON_PREFIX}{start}"), format!("{COMMON_PREFIX}{start}{}", char::MAX)),
-        };
-        let connection = self.connection();
-        let mut statement = connection.prepare_cached(&format!("{} between ? and ?", self.occurrences_sql))?;
-        let rows = statement.query_map([first, last], |entry| entry.get(0))?.take(most + 1);
-        let rows = rows.collect::<Result<Vec<i64>>>()?;
-        Ok((rows.len() <= most).then_some(rows))
-    }
-
     /// Returns the rows of a room that have all `words`, with the frequencies of the words.
-    pub(super) fn find(&self, room: &str, words: &[Word]) -> Result<BTreeMap<i64, Vec<Frequency>>> {
+    pub(super) fn find(&self, room: &str, words: &[Word]) -> Result<SearchHits> {
         let prefix = prefix_of(room);
         let mut found = BTreeMap::<i64, Vec<Frequency>>::new();
         for (nth, word) in words.iter().enumerate() {
@@ -262,7 +227,7 @@ impl IndexReader {
             for in_row in occurrences.chunk_by(|one, next| one.row == next.row) {
                 let mut frequencies = found.remove(&in_row[0].row).unwrap_or_default();
                 for in_column in in_row.chunk_by(|one, next| one.column == next.column) {
-                    frequencies.push(Frequency { column: in_column[0].column, count: in_column.len() });
+                    frequencies.push(Frequency { column: in_column[0].column, count: in_column.len(), length: None });
                 }
                 remaining.insert(in_row[0].row, frequencies);
             }
@@ -271,16 +236,19 @@ impl IndexReader {
                 break;
             }
         }
-        Ok(found)
+        let room = Arc::<str>::from(room);
+        Ok(found.into_iter().map(|(row, frequencies)| ((room.clone(), row), frequencies)).collect())
     }
 
     /// Returns the score of a row, which depends on nothing but that row and the query. A better match has a lower score, as
     /// in FTS5. A column without an entry in `weights` has the weight 1.
     pub(super) fn score(&self, row: i64, frequencies: &[Frequency], weights: &[f64]) -> Result<f64> {
-        let lengths = self.lengths(row)?;
+        let has_lengths = frequencies.iter().all(|frequency| frequency.length.is_some());
+        let lengths = if has_lengths { Vec::new() } else { self.lengths(row)? };
         let mut score = 0.0;
-        for Frequency { column, count } in frequencies {
-            let length = *lengths.get(*column).ok_or_else(|| self.damage("lacks the length of a column"))?;
+        for Frequency { column, count, length } in frequencies {
+            let length = length.or_else(|| lengths.get(*column).copied());
+            let length = length.ok_or_else(|| self.damage("lacks the length of a column"))?;
             let count = *count as f64;
             // Each further occurrence adds less, and an occurrence in a short text adds more.
             score -= weights.get(*column).unwrap_or(&1.0) * count / (count + 0.5 + length as f64 / 20.0);

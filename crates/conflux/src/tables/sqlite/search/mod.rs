@@ -6,11 +6,15 @@
 //! - `query` turns a user's text into the words that a row must have.
 //! - `marks` shows where a text has those words.
 //! - `index` stores the tokens of each room apart, finds rows, and scores them.
+//! - `candidates` lists the rows of all rooms that may have the words.
+//! - `counting` finds the matches among those rows.
 //! - `found` hands a row that was found to the functions that mark or score it.
 //! - `request` carries the arguments of `words` to the search table.
 //! - `table` offers the index to SQL as `NAME_text`, and hides the rooms that a select may not see.
 //! - `functions` has the SQL functions that go with that table.
 
+mod candidates;
+mod counting;
 mod found;
 mod functions;
 mod index;
@@ -20,10 +24,13 @@ mod request;
 mod table;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod tests_of_all_rooms;
 mod tokens;
 
-pub(super) use functions::{QUERY_FUNCTIONS, register};
+pub(super) use functions::{QUERY_FUNCTIONS, WORDS_IN_ALL, register};
 pub(super) use index::{IndexWriter, create_index, drop_index, fill_index};
+pub(super) use request::SearchOutsideScope;
 pub(super) use table::{LISTING_PLAN, SEARCHING_PLAN, create_table_sql};
 pub(super) use tokens::unicode_fingerprint;
 

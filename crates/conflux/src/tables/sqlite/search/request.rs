@@ -1,4 +1,4 @@
-//! The argument of a search table: the results of `words` and `words_in`, which SQL may join by `AND`, `OR` and `NOT`.
+//! The argument of a search table: the results of `words` and its variants, which SQL may join by `AND`, `OR` and `NOT`.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,13 +11,20 @@ use crate::tables::sqlite::scope::SharedScope;
 /// The parser recurses once for each level of parentheses.
 const NESTING_MAX: usize = 32;
 
-/// The arguments of `words` or `words_in`.
+/// The arguments of `words`, `words_in` or `words_in_all`.
 #[derive(Serialize, Deserialize)]
 pub(super) struct SearchRequest {
     pub(super) text: String,
-    /// Sorted, and without repetitions.
-    pub(super) rooms: Vec<String>,
+    /// Sorted, and without repetitions. `None` stands for all rooms.
+    pub(super) rooms: Option<Vec<String>>,
 }
+
+/// A select of one room calls `words_in_all`.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "words_in_all() searches all rooms, but this select sees only its own room: write words(:text, :room), or declare `rooms: 'all'`"
+)]
+pub(in crate::tables::sqlite) struct SearchOutsideScope;
 
 /// The way in which a search combines the rows of its operands.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -38,7 +45,7 @@ pub(super) enum Search {
     Joined(SearchOperator, Vec<Search>),
 }
 
-/// The hashes of the texts that `words` and `words_in` have returned in one statement.
+/// The hashes of the texts that `words` and its variants have returned in one statement.
 #[derive(Default)]
 struct ReturnedTexts {
     statement: u64,
@@ -133,7 +140,7 @@ impl Parser<'_> {
 pub(super) fn fuzz_requests(text: &str) {
     let requests = SearchRequests::new(SharedScope::default());
     assert!(requests.read(text).is_none(), "no request has been written");
-    let request = requests.write(&SearchRequest { text: text.into(), rooms: Vec::new() });
+    let request = requests.write(&SearchRequest { text: text.into(), rooms: None });
     assert!(matches!(requests.read(&request), Some(Search::Words(read)) if read.text == text));
     requests.read(&text.splitn(64, '#').collect::<Vec<_>>().join(&request));
 }

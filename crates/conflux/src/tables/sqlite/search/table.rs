@@ -12,7 +12,6 @@
 
 use std::borrow::Cow;
 use std::cell::OnceCell;
-use std::collections::BTreeMap;
 use std::ffi::{CStr, CString, c_int};
 use std::sync::Arc;
 
@@ -25,9 +24,11 @@ use rusqlite::{Connection, Error, Result, ffi};
 
 use crate::tables::sqlite::scope::Scope;
 use crate::tables::sqlite::search::found::{Match, Tickets};
-use crate::tables::sqlite::search::index::{Frequency, IndexReader};
+use crate::tables::sqlite::search::index::{IndexReader, SearchHits};
 use crate::tables::sqlite::search::query::{Word, words_of};
-use crate::tables::sqlite::search::request::{Search, SearchOperator, SearchRequest, SearchRequests};
+use crate::tables::sqlite::search::request::{
+    Search, SearchOperator, SearchOutsideScope, SearchRequest, SearchRequests,
+};
 use crate::tables::sqlite::values::{ROOM_DEFINITION, definition};
 
 /// The ends of the lines of `explain query plan` for a search table with a query, and for one without.
@@ -54,9 +55,6 @@ pub(in crate::tables::sqlite) fn create_table_sql(schema: &str, table: &Table) -
     let keys = String::from_iter(table.keys.iter().map(|column| format!(", {}", definition(column))));
     format!(r#"create virtual table {schema}."{name}_text" using search("{name}", {searched}{ROOM_DEFINITION}{keys})"#)
 }
-
-/// The rows that a search has found, by their rooms and numbers.
-type SearchHits = BTreeMap<(Arc<str>, i64), Vec<Frequency>>;
 
 #[repr(C)]
 struct SearchTable {
@@ -174,7 +172,7 @@ impl SearchTable {
 
     fn read_search(&self, argument: ValueRef<'_>) -> Result<Search> {
         let search = match argument {
-            ValueRef::Null => Some(Search::Words(SearchRequest { text: String::new(), rooms: Vec::new() })),
+            ValueRef::Null => Some(Search::Words(SearchRequest { text: String::new(), rooms: Some(Vec::new()) })),
             argument => argument.as_str().ok().and_then(|text| self.shared.requests.read(text)),
         };
         let advice = "a search must get the results of words(), with nothing but AND, OR, NOT and parentheses between them, \
@@ -209,8 +207,27 @@ impl SearchTable {
 
     fn find(&self, request: &SearchRequest, marked: &mut Vec<Word>) -> Result<SearchHits> {
         let words = words_of(&request.text);
+        let found = match &request.rooms {
+            Some(rooms) => self.find_in(rooms, &words)?,
+            None => self.find_in_all(&words)?,
+        };
+        marked.extend(words);
+        Ok(found)
+    }
+
+    fn find_in_all(&self, words: &[Word]) -> Result<SearchHits> {
+        // The check of a select has refused this already. The scope must not depend on that check alone.
+        if self.only_room().is_some() {
+            return Err(Error::ModuleError(SearchOutsideScope.to_string()));
+        }
+        self.shared.tickets.scope.recorder().note_search(&self.index.table, None);
+        self.index.find_among(&self.index.candidates(words)?, words, |_| true)
+    }
+
+    /// Searches those of the sorted `rooms` that are in scope.
+    fn find_in(&self, rooms: &[String], words: &[Word]) -> Result<SearchHits> {
         let only_room = self.only_room();
-        let in_scope = request.rooms.iter().filter(|room| only_room.as_ref().is_none_or(|own| own == *room));
+        let in_scope = rooms.iter().filter(|room| only_room.as_ref().is_none_or(|own| own == *room));
         let rooms = Vec::from_iter(in_scope.map(String::as_str));
         let mut recorder = self.shared.tickets.scope.recorder();
         if recorder.is_recording() {
@@ -218,13 +235,13 @@ impl SearchTable {
         }
         drop(recorder);
 
-        let mut found = SearchHits::new();
-        for room in self.index.promising_rooms(rooms, &words)? {
-            let room = Arc::<str>::from(room);
-            let rows = self.index.find(&room, &words)?;
-            found.extend(rows.into_iter().map(|(row, frequencies)| ((room.clone(), row), frequencies)));
+        if let Some(candidates) = self.index.candidates_instead_of_rooms(words, rooms.len())? {
+            return self.index.find_among(&candidates, words, |room| rooms.binary_search(&room).is_ok());
         }
-        marked.extend(words);
+        let mut found = SearchHits::new();
+        for room in rooms {
+            found.extend(self.index.find(room, words)?);
+        }
         Ok(found)
     }
 

@@ -190,7 +190,6 @@ fn a_ticket_is_void_in_the_next_statement() {
     assert!(fixture.run(&json!({"text": "nothing"})).is_err());
 }
 
-/// Draws a text from few parts, so that words repeat, and scripts and marks meet in every order.
 #[test]
 fn a_search_in_many_rooms_equals_the_searches_in_each() {
     let sql = "select room || ' ' || id || ' ' || rank from notes_text(words_in(:text, :rooms)) order by room, id";
@@ -219,7 +218,8 @@ fn a_search_in_many_rooms_equals_the_searches_in_each() {
     assert!(found > 100);
 }
 
-fn draw_text(random: &mut Random, parts_max: u64) -> String {
+/// Draws a text from few parts, so that words repeat, and scripts and marks meet in every order.
+pub(super) fn draw_text(random: &mut Random, parts_max: u64) -> String {
     const PARTS: [&str; 20] = [
         " ", " ", " ", "-", "a", "log", "Login", "É", "\u{301}", "\u{200d}", "中", "文", "文", "か", "ﾞ", "น", "ำ",
         "한", "दि", "🤔",

@@ -42,7 +42,7 @@ pub(super) enum TokenKind {
     LastLetter,
 }
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Token {
     /// The folded text. It is not empty, and its only ASCII characters are digits and small letters.
     pub(super) text: String,
@@ -54,6 +54,13 @@ pub(super) struct Token {
 /// Returns the tokens of a text, in the order of their starts.
 pub(super) fn tokens(text: &str) -> Vec<Token> {
     let mut tokens = Vec::new();
+    visit_tokens(text, |token| tokens.push(token.clone()));
+    tokens
+}
+
+/// Visits the [`tokens`] of a text. All ASCII words share one allocation.
+pub(super) fn visit_tokens(text: &str, mut visit: impl FnMut(&Token)) {
+    let mut buffer = String::new();
     let mut position = 0;
     while let Some(skipped) = text[position..].find(is_letter) {
         let start = position + skipped;
@@ -62,12 +69,15 @@ pub(super) fn tokens(text: &str) -> Vec<Token> {
 
         let run = &text[start..position];
         if run.is_ascii() {
-            tokens.push(Token::new(run.to_ascii_lowercase(), start..position, TokenKind::Word));
+            run.clone_into(&mut buffer);
+            buffer.make_ascii_lowercase();
+            let token = Token::new(buffer, start..position, TokenKind::Word);
+            visit(&token);
+            buffer = token.text;
         } else {
-            FoldedRun::new(run, start).add_tokens_to(&mut tokens);
+            FoldedRun::new(run, start).visit_tokens(&mut visit);
         }
     }
-    tokens
 }
 
 /// Returns a number that changes with each version of Unicode. Another version may split a text differently.
@@ -230,13 +240,15 @@ impl FoldedRun {
         letter.original.end = original_end;
     }
 
-    fn add_tokens_to(&self, tokens: &mut Vec<Token>) {
+    fn visit_tokens(&self, visit: &mut impl FnMut(&Token)) {
         for letters in self.letters.chunk_by(|one, next| one.is_paired() == next.is_paired()) {
             if letters[0].is_paired() {
-                tokens.extend(letters.windows(2).map(|pair| self.token(pair, TokenKind::Pair)));
-                tokens.push(self.token(&letters[letters.len() - 1..], TokenKind::LastLetter));
+                for pair in letters.windows(2) {
+                    visit(&self.token(pair, TokenKind::Pair));
+                }
+                visit(&self.token(&letters[letters.len() - 1..], TokenKind::LastLetter));
             } else {
-                tokens.push(self.token(letters, TokenKind::Word));
+                visit(&self.token(letters, TokenKind::Word));
             }
         }
     }
