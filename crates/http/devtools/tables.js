@@ -1,4 +1,4 @@
-// The Tables tab: a prompt for SQL, the declared tables, and the cost of each select.
+// The Tables tab: a prompt for SQL, the declared tables, and the cost and the plans of each select.
 
 import { poll, post } from './api.js'
 import { app, isLive, subscribe, update } from './app.js'
@@ -22,7 +22,8 @@ import { clip, count, duration, json, plural } from './values.js'
 
 /**
  * @typedef {{name: string, kind: string | null, from: string, columns: {name: string, type: string}[], search: string[], building: boolean}} Table
- * @typedef {{name: string, kind: string | null, all_rooms: boolean, runs: number, micros: number, scans: string | null}} Select
+ * @typedef {{name: string, plan: string[], has_overrun: boolean}} Statement
+ * @typedef {{name: string, kind: string | null, all_rooms: boolean, runs: number, micros: number, scans: string | null, statements: Statement[]}} Select
  * @typedef {{tables: Table[], selects: Select[]}} Description
  * @typedef {{index: number, columns: string[], rows: unknown[][]}} Result
  */
@@ -106,6 +107,27 @@ function selectCard(selects) {
   )
 }
 
+/** @param {Select[]} selects */
+function planCard(selects) {
+  const hasKinds = selects.some(({ kind }) => kind)
+  const rows = selects.flatMap(({ name, kind, statements }) =>
+    statements.map((statement) => [
+      [
+        code(name),
+        statement.name !== '' && h('div', { class: 'muted' }, statement.name),
+        statement.has_overrun && h('div', null, badge('ran too long', 'bad')),
+      ],
+      ...(hasKinds ? [kind] : []),
+      h('pre', { class: 'plan' }, statement.plan.join('\n')),
+    ]),
+  )
+  return card(
+    'Plans',
+    table('Plans', ['Statement', ...(hasKinds ? ['Kind'] : []), 'Plan'], rows),
+    muted('A join repeats each step for every row of the step above it. Every node uses the same plans.'),
+  )
+}
+
 /** @param {HTMLElement} root */
 export function mount(root) {
   const errors = h('div')
@@ -181,7 +203,11 @@ export function mount(root) {
               code('tables'),
               ' to add one.',
             )
-          : [tableCard(description.tables, choose), selectCard(description.selects)],
+          : [
+              tableCard(description.tables, choose),
+              selectCard(description.selects),
+              description.selects.length > 0 && planCard(description.selects),
+            ],
       )
     },
     { errors },

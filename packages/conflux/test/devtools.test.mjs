@@ -289,6 +289,7 @@ test('a person reads the tables with SQL', async (t) => {
   const { page, errors } = await openPage(t, browser, dev.url)
   await click(page, 'Tables', TAB)
   await shows(page, '#panel-tables', /text text\s+ready[^]*every[^]*all of notes/)
+  await shows(page, '#panel-tables .plan', 'SCAN notes')
   await click(page, 'notes', '#panel-tables button')
   await shows(page, '#sql-result td', text)
   await assertAccessible(page)

@@ -248,8 +248,8 @@ impl Copy {
         };
         let lineage = database.lineage();
         let index = database.index();
-        let run = run.clone();
-        match self.runner.run(database, move |database| work(database, &run)) {
+        let moved_run = run.clone();
+        match self.runner.run(database, move |database| work(database, &moved_run)) {
             SelectOutcome::Ended(database, result) => {
                 self.database = Some(database);
                 (result, None)
@@ -260,7 +260,7 @@ impl Copy {
                     // The next pass finds out what has happened to the file.
                     _ => self.close(None, false),
                 }
-                (Err(TableFault::overrun(SELECT_TIME)), Some(took))
+                (Err(TableFault::overrun(&run.statement.subject, SELECT_TIME)), Some(took))
             }
         }
     }

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::tables::results::{BEHIND, TableFault};
 use crate::tables::runner::Took;
-use crate::tables::schema::Statement;
+use crate::tables::schema::{SELECT_TIME, Statement};
 
 /// After an overrun has ended, its user waits for this many times its duration.
 const PAUSE_FACTOR: u32 = 10;
@@ -69,7 +69,10 @@ pub(super) struct Overruns(Vec<Overrun>);
 
 impl Overruns {
     pub(super) fn add(&mut self, statement: &Statement, payer: Payer, begun: Instant, took: Took) {
-        statement.has_overrun.store(true, Ordering::Relaxed);
+        if !statement.has_overrun.swap(true, Ordering::Relaxed) {
+            let plan = statement.plan_in_one_line();
+            tracing::warn!("{} ran longer than {SELECT_TIME:?} {STOPPED}. Its plan is: {plan}", statement.subject);
+        }
         self.0.push(Overrun { payer, begun, took });
     }
 

@@ -86,8 +86,9 @@ impl TableFault {
         }
     }
 
-    pub(super) fn overrun(limit: Duration) -> TableFault {
-        TableFault { message: format!("the SQL ran longer than {limit:?} {STOPPED}"), kind: TableFaultKind::Overrun }
+    /// `subject` names the SQL that has exceeded its limit.
+    pub(super) fn overrun(subject: &str, limit: Duration) -> TableFault {
+        TableFault { message: format!("{subject} ran longer than {limit:?} {STOPPED}"), kind: TableFaultKind::Overrun }
     }
 }
 

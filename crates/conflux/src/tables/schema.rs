@@ -48,6 +48,8 @@ pub(crate) struct Schema {
     pub(super) tables: Vec<Table>,
     /// For each table, a text that changes when an upgrade may convert its sleeping rooms.
     pub(super) stamps: Vec<String>,
+    /// For each table, the columns in which the planner expects many rows to share a value.
+    pub(super) coarse: Vec<ColumnSet>,
     /// The selects by their kind, which is empty without kinds, and then by their name.
     pub(super) selects: BTreeMap<SmolStr, BTreeMap<SmolStr, Prepared>>,
     /// The warnings about selects that read a whole table.
@@ -80,6 +82,8 @@ impl Prepared {
 /// One statement of a select.
 #[derive(Default)]
 pub(super) struct Statement {
+    /// Names the statement and its select in a message.
+    pub(super) subject: String,
     /// The SQL. Unless the select sees all rooms, it starts with a clause that hides the others.
     pub(super) sql: String,
     /// For a select of one room: slower SQL with the same parameters, which reads a copy of the room's rows.
@@ -95,6 +99,8 @@ pub(super) struct Statement {
     pub(super) uses: Vec<TableUse>,
     /// A table that it reads whole.
     pub(super) scanned: Option<String>,
+    /// The steps of SQLite's plan, with the declared names of the tables.
+    pub(super) plan: Vec<String>,
     /// Whether SQLite may be unable to stop it at its time limit.
     pub(super) has_long_steps: bool,
     /// Whether any run has exceeded the time limit.
@@ -102,6 +108,10 @@ pub(super) struct Statement {
 }
 
 impl Statement {
+    pub(super) fn plan_in_one_line(&self) -> String {
+        Vec::from_iter(self.plan.iter().map(|step| step.trim_start())).join("; ")
+    }
+
     pub(super) fn use_of(&self, table: &str) -> Option<&TableUse> {
         self.uses.iter().find(|it| it.name == table)
     }

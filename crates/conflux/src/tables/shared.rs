@@ -461,10 +461,15 @@ impl Tables {
         let selects = selects.iter().flat_map(|(kind, selects)| selects.iter().map(move |select| (kind, select)));
         let selects = selects.map(|(kind, (name, select))| {
             let [runs, micros] = [&select.runs, &select.micros].map(|count| count.load(Ordering::Relaxed));
+            let statements = select.statements.iter().map(|(name, statement)| {
+                let has_overrun = statement.has_overrun.load(Ordering::Relaxed);
+                json!({"name": name, "plan": statement.plan, "has_overrun": has_overrun})
+            });
             json!({
                 "name": name.as_str(), "kind": Some(kind.as_str()).filter(|kind| !kind.is_empty()),
                 "all_rooms": select.sees_all_rooms, "runs": runs, "micros": micros,
                 "scans": select.statements.iter().find_map(|(_, statement)| statement.scanned.as_ref()),
+                "statements": Value::from_iter(statements),
             })
         });
         Ok(json!({"tables": Value::from_iter(tables), "selects": Value::from_iter(selects)}))

@@ -27,6 +27,7 @@ pub(crate) struct Declarations {
     pub(super) selects: Vec<(Option<SmolStr>, Arc<str>, Arc<Select>)>,
     /// A name that is both a view and a select of one kind of room.
     pub(super) clash: Option<String>,
+    pub(super) has_rooms: bool,
 }
 
 impl Declarations {
@@ -42,7 +43,7 @@ impl Declarations {
         let clash =
             users.selects().iter().find(|(kind, name, _)| is_view(kind, name)).map(|(_, name, _)| name.to_string());
         let tables = container.tables().into_iter().map(|table| (table, String::new())).collect();
-        Declarations { tables, selects: users.selects().into(), clash }
+        Declarations { tables, selects: users.selects().into(), clash, has_rooms: container.rooms().is_some() }
     }
 }
 

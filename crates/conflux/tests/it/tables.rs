@@ -411,7 +411,10 @@ async fn the_tables_continue_after_a_select_that_cannot_be_stopped() {
 
     // This is a single step of 10^11 comparisons, which takes seconds.
     let overrun = ask("eve", "slow", &[json!(800_000)]).await.unwrap_err();
-    assert!(overrun.contains("ran longer than 100ms"), "{overrun}");
+    assert!(overrun.contains(r#"the select "slow" ran longer than 100ms"#), "{overrun}");
+    let described = conflux::JsonNode::users(&node).unwrap().tables().describe().await.unwrap();
+    let slow = described["selects"].as_array().unwrap().iter().find(|select| select["name"] == "slow").unwrap();
+    assert_eq!(slow["statements"][0]["has_overrun"], true);
     let paused = ask("eve", "slow", &[json!(2)]).await.unwrap_err();
     assert!(paused.contains("did not run"), "{paused}");
 

@@ -17,6 +17,7 @@ use crate::tables::sqlite::confine::{RoomRowsAccess, all_rows, confined, has_wit
 use crate::tables::sqlite::database::Database;
 use crate::tables::sqlite::dates;
 use crate::tables::sqlite::decoy::{Decoy, stand_in};
+use crate::tables::sqlite::planning::with_declared_names;
 use crate::tables::sqlite::program::{OpenedTable, SqlProgram};
 use crate::tables::sqlite::recording::{PlainStatement, PreparedWitness};
 use crate::tables::sqlite::search::{LISTING_PLAN, QUERY_FUNCTIONS, SEARCHING_PLAN, SearchOutsideScope, WORDS_IN_ALL};
@@ -55,7 +56,7 @@ impl Compiled<'_> {
 impl Database {
     /// Checks declarations, and returns empty tables in memory together with their schema.
     pub(in crate::tables) fn with_schema(declarations: Declarations) -> Result<(Database, Schema), DeclarationError> {
-        let Declarations { tables, selects, clash } = declarations;
+        let Declarations { tables, selects, clash, has_rooms } = declarations;
         if let Some(name) = clash {
             return Err(DeclarationError::ViewAndSelect { name });
         }
@@ -65,6 +66,8 @@ impl Database {
 
         let mut database = Database::open(None, (0, 0))?;
         database.lay_out(&schema, |_, _| false)?;
+        schema.coarse = database.coarse_columns(&schema, selects.iter().map(|(_, _, select)| &**select), has_rooms);
+        database.set_planner_inputs(&schema).map_err(TableFault::from)?;
         let decoy = Decoy::new(&schema.tables)?;
         for (kind, name, select) in selects {
             let subject = match &kind {
@@ -124,13 +127,14 @@ impl Database {
         for (name, sql) in &select.statements {
             let subject =
                 if name.is_empty() { subject.clone() } else { format!("the statement {name:?} of {subject}") };
-            let statement = self.prepare_statement(schema, decoy, select, sql);
+            let statement = self.prepare_statement(schema, decoy, select, sql, &subject);
             let statement =
                 statement.map_err(|source| DeclarationError::Statement { subject: subject.clone(), source })?;
             if let Some(table) = statement.scanned.as_ref().filter(|_| !select.scans) {
                 schema.warnings.push(format!(
                     "{subject} reads the whole table {table}, and fails once that takes {SELECT_TIME:?}: add an index, or \
-                     `scans: true`"
+                     `scans: true`. Its plan is: {}",
+                    statement.plan_in_one_line()
                 ));
             }
             statements.push((name.clone(), Arc::new(statement)));
@@ -144,6 +148,7 @@ impl Database {
         decoy: &Decoy,
         select: &Select,
         written: &str,
+        subject: &str,
     ) -> Result<Statement, TableFault> {
         // The SQL is compiled as it was written first, so that an error names a line that the author recognizes.
         let Compiled { statement, functions } = self.compile(written)?;
@@ -186,6 +191,7 @@ impl Database {
         let plain = PlainStatement { written, program: &program, parameters: &parameters, tables, sees_all_rooms };
         let PreparedWitness { sql_of_witness, has_fixed_lookup, uses } = self.prepare_witness(schema, &plain)?;
         Ok(Statement {
+            subject: subject.to_owned(),
             sql_on_copy: (visible != 0).then(|| confined(written, schema, visible, all_rows, RoomRowsAccess::Copied)),
             sql,
             sql_of_witness,
@@ -194,6 +200,7 @@ impl Database {
             tables,
             uses,
             scanned: plan.iter().find_map(|step| scanned_table(step, select)).map(str::to_owned),
+            plan: plan.iter().map(|step| with_declared_names(step, &schema.tables)).collect(),
             has_long_steps: program.has_long_steps(),
             has_overrun: false.into(),
         })
@@ -210,12 +217,6 @@ impl Database {
             compiled.is_err_and(|error| error.to_string().starts_with("duplicate WITH table name"))
         };
         set_of(positions(all).filter(|nth| !is_redefined(*nth)))
-    }
-
-    /// Returns the lines of `explain query plan`.
-    fn plan_of(&self, sql: &str) -> rusqlite::Result<Vec<String>> {
-        let mut plan = self.connection.prepare(&format!("explain query plan {sql}"))?;
-        plan.raw_query().mapped(|step| step.get("detail")).collect()
     }
 }
 
@@ -235,7 +236,7 @@ fn check_tables(tables: &[Table]) -> Result<(), DeclarationError> {
 
 /// Returns the table that a step of a select's plan reads whole.
 fn scanned_table<'a>(step: &'a str, select: &Select) -> Option<&'a str> {
-    let rest = step.strip_prefix("SCAN ")?;
+    let rest = step.trim_start().strip_prefix("SCAN ")?;
     if step.ends_with(LISTING_PLAN) {
         return rest.split(' ').next().filter(|_| select.sees_all_rooms);
     }

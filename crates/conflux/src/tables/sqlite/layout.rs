@@ -44,6 +44,18 @@ pub(super) fn index_name(table: &Table, columns: &[String]) -> String {
     format!("_{}({})", table.name, columns.join(", "))
 }
 
+fn in_table(table: &Table, fault: TableFault) -> TableFault {
+    TableFault { message: format!("the table {:?}: {}", table.name, fault.message), ..fault }
+}
+
+/// Returns the columns of an index in the file. With the room at its end, the index lets a select of one room skip the rows of
+/// the other rooms.
+pub(super) fn stored_columns(declared: &[String]) -> Vec<String> {
+    let has_room = declared.iter().any(|column| column == "room" || column == "room desc");
+    let room = (!has_room).then(|| "room".to_owned());
+    declared.iter().cloned().chain(room).collect()
+}
+
 impl Database {
     /// Changes the file to the tables of `schema`. A new table is empty, and must be built. So must one for which
     /// `may_be_converted` says that an upgrade may have changed rows without an action. It also learns whether the stamp is new.
@@ -68,10 +80,7 @@ impl Database {
                 .execute_batch(&format!(r#"drop table {recording}; drop view "{name}"; drop table "_{name}""#))?;
         }
         for (table, stamp) in schema.tables.iter().zip(&schema.stamps) {
-            let named = |fault: TableFault| TableFault {
-                message: format!("the table {:?}: {}", table.name, fault.message),
-                ..fault
-            };
+            let named = |fault: TableFault| in_table(table, fault);
             let mut stored = match self.meta.tables.remove(&table.name) {
                 Some(stored) if !may_be_converted(table, stored.stamp != *stamp) => stored,
                 Some(stored) => Stored { build: Some(Default::default()), ..stored },
@@ -80,10 +89,15 @@ impl Database {
                     Stored { rows: rows_of(table), build: Some(Default::default()), ..Stored::default() }
                 }
             };
-            self.set_indexes(table).and_then(|()| self.set_search(table, &stored.searched)).map_err(named)?;
+            self.set_indexes(table).map_err(named)?;
             stored.stamp = stamp.clone();
-            stored.searched = table.searched.clone();
             self.meta.tables.insert(table.name.clone(), stored);
+        }
+        self.set_planner_inputs(schema)?;
+        for table in &schema.tables {
+            let stored = self.meta.tables.get_mut(&table.name).expect("each table has just been laid out");
+            let present = std::mem::replace(&mut stored.searched, table.searched.clone());
+            self.set_search(table, &present).map_err(|fault| in_table(table, fault))?;
         }
         Ok(())
     }
@@ -102,14 +116,18 @@ impl Database {
         ))?)
     }
 
+    /// Returns the names of a table's declared indexes in the file, in SQLite's order.
+    pub(super) fn indexes_of(&self, table: &Table) -> rusqlite::Result<Vec<String>> {
+        let sql =
+            "select name from sqlite_schema where type = 'index' and tbl_name = ? and sql is not null order by rowid";
+        let mut statement = self.connection.prepare(sql)?;
+        let indexes = statement.query_map([format!("_{}", table.name)], |row| row.get(0))?;
+        indexes.collect()
+    }
+
     fn set_indexes(&self, table: &Table) -> Result<(), TableFault> {
         let name = &table.name;
-        let sql = "select name from sqlite_schema where type = 'index' and tbl_name = ? and sql is not null";
-        let present: Vec<String> = self
-            .connection
-            .prepare(sql)?
-            .query_map([format!("_{name}")], |row| row.get(0))?
-            .collect::<Result<_, _>>()?;
+        let present = self.indexes_of(table)?;
         for index in
             present.iter().filter(|index| table.indexes.iter().all(|columns| index_name(table, columns) != **index))
         {
@@ -119,10 +137,7 @@ impl Database {
             let quoted =
                 |it: &String| it.strip_suffix(" desc").map_or(format!("\"{it}\""), |it| format!("\"{it}\" desc"));
             let index = index_name(table, columns);
-            // With the room at its end, the index lets a select of one room skip the rows of the other rooms.
-            let has_room = columns.iter().any(|column| column == "room" || column == "room desc");
-            let room = (!has_room).then(|| "room".to_owned());
-            let columns = Vec::from_iter(columns.iter().map(quoted).chain(room)).join(", ");
+            let columns = Vec::from_iter(stored_columns(columns).iter().map(quoted)).join(", ");
             self.connection
                 .execute_batch(&format!(r#"create index if not exists "{index}" on "_{name}" ({columns})"#))?;
         }

@@ -13,6 +13,9 @@ mod layout;
 mod long_run;
 mod math;
 mod memory;
+mod planning;
+#[cfg(test)]
+mod planning_tests;
 mod program;
 mod read;
 mod recorder;

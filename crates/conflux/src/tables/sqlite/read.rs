@@ -53,8 +53,8 @@ impl Database {
         let (result, has_interrupted) = self.guard.within(time, work);
         // An SQL function that runs a statement of its own reports an interruption as a plain error.
         result.map_err(|fault| match fault.kind {
-            TableFaultKind::Overrun => TableFault::overrun(time),
-            _ if has_interrupted => TableFault::overrun(time),
+            TableFaultKind::Overrun => TableFault::overrun("the SQL", time),
+            _ if has_interrupted => TableFault::overrun("the SQL", time),
             _ => fault,
         })
     }
@@ -70,7 +70,11 @@ impl Database {
             (result, _) => result,
         };
         // A table such as `pragma_page_count` compiles its pragma only when it is read.
-        self.guard.restricted(|| self.within(SELECT_TIME, work)).0
+        let (result, _) = self.guard.restricted(|| self.within(SELECT_TIME, work));
+        result.map_err(|fault| match fault.kind {
+            TableFaultKind::Overrun => TableFault::overrun(&run.statement.subject, SELECT_TIME),
+            _ => fault,
+        })
     }
 
     pub(super) fn rows_as_json(&self, sql: &str, run: &SelectRun) -> Result<String, TableFault> {

@@ -36,6 +36,8 @@ pub(super) struct Recorder {
     steps: usize,
     /// For each table, the columns that the compiled statements have named.
     compiled: BTreeMap<String, ColumnSet>,
+    /// For each table, the columns that the compiled statements have compared with a constant by `=`.
+    compared_with_constants: BTreeMap<String, ColumnSet>,
 }
 
 impl Recorder {
@@ -80,6 +82,14 @@ impl Recorder {
 
     pub(super) fn note_compiled(&mut self, table: &str, columns: ColumnSet) {
         *self.compiled.entry(table.to_owned()).or_default() |= columns;
+    }
+
+    pub(super) fn note_constant(&mut self, table: &str, column: usize) {
+        *self.compared_with_constants.entry(table.to_owned()).or_default() |= 1 << column;
+    }
+
+    pub(super) fn take_compared_with_constants(&mut self) -> BTreeMap<String, ColumnSet> {
+        std::mem::take(&mut self.compared_with_constants)
     }
 
     /// Returns the columns that the statements have named which were compiled since the last call.

@@ -118,6 +118,9 @@ impl RecordingTable {
         for (argument, (nth, column, operator, kind)) in (1..).zip(usable) {
             info.constraint_usage(nth).set_argv_index(argument);
             sql += &format!(" and {} {operator} ?", self.columns[column].name);
+            if operator == "=" && info.rhs_value(nth)?.is_some() {
+                self.scope.recorder().note_constant(&self.table, column);
+            }
             let mut is_bytewise = true;
             // No collation concerns null, and only the column's own collation lets SQLite use an index.
             if kind != IndexConstraintOp::SQLITE_INDEX_CONSTRAINT_ISNULL {

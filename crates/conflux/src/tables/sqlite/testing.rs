@@ -31,7 +31,7 @@ impl Fixture {
     pub(super) fn new(tables: impl IntoIterator<Item = Table>, select: Select) -> Result<Fixture, String> {
         let tables = tables.into_iter().map(|table| (table, String::new())).collect();
         let selects = vec![(None, "it".into(), select.into())];
-        let declarations = Declarations { tables, selects, clash: None };
+        let declarations = Declarations { tables, selects, clash: None, has_rooms: true };
         let (database, schema) = Database::with_schema(declarations).map_err(|error| error.to_string())?;
         Ok(Fixture { database, schema })
     }
