@@ -9,7 +9,7 @@ use conflux_core::bugs::{self, Bug};
 use crate::base::lookup::{Lookup, trim};
 use crate::pages::backlog::PageId;
 use crate::pages::view::{OpenView, Watch};
-use crate::tables::{ColumnSet, Hit, ReadKey};
+use crate::tables::{ColumnSet, Hit, ReadKey, ScanPosition};
 
 /// The views of a changed room stay listed under it if they are at most this many. A longer list would be visited again at
 /// each further change, while most of its views still wait for their turn.
@@ -22,8 +22,8 @@ pub(super) type ViewId = (PageId, u32);
 pub(super) struct Links {
     /// The open views that have read each room. A stale view may be missing.
     by_room: Lookup<RoomName, BTreeSet<ViewId>>,
-    /// Each read of each [listed](OpenView::listed) select.
-    by_read: BTreeSet<(ReadKey, ColumnSet, ViewId)>,
+    /// Each read of each [listed](OpenView::listed) select, as its key, its columns and its bound.
+    by_read: BTreeSet<(ReadKey, ColumnSet, ScanPosition, ViewId)>,
     /// The subscriptions to signals in each room.
     subscriptions: BTreeSet<(Option<RoomName>, ViewId)>,
 }
@@ -71,25 +71,27 @@ impl Links {
         self.unlist(id, view);
         view.listed = view.sql_run().cloned();
         let reads = view.listed.iter().flat_map(|run| &run.reads);
-        self.by_read.extend(reads.map(|read| (read.key, read.columns, id)));
+        self.by_read.extend(reads.map(|read| (read.key, read.columns, read.bound, id)));
     }
 
     /// Ends the listing of a select, which then [is hit](OpenView::is_hit).
     pub(super) fn unlist(&mut self, id: ViewId, view: &mut OpenView) {
         let Some(run) = view.listed.take() else { return };
         for read in &run.reads {
-            self.by_read.remove(&(read.key, read.columns, id));
+            self.by_read.remove(&(read.key, read.columns, read.bound, id));
         }
     }
 
-    /// Returns the listed selects that a hit concerns. It skips those that use other columns without visiting each.
+    /// Returns the listed selects that a hit concerns. It skips those that use other columns, or whose bounds end
+    /// before the hit, without visiting each.
     pub(super) fn readers(&self, hit: &Hit) -> Vec<ViewId> {
         let mut readers = Vec::new();
-        let mut from = Included((*hit.keys.start(), 0, (0, 0)));
-        while let Some(&first @ (key, columns, _)) = self.by_read.range((from, Unbounded)).next()
+        let mut from = Included((*hit.keys.start(), 0, ScanPosition::START, (0, 0)));
+        while let Some(&(key, columns, ..)) = self.by_read.range((from, Unbounded)).next()
             && hit.keys.contains(&key)
         {
-            let last = (key, columns, (PageId::MAX, u32::MAX));
+            let first = (key, columns, hit.nearest, (0, 0));
+            let last = (key, columns, ScanPosition::END, (PageId::MAX, u32::MAX));
             if columns & hit.columns != 0 {
                 readers.extend(self.by_read.range(first..=last).map(|(.., id)| *id));
             }
@@ -129,7 +131,7 @@ impl Links {
         let is_subscribed = view.watch != Watch::Signals || self.subscriptions.contains(&(view.room().cloned(), id));
         let mut rooms = view.room().into_iter().chain(view.reads.iter().filter(|_| !bugs::is(Bug::ViewIgnoresReads)));
         let mut reads = view.listed.iter().flat_map(|run| &run.reads);
-        let has_reads = reads.all(|read| self.by_read.contains(&(read.key, read.columns, id)));
+        let has_reads = reads.all(|read| self.by_read.contains(&(read.key, read.columns, read.bound, id)));
         is_subscribed && has_reads && (view.is_stale || rooms.all(is_listed))
     }
 

@@ -1,7 +1,7 @@
 //! Decides when the selects run whose reads a change has hit.
 //!
-//! A select runs at once if the changed row has values that it has looked up. It waits for its turn if it has read the whole
-//! table, or if hundreds of others have looked up the same values. Each runs before its page gets any update.
+//! A select runs at once if the changed row has values that it has looked up, or is within its bound. It waits for its turn if it
+//! has read the whole table, or if the same hit concerns hundreds of others. Each runs before its page gets any update.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -5,6 +5,7 @@
 
 #![cfg_attr(not(feature = "tables"), allow(dead_code))]
 
+mod bounds;
 mod condition;
 mod conversion;
 mod copy;
@@ -30,6 +31,7 @@ mod sqlite;
 
 pub use conflux_core::tables::*;
 
+pub(crate) use bounds::ScanPosition;
 pub(crate) use conversion::{common_tables, kept_tables};
 pub(crate) use copy::{Pass, Selected, TableChanges};
 pub(crate) use followed::FollowedPages;

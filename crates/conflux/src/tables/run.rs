@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use conflux_core::bugs::{self, Bug};
 use conflux_core::{Caller, RoomName};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
@@ -128,6 +129,10 @@ impl SelectRun {
             widest.add_rows_of(table.nth, self.only_room.as_deref(), table.all);
         }
         let (lookups, is_final) = match witness {
+            // A removal extends a page beyond its old bound.
+            Witness::Agrees(lookups) if lookups.has_bound() => (lookups, bugs::is(Bug::FirstBoundStays)),
+            // A page that is not full yet gets its bound from a later run.
+            Witness::Agrees(lookups) if self.statement.stops_at_limit && lookups.has_short_scan() => (lookups, false),
             Witness::Agrees(lookups) if !lookups.include(&widest) => (lookups, self.statement.has_fixed_lookup),
             Witness::Skipped => (widest, false),
             Witness::Agrees(_) | Witness::Useless => (widest, true),

@@ -92,6 +92,8 @@ pub(super) struct Statement {
     pub(super) sql_of_witness: Option<String>,
     /// Whether the witness makes a single lookup, which depends only on the parameters.
     pub(super) has_fixed_lookup: bool,
+    /// Whether the witness ends a scan when it has enough rows.
+    pub(super) stops_at_limit: bool,
     /// The names of the parameters without the colon, in SQLite's order.
     pub(super) parameters: Vec<String>,
     pub(super) tables: TableSet,

@@ -37,6 +37,9 @@ const SLOW: &str = "select instr(printf('%.*c', :length, 'a'), printf('%.*c', :l
 /// The items in the rooms in which the caller has one.
 const NEIGHBOURS: &str = "items where room in (select room from items where value = :caller)";
 
+/// The id that ends a page of `:rows` items.
+const PAGE_END: &str = "select max(id) as n from (select id from items order by id limit :rows)";
+
 /// A room ends with its last item. Version 3 has a further table.
 struct Board(u32);
 
@@ -88,6 +91,7 @@ impl Container for Board {
             .select("valued", count("items where value = :text").of_all_rooms(), |_, _, (text,): (String,)| {
                 Ok(json!({"text": text}))
             })
+            .select("page_end", Select::new(PAGE_END), |_, _, (rows,): (u32,)| Ok(json!({"rows": rows})))
             .select("neighbours", count(NEIGHBOURS).of_all_rooms(), |_, _, (): ()| Ok(()))
             .select("all", count("items").of_all_rooms(), |_, _, (): ()| Ok(()))
             .select("mine", count("items where value = :caller").without_room(), |_, _, (): ()| Ok(()));
@@ -646,6 +650,45 @@ async fn an_edit_runs_only_its_readers() -> Checked {
     expect(sql_runs(&node, "neighbours").await, 3)
 }
 
+async fn an_edit_runs_only_the_pages_that_reach_it() -> Checked {
+    let node = builder(Rooms::new(Board(1)), MemoryDisk::new()).open().await.unwrap();
+    serving(std::slice::from_ref(&node)).await;
+    let mut model = Model::new();
+    for id in [10, 20, 30, 40, 50] {
+        change(&node, &mut model, "a", Method::Put(id, "w0".into())).await;
+    }
+    rows(&node, "select count(*) from items").await;
+    let pages = Pages::new(Arc::new(node.clone()));
+    let mut open = Vec::new();
+    for length in 1..=4 {
+        let mut counts = Counts::open(&pages, 100 + length, "other", &[]).await;
+        assert!(counts.0.open_view(0, Some(room("a")), "page_end".into(), vec![json!(length)]));
+        counts.next().await;
+        open.push(counts);
+    }
+
+    // Each edit has the new ends of the pages that it changes, which are the longest ones.
+    let edits: [(Method, &[u64]); 5] = [
+        (Method::Put(45, "w0".into()), &[]),
+        (Method::Put(25, "w0".into()), &[25, 30]),
+        (Method::Remove(40), &[]),
+        (Method::Remove(20), &[25, 30, 45]),
+        (Method::Put(44, "w0".into()), &[44]),
+    ];
+    let mut wanted_runs = 4;
+    for (method, ends) in edits {
+        change(&node, &mut model, "a", method).await;
+        for (counts, end) in open[4 - ends.len()..].iter_mut().zip(ends) {
+            timeout(Duration::from_millis(100), counts.next()).await.map_err(|_| "an update is missing")?;
+            expect(counts.values(), [end])?;
+        }
+        sleep(Duration::from_secs(1)).await;
+        wanted_runs += ends.len();
+        expect(sql_runs(&node, "page_end").await, wanted_runs)?;
+    }
+    Ok(())
+}
+
 #[tokio::test]
 async fn each_slow_first_result_takes_a_turn_of_its_own() {
     let node = builder(Rooms::new(Board(1)), MemoryDisk::new()).open().await.unwrap();
@@ -766,6 +809,11 @@ fn only_the_selects_that_have_read_a_row_run_again() {
 }
 
 #[test]
+fn an_edit_beyond_a_page_runs_no_select() {
+    simulated(an_edit_runs_only_the_pages_that_reach_it()).unwrap();
+}
+
+#[test]
 fn views_selects_and_answers_of_an_update_have_one_index() {
     simulated(each_update_shows_one_state()).unwrap();
 }
@@ -824,5 +872,7 @@ mod planted {
         }
         plant(Some(Bug::FirstReadsStay));
         assert!(simulated(an_edit_runs_only_its_readers()).is_err());
+        plant(Some(Bug::FirstBoundStays));
+        assert!(simulated(an_edit_runs_only_the_pages_that_reach_it()).is_err());
     }
 }

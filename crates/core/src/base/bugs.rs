@@ -245,13 +245,19 @@ pub enum Bug {
     FailedWitnessCounts,
     /// A select that runs again keeps the reads of its first run.
     FirstReadsStay,
+    /// A bound excludes the value of the last visited row, so a row that ties with it hits nothing.
+    BoundMissesTies,
+    /// A select that runs again keeps its first bound, although a removal has extended its page.
+    FirstBoundStays,
+    /// A scan that has reached its end keeps the bound of its last row, so a short page never grows.
+    ExhaustedScanHasBound,
     /// The trial of an upgrade reports every table as unchanged.
     TrialOverlooksRows,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 117] = [
+    pub const ALL: [Bug; 120] = [
         Bug::NoChainCheck,
         Bug::SessionsLostInSnapshot,
         Bug::SessionsExpireByLocalClock,
@@ -368,6 +374,9 @@ impl Bug {
         Bug::LongReadListIsCut,
         Bug::FailedWitnessCounts,
         Bug::FirstReadsStay,
+        Bug::BoundMissesTies,
+        Bug::FirstBoundStays,
+        Bug::ExhaustedScanHasBound,
         Bug::TrialOverlooksRows,
     ];
 }

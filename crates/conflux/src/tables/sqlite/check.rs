@@ -189,13 +189,15 @@ impl Database {
         let tables = self.tables_read_by(&program, schema)?;
         let sees_all_rooms = select.sees_all_rooms;
         let plain = PlainStatement { written, program: &program, parameters: &parameters, tables, sees_all_rooms };
-        let PreparedWitness { sql_of_witness, has_fixed_lookup, uses } = self.prepare_witness(schema, &plain)?;
+        let PreparedWitness { sql_of_witness, has_fixed_lookup, stops_at_limit, uses } =
+            self.prepare_witness(schema, &plain)?;
         Ok(Statement {
             subject: subject.to_owned(),
             sql_on_copy: (visible != 0).then(|| confined(written, schema, visible, all_rows, RoomRowsAccess::Copied)),
             sql,
             sql_of_witness,
             has_fixed_lookup,
+            stops_at_limit,
             parameters,
             tables,
             uses,

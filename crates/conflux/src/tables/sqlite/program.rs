@@ -97,6 +97,11 @@ impl SqlProgram {
         self.0.iter().filter(is_filter).count() == 1 && before.all(|it| !ENCLOSING_OPCODES.contains(&&*it.opcode))
     }
 
+    /// Returns whether the program counts rows, and leaves a loop when it has enough.
+    pub(super) fn stops_at_limit(&self) -> bool {
+        self.0.iter().any(|it| it.opcode == "DecrJumpZero")
+    }
+
     /// Returns the texts that the SQL writes directly as arguments of functions.
     pub(super) fn literals(&self) -> Vec<Literal<'_>> {
         let mut text_in_register = BTreeMap::new();

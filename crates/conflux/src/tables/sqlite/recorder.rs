@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use conflux_core::bugs::{self, Bug};
 
-use crate::tables::reads::{ColumnSet, Equality, Lookups};
+use crate::tables::bounds::{ScanOrder, ScanPosition};
+use crate::tables::reads::{ColumnSet, Equality, LookupId, Lookups};
 use crate::tables::schema::Statement;
 
 /// A witness gives up after this many steps from one row to the next.
@@ -54,18 +55,23 @@ impl Recorder {
         if self.steps > STEPS_MAX { Err(WitnessEnd::TooManyRows) } else { Ok(()) }
     }
 
+    /// Returns the id of the lookup, unless it cannot influence the result.
     pub(super) fn note_lookup(
         &mut self,
         table: &str,
         equalities: &[Equality<'_>],
         columns: ColumnSet,
-    ) -> Result<(), WitnessEnd> {
+        order: Option<ScanOrder>,
+    ) -> Result<Option<LookupId>, WitnessEnd> {
         let statement = self.statement.as_ref().ok_or(WitnessEnd::NotRecording)?;
         // The plain statement does not open a table that cannot influence its result.
-        if let Some(table) = statement.use_of(table) {
-            self.lookups.add(table.nth, equalities, columns | table.indexed);
-        }
-        Ok(())
+        let Some(table) = statement.use_of(table) else { return Ok(None) };
+        Ok(Some(self.lookups.add(table.nth, equalities, columns | table.indexed, order)))
+    }
+
+    /// Records a step of a lookup that has an order.
+    pub(super) fn note_position(&mut self, lookup: LookupId, position: ScanPosition) {
+        self.lookups.reach(lookup, position);
     }
 
     /// Records a search in a room, or in all rooms. A row's rank depends on no other row, so it has read nothing else.

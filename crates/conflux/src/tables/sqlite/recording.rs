@@ -40,6 +40,7 @@ pub(super) struct PlainStatement<'a> {
 pub(super) struct PreparedWitness {
     pub(super) sql_of_witness: Option<String>,
     pub(super) has_fixed_lookup: bool,
+    pub(super) stops_at_limit: bool,
     pub(super) uses: Vec<TableUse>,
 }
 
@@ -89,8 +90,10 @@ impl Database {
             let named = if is_recorded { compiled.get(&table.name).copied().unwrap_or(0) } else { ColumnSet::MAX };
             uses.push(TableUse { nth, name: table.name.clone(), indexed, searched, all: named | indexed | searched });
         }
-        let has_fixed_lookup = is_recorded && SqlProgram::of(&self.connection, &sql)?.filters_once();
-        Ok(PreparedWitness { sql_of_witness: is_recorded.then_some(sql), has_fixed_lookup, uses })
+        let program = is_recorded.then(|| SqlProgram::of(&self.connection, &sql)).transpose()?;
+        let has_fixed_lookup = program.as_ref().is_some_and(SqlProgram::filters_once);
+        let stops_at_limit = program.as_ref().is_some_and(SqlProgram::stops_at_limit);
+        Ok(PreparedWitness { sql_of_witness: is_recorded.then_some(sql), has_fixed_lookup, stops_at_limit, uses })
     }
 
     /// Returns `false` if a statement bypasses the recording tables, as one over all rooms can with `main.issues`.

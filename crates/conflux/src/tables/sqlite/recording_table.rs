@@ -1,7 +1,8 @@
 //! The virtual table `_NAME reads`, through which a [witness](super::recording) sees a table.
 //!
 //! It passes SQLite's conditions and order on to an inner statement on the stored table, and reports each lookup to the
-//! [recorder](super::recorder). SQLite tests the conditions again on each row.
+//! [recorder](super::recorder). SQLite tests the conditions again on each row. A scan that is ordered by numbers also reports
+//! how far it has got.
 
 #![expect(unsafe_code, reason = "SQLite calls a virtual table through raw pointers")]
 
@@ -13,11 +14,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use conflux_core::bugs::{self, Bug};
 use rusqlite::types::{Value as SqlValue, ValueRef};
 use rusqlite::vtab::{
-    Context, CreateVTab, Filters, IndexConstraintOp, IndexInfo, Module, VTab, VTabConnection, VTabCursor, VTabKind,
+    Context, CreateVTab, DistinctMode, Filters, IndexConstraintOp, IndexInfo, Module, VTab, VTabConnection, VTabCursor,
+    VTabKind,
 };
 use rusqlite::{CachedStatement, Connection, Error, Result, ffi};
 
-use crate::tables::reads::{Cell, ColumnSet, Equality};
+use crate::tables::bounds::{ScanOrder, ScanPosition};
+use crate::tables::reads::{Cell, ColumnSet, Equality, LookupId};
 use crate::tables::sqlite::recorder::WitnessEnd;
 use crate::tables::sqlite::scope::SharedScope;
 use crate::tables::sqlite::values::{NAME_COLLATION, cell};
@@ -64,6 +67,15 @@ struct InnerPlan {
     sql: String,
     conditions: Vec<InnerCondition>,
     used: ColumnSet,
+    /// The first term of the statement's order, if a read can have a bound in it. Its column is one of `used`.
+    order: Option<ScanOrder>,
+}
+
+impl InnerPlan {
+    /// Returns the place of a used column in a row of the statement.
+    fn place_of(&self, column: usize) -> usize {
+        1 + (self.used & ((1 << column) - 1)).count_ones() as usize
+    }
 }
 
 #[repr(C)]
@@ -141,6 +153,28 @@ impl RecordingTable {
         });
         let terms = terms.collect::<Option<Vec<_>>>()?;
         (!terms.is_empty()).then(|| format!(" order by {}", terms.join(", ")))
+    }
+
+    /// Returns whether an ordered statement returns its first rows before it has read all. `info` has asked for that order.
+    fn streams(&self, sql: &str, info: &IndexInfo) -> Result<bool> {
+        let mut plan = self.connection.prepare(&format!("explain query plan {sql}"))?;
+        let steps: Vec<String> = plan.raw_query().mapped(|step| step.get(3)).collect::<Result<_>>()?;
+        Ok(match steps.as_slice() {
+            [_] => true,
+            // This sort holds only the rows that tie in the first terms. The wording affects only speed here.
+            [_, sort] => sort.starts_with("USE TEMP B-TREE FOR LAST") && info.distinct() == DistinctMode::Ordered,
+            _ => false,
+        })
+    }
+
+    /// Returns the first term of the order that SQLite would like, if a read can have a bound in it.
+    fn scan_order(&self, info: &IndexInfo, used: ColumnSet) -> Option<ScanOrder> {
+        let term = info.order_bys().next()?;
+        let column = usize::try_from(term.column()).ok()?;
+        // In the other modes, the plain statement may visit the rows in any order that keeps equal ones together.
+        let is_ordered = info.distinct() == DistinctMode::Ordered;
+        let has_numbers = used >> column & 1 == 1 && !self.columns[column].is_text;
+        (is_ordered && has_numbers).then_some(ScanOrder { column, is_descending: term.is_order_by_desc() })
     }
 
     /// Returns the cost of each step in the plan of a statement.
@@ -229,19 +263,19 @@ unsafe impl VTab for RecordingTable {
         let columns = self.columns.iter().enumerate().filter(|(nth, _)| used >> nth & 1 == 1);
         let columns = String::from_iter(columns.flat_map(|(_, column)| [", ", &column.name]));
         let mut sql = format!(r#"select _row{columns} from "_{}" where {filter}"#, self.table);
-        if let Some(order) = self.order_sql(info) {
-            // A second step would be a sort, which reads all rows before it returns the first.
-            let has_index = self.costs_of(&format!("{sql}{order}"))?.len() == 1;
-            if has_index {
-                sql += &order;
-                info.set_order_by_consumed(true);
-            }
+        let mut order = None;
+        if let Some(clause) = self.order_sql(info)
+            && self.streams(&format!("{sql}{clause}"), info)?
+        {
+            sql += &clause;
+            info.set_order_by_consumed(true);
+            order = self.scan_order(info, used);
         }
         let cost = self.costs_of(&sql)?.first().copied().unwrap_or(1.0);
         info.set_estimated_cost(cost);
         info.set_estimated_rows((cost / COST_OF_ROW).max(1.0) as i64);
 
-        let plan = InnerPlan { sql, conditions, used };
+        let plan = InnerPlan { sql, conditions, used, order };
         let mut plans = self.plans();
         let position = plans.iter().position(|known| **known == plan).unwrap_or(plans.len());
         if position == plans.len() {
@@ -264,6 +298,8 @@ impl CreateVTab for RecordingTable {
 struct RunningPlan<'a> {
     plan: Arc<InnerPlan>,
     statement: CachedStatement<'a>,
+    /// The lookup that the recorder has for this run of the statement.
+    lookup: Option<LookupId>,
 }
 
 impl RunningPlan<'_> {
@@ -297,6 +333,20 @@ struct RecordingCursor<'a> {
     row: Vec<SqlValue>,
 }
 
+impl RecordingCursor<'_> {
+    /// Reports how far an ordered scan has got. It must follow each step, because SQLite does not announce which is the last.
+    fn note_position(&self) {
+        let Some(RunningPlan { plan, lookup: Some(lookup), .. }) = &self.running else { return };
+        let Some(order) = plan.order else { return };
+        let position = match self.row.get(plan.place_of(order.column)) {
+            Some(value) => order.reached_at(cell(value.into())),
+            None if bugs::is(Bug::ExhaustedScanHasBound) => return,
+            None => ScanPosition::END,
+        };
+        self.table.scope.recorder().note_position(*lookup, position);
+    }
+}
+
 // SAFETY: The struct has the C layout, and starts with `sqlite3_vtab_cursor`.
 unsafe impl VTabCursor for RecordingCursor<'_> {
     fn filter(&mut self, position: c_int, _: Option<&CStr>, arguments: &Filters<'_>) -> Result<()> {
@@ -309,18 +359,23 @@ unsafe impl VTabCursor for RecordingCursor<'_> {
         for (nth, argument) in (1..).zip(arguments.iter()) {
             statement.raw_bind_parameter(nth, argument)?;
         }
-        let used = plan.used;
-        self.running = Some(RunningPlan { plan, statement });
-        self.next()?;
-        if self.eof() && bugs::is(Bug::EmptyLookupIsNoRead) {
+        let InnerPlan { used, order, .. } = *plan;
+        let running = self.running.insert(RunningPlan { plan, statement, lookup: None });
+        table.scope.recorder().note_step()?;
+        running.step(&mut self.row)?;
+        if self.row.is_empty() && bugs::is(Bug::EmptyLookupIsNoRead) {
             return Ok(());
         }
-        Ok(table.scope.recorder().note_lookup(&table.table, &equalities, used)?)
+        running.lookup = table.scope.recorder().note_lookup(&table.table, &equalities, used, order)?;
+        self.note_position();
+        Ok(())
     }
 
     fn next(&mut self) -> Result<()> {
         self.table.scope.recorder().note_step()?;
-        self.running.as_mut().expect("SQLite calls `filter` first").step(&mut self.row)
+        self.running.as_mut().expect("SQLite calls `filter` first").step(&mut self.row)?;
+        self.note_position();
+        Ok(())
     }
 
     fn eof(&self) -> bool {
@@ -328,12 +383,11 @@ unsafe impl VTabCursor for RecordingCursor<'_> {
     }
 
     fn column(&self, context: &mut Context, column: c_int) -> Result<()> {
-        let used = self.running.as_ref().expect("SQLite calls `filter` first").plan.used;
-        if used >> column & 1 == 0 {
+        let plan = &self.running.as_ref().expect("SQLite calls `filter` first").plan;
+        if plan.used >> column & 1 == 0 {
             return Err(Error::ModuleError("SQLite has read a column that it has not announced".into()));
         }
-        let used_before = (used & ((1 << column) - 1)).count_ones() as usize;
-        context.set_result(&self.row[1 + used_before])
+        context.set_result(&self.row[plan.place_of(column as usize)])
     }
 
     fn rowid(&self) -> Result<i64> {

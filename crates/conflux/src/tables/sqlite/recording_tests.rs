@@ -3,7 +3,8 @@
 use conflux_core::{ColumnType, Random, Select, Table};
 use serde_json::{Value, json};
 
-use crate::tables::run::RecordedRun;
+use crate::tables::bounds::ScanPosition;
+use crate::tables::run::{RecordedRun, Witness};
 use crate::tables::sqlite::testing::{Fixture, table};
 
 const ROOMS: [&str; 3] = ["own", "other", "third"];
@@ -49,6 +50,31 @@ const STATEMENTS: [&str; 34] = [
      select count(*) as n from up cross join issues on issues.points = up.n",
 ];
 
+/// These may stop an ordered scan early. Each is tried like those of [`STATEMENTS`].
+const PAGES: [&str; 18] = [
+    "select id, title from issues order by points, room, id limit 3",
+    "select id, title from issues order by points desc, title, room, id limit 2",
+    "select id, points from issues order by points desc limit 1 offset :n",
+    "select id from issues order by points nulls last, room, id limit 2",
+    "select id from issues where title <> :who order by points, id desc, room limit 2",
+    "select id, title from issues where owner = :who order by points desc, room, id limit 1",
+    "select id from issues where (points, id) > (:n, 1) order by points, id, room limit 2",
+    "select id from issues where (points, id) < (:n, 2) order by points desc, id desc, room desc limit 2",
+    "select id, title from issues where room = 'own' order by id desc limit 2",
+    "select id from issues where owner in (:who, 'ben') order by points, room, id limit 2",
+    "select distinct points from issues order by points limit 2",
+    "select points, count(*) as n from issues group by points order by points desc limit 1",
+    "select id, count(*) over (order by points range 1 preceding) as n from issues order by points, room, id limit 2",
+    "select (select max(points) from issues) as high, (select points from issues order by points limit 1) as low",
+    "select id, (select count(*) from issues) as n from issues order by points, room, id limit 1",
+    "select i.id, m.level from issues i cross join members m on m.person = i.owner
+     order by i.points, i.room, i.id limit 2",
+    "select id from issues where owner not in (select person from members where level = :n and person <> :caller)
+     order by points desc, room, id limit 2",
+    "select m.id, (select title from issues where points >= m.level order by points, room, id limit 1) as title
+     from members m order by m.room, m.id",
+];
+
 /// These bypass the declared names or search all rooms, which only a select over all rooms may do.
 const OF_ALL_ROOMS: [&str; 3] = [
     "select id from main.issues where owner = :who order by room, id",
@@ -68,10 +94,15 @@ fn pick<T: Copy>(random: &mut Random, items: &[T]) -> T {
 }
 
 fn draw_field(random: &mut Random, is_number: bool) -> Value {
-    match random.below(8) {
+    match random.below(9) {
         0 => Value::Null,
         // SQLite stores this text as a number.
         1 if is_number => json!(random.below(3).to_string()),
+        2 if is_number => {
+            // The two large integers are equal as floats.
+            let rare = [json!(-1), json!(0.5), json!("many"), json!(1_i64 << 53), json!((1_i64 << 53) + 1)];
+            rare[random.below(5) as usize].clone()
+        }
         _ if is_number => json!(random.below(3)),
         _ => json!(pick(random, &PEOPLE)),
     }
@@ -131,7 +162,7 @@ fn find_stale(sql: &str, sees_all_rooms: bool, seed: u64) -> Option<String> {
 }
 
 fn first_stale(seeds: std::ops::Range<u64>, is_tried: impl Fn(&str) -> bool) -> Option<String> {
-    let of_both = STATEMENTS.iter().flat_map(|sql| [(*sql, true), (*sql, false)]);
+    let of_both = STATEMENTS.iter().chain(&PAGES).flat_map(|sql| [(*sql, true), (*sql, false)]);
     let mut all = of_both.chain(OF_ALL_ROOMS.map(|sql| (sql, true))).filter(|(sql, _)| is_tried(sql));
     all.find_map(|(sql, sees_all_rooms)| seeds.clone().find_map(|seed| find_stale(sql, sees_all_rooms, seed)))
 }
@@ -155,6 +186,10 @@ fn the_comparison_finds_each_planted_bug() {
         (Bug::SearchRecordsNothing, "words("),
         (Bug::LongReadListIsCut, "recursive"),
         (Bug::FailedWitnessCounts, "owner = :n"),
+        (Bug::BoundMissesTies, "order by points, room, id limit 3"),
+        (Bug::FirstBoundStays, "order by points, room, id limit 3"),
+        (Bug::ExhaustedScanHasBound, "order by points, room, id limit 3"),
+        (Bug::OnlyNewRowHits, "order by points, room, id limit 3"),
     ] {
         plant(Some(bug));
         assert!(first_stale(0..20, |sql| sql.contains(in_statement)).is_some(), "{bug:?}");
@@ -230,6 +265,69 @@ fn a_search_in_all_rooms_reads_only_searched_columns() {
     let is_hit = watch("select id from issues_text(words_in_all(:who))");
     assert!(!is_hit("issues", "own", json!(["ben", 2, "first"])));
     assert!(is_hit("issues", "new", json!(["ben", 2, "anna"])));
+}
+
+/// Returns tables with 20 issues of one owner, whose points are ten times their ids.
+fn ranked_issues(sql: &str) -> Fixture {
+    let fixture = Fixture::new(tables(), Select::new(sql).of_all_rooms()).unwrap();
+    for id in 0..20 {
+        fixture.set("issues", "own", id, Some(vec![json!("anna"), json!(id * 10), json!("old")]));
+    }
+    fixture
+}
+
+/// Opens the select until its first read has a bound, because a stall of the machine may cost a run its witness.
+fn bounded_run(fixture: &Fixture) -> Option<RecordedRun> {
+    let mut runs = (0..5).map(|_| open(fixture, json!({"who": "anna", "n": 50})).run);
+    runs.find(|run| run.reads[0].bound != ScanPosition::END)
+}
+
+#[test]
+fn only_rows_within_the_bound_hit_a_page() {
+    for (clauses, last, beyond) in [
+        ("order by points limit 3", 20, 21),
+        ("where owner = :who order by points desc, title limit 3", 170, 169),
+        ("where owner = :who and (points, id) > (:n, 5) order by points, id limit 3", 80, 81),
+        ("where owner = :who and id % 2 = 0 order by points desc limit 2 offset 1", 140, 139),
+        ("where owner not in (select person from members where person = :caller) order by points limit 1", 0, 1),
+    ] {
+        let fixture = ranked_issues(&format!("select id, title from issues {clauses}"));
+        let run = bounded_run(&fixture).expect(clauses);
+        assert!(!run.is_final, "{clauses}");
+        let is_hit = |id: u32, points: Value| {
+            run.is_hit_by(&fixture.set("issues", "other", id, Some(vec![json!("anna"), points, json!("new")])))
+        };
+        assert!(!is_hit(1, json!(beyond)), "a new row beyond the page: {clauses}");
+        assert!(is_hit(1, json!(last)), "a row that moves to a tie: {clauses}");
+        assert!(is_hit(1, json!(beyond)), "a row that moves away: {clauses}");
+        assert!(is_hit(2, Value::Null) && is_hit(3, json!("many")), "a row without a number: {clauses}");
+    }
+}
+
+#[test]
+fn other_scans_have_no_bound() {
+    for sql in [
+        "select id from issues order by points limit 21",
+        "select id from issues order by owner limit 1",
+        "select id from issues order by points + 1 limit 1",
+        "select distinct points from issues order by points limit 1",
+    ] {
+        assert!(bounded_run(&ranked_issues(sql)).is_none(), "{sql}");
+    }
+}
+
+#[test]
+fn a_short_page_keeps_its_witness_only_with_a_limit() {
+    let is_final = |sql: &str| {
+        let fixture = ranked_issues(sql);
+        let run = fixture.prepare(&json!({"who": "anna"})).unwrap();
+        let mut witnesses = (0..5).map(|_| fixture.database.select_with_witness(&run).unwrap().1);
+        let witness = witnesses.find(|witness| matches!(witness, Witness::Agrees(_))).unwrap();
+        run.recorded(witness, &fixture.schema).is_final
+    };
+    assert!(!is_final("select id from issues order by points limit 21"));
+    assert!(is_final("select id from issues where owner = :who order by points"));
+    assert!(is_final("select id from issues where owner = :who order by room limit 21"));
 }
 
 mod slow {

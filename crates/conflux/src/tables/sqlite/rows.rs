@@ -8,7 +8,7 @@ use conflux_core::{ColumnType, Table};
 use rusqlite::types::Value as SqlValue;
 use rusqlite::{Connection, params_from_iter};
 
-use crate::tables::reads::{ColumnSet, WrittenRows};
+use crate::tables::reads::{ColumnSet, ReadShape, WrittenRows};
 use crate::tables::results::TableFault;
 use crate::tables::schema::Schema;
 use crate::tables::sqlite::layout::{all_columns, listed, names};
@@ -25,8 +25,8 @@ pub(super) struct RowWriter<'a> {
     read: Vec<String>,
     insert: String,
     index: IndexWriter<'a>,
-    /// The sets of columns by which open selects have looked up rows.
-    shapes: Vec<ColumnSet>,
+    /// The ways in which open selects have looked up rows.
+    shapes: Vec<ReadShape>,
 }
 
 /// A row's place in its table.
