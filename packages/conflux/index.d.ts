@@ -9,7 +9,7 @@
  */
 
 import type { EffectContext as ServerEffectContext, Server } from './types/server.js'
-import type { Mutated } from './types/users.js'
+import type { Mutated, SqlPart } from './types/users.js'
 import type * as timeline from './types/timeline.js'
 
 type Functions = Record<string, (...args: any[]) => unknown>
@@ -606,11 +606,11 @@ declare namespace conflux {
     time: number
   }
 
-  /** A part of each room's state, as rows. `docs/reference/tables.md` has the types and limits. */
+  /** A part of each room's state, as rows. `docs/reference/tables.md` has the types and limits. `checkedTables` of `conflux/checked` compares tables with the type of the state. */
   interface Table {
     /** The path of the entries, such as `issues.$id`. Each `$` part stands for every key or position, and becomes a column. */
     from: string
-    /** The type of each field that is copied: `text`, `integer`, `real`, `boolean` or `json`. */
+    /** The type of each field that is copied: `text`, `name`, `integer`, `real`, `boolean` or `json`. A `roomId` has the id of the room. */
     columns?: Readonly<Record<string, string>>
     /** The indexes, each as a list of columns. */
     indexes?: readonly (readonly string[])[]
@@ -620,8 +620,8 @@ declare namespace conflux {
 
   /** A select. The type of the same name in `conflux/users` describes the options, and gives pages the type of the rows. */
   interface Select<State = any> {
-    /** One statement, or several by name. */
-    sql: string | Readonly<Record<string, string>>
+    /** One statement, a list of its parts, or several statements by name. */
+    sql: string | readonly SqlPart[] | Readonly<Record<string, string>>
     /** With `'all'`, the SQL sees the rows of all rooms. By default, it sees only those of the select's own room. */
     rooms?: string
     /** Runs like a view. It rejects a user who may not ask, and otherwise returns the parameters of the SQL. */

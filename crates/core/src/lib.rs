@@ -125,6 +125,7 @@ pub mod sleep {
 /// The parts of tables that nodes and runtimes share.
 #[doc(hidden)]
 pub mod tables {
+    pub use crate::api::sql_parts::{Switches, UnknownChoice};
     pub use crate::api::table_rows::{Entries, Replacement, Replacements, Row, replacements};
     pub use crate::api::tables::{Column, Declared};
 }
@@ -140,6 +141,7 @@ pub use api::effects::{EffectOutcome, Effects};
 pub use api::reject::{Never, Reject};
 pub use api::room_access::RoomAccess;
 pub use api::room_kind::RoomKind;
+pub use api::sql_parts::{SqlPart, SqlPartsError};
 pub use api::tables::{ColumnType, Select, Table};
 #[doc(hidden)]
 pub use api::users::ViewUse;

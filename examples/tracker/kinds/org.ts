@@ -1,6 +1,6 @@
 // The room org/SLUG has an organisation's members and the names of its projects. Its selects read the issues of all those projects.
 import type { MutationContext, ViewContext } from 'conflux'
-import { checked } from 'conflux/checked'
+import { checked, checkedTables } from 'conflux/checked'
 import type { Page, Select } from 'conflux/users'
 import * as v from 'valibot'
 import {
@@ -142,11 +142,11 @@ export const views = {
   },
 }
 
-export const tables = {
+export const tables = checkedTables<State>()({
   orgs: { from: '', columns: { name: 'name' } },
   members: { from: 'members.$user', columns: { role: 'text' }, indexes: [['user']] },
   projects: { from: 'projects.$key' },
-}
+})
 
 // These selects see all rooms, so their SQL reaches issues only through the prefix of the checked organisation.
 const prefixOf = (viewer: Viewer) => projectRoom(slugOf(viewer.room), '')

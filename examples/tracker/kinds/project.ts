@@ -1,6 +1,6 @@
 // The room project/SLUG/KEY has a project's issues. It reads its members from org/SLUG.
 import type { MutationContext, ViewContext } from 'conflux'
-import { checked } from 'conflux/checked'
+import { checked, checkedTables } from 'conflux/checked'
 import type { Page, Select } from 'conflux/users'
 import * as v from 'valibot'
 import {
@@ -180,7 +180,7 @@ export const views = {
   }),
 }
 
-export const tables = {
+export const tables = checkedTables<State>()({
   issues: {
     from: 'issues.$id',
     search: ['title', 'body'],
@@ -206,26 +206,14 @@ export const tables = {
     columns: { id: 'integer', bytes: 'integer' },
     indexes: [['file']],
   },
-}
+})
 
-// Each combination of filters has its own statement, so that each can use an index.
-const FILTERS = {
-  all: 'true',
-  assignee: 'assignee = :assignee',
-  priority: 'priority = :priority',
-  both: 'assignee = :assignee and priority = :priority',
-}
-const statements = (sql: (filter: string) => string) =>
-  Object.fromEntries(Object.entries(FILTERS).map(([name, filter]) => [name, sql(filter)]))
-
-function statementOf({ assignee, priority }: Filter): keyof typeof FILTERS {
-  if (assignee) return priority ? 'both' : 'assignee'
-  return priority ? 'priority' : 'all'
-}
+// The node prepares a statement for each combination of these parts, so that each can use an index.
+const FILTERS = [{ assignee: 'and assignee = :assignee' }, { priority: 'and priority = :priority' }]
 
 const filterParams = checked([Filter], (viewer: Viewer, filter) => {
   enter(viewer, 'viewer')
-  return { ...filter, statement: statementOf(filter) }
+  return filter
 })
 
 const column: Select<Card, [status: Status, filter: Filter, page: Page<Card>]> = {
@@ -236,16 +224,16 @@ const column: Select<Card, [status: Status, filter: Filter, page: Page<Card>]> =
     position: after?.position ?? -Number.MAX_VALUE,
     id: after?.id ?? 0,
   }),
-  sql: statements(
-    (filter) => `select id, title, priority, assignee, position from issues
-                 where status = :status and ${filter} and (position, id) > (:position, :id)
-                 order by position, id limit :limit`,
-  ),
+  sql: [
+    'select id, title, priority, assignee, position from issues where status = :status',
+    ...FILTERS,
+    'and (position, id) > (:position, :id) order by position, id limit :limit',
+  ],
 }
 
 const totals: Select<{ status: Status; total: number }, [filter: Filter]> = {
   params: filterParams,
-  sql: statements((filter) => `select status, count(*) as total from issues where ${filter} group by status`),
+  sql: ['select status, count(*) as total from issues where true', ...FILTERS, 'group by status'],
 }
 
 export const selects = { column, totals }

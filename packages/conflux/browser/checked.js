@@ -85,3 +85,8 @@ export function checked(schemas, run) {
     Object.defineProperty(wrapper, key, { value, configurable: true })
   return wrapper
 }
+
+/** Returns a function that returns its tables unchanged. Only its type checks them. */
+export function checkedTables() {
+  return (/** @type {object} */ tables) => tables
+}

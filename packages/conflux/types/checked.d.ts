@@ -1,8 +1,10 @@
 /**
- * Checks the arguments of methods, views and signals with schemas. Import it in a container.
+ * Checks the arguments of methods, views and signals with schemas, and the declarations of tables with types. Import it in a container.
  *
  * @module conflux/checked
  */
+
+import type { CheckedTable } from './tables.js'
 
 /** One finding of a schema. */
 export interface SchemaIssue {
@@ -68,3 +70,24 @@ export function checked<const Schemas extends readonly Schema[], Context, Value>
   schemas: Schemas,
   run: (context: Context, ...args: Outputs<Schemas>) => Value,
 ): (context: Context, ...args: Inputs<Schemas>) => Value
+
+/**
+ * Returns a function through which TypeScript checks the export `tables` against the type of the state. The function returns its argument
+ * unchanged.
+ *
+ * ```ts
+ * export const tables = checkedTables<State>()({
+ *   issues: { from: 'issues.$id', columns: { id: 'integer', title: 'text' }, indexes: [['title']] },
+ * })
+ * ```
+ *
+ * - `from` must be a path that the state can have.
+ * - Each column must be a `$` part of that path, a field of the entries, or of the type `roomId`.
+ * - A string needs the type `text` or `name`, a number `integer` or `real`, and a boolean `boolean`. The type `json` fits every field.
+ * - `indexes` and `search` must name columns of the table.
+ */
+export function checkedTables<State>(): <
+  const Tables extends { [Name in keyof Tables]: CheckedTable<State, Tables[Name]> },
+>(
+  tables: Tables,
+) => Tables

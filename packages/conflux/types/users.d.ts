@@ -69,10 +69,16 @@ export type Calls<Kind, Methods extends string, Mutations extends string> = (Kin
 
 declare const row: unique symbol
 
+/**
+ * A piece of a select's SQL. `{ name: text }` is left out if the parameter `name` is `null` or missing. With `{ name: { value: text } }`,
+ * the parameter chooses a text.
+ */
+export type SqlPart = string | Readonly<Record<string, string | Readonly<Record<string, string>> | undefined>>
+
 /** Gives a select the types of its rows and of its arguments. Without this annotation, a row is any object. */
 export interface Select<Row = Record<string, any>, Args extends unknown[] = []> {
-  /** One statement, or several by name. `params` then returns the name as `statement`. */
-  sql: string | Record<string, string>
+  /** One statement, a list of its parts, or several statements by name. `params` then returns the name as `statement`. */
+  sql: string | readonly SqlPart[] | Record<string, string>
   /** By default, the SQL sees only the rows of the select's own room. */
   rooms?: 'all'
   /** Runs like a view. It rejects a user who may not ask, and otherwise returns the parameters of the SQL. */

@@ -182,6 +182,13 @@ const BANK: Sample = Sample {
     room: Some("later"),
 };
 
+/// Further exports for the bank, which the previous release cannot load.
+const SEARCH_IN_ALL_ROOMS: &str = "
+export const tables = { notes: { from: 'notes.$position', columns: { value: 'text' }, search: ['value'] } }
+export const selects = {
+  found: { rooms: 'all', sql: 'select value from notes_text(words_in_all(:text))', params: (_, text) => ({ text }) },
+}";
+
 #[test]
 fn cluster_of_d724e57_continues_and_stores_its_script() {
     let sample = Sample {
@@ -217,13 +224,17 @@ fn cluster_of_b5819b3_continues() {
 }
 
 #[test]
-fn cluster_of_fa43cd89_continues_and_imports_only_at_level_8() {
+fn cluster_of_fa43cd89_continues_and_has_new_features_only_at_level_8() {
     let nodes = BANK.assert_continues();
     let export = nodes[0].ask(&["state", "--prefix", "later"]).ended_with(0).stdout;
-    let export = TestDir::new("released-in-place-export").write("later.jsonl", export);
+    let files = TestDir::new("released-in-place-export");
+    let export = files.write("later.jsonl", export);
+    let bank = fs::read_to_string(BANK.file(BANK.script)).expect("it exists");
+    let searching = files.write("searching.js", format!("{bank}{SEARCH_IN_ALL_ROOMS}"));
+    let upgrade = ["upgrade", &searching, "--dry-run"];
     let import = ["import", &export, "--dry-run"];
     let cancel = ["pending", "--cancel", "none", "--room", "later"];
-    for command in [&import[..], &cancel[..]] {
+    for command in [&import[..], &cancel[..], &upgrade[..]] {
         nodes[0].ask(command).says(&["needs format level 8"]);
     }
 
@@ -233,6 +244,7 @@ fn cluster_of_fa43cd89_continues_and_imports_only_at_level_8() {
     });
     assert_eq!(format_level(&nodes[0]), 8);
     nodes[0].ask(&import).ended_with(0);
+    nodes[0].ask(&upgrade).ended_with(0);
 }
 
 mod slow {

@@ -160,6 +160,8 @@ impl<C: Container> Node<C> {
         let new = Finding::timed(|| load(running, &run.code))?;
         let loading = begun.elapsed();
         crate::tables::check(&new).map_err(Finding::Invalid)?;
+        crate::tables::check_format_level(&new, self.format_level())
+            .map_err(|why| Finding::Invalid(why.to_string()))?;
         if run.route == Route::Edit {
             // A restart would return to earlier code across a conversion, but not to a lower version.
             Conversion::between(running, &new).check_direction()?;

@@ -162,8 +162,11 @@ impl<C: Container> Node<C> {
         }
         let container = self.container();
         let bytes = code.clone();
+        let level = self.format_level();
         let loaded = process::off_task(move || {
             let new = load::<C>(&container, &bytes)?;
+            // A leader of the previous release would only report that the code is invalid.
+            crate::tables::check_format_level(&new, level).map_err(|why| Finding::Invalid(why.to_string()))?;
             Ok::<_, Finding>(Source { version: new.version(), code: new.code() })
         });
         let to = loaded.await.map_err(|_| UpgradeError::Closed)?.map_err(refused)?;

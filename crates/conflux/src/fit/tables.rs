@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use conflux_core::conversion::Conversion;
 use conflux_core::sleep::STEP;
-use conflux_core::{Container, RoomName, Table, hints, panics};
+use conflux_core::{ColumnType, Container, RoomName, Table, hints, panics};
 
 use crate::fit::change::{Change, rooms_in};
 use crate::fit::finding::Finding;
@@ -33,7 +33,8 @@ impl Filled {
             for (_, values) in found.flatten().into_iter().flatten().flatten().flat_map(|replacement| replacement.rows)
             {
                 self.has_rows = true;
-                let filled = table.fields.iter().zip(values).filter(|(_, value)| !value.is_null());
+                let columns = table.fields.iter().zip(values);
+                let filled = columns.filter(|((_, it), value)| *it == ColumnType::RoomId || !value.is_null());
                 self.columns.extend(filled.map(|((name, _), _)| name.clone()));
             }
         }

@@ -6,6 +6,7 @@ use conflux_core::{Container, Digest};
 
 use crate::identity::{Identity, replicates_code};
 use crate::message::Source;
+use crate::tables::NewDeclaration;
 
 /// Properties of the container that the node was started with. They are cached because every `Hello` message needs
 /// them, and a running reducer holds the lock on the state.
@@ -21,6 +22,8 @@ pub(crate) struct StartedProgram {
     pub(crate) codes: Vec<Digest>,
     /// The code itself, if it can be replicated; `None` if it is compiled into the program.
     pub(crate) edition: Option<Arc<[u8]>>,
+    /// A declaration for which a deploy of this code waits until the cluster has this release's format level.
+    pub(crate) new_declaration: Option<NewDeclaration>,
     /// Set if the program includes earlier versions of its container. Returns whether a version and code digest belong
     /// to one of them.
     pub(crate) is_earlier: Option<Box<dyn Fn(Source) -> bool + Send + Sync>>,
@@ -44,6 +47,7 @@ impl StartedProgram {
             code,
             codes,
             edition: container.edition(),
+            new_declaration: NewDeclaration::of(&**container),
             is_earlier,
         }
     }

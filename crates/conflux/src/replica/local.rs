@@ -615,6 +615,7 @@ impl<C: Container> AnyReplica for Local<C> {
         let running = self.container();
         let new = upgrade.container(&*running)?;
         crate::tables::check(&*new)?;
+        crate::tables::check_format_level(&*new, self.published.news_now().level).map_err(|why| why.to_string())?;
         Ok(())
     }
 

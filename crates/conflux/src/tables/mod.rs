@@ -11,6 +11,7 @@ mod conversion;
 mod copy;
 mod declaration_error;
 mod followed;
+mod format_level;
 mod moment;
 mod open_selects;
 mod overruns;
@@ -35,6 +36,7 @@ pub(crate) use bounds::ScanPosition;
 pub(crate) use conversion::{common_tables, kept_tables};
 pub(crate) use copy::{Pass, Selected, TableChanges};
 pub(crate) use followed::FollowedPages;
+pub(crate) use format_level::{NewDeclaration, admits_previous_release, check_format_level};
 pub(crate) use moment::{Capture, TablesOrigin, Versions};
 #[doc(hidden)]
 pub use open_selects::{OpenSelect, OpenSelects, SelectProblem};

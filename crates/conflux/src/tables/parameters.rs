@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use conflux_core::tables::UnknownChoice;
 use conflux_core::{Caller, RoomName};
 use serde_json::Value;
 
@@ -19,6 +20,9 @@ pub(super) enum ParameterError {
     /// The function chose a statement that the select lacks. `chosen` is JSON.
     #[error("`params` returned {chosen} as `statement`; the statements are {names}")]
     UnknownStatement { chosen: String, names: String },
+    /// The function returned a value for which a part has no text.
+    #[error(transparent)]
+    UnknownChoice(#[from] UnknownChoice),
     /// The function returned a parameter that the node binds.
     #[error("`params` must not return `{name}`, because the node binds :{name}: choose another name")]
     Reserved { name: &'static str },
@@ -41,6 +45,9 @@ pub(super) fn statement_of<'a>(select: &'a Prepared, params: &Value) -> Result<&
     if !params.is_object() {
         let returned = if params.is_null() { "nothing".to_owned() } else { params.to_string() };
         return Err(ParameterError::NotObject { returned });
+    }
+    if let Some(switches) = &select.switches {
+        return Ok(&select.statements[switches.choose(params)?].1);
     }
     let chosen = select.statements.iter().find(|(name, _)| name.is_empty() || params["statement"] == **name);
     chosen.map(|(_, statement)| statement).ok_or_else(|| {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
+use conflux_core::tables::Switches;
 use conflux_core::{ColumnType, RoomName, Select, Table};
 use smol_str::SmolStr;
 
@@ -67,6 +68,8 @@ pub(super) enum Integers {
 /// A select.
 pub(super) struct Prepared {
     pub(super) statements: Vec<(String, Arc<Statement>)>,
+    /// The parameters that choose the statement, if the select has parts.
+    pub(super) switches: Option<Switches>,
     pub(super) sees_all_rooms: bool,
     /// How often SQLite has run the select, and the total time in microseconds.
     pub(super) runs: AtomicU64,
@@ -75,7 +78,8 @@ pub(super) struct Prepared {
 
 impl Prepared {
     pub(super) fn new(select: &Select, statements: Vec<(String, Arc<Statement>)>) -> Prepared {
-        Prepared { statements, sees_all_rooms: select.sees_all_rooms, runs: 0.into(), micros: 0.into() }
+        let switches = select.switches.clone();
+        Prepared { statements, switches, sees_all_rooms: select.sees_all_rooms, runs: 0.into(), micros: 0.into() }
     }
 }
 
@@ -217,7 +221,8 @@ pub(super) fn check_table(table: &Table) -> Result<(), TableMistake> {
             return Err(TableMistake::RoomColumn);
         }
     }
-    if let Some((name, _)) = table.keys.iter().find(|(_, it)| !it.is_text() && *it != ColumnType::Integer) {
+    let holds_keys = |column_type| matches!(column_type, ColumnType::Text | ColumnType::Name | ColumnType::Integer);
+    if let Some((name, _)) = table.keys.iter().find(|(_, it)| !holds_keys(*it)) {
         return Err(TableMistake::KeyType { column: name.clone() });
     }
     if table.indexes.iter().any(Vec::is_empty) {

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use conflux_core::sleep::{AllRooms, Sleeping, Sweep};
 use conflux_core::tables::Replacement;
-use conflux_core::{Container, Digest, Failure, Index, RoomError, RoomName, Select, Table, panics};
+use conflux_core::{ColumnType, Container, Digest, Failure, Index, RoomError, RoomName, Select, Table, panics};
+use serde_json::Value;
 use smol_str::SmolStr;
 
 use crate::tables::schema::{Schema, positions};
@@ -96,7 +97,24 @@ pub(super) fn rows_in<C: Container>(
     let rows = panics::caught("finding the rows", || container.runtime().rows(earlier, state, rooms, tables));
     let places = rooms.iter().flat_map(|room| (0..tables.len()).map(move |nth| (room, nth)));
     let rows = rows.flatten()?;
-    Ok(places.zip(rows).map(|((room, nth), replacements)| (room.clone(), nth, replacements)).collect())
+    let mut found = Vec::new();
+    for ((room, nth), mut replacements) in places.zip(rows) {
+        set_room_ids(tables[nth], room, &mut replacements);
+        found.push((room.clone(), nth, replacements));
+    }
+    Ok(found)
+}
+
+/// Fills in the columns of the type `roomId`, whatever the container has returned for them.
+fn set_room_ids(table: &Table, room: &Room, replacements: &mut [Replacement]) {
+    let id = room_text(room).split_once('/').map(|(_, id)| id);
+    for (_, values) in replacements.iter_mut().flat_map(|replacement| &mut replacement.rows) {
+        for (value, (_, column_type)) in values.iter_mut().zip(&table.fields) {
+            if *column_type == ColumnType::RoomId {
+                *value = id.map_or(Value::Null, Value::from);
+            }
+        }
+    }
 }
 
 /// Like [`rows_in`], for all tables of one room. The positions are those of the schema.

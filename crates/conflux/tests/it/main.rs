@@ -35,6 +35,8 @@ mod slow;
 mod slow_users;
 mod snapshots;
 #[cfg(feature = "tables")]
+mod table_levels;
+#[cfg(feature = "tables")]
 mod tables;
 #[cfg(feature = "tcp")]
 mod tcp;

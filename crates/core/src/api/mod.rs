@@ -19,6 +19,7 @@ pub mod room_kind;
 pub mod runtime;
 pub mod shared;
 pub(crate) mod signals;
+pub(crate) mod sql_parts;
 pub(crate) mod table_rows;
 pub(crate) mod tables;
 pub(crate) mod users;

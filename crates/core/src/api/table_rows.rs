@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::api::tables::Table;
+use crate::api::tables::{ColumnType, Table};
 use crate::base::failure::Failure;
 
 /// A row's keys, which are those of the path's `$` parts, and the values of its fields.
@@ -151,10 +151,13 @@ impl RowWalk<'_> {
         }
     }
 
-    /// Returns the values of an entry's row. The entry `null` has no row.
+    /// Returns the values of an entry's row. The entry `null` has no row. The node fills in the columns of the type `RoomId`.
     fn fields<E: Entries>(&self, entry: &E) -> Option<Vec<Value>> {
         let field = |name: &str| if entry.is_object() { entry.entry(name) } else { (name == "value").then_some(entry) };
-        let values = self.table.fields.iter().map(|(name, _)| field(name).map_or(Value::Null, E::to_value));
+        let values = self.table.fields.iter().map(|(name, column_type)| match column_type {
+            ColumnType::RoomId => Value::Null,
+            _ => field(name).map_or(Value::Null, E::to_value),
+        });
         (!entry.is_null()).then(|| values.collect())
     }
 }

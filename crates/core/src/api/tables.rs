@@ -3,6 +3,8 @@
 use serde_json::{Map, Value};
 use smol_str::SmolStr;
 
+use crate::api::sql_parts::{SqlPart, SqlPartsError, Switches, parse_part};
+
 /// The type of a [`Table`]'s column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -19,15 +21,18 @@ pub enum ColumnType {
     Json,
     /// Like `Text`, but it sorts as people expect of names: by letters first, and only then by accents and case.
     Name,
+    /// The part of the room's name after its first `/`, or `null` if it has none. A field of the column's name is ignored.
+    RoomId,
 }
 
-const TYPES: [(&str, ColumnType); 6] = [
+const TYPES: [(&str, ColumnType); 7] = [
     ("text", ColumnType::Text),
     ("integer", ColumnType::Integer),
     ("real", ColumnType::Real),
     ("boolean", ColumnType::Boolean),
     ("json", ColumnType::Json),
     ("name", ColumnType::Name),
+    ("roomId", ColumnType::RoomId),
 ];
 
 impl ColumnType {
@@ -41,7 +46,7 @@ impl ColumnType {
     #[doc(hidden)]
     #[must_use]
     pub fn is_text(self) -> bool {
-        matches!(self, ColumnType::Text | ColumnType::Name)
+        matches!(self, ColumnType::Text | ColumnType::Name | ColumnType::RoomId)
     }
 }
 
@@ -145,6 +150,9 @@ impl Table {
 pub struct Select {
     /// The name and the SQL of each statement. A select's only statement may have the empty name.
     pub statements: Vec<(String, String)>,
+    /// The parameters that choose the statement, if the select has parts.
+    #[doc(hidden)]
+    pub switches: Option<Switches>,
     /// Whether the SQL sees the rows of all rooms, and not only those of the select's own.
     pub sees_all_rooms: bool,
     /// Whether the SQL is meant to read a whole table.
@@ -164,7 +172,31 @@ impl Select {
     #[must_use]
     pub fn among<'a>(statements: impl IntoIterator<Item = (&'a str, &'a str)>) -> Select {
         let statements = statements.into_iter().map(|(name, sql)| (name.into(), sql.into())).collect();
-        Select { statements, sees_all_rooms: false, scans: false, allows_no_room: false }
+        Select { statements, switches: None, sees_all_rooms: false, scans: false, allows_no_room: false }
+    }
+
+    /// Like [`new`](Self::new), for SQL with optional filters and sorts. Each combination of the parts becomes a statement of its
+    /// own, which can use its own index. The parameters that the select's function returns choose one.
+    ///
+    /// ```
+    /// use conflux_core::{Select, SqlPart};
+    ///
+    /// let select = Select::from_parts(&[
+    ///     SqlPart::Always("select id from listings where status = 'open'"),
+    ///     SqlPart::Optional("category", "and category = :category"),
+    ///     SqlPart::Choice("sort", vec![("cheap", "order by price"), ("dear", "order by price desc")]),
+    ///     SqlPart::Always("limit 50"),
+    /// ])?;
+    /// assert_eq!(select.statements.len(), 4);
+    /// # Ok::<(), conflux_core::SqlPartsError>(())
+    /// ```
+    ///
+    /// # Errors
+    /// Fails if the parts have more than 64 combinations, or contradict each other. The node checks the SQL when it opens.
+    pub fn from_parts(parts: &[SqlPart<'_>]) -> Result<Select, SqlPartsError> {
+        let switches = Switches::of(parts)?;
+        let statements = switches.statements(parts);
+        Ok(Select { statements, switches: Some(switches), ..Select::among([]) })
     }
 
     /// Lets the SQL see the rows of all rooms. Its own conditions must then keep other users' rows out.
@@ -237,8 +269,17 @@ enum DeclarationError {
     #[error("the column {column:?} has the unknown type {given}; the types are {}", type_names())]
     UnknownType { column: String, given: Value },
     /// A select's `sql` is missing or has the wrong form.
-    #[error("`sql` must be a string, or an object of strings")]
+    #[error("`sql` must be a string, a list of parts, or an object of strings")]
     InvalidSql,
+    /// An item of a select's `sql` has the wrong form.
+    #[error(
+        "`sql` has the part {given}, but a part must be a string, or an object with one parameter, such as \
+         {{ user: 'and user = :user' }} or {{ sort: {{ old: 'order by id', new: 'order by id desc' }} }}"
+    )]
+    InvalidPart { given: Value },
+    /// The parts of a select's `sql` do not fit together.
+    #[error(transparent)]
+    Parts(#[from] SqlPartsError),
     /// A select's `rooms` has a value other than `'all'`.
     #[error("`rooms` is {given}: write 'all', or leave it out for the select's own room")]
     InvalidRooms { given: Value },
@@ -293,14 +334,27 @@ fn parse_table(name: &str, declaration: &Value) -> Result<Table, DeclarationErro
 /// Stands for a function in the JSON of declarations, as in `exports.js`.
 const FUNCTION: &str = "(function)";
 
+fn parse_sql(sql: &Value) -> Result<Select, DeclarationError> {
+    match sql {
+        Value::String(sql) => Ok(Select::new(sql)),
+        Value::Object(named) => {
+            let statements = named.iter().map(|(name, sql)| Some((name.as_str(), sql.as_str()?)));
+            statements.collect::<Option<Vec<_>>>().map(Select::among).ok_or(DeclarationError::InvalidSql)
+        }
+        Value::Array(items) => {
+            let mut parts = Vec::new();
+            for item in items {
+                parts.push(parse_part(item).ok_or_else(|| DeclarationError::InvalidPart { given: item.clone() })?);
+            }
+            Ok(Select::from_parts(&parts)?)
+        }
+        _ => Err(DeclarationError::InvalidSql),
+    }
+}
+
 fn parse_select(declaration: &Value) -> Result<Select, DeclarationError> {
     check_fields(declaration, &["sql", "rooms", "params", "public", "scans"])?;
-    let statements = match &declaration["sql"] {
-        Value::String(sql) => Some(vec![("", sql.as_str())]),
-        Value::Object(named) => named.iter().map(|(name, sql)| Some((name.as_str(), sql.as_str()?))).collect(),
-        _ => None,
-    };
-    let select = Select::among(statements.ok_or(DeclarationError::InvalidSql)?);
+    let select = parse_sql(&declaration["sql"])?;
     let sees_all_rooms = match &declaration["rooms"] {
         Value::Null => false,
         rooms if rooms == "all" => true,

@@ -19,6 +19,7 @@ use crate::node::restore_point;
 use crate::node::upgrade::request::{DeployNews, UpgradeWanted};
 use crate::node::upgrade::rollback_window::WayBack;
 use crate::node::upgrade::{Cause, Upgrades};
+use crate::tables::admits_previous_release;
 use crate::wire::{Arrival, kind};
 
 /// The interval between checks of a deploy's progress. A node queries the others only while it is part of a deploy.
@@ -190,6 +191,11 @@ impl Upgrades {
             true => ("new files", ", or now with `conflux upgrade APP.js`"),
             false => ("a new program", "; `conflux upgrade --without ID` does not wait for a node that is gone"),
         };
+        if let Some(declaration) = &self.node.program.new_declaration
+            && admits_previous_release(self.node.published.news_now().level)
+        {
+            return Some(format!("a deploy of {what} is waiting, because {declaration}"));
+        }
         let offers = self.offers(&[]).await;
         let missing = self.missing(&offers).join(", ");
         if !missing.is_empty() {

@@ -26,7 +26,7 @@ pub(super) fn definition((name, column_type): &Column) -> String {
 
 /// Like [`definition`], for a file that other programs read.
 pub(super) fn plain_definition((name, column_type): &Column) -> String {
-    let is_special = matches!(column_type, ColumnType::Name | ColumnType::Json);
+    let is_special = matches!(column_type, ColumnType::Name | ColumnType::Json | ColumnType::RoomId);
     definition(&(name.clone(), if is_special { ColumnType::Text } else { *column_type }))
 }
 
@@ -38,6 +38,8 @@ fn declared(column_type: ColumnType) -> &'static str {
         ColumnType::Boolean => "BOOLEAN",
         // SQLite would convert the JSON of a number unless the name contains `TEXT`.
         ColumnType::Json => "JSON_TEXT",
+        // The definition must differ from that of a text, so that a change between the two types builds the table again.
+        ColumnType::RoomId => "ROOM_ID_TEXT",
         _ => "TEXT",
     }
 }
@@ -59,7 +61,7 @@ pub(super) fn parameter(value: &Value) -> SqlValue {
 pub(super) fn field(value: Value, column_type: ColumnType) -> SqlValue {
     match (value, column_type) {
         (Value::Null, _) => SqlValue::Null,
-        (Value::String(text), ColumnType::Text | ColumnType::Name) => SqlValue::Text(text),
+        (Value::String(text), _) if column_type.is_text() => SqlValue::Text(text),
         (value, ColumnType::Text | ColumnType::Name | ColumnType::Json) => SqlValue::Text(value.to_string()),
         // SQLite converts text that looks like a number, but never converts a blob.
         (Value::String(text), _) if would_lose_digits(&text, column_type) => SqlValue::Blob(text.into()),
