@@ -62,7 +62,7 @@ impl Core {
             (TroubleKind::Disk, cold.as_ref().and_then(|cold| cold.failure.get())),
             (TroubleKind::Clock, self.clocks.trouble.get()),
             (TroubleKind::WrongTimers, self.clocks.timer_trouble.get()),
-            (TroubleKind::Tables, tables.problem()),
+            (TroubleKind::Tables, tables.trouble()),
             (
                 TroubleKind::Rooms,
                 cold.and_then(|cold| cold_store::notice(&self.node).or(cold.damage.get())).filter(|_| is_damaged),
@@ -171,6 +171,8 @@ impl Core {
             troubles: self.troubles(&effects, divergences),
             backup: self.uploader.as_ref().map(|uploader| uploader.report.metrics()),
             table_repairs: self.node.tables.repairs(),
+            table_scans: self.node.tables.scans(),
+            table_mismatches: self.node.tables.mismatches(),
             tables_lag: self.node.tables.are_declared().then(|| self.node.tables.lag()),
             server: self.node.activity.server(),
             effects,

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::base::process;
 use crate::node::handle::Handle;
-use crate::tables::Pass;
+use crate::tables::{Pass, ScanExtent};
 
 /// A writer that uses more than this fraction of the time pauses, and so puts several batches into each pass.
 const SHARE: u32 = 3;
@@ -28,7 +28,7 @@ const IDLE_PACE: (Duration, u64) = (Duration::from_millis(200), 2048);
 const WAITING_PAUSE: Duration = Duration::from_millis(20);
 const FAILURE_PAUSE: Duration = Duration::from_secs(1);
 
-/// The file is checked for damage after the first pass, and then this often.
+/// The tables are scanned after the first pass, and then this often.
 const CHECK_PAUSE: Duration = Duration::from_secs(6 * 3600);
 
 /// The file is opened this often, which shows at little cost whether readers could use it.
@@ -63,6 +63,7 @@ pub(super) async fn write_tables(node: Arc<Handle>) {
     let mut pace = WriterPace::new(Instant::now());
     let mut check_at = Instant::now();
     let mut probe_at = Instant::now() + PROBE_PAUSE;
+    let mut checked_resets = tables.resets();
     let mut check: Option<BoxFuture<'static, ()>> = None;
     loop {
         if !tables.are_declared() {
@@ -71,6 +72,7 @@ pub(super) async fn write_tables(node: Arc<Handle>) {
             continue;
         }
         let index = news.borrow_and_update().index;
+        let resets = tables.resets();
         let begun = Instant::now();
         match tables.pass().await {
             Pass::Unchanged => {}
@@ -82,11 +84,16 @@ pub(super) async fn write_tables(node: Arc<Handle>) {
                 continue;
             }
         }
-        if check.is_none() && check_at <= begun {
+        // After a snapshot or an upgrade, the writer has only inferred which sleeping rooms have changed.
+        if check.is_none() && (check_at <= begun || resets != checked_resets) {
+            let extent = if check_at <= begun { ScanExtent::Everything } else { ScanExtent::Rooms };
             // A task of its own, because it waits for a pass. Closing the node interrupts it.
             let tables = tables.clone();
-            check = Some(process::spawn(async move { tables.verify().await }).map(drop).boxed());
-            check_at = begun + CHECK_PAUSE;
+            check = Some(process::spawn(async move { tables.scan(extent).await }).map(drop).boxed());
+            checked_resets = resets;
+            if extent == ScanExtent::Everything {
+                check_at = begun + CHECK_PAUSE;
+            }
         }
         if probe_at <= begun {
             tables.probe().await;

@@ -13,6 +13,8 @@ pub(super) enum Condition {
     Good,
     /// The file was damaged in the given way, and its successor is not complete yet.
     Repairing(String),
+    /// The scan has found the given mismatch, and the table is not complete again yet.
+    Rebuilding(String),
     /// The last pass has failed with this error.
     Failing(String),
 }
@@ -28,6 +30,7 @@ impl Condition {
             Condition::Repairing(why) => {
                 Some(format!("the file of the tables is built again, because it is damaged: {why}"))
             }
+            Condition::Rebuilding(mismatch) => Some(format!("{mismatch}, so the node builds the table again")),
             Condition::Good if lag > LAG_TROUBLE => {
                 Some(format!("the tables{file} are more than {LAG_TROUBLE:?} behind the state"))
             }

@@ -146,6 +146,22 @@ impl Copy {
         Ok(if building == 0 { Pass::Written } else { Pass::Building })
     }
 
+    /// Empties a table, so that the next passes build it. After an error, [`close`](Self::close) must be called.
+    pub(super) fn start_again(&mut self, table: &str) -> Result<(), TableFault> {
+        let schema = self.versions.schema.clone();
+        let Some(nth) = schema.tables.iter().position(|it| it.name == table) else { return Ok(()) };
+        let (Some(database), Some(_)) = (&mut self.database, &self.state) else {
+            return Err(TableFault::damage(format!("the table {table} is wrong, and cannot be emptied")));
+        };
+        database.start_again(&schema, 1 << nth)?;
+        self.building |= 1 << nth;
+        self.results = Results::default();
+        // A reader that finds no record of a pass runs all its selects again.
+        self.deltas.clear();
+        self.versions = Arc::new(Versions { schema, serial: self.versions.serial + 1 });
+        Ok(())
+    }
+
     /// Closes the database. With `deletes`, also removes its files.
     pub(super) fn close(&mut self, path: Option<&Path>, deletes: bool) {
         self.database = None;

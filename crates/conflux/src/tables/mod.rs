@@ -20,6 +20,7 @@ mod reads;
 mod results;
 mod run;
 mod runner;
+mod scan;
 mod schema;
 mod scratch;
 mod shared;
@@ -47,6 +48,7 @@ pub use results::{SqlError, SqlRows};
 #[doc(hidden)]
 pub use run::{EarlierRun, RecordedRun};
 pub(crate) use run::{SelectLife, SelectRequest};
+pub(crate) use scan::ScanExtent;
 pub use scratch::{Scratch, check};
 pub(crate) use shared::{FollowedPage, WriterProgress};
 pub use shared::{Reading, SqlLane, Tables};

@@ -1,5 +1,7 @@
 //! The handle through which the parts of a node share its tables.
 
+mod scanning;
+
 use std::any::Any;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -18,6 +20,7 @@ use crate::tables::followed::FollowedPages;
 use crate::tables::moment::{TablesOrigin, Versions};
 use crate::tables::results::{BEHIND, SqlError, SqlRows, TableFault, TableFaultKind};
 use crate::tables::run::{SelectLife, SelectRequest};
+use crate::tables::scan::Mismatch;
 use crate::tables::schema::{Schema, TableSet};
 use crate::tables::sqlite::{Database, missing_file};
 
@@ -89,6 +92,13 @@ pub struct Tables {
     /// The progress of a build.
     building: Mutex<Option<String>>,
     repairs: AtomicU64,
+    /// The findings of the scan, until the writer acts on them.
+    mismatches: Mutex<Vec<Mismatch>>,
+    /// The last of those, until a whole round of the scan has found none.
+    last_mismatch: Mutex<Option<Mismatch>>,
+    /// The number of the scan's completed rounds, and of the builds that it has caused.
+    scans: AtomicU64,
+    rebuilds: AtomicU64,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -115,6 +125,10 @@ impl Tables {
             condition: Mutex::default(),
             building: Mutex::default(),
             repairs: AtomicU64::new(0),
+            mismatches: Mutex::default(),
+            last_mismatch: Mutex::default(),
+            scans: AtomicU64::new(0),
+            rebuilds: AtomicU64::new(0),
         }
     }
 
@@ -213,7 +227,10 @@ impl Tables {
         }
 
         let now = self.origin.capture(copy.state.as_ref(), &self.pages);
-        let pass = panics::caught("the writer of the tables", || copy.advance(path, cluster, now));
+        let pass = panics::caught("the writer of the tables", || {
+            self.empty_mismatched(copy)?;
+            copy.advance(path, cluster, now)
+        });
         match pass.unwrap_or_else(|failure| Err(failure.to_string().into())) {
             Ok(Pass::Waiting) => Pass::Waiting,
             Ok(pass) => {
@@ -265,6 +282,7 @@ impl Tables {
             *lock(&self.busy_since) = None;
             *lock(&self.condition) = Condition::Good;
             *lock(&self.building) = None;
+            *lock(&self.last_mismatch) = None;
         }
     }
 
@@ -429,13 +447,6 @@ impl Tables {
         // The writer may have replaced the file meanwhile.
         if lock(&self.settled).as_ref().is_some_and(|after| Arc::ptr_eq(&before, after)) {
             self.noted(fault);
-        }
-    }
-
-    /// Reads the whole file, and starts a rebuild if it is damaged.
-    pub(crate) async fn verify(self: &Arc<Self>) {
-        if self.path.is_some() {
-            let _ = self.inspect(SqlLane::Reports, |database, it| database.verify(&it.schema)).await;
         }
     }
 

@@ -71,8 +71,11 @@ pub(crate) trait RowSource: Any + Send + Sync {
 
     fn sleeping(&self) -> &Sleeping;
 
-    /// Returns whether an upgrade after the index `since` has replaced the code that converts rooms for an earlier upgrade.
-    fn has_replaced_conversion(&self, since: Index) -> bool;
+    /// Returns the index since which the present code runs, if sleeping rooms must still be converted for it.
+    fn conversion_code_since(&self) -> Option<Index>;
+
+    /// Returns the same state, in constant time.
+    fn shared(&self) -> Box<dyn RowSource>;
 
     /// Returns how the rows of `rooms` differ from those in `earlier`. A room may be awake, asleep or gone. Blocks.
     fn rows(
@@ -170,9 +173,13 @@ impl<C: Container> RowSource for AllRooms<C> {
         &self.sleeping
     }
 
-    fn has_replaced_conversion(&self, since: Index) -> bool {
-        let Some(Sweep { since: upgraded_at, earlier: Some((converted_at, _)) }) = &self.sweep else { return false };
-        *upgraded_at > since.max(*converted_at)
+    fn conversion_code_since(&self) -> Option<Index> {
+        let Some(Sweep { since, earlier: Some(_) }) = &self.sweep else { return None };
+        Some(*since)
+    }
+
+    fn shared(&self) -> Box<dyn RowSource> {
+        Box::new(self.clone())
     }
 
     fn rows(

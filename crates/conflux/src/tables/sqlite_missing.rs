@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use conflux_core::Index;
+use conflux_core::{Index, Table};
 use serde_json::{Map, Value};
 
 use crate::tables::declaration_error::DeclarationError;
@@ -13,8 +13,9 @@ use crate::tables::moment::Capture;
 use crate::tables::reads::WrittenRows;
 use crate::tables::results::TableFault;
 use crate::tables::run::{SelectRun, Witness};
+use crate::tables::scan::{ComparedRooms, ScanPosition, ScannedState};
 use crate::tables::schema::{Schema, TableSet};
-use crate::tables::source::{Declarations, FoundRows};
+use crate::tables::source::{Declarations, FoundRows, RowSource};
 
 const MISSING: &str = "the container has tables or selects: enable the Cargo feature `tables` of `conflux`";
 
@@ -63,6 +64,10 @@ impl Database {
         fn sql(&Schema, TableSet, &str, &Map<String, Value>, Duration) -> Result<(Vec<String>, Vec<Vec<Value>>), TableFault>;
         fn export(&Schema, TableSet, Index) -> Result<Vec<u8>, TableFault>;
         fn verify(&Schema) -> Result<(), TableFault>;
+        fn verify_search(&Table) -> Result<bool, TableFault>;
+        fn verify_awake(&dyn RowSource) -> Result<(), TableFault>;
+        fn compare_rooms(&ScannedState, ScanPosition) -> Result<ComparedRooms, TableFault>;
+        fn start_again(&Schema, TableSet) -> Result<(), TableFault>;
         fn purge(&Schema, u64) -> Result<(), TableFault>;
     }
 }

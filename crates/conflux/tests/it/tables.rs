@@ -22,6 +22,8 @@ use crate::common::pages::open_page;
 use crate::common::table::room;
 use crate::common::{close, runs, serving};
 
+mod scan;
+
 type Items = BTreeMap<u64, String>;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -144,8 +146,13 @@ async fn rows<C: Container>(node: &Node<C>, sql: &str) -> Vec<Vec<Value>> {
     panic!("the tables stay unavailable: {:?}", node.status().notice);
 }
 
-/// Compares the table, and its index of words, with the model.
+/// Compares the table, and its index of words, with the model. The node's scan must have had nothing to repair.
 async fn compare<C: Container>(node: &Node<C>, model: &Model) -> Checked {
+    compare_rows(node, model).await?;
+    expect(node.metrics().table_mismatches, 0)
+}
+
+async fn compare_rows<C: Container>(node: &Node<C>, model: &Model) -> Checked {
     let wanted = |word: &str| {
         let items = model.iter().filter(|(_, text)| text.contains(word));
         Vec::from_iter(items.map(|((name, id), text)| json!([name, id, text])))

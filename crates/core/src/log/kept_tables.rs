@@ -24,10 +24,16 @@ pub struct KeptTables {
 }
 
 impl KeptTables {
+    /// Returns whether there was an upgrade after the index `since`.
+    #[must_use]
+    pub fn has_upgrade_after(&self, since: Index) -> bool {
+        since < self.upgraded_at
+    }
+
     /// Returns whether there was an upgrade after the index `since`, and all such upgrades have kept the rows of a table.
     #[must_use]
     pub fn is_kept(&self, table: &str, since: Index) -> bool {
-        since < self.upgraded_at && self.changed_at.get(table).is_some_and(|changed_at| *changed_at <= since)
+        self.has_upgrade_after(since) && self.changed_at.get(table).is_some_and(|changed_at| *changed_at <= since)
     }
 
     /// Records the upgrade at `index`, which has kept the rows of the tables `kept`. The one before it was at `previous`.

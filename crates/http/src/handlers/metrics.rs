@@ -155,6 +155,12 @@ fn render_upkeep(out: &mut Exposition, metrics: &Metrics) {
             "How often their file was damaged, and was built again.",
             metrics.table_repairs,
         );
+        out.counter("conflux_tables_scans_total", "How often they were compared with all rooms.", metrics.table_scans);
+        out.counter(
+            "conflux_tables_mismatches_total",
+            "How often a table differed from the rooms, and was built again.",
+            metrics.table_mismatches,
+        );
     }
     let Some(backup) = &metrics.backup else { return };
     let seconds = |ms| std::time::Duration::from_millis(ms).as_secs_f64();

@@ -50,6 +50,10 @@ impl World {
             hold!(Tables, found == built, "{subject} has {own} at {index}, where a fresh build has {wanted}")?;
             self.count("table compared");
         }
+        // The node's own scan must not hide a wrong table by repairing it. Only a diverged state excuses one.
+        let metrics = opened.metrics();
+        let is_right = metrics.table_mismatches == 0 || metrics.parted > 0;
+        hold!(Tables, is_right, "the scan of {} has found a wrong table", name(node))?;
         Ok(())
     }
 }

@@ -80,6 +80,10 @@ pub struct Metrics {
     pub backup: Option<BackupMetrics>,
     /// How often the node has built its tables again because their file was damaged or missing.
     pub table_repairs: u64,
+    /// How often the node has compared its tables with all rooms.
+    pub table_scans: u64,
+    /// How often the node has built a table again because it differed from the rooms, or its search index from its rows.
+    pub table_mismatches: u64,
     /// For how long the tables have been behind the committed state. It is `None` if the container has no tables.
     pub tables_lag: Option<Duration>,
     /// The condition of the process that runs the server functions, if the node has one.
@@ -188,6 +192,8 @@ impl Metrics {
             troubles: Vec::new(),
             backup: None,
             table_repairs: 0,
+            table_scans: 0,
+            table_mismatches: 0,
             tables_lag: None,
             server: None,
             effects: Vec::new(),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use conflux_core::bugs::{self, Bug};
 use conflux_core::sleep::{STEP, after};
 use conflux_core::tables::Replacement;
-use conflux_core::{Index, RoomName};
+use conflux_core::{Index, RoomError, RoomName};
 use tokio::time::Instant;
 
 use crate::tables::moment::Capture;
@@ -31,6 +31,16 @@ fn room_of(text: &str) -> Room {
     RoomName::new(text).ok()
 }
 
+/// The next rooms of one kind, in the order of their names.
+pub(super) struct NextRooms {
+    /// The rooms that exist, or have rows.
+    pub(super) rooms: BTreeSet<Room>,
+    /// The number of those that exist.
+    existing: u64,
+    /// The name at which the kind continues, unless these are its last rooms.
+    pub(super) next: Option<String>,
+}
+
 impl Database {
     /// Writes the differences between `now` and the state whose rows the file has. That is `earlier`, if it is still known.
     pub(in crate::tables) fn advance(
@@ -52,8 +62,11 @@ impl Database {
             Some(changed) => changed,
             None => {
                 let since = earlier.map_or(self.meta.index, |it| it.version.0);
+                // The rows of an unconverted room depend on the code, and no action records it if other code gives other rows.
+                let has_other_conversion = source.conversion_code_since().is_some_and(|index| index > since)
+                    || (self.meta.was_converting && now.kept_tables.has_upgrade_after(since));
                 self.lay_out(schema, |table, has_new_stamp| {
-                    let converts = has_sleepers && (has_new_stamp || source.has_replaced_conversion(since));
+                    let converts = has_sleepers && (has_new_stamp || has_other_conversion);
                     converts && !now.kept_tables.is_kept(&table.name, since) && !bugs::is(Bug::TableMissesMigration)
                 })?;
                 found = self.candidates(source, since, has_sleepers)?;
@@ -85,6 +98,7 @@ impl Database {
             }
         }
         self.meta.asleep = source.sleeping().count();
+        self.meta.was_converting = source.conversion_code_since().is_some();
         if self.meta == before && self.connection.total_changes() == changes_before && now.changed.is_some() {
             self.connection.execute_batch("commit")?;
         } else {
@@ -174,32 +188,48 @@ impl Database {
         let Some((kind, (next, count))) = (0..schema.tables.len()).find_map(place) else { return Ok(false) };
         let is_here = |nth: &usize| place(*nth).is_some_and(|(its, (at, _))| its == kind && at == next);
         let tables: TableSet = (0..schema.tables.len()).filter(is_here).map(|nth| 1 << nth).sum();
+        let NextRooms { rooms, existing, next } = match self.next_rooms(source, schema, tables, kind, &next)? {
+            Ok(found) => found,
+            Err(error) => return Ok(self.wait_for(error.to_string())),
+        };
+        match rows_of(source, None, &Vec::from_iter(rooms), schema, tables) {
+            Ok(found) => self.write(schema, found, written)?,
+            Err(error) => return Ok(self.wait_for(error.to_string())),
+        }
+        for nth in positions(tables) {
+            let build = next.clone().map(|next| (next, count + existing));
+            self.meta.tables.entry(schema.tables[nth].name.clone()).and_modify(|stored| stored.build = build);
+        }
+        Ok(true)
+    }
+
+    /// Lists some rooms from the name `from` on, for `tables` of one kind. The inner error is that of the cold store.
+    pub(super) fn next_rooms(
+        &self,
+        source: &dyn RowSource,
+        schema: &Schema,
+        tables: TableSet,
+        kind: Option<&str>,
+        from: &str,
+    ) -> Result<Result<NextRooms, RoomError>, TableFault> {
         // The rooms of a kind have its name, or start with its name and a slash, which sorts before `0`.
-        let from = next.as_str().max(kind.unwrap_or_default());
+        let from = from.max(kind.unwrap_or_default());
         let last = kind.map_or(END.clone(), |kind| format!("{kind}0"));
         let awake = self.rooms("__awake", from, &last, STEP.0)?;
         let asleep = match source.sleeping().rows_from(from, STEP) {
             Ok(rows) => Vec::from_iter(rows.into_iter().map(|(room, _)| Some(room))),
-            Err(error) => return Ok(self.wait_for(error.to_string())),
+            Err(error) => return Ok(Err(error)),
         };
         // Each list may continue after its last room.
         let ends = [awake.last().filter(|_| awake.len() == STEP.0), asleep.last()];
         let end = ends.into_iter().flatten().map(|room| after(room_text(room))).fold(last.clone(), Ord::min);
         let is_wanted = |room: &Room| room_text(room) < end.as_str() && schema.tables_of(room.as_ref()) & tables != 0;
         let mut rooms = BTreeSet::from_iter(awake.into_iter().chain(asleep).filter(is_wanted));
-        let count = count + rooms.len() as u64;
+        let existing = rooms.len() as u64;
         for nth in positions(tables) {
             rooms.extend(self.rooms(&format!("_{}", schema.tables[nth].name), from, &end, usize::MAX)?);
         }
-        match rows_of(source, None, &Vec::from_iter(rooms), schema, tables) {
-            Ok(found) => self.write(schema, found, written)?,
-            Err(error) => return Ok(self.wait_for(error.to_string())),
-        }
-        for nth in positions(tables) {
-            let build = (end != last).then(|| (end.clone(), count));
-            self.meta.tables.entry(schema.tables[nth].name.clone()).and_modify(|stored| stored.build = build);
-        }
-        Ok(true)
+        Ok(Ok(NextRooms { rooms, existing, next: (end != last).then_some(end) }))
     }
 
     /// Records why a build makes no progress. The other tables stay current meanwhile.
@@ -210,7 +240,7 @@ impl Database {
 }
 
 /// Returns the replacements for `rooms`, with the positions of their tables in the schema.
-fn rows_of(
+pub(super) fn rows_of(
     source: &dyn RowSource,
     earlier: Option<&dyn RowSource>,
     rooms: &[Room],

@@ -68,6 +68,10 @@ pub(super) struct Meta {
     pub(super) index: Index,
     /// The number of rooms that slept at that index. The table `__awake` lists the others.
     pub(super) asleep: u64,
+    /// Whether some of those rooms still had to be converted, so that their rows came from the `migrate` of that time.
+    /// Leaving out `false` keeps the checksum of an earlier release's file valid.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) was_converting: bool,
     pub(super) purged_before: u64,
     pub(super) tables: BTreeMap<String, Stored>,
     /// The checksum of the other fields. With a wrong index, the writer would wait forever, or miss changes.

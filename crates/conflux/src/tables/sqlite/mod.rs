@@ -3,6 +3,7 @@
 mod advance;
 mod check;
 mod checkpoints;
+mod comparison;
 mod confine;
 mod database;
 mod dates;

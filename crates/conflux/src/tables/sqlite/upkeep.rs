@@ -1,12 +1,12 @@
-//! Work on the whole file: exporting it, checking it for damage, and purging it.
+//! Work on the whole file: exporting it, checking it for damage, emptying wrong tables, and purging it.
 
 use std::time::Duration;
 
-use conflux_core::Index;
 use conflux_core::bugs::{self, Bug};
+use conflux_core::{Index, Table};
 
 use crate::tables::results::{BEHIND, TableFault};
-use crate::tables::schema::{Schema, TableSet};
+use crate::tables::schema::{Schema, TableSet, positions};
 use crate::tables::sqlite::database::Database;
 use crate::tables::sqlite::layout::all_columns;
 use crate::tables::sqlite::search;
@@ -68,6 +68,22 @@ impl Database {
             }
             Ok(())
         })
+    }
+
+    /// Returns whether the search index of a table has exactly the words of its rows.
+    pub(in crate::tables) fn verify_search(&self, table: &Table) -> Result<bool, TableFault> {
+        self.within(UNLIMITED, || Ok(search::index_equals_rows(&self.connection, table)?))
+    }
+
+    /// Replaces tables and their indexes by empty ones, which the next passes build.
+    pub(in crate::tables) fn start_again(&mut self, schema: &Schema, tables: TableSet) -> Result<(), TableFault> {
+        self.connection.execute_batch("begin immediate")?;
+        for nth in positions(tables) {
+            // A table that fits no declaration is dropped.
+            self.meta.tables.entry(schema.tables[nth].name.clone()).and_modify(|stored| stored.rows.clear());
+        }
+        self.lay_out(schema, |_, _| false)?;
+        self.commit()
     }
 
     fn empty_journal(&mut self) -> Result<(), TableFault> {

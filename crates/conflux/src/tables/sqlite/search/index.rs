@@ -46,6 +46,13 @@ pub(super) fn common_text<'a>(texts: impl Iterator<Item = &'a str>) -> String {
     distinct.iter().flat_map(|token| [COMMON_PREFIX, token, " "]).collect()
 }
 
+/// Decodes the number of tokens in each column of a row.
+pub(super) fn lengths_in(bytes: &[u8]) -> Vec<u64> {
+    // FTS5 documents this format: each number has seven bits in each byte, and only its last byte lacks the highest bit.
+    let numbers = bytes.split_inclusive(|byte| byte & 0x80 == 0);
+    numbers.map(|bytes| bytes.iter().fold(0, |number, byte| number << 7 | u64::from(byte & 0x7f))).collect()
+}
+
 pub(super) fn words_table(table: &str) -> String {
     format!(r#""_{table} words""#)
 }
@@ -312,9 +319,7 @@ impl IndexReader {
         let mut statement = connection.prepare_cached(&self.lengths_sql)?;
         let bytes: Option<Vec<u8>> = statement.query_row([row], |row| row.get(0)).optional()?;
         let bytes = bytes.ok_or_else(|| self.damage("lacks the lengths of a row"))?;
-        // FTS5 documents this format: each number has seven bits in each byte, and only its last byte lacks the highest bit.
-        let numbers = bytes.split_inclusive(|byte| byte & 0x80 == 0);
-        Ok(numbers.map(|bytes| bytes.iter().fold(0, |number, byte| number << 7 | u64::from(byte & 0x7f))).collect())
+        Ok(lengths_in(&bytes))
     }
 
     /// Returns an error that makes the node build its tables again.

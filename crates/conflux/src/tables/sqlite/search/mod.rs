@@ -12,6 +12,7 @@
 //! - `request` carries the arguments of `words` to the search table.
 //! - `table` offers the index to SQL as `NAME_text`, and hides the rooms that a select may not see.
 //! - `functions` has the SQL functions that go with that table.
+//! - `verify` compares the index with the rows.
 
 mod candidates;
 mod counting;
@@ -27,12 +28,14 @@ mod tests;
 #[cfg(test)]
 mod tests_of_all_rooms;
 mod tokens;
+mod verify;
 
 pub(super) use functions::{QUERY_FUNCTIONS, WORDS_IN_ALL, register};
 pub(super) use index::{IndexWriter, create_index, drop_index, fill_index};
 pub(super) use request::SearchOutsideScope;
 pub(super) use table::{LISTING_PLAN, SEARCHING_PLAN, create_table_sql};
 pub(super) use tokens::unicode_fingerprint;
+pub(super) use verify::index_equals_rows;
 
 /// Fuzzing hook: highlights a text's own words in it, and reads it as the argument of a search table.
 pub fn fuzz_search(text: &str) {
