@@ -12,6 +12,7 @@ mod history;
 mod import;
 mod input;
 mod keep;
+mod missed_upgrades;
 mod node;
 #[cfg(target_os = "linux")]
 mod output;
