@@ -96,7 +96,8 @@ impl NewEdition {
     }
 
     /// Upgrades without waiting for these members; a majority of the voters must remain. An excluded member whose
-    /// program cannot run the new code stops when it reaches the upgrade in its log.
+    /// program cannot run the new code stops when it reaches the upgrade in its log. An excluded member also prepares
+    /// no tables.
     #[must_use]
     pub fn without(mut self, members: impl IntoIterator<Item = NodeName>) -> NewEdition {
         self.without = members.into_iter().collect();

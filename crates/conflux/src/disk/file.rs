@@ -37,8 +37,9 @@ use conflux_core::bugs::{self, Bug};
 
 const LOCK: &str = "lock";
 
-/// The database of the tables, and the two files that SQLite keeps beside it.
-const TABLES: [&str; 3] = ["tables", "tables-wal", "tables-shm"];
+/// The database of the tables, the one that is prepared for an upgrade, and the files that SQLite keeps beside them.
+const TABLES: [&str; 7] =
+    ["tables", "tables-wal", "tables-shm", "tables.next", "tables.next-wal", "tables.next-shm", "tables.next-journal"];
 
 /// A disk in a dedicated directory. Acknowledged writes survive a process crash and a power failure.
 ///

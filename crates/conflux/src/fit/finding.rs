@@ -132,7 +132,7 @@ pub enum Finding {
         "the upgrade converts the state, so there is no way back to the present code with `conflux upgrade --back`"
     )]
     Irreversible,
-    #[error("each node builds the table {table} again, and its selects wait or fail until then")]
+    #[error("each node builds the table {table} before the upgrade takes effect, while selects continue")]
     RebuiltTable { table: String },
     /// The check has met a time limit. That says little about the code, because the machine may have been busy.
     #[error(transparent)]

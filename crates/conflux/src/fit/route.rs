@@ -70,7 +70,7 @@ topics! {
     RejectedCalls      [Confirm, Refuse, Ignore, Ignore,  Ignore]  "Calls that `--audit` has recorded as accepted would be rejected.",
     Untried            [Confirm, Refuse, Ignore, Print,   Ignore]  "An error has kept sleeping rooms, actions or calls from being tried.",
     Irreversible       [Print,   Refuse, Ignore, Ignore,  Ignore]  "The upgrade converts the state, so the earlier code cannot continue with it.",
-    RebuiltTable       [Print,   Ignore, Ignore, Ignore,  Ignore]  "A table is built again, because its declaration changes.",
+    RebuiltTable       [Print,   Ignore, Ignore, Ignore,  Ignore]  "A table is built beforehand, because it is new or its declaration changes.",
 }
 
 impl Route {

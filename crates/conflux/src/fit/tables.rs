@@ -1,4 +1,4 @@
-//! Finds the tables and columns that a conversion leaves without any value, and those that it builds again.
+//! Finds the tables and columns that a conversion leaves without any value, and the tables that it builds.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -80,11 +80,12 @@ impl TableValues {
     }
 
     pub(super) fn findings<C: Container>(&self, conversion: Conversion<'_, C>) -> Vec<Finding> {
-        let mut findings = Vec::new();
+        let present = conversion.before.tables();
+        // Only a node that has tables prepares new ones.
+        let built =
+            conversion.next.tables().into_iter().filter(|table| !present.is_empty() && !present.contains(table));
+        let mut findings = Vec::from_iter(built.map(|table| Finding::RebuiltTable { table: table.name }));
         for [earlier, table] in kept(conversion) {
-            if is_redeclared(conversion, &table) {
-                findings.push(Finding::RebuiltTable { table: table.name.clone() });
-            }
             let Some([was, is]) = self.0.get(&table.name) else { continue };
             if was.has_rows && !is.has_rows {
                 findings.push(Finding::EmptiedTable { table: table.name });

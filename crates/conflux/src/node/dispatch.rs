@@ -87,6 +87,8 @@ impl Core {
             _ if cluster == 0 || arrival.head.cluster != cluster => {}
             kind::EDITION => self.upgrades.answer_edition(arrival),
             kind::DEPLOY => self.upgrades.on_deploy_news(&arrival),
+            kind::PREPARE => self.upgrades.answer_preparation(arrival),
+            kind::DISCARD => self.upgrades.on_discard(&arrival),
             kind::RECEIVING => self.node.engine.is_receiving(&arrival.from),
             kind::RESUME => self.membership.answer_resume(arrival),
             kind::OLDER => self.membership.on_outdated(&arrival),

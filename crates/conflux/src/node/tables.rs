@@ -65,6 +65,7 @@ pub(super) async fn write_tables(node: Arc<Handle>) {
     let mut probe_at = Instant::now() + PROBE_PAUSE;
     let mut checked_resets = tables.resets();
     let mut check: Option<BoxFuture<'static, ()>> = None;
+    tables.preparations.delete_leftovers().await;
     loop {
         if !tables.are_declared() {
             tables.remove().await;

@@ -25,6 +25,7 @@ use crate::disk::history::ForgetHistoryError;
 use crate::message::{Checkpoint, Source};
 use crate::raft::{EntryResult, Install, Proposal, Replica, Saved};
 use crate::replica::any::{AnyReplica, Frozen, SampleDigest};
+use crate::replica::capture::LastUpgrade;
 use crate::replica::pending::PendingWork;
 use crate::replica::published::{Published, StateInfo};
 use crate::replica::recent_calls::RecentCalls;
@@ -102,6 +103,7 @@ pub(crate) struct Local<C: Container> {
     precomputed: Mutex<VecDeque<Precomputed<C>>>,
     /// The latest state sampled for comparison with other replicas.
     sample: Mutex<Option<Sample<C>>>,
+    pub(super) last_upgrade: Mutex<Option<LastUpgrade<C>>>,
     /// Counts the flushes of sleeping rooms, so that copies of the store can follow them.
     pub(crate) flushes: AtomicU64,
     #[cfg(feature = "bugs")]
@@ -128,6 +130,7 @@ impl<C: Container> Local<C> {
             calls,
             published,
             sample: Mutex::default(),
+            last_upgrade: Mutex::default(),
             flushes: AtomicU64::new(0),
             applying: Offload::default(),
             precomputed: Mutex::default(),
@@ -347,7 +350,7 @@ impl<C: Container> Local<C> {
         }
     }
 
-    /// Applies a prefix of `batches`, at least one, and publishes the result once.
+    /// Applies a prefix of `batches`, at least one, and publishes the result once. Only the first may be an upgrade.
     fn apply_some(&self, batches: &[(Arc<Batch<C>>, &[u8])], verdicts: &mut Vec<EntryResult>) -> Result<(), Stop> {
         let begun = Instant::now();
         let mut store = self.store.write().unwrap_or_else(PoisonError::into_inner);
@@ -356,6 +359,8 @@ impl<C: Container> Local<C> {
             store.forget_sessions(self.opened.elapsed().saturating_sub(Duration::from_secs(2)));
         }
         let mut run = AppliedRun { changes: Vec::new(), bytes: 0, resolved: Vec::new(), is_upgraded: false };
+        let begins_with_upgrade = batches.first().is_some_and(|(batch, _)| batch.upgrade().is_some());
+        let before_upgrade = (begins_with_upgrade && self.published.running().has_tables).then(|| store.all_rooms());
         for (batch, encoded) in batches {
             verdicts.push(self.apply_one(&mut store, batch, encoded, &mut run)?);
             if run.is_upgraded || begun.elapsed() > HOLD_MAX {
@@ -363,10 +368,18 @@ impl<C: Container> Local<C> {
             }
         }
         let AppliedRun { changes, bytes, resolved, is_upgraded } = run;
+        let mut last_upgrade = None;
         let left = {
             let mut history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
             if is_upgraded {
                 self.note_upgrade(&store);
+                last_upgrade = before_upgrade.map(|before| LastUpgrade {
+                    before,
+                    after: store.all_rooms(),
+                    resets: history.resets() + 1,
+                    first: history.first(),
+                    actions: history.tail(usize::MAX).collect(),
+                });
                 // No action leads from the old state to the converted one.
                 history.reset(store.index(), store.state().clone());
             } else {
@@ -376,6 +389,11 @@ impl<C: Container> Local<C> {
         };
         self.published.publish_roster(store.roster());
         self.published.publish_running(&store, is_upgraded);
+        if is_upgraded {
+            // Without tables, no writer would take it.
+            last_upgrade.take_if(|_| !self.published.running().has_tables);
+            *self.last_upgrade.lock().unwrap_or_else(PoisonError::into_inner) = last_upgrade;
+        }
         self.published.publish(StateInfo::of(&store), is_upgraded);
         let chosen_forgotten = store.sessions().chosen_forgotten();
         drop(store);

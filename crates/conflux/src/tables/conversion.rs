@@ -1,11 +1,12 @@
-//! Compares the rows that two versions of a container find in the same sleeping rooms.
+//! Compares the tables of two versions of a container, and the rows that they find in the same rooms.
 
 use conflux_core::bugs::{self, Bug};
+use conflux_core::conversion::Conversion;
 use conflux_core::sleep::{AllRooms, RowChange};
-use conflux_core::{Container, Failure, RoomName, Table};
+use conflux_core::{Container, Failure, Payload, RoomName, Table};
 use serde_json::Value;
 
-use crate::tables::source::{Room, rows_in};
+use crate::tables::source::{Room, RowSource, rows_in};
 
 /// The room and the keys of a row, and the JSON of its fields. A column stores an object as text, so the order of its keys counts.
 type ComparedRow = (Room, Vec<String>, String);
@@ -15,6 +16,24 @@ pub(crate) fn common_tables<C: Container>(running: &C, next: &C) -> Vec<Table> {
     let rows_of = |it: &Table| (it.name.clone(), it.kind.clone(), it.path.clone(), it.keys.clone(), it.fields.clone());
     let earlier = Vec::from_iter(running.tables().iter().map(rows_of));
     next.tables().into_iter().filter(|table| earlier.contains(&rows_of(table))).collect()
+}
+
+/// Returns whether an upgrade is known to leave the rooms that are awake as they are. Blocks.
+pub(crate) fn keeps_state<C: Container>(before: &AllRooms<C>, after: &AllRooms<C>) -> bool {
+    Conversion::between(&*before.container, &*after.container).keeps_versions()
+        && Payload::patch_from(&*after.state, &*before.state).is_some_and(|patch| patch == b"[]")
+}
+
+/// Returns whether an upgrade would make the writer build a table or an index, or compare all rooms that are awake. Blocks.
+pub(crate) fn needs_preparation<C: Container>(before: &AllRooms<C>, after: &AllRooms<C>) -> bool {
+    let present = before.declarations().tables;
+    let next = after.declarations().tables;
+    if next.is_empty() {
+        return false;
+    }
+    next.iter().any(|table| !present.contains(table))
+        || before.conversion_code_since().is_some()
+        || !keeps_state(before, after)
 }
 
 /// Returns those of `tables` that have the same rows in the sleeping `rooms` before and after an upgrade. Blocks.

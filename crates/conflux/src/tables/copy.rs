@@ -125,10 +125,12 @@ impl Copy {
             true => self.versions.schema.clone(),
             false => Arc::new(Database::with_schema(now.source.declarations()).map_err(TableFault::other)?.1),
         };
-        now.changed.take_if(|_| !has_code);
+        // With other code, the changed rooms count only if they were listed across an upgrade.
+        let is_upgraded = earlier.as_ref().is_some_and(|it| it.version.1 != now.version.1);
+        now.changed.take_if(|_| !has_code && !is_upgraded);
         let written = database.advance(earlier.as_ref(), &now, &schema)?;
         let building = database.building(&schema);
-        let changed = now.changed.take().filter(|_| building == self.building);
+        let changed = now.changed.take().filter(|_| has_code && building == self.building);
         if (changed.is_none() || written.has_any) && !bugs::is(Bug::SelectKeepsResult) {
             self.results = Results::default();
         }

@@ -18,6 +18,7 @@ use crate::tables::condition::Condition;
 use crate::tables::copy::{Copy, Pass, Selected, TableChanges};
 use crate::tables::followed::FollowedPages;
 use crate::tables::moment::{TablesOrigin, Versions};
+use crate::tables::preparation::Preparations;
 use crate::tables::results::{BEHIND, SqlError, SqlRows, TableFault, TableFaultKind};
 use crate::tables::run::{SelectLife, SelectRequest};
 use crate::tables::scan::Mismatch;
@@ -99,15 +100,17 @@ pub struct Tables {
     /// The number of the scan's completed rounds, and of the builds that it has caused.
     scans: AtomicU64,
     rebuilds: AtomicU64,
+    pub(crate) preparations: Preparations,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Tables {
     pub(crate) fn new(origin: Arc<dyn TablesOrigin>, cluster: Arc<AtomicU64>, path: Option<PathBuf>) -> Tables {
         Tables {
+            preparations: Preparations::new(origin.clone(), cluster.clone(), path.clone()),
             origin,
             cluster,
             is_in_use: path.is_some().into(),
@@ -135,6 +138,10 @@ impl Tables {
     /// Returns whether the running code declares a table or a select.
     pub(crate) fn are_declared(&self) -> bool {
         self.origin.has_tables()
+    }
+
+    pub(super) fn is_closing(&self) -> bool {
+        self.is_closing.load(Ordering::SeqCst)
     }
 
     pub(crate) fn has_file(&self) -> bool {
@@ -226,9 +233,10 @@ impl Tables {
             self.begin_repair(copy, damage);
         }
 
-        let now = self.origin.capture(copy.state.as_ref(), &self.pages);
+        let mut now = self.origin.capture(copy.state.as_ref(), &self.pages);
         let pass = panics::caught("the writer of the tables", || {
             self.empty_mismatched(copy)?;
+            self.preparations.hand_over(copy, &mut now);
             copy.advance(path, cluster, now)
         });
         match pass.unwrap_or_else(|failure| Err(failure.to_string().into())) {
@@ -261,6 +269,7 @@ impl Tables {
     /// Deletes the files, so that the next pass builds them again.
     fn begin_repair(&self, copy: &mut Copy, damage: String) {
         self.repairs.fetch_add(1, Ordering::Relaxed);
+        self.preparations.end();
         self.set_condition(Condition::Repairing(damage));
         copy.close(self.path.as_deref(), true);
     }
@@ -291,6 +300,7 @@ impl Tables {
         self.is_closing.store(true, Ordering::SeqCst);
         // The writer has stopped, so the readers that wait for it must give up.
         self.progress.modify(|_| true);
+        drop(self.preparations.stop().await);
         if self.is_in_use.load(Ordering::SeqCst) {
             let mut permits = Vec::new();
             for (lane, readers) in SqlLane::ALL.iter().zip(&self.readers) {
@@ -318,7 +328,7 @@ impl Tables {
     }
 
     /// Waits for a pass that starts after now, or until the node closes.
-    async fn next_pass(&self) -> Option<()> {
+    pub(super) async fn next_pass(&self) -> Option<()> {
         let request = self.request();
         let is_over = |progress: &WriterProgress| progress.served >= request || self.is_closing.load(Ordering::SeqCst);
         self.progress().find(|progress| is_over(progress).then_some(())).await.ok()
@@ -488,6 +498,8 @@ impl Tables {
 
     /// Removes the remains of earlier rows from the file, for the purge of everything before `before_ms`.
     pub(crate) async fn purge(self: &Arc<Self>, before_ms: u64) -> Result<(), SqlError> {
+        // A preparation has a copy of the earlier rows, and a new one would make another.
+        let _no_preparation = self.preparations.stop().await;
         if !self.are_declared() {
             self.remove().await;
             return Ok(());

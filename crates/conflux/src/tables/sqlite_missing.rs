@@ -28,6 +28,12 @@ pub(super) fn missing_file(_: &Path) -> Option<String> {
     None
 }
 
+pub(super) fn delete_next(_: &Path) {}
+
+pub(super) fn require_space(_: &Path, _: u64) -> Result<(), TableFault> {
+    Err(MISSING.to_owned().into())
+}
+
 macro_rules! never {
     ($(fn $name:ident($($argument:ty),*) -> $result:ty;)+) => {$(
         pub(super) fn $name(&self $(, _: $argument)*) -> $result {
@@ -49,7 +55,17 @@ impl Database {
         Err(MISSING.to_owned().into())
     }
 
+    pub(super) fn open_next(_: Option<&Path>, _: (u64, u64), _: Arc<AtomicBool>) -> Result<Database, TableFault> {
+        Err(MISSING.to_owned().into())
+    }
+
+    pub(super) fn replace(self, _: &Path) -> Result<Database, TableFault> {
+        match self {}
+    }
+
     never! {
+        fn rooms_read() -> Result<u64, TableFault>;
+        fn empty_journal() -> Result<(), TableFault>;
         fn lineage() -> (u64, u64);
         fn interrupter() -> fn();
         fn index() -> Index;

@@ -72,6 +72,10 @@ pub(crate) const PUT: Kind = Kind(56);
 pub(crate) const PIECE: Kind = Kind(57);
 /// Asks the leader whether its continuous backup is healthy and current. Older conflux releases do not answer.
 pub(crate) const KEPT: Kind = Kind(58);
+/// Asks a member to prepare the tables of new code. Older conflux releases do not answer.
+pub(crate) const PREPARE: Kind = Kind(59);
+/// Tells the members to delete the tables that they have prepared for a refused upgrade.
+pub(crate) const DISCARD: Kind = Kind(60);
 
 /// The human-readable name of a kind.
 pub(crate) fn name(kind: Kind) -> &'static str {
@@ -124,6 +128,8 @@ pub(crate) fn name(kind: Kind) -> &'static str {
         PUT => "put",
         PIECE => "piece",
         KEPT => "kept",
+        PREPARE => "prepare",
+        DISCARD => "discard",
         _ => "unknown",
     }
 }

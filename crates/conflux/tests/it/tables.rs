@@ -22,6 +22,7 @@ use crate::common::pages::open_page;
 use crate::common::table::room;
 use crate::common::{close, runs, serving};
 
+mod deploys;
 mod scan;
 
 type Items = BTreeMap<u64, String>;
@@ -483,30 +484,43 @@ const ROOMS: u64 = 1500;
 /// Returns the disk of a closed node, whose 1,500 rooms each have the text `w0`, and nearly all sleep.
 async fn disk_with_sleeping_rooms() -> (FileDisk, Model) {
     let disk = FileDisk::simulated(SimulatedFiles::new(1), "/data", Duration::ZERO);
-    let node = builder(Rooms::new(Board(1)), disk.clone()).open().await.unwrap();
+    (disk.clone(), fill_with_sleeping_rooms(disk).await)
+}
+
+async fn fill_with_sleeping_rooms(disk: FileDisk) -> Model {
+    let node = builder(Rooms::new(Board(1)), disk).open().await.unwrap();
     let calls = (0..ROOMS).map(|nth| node.perform(InRoom::new(&room(&format!("r{nth}")), Method::Put(1, "w0".into()))));
     assert!(futures_util::future::join_all(calls.map(IntoFuture::into_future)).await.iter().all(Result::is_ok));
     until_asleep(&node, ROOMS - 2).await;
     node.compact().await.unwrap();
     node.close().await;
-    (disk, Model::from_iter((0..ROOMS).map(|nth| ((format!("r{nth}"), 1), "w0".to_owned()))))
+    Model::from_iter((0..ROOMS).map(|nth| ((format!("r{nth}"), 1), "w0".to_owned())))
+}
+
+/// Upgrades a cluster whose only node prepares no tables.
+async fn upgrade_unprepared<C: Container>(node: &Node<C>) {
+    node.upgrade(conflux::NewEdition::started_with().without(["a".into()])).await.unwrap();
 }
 
 /// Upgrades to a version that leaves each room as it is, and queries all the while.
 async fn an_upgrade_without_changed_rows_fails_no_select() -> Checked {
     let (disk, model) = disk_with_sleeping_rooms().await;
     let versions = After::new(Board(1), Board(2), |items: Items| items).unwrap();
-    let node = builder(Rooms::new(versions), disk).open().await.unwrap();
+    let node = builder(Rooms::new(versions), disk).upgrades_itself().open().await.unwrap();
     compare(&node, &model).await?;
     expect(node.editions().len(), 1)?;
     let anna = Caller::new("anna").unwrap();
-    let mut queries_after = 0;
-    while queries_after < 100 {
-        let all = node.query(Some(&room("r0")), "all", &anna, &[]).await.map_err(|error| error.to_string())?;
-        expect(all, json!([{"n": ROOMS}]))?;
-        queries_after += node.editions().len() - 1;
-        sleep(Duration::from_millis(1)).await;
-    }
+    let queries = async {
+        let mut queries_after = 0;
+        while queries_after < 100 {
+            let all = node.query(Some(&room("r0")), "all", &anna, &[]).await.map_err(|error| error.to_string())?;
+            expect(all, json!([{"n": ROOMS}]))?;
+            queries_after += node.editions().len() - 1;
+            sleep(Duration::from_millis(1)).await;
+        }
+        Checked::Ok(())
+    };
+    futures_util::future::join(upgrade_unprepared(&node), queries).await.1?;
     compare(&node, &model).await
 }
 
@@ -515,19 +529,24 @@ async fn an_upgrade_reaches_sleeping_rooms() -> Checked {
     let (disk, mut model) = disk_with_sleeping_rooms().await;
     model.values_mut().for_each(|text| *text = "w1".into());
     let convert = |items: Items| Items::from_iter(items.into_keys().map(|id| (id, "w1".into())));
-    let node = builder(Rooms::new(After::new(Board(1), Board(3), convert).unwrap()), disk).open().await.unwrap();
-    runs(&node, 3).await;
+    let versions = After::new(Board(1), Board(3), convert).unwrap();
+    let node = builder(Rooms::new(versions), disk).upgrades_itself().open().await.unwrap();
+    rows(&node, "select count(*) from items").await;
     let mut refusals = 0;
     let anna = Caller::new("anna").unwrap();
-    let boards = loop {
-        match node.query(Some(&room("r0")), "boards", &anna, &[]).await {
-            Ok(boards) => break boards,
-            Err(error) => assert!(error.to_string().contains("is being built"), "{error}"),
+    let queries = async {
+        runs(&node, 3).await;
+        loop {
+            match node.query(Some(&room("r0")), "boards", &anna, &[]).await {
+                Ok(boards) => break boards,
+                Err(error) => assert!(error.to_string().contains("is being built"), "{error}"),
+            }
+            refusals += 1;
+            assert!(node.status().notice.is_some_and(|notice| notice.contains("tables are being built")));
+            sleep(Duration::from_millis(1)).await;
         }
-        refusals += 1;
-        assert!(node.status().notice.is_some_and(|notice| notice.contains("tables are being built")));
-        sleep(Duration::from_millis(1)).await;
     };
+    let boards = futures_util::future::join(upgrade_unprepared(&node), queries).await.1;
     expect(boards, json!([{"n": ROOMS}]))?;
     assert!(refusals > 0);
     compare(&node, &model).await

@@ -123,6 +123,10 @@ pub enum Bug {
     TableMissesSleepers,
     /// The tables keep the rows of sleeping rooms that an upgrade has converted.
     TableMissesMigration,
+    /// The tables that are prepared for an upgrade miss the rooms that change meanwhile.
+    PreparationMissesChanges,
+    /// The first pass of the tables after an upgrade misses the rooms that have changed just before it.
+    TableMissesLastChanges,
     /// A select reads a table that is being built.
     HalfBuiltTableAnswers,
     /// The result of a select is reused after its rows have changed.
@@ -257,7 +261,7 @@ pub enum Bug {
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 120] = [
+    pub const ALL: [Bug; 122] = [
         Bug::NoChainCheck,
         Bug::SessionsLostInSnapshot,
         Bug::SessionsExpireByLocalClock,
@@ -313,6 +317,8 @@ impl Bug {
         Bug::TableForgetsEndedRooms,
         Bug::TableMissesSleepers,
         Bug::TableMissesMigration,
+        Bug::PreparationMissesChanges,
+        Bug::TableMissesLastChanges,
         Bug::HalfBuiltTableAnswers,
         Bug::SelectKeepsResult,
         Bug::SelectLagsUpdate,

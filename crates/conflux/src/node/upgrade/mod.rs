@@ -1,10 +1,11 @@
 //! Upgrades, which switch a cluster to another version of its container's code (an *edition*) while it serves.
 //!
 //! The leader asks every member whether its program can run the edition, and runs `migrate` on its working copy of the
-//! state. It proposes the upgrade only if both succeed.
+//! state. It proposes the upgrade only if both succeed. In between, it waits for the members to prepare their tables.
 
 mod level;
 mod obstacle;
+mod preparing;
 pub(crate) mod request;
 mod rollback_window;
 mod rolling;
@@ -44,7 +45,7 @@ use crate::wire::{Arrival, Kind, kind};
 /// The time that an upgrade may take to load the new code and convert the state, excluding message delays.
 const LOAD_TIME: Duration = Duration::from_secs(20);
 
-/// Starts the reply of a leader that is working through the sleeping rooms. It comes after `PROGRESS_PAUSE`.
+/// Starts the reply of a leader that waits for new tables, or is working through the sleeping rooms. It comes after `PROGRESS_PAUSE`.
 #[doc(hidden)]
 pub const UPGRADE_IN_PROGRESS: &str = "an upgrade is in progress";
 const PROGRESS_PAUSE: Duration = Duration::from_millis(250);
@@ -226,6 +227,7 @@ impl Upgrades {
         if asked.is_refusal() {
             refused.push_front((wanted.id, asked.clone()));
             refused.truncate(REFUSALS_MAX);
+            self.discard_tables(wanted);
         }
         drop(refused);
         if let LeaderReply::Working(text) = &asked {
@@ -277,6 +279,9 @@ impl Upgrades {
                 (Err(why), Cause::Deploy) => return LeaderReply::NotLeading(why.to_string()),
                 (Ok(()), Cause::Deploy) if !self.missing(&offers).is_empty() => return not_done(),
                 (Ok(()), _) => {}
+            }
+            if let Some(progress) = self.prepare_tables(wanted, &offers).await {
+                return LeaderReply::Working(format!("{UPGRADE_IN_PROGRESS}: {progress}"));
             }
             let (answer, answered) = oneshot::channel();
             let settled = if cause == Cause::Command { self.started_codes(&offers) } else { Vec::new() };

@@ -7,6 +7,7 @@ use conflux_core::level::FORMAT_LEVEL_MIN;
 use conflux_core::{Index, NodeName};
 
 use crate::message::{Message, Source};
+use crate::tables::UpgradeKey;
 
 /// Maximum number of methods in an `Offer`, and of members that an upgrade excludes.
 const NAMES_MAX: usize = 1024;
@@ -66,6 +67,36 @@ pub(crate) struct UpgradeWanted {
     pub(crate) without: Vec<NodeName>,
     /// Whether a finding in a sleeping room refuses the upgrade. Needs format level 8.
     pub(crate) is_checked: bool,
+}
+
+/// Asks a member to prepare the tables of the container code in `code`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct PreparationWanted {
+    pub(crate) key: UpgradeKey,
+    pub(crate) code: Bytes,
+}
+
+impl Message for UpgradeKey {
+    fn write(&self, bytes: &mut Vec<u8>) {
+        bytes.put_u64(self.since.0);
+        self.to.write(bytes);
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
+        Ok(UpgradeKey { since: Index(reader.u64("the index of an edition")?), to: Source::read(reader)? })
+    }
+}
+
+impl Message for PreparationWanted {
+    fn write(&self, bytes: &mut Vec<u8>) {
+        self.key.write(bytes);
+        bytes.put_bytes(&self.code);
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
+        let key = UpgradeKey::read(reader)?;
+        Ok(PreparationWanted { key, code: Bytes::copy_from_slice(reader.bytes("an edition")?) })
+    }
 }
 
 impl Message for DeployNews {
@@ -180,6 +211,8 @@ mod tests {
         let from = Source { version: 1, ..source };
         let to = source;
         let code = Bytes::from_static(b"code");
+        let preparation = PreparationWanted { key: UpgradeKey { since: Index(3), to }, code: code.clone() };
+        assert_eq!(PreparationWanted::decode(&preparation.encode()), Ok(preparation));
         let wanted = UpgradeWanted {
             id: 7,
             is_checked: false,
@@ -200,6 +233,7 @@ mod tests {
             let _ = Offer::decode(&bytes);
             let _ = DeployNews::decode(&bytes);
             let _ = UpgradeWanted::decode(&bytes);
+            let _ = PreparationWanted::decode(&bytes);
         }
     }
 }

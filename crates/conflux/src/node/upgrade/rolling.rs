@@ -65,7 +65,7 @@ impl From<Misfit> for DeployRefusal {
 struct DeployProgress {
     /// Why the automatic upgrade was refused, and when.
     refused: Option<(DeployRefusal, Instant)>,
-    /// Whether the code has passed its dry run, and this leader is now working through the sleeping rooms.
+    /// Whether the code has passed its dry run, and this leader now waits for new tables or tries the sleeping rooms.
     is_converting: bool,
     /// The time until a temporary refusal is tried again. It grows, because each try may delay calls.
     retry_pause: Duration,

@@ -57,18 +57,24 @@ impl Database {
         // A checkpoint may hold the lock for a moment. SQLite waits for it only if the transaction has not read anything yet.
         self.connection.execute_batch("begin immediate")?;
         let has_sleepers = self.meta.asleep > 0 || source.sleeping().count() > 0;
+        let since = earlier.map_or(self.meta.index, |it| it.version.0);
+        let is_continued = now.changed.is_some() && earlier.is_none_or(|it| source.has_code_of(&*it.source));
+        if !is_continued {
+            // The rows of a preview are converted already.
+            let has_unconverted = has_sleepers && earlier.is_none_or(|it| !it.is_preview);
+            // The rows of an unconverted room depend on the code, and no action records it if other code gives other rows.
+            let is_upgraded = now.is_preview || now.kept_tables.has_upgrade_after(since);
+            let has_other_conversion = source.conversion_code_since().is_some_and(|index| index > since)
+                || (self.meta.was_converting && is_upgraded);
+            self.lay_out(schema, |table, has_new_stamp| {
+                let converts = has_unconverted && (has_new_stamp || has_other_conversion);
+                converts && !now.kept_tables.is_kept(&table.name, since) && !bugs::is(Bug::TableMissesMigration)
+            })?;
+        }
         let found;
         let changed = match &now.changed {
             Some(changed) => changed,
             None => {
-                let since = earlier.map_or(self.meta.index, |it| it.version.0);
-                // The rows of an unconverted room depend on the code, and no action records it if other code gives other rows.
-                let has_other_conversion = source.conversion_code_since().is_some_and(|index| index > since)
-                    || (self.meta.was_converting && now.kept_tables.has_upgrade_after(since));
-                self.lay_out(schema, |table, has_new_stamp| {
-                    let converts = has_sleepers && (has_new_stamp || has_other_conversion);
-                    converts && !now.kept_tables.is_kept(&table.name, since) && !bugs::is(Bug::TableMissesMigration)
-                })?;
                 found = self.candidates(source, since, has_sleepers)?;
                 &found
             }
@@ -99,7 +105,7 @@ impl Database {
         }
         self.meta.asleep = source.sleeping().count();
         self.meta.was_converting = source.conversion_code_since().is_some();
-        if self.meta == before && self.connection.total_changes() == changes_before && now.changed.is_some() {
+        if self.meta == before && self.connection.total_changes() == changes_before && is_continued {
             self.connection.execute_batch("commit")?;
         } else {
             self.meta.index = now.version.0;

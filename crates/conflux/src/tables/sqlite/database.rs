@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, PoisonError, RwLock};
 
 use conflux_core::Index;
 use conflux_core::bugs::{self, Bug};
@@ -28,6 +28,10 @@ const CACHE_KIB: usize = 64 << 10;
 
 /// The longest text that SQL may produce.
 const VALUE_BYTES_MAX: i32 = 128 << 20;
+
+/// A reader holds this while it opens its files, and the writer while it replaces them. Otherwise the reader could open the earlier
+/// database together with the journal of the later one.
+pub(super) static REPLACEMENT: RwLock<()> = RwLock::new(());
 
 fn is_failed_read(error: &ffi::Error) -> bool {
     matches!(
@@ -63,7 +67,7 @@ pub(super) struct Meta {
     #[serde(default)]
     unicode: u32,
     /// The cluster and its generation.
-    lineage: (u64, u64),
+    pub(super) lineage: (u64, u64),
     /// An index whose state has these rows. It is written only together with another change.
     pub(super) index: Index,
     /// The number of rooms that slept at that index. The table `__awake` lists the others.
@@ -80,7 +84,7 @@ pub(super) struct Meta {
 }
 
 impl Meta {
-    fn with_sum(&self) -> Meta {
+    pub(super) fn with_sum(&self) -> Meta {
         let plain = Meta { sum: 0, ..self.clone() };
         Meta { sum: crc32fast::hash(&serde_json::to_vec(&plain).expect("JSON can be written to memory")), ..plain }
     }
@@ -110,7 +114,7 @@ pub(in crate::tables) struct Database {
 }
 
 /// Returns the files of a database. The journal is first, so that a deletion never leaves it beside another file.
-fn files_of(path: &Path) -> [PathBuf; 3] {
+pub(super) fn files_of(path: &Path) -> [PathBuf; 3] {
     ["-wal", "-shm", ""].map(|suffix| {
         let mut name = path.as_os_str().to_owned();
         name.push(suffix);
@@ -207,6 +211,7 @@ impl Database {
 
     /// Opens a further connection that keeps seeing the current rows.
     pub(in crate::tables) fn snapshot(path: &Path) -> Result<Database, TableFault> {
+        let _files_stay = REPLACEMENT.read().unwrap_or_else(PoisonError::into_inner);
         // SQLite would create a journal that the writer does not use.
         if let Some(missing) = missing_file(path) {
             return Err(TableFault::damage(missing));

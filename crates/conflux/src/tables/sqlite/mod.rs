@@ -14,6 +14,7 @@ mod layout;
 mod long_run;
 mod math;
 mod memory;
+mod next_file;
 mod planning;
 #[cfg(test)]
 mod planning_tests;
@@ -35,4 +36,5 @@ mod upkeep;
 mod values;
 
 pub(super) use database::{Database, delete, missing_file};
+pub(super) use next_file::{delete_next, require_space};
 pub use search::fuzz_search;

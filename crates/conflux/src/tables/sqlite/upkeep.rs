@@ -13,7 +13,7 @@ use crate::tables::sqlite::search;
 use crate::tables::sqlite::values::{ROOM_DEFINITION, plain_definition};
 
 /// Work on the whole file ends only when the node closes.
-const UNLIMITED: Duration = Duration::from_secs(24 * 3600);
+pub(super) const UNLIMITED: Duration = Duration::from_secs(24 * 3600);
 
 impl Database {
     /// Returns a file with a plain table for each declared one, and the table `_export` with their index.
@@ -86,7 +86,8 @@ impl Database {
         self.commit()
     }
 
-    fn empty_journal(&mut self) -> Result<(), TableFault> {
+    /// Copies the whole journal into the file.
+    pub(in crate::tables) fn empty_journal(&mut self) -> Result<(), TableFault> {
         const BUSY: &str =
             "a statement of an operator, a slow select, or the check for damage still reads earlier rows of the tables";
         if let Some(checkpoints) = &mut self.checkpoints {

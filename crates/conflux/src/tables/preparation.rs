@@ -1,0 +1,395 @@
+//! Prepares the tables of new code before its upgrade commits, and hands them to the writer afterwards.
+//!
+//! A preparation only saves time. If it ends early for any reason, the writer builds the tables after the upgrade.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use conflux_core::bugs::{self, Bug};
+use conflux_core::conversion::ConversionError;
+use conflux_core::{Failure, Index, Upgrade, panics};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::base::{process, watch};
+use crate::message::Source;
+use crate::tables::copy::Copy;
+use crate::tables::moment::{Capture, PreviewError, TablesOrigin};
+use crate::tables::next_tables::NextTables;
+use crate::tables::results::TableFault;
+use crate::tables::shared::{Tables, lock};
+use crate::tables::sqlite::{Database, delete_next, require_space};
+
+/// A preparation ends if the leader has not asked for it within this time.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// The leader no longer waits for a node that has been at one step for this long.
+const STEP_TIME_MAX: Duration = Duration::from_secs(600);
+
+/// A preparation waits this long for a pass of the writer.
+const PASS_TIME_MAX: Duration = Duration::from_secs(20);
+
+/// The pause between two steps of a build.
+const BUILD_PAUSE: Duration = Duration::from_millis(1);
+
+/// Built tables are ready once catching up has written for less than this time, or after this many attempts.
+const CATCH_UP: (Duration, usize) = (Duration::from_millis(200), 3);
+
+/// Ready tables catch up after this pause, or after this multiple of the time that the last attempt took.
+const FOLLOW_PAUSE: (Duration, u32) = (Duration::from_millis(200), 4);
+
+/// Identifies an upgrade.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct UpgradeKey {
+    /// The index since which the cluster has run the code that the upgrade replaces.
+    pub(crate) since: Index,
+    pub(crate) to: Source,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    /// The tables are being built. The last step has ended at `at`.
+    Building { rooms_read: u64, at: Instant },
+    /// The tables follow the state until the writer takes them.
+    Ready,
+    /// The writer has taken the tables, or must do without them.
+    Over,
+}
+
+/// The reason why a preparation has ended early.
+#[derive(Debug, thiserror::Error)]
+enum PreparationError {
+    /// It was cancelled, the leader no longer asks for it, or the node's state was replaced.
+    #[error("the preparation is obsolete")]
+    Obsolete,
+    #[error("the present tables are behind")]
+    Behind,
+    #[error("more rooms have changed meanwhile than the node remembers")]
+    Overtaken,
+    #[error(transparent)]
+    Preview(#[from] PreviewError),
+    #[error(transparent)]
+    Database(#[from] TableFault),
+    #[error(transparent)]
+    Panic(#[from] Failure),
+}
+
+/// The preparations of one node, of which at most one runs.
+pub(crate) struct Preparations {
+    origin: Arc<dyn TablesOrigin>,
+    cluster: Arc<AtomicU64>,
+    /// The file of the present tables.
+    path: Option<PathBuf>,
+    /// It stays after its end, so that the leader's next request does not repeat a failure.
+    latest: Mutex<Option<Arc<Preparation>>>,
+    /// A preparation holds this for as long as it may have files.
+    turn: tokio::sync::Mutex<()>,
+}
+
+struct Preparation {
+    key: UpgradeKey,
+    /// How often the node's state had been replaced when the preparation began.
+    resets: u64,
+    begun: Instant,
+    asked_at: Mutex<Instant>,
+    stage: watch::Sender<Stage>,
+    /// Interrupts SQLite once the stage is [`Stage::Over`].
+    is_over: Arc<AtomicBool>,
+    /// The lock is held while the tables are written, moved or deleted.
+    next: Mutex<Option<NextTables>>,
+}
+
+impl Preparation {
+    fn stage(&self) -> Stage {
+        *self.stage.borrow()
+    }
+
+    /// Enters a stage, unless the preparation is over.
+    fn enter(&self, next: Stage) {
+        self.stage.modify(|stage| {
+            let is_running = *stage != Stage::Over;
+            if is_running {
+                *stage = next;
+            }
+            is_running
+        });
+    }
+
+    fn end(&self) {
+        self.is_over.store(true, Ordering::SeqCst);
+        self.enter(Stage::Over);
+    }
+
+    fn is_wanted(&self) -> bool {
+        lock(&self.asked_at).elapsed() < PATIENCE
+    }
+
+    /// Waits for `work`, unless the preparation ends first.
+    async fn unless_over<R>(&self, work: impl Future<Output = R>) -> Result<R, PreparationError> {
+        let mut stages = self.stage.subscribe();
+        tokio::select! {
+            biased;
+            _ = stages.find(|stage| (*stage == Stage::Over).then_some(())) => Err(PreparationError::Obsolete),
+            result = work => Ok(result),
+        }
+    }
+
+    /// Changes the tables. After an error or a panic they are gone, so the writer cannot take them. Blocks.
+    fn write<R>(
+        &self,
+        change: impl FnOnce(&mut NextTables) -> Result<R, PreparationError>,
+    ) -> Result<R, PreparationError> {
+        let mut slot = lock(&self.next);
+        let mut next = slot.take().ok_or(PreparationError::Obsolete)?;
+        let result = change(&mut next)?;
+        *slot = Some(next);
+        Ok(result)
+    }
+}
+
+impl Preparations {
+    pub(super) fn new(origin: Arc<dyn TablesOrigin>, cluster: Arc<AtomicU64>, path: Option<PathBuf>) -> Preparations {
+        Preparations { origin, cluster, path, latest: Mutex::default(), turn: tokio::sync::Mutex::default() }
+    }
+
+    /// Ends the preparation for an upgrade that was refused.
+    pub(crate) fn discard(&self, key: UpgradeKey) {
+        let discarded = lock(&self.latest).take_if(|latest| latest.key == key);
+        if let Some(discarded) = discarded {
+            discarded.end();
+        }
+    }
+
+    /// Ends the running preparation, for example because it may have copied wrong rows.
+    pub(super) fn end(&self) {
+        let latest = lock(&self.latest).clone();
+        if let Some(latest) = latest {
+            latest.end();
+        }
+    }
+
+    /// Ends the running preparation, and waits until its files are deleted. No other begins while the result is held.
+    pub(super) async fn stop(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.end();
+        self.turn.lock().await
+    }
+
+    /// Deletes the files that an earlier process has left.
+    pub(crate) async fn delete_leftovers(&self) {
+        if let Some(path) = self.path.clone()
+            && let Ok(_turn) = self.turn.try_lock()
+        {
+            let _ = process::off_task(move || delete_next(&path)).await;
+        }
+    }
+
+    /// Spares the first pass after an upgrade the comparison of all rooms, if it can. For that, it gives the writer the prepared
+    /// tables, or finds that the upgrade has left the state as it was. It then lists the changed rooms in `now`. Blocks.
+    pub(super) fn hand_over(&self, copy: &mut Copy, now: &mut Capture) {
+        let resets = now.version.1;
+        let Some(upgrade) = self.origin.take_upgrade(resets) else { return };
+        let latest = lock(&self.latest).clone();
+        let is_prepared = latest.is_some_and(|it| {
+            it.stage() == Stage::Ready && it.key.to == upgrade.to && it.resets + 1 == resets && self.adopt(&it, copy)
+        });
+        let Some(earlier) = copy.state.as_ref().filter(|earlier| earlier.version.1 + 1 == resets) else { return };
+        let changed = upgrade.changes_since(earlier.version.0);
+        if is_prepared || (upgrade.keeps_state)() {
+            now.changed = changed;
+        }
+    }
+
+    /// Replaces the writer's tables with the prepared ones. Returns whether that has succeeded.
+    fn adopt(&self, preparation: &Preparation, copy: &mut Copy) -> bool {
+        let mut slot = lock(&preparation.next);
+        let Some(next) = slot.take() else { return false };
+        let replaced = next.replace(copy, self.path.as_deref());
+        drop(slot);
+        preparation.end();
+        replaced.inspect_err(|fault| tracing::warn!("the prepared tables cannot be used: {fault}")).is_ok()
+    }
+}
+
+impl Tables {
+    /// Begins or continues the preparation for an upgrade to `code`, and waits for it up to `patience`. Returns the progress if the
+    /// leader should ask again.
+    pub(crate) async fn prepare(self: &Arc<Self>, key: UpgradeKey, code: &[u8], patience: Duration) -> Option<String> {
+        let preparation = self.preparation_for(key, code);
+        let mut stages = preparation.stage.subscribe();
+        let settled = stages.find(|stage| (!matches!(stage, Stage::Building { .. })).then_some(()));
+        let _ = timeout(patience, settled).await;
+        let Stage::Building { rooms_read, at } = preparation.stage() else { return None };
+        let seconds = preparation.begun.elapsed().as_secs();
+        (at.elapsed() < STEP_TIME_MAX).then(|| format!("{rooms_read} rooms read after {seconds} s"))
+    }
+
+    fn preparation_for(self: &Arc<Self>, key: UpgradeKey, code: &[u8]) -> Arc<Preparation> {
+        let now = Instant::now();
+        let resets = self.preparations.origin.version().1;
+        let mut latest = lock(&self.preparations.latest);
+        if let Some(same) = latest.as_ref().filter(|latest| latest.key == key && latest.is_wanted()) {
+            *lock(&same.asked_at) = now;
+            return same.clone();
+        }
+        let preparation = Arc::new(Preparation {
+            key,
+            resets,
+            begun: now,
+            asked_at: Mutex::new(now),
+            stage: watch::channel(Stage::Building { rooms_read: 0, at: now }).0,
+            is_over: Arc::default(),
+            next: Mutex::default(),
+        });
+        if let Some(earlier) = latest.replace(preparation.clone()) {
+            earlier.end();
+        }
+        let upgrade = Upgrade::new(code.into(), "", "");
+        process::spawn(Arc::new(Preparer { tables: self.clone(), preparation: preparation.clone(), upgrade }).run());
+        preparation
+    }
+}
+
+/// The task of one preparation.
+struct Preparer {
+    tables: Arc<Tables>,
+    preparation: Arc<Preparation>,
+    upgrade: Upgrade,
+}
+
+impl Preparer {
+    fn preparations(&self) -> &Preparations {
+        &self.tables.preparations
+    }
+
+    async fn run(self: Arc<Self>) {
+        let tables = self.tables.clone();
+        let _turn = tables.preparations.turn.lock().await;
+        let result = self.prepare().await;
+        if self.preparation.stage() == Stage::Ready && self.is_state_replaced() {
+            // The writer takes the tables in its first pass after the upgrade.
+            let _ = self.await_pass().await;
+        }
+        match result {
+            Ok(()) | Err(PreparationError::Obsolete) => {}
+            Err(_) if self.preparation.stage() == Stage::Over => {}
+            // The leader waits for the sweep, too. Its next request tries again.
+            Err(PreparationError::Preview(PreviewError::Conversion(ConversionError::UnfinishedSweep(_)))) => {
+                self.preparations().discard(self.preparation.key);
+            }
+            Err(error) => tracing::warn!("the new tables cannot be prepared, so their selects may pause: {error}"),
+        }
+        self.preparation.end();
+        let delete = move || {
+            let mut slot = lock(&self.preparation.next);
+            *slot = None;
+            if let Some(path) = &self.preparations().path {
+                delete_next(path);
+            }
+        };
+        let _ = process::off_task(delete).await;
+    }
+
+    async fn prepare(self: &Arc<Self>) -> Result<(), PreparationError> {
+        if !self.step(|it| Ok(it.preparations().origin.needs_preparation(&it.upgrade)?)).await? {
+            return Ok(());
+        }
+        // The file must have the rows of the running code.
+        self.await_pass().await?;
+        self.step(Preparer::begin).await?;
+        while let Some(rooms_read) = self.step(Preparer::build).await? {
+            self.preparation.enter(Stage::Building { rooms_read, at: Instant::now() });
+            sleep(BUILD_PAUSE).await;
+        }
+        for _ in 0..CATCH_UP.1 {
+            if self.step(Preparer::catch_up).await? < CATCH_UP.0 {
+                break;
+            }
+        }
+        // Otherwise the writer would wait for the disk when it takes the tables.
+        self.step(|it| it.preparation.write(|next| Ok(next.database.empty_journal()?))).await?;
+        self.preparation.enter(Stage::Ready);
+
+        let mut pause = FOLLOW_PAUSE.0;
+        loop {
+            self.preparation.unless_over(sleep(pause)).await?;
+            let begun = Instant::now();
+            self.step(Preparer::catch_up).await?;
+            pause = FOLLOW_PAUSE.0.max(begun.elapsed() * FOLLOW_PAUSE.1);
+        }
+    }
+
+    fn is_state_replaced(&self) -> bool {
+        self.preparations().origin.version().1 != self.preparation.resets
+    }
+
+    async fn await_pass(&self) -> Result<(), PreparationError> {
+        let pass = self.preparation.unless_over(timeout(PASS_TIME_MAX, self.tables.next_pass())).await?;
+        pass.ok().flatten().ok_or(PreparationError::Behind)
+    }
+
+    /// Runs blocking work, unless the preparation is obsolete.
+    async fn step<R: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Preparer) -> Result<R, PreparationError> + Send + 'static,
+    ) -> Result<R, PreparationError> {
+        let is_wanted = self.preparation.stage() != Stage::Over && self.preparation.is_wanted();
+        if !is_wanted || self.is_state_replaced() || self.tables.is_closing() {
+            return Err(PreparationError::Obsolete);
+        }
+        let preparer = self.clone();
+        let caught = process::off_task(move || panics::caught("preparing the tables", || work(&preparer))).await;
+        caught.map_err(|_| PreparationError::Obsolete)??
+    }
+
+    fn preview(&self, since: Option<(Index, u64)>) -> Result<Capture, PreparationError> {
+        let preview = self.preparations().origin.preview(&self.upgrade, since)?;
+        if preview.version.1 == self.preparation.resets { Ok(preview) } else { Err(PreparationError::Obsolete) }
+    }
+
+    fn require_space(&self) -> Result<(), TableFault> {
+        self.preparations().path.as_deref().map_or(Ok(()), |path| require_space(path, 0))
+    }
+
+    fn begin(&self) -> Result<(), PreparationError> {
+        let Preparations { origin, cluster, path, .. } = self.preparations();
+        let lineage = (cluster.load(Ordering::Relaxed), origin.generation());
+        let database = Database::open_next(path.as_deref(), lineage, self.preparation.is_over.clone())?;
+        // The preview follows the copy, so that it is not older than the copied rows.
+        let next = NextTables::begin(Box::new(database), self.preview(None)?)?;
+        *lock(&self.preparation.next) = Some(next);
+        Ok(())
+    }
+
+    /// Continues the builds. Returns the number of rooms that they have read, unless they are complete.
+    fn build(&self) -> Result<Option<u64>, PreparationError> {
+        self.require_space()?;
+        self.preparation.write(|next| {
+            if next.is_built() {
+                return Ok(None);
+            }
+            next.build()?;
+            Ok(Some(next.database.rooms_read()?))
+        })
+    }
+
+    /// Brings the built tables to the committed state. Returns how long it has written.
+    fn catch_up(&self) -> Result<Duration, PreparationError> {
+        let since = self.preparation.write(|next| Ok(next.state.version))?;
+        if since == self.preparations().origin.version() {
+            return Ok(Duration::ZERO);
+        }
+        self.require_space()?;
+        // The conversion may be slow, so the writer can take the tables meanwhile.
+        let mut preview = self.preview(Some(since))?;
+        if bugs::is(Bug::PreparationMissesChanges) {
+            preview.changed = Some(BTreeMap::new());
+        }
+        let begun = Instant::now();
+        self.preparation.write(|next| {
+            next.catch_up(preview)?;
+            if next.is_built() { Ok(begun.elapsed()) } else { Err(PreparationError::Overtaken) }
+        })
+    }
+}

@@ -1,0 +1,150 @@
+//! Tests the preparation of tables before an upgrade.
+
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use conflux::NewEdition;
+use futures_util::future::join;
+
+use super::*;
+
+async fn upgrade<C: Container>(node: &Node<C>) {
+    node.upgrade(NewEdition::started_with()).await.unwrap();
+}
+
+/// Upgrades to a version with a further table, and edits and queries all the while. With `converts`, each room also gets an item.
+async fn selects_continue_through_an_upgrade(disk: FileDisk, converts: bool) -> Checked {
+    let mut model = fill_with_sleeping_rooms(disk.clone()).await;
+    let add_item: fn(Items) -> Items = |items| items.into_iter().chain([(7, "w1".into())]).collect();
+    let convert = if converts { add_item } else { std::convert::identity };
+    let versions = After::new(Board(1), Board(3), convert).unwrap();
+    let node = builder(Rooms::new(versions), disk).upgrades_itself().open().await.unwrap();
+    compare(&node, &model).await?;
+
+    let anna = Caller::new("anna").unwrap();
+    let work = async {
+        let mut rounds_after = 0;
+        let mut round = 0;
+        while rounds_after < 20 {
+            let is_upgraded = node.container().version() == 3;
+            let select = if is_upgraded { "boards" } else { "all" };
+            let found = node.query(Some(&room("r0")), select, &anna, &[]).await.map_err(|error| error.to_string())?;
+            if is_upgraded {
+                expect(found, json!([{"n": ROOMS}]))?;
+                rounds_after += 1;
+            }
+            round += 1;
+            let name = format!("r{}", round * 7 % ROOMS);
+            change(&node, &mut model, &name, Method::Put(1, format!("x{round}"))).await;
+            sleep(Duration::from_millis(1)).await;
+        }
+        Checked::Ok(())
+    };
+    join(upgrade(&node), work).await.1?;
+
+    if converts {
+        model.extend((0..ROOMS).map(|nth| ((format!("r{nth}"), 7), "w1".to_owned())));
+    }
+    let compared = compare(&node, &model).await;
+    node.close().await;
+    compared
+}
+
+fn simulated_disk() -> FileDisk {
+    FileDisk::simulated(SimulatedFiles::new(1), "/data", Duration::ZERO)
+}
+
+#[test]
+fn tables_in_memory_are_ready_when_an_upgrade_commits() {
+    for converts in [false, true] {
+        simulated(selects_continue_through_an_upgrade(simulated_disk(), converts)).unwrap();
+    }
+}
+
+#[test]
+fn a_file_of_tables_is_ready_when_an_upgrade_commits() {
+    let directory = tempfile::tempdir().unwrap();
+    on_threads(selects_continue_through_an_upgrade(FileDisk::new(directory.path()), true), || ()).unwrap();
+    assert!(!directory.path().join("tables.next").exists());
+}
+
+#[cfg(feature = "bugs")]
+#[test]
+fn bugs_of_preparations_are_found() {
+    use conflux::bugs::{Bug, plant};
+
+    for bug in [Bug::PreparationMissesChanges, Bug::TableMissesLastChanges] {
+        plant(Some(bug));
+        assert!(simulated(selects_continue_through_an_upgrade(simulated_disk(), false)).is_err(), "{bug:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_cannot_prepare_builds_after_the_upgrade() {
+    let directory = tempfile::tempdir().unwrap();
+    let versions = After::new(Board(1), Board(3), |items: Items| items).unwrap();
+    let node = builder(Rooms::new(versions), FileDisk::new(directory.path()));
+    let mut model = Model::new();
+    let earlier = builder(Rooms::new(Board(1)), FileDisk::new(directory.path())).open().await.unwrap();
+    change(&earlier, &mut model, "a", Method::Put(1, "w1".into())).await;
+    earlier.close().await;
+
+    // A process that is killed during a preparation leaves its file.
+    let next = directory.path().join("tables.next");
+    std::fs::write(&next, "erased rows").unwrap();
+    let node = node.upgrades_itself().open().await.unwrap();
+    compare(&node, &model).await.unwrap();
+    assert!(!next.exists());
+
+    std::fs::create_dir(&next).unwrap();
+    upgrade(&node).await;
+    assert_eq!(rows(&node, "select room from boards").await, [[json!("a")]]);
+    compare(&node, &model).await.unwrap();
+    node.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_purge_deletes_the_prepared_tables() {
+    static CONVERSIONS: AtomicUsize = AtomicUsize::new(0);
+    static GATE: OnceLock<()> = OnceLock::new();
+    // The preparation converts the marked room first. The leader's trial does so next, and waits.
+    let convert = |items: Items| {
+        if items.contains_key(&5) && CONVERSIONS.fetch_add(1, Ordering::SeqCst) > 0 {
+            GATE.wait();
+        }
+        items
+    };
+    let directory = tempfile::tempdir().unwrap();
+    let mut model = Model::new();
+    let earlier = builder(Rooms::new(Board(1)), FileDisk::new(directory.path())).open().await.unwrap();
+    for (name, id, text) in [("marked", 5, "w0"), ("b", 1, "w0"), ("c", 1, "xylophone"), ("c", 2, "w1"), ("d", 1, "w0")]
+    {
+        change(&earlier, &mut model, name, Method::Put(id, text.into())).await;
+    }
+    until_asleep(&earlier, 2).await;
+    earlier.close().await;
+    let versions = After::new(Board(1), Board(3), convert).unwrap();
+    let node = builder(Rooms::new(versions), FileDisk::new(directory.path())).upgrades_itself().open().await.unwrap();
+    compare(&node, &model).await.unwrap();
+
+    let tables_with_word = || {
+        let files = files_with(directory.path(), "xylophone");
+        Vec::from_iter(files.into_iter().filter(|file| file.contains("tables")))
+    };
+    let erase = async {
+        conflux_testkit::until(|| CONVERSIONS.load(Ordering::SeqCst), |count| *count > 1).await;
+        let before = tables_with_word();
+        change(&node, &mut model, "c", Method::Remove(1)).await;
+        let purged = node.purge().await;
+        let after = tables_with_word();
+        GATE.get_or_init(|| ());
+        (before, purged, after)
+    };
+    let (before, purged, after) = join(upgrade(&node), erase).await.1;
+    purged.unwrap();
+    assert!(before.iter().any(|file| file.contains("tables.next")), "{before:?}");
+    assert_eq!(after, [""; 0]);
+    compare(&node, &model).await.unwrap();
+    assert_eq!(tables_with_word(), [""; 0]);
+    node.close().await;
+}
