@@ -4,7 +4,7 @@ import { startCluster } from '../launcher/cluster.js'
 import { comparison, median, percentiles } from '../launcher/figures.js'
 import { cpuOf, fail, kill } from '../launcher/processes.js'
 import { LISTS } from './lists.js'
-import { EditStream } from './stream.js'
+import { EditStream, inGroups } from './stream.js'
 
 /** @typedef {import('../launcher/options.js').Run} Run */
 
@@ -27,12 +27,6 @@ const startNode = (conflux) =>
     ['--rooms-awake', '100000'],
     [`lists${(nodes += 1)}`],
   )
-
-/** Calls `step` for each number below `count`, 50 at a time. @param {number} count @param {(nth: number) => Promise<unknown>} step */
-async function inGroups(count, step) {
-  for (let start = 0; start < count; start += 50)
-    await Promise.all(Array.from({ length: Math.min(50, count - start) }, (_, nth) => step(start + nth)))
-}
 
 /**
  * Starts a node with the tasks of `users` users, of whom the first `pages` keep their lists open. Returns a function that

@@ -1,4 +1,4 @@
-/** Measures tables and selects with a million issues, beside PostgreSQL. `cargo xtask bench tables` builds the program and runs this. */
+/** Measures tables and selects with a million issues and with a catalogue, beside PostgreSQL. `cargo xtask bench tables` builds the program and runs this. */
 import { comparison, percentiles, table } from '../launcher/figures.js'
 import { parseRun } from '../launcher/options.js'
 import { kill } from '../launcher/processes.js'
@@ -14,6 +14,11 @@ const run = parseRun('tables', [
   'calls',
   'import',
   'rebuild',
+  'matches',
+  'filter',
+  'feed',
+  'likes',
+  'deploy',
 ])
 const { conflux, rounds, scale, chosen } = run
 
@@ -23,6 +28,7 @@ const pages = await import('./pages.js')
 const costs = await import('./costs.js')
 const growth = await import('./growth.js')
 const { imports } = await import('./imports.js')
+const { catalogue } = await import('./catalogue.js')
 
 const TITLES = {
   boards: 'an edit reaches 20 filtered boards',
@@ -36,6 +42,7 @@ const sizeOf = (/** @type {number} */ projects) => projectsOf(10 * Math.ceil((pr
 const compared = /** @type {string[][]} */ ([])
 const alone = /** @type {string[][]} */ ([])
 const grown = /** @type {string[][]} */ ([])
+const listed = await catalogue(run, report)
 if (chosen.includes('selects')) grown.push(...(await growth.selects(run)))
 if (chosen.includes('rooms')) grown.push(...(await growth.rooms(run)))
 if (chosen.includes('calls')) alone.push(...(await costs.calls(run)))
@@ -91,6 +98,7 @@ report(`\n${conflux}`)
 console.log(
   table(['', 'one synced node', 'PostgreSQL and Node', 'ratio'], compared) +
     table(['', 'many', 'few', 'ratio'], grown) +
-    table(['', 'conflux'], alone),
+    table(['', 'conflux'], alone) +
+    table(['the catalogue', 'conflux', 'its peer or control', 'ratio'], listed),
 )
 process.exit()

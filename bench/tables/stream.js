@@ -1,4 +1,4 @@
-/** Sends edits at a fixed rate, and measures when their readers see them. */
+/** Sends calls in groups, or edits at a fixed rate, and measures when the readers of the edits see them. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { until } from '../launcher/processes.js'
 
@@ -6,6 +6,12 @@ let edits = 0
 
 /** Returns a title that no earlier edit has had. */
 export const nextTitle = () => `edit ${(edits += 1)}`
+
+/** Calls `step` for each number below `count`, 50 at a time. @param {number} count @param {(nth: number) => Promise<unknown>} step */
+export async function inGroups(count, step) {
+  for (let start = 0; start < count; start += 50)
+    await Promise.all(Array.from({ length: Math.min(50, count - start) }, (_, nth) => step(start + nth)))
+}
 
 export class EditStream {
   /** The time at which each edit was due that its reader has not seen yet, by its title. @type {Map<string, number>} */

@@ -23,7 +23,7 @@ Commands:
   sleep     two million rooms of 2 KB on nodes with 512 MB; prints a table. It needs root, and 30 GB of disk
   scale     3, 6 and 9 nodes with 0.15 cores each, with one log and with three; prints tables. It needs root
   server    signals against Colyseus, routes against Node alone, and effects by server functions; prints a table
-  tables    selects among a million issues, against PostgreSQL, and the cost of tables, an import and a rebuild; prints tables
+  tables    selects among a million issues and in a catalogue, against PostgreSQL, and the cost of tables, an import and a rebuild; prints tables
   texts     a keystroke in a Yjs document, against Hocuspocus, and a large paste, against plain Yjs; prints tables
   keep      the cost of the continuous backup, what a lost machine loses, an outage of the bucket, and restores; prints a table
   devtools  the devtools page in Chromium under load, with a long history and with large states; prints a table
@@ -53,6 +53,7 @@ Options:
                          neighbours: any of methods, views, effects, payers, timers, scheduled, tables, backlog, repair and overload; devtools: any of load, audit, history, past and large;
                          server: any of signals, routes and effects; scale: any of cards and calls; writes: any of transfers, list, cards and sizes;
                          tables: any of boards, page, search, live, rate, selects, rooms, calls, import and rebuild;
+                         for its catalogue, matches, filter, feed, likes and deploy;
                          keep: any of calls, loss, outage and restore;
                          sleep: any of calls, restart, away, repair, backup, purge and upgrade; scatter ages the file first, and small has ten million small rooms
   --subjects NAME,...    users: rust, script, postgres; cards: ws, colyseus, objects, rust, script, reducer, one, single. A partial run writes no page
