@@ -286,6 +286,29 @@ test('the guide to dividing a product quotes the tracker exactly', () => {
   )
 })
 
+test("the guide's catalogue lists, searches and follows the open listings of all shops", async (t) => {
+  const site = await siteOf(t, blockOf(section('dividing', 'A public catalogue'), 'js'))
+  const [anna, ben] = ['anna', 'ben'].map((name) => site.as(name).room(`shop/${name}`))
+  const cleo = site.as('cleo')
+  const titles = async (name, ...args) => (await cleo.query(name, args)).map(({ title }) => title)
+  const bike = await anna.perform('list', ['Red bike', 'bikes', 300])
+  await anna.perform('list', ['Red book', 'books', 200])
+  await ben.perform('list', ['Blue bike', 'bikes', 100])
+  await rejected(ben.room('shop/anna').perform('withdraw', [bike]), 'not your room')
+
+  assert.deepEqual(await titles('browse', 'cheap'), ['Blue bike', 'Red book', 'Red bike'])
+  assert.deepEqual(await titles('browse', 'cheap', 'bikes'), ['Blue bike', 'Red bike'])
+  assert.deepEqual(await titles('browse', 'newest', 'books'), ['Red book'])
+  await assert.rejects(titles('browse', 'oldest'), /sort/)
+  assert.deepEqual((await titles('search', 'bike')).toSorted(), ['Blue bike', 'Red bike'])
+  assert.deepEqual(await titles('feed'), [])
+
+  await cleo.room('user/cleo').perform('follow', ['anna'])
+  await anna.perform('withdraw', [bike])
+  assert.deepEqual(await titles('feed'), ['Red book'])
+  assert.deepEqual(await titles('search', 'bike'), ['Blue bike'])
+})
+
 // These mostly wait for their clusters to form.
 describe('inherited keys have the outcomes of other words', { concurrency: 13 }, () => {
   for (const container of documents)
