@@ -184,7 +184,7 @@ fn a_search_in_listed_rooms_stops_reading_other_rooms() {
     assert!(counts[1] * 10 <= counts[0] * 13, "{counts:?}");
 
     // The number of this row makes the table count as large.
-    let large = "insert into _notes (_row, room, id) values (1000000, 'other', 0)";
+    let large = "insert into _notes (_row, room, id) values (1000000, 'last', 0)";
     fixture.database.connection.execute_batch(large).unwrap();
     for text in ["red bike", "blue lamp", "red lamp", "lamp green"] {
         assert_eq!(search(&fixture, &words_in(&listed), text), search_each(&fixture, &listed, text), "{text}");
