@@ -80,6 +80,9 @@ const beside = (title, others, medians) =>
 
 const idsOf = (/** @type {Card[]} */ rows) => rows.map(({ id }) => id).join()
 
+/** @param {number} nth @param {string} sort */
+const filterOf = (nth, sort) => ({ category: cycle(CATEGORIES, nth), priceMax: PRICE_MAX / 2 + nth, sort })
+
 /** @param {Setting} setting */
 async function matches({ own, peer, conflux, listings, rounds }) {
   const control = await startOnlyShop(conflux, listings)
@@ -102,16 +105,27 @@ async function matches({ own, peer, conflux, listings, rounds }) {
 
 /** @param {Setting} setting */
 async function filter({ own, peer, rounds }) {
-  const medians = await inTurns(
-    [
-      [own, 'catalogue'],
-      [peer, 'catalogue'],
-    ],
+  /** @type {[Market, string][]} */
+  const both = [
+    [own, 'catalogue'],
+    [peer, 'catalogue'],
+  ]
+  const byPrice = await inTurns(
+    both,
     rounds,
-    (nth) => ({ category: cycle(CATEGORIES, nth), priceMax: PRICE_MAX / 2 + nth, sort: sortOf(nth) }),
+    (nth) => filterOf(nth, cycle(['cheap', 'dear'], Math.floor(nth / CATEGORIES.length))),
     idsOf,
   )
-  return beside('a filtered and sorted page', ['PostgreSQL'], medians)
+  const byDate = await inTurns(
+    [...both, [own, 'catalogueWithPlus']],
+    rounds,
+    (nth) => filterOf(nth, 'newest'),
+    idsOf,
+  )
+  return [
+    ...beside('a page of a category up to a price, sorted by price', ['PostgreSQL'], byPrice),
+    ...beside('that page sorted by date', ['PostgreSQL', '`+price`'], byDate),
+  ]
 }
 
 /** @param {Setting} setting */

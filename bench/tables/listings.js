@@ -62,6 +62,9 @@ export const PAGE = [
   'limit 50',
 ]
 
+/** The plus sign keeps SQLite from using an index for the price. */
+const PAGE_WITH_PLUS = PAGE.with(2, { priceMax: 'and +price <= :priceMax' })
+
 /** @param {'join' | 'cross join'} join */
 export const feedBy = (join) =>
   `select ${CARD} from follows ${join} listings on seller = other
@@ -112,6 +115,7 @@ const shop = {
     matches: ofAllRooms(searchBy('words_in_all(:text)')),
     matchesOfShop: ofAllRooms(searchBy('words(:text, :shop)')),
     catalogue: ofAllRooms(PAGE),
+    catalogueWithPlus: ofAllRooms(PAGE_WITH_PLUS),
     feed: ofAllRooms(feedBy('join')),
     crossFeed: ofAllRooms(feedBy('cross join')),
   },
