@@ -150,8 +150,8 @@ async function feed({ own, peer, rounds }) {
   return rows
 }
 
-/** Opens pages of the catalogue, each for a user of its own. @param {Market} market @param {number} count */
-async function openPages(market, count) {
+/** Opens pages of the catalogue, each for a user of its own. `hidden` has the listings that no page shows. @param {Market} market @param {number} count @param {number} listings */
+async function openPages(market, count, listings) {
   const pages = Array.from({ length: count }, () => ({
     rows: /** @type {Card[]} */ ([]),
     hasLostRows: false,
@@ -167,14 +167,14 @@ async function openPages(market, count) {
       page.rows = rows
     })
   })
-  return { pages, close: () => users.forEach((user) => user.close()) }
+  const visible = new Set(pages.flatMap(({ rows }) => rows.map(({ id }) => id)))
+  const hidden = Array.from({ length: listings }, (_, id) => id).filter((id) => !visible.has(id))
+  return { pages, hidden, close: () => users.forEach((user) => user.close()) }
 }
 
 /** Opens pages, and likes listings that none of them shows. @param {Market} market @param {number} count @param {number} listings */
 async function likeAmong(market, count, listings) {
-  const { pages, close } = await openPages(market, count)
-  const visible = new Set(pages.flatMap(({ rows }) => rows.map(({ id }) => id)))
-  const hidden = Array.from({ length: listings }, (_, id) => id).filter((id) => !visible.has(id))
+  const { hidden, close } = await openPages(market, count, listings)
   const user = await market.signIn()
   // The node first finishes the work for the pages that have opened or closed.
   await sleep(1000)
@@ -221,7 +221,7 @@ async function likes({ own, peer, listings, pages, rounds }) {
 
 /** Adds a column while pages are open, and while one user likes and another queries. @param {Market} market @param {number} count @param {number} listings */
 async function deployAmong(market, count, listings) {
-  const { pages, close } = await openPages(market, count)
+  const { pages, hidden, close } = await openPages(market, count, listings)
   const [liker, reader] = await Promise.all([market.signIn(), market.signIn()])
   const ended = new AbortController()
   const latencies = /** @type {number[]} */ ([])
@@ -239,7 +239,7 @@ async function deployAmong(market, count, listings) {
     const params = { priceMax: PRICE_MAX + nth, sort: 'cheap' }
     latencies.push(await timed(() => reader.query('catalogue', params).catch(() => (refused += 1))))
   }
-  const loads = [repeat(query), repeat((nth) => liker.like((nth * 7919) % listings))]
+  const loads = [repeat(query), repeat((nth) => liker.like(cycle(hidden, nth * 7919)))]
   const duration = await timed(async () => {
     await market.addColumn()
     await until('the new column', () => pages.every(({ rows }) => market.isUpToDate(rows)), 600)
