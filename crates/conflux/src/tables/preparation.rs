@@ -298,7 +298,10 @@ impl Preparer {
         // The file must have the rows of the running code.
         self.await_pass().await?;
         self.step(Preparer::begin).await?;
-        while let Some(rooms_read) = self.step(Preparer::build).await? {
+        let mut rooms_read = 0;
+        while let Some(count) = self.step(Preparer::build).await? {
+            // The count starts again when a build is complete.
+            rooms_read = count.max(rooms_read);
             self.preparation.enter(Stage::Building { rooms_read, at: Instant::now() });
             sleep(BUILD_PAUSE).await;
         }

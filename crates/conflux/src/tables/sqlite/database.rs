@@ -217,6 +217,8 @@ impl Database {
             return Err(TableFault::damage(missing));
         }
         let reader = Database::connect(Some(path))?;
+        // The last connection would delete the journal by its name, which may belong to a later file by then.
+        reader.connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
         reader.connection.execute_batch("begin")?;
         reader.connection.query_row("select count(*) from __meta", [], |_| Ok(()))?;
         Ok(reader)

@@ -95,3 +95,20 @@ impl Database {
         Ok(database)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Such a reader may still be closing when the journal's name already belongs to the prepared file.
+    #[test]
+    fn a_reader_that_outlives_the_writer_deletes_no_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("tables");
+        let writer = Database::open(Some(&path), (1, 0)).unwrap();
+        let reader = Database::snapshot(&path).unwrap();
+        drop(writer);
+        drop(reader);
+        assert!(files_of(&path).iter().all(|file| file.exists()));
+    }
+}

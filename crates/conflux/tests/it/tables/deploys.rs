@@ -46,8 +46,10 @@ async fn selects_continue_through_an_upgrade(disk: FileDisk, converts: bool) -> 
         model.extend((0..ROOMS).map(|nth| ((format!("r{nth}"), 7), "w1".to_owned())));
     }
     let compared = compare(&node, &model).await;
+    // The scan that follows an upgrade repairs wrong tables.
+    let repairs = node.metrics().table_mismatches + node.metrics().table_repairs;
     node.close().await;
-    compared
+    compared.and(expect(repairs, 0))
 }
 
 fn simulated_disk() -> FileDisk {
