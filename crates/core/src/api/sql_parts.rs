@@ -1,9 +1,17 @@
 //! Expands the parts of a select's SQL into one statement for each combination of its optional filters and sorts.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 
 /// A node compiles every statement when the code loads.
 const STATEMENTS_MAX: usize = 64;
+
+/// The node binds these parameters.
+const RESERVED: [&str; 2] = ["caller", "room"];
+
+/// The starts and the ends of the strings, quoted names and comments of SQL.
+const ENCLOSURES: [(&str, &str); 6] = [("'", "'"), ("\"", "\""), ("`", "`"), ("[", "]"), ("--", "\n"), ("/*", "*/")];
 
 /// A piece of a select's SQL. See [`Select::from_parts`](crate::Select::from_parts).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,6 +23,50 @@ pub enum SqlPart<'a> {
     Optional(&'a str, &'a str),
     /// A parameter, and the text for each of its values. Any other value fails the select.
     Choice(&'a str, Vec<(&'a str, &'a str)>),
+}
+
+impl<'a> SqlPart<'a> {
+    fn parameters(&self) -> Vec<&'a str> {
+        match self {
+            SqlPart::Always(text) | SqlPart::Optional(_, text) => parameters_in(text),
+            SqlPart::Choice(_, texts) => texts.iter().flat_map(|(_, text)| parameters_in(text)).collect(),
+        }
+    }
+}
+
+/// Returns the names of the parameters in a piece of SQL.
+fn parameters_in(sql: &str) -> Vec<&str> {
+    let is_in_name = |letter: char| letter.is_ascii_alphanumeric() || !letter.is_ascii() || "_$".contains(letter);
+    let mut names = Vec::new();
+    let mut rest = sql;
+    while let Some(first) = rest.chars().next() {
+        if let Some((start, end)) = ENCLOSURES.into_iter().find(|(start, _)| rest.starts_with(start)) {
+            rest = rest[start.len()..].split_once(end).map_or("", |(_, after)| after);
+            continue;
+        }
+        rest = &rest[first.len_utf8()..];
+        if first == ':' {
+            names.extend(rest.split(|letter| !is_in_name(letter)).next().filter(|name| !name.is_empty()));
+        }
+    }
+    names
+}
+
+/// Fails if the name of an optional part looks like a misspelling of its parameter. The part would always be left out.
+fn check_name(name: &str, parts: &[SqlPart<'_>]) -> Result<(), SqlPartsError> {
+    let mut own = BTreeSet::new();
+    let mut others = BTreeSet::from(RESERVED);
+    for part in parts {
+        let is_own = matches!(part, SqlPart::Optional(parameter, _) if *parameter == name);
+        let names = if is_own { &mut own } else { &mut others };
+        names.extend(part.parameters());
+    }
+    match own.difference(&others).next() {
+        Some(used) if !own.contains(name) => {
+            Err(SqlPartsError::Misnamed { part: name.to_owned(), parameter: (*used).to_owned() })
+        }
+        _ => Ok(()),
+    }
 }
 
 /// A mistake in the parts of a select.
@@ -33,6 +85,14 @@ pub enum SqlPartsError {
     /// Two parts depend on the same parameter in different ways.
     #[error("the parts named `{0}` differ: make all of them optional texts, or give all of them the same choices")]
     Mismatch(String),
+    /// An optional part does not use its own parameter, but one that no other part uses.
+    #[error("the optional part `{part}` uses `:{parameter}` but never `:{part}`: name the part after its parameter")]
+    Misnamed {
+        /// The name of the part.
+        part: String,
+        /// The parameter that only this part uses.
+        parameter: String,
+    },
     /// The parts have too many combinations.
     #[error(
         "its parts give {0} statements, and at most {STATEMENTS_MAX} are allowed: divide the select, or write a filter that \
@@ -105,7 +165,7 @@ impl Switches {
         }
         let mut switches = Switches(Vec::new());
         for switch in parts.iter().filter_map(Switch::of) {
-            if matches!(switch.parameter.as_str(), "caller" | "room") {
+            if RESERVED.contains(&switch.parameter.as_str()) {
                 return Err(SqlPartsError::Reserved(switch.parameter));
             }
             if switch.positions() == 0 {
@@ -120,7 +180,13 @@ impl Switches {
             switches.0.push(switch);
         }
         let count = switches.combinations();
-        if count > STATEMENTS_MAX { Err(SqlPartsError::TooMany(count)) } else { Ok(switches) }
+        if count > STATEMENTS_MAX {
+            return Err(SqlPartsError::TooMany(count));
+        }
+        for switch in &switches.0 {
+            check_name(&switch.parameter, parts)?;
+        }
+        Ok(switches)
     }
 
     fn combinations(&self) -> usize {
@@ -214,6 +280,19 @@ mod tests {
         assert_eq!((name.as_str(), sql.as_str()), ("tag, sort=up", "join\nabove\nwhere\ntagged\nasc"));
         let (name, sql) = chosen(&parts, &json!({"tag": null, "sort": "down"})).unwrap();
         assert_eq!((name.as_str(), sql.as_str()), ("sort=down", "below\nwhere\ndesc"));
+    }
+
+    #[test]
+    fn a_misspelled_optional_part_is_refused() {
+        let check = |text| Switches::of(&[SqlPart::Always("where a = :a -- :owner"), SqlPart::Optional("ownr", text)]);
+        for text in ["and room = :owner", "and b = ':ownr' /* :ownr */ and room = :owner"] {
+            let error = check(text).unwrap_err().to_string();
+            assert!(error.contains("`ownr` uses `:owner`"), "{error}");
+        }
+        for text in ["and b", "and b = :a", "and b = :caller", "and b in (:ownr, :c)", "and é > '12:30'", ": '"] {
+            assert!(check(text).is_ok(), "{text}");
+        }
+        assert!(Switches::of(&[SqlPart::Optional("tag", "join t(:tag)"), SqlPart::Optional("tag", "on :b")]).is_ok());
     }
 
     #[test]
