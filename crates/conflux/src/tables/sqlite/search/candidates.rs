@@ -5,7 +5,7 @@
 //! FTS5's `match` intersects the lists of whole tokens. It skips the entries that cannot match, and an interrupt stops it at its
 //! next page. It never gets a prefix, because it would merge the lists of all tokens with that start in memory.
 
-use rusqlite::{OptionalExtension, Result, params_from_iter};
+use rusqlite::{Error, OptionalExtension, Result, params_from_iter};
 
 use crate::tables::sqlite::search::index::{COMMON_PREFIX, IndexReader, words_table};
 use crate::tables::sqlite::search::query::Word;
@@ -24,6 +24,17 @@ const ENTRIES_PER_CANDIDATE: usize = 8;
 
 /// `match` gets the tokens that start with a prefix only if there are at most this many.
 const COMPLETIONS_MAX: usize = 16;
+
+/// Ranking more candidates than this takes about the whole time limit of a select, even if their texts are short.
+const SELECT_CANDIDATES_MAX: usize = 20_000;
+
+/// A select lists at most this many entries before it gives up. A prefix may still remove most of them.
+const SELECT_ENTRIES_MAX: usize = 4 * SELECT_CANDIDATES_MAX;
+
+/// A select searches all rooms for words that too many rows have.
+#[derive(Debug, thiserror::Error)]
+#[error("the search matches too many rows, and at most {SELECT_CANDIDATES_MAX} can be ranked: add a word")]
+struct TooManyCandidates;
 
 /// Returns the lowest and the highest term that the first token of a word can have in the column `common`.
 fn term_range(word: &Word) -> [String; 2] {
@@ -48,6 +59,16 @@ impl IndexReader {
     /// Returns the sorted candidates in all rooms.
     pub(super) fn candidates(&self, words: &[Word]) -> Result<Vec<i64>> {
         Ok(self.intersect(words, usize::MAX)?.unwrap_or_default())
+    }
+
+    /// Like [`candidates`](Self::candidates), but fails early if a select has no time for them. An overrun would delay all
+    /// other users, and pause the next searches of its own user.
+    pub(super) fn candidates_of_select(&self, words: &[Word]) -> Result<Vec<i64>> {
+        if words.is_empty() {
+            return Ok(Vec::new());
+        }
+        let candidates = self.intersect(words, SELECT_ENTRIES_MAX)?.filter(|rows| rows.len() <= SELECT_CANDIDATES_MAX);
+        candidates.ok_or_else(|| Error::ModuleError(TooManyCandidates.to_string()))
     }
 
     /// Returns the sorted candidates in all rooms, or `None` if asking `room_count` rooms may be faster.

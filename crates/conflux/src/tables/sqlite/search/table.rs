@@ -221,7 +221,11 @@ impl SearchTable {
             return Err(Error::ModuleError(SearchOutsideScope.to_string()));
         }
         self.shared.tickets.scope.recorder().note_search(&self.index.table, None);
-        self.index.find_among(&self.index.candidates(words)?, words, |_| true)
+        let candidates = match self.shared.tickets.scope.get() {
+            Scope::Operator => self.index.candidates(words)?,
+            Scope::AllRooms | Scope::Room(_) => self.index.candidates_of_select(words)?,
+        };
+        self.index.find_among(&candidates, words, |_| true)
     }
 
     /// Searches those of the sorted `rooms` that are in scope.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use conflux_core::{Random, Select};
 use serde_json::{Map, Value, json};
 
+use crate::tables::sqlite::scope::Scope;
 use crate::tables::sqlite::search::fill_index;
 use crate::tables::sqlite::search::tests::draw_text;
 use crate::tables::sqlite::testing::{Fixture, notes};
@@ -144,6 +145,25 @@ fn a_select_of_one_room_cannot_search_all_rooms() {
     run.only_room = Some("own".into());
     let error = fixture.database.select(&run).unwrap_err().message;
     assert!(error.contains("this select sees only its own room"), "{error}");
+}
+
+#[test]
+fn a_select_refuses_a_word_that_too_many_rows_have() {
+    let fixture = fixture();
+    let connection = &fixture.database.connection;
+    let fill = "with recursive ids(id) as (select 0 union all select id + 1 from ids where id < 20000)
+        insert into _notes (room, id, title) select 'a', id, iif(id = 7, 'new rare', 'new') from ids";
+    connection.execute_batch(&format!("begin; {fill}")).unwrap();
+    fill_index(connection, &notes()).unwrap();
+    connection.execute_batch("commit").unwrap();
+    let count = |scope, text: &str| {
+        fixture.database.scope.begin(scope);
+        connection.query_row("select count(*) from notes_text(words_in_all(?))", [text], |row| row.get::<_, u32>(0))
+    };
+    let error = count(Scope::AllRooms, "new").unwrap_err().to_string();
+    assert!(error.ends_with("add a word"), "{error}");
+    assert_eq!(count(Scope::AllRooms, "new rare").unwrap(), 1);
+    assert_eq!(count(Scope::Operator, "new").unwrap(), 20_001);
 }
 
 /// Returns 400 notes in some rooms. A quarter of the notes match `red bike`.
