@@ -18,6 +18,7 @@ use crate::tables::schema::{Schema, TableSet};
 use crate::tables::sqlite::checkpoints::Checkpoints;
 use crate::tables::sqlite::guard::StatementGuard;
 use crate::tables::sqlite::scope::SharedScope;
+use crate::tables::sqlite::search::TooManyCandidates;
 use crate::tables::sqlite::{dates, functions, math, memory, recording_table, search};
 
 /// The version of the file's layout. A file of another one is rebuilt.
@@ -50,6 +51,7 @@ impl From<rusqlite::Error> for TableFault {
                 TableFaultKind::Damage
             }
             Some(ErrorCode::OperationInterrupted) => TableFaultKind::Overrun,
+            _ if TooManyCandidates::has_caused(&error) => TableFaultKind::Limit,
             _ => TableFaultKind::Sql,
         };
         match error {

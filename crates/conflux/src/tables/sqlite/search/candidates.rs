@@ -34,7 +34,14 @@ const SELECT_ENTRIES_MAX: usize = 4 * SELECT_CANDIDATES_MAX;
 /// A select searches all rooms for words that too many rows have.
 #[derive(Debug, thiserror::Error)]
 #[error("the search matches too many rows, and at most {SELECT_CANDIDATES_MAX} can be ranked: add a word")]
-struct TooManyCandidates;
+pub(in crate::tables::sqlite) struct TooManyCandidates;
+
+impl TooManyCandidates {
+    /// SQLite keeps only the message of a virtual table's error.
+    pub(in crate::tables::sqlite) fn has_caused(error: &Error) -> bool {
+        error.to_string() == TooManyCandidates.to_string()
+    }
+}
 
 /// Returns the lowest and the highest term that the first token of a word can have in the column `common`.
 fn term_range(word: &Word) -> [String; 2] {

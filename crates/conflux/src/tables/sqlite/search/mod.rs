@@ -30,6 +30,7 @@ mod tests_of_all_rooms;
 mod tokens;
 mod verify;
 
+pub(super) use candidates::TooManyCandidates;
 pub(super) use functions::{QUERY_FUNCTIONS, WORDS_IN_ALL, register};
 pub(super) use index::{IndexWriter, create_index, drop_index, fill_index};
 pub(super) use request::SearchOutsideScope;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use conflux_core::{Random, Select};
 use serde_json::{Map, Value, json};
 
+use crate::tables::results::{TableFault, TableFaultKind};
 use crate::tables::sqlite::scope::Scope;
 use crate::tables::sqlite::search::fill_index;
 use crate::tables::sqlite::search::tests::draw_text;
@@ -160,8 +161,9 @@ fn a_select_refuses_a_word_that_too_many_rows_have() {
         fixture.database.scope.begin(scope);
         connection.query_row("select count(*) from notes_text(words_in_all(?))", [text], |row| row.get::<_, u32>(0))
     };
-    let error = count(Scope::AllRooms, "new").unwrap_err().to_string();
-    assert!(error.ends_with("add a word"), "{error}");
+    let fault = TableFault::from(count(Scope::AllRooms, "new").unwrap_err());
+    assert!(fault.message.ends_with("add a word"), "{fault}");
+    assert_eq!(fault.kind, TableFaultKind::Limit);
     assert_eq!(count(Scope::AllRooms, "new rare").unwrap(), 1);
     assert_eq!(count(Scope::Operator, "new").unwrap(), 20_001);
 }
