@@ -47,7 +47,8 @@ pub(super) type Equality<'a> = (usize, Cell<'a>);
 pub(crate) struct ReadKey(u64);
 
 impl ReadKey {
-    /// The highest bits are the position of the table. The others are a hash, which is 0 only without equalities and order.
+    /// The highest bits are the position of the table. The others are a hash, which is 0 only without equalities and order,
+    /// and odd only with equalities.
     const HASH_BITS: u32 = u64::BITS - TABLE_BITS;
     const HASH_MAX: u64 = (1 << Self::HASH_BITS) - 1;
 
@@ -72,7 +73,8 @@ impl ReadKey {
     fn in_order(self, order: ScanOrder) -> ReadKey {
         let mut hasher = DefaultHasher::new();
         (self.0, order).hash(&mut hasher);
-        ReadKey(self.0 & !Self::HASH_MAX | hasher.finish() & Self::HASH_MAX | 1)
+        let even_hash = hasher.finish() & (Self::HASH_MAX - 1) | 2;
+        ReadKey(self.0 & !Self::HASH_MAX | even_hash | u64::from(self.has_equalities()))
     }
 
     fn all_of(table: usize) -> RangeInclusive<ReadKey> {
@@ -80,8 +82,8 @@ impl ReadKey {
         first..=ReadKey(first.0 | Self::HASH_MAX)
     }
 
-    pub(super) fn is_whole_table(self) -> bool {
-        self.0 & Self::HASH_MAX == 0
+    pub(super) fn has_equalities(self) -> bool {
+        self.0 & 1 == 1
     }
 }
 
@@ -103,10 +105,10 @@ pub(crate) struct Hit {
 }
 
 impl Hit {
-    /// Returns whether the changed row has values that the readers have looked up, or is within their bounds, so that
-    /// their results probably change.
+    /// Returns whether the changed row has values that the readers have looked up, so that their results probably
+    /// change. A bound alone is not enough, because a scan may have rejected most of the rows within it.
     pub(crate) fn is_exact(&self) -> bool {
-        !self.keys.start().is_whole_table()
+        self.keys.start().has_equalities()
     }
 
     pub(super) fn concerns(&self, read: &Read) -> bool {
@@ -398,6 +400,23 @@ mod tests {
                 written.note(1, &shapes.of_table(1), &row, ColumnSet::MAX);
             }
             assert_eq!(written.into_hits().iter().any(|hit| hit.concerns(&reads[0])), numbers.contains(&5));
+        }
+    }
+
+    #[test]
+    fn a_hit_within_a_bound_is_exact_only_with_equalities() {
+        let room = (ROOM_COLUMN, Cell::Bytes(b"a"));
+        for equality in [None, Some(room)] {
+            let shapes = ReadShapes::default();
+            let mut lookups = Lookups::default();
+            let id = lookups.add(1, equality.as_slice(), 0, Some(BY_NUMBER));
+            lookups.reach(id, BY_NUMBER.reached_at(Cell::Number(5.0)));
+            let reads = lookups.into_reads(&shapes);
+            assert!(is_hit(&reads, &shapes, "a", 5) && !is_hit(&reads, &shapes, "a", 6));
+
+            let mut written = WrittenRows::default();
+            written.note(1, &shapes.of_table(1), &[room.1, Cell::Number(5.0)], ColumnSet::MAX);
+            assert_eq!(written.into_hits()[0].is_exact(), equality.is_some());
         }
     }
 

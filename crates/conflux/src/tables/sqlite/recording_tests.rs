@@ -222,7 +222,7 @@ fn watch(sql: &str) -> impl Fn(&str, &str, Value) -> bool {
     // A stall of the machine may cost a run its witness.
     let run = (0..5)
         .map(|_| open(&fixture, json!({"who": "anna"})).run)
-        .min_by_key(|run| run.reads.iter().filter(|read| read.key.is_whole_table()).count());
+        .min_by_key(|run| run.reads.iter().filter(|read| !read.key.has_equalities()).count());
     let run = run.unwrap();
     move |table, room, fields| run.is_hit_by(&fixture.set(table, room, 1, fields.as_array().cloned()))
 }
@@ -328,6 +328,17 @@ fn a_short_page_keeps_its_witness_only_with_a_limit() {
     assert!(!is_final("select id from issues order by points limit 21"));
     assert!(is_final("select id from issues where owner = :who order by points"));
     assert!(is_final("select id from issues where owner = :who order by room limit 21"));
+}
+
+#[test]
+fn a_witness_that_gives_up_is_tried_again() {
+    // The witness takes more than 20,000 steps in these 20 rows.
+    let fixture = ranked_issues(
+        "select count(*) from issues a, issues b, issues c, (select id from issues limit 3) d where a.points + b.points + c.points > d.id",
+    );
+    for _ in 0..5 {
+        assert!(!open(&fixture, json!({})).run.is_final);
+    }
 }
 
 mod slow {
