@@ -225,7 +225,9 @@ impl Copy {
             return Selected::failed(refusal);
         }
         let final_run = earlier.map(|it| it.run).filter(|run| run.is_final || bugs::is(Bug::FirstReadsStay));
-        let (result, abandoned) = self.run(&run, is_open && final_run.is_none(), path);
+        let backoff = earlier.map(|it| it.run.backoff).unwrap_or_default();
+        let has_witness = is_open && final_run.is_none() && backoff.is_over();
+        let (result, abandoned) = self.run(&run, has_witness, path);
         select.runs.fetch_add(1, Ordering::Relaxed);
         select.micros.fetch_add(begun.elapsed().as_micros() as u64, Ordering::Relaxed);
         if result.as_ref().is_err_and(|fault| fault.kind == TableFaultKind::Overrun) {
@@ -240,7 +242,7 @@ impl Copy {
         };
         let recorded = match final_run {
             Some(run) if json.is_ok() => Some(run.clone()),
-            _ => is_open.then(|| Arc::new(run.recorded(witness, &schema))),
+            _ => is_open.then(|| Arc::new(run.recorded_after(backoff, witness, &schema))),
         };
         if let Ok(json) = &json {
             self.results.insert(key, json.clone(), recorded.clone());
@@ -258,7 +260,7 @@ impl Copy {
         let Some(database) = self.database.take() else { return (Err(TableFault::behind(BEHIND)), None) };
         let work = move |database: &Database, run: &SelectRun| match has_witness {
             true => database.select_with_witness(run),
-            false => database.select(run).map(|json| (json, Witness::Useless)),
+            false => database.select(run).map(|json| (json, Witness::Skipped)),
         };
         // Waking another thread takes about as long as a simple select. Tables in memory have no second connection.
         let Some(path) = path.filter(|_| run.statement.has_long_steps && process::has_threads()) else {

@@ -12,6 +12,9 @@ use crate::tables::reads::{Hit, Lookups, Read};
 use crate::tables::results::{BEHIND, TableFault};
 use crate::tables::schema::{Integers, Prepared, Schema, Statement};
 
+/// At most this many runs pass without a witness after one has given up.
+const SKIPPED_WITNESSES_MAX: u8 = 63;
+
 /// A user's request for the rows of a select.
 #[derive(Clone, Copy)]
 pub(crate) struct SelectRequest<'a> {
@@ -50,6 +53,7 @@ pub struct RecordedRun {
     pub(crate) reads: Box<[Read]>,
     /// Whether the reads also hold for later runs with this key, which then need no witness.
     pub(super) is_final: bool,
+    pub(super) backoff: WitnessBackoff,
 }
 
 impl RecordedRun {
@@ -64,8 +68,36 @@ pub(super) enum Witness {
     Agrees(Lookups),
     /// It has not run, but may next time.
     Skipped,
-    /// It has given up or returned other rows, and would probably do so again.
+    /// It has visited too many rows or taken too long, which may be different next time.
+    GaveUp,
+    /// It cannot record the statement or has returned other rows, and would probably do so again.
     Useless,
+}
+
+/// Spares a select the cost of witnesses that keep giving up. The number of runs between two attempts doubles.
+#[derive(Clone, Copy, Default)]
+pub(super) struct WitnessBackoff {
+    /// The number of coming runs that get no witness.
+    runs_left: u8,
+    /// The value of `runs_left` after the next witness that gives up.
+    next_runs: u8,
+}
+
+impl WitnessBackoff {
+    pub(super) fn is_over(self) -> bool {
+        self.runs_left == 0
+    }
+
+    fn after(self, witness: &Witness) -> WitnessBackoff {
+        match witness {
+            Witness::Agrees(_) | Witness::Useless => WitnessBackoff::default(),
+            Witness::Skipped => WitnessBackoff { runs_left: self.runs_left.saturating_sub(1), ..self },
+            Witness::GaveUp => {
+                let next_runs = SKIPPED_WITNESSES_MAX.min(self.next_runs * 2 + 1);
+                WitnessBackoff { runs_left: self.next_runs, next_runs }
+            }
+        }
+    }
 }
 
 /// The reason why a [`SelectRequest`] cannot run.
@@ -124,6 +156,12 @@ impl SelectRun {
 
     /// Returns the run with its reads. Without a witness that agrees, it has read all rows that it may see.
     pub(super) fn recorded(&self, witness: Witness, schema: &Schema) -> RecordedRun {
+        self.recorded_after(WitnessBackoff::default(), witness, schema)
+    }
+
+    /// Like [`recorded`](Self::recorded), but continues the backoff of the previous run.
+    pub(super) fn recorded_after(&self, backoff: WitnessBackoff, witness: Witness, schema: &Schema) -> RecordedRun {
+        let backoff = backoff.after(&witness);
         let mut widest = Lookups::default();
         for table in &self.statement.uses {
             widest.add_rows_of(table.nth, self.only_room.as_deref(), table.all);
@@ -134,10 +172,27 @@ impl SelectRun {
             // A page that is not full yet gets its bound from a later run.
             Witness::Agrees(lookups) if self.statement.stops_at_limit && lookups.has_short_scan() => (lookups, false),
             Witness::Agrees(lookups) if !lookups.include(&widest) => (lookups, self.statement.has_fixed_lookup),
-            Witness::Skipped => (widest, false),
+            Witness::Skipped | Witness::GaveUp => (widest, false),
             Witness::Agrees(_) | Witness::Useless => (widest, true),
         };
         let reads = lookups.into_reads(&schema.shapes);
-        RecordedRun { key: self.key(), _statement: self.statement.clone(), reads, is_final }
+        RecordedRun { key: self.key(), _statement: self.statement.clone(), reads, is_final, backoff }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn witnesses_that_keep_giving_up_become_rare_until_one_agrees() {
+        let mut backoff = WitnessBackoff::default();
+        let mut witnessed = Vec::new();
+        for run in 0..200 {
+            witnessed.extend(backoff.is_over().then_some(run));
+            backoff = backoff.after(if backoff.is_over() { &Witness::GaveUp } else { &Witness::Skipped });
+        }
+        assert_eq!(witnessed, [0, 1, 3, 7, 15, 31, 63, 127, 191]);
+        assert!(backoff.after(&Witness::Agrees(Lookups::default())).after(&Witness::GaveUp).is_over());
     }
 }

@@ -52,7 +52,11 @@ impl Recorder {
 
     pub(super) fn note_step(&mut self) -> Result<(), WitnessEnd> {
         self.steps += 1;
-        if self.steps > STEPS_MAX { Err(WitnessEnd::TooManyRows) } else { Ok(()) }
+        if self.has_too_many_steps() { Err(WitnessEnd::TooManyRows) } else { Ok(()) }
+    }
+
+    pub(super) fn has_too_many_steps(&self) -> bool {
+        self.steps > STEPS_MAX
     }
 
     /// Returns the id of the lookup, unless it cannot influence the result.
