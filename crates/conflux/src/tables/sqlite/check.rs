@@ -14,6 +14,7 @@ use crate::tables::schema::{
 };
 use crate::tables::source::Declarations;
 use crate::tables::sqlite::confine::{RoomRowsAccess, all_rows, confined, has_with_clause};
+use crate::tables::sqlite::confined_plans::RoomAccesses;
 use crate::tables::sqlite::database::Database;
 use crate::tables::sqlite::dates;
 use crate::tables::sqlite::decoy::{Decoy, stand_in};
@@ -66,15 +67,17 @@ impl Database {
 
         let mut database = Database::open(None, (0, 0))?;
         database.lay_out(&schema, |_, _| false)?;
-        schema.coarse = database.coarse_columns(&schema, selects.iter().map(|(_, _, select)| &**select), has_rooms);
-        database.set_planner_inputs(&schema).map_err(TableFault::from)?;
+        let all_selects = || selects.iter().map(|(_, _, select)| &**select);
+        let plans = if has_rooms { database.confined_plans(&schema, all_selects()) } else { Vec::new() };
+        schema.coarse = database.coarse_columns(&schema, all_selects(), has_rooms);
+        let accesses = database.keep_plans(&mut schema, &plans)?;
         let decoy = Decoy::new(&schema.tables)?;
         for (kind, name, select) in selects {
             let subject = match &kind {
                 Some(kind) => format!("the select {name:?} of the kind {kind:?}"),
                 None => format!("the select {name:?}"),
             };
-            let prepared = database.prepare_select(&mut schema, &decoy, &select, subject)?;
+            let prepared = database.prepare_select(&mut schema, &decoy, &accesses, &select, subject)?;
             schema.selects.entry(kind.unwrap_or_default()).or_default().insert((*name).into(), prepared);
         }
         Ok((database, schema))
@@ -117,6 +120,7 @@ impl Database {
         &self,
         schema: &mut Schema,
         decoy: &Decoy,
+        accesses: &RoomAccesses,
         select: &Select,
         subject: String,
     ) -> Result<Prepared, DeclarationError> {
@@ -127,7 +131,8 @@ impl Database {
         for (name, sql) in &select.statements {
             let subject =
                 if name.is_empty() { subject.clone() } else { format!("the statement {name:?} of {subject}") };
-            let statement = self.prepare_statement(schema, decoy, select, sql, &subject);
+            let access = accesses.get(&**sql).copied().unwrap_or(RoomRowsAccess::Indexed);
+            let statement = self.prepare_statement(schema, decoy, select, sql, access, &subject);
             let statement =
                 statement.map_err(|source| DeclarationError::Statement { subject: subject.clone(), source })?;
             if let Some(table) = statement.scanned.as_ref().filter(|_| !select.scans) {
@@ -148,6 +153,7 @@ impl Database {
         decoy: &Decoy,
         select: &Select,
         written: &str,
+        access: RoomRowsAccess,
         subject: &str,
     ) -> Result<Statement, TableFault> {
         // The SQL is compiled as it was written first, so that an error names a line that the author recognizes.
@@ -165,10 +171,10 @@ impl Database {
         }
 
         let visible = if select.sees_all_rooms { 0 } else { self.tables_not_redefined(written, schema) };
-        let sql = confined(written, schema, visible, all_rows, RoomRowsAccess::Indexed);
+        let sql = confined(written, schema, visible, all_rows, access);
         let parameters = self.compile(&sql)?.parameters().map_err(TableFault::other)?;
         // The decoy gets the same rewrite, so a mistake in the rewrite can refuse a statement, but cannot let one escape.
-        let is_confined = || decoy.admits(&confined(written, schema, visible, stand_in, RoomRowsAccess::Indexed));
+        let is_confined = || decoy.admits(&confined(written, schema, visible, stand_in, access));
         if !select.sees_all_rooms && !bugs::is(Bug::SelectSkipsDecoy) && !is_confined() {
             let advice = "read only the declared tables, by their plain names, or declare `rooms: 'all'`";
             return Err(format!("the SQL would see other rooms: {advice}").into());
@@ -187,8 +193,8 @@ impl Database {
         }
 
         let tables = self.tables_read_by(&program, schema)?;
-        let sees_all_rooms = select.sees_all_rooms;
-        let plain = PlainStatement { written, program: &program, parameters: &parameters, tables, sees_all_rooms };
+        let access = if select.sees_all_rooms { RoomRowsAccess::Unconfined } else { access };
+        let plain = PlainStatement { written, program: &program, parameters: &parameters, tables, access };
         let PreparedWitness { sql_of_witness, has_fixed_lookup, stops_at_limit, uses } =
             self.prepare_witness(schema, &plain)?;
         Ok(Statement {

@@ -1,12 +1,17 @@
 //! Rewrites the SQL of a select of one room, so that the name of each table stands for the rows of that room.
 
 use crate::tables::schema::{Schema, TableSet, positions};
+use crate::tables::sqlite::planning::in_large_room;
 
 /// How a rewritten statement reads the rows of its room.
 #[derive(Clone, Copy)]
 pub(super) enum RoomRowsAccess {
     /// Through the indexes of the tables. SQLite may then test a condition on a row before it tests the row's room.
     Indexed,
+    /// Like `Indexed`, but SQLite expects as many rows in the room as for a value of a coarse column.
+    IndexedInLargeRoom,
+    /// The witness of `IndexedInLargeRoom`. A recording table cannot see a likelihood, so the operator `is` stands for it.
+    RecordedInLargeRoom,
     /// From a copy of the room's rows. No expression of the statement then meets a row of another room.
     Copied,
     /// Through the indexes, and without hiding any room. The witness of a select over all rooms reads this way.
@@ -24,8 +29,11 @@ pub(super) fn confined(
     if tables == 0 {
         return sql.into();
     }
+    let where_large = format!(" where {}", in_large_room("room = :room"));
     let (hint, condition) = match access {
         RoomRowsAccess::Indexed => ("not materialized", " where room = :room"),
+        RoomRowsAccess::IndexedInLargeRoom => ("not materialized", where_large.as_str()),
+        RoomRowsAccess::RecordedInLargeRoom => ("not materialized", " where room is :room"),
         RoomRowsAccess::Copied => ("materialized", " where room = :room"),
         RoomRowsAccess::Unconfined => ("not materialized", ""),
     };

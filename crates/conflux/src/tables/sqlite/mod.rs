@@ -5,6 +5,7 @@ mod check;
 mod checkpoints;
 mod comparison;
 mod confine;
+mod confined_plans;
 mod database;
 mod dates;
 mod decoy;

@@ -27,6 +27,11 @@ const COARSE_DIVISOR: usize = 3;
 /// The set that has only the column `room`.
 const ROOM: ColumnSet = 1;
 
+/// Returns a condition on `room` for which SQLite expects as many rows as for a value of a coarse column.
+pub(super) fn in_large_room(condition: &str) -> String {
+    format!("likelihood({condition}, {})", COARSE_ROWS as f64 / TABLE_ROWS as f64)
+}
+
 /// A row of `sqlite_stat1`.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct IndexStatistics {
@@ -117,7 +122,8 @@ impl Database {
     }
 
     /// Returns the *coarse* columns of each table, in which many rows are expected to share a value. These are the booleans, and
-    /// the columns that a select compares with a constant. `room` is coarse only in a container without rooms.
+    /// the columns that a select over all rooms compares with a constant.
+    /// `room` is coarse only in a container without rooms, in which every select counts.
     pub(super) fn coarse_columns<'a>(
         &self,
         schema: &Schema,
@@ -125,6 +131,7 @@ impl Database {
         has_rooms: bool,
     ) -> Vec<ColumnSet> {
         let recording = |table: &str| format!("main.{}", recording_name(table));
+        let selects = selects.filter(|select| select.sees_all_rooms || !has_rooms);
         for (_, written) in selects.flat_map(|select| &select.statements) {
             // The check of the select reports a statement that does not compile.
             if self.compile(written).is_ok() {

@@ -7,6 +7,7 @@ use crate::tables::run::Witness;
 use crate::tables::schema::Schema;
 use crate::tables::source::Declarations;
 use crate::tables::sqlite::Database;
+use crate::tables::sqlite::confine::{RoomRowsAccess, all_rows, confined};
 use crate::tables::sqlite::planning::with_declared_names;
 use crate::tables::sqlite::testing::{Fixture, table};
 
@@ -76,6 +77,66 @@ fn without_rooms_a_page_does_not_read_its_room() {
     let selects = vec![(None, "it".into(), Select::new(NEWEST).into())];
     let (_, schema) = Database::with_schema(Declarations { tables, selects, clash: None, has_rooms: false }).unwrap();
     assert_eq!(checked_plan(&schema), ["SEARCH listings USING INDEX listings(status, created) (status=?)"]);
+}
+
+/// Declares a select of one room next to the feed, which makes `status` coarse.
+fn next_to_feed(tables: [Table; 2], sql: &str) -> Fixture {
+    let tables = tables.map(|table| (table, String::new())).into();
+    let feed = Select::new(FEED).of_all_rooms();
+    let selects = vec![(None, "it".into(), Select::new(sql).into()), (None, "feed".into(), feed.into())];
+    let declarations = Declarations { tables, selects, clash: None, has_rooms: true };
+    let (database, schema) = Database::with_schema(declarations).unwrap();
+    Fixture { database, schema }
+}
+
+#[test]
+fn the_statistics_change_no_plan_of_one_room() {
+    let statements = [
+        NEWEST,
+        "select id from listings where sold = :sold order by created desc limit 50",
+        "select id from listings order by created desc limit 50",
+        "select id from listings where status = 'open' and seller = :seller",
+        "select l.id from listings l join follows f on f.shop = l.seller where l.id = :id",
+        "select l.id from listings l left join follows f on f.id = l.id where status = 'open' order by created limit 5",
+    ];
+    for further_index in ["created", "status"] {
+        for sql in statements {
+            let [listings, follows] = market();
+            let Fixture { database, mut schema } = next_to_feed([listings.index([further_index]), follows], sql);
+            schema.coarse.clear();
+            database.set_planner_inputs(&schema).unwrap();
+            let plain = confined(sql, &schema, 0b11, all_rows, RoomRowsAccess::Indexed);
+            let steps = database.plan_of(&plain).unwrap();
+            let expected = Vec::from_iter(steps.iter().map(|step| with_declared_names(step, &schema.tables)));
+            assert_eq!(checked_plan(&schema), expected, "{sql}, with an index on {further_index}");
+        }
+    }
+}
+
+#[test]
+fn a_page_of_one_room_and_its_witness_follow_a_coarse_index() {
+    let fixture = next_to_feed(market(), &NEWEST.replace("50", "2"));
+    assert_eq!(checked_plan(&fixture.schema), ["SEARCH listings USING INDEX listings(status, created) (status=?)"]);
+    assert_eq!(fixture.schema.select(None, "feed").unwrap().statements[0].1.plan.join("; "), plan(FEED));
+
+    let list = |room: &str, id: u64| {
+        fixture.set("listings", room, id, Some(vec![json!("open"), json!(id), json!(room), json!(false)]))
+    };
+    for id in 10..20 {
+        list("own", id);
+    }
+    list("stranger", 20);
+    assert_eq!(fixture.column(&json!({})), [19, 18]);
+    let run = fixture.prepare(&json!({})).unwrap();
+    // A stall of the machine can keep the witness from running.
+    let mut witnesses = (0..100).map(|_| fixture.database.select_with_witness(&run).unwrap().1);
+    let witness = witnesses.find(|witness| matches!(witness, Witness::Agrees(_))).unwrap();
+    let recorded = run.recorded(witness, &fixture.schema);
+
+    // Only a witness that follows the index finds where the page ends.
+    assert!(!recorded.is_hit_by(&list("own", 1)));
+    assert!(!recorded.is_hit_by(&list("stranger", 21)));
+    assert!(recorded.is_hit_by(&list("own", 21)));
 }
 
 #[test]

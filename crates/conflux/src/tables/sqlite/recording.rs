@@ -11,7 +11,7 @@ use conflux_core::bugs::{self, Bug};
 
 use crate::base::stopwatch::StallStopwatch;
 use crate::tables::reads::ColumnSet;
-use crate::tables::results::TableFault;
+use crate::tables::results::{TableFault, TableFaultKind};
 use crate::tables::run::{SelectRun, Witness};
 use crate::tables::schema::{Schema, TableSet, TableUse, is_late, positions};
 use crate::tables::sqlite::confine::{RoomRowsAccess, confined};
@@ -33,7 +33,7 @@ pub(super) struct PlainStatement<'a> {
     pub(super) program: &'a SqlProgram,
     pub(super) parameters: &'a [String],
     pub(super) tables: TableSet,
-    pub(super) sees_all_rooms: bool,
+    pub(super) access: RoomRowsAccess,
 }
 
 /// The parts of a [`Statement`](crate::tables::schema::Statement) that concern its reads.
@@ -64,9 +64,15 @@ impl Database {
         self.scope.begin(run.scope());
         self.scope.recorder().begin(run.statement.clone());
         let (again, _) = self.guard.restricted(|| self.within(WITNESS_TIME, || self.rows_as_json(sql, run)));
+        let has_too_many_steps = self.scope.recorder().has_too_many_steps();
         let lookups = self.scope.recorder().end();
-        let is_same = again.is_ok_and(|again| again == json) || bugs::is(Bug::FailedWitnessCounts);
-        Ok((json, if is_same { Witness::Agrees(lookups) } else { Witness::Useless }))
+        let witness = match again {
+            _ if bugs::is(Bug::FailedWitnessCounts) => Witness::Agrees(lookups),
+            Ok(again) if again == json => Witness::Agrees(lookups),
+            Err(fault) if has_too_many_steps || fault.kind == TableFaultKind::Overrun => Witness::GaveUp,
+            _ => Witness::Useless,
+        };
+        Ok((json, witness))
     }
 
     pub(super) fn prepare_witness(
@@ -74,7 +80,10 @@ impl Database {
         schema: &Schema,
         plain: &PlainStatement<'_>,
     ) -> Result<PreparedWitness, TableFault> {
-        let access = if plain.sees_all_rooms { RoomRowsAccess::Unconfined } else { RoomRowsAccess::Indexed };
+        let access = match plain.access {
+            RoomRowsAccess::IndexedInLargeRoom => RoomRowsAccess::RecordedInLargeRoom,
+            access => access,
+        };
         let visible = self.tables_not_redefined(plain.written, schema);
         let sql = confined(plain.written, schema, visible, |table| format!("main.{}", recording_name(table)), access);
         self.scope.recorder().take_compiled();

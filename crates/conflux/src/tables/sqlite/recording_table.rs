@@ -21,6 +21,7 @@ use rusqlite::{CachedStatement, Connection, Error, Result, ffi};
 
 use crate::tables::bounds::{ScanOrder, ScanPosition};
 use crate::tables::reads::{Cell, ColumnSet, Equality, LookupId};
+use crate::tables::sqlite::planning::in_large_room;
 use crate::tables::sqlite::recorder::WitnessEnd;
 use crate::tables::sqlite::scope::SharedScope;
 use crate::tables::sqlite::values::{NAME_COLLATION, cell};
@@ -129,7 +130,7 @@ impl RecordingTable {
         let mut sql = String::from("true");
         for (argument, (nth, column, operator, kind)) in (1..).zip(usable) {
             info.constraint_usage(nth).set_argv_index(argument);
-            sql += &format!(" and {} {operator} ?", self.columns[column].name);
+            let mut condition = format!("{} {operator} ?", self.columns[column].name);
             if operator == "=" && info.rhs_value(nth)?.is_some() {
                 self.scope.recorder().note_constant(&self.table, column);
             }
@@ -138,8 +139,13 @@ impl RecordingTable {
             if kind != IndexConstraintOp::SQLITE_INDEX_CONSTRAINT_ISNULL {
                 let collation = info.collation(nth)?.to_ascii_lowercase();
                 is_bytewise = ["binary", NAME_COLLATION].contains(&&*collation) || bugs::is(Bug::ReadIgnoresCollation);
-                sql += &format!(" collate {collation}");
+                condition += &format!(" collate {collation}");
             }
+            // `RoomRowsAccess::RecordedInLargeRoom` writes `room is :room`.
+            if column == 0 && kind == IndexConstraintOp::SQLITE_INDEX_CONSTRAINT_IS {
+                condition = in_large_room(&condition);
+            }
+            sql += &format!(" and {condition}");
             conditions.push(InnerCondition { column, is_equality: ["=", "is"].contains(&operator) && is_bytewise });
         }
         Ok((conditions, sql))
