@@ -16,6 +16,7 @@ mod missed_upgrades;
 mod node;
 #[cfg(target_os = "linux")]
 mod output;
+mod prepared_tables;
 mod private_files;
 mod production;
 #[cfg(target_os = "linux")]

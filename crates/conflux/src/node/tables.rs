@@ -31,6 +31,9 @@ const FAILURE_PAUSE: Duration = Duration::from_secs(1);
 /// The tables are scanned after the first pass, and then this often.
 const CHECK_PAUSE: Duration = Duration::from_secs(6 * 3600);
 
+/// A round of the scan that has ended early is repeated after this pause.
+const RECHECK_PAUSE: Duration = Duration::from_secs(60);
+
 /// The file is opened this often, which shows at little cost whether readers could use it.
 const PROBE_PAUSE: Duration = Duration::from_secs(10);
 
@@ -64,7 +67,7 @@ pub(super) async fn write_tables(node: Arc<Handle>) {
     let mut check_at = Instant::now();
     let mut probe_at = Instant::now() + PROBE_PAUSE;
     let mut checked_resets = tables.resets();
-    let mut check: Option<BoxFuture<'static, ()>> = None;
+    let mut check: Option<BoxFuture<'static, bool>> = None;
     tables.preparations.delete_leftovers().await;
     loop {
         if !tables.are_declared() {
@@ -90,7 +93,8 @@ pub(super) async fn write_tables(node: Arc<Handle>) {
             let extent = if check_at <= begun { ScanExtent::Everything } else { ScanExtent::Rooms };
             // A task of its own, because it waits for a pass. Closing the node interrupts it.
             let tables = tables.clone();
-            check = Some(process::spawn(async move { tables.scan(extent).await }).map(drop).boxed());
+            let round = process::spawn(async move { tables.scan(extent).await });
+            check = Some(round.map(|ended| matches!(ended, Ok(Some(())))).boxed());
             checked_resets = resets;
             if extent == ScanExtent::Everything {
                 check_at = begun + CHECK_PAUSE;
@@ -104,7 +108,13 @@ pub(super) async fn write_tables(node: Arc<Handle>) {
             biased;
             _ = news.changed() => {}
             () = tables.requested() => {}
-            Some(()) = OptionFuture::from(check.as_mut()) => check = None,
+            Some(is_complete) = OptionFuture::from(check.as_mut()) => {
+                check = None;
+                if !is_complete && tables.are_declared() && !tables.is_closing() {
+                    tracing::warn!("the scan of the tables has ended early, and begins again within a minute");
+                    check_at = check_at.min(Instant::now() + RECHECK_PAUSE);
+                }
+            }
             () = sleep_until(check_at), if check.is_none() => {}
             () = sleep_until(probe_at), if tables.has_file() => {}
         }

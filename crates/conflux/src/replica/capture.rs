@@ -12,7 +12,8 @@ use conflux_core::{Committed, Container, Index, Owed, RoomName, Store, Upgrade, 
 use crate::message::Source;
 use crate::replica::local::Local;
 use crate::tables::{
-    AppliedUpgrade, Capture, FollowedPages, PreviewError, TablesOrigin, keeps_state, needs_preparation,
+    AppliedUpgrade, Capture, FollowedPages, PreviewError, RowSource, TablesOrigin, UntriedRooms, keeps_state,
+    needs_preparation,
 };
 
 /// An upgrade clears the history. This keeps the parts that the writer needs, until its next pass.
@@ -45,7 +46,8 @@ fn upgraded<C: Container>(store: &Store<C>, upgrade: &Upgrade) -> Result<AllRoom
         return Err(PreviewError::SortsRooms);
     }
     let sweep = store.sweep_after(conversion)?;
-    let state = on_copy::run(|| store.converted(conversion, false))?;
+    // The leader has not tried this code yet, and only a trial limits its time and memory.
+    let state = on_copy::run(|| store.converted(conversion, true))?;
     Ok(AllRooms { container, state, sweep, ..store.all_rooms() })
 }
 
@@ -127,7 +129,7 @@ impl<C: Container> TablesOrigin for Local<C> {
             touched_rooms(&**store.container(), &actions).into_iter().map(|(_, room)| (room, true)).collect()
         });
         Ok(Capture {
-            source: Box::new(upgraded(&store, upgrade)?),
+            source: Box::new(UntriedRooms(upgraded(&store, upgrade)?)),
             version: (store.index(), resets),
             generation: store.generation(),
             elapsed: store.stamps().elapsed,
@@ -145,6 +147,7 @@ impl<C: Container> TablesOrigin for Local<C> {
         rooms.extend(touched_rooms(&*after.container, later.as_deref().unwrap_or_default()));
         Some(AppliedUpgrade {
             to: Source { version: after.container.version(), code: after.container.code() },
+            converting_upgrade: after.converting_upgrade(),
             known_since: later.is_some().then_some(first),
             rooms,
             keeps_state: Box::new(move || keeps_state(&before, &after)),

@@ -55,5 +55,6 @@ pub(crate) use scan::ScanExtent;
 pub use scratch::{Scratch, check};
 pub(crate) use shared::{FollowedPage, WriterProgress};
 pub use shared::{Reading, SqlLane, Tables};
+pub(crate) use source::{RowSource, UntriedRooms};
 #[cfg(feature = "tables")]
 pub use sqlite::fuzz_search;

@@ -51,6 +51,8 @@ pub(crate) enum PreviewError {
 /// An upgrade that the replica has applied.
 pub(crate) struct AppliedUpgrade {
     pub(crate) to: Source,
+    /// The value of [`RowSource::converting_upgrade`] directly after this upgrade.
+    pub(crate) converting_upgrade: Option<Index>,
     /// `rooms` is complete after this index. It is `None` if the actions after the upgrade are not known.
     pub(crate) known_since: Option<Index>,
     /// The rooms that have changed, slept or woken before and after the upgrade, with the indexes of those actions.

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use conflux_core::Index;
+
 use crate::tables::copy::Copy;
 use crate::tables::moment::Capture;
 use crate::tables::results::TableFault;
@@ -33,6 +35,13 @@ impl NextTables {
 
     pub(super) fn is_built(&self) -> bool {
         self.database.building(&self.schema) == 0
+    }
+
+    /// Returns whether the rows rest on the sweep of an earlier upgrade that has ended, given the `converting_upgrade` of a later
+    /// state. The rooms that such a sweep has left unchanged never meet the new `migrate`, and no action names them.
+    pub(super) fn has_outlived_sweep(&self, converting_upgrade: Option<Index>) -> bool {
+        let earlier = self.state.source.converting_upgrade().filter(|index| *index <= self.state.version.0);
+        earlier.is_some() && earlier != converting_upgrade
     }
 
     /// Continues the builds for a moment.

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::base::{process, watch};
 use crate::message::Source;
 use crate::tables::copy::Copy;
-use crate::tables::moment::{Capture, PreviewError, TablesOrigin};
+use crate::tables::moment::{AppliedUpgrade, Capture, PreviewError, TablesOrigin};
 use crate::tables::next_tables::NextTables;
 use crate::tables::results::TableFault;
 use crate::tables::shared::{Tables, lock};
@@ -68,6 +68,8 @@ enum PreparationError {
     Behind,
     #[error("more rooms have changed meanwhile than the node remembers")]
     Overtaken,
+    #[error("the sweep of the previous upgrade has ended meanwhile")]
+    SweepEnded,
     #[error(transparent)]
     Preview(#[from] PreviewError),
     #[error(transparent)]
@@ -176,6 +178,11 @@ impl Preparations {
         self.turn.lock().await
     }
 
+    /// Lets the leader's next request begin again, if the latest preparation is over.
+    pub(super) fn allow_restart(&self) {
+        lock(&self.latest).take_if(|latest| latest.stage() == Stage::Over);
+    }
+
     /// Deletes the files that an earlier process has left.
     pub(crate) async fn delete_leftovers(&self) {
         if let Some(path) = self.path.clone()
@@ -192,7 +199,10 @@ impl Preparations {
         let Some(upgrade) = self.origin.take_upgrade(resets) else { return };
         let latest = lock(&self.latest).clone();
         let is_prepared = latest.is_some_and(|it| {
-            it.stage() == Stage::Ready && it.key.to == upgrade.to && it.resets + 1 == resets && self.adopt(&it, copy)
+            it.stage() == Stage::Ready
+                && it.key.to == upgrade.to
+                && it.resets + 1 == resets
+                && self.adopt(&it, &upgrade, copy)
         });
         let Some(earlier) = copy.state.as_ref().filter(|earlier| earlier.version.1 + 1 == resets) else { return };
         let changed = upgrade.changes_since(earlier.version.0);
@@ -202,9 +212,10 @@ impl Preparations {
     }
 
     /// Replaces the writer's tables with the prepared ones. Returns whether that has succeeded.
-    fn adopt(&self, preparation: &Preparation, copy: &mut Copy) -> bool {
+    fn adopt(&self, preparation: &Preparation, upgrade: &AppliedUpgrade, copy: &mut Copy) -> bool {
         let mut slot = lock(&preparation.next);
-        let Some(next) = slot.take() else { return false };
+        let is_valid = |next: &mut NextTables| !next.has_outlived_sweep(upgrade.converting_upgrade);
+        let Some(next) = slot.take_if(is_valid) else { return false };
         let replaced = next.replace(copy, self.path.as_deref());
         drop(slot);
         preparation.end();
@@ -278,6 +289,7 @@ impl Preparer {
             Err(PreparationError::Preview(PreviewError::Conversion(ConversionError::UnfinishedSweep(_)))) => {
                 self.preparations().discard(self.preparation.key);
             }
+            Err(PreparationError::SweepEnded) => self.preparations().discard(self.preparation.key),
             Err(error) => tracing::warn!("the new tables cannot be prepared, so their selects may pause: {error}"),
         }
         self.preparation.end();
@@ -361,6 +373,8 @@ impl Preparer {
         let database = Database::open_next(path.as_deref(), lineage, self.preparation.is_over.clone())?;
         // The preview follows the copy, so that it is not older than the copied rows.
         let next = NextTables::begin(Box::new(database), self.preview(None)?)?;
+        // This fails if a room has failed, so that a `migrate` does not run into its limit twice.
+        next.database.rooms_read()?;
         *lock(&self.preparation.next) = Some(next);
         Ok(())
     }
@@ -391,6 +405,9 @@ impl Preparer {
         }
         let begun = Instant::now();
         self.preparation.write(|next| {
+            if next.has_outlived_sweep(preview.source.converting_upgrade()) {
+                return Err(PreparationError::SweepEnded);
+            }
             next.catch_up(preview)?;
             if next.is_built() { Ok(begun.elapsed()) } else { Err(PreparationError::Overtaken) }
         })

@@ -140,7 +140,7 @@ impl Tables {
         self.origin.has_tables()
     }
 
-    pub(super) fn is_closing(&self) -> bool {
+    pub(crate) fn is_closing(&self) -> bool {
         self.is_closing.load(Ordering::SeqCst)
     }
 
@@ -498,6 +498,10 @@ impl Tables {
 
     /// Removes the remains of earlier rows from the file, for the purge of everything before `before_ms`.
     pub(crate) async fn purge(self: &Arc<Self>, before_ms: u64) -> Result<(), SqlError> {
+        // A node repeats the last purge after each start, which must not end the preparation of a deploy by restarts.
+        if self.are_declared() && self.has_purged(before_ms).await? {
+            return Ok(());
+        }
         // A preparation has a copy of the earlier rows, and a new one would make another.
         let _no_preparation = self.preparations.stop().await;
         if !self.are_declared() {
@@ -514,7 +518,14 @@ impl Tables {
             *lock(&tables.busy_since) = None;
             purged.map_err(|fault| SqlError::Unavailable(tables.noted(fault).message))
         });
-        purged.await.map_err(|error| SqlError::Unavailable(error.to_string()))?
+        purged.await.map_err(|error| SqlError::Unavailable(error.to_string()))??;
+        self.preparations.allow_restart();
+        Ok(())
+    }
+
+    async fn has_purged(self: &Arc<Self>, before_ms: u64) -> Result<bool, SqlError> {
+        let reading = self.read_current(OPERATOR_TIME).await?;
+        Ok(reading.copy.database.as_ref().is_some_and(|database| database.has_purged(before_ms)))
     }
 }
 

@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::sync::Arc;
 
-use conflux_core::sleep::{AllRooms, Sleeping, Sweep};
+use conflux_core::sleep::{AllRooms, Sleeping, Sweep, converted, state_of};
 use conflux_core::tables::Replacement;
 use conflux_core::{ColumnType, Container, Digest, Failure, Index, RoomError, RoomName, Select, Table, panics};
 use serde_json::Value;
@@ -73,6 +73,9 @@ pub(crate) trait RowSource: Any + Send + Sync {
 
     /// Returns the index since which the present code runs, if sleeping rooms must still be converted for it.
     fn conversion_code_since(&self) -> Option<Index>;
+
+    /// Returns the index of the upgrade for which sleeping rooms must still be converted. Later ones may have replaced its code.
+    fn converting_upgrade(&self) -> Option<Index>;
 
     /// Returns the same state, in constant time.
     fn shared(&self) -> Box<dyn RowSource>;
@@ -158,7 +161,7 @@ impl<C: Container> RowSource for AllRooms<C> {
     }
 
     fn has_code_of(&self, other: &dyn RowSource) -> bool {
-        (other as &dyn Any).downcast_ref::<Self>().is_some_and(|other| Arc::ptr_eq(&self.container, &other.container))
+        typed::<C>(other).is_some_and(|other| Arc::ptr_eq(&self.container, &other.container))
     }
 
     fn awake(&self) -> Vec<Room> {
@@ -178,6 +181,10 @@ impl<C: Container> RowSource for AllRooms<C> {
         Some(*since)
     }
 
+    fn converting_upgrade(&self) -> Option<Index> {
+        Some(self.sweep.as_ref()?.earlier.as_ref()?.0)
+    }
+
     fn shared(&self) -> Box<dyn RowSource> {
         Box::new(self.clone())
     }
@@ -188,23 +195,88 @@ impl<C: Container> RowSource for AllRooms<C> {
         rooms: &[Room],
         tables: &[&Table],
     ) -> Result<Vec<FoundRows>, FindRowsError> {
-        let earlier = earlier.and_then(|it| (it as &dyn Any).downcast_ref::<Self>()).map(|it| &*it.state);
-        let (awake, others): (Vec<Room>, Vec<Room>) =
-            rooms.iter().cloned().partition(|it| RowSource::is_awake(self, it));
-        let mut found = rows_in(&*self.container, earlier, &self.state, &awake, tables)?;
-        let mut asleep = Vec::new();
-        for room in others.into_iter().flatten() {
-            match self.row(&room)? {
-                Some(row) => asleep.push((room, row)),
-                None => {
-                    found.extend((0..tables.len()).map(|nth| (Some(room.clone()), nth, vec![Replacement::default()])))
-                }
-            }
-        }
-        for part in self.parts(&asleep)? {
-            let rooms = Vec::from_iter(part.saved.into_iter().map(|(room, _)| Some(room)));
-            found.extend(rows_in(&*self.container, earlier, &part.state, &rooms, tables)?);
-        }
-        Ok(found)
+        find_rows(self, earlier, rooms, tables, false)
     }
+}
+
+/// A state as an upgrade would leave it. No trial has vetted that code yet, so sleeping rooms are converted within a trial's limits.
+pub(crate) struct UntriedRooms<C: Container>(pub(crate) AllRooms<C>);
+
+impl<C: Container> RowSource for UntriedRooms<C> {
+    fn declarations(&self) -> Declarations {
+        self.0.declarations()
+    }
+
+    fn has_code_of(&self, other: &dyn RowSource) -> bool {
+        self.0.has_code_of(other)
+    }
+
+    fn awake(&self) -> Vec<Room> {
+        self.0.awake()
+    }
+
+    fn is_awake(&self, room: &Room) -> bool {
+        RowSource::is_awake(&self.0, room)
+    }
+
+    fn sleeping(&self) -> &Sleeping {
+        &self.0.sleeping
+    }
+
+    fn conversion_code_since(&self) -> Option<Index> {
+        self.0.conversion_code_since()
+    }
+
+    fn converting_upgrade(&self) -> Option<Index> {
+        self.0.converting_upgrade()
+    }
+
+    fn shared(&self) -> Box<dyn RowSource> {
+        Box::new(UntriedRooms(self.0.clone()))
+    }
+
+    fn rows(
+        &self,
+        earlier: Option<&dyn RowSource>,
+        rooms: &[Room],
+        tables: &[&Table],
+    ) -> Result<Vec<FoundRows>, FindRowsError> {
+        find_rows(&self.0, earlier, rooms, tables, true)
+    }
+}
+
+/// Returns the rooms of a source, if its container has the type `C`.
+fn typed<C: Container>(source: &dyn RowSource) -> Option<&AllRooms<C>> {
+    let source = source as &dyn Any;
+    source.downcast_ref::<AllRooms<C>>().or_else(|| source.downcast_ref::<UntriedRooms<C>>().map(|it| &it.0))
+}
+
+/// Implements [`RowSource::rows`]. For `is_trial`, see [`Container::take_over`].
+fn find_rows<C: Container>(
+    all: &AllRooms<C>,
+    earlier: Option<&dyn RowSource>,
+    rooms: &[Room],
+    tables: &[&Table],
+    is_trial: bool,
+) -> Result<Vec<FoundRows>, FindRowsError> {
+    let container = &*all.container;
+    let earlier = earlier.and_then(typed::<C>).map(|it| &*it.state);
+    let (awake, others): (Vec<Room>, Vec<Room>) = rooms.iter().cloned().partition(|it| RowSource::is_awake(all, it));
+    let mut found = rows_in(container, earlier, &all.state, &awake, tables)?;
+    let mut asleep = Vec::new();
+    for room in others.into_iter().flatten() {
+        match all.row(&room)? {
+            Some(row) => asleep.push((room, row)),
+            None => found.extend((0..tables.len()).map(|nth| (Some(room.clone()), nth, vec![Replacement::default()]))),
+        }
+    }
+    for (writer, saved) in all.by_writer(&asleep) {
+        let state = match writer {
+            Some(before) => converted((before, container), &all.state, &saved, is_trial)?,
+            None => state_of(container, &all.state, &saved)?,
+        };
+        let rooms = Vec::from_iter(saved.into_iter().map(|(room, _)| Some(room)));
+        found.extend(rows_in(container, earlier, &state, &rooms, tables)?);
+    }
+    Ok(found)
 }

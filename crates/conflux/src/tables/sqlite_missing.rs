@@ -84,6 +84,7 @@ impl Database {
         fn verify_awake(&dyn RowSource) -> Result<(), TableFault>;
         fn compare_rooms(&ScannedState, ScanPosition) -> Result<ComparedRooms, TableFault>;
         fn start_again(&Schema, TableSet) -> Result<(), TableFault>;
+        fn has_purged(u64) -> bool;
         fn purge(&Schema, u64) -> Result<(), TableFault>;
     }
 }

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use conflux_testkit::free_address;
 use serde_json::Value;
 
-pub(crate) use conflux_testkit::{PATIENCE, Running, within};
+pub(crate) use conflux_testkit::{Lines, PATIENCE, Running, within};
 
 /// Words, each put at the end of the list.
 pub(crate) const WORDS: &str = "
@@ -132,20 +132,26 @@ impl Node {
 
     /// Like [`start`](Self::start), with the address for HTTP.
     pub(crate) fn start_at(app: &str, http: &str, options: &[&str]) -> Node {
+        Node::start_with_log(app, http, options).0
+    }
+
+    /// Like [`start_at`](Self::start_at), and also returns the rest of the node's log.
+    pub(crate) fn start_with_log(app: &str, http: &str, options: &[&str]) -> (Node, Lines) {
         let alone = ["--id", "a", "--cluster-size", "1", "--listen", "127.0.0.1:0"];
         Node::run_at(app, http, &[&alone, options].concat())
     }
 
     /// One node of a cluster.
     pub(crate) fn run(app: &str, options: &[&str]) -> Node {
-        Node::run_at(app, "127.0.0.1:0", options)
+        Node::run_at(app, "127.0.0.1:0", options).0
     }
 
-    fn run_at(app: &str, http: &str, options: &[&str]) -> Node {
+    fn run_at(app: &str, http: &str, options: &[&str]) -> (Node, Lines) {
         let arguments = [&["node", app, "--http", http], options, storage(options)].concat();
         let mut process = Running::start(program(&arguments).stdin(Stdio::null()).stdout(Stdio::null()));
-        let at = process.stderr_lines().value_after("serves http://");
-        Node { _process: process, at }
+        let mut log = process.stderr_lines();
+        let at = log.value_after("serves http://");
+        (Node { _process: process, at }, log)
     }
 
     pub(crate) fn ask(&self, arguments: &[&str]) -> Ran {

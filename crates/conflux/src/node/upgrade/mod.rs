@@ -37,6 +37,7 @@ use crate::node::mailbox::{Mailbox, ReadyUpgrade, UpgradeAnswer};
 use crate::node::membership::Membership;
 use crate::node::read::{ReadError, Reader};
 use crate::node::upgrade::obstacle::UpgradeObstacle;
+use crate::node::upgrade::preparing::PreparedDeploy;
 use crate::node::upgrade::request::{DeployNews, Offer, UpgradeWanted};
 use crate::node::upgrade::running_trials::RunningTrials;
 use crate::raft::View;
@@ -132,6 +133,8 @@ pub(crate) struct Upgrades {
     /// The kind of trouble that `notice` describes, if any.
     trouble: Mutex<Option<TroubleKind>>,
     pub(crate) trials: RunningTrials,
+    /// The deploy for which this node, as the leader, has last asked the members to prepare.
+    prepared: Mutex<Option<PreparedDeploy>>,
 }
 
 impl LeaderService for Upgrades {
@@ -164,6 +167,7 @@ impl Upgrades {
             notice: Notice::default(),
             trouble: Mutex::default(),
             trials: RunningTrials::default(),
+            prepared: Mutex::default(),
         }
     }
 

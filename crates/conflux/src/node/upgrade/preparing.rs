@@ -1,11 +1,11 @@
 //! Makes the members prepare the tables of new code, before the leader proposes its upgrade.
 
-use std::sync::Arc;
+use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{join, join_all};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::base::process;
 use crate::member::Member;
@@ -24,7 +24,29 @@ const ANSWER_TIME: Duration = Duration::from_millis(500);
 /// The leader continues without a member that has not answered this many requests in a row.
 const ATTEMPTS: usize = 2;
 
+/// A deploy keeps other deploys from preparing for this long after its last request.
+const TURN_TIME: Duration = Duration::from_secs(5);
+
+/// The deploy for which the members prepare. Each has one preparation, so two deploys would end each other's without end.
+#[derive(Clone, Copy)]
+pub(super) struct PreparedDeploy {
+    key: UpgradeKey,
+    asked_at: Instant,
+    /// Whether a member was still building then.
+    is_building: bool,
+}
+
+impl PreparedDeploy {
+    fn excludes(&self, key: UpgradeKey) -> bool {
+        self.key.since == key.since && self.key.to != key.to && self.asked_at.elapsed() < TURN_TIME
+    }
+}
+
 impl Upgrades {
+    fn prepared(&self) -> MutexGuard<'_, Option<PreparedDeploy>> {
+        self.prepared.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn key_of(&self, wanted: &UpgradeWanted) -> UpgradeKey {
         UpgradeKey { since: self.node.published.running().since(), to: wanted.to }
     }
@@ -34,7 +56,13 @@ impl Upgrades {
         if !self.node.tables.are_declared() {
             return None;
         }
-        let request = PreparationWanted { key: self.key_of(wanted), code: wanted.code.clone() };
+        let key = self.key_of(wanted);
+        let rival = self.prepared().filter(|prepared| prepared.excludes(key));
+        if let Some(rival) = rival {
+            // A rival that is prepared may wait for ever, for example for a sweep that only this deploy can repair.
+            return rival.is_building.then(|| "the tables of another deploy are being prepared".to_owned());
+        }
+        let request = PreparationWanted { key, code: wanted.code.clone() };
         let body = request.encode();
         let mut others = Vec::new();
         for (member, offer) in offers {
@@ -51,7 +79,9 @@ impl Upgrades {
         };
         let (others, own) = join(join_all(others), own).await;
         let busy = Vec::from_iter(own.into_iter().chain(others.into_iter().flatten()));
-        (!busy.is_empty()).then(|| format!("the new tables are being prepared by {}", busy.join(", ")))
+        let is_building = !busy.is_empty();
+        *self.prepared() = Some(PreparedDeploy { key, asked_at: Instant::now(), is_building });
+        is_building.then(|| format!("the new tables are being prepared by {}", busy.join(", ")))
     }
 
     /// Returns the name and the progress of a member that is still preparing.
@@ -94,6 +124,7 @@ impl Upgrades {
     pub(super) fn discard_tables(&self, wanted: &UpgradeWanted) {
         if self.node.tables.are_declared() {
             let key = self.key_of(wanted);
+            self.prepared().take_if(|prepared| prepared.key == key);
             self.node.broadcast(kind::DISCARD, key.encode());
             self.node.tables.preparations.discard(key);
         }

@@ -56,7 +56,13 @@ impl Database {
         }
 
         let found = self.next_rooms(&**source, schema, tables, kind.as_deref(), from)?;
-        let NextRooms { rooms, mut next, .. } = found.map_err(TableFault::other)?;
+        let NextRooms { rooms, mut next, .. } = match found {
+            Ok(found) => found,
+            Err(error) => {
+                tracing::warn!("the scan of the tables skips the remaining rooms of one kind: {error}");
+                return Ok(ComparedRooms { mismatches, next: next_kind });
+            }
+        };
         // A damaged name counts as the empty one, to which the scan must not return.
         for room in rooms.into_iter().filter(|room| room_text(room) >= from) {
             // A room that cannot be read says nothing about its rows, and other parts of the node report it.

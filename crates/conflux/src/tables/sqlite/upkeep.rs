@@ -100,7 +100,7 @@ impl Database {
 
     /// Removes the remains of earlier rows: from the indexes of words, from unused pages, and from the journal.
     pub(in crate::tables) fn purge(&mut self, schema: &Schema, before_ms: u64) -> Result<(), TableFault> {
-        if self.meta.purged_before == before_ms {
+        if self.has_purged(before_ms) {
             return Ok(());
         }
         // This fails before the slow part if a reader would make the purge fail after it.
@@ -116,5 +116,9 @@ impl Database {
         self.meta.purged_before = before_ms;
         self.connection.execute_batch("begin")?;
         self.commit()
+    }
+
+    pub(in crate::tables) fn has_purged(&self, before_ms: u64) -> bool {
+        self.meta.purged_before == before_ms
     }
 }

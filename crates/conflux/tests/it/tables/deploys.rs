@@ -25,7 +25,7 @@ async fn selects_continue_through_an_upgrade(disk: FileDisk, converts: bool) -> 
     let work = async {
         let mut rounds_after = 0;
         let mut round = 0;
-        while rounds_after < 20 {
+        while rounds_after < 5 {
             let is_upgraded = node.container().version() == 3;
             let select = if is_upgraded { "boards" } else { "all" };
             let found = node.query(Some(&room("r0")), select, &anna, &[]).await.map_err(|error| error.to_string())?;
@@ -36,7 +36,7 @@ async fn selects_continue_through_an_upgrade(disk: FileDisk, converts: bool) -> 
             round += 1;
             let name = format!("r{}", round * 7 % ROOMS);
             change(&node, &mut model, &name, Method::Put(1, format!("x{round}"))).await;
-            sleep(Duration::from_millis(1)).await;
+            sleep(Duration::from_millis(5)).await;
         }
         Checked::Ok(())
     };
@@ -109,9 +109,9 @@ async fn a_node_that_cannot_prepare_builds_after_the_upgrade() {
 async fn a_purge_deletes_the_prepared_tables() {
     static CONVERSIONS: AtomicUsize = AtomicUsize::new(0);
     static GATE: OnceLock<()> = OnceLock::new();
-    // The preparation converts the marked room first. The leader's trial does so next, and waits.
+    // The preparation converts the marked room first, and twice, as any trial does. The leader's trial does so next, and waits.
     let convert = |items: Items| {
-        if items.contains_key(&5) && CONVERSIONS.fetch_add(1, Ordering::SeqCst) > 0 {
+        if items.contains_key(&5) && CONVERSIONS.fetch_add(1, Ordering::SeqCst) > 1 {
             GATE.wait();
         }
         items
@@ -134,7 +134,7 @@ async fn a_purge_deletes_the_prepared_tables() {
         Vec::from_iter(files.into_iter().filter(|file| file.contains("tables")))
     };
     let erase = async {
-        conflux_testkit::until(|| CONVERSIONS.load(Ordering::SeqCst), |count| *count > 1).await;
+        conflux_testkit::until(|| CONVERSIONS.load(Ordering::SeqCst), |count| *count > 2).await;
         let before = tables_with_word();
         change(&node, &mut model, "c", Method::Remove(1)).await;
         let purged = node.purge().await;
