@@ -73,11 +73,14 @@ impl Script {
             return convert(None, state);
         }
         let mut converted = ObjectBuilder::with_capacity(state.len());
-        for (room, own) in self.parts(state) {
-            let own = convert(room, own).map_err(|failure| named(room, failure))?;
+        let mut is_same = true;
+        for (room, earlier) in self.parts(state) {
+            let own = convert(room, earlier).map_err(|failure| named(room, failure))?;
+            is_same &= own.is_same(earlier);
             converted.add(room.unwrap_or_default().as_bytes(), own);
         }
-        Ok(converted.build())
+        // The tables can then tell in constant time that an upgrade has changed no room.
+        Ok(if is_same { state.clone() } else { converted.build() })
     }
 }
 
