@@ -34,6 +34,9 @@ const STEP_MS: u64 = DAY_MS / 2;
 /// The time that the site gets for its background work. It is longer than a pause, a retry and a round.
 const QUIET: Duration = Duration::from_secs(260);
 
+/// The servers work at least this often. The site takes an answer that lasts for two weeks as a correction.
+const RECOVERY_STEPS: u64 = 20;
+
 const LIST: &str = "0123456789abcdef0123456789abcdef";
 const WATCHED: [&str; 6] = ["busy-a", "@anna/a", "@anna/quiet", "quiet-a", UNDATED, REMOVED];
 
@@ -100,7 +103,8 @@ impl Month {
         let body =
             String::from_utf8(to_bytes(body, usize::MAX).await.expect("it is whole").into()).expect("it is text");
         let world = self.world.lock().expect("no check has failed");
-        println!("seed {}, day {}: {path}", self.seed, world.today - FIRST_DAY);
+        let faults = (world.registry_fault, world.downloads_fault);
+        println!("seed {}, day {}, faults {faults:?}: {path}", self.seed, world.today - FIRST_DAY);
         if head.status != StatusCode::OK {
             assert!(path == "/pkg:removed" && world.package(REMOVED).is_removed, "{body}");
             return body;
@@ -131,7 +135,9 @@ impl Month {
         }
         self.reported.push((world.today, world.counted_until));
         // Faults often last for days.
-        if random.random_bool(0.3) {
+        if step.is_multiple_of(RECOVERY_STEPS) {
+            (world.registry_fault, world.downloads_fault) = (None, None);
+        } else if random.random_bool(0.3) {
             world.registry_fault = random.random_bool(0.4).then(|| *REGISTRY_FAULTS.choose(random).expect("a fault"));
             let faults = [&REGISTRY_FAULTS[..], &OTHER_FAULTS].concat();
             world.downloads_fault = random.random_bool(0.6).then(|| *faults.choose(random).expect("a fault"));
@@ -176,7 +182,7 @@ impl Month {
                     && world.counted_until + 1 == world.today
             };
             // Otherwise visitors arrive before the site has noticed the new day.
-            if self.random.random_bool(0.5) {
+            if step.is_multiple_of(RECOVERY_STEPS) || self.random.random_bool(0.5) {
                 sleep(QUIET).await;
                 if is_well && was_counting {
                     self.check_refreshed(&released).await;
