@@ -10,12 +10,14 @@ use crate::base::lookup::{Lookup, trim};
 
 pub(super) type PageId = u64;
 
-/// The reason why a page waits. A room's answers have turns of their own, so they do not wait behind all of its views.
+/// The reason why a page waits. A room's answers and first values have turns of their own, so they do not wait behind all of its
+/// open views, as after a deploy.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum BacklogReason {
     Answer,
     View,
-    Query,
+    /// A query, or a view that has no result yet.
+    FirstValue,
     /// The page has sent signals, or those of others have changed.
     Signal,
 }
@@ -36,7 +38,7 @@ impl Backlog {
     }
 
     pub(super) fn has_room(&self, room: &Option<RoomName>) -> bool {
-        [BacklogReason::Answer, BacklogReason::View, BacklogReason::Query, BacklogReason::Signal]
+        [BacklogReason::Answer, BacklogReason::View, BacklogReason::FirstValue, BacklogReason::Signal]
             .into_iter()
             .any(|reason| self.pages.contains_key(&(room.clone(), reason)))
     }

@@ -125,13 +125,17 @@ impl Rounds {
     pub(super) fn enqueue(&mut self, id: PageId) {
         let Some(tab) = self.tabs.get_mut(&id).filter(|tab| tab.wait.allows_turn()) else { return };
         if let Some(query) = &tab.query {
-            return self.backlog.join((query.query.room.clone(), BacklogReason::Query), id, &mut tab.lanes);
+            return self.backlog.join((query.query.room.clone(), BacklogReason::FirstValue), id, &mut tab.lanes);
         }
         if !tab.answers.is_empty() {
             return self.backlog.join((tab.answers_room.clone(), BacklogReason::Answer), id, &mut tab.lanes);
         }
         for view in tab.views.values().filter(|view| view.is_stale) {
-            let reason = if view.watch == Watch::Signals { BacklogReason::Signal } else { BacklogReason::View };
+            let reason = match view.watch {
+                Watch::Signals => BacklogReason::Signal,
+                _ if view.sent.is_none() => BacklogReason::FirstValue,
+                _ => BacklogReason::View,
+            };
             self.backlog.join((view.cause.as_ref().or(view.room()).cloned(), reason), id, &mut tab.lanes);
         }
         if let Some(signal) = tab.signals.as_ref().and_then(|signals| signals.waiting.first()) {
@@ -167,7 +171,7 @@ impl Rounds {
         let Some(tab) = self.tabs.get_mut(&id) else { return };
         let room = view.room().cloned();
         if tab.wait.allows_turn() {
-            self.backlog.join((room.clone(), BacklogReason::View), id, &mut tab.lanes);
+            self.backlog.join((room.clone(), BacklogReason::FirstValue), id, &mut tab.lanes);
         }
         if view.watch == Watch::Signals {
             self.host.signals().watch(room.clone(), true);

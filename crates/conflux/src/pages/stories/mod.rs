@@ -184,6 +184,28 @@ fn a_slow_select_pauses_only_its_user() {
 }
 
 #[test]
+fn a_first_value_does_not_wait_for_all_open_selects() {
+    let crowd = 10..20;
+    let mut stage = with_lent_page();
+    for id in crowd.clone() {
+        stage.open(id);
+        stage.watch(id, 0, "slow", "b");
+        stage.settle();
+        assert_eq!(stage.take(id), "0=0");
+    }
+
+    stage.commit("b");
+    stage.pass();
+    stage.step_tables();
+    stage.watch(ANNA, 2, "select", "b");
+    // A slow turn ends its round.
+    stage.step_tables();
+    stage.step_tables();
+    assert_eq!(stage.take(ANNA), "2=1");
+    assert_eq!(stage.take(crowd.end - 1), NO_UPDATE);
+}
+
+#[test]
 fn a_page_in_debt_waits_for_its_account() {
     let mut stage = Stage::new();
     let solvent_at = stage.world.now() + Duration::from_secs(3);
